@@ -571,10 +571,7 @@ impl PageOp {
         if let Some(RowRange::Scan { .. }) = self.row_ranges.front() {
             let behind = partition.range().end().cloned().unwrap_or_default();
             if *self.rest.start() < behind {
-                self.rest = match self.rest.end() {
-                    Some(end) => KeyRange::between(behind, end.clone()),
-                    None => KeyRange::from(behind),
-                };
+                self.rest = KeyRange::new(behind, self.rest.end().cloned());
             }
             return if self.rest.is_empty() { self.end_range() } else { Ok(()) };
         }

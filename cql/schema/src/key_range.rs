@@ -19,6 +19,11 @@ pub struct KeyRange {
 }
 
 impl KeyRange {
+    /// The keys from `start` (inclusive) to `end` (exclusive). Without `end`, it is unbounded.
+    pub fn new(start: impl Into<Bytes>, end: Option<Bytes>) -> Self {
+        Self { start: start.into(), end }
+    }
+
     /// All keys.
     pub fn all() -> Self {
         Self { start: Bytes::new(), end: None }

@@ -60,10 +60,7 @@ impl TableEpoch {
         let start = self.with_token(*tokens.start(), 0);
         // The exclusive end may carry over into the next token, table epoch or table.
         let last = KeyRange::prefix(self.with_token(*tokens.end(), 0));
-        match last.end() {
-            Some(end) => KeyRange::between(start, end.clone()),
-            None => KeyRange::from(start),
-        }
+        KeyRange::new(start, last.end().cloned())
     }
 
     fn prefix(self, more: usize) -> Vec<u8> {

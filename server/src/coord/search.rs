@@ -88,10 +88,7 @@ pub(super) fn with_static_row(range: &KeyRange) -> KeyRange {
         return range.clone();
     };
     let start = first.partition().static_row();
-    range.end().map_or_else(
-        || KeyRange::from(start.clone()),
-        |end| KeyRange::between(start.clone(), end.clone()),
-    )
+    KeyRange::new(start, range.end().cloned())
 }
 
 impl Selection {

@@ -87,10 +87,7 @@ impl Serial {
         }
         let (mut left, mut bytes) = ((*rows_max).max(1), 0);
         for (number, (start, end)) in ranges.iter().enumerate() {
-            let mut range = match end {
-                Some(end) => KeyRange::between(start.clone(), end.clone()),
-                None => KeyRange::from(start.clone()),
-            };
+            let mut range = KeyRange::new(start.clone(), end.clone());
             while !range.is_empty() {
                 let page = self.read_page(table, statement, range.clone(), order, left).await?;
                 let is_last = page.resume_after.is_none() && number + 1 == ranges.len();

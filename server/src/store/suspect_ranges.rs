@@ -58,10 +58,7 @@ pub(super) fn note(engine: &dyn Engine, ranges: Vec<KeyRange>) -> Result<(), Eng
 fn hull(ranges: &[KeyRange]) -> KeyRange {
     let start = ranges.iter().map(KeyRange::start).min().cloned().unwrap_or_default();
     let ends: Option<Vec<_>> = ranges.iter().map(KeyRange::end).collect();
-    match ends.and_then(|ends| ends.into_iter().max().cloned()) {
-        Some(end) => KeyRange::between(start, end),
-        None => KeyRange::from(start),
-    }
+    KeyRange::new(start, ends.and_then(|ends| ends.into_iter().max().cloned()))
 }
 
 fn encode(ranges: &[KeyRange]) -> Bytes {
@@ -72,10 +69,7 @@ fn encode(ranges: &[KeyRange]) -> Bytes {
 fn decode(note: &[u8]) -> Option<Vec<KeyRange>> {
     let (&[VERSION], bounds) = note.split_first_chunk()? else { return None };
     let bounds: Vec<(Bytes, Option<Bytes>)> = postcard::from_bytes(bounds).ok()?;
-    let range = |(start, end)| match end {
-        Some(end) => KeyRange::between(start, end),
-        None => KeyRange::from(start),
-    };
+    let range = |(start, end)| KeyRange::new(start, end);
     Some(bounds.into_iter().map(range).collect())
 }
 

@@ -183,10 +183,7 @@ fn beside(outer: Vec<u8>, encoded: &[u8], is_behind: bool, is_inclusive: bool) -
 }
 
 fn between(start: Bytes, end: Option<&Bytes>) -> KeyRange {
-    match end {
-        Some(end) => KeyRange::between(start, end.clone()),
-        None => KeyRange::from(start),
-    }
+    KeyRange::new(start, end.cloned())
 }
 
 /// Merges adjacent ranges in a sorted, disjoint list.

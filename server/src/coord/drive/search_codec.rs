@@ -65,10 +65,7 @@ impl SearchRequest {
     /// Returns the search that the receiver runs.
     pub fn into_local(self) -> LocalSearch {
         let table_epoch = self.table_epoch();
-        let whole = match self.end.clone() {
-            Some(end) => KeyRange::between(self.start.clone(), end),
-            None => KeyRange::from(self.start.clone()),
-        };
+        let whole = KeyRange::new(self.start.clone(), self.end.clone());
         let ranges =
             self.tokens().map(|it| table_epoch.range_of_tokens(&it).within(&whole)).collect();
         LocalSearch { table_epoch, ranges, query: Arc::new(self.query), keys_max: self.keys_max }

@@ -154,10 +154,7 @@ fn joined(mut gaps: Vec<KeyRange>) -> Vec<KeyRange> {
         match joined.last_mut() {
             Some(last) if last.end() == Some(gap.start()) => {
                 let start = last.start().clone();
-                *last = match gap.end() {
-                    Some(end) => KeyRange::between(start, end.clone()),
-                    None => KeyRange::from(start),
-                };
+                *last = KeyRange::new(start, gap.end().cloned());
             }
             _ => joined.push(gap),
         }
@@ -170,10 +167,7 @@ fn halves(range: &KeyRange) -> Option<[KeyRange; 2]> {
     let start = range.start();
     let middle = middle(start, range.end().map(AsRef::as_ref))?;
     let front = KeyRange::between(start.clone(), middle.clone());
-    let back = match range.end() {
-        Some(end) => KeyRange::between(middle, end.clone()),
-        None => KeyRange::from(middle),
-    };
+    let back = KeyRange::new(middle, range.end().cloned());
     Some([front, back])
 }
 
