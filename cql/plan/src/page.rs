@@ -24,6 +24,7 @@ mod group;
 mod guard;
 mod nearest;
 mod output;
+mod partition_limit;
 mod place;
 mod static_row;
 
@@ -39,6 +40,7 @@ use self::group::Groups;
 use self::guard::PageGuard;
 use self::output::Output;
 pub(super) use self::output::Sort;
+use self::partition_limit::PartitionLimit;
 use self::place::{PagePosition, PagingSeal, PagingState};
 pub(super) use self::static_row::StaticRead;
 use self::static_row::StaticRows;
@@ -106,21 +108,6 @@ pub struct PageOp {
     /// The position after which the next page starts.
     last: Option<PagePosition>,
     state: State,
-}
-
-/// Tracks PER PARTITION LIMIT.
-#[derive(Debug, Clone)]
-struct PartitionLimit {
-    limit: usize,
-    /// The number of result rows taken from `partition`, which is `None` before the first row.
-    taken: usize,
-    partition: Option<PartitionPrefix>,
-    /// Whether the limit counts groups. If so, the partition is finished only once an excess group
-    /// is seen (`has_refused`), because only that ends the last allowed group.
-    is_of_groups: bool,
-    has_refused: bool,
-    /// The size of a scan's next round. It shrinks while most rows are skipped.
-    guess: usize,
 }
 
 /// The outcome of processing a stored row.
@@ -203,10 +190,8 @@ impl PageOp {
             page_rows: if is_whole { usize::MAX } else { page_rows },
             round_rows_max: (rows_max as usize).saturating_add(1),
             whole_bytes_max: is_whole.then_some(request.limits.result_bytes_max),
-            of_partition: per_partition.map(|limit| PartitionLimit {
-                is_of_groups: groups.is_some(),
-                ..PartitionLimit::new(limit, page_rows)
-            }),
+            of_partition: per_partition
+                .map(|limit| PartitionLimit::new(limit, page_rows, groups.is_some())),
             statics: StaticRows::new(statics),
             groups,
             ranking,
@@ -609,67 +594,6 @@ impl PageOp {
         self.skip_partition()?;
         self.resume_static(&key);
         Ok(())
-    }
-}
-
-impl PartitionLimit {
-    fn new(limit: usize, page_rows: usize) -> Self {
-        let guess = page_rows.saturating_add(1);
-        let (is_of_groups, has_refused) = (false, false);
-        Self { limit, taken: 0, partition: None, is_of_groups, has_refused, guess }
-    }
-
-    /// Whether the partition has reached its limit.
-    fn is_over(&self) -> bool {
-        self.left() == 0 && (!self.is_of_groups || self.has_refused)
-    }
-
-    /// Counts another group of the partition. Returns `false` if it exceeds the limit.
-    fn admits_group(&mut self) -> bool {
-        self.has_refused = self.left() == 0;
-        self.taken += usize::from(!self.has_refused);
-        !self.has_refused
-    }
-
-    fn left(&self) -> usize {
-        self.limit.saturating_sub(self.taken)
-    }
-
-    /// Resets the count if the row starts a new partition.
-    fn enter(&mut self, key: &Bytes) -> Result<(), PlanError> {
-        if self.partition.as_ref().is_some_and(|own| key.starts_with(own.as_bytes())) {
-            return Ok(());
-        }
-        // The key of a static row does not start with the prefix of its partition.
-        let partition = Some(row_key(key.clone())?.partition());
-        if self.partition != partition {
-            (self.partition, self.taken, self.has_refused) = (partition, 0, false);
-        }
-        Ok(())
-    }
-
-    /// Returns the number of result rows taken from the partition of `key`.
-    fn taken_of(&self, key: &[u8]) -> usize {
-        let is_same = |partition: &PartitionPrefix| key.starts_with(partition.as_bytes());
-        if self.partition.as_ref().is_some_and(is_same) { self.taken } else { 0 }
-    }
-
-    /// Restores the count for the partition of `key`. Between partitions, `key` may not be a valid
-    /// row key.
-    fn resume(&mut self, key: &Bytes, taken: usize) {
-        if let Ok(key) = RowKey::read(key.clone()) {
-            self.partition = Some(key.partition());
-            self.taken = taken;
-        }
-    }
-
-    /// Adjusts the round size after a round that read `rows` live rows and returned `shown`.
-    fn learn(&mut self, rows: usize, shown: usize, rows_max: usize) {
-        self.guess = if shown.saturating_mul(2) < rows {
-            shown.saturating_mul(2).max(self.limit.saturating_add(1)).min(self.guess)
-        } else {
-            self.guess.saturating_mul(2).min(rows_max)
-        };
     }
 }
 
