@@ -75,6 +75,7 @@ mod lock;
 mod login;
 mod pace;
 mod policies;
+mod proposer;
 mod request;
 pub mod resolve;
 mod retry;

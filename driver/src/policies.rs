@@ -39,6 +39,10 @@ impl Policies {
         balanced.fold(profile, ExecutionProfileBuilder::load_balancing_policy)
     }
 
+    pub(crate) fn has_load_balancing(&self) -> bool {
+        self.load_balancing.is_some()
+    }
+
     /// Returns the probe that bounds TLS handshakes to `limit`, if the session uses `rustls`.
     #[cfg(feature = "tls")]
     pub(crate) fn probe(&self, limit: std::time::Duration) -> Option<Probe> {
@@ -134,7 +138,8 @@ impl Builder {
         self
     }
 
-    /// Sets the load-balancing policy. The default prefers the replicas of the key.
+    /// Sets the load-balancing policy. The default prefers the replicas of the key, and sends a
+    /// prepared conditional statement to the replica that proposes it.
     ///
     /// ```
     /// use starling_driver::scylla::policies::load_balancing::DefaultPolicy;

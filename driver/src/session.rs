@@ -24,6 +24,7 @@ use types::Consistency;
 pub use self::builder::Builder;
 use crate::home::{self, Home};
 use crate::login::Login;
+use crate::proposer::ProposerFirst;
 use crate::request::{What, serial, theirs};
 use crate::retry::Retry;
 use crate::stream::decode_page;
@@ -52,6 +53,8 @@ pub struct Session {
     theirs: Theirs,
     /// The sticky coordinator policy, if enabled.
     home: Option<Arc<Home>>,
+    /// The policy for conditional statements, unless the application has chosen the coordinators.
+    to_proposer: Option<Arc<ProposerFirst>>,
     login: Option<Arc<Login>>,
     /// The protocol code of the default consistency level.
     level: AtomicU16,
@@ -138,6 +141,9 @@ impl Session {
                 statement.set_history_listener(Arc::<AttemptLog>::clone(&asked));
                 if request.is_conditional {
                     statement.set_retry_policy(Some(Arc::new(Retry)));
+                    if let Some(policy) = self.to_proposer.clone() {
+                        statement.set_load_balancing_policy(Some(policy));
+                    }
                 }
                 Planned::Prepared(statement, values)
             }

@@ -144,6 +144,7 @@ impl Builder {
     /// ```
     pub async fn connect(self) -> Result<Session, ConnectError> {
         let home = self.stays.then(|| Arc::new(Home::default()));
+        let to_proposer = (!self.stays && !self.policies.has_load_balancing()).then(Arc::default);
         let profile = ExecutionProfile::builder().request_timeout(Some(self.request_limit));
         let mut profile = self.policies.of_requests(profile.consistency(theirs(self.level)));
         if let Some(home) = &home {
@@ -192,7 +193,14 @@ impl Builder {
             home.begin_at(contact, &session.get_cluster_state());
         }
         let level = AtomicU16::new(self.level.code());
-        Ok(Session { theirs: session, home, login, level, remembered: StatementCache::default() })
+        Ok(Session {
+            theirs: session,
+            home,
+            to_proposer,
+            login,
+            level,
+            remembered: StatementCache::default(),
+        })
     }
 }
 

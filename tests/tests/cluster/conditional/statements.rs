@@ -7,9 +7,9 @@ use driver::{ExecuteError, ReadError, Request, Session, Value};
 use futures::future::try_join_all;
 use serde_json::json;
 use starling_tests::python::{self, Python};
-use starling_tests::{Cluster, Consistency, place};
+use starling_tests::{Cluster, Consistency, admin, place};
 
-use super::{MODES, session_with, start};
+use super::{MODES, proposer, session_with, start};
 use crate::shell::succeed;
 
 const USERS: &str = "users (k int PRIMARY KEY, name text, age int)";
@@ -57,6 +57,19 @@ async fn every_coordinator_executes_conditions_on_every_kind_of_table() -> Resul
     let delete = sessions[0].prepare("DELETE FROM lww.users WHERE k = 0 IF EXISTS").await?;
     let in_bulk = sessions[0].execute_rows(&delete, vec![Vec::new()]).await;
     ensure!(matches!(in_bulk, Err(ExecuteError::Unsent { .. })), "{in_bulk:?}");
+    cluster.finish()
+}
+
+#[tokio::test]
+async fn the_driver_sends_a_prepared_condition_to_the_proposer() -> Result<()> {
+    let cluster = start(Cluster::builder("conditional-routing").nodes(3), &["lww"], &[USERS])?;
+    let session = Session::builder().contact(cluster.addresses()[0].to_string()).connect().await?;
+    let update = session.prepare("UPDATE lww.users SET age = 1 WHERE k = ? IF name = null").await?;
+    for _ in 0..20 {
+        ensure!(session.execute(update.bind_values((7,))?).await?.applied()?);
+    }
+    let proposer = cluster.addresses()[proposer(&cluster)?];
+    assert_eq!(admin::counter(proposer, "starling_conditional_applied_total")?, 20);
     cluster.finish()
 }
 
