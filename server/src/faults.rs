@@ -179,6 +179,8 @@ planted_bugs! {
     CompleteWithoutTerm = "complete_without_term",
     /// A conditional write is stamped with the clock, even if it has read later cells.
     StampByClock = "stamp_by_clock",
+    /// An acceptor does not add a proposal to the state that it keeps in memory.
+    KeepStaleVotes = "keep_stale_votes",
     /// Only one replica searches its index, whatever the level.
     SearchOneReplica = "search_one_replica",
     /// The rows that an index finds are read from only one replica.

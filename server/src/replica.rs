@@ -90,7 +90,7 @@ use tokio::sync::watch;
 use self::dead_cells::RecentPurges;
 use self::expiry::ExpiringTables;
 use self::partition_cache::PartitionCache;
-use self::votes::CurrentTerms;
+use self::votes::GroupCache;
 use crate::faults::Faults;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
@@ -108,7 +108,7 @@ pub struct Replica {
     garbage: Garbage,
     expiring: ExpiringTables,
     recent_purges: RecentPurges,
-    current_terms: CurrentTerms,
+    group_cache: GroupCache,
     /// The rows per commit of bulk work. If `None`, the number is derived from the fsync latency.
     piece_rows: Option<usize>,
     /// Without a pool, all reads block their caller.
@@ -181,7 +181,7 @@ impl Replica {
             garbage: Garbage::default(),
             expiring: ExpiringTables::default(),
             recent_purges: RecentPurges::default(),
-            current_terms: CurrentTerms::default(),
+            group_cache: GroupCache::default(),
             piece_rows: None,
             disk_pool: None,
             partitions: None,

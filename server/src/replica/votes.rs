@@ -10,9 +10,10 @@
 //! Invariant: a proposal is stored outside the rows until it is chosen. No vote is reported before
 //! its fsync.
 
-use std::collections::BTreeMap;
+mod cache;
+
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use ring::StoreId;
@@ -21,6 +22,7 @@ use schema::{KeyRange, Order, TableEpoch};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 
+pub(super) use self::cache::GroupCache;
 use super::faults::Rule;
 use super::{Apply, Replica, WriteFailure};
 use crate::faults::Fault;
@@ -94,19 +96,8 @@ pub enum VoteFailure {
     Write(WriteFailure),
 }
 
-/// The promised ballot of each group that has voted since the start, and whether its term is
-/// established. Each statement checks that, so it is kept in memory.
-///
-/// Invariant: a higher ballot is noted before its batch is visible, and a term is noted as
-/// established only after its fsync.
-#[derive(Debug, Clone, Default)]
-pub(super) struct CurrentTerms(Arc<Mutex<BTreeMap<GroupId, (Ballot, bool)>>>);
-
-impl CurrentTerms {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, (Ballot, bool)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
+/// The state after a vote.
+type VoteOutcome = Result<Arc<GroupState>, VoteFailure>;
 
 impl GroupId {
     /// Names the group of a ring partition of a table epoch.
@@ -147,7 +138,7 @@ impl Replica {
         group: GroupId,
         vote: Vote,
         is_current: impl FnOnce(StoreId) -> bool + Send + 'static,
-    ) -> Result<GroupState, VoteFailure> {
+    ) -> VoteOutcome {
         let apply = match &vote {
             Vote::Accept { proposal, .. } => {
                 let rows = RowList::read(proposal.value.rows.clone()).ok_or(WriteFailure::Damaged);
@@ -157,20 +148,19 @@ impl Replica {
         };
         let replaces_damage = self.has_lost_data();
         let (sender, receiver) = oneshot::channel();
-        let terms = self.current_terms.clone();
+        let cache = self.group_cache.clone();
         let voting =
-            Voting { group, terms: terms.clone(), vote, apply, is_current, replaces_damage };
+            Voting { group, cache: cache.clone(), vote, apply, is_current, replaces_damage };
         let is_early = self.faults.on(Fault::AcceptBeforeFsync);
         self.commits
-            .submit_with_callback(voting, Voted { group, terms, sender: Some(sender), is_early });
+            .submit_with_callback(voting, Voted { group, cache, sender: Some(sender), is_early });
         receiver.await.unwrap_or(Err(VoteFailure::Write(WriteFailure::Store)))
     }
 
     /// Returns the ballot of a group's established term, if no higher one was promised. It may also
     /// return `None` for a term that is current.
     pub fn current_term(&self, group: GroupId) -> Option<Ballot> {
-        let (ballot, is_established) = *self.current_terms.lock().get(&group)?;
-        is_established.then_some(ballot)
+        self.group_cache.current_term(group)
     }
 
     /// Reads the committed state of a group. Returns `None` if it is unreadable.
@@ -204,7 +194,7 @@ impl Replica {
     /// Lists the groups that have a record, including those of the votes that are queued now.
     /// Returns `None` if the store fails.
     pub async fn groups(&self) -> Option<Vec<GroupId>> {
-        self.commits.commit(Forget { groups: Vec::new(), is_obsolete: |_| false }).await.ok()?;
+        self.forget_groups(Vec::new(), |_| false).await.ok()?;
         let mut groups = Vec::new();
         self.visit_groups(|group, _| groups.push(group)).ok()?;
         Some(groups)
@@ -219,18 +209,13 @@ impl Replica {
         groups: Vec<GroupId>,
         is_obsolete: impl Fn(GroupId) -> bool + Send + 'static,
     ) -> Result<(), CommitError> {
-        let forgotten = self.commits.commit(Forget { groups: groups.clone(), is_obsolete }).await;
-        let mut terms = self.current_terms.lock();
-        for group in &groups {
-            terms.remove(group);
-        }
-        forgotten
+        self.commits.commit(Forget { groups, cache: self.group_cache.clone(), is_obsolete }).await
     }
 }
 
 struct Voting<F> {
     group: GroupId,
-    terms: CurrentTerms,
+    cache: GroupCache,
     vote: Vote,
     /// The rows of a proposal.
     apply: Option<Apply<Rule>>,
@@ -241,7 +226,7 @@ struct Voting<F> {
 }
 
 impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
-    type Answer = Result<GroupState, VoteFailure>;
+    type Answer = VoteOutcome;
 
     fn size(&self) -> usize {
         RECORD_BYTES + self.apply.as_ref().map_or(0, |apply| 2 * apply.size())
@@ -260,11 +245,13 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
         if !(self.is_current)(view.store()) {
             return Err(VoteFailure::Outdated);
         }
-        let key = self.group.key();
-        let stored = view.get(Family::Local, &key).ok();
-        let state = stored.as_ref().and_then(|stored| decode(stored.as_deref()));
-        let state = state.or_else(|| self.replaces_damage.then(GroupState::default));
-        let mut state = state.ok_or(VoteFailure::Write(WriteFailure::Damaged))?;
+        let read = || decode(view.get(Family::Local, &self.group.key()).ok()?.as_deref());
+        let stored = self.cache.state(self.group).or_else(|| read().map(Arc::new));
+        let mut state = match stored.as_deref() {
+            Some(stored) => stored.clone(),
+            None if self.replaces_damage => GroupState::default(),
+            None => return Err(VoteFailure::Write(WriteFailure::Damaged)),
+        };
         let cancels = !view.faults.on(Fault::KeepOldProposals);
         match self.vote {
             Vote::Prepare(ballot) => state.prepare(ballot)?,
@@ -278,14 +265,14 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
                 }
             }
         }
-        if let Some(promised) = state.promised() {
-            let mut terms = self.terms.lock();
-            let known = terms.entry(self.group).or_insert((promised, false));
-            *known = (promised, *known == (promised, true));
-        }
-        let record = encode(&state);
-        if state.promised().is_some() && stored.flatten().is_none_or(|stored| stored != record) {
-            view.put(Family::Local, key, record);
+        let state = Arc::new(state);
+        if state.promised().is_some() {
+            if state.proposals().is_empty() || !view.faults.on(Fault::KeepStaleVotes) {
+                self.cache.note_pending(self.group, &state);
+            }
+            if stored.as_ref() != Some(&state) {
+                view.put(Family::Local, self.group.key(), encode(&state));
+            }
         }
         Ok(state)
     }
@@ -294,23 +281,24 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
 /// Reports the outcome of a vote.
 struct Voted {
     group: GroupId,
-    terms: CurrentTerms,
-    sender: Option<oneshot::Sender<Result<GroupState, VoteFailure>>>,
+    cache: GroupCache,
+    sender: Option<oneshot::Sender<VoteOutcome>>,
     /// Fault injection: reports before the fsync.
     is_early: bool,
 }
 
-impl Listener<Result<GroupState, VoteFailure>> for Voted {
-    fn on_made(&mut self, answer: &Result<GroupState, VoteFailure>) -> bool {
+impl Listener<VoteOutcome> for Voted {
+    fn on_made(&mut self, answer: &VoteOutcome) -> bool {
         let sender = self.sender.take_if(|_| self.is_early);
         sender.is_some_and(|sender| sender.send(answer.clone()).is_ok())
     }
 
-    fn on_ended(self, outcome: Result<Result<GroupState, VoteFailure>, CommitError>) {
-        if let Ok(Ok(state)) = &outcome
-            && let Some((ballot, is_established)) = self.terms.lock().get_mut(&self.group)
-        {
-            *is_established |= state.established() == Some(*ballot);
+    fn on_ended(self, outcome: Result<VoteOutcome, CommitError>) {
+        match &outcome {
+            Ok(Ok(state)) => self.cache.note_synced(self.group, state),
+            Ok(Err(_)) => {}
+            // The disk may lack the cached state.
+            Err(_) => self.cache.forget(self.group),
         }
         if let Some(sender) = self.sender {
             // The proposer may have stopped waiting.
@@ -321,6 +309,7 @@ impl Listener<Result<GroupState, VoteFailure>> for Voted {
 
 struct Forget<F> {
     groups: Vec<GroupId>,
+    cache: GroupCache,
     is_obsolete: F,
 }
 
@@ -337,6 +326,7 @@ impl<F: Fn(GroupId) -> bool + Send + 'static> Mutation for Forget<F> {
 
     fn run(self, view: &mut View<'_>) {
         for group in self.groups.into_iter().filter(|group| (self.is_obsolete)(*group)) {
+            self.cache.forget(group);
             view.delete(Family::Local, group.key());
         }
     }

@@ -82,7 +82,7 @@ impl Serial {
             (Arc::clone(&self.coordinator.cluster), group.id, group.membership);
         let is_current = move |store| as_member(&cluster, id, membership, store).is_some();
         let state = self.coordinator.replica.vote(id, vote, is_current).await?;
-        Ok(reply.unwrap_or(Reply::Promise(state)))
+        Ok(reply.unwrap_or_else(|| Reply::Promise(Arc::unwrap_or_clone(state))))
     }
 
     /// Reads the rows first and checks the ballot afterwards. The rows then contain nothing from a

@@ -10,15 +10,15 @@ use super::*;
 use crate::faults::Faults;
 use crate::replica::StandInQuota;
 use crate::store::commit::{QueueLimits, queue};
-use crate::store::memory::MemoryDisk;
+use crate::store::memory::{MemoryDisk, Room};
 use crate::store::open_in_memory;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 const GROUP: GroupId = GroupId { table: 1, table_epoch: 2, partition: 3 };
 
 #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
-fn replica() -> Replica {
-    let opened = open_in_memory(&MemoryDisk::new(), &mut || 7).unwrap();
+fn replica(disk: &MemoryDisk) -> Replica {
+    let opened = open_in_memory(disk, &mut || 7).unwrap();
     let engine = Arc::clone(&opened.engine);
     let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     tokio::spawn(commit_loop.run());
@@ -44,7 +44,7 @@ fn accept(counter: u64, commits: bool) -> Vote {
 
 #[tokio::test]
 async fn a_proposal_reaches_the_row_only_with_a_vote_that_chooses_it() {
-    let replica = replica();
+    let replica = replica(&MemoryDisk::new());
     let has_row = || replica.reader().fetch(Conflict::Lww, &key()).unwrap().is_some();
     replica.vote(GROUP, accept(2, false), |_| true).await.unwrap();
     let rejected = replica.vote(GROUP, accept(1, true), |_| true).await;
@@ -57,7 +57,7 @@ async fn a_proposal_reaches_the_row_only_with_a_vote_that_chooses_it() {
 
 #[tokio::test]
 async fn only_an_old_proposal_delays_purges_and_an_obsolete_group_leaves_no_record() {
-    let replica = replica();
+    let replica = replica(&MemoryDisk::new());
     replica.vote(GROUP, accept(1, false), |_| true).await.unwrap();
     assert!(!replica.has_old_proposal(GROUP, PURGE_DELAY_AGE_US - 1));
     assert!(replica.has_old_proposal(GROUP, PURGE_DELAY_AGE_US));
@@ -71,7 +71,7 @@ async fn only_an_old_proposal_delays_purges_and_an_obsolete_group_leaves_no_reco
 
 #[tokio::test]
 async fn a_term_is_current_until_a_higher_promise_or_the_end_of_its_group() {
-    let replica = replica();
+    let replica = replica(&MemoryDisk::new());
     for counter in [1, 2] {
         replica.vote(GROUP, Vote::Prepare(ballot(counter)), |_| true).await.unwrap();
         assert_eq!(replica.current_term(GROUP), None);
@@ -80,6 +80,19 @@ async fn a_term_is_current_until_a_higher_promise_or_the_end_of_its_group() {
     }
     replica.forget_groups(vec![GROUP], |_| true).await.unwrap();
     assert_eq!(replica.current_term(GROUP), None);
+}
+
+#[tokio::test]
+async fn a_vote_that_the_disk_has_refused_is_not_remembered() {
+    let disk = MemoryDisk::new();
+    let replica = replica(&disk);
+    disk.set_room(Room::None);
+    let refused = replica.vote(GROUP, Vote::Establish(ballot(1)), |_| true).await;
+    assert_eq!(refused, Err(VoteFailure::Write(WriteFailure::NoSpace)));
+    assert_eq!(replica.current_term(GROUP), None);
+    disk.set_room(Room::Ample);
+    replica.vote(GROUP, Vote::Establish(ballot(1)), |_| true).await.unwrap();
+    assert_eq!(replica.group_state(GROUP).unwrap().established(), Some(ballot(1)));
 }
 
 #[test]
