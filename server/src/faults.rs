@@ -181,6 +181,8 @@ planted_bugs! {
     StampByClock = "stamp_by_clock",
     /// An acceptor does not add a proposal to the state that it keeps in memory.
     KeepStaleVotes = "keep_stale_votes",
+    /// An acceptor treats a damaged Paxos record as empty.
+    ForgetDamagedVotes = "forget_damaged_votes",
     /// Only one replica searches its index, whatever the level.
     SearchOneReplica = "search_one_replica",
     /// The rows that an index finds are read from only one replica.

@@ -253,6 +253,14 @@ impl Replica {
         self.fence.as_ref().is_some_and(|fence| !fence.is_exchanged())
     }
 
+    /// Replaces the store id with `fresh`, so that the store recovers as after a loss.
+    ///
+    /// # Errors
+    /// The new id cannot be stored.
+    pub async fn renew_store(&self, fresh: ring::StoreId) -> Result<(), WriteFailure> {
+        Ok(self.commits.renew(fresh).await.map(drop)?)
+    }
+
     /// The storage engine.
     pub fn engine(&self) -> &Arc<dyn Engine> {
         &self.engine

@@ -146,7 +146,7 @@ impl Replica {
             }
             _ => None,
         };
-        let replaces_damage = self.has_lost_data();
+        let replaces_damage = self.has_lost_data() || self.faults.on(Fault::ForgetDamagedVotes);
         let (sender, receiver) = oneshot::channel();
         let cache = self.group_cache.clone();
         let voting =

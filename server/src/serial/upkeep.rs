@@ -5,6 +5,7 @@
 //! | a committed proposal | by the term's next proposal, or within a second |
 //! | the proposal of a term that has ended | by the next term, which starts within ten seconds |
 //! | the ballots and the term of a group | when its table epoch ends, or this node leaves it |
+//! | a damaged record | by the recovery of the store, which starts within five seconds |
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use futures::{StreamExt, stream};
+use ring::StoreId;
 use ring::serial::Ballot;
 use tokio::time::sleep;
 use types::Consistency;
@@ -63,17 +65,18 @@ impl Serial {
     async fn scan(&self) -> BTreeSet<ProposalId> {
         let (cluster, replica) = (Arc::clone(&self.coordinator.cluster), &self.coordinator.replica);
         let (mut proposals, mut obsolete) = (BTreeSet::new(), Vec::new());
+        let (was_fenced, mut damaged) = (replica.is_fenced(), None);
         self.terms.retain(|id| !is_obsolete(&cluster, id));
         let scanned = replica.visit_groups(|id, state| match state {
             _ if is_obsolete(&cluster, id) => obsolete.push(id),
             Some(state) => {
                 proposals.extend(state.proposals().iter().map(|it| (id, it.ballot, it.sequence)));
             }
-            None => tracing::error!(
-                group = ?id,
-                "a Paxos record is damaged and casts no votes: rebuild this node's data directory"
-            ),
+            None => damaged = Some(id),
         });
+        if let Some(group) = damaged.filter(|_| !was_fenced) {
+            self.recover_store(group).await;
+        }
         if let Err(error) = scanned {
             tracing::warn!(%error, "could not read the Paxos records, will retry");
         }
@@ -85,6 +88,16 @@ impl Serial {
             tracing::debug!(%error, "could not delete obsolete Paxos records, will retry");
         }
         proposals
+    }
+
+    /// A damaged record has lost its promises. The store therefore takes a new id, and votes again
+    /// only after the other replicas have established new terms. These terms replace the record.
+    async fn recover_store(&self, group: GroupId) {
+        tracing::warn!(?group, "a Paxos record is damaged: recovering from the other replicas");
+        let fresh = StoreId(self.coordinator.random.next_u128());
+        if let Err(error) = self.coordinator.replica.renew_store(fresh).await {
+            tracing::warn!(?error, "could not start the recovery, will retry");
+        }
     }
 
     async fn recover_abandoned(self: &Arc<Self>, groups: BTreeSet<GroupId>) {

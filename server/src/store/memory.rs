@@ -186,6 +186,13 @@ impl MemoryDisk {
         state.synced[family.index()].remove(key);
     }
 
+    /// Replaces a value without the open engine noticing, like [`Self::lose`].
+    pub fn overwrite(&self, family: Family, key: &Bytes, value: &Bytes) {
+        let mut state = self.write();
+        state.visible[family.index()].insert(key.clone(), value.clone());
+        state.synced[family.index()].insert(key.clone(), value.clone());
+    }
+
     /// Truncates the WAL to where it ended when `earlier` was copied, although more had been
     /// synced. The next open reports [`Recovery::Damaged`].
     pub fn lose_since(&self, earlier: &Self) {

@@ -39,6 +39,8 @@ pub(crate) enum ConditionalScenario {
     AbandonedProposal,
     /// The same, but a replica that has promised the other term loses the end of its WAL.
     ForgottenPromise,
+    /// The same, but that replica's Paxos records are damaged.
+    DamagedPromise,
     /// One replica commits a proposal, and is cut off before the proposer learns that.
     UnreportedCommit,
     /// The same, but the ring partition then moves away from the proposer.
@@ -54,9 +56,10 @@ pub(crate) enum ConditionalScenario {
 }
 
 impl ConditionalScenario {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::AbandonedProposal,
         Self::ForgottenPromise,
+        Self::DamagedPromise,
         Self::UnreportedCommit,
         Self::MovedProposal,
         Self::LostAcceptance,
@@ -88,6 +91,7 @@ impl ConditionalScenario {
         match self {
             Self::AbandonedProposal => abandoned_proposal::run(script).await,
             Self::ForgottenPromise => abandoned_proposal::run_with_rollback(script).await,
+            Self::DamagedPromise => abandoned_proposal::run_with_damage(script).await,
             Self::UnreportedCommit => unreported_commit::run(script).await,
             Self::MovedProposal => unreported_commit::run_with_move(script).await,
             Self::LostAcceptance => lost_acceptance::run(script).await,

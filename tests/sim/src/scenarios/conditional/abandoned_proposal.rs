@@ -3,17 +3,24 @@
 //! ```text
 //! 1. A stores proposals, and is cut off before it sends them. Its clock is ahead.
 //! 2. B establishes a term with C, reads the keys and writes some of them.
-//! 3. In one variant, C loses the end of its WAL, which holds all records of B's term.
+//! 3. In one variant, C loses the end of its WAL, which holds all records of B's term. In
+//!    another, these records are damaged.
 //! 4. A reaches all nodes but B, and starts a term. It must not recover its old proposals.
 //! ```
 
 use std::time::Duration;
+
+use bytes::Bytes;
+use server::store::engine::Family;
 
 use super::{ALL, CLOCK_AHEAD_US, Script, reset_connections};
 use crate::scenarios::STEP_MAX;
 
 /// The time for a new store to register and to fetch its rows.
 const REFILLED_AFTER: Duration = Duration::from_millis(1_500);
+
+/// The time in which a node must find and replace its damaged Paxos records.
+const REPLACED_WITHIN: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
     supersede_proposals(script).await?;
@@ -22,12 +29,34 @@ pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
 }
 
 pub(super) async fn run_with_rollback(script: &mut Script<'_>) -> Option<()> {
-    let (testbed, [a, b, c]) = (script.testbed, script.replicas);
-    let (host, earlier) = (testbed.host(c), testbed.host(c).disk().copy());
+    let host = script.testbed.host(script.replicas[2]);
+    let earlier = host.disk().copy();
     supersede_proposals(script).await?;
-    let starts = host.starts();
     host.request_rollback(earlier);
-    testbed.until_at_most(STEP_MAX, || host.starts() > starts).await?;
+    rejoin_after_restart(script).await
+}
+
+pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Option<()> {
+    let (testbed, c) = (script.testbed, script.replicas[2]);
+    let (disk, damage) = (testbed.host(c).disk(), Bytes::from("damage"));
+    supersede_proposals(script).await?;
+    for key in disk.content(Family::Local).keys().filter(|key| key.starts_with(b"serial/")) {
+        disk.overwrite(Family::Local, key, &damage);
+    }
+    testbed.host(c).request_power_cut();
+    rejoin_after_restart(script).await?;
+    let is_replaced = || disk.content(Family::Local).values().all(|value| *value != damage);
+    if testbed.until_at_most(REPLACED_WITHIN, is_replaced).await.is_none() {
+        testbed.ledger.is_wrong(format!("node {c} keeps a damaged Paxos record"));
+    }
+    script.read_and_write_some(c).await
+}
+
+/// Waits for the requested restart of C, and lets A return.
+async fn rejoin_after_restart(script: &mut Script<'_>) -> Option<()> {
+    let (testbed, [a, b, c]) = (script.testbed, script.replicas);
+    let starts = testbed.host(c).starts();
+    testbed.until_at_most(STEP_MAX, || testbed.host(c).starts() > starts).await?;
     rejoin(script);
     testbed.pause(REFILLED_AFTER).await;
     // C may need both other replicas to lift its fence, and one of them may run that term.
