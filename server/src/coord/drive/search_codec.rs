@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ring::Token;
-use schema::{KeyRange, TableEpoch};
+use schema::{KeyRange, TERM_VERSION, TableEpoch};
 use serde::{Deserialize, Serialize};
 
 use crate::coord::scan::Piece;
@@ -22,6 +22,8 @@ pub struct SearchRequest {
     start: Bytes,
     end: Option<Bytes>,
     query: SearchQuery,
+    /// The [`TERM_VERSION`] by which the coordinator has encoded the query.
+    term_version: u32,
     keys_max: u32,
     /// Whether the receiver is searched as a stand-in.
     pub as_stand_in: bool,
@@ -47,6 +49,7 @@ impl SearchRequest {
                 .unwrap_or_default(),
             end: pieces.last().and_then(|last| last.range.end().cloned()),
             query: query.clone(),
+            term_version: TERM_VERSION,
             keys_max,
             as_stand_in,
         }
@@ -60,6 +63,12 @@ impl SearchRequest {
     /// The token range of each piece.
     pub fn tokens(&self) -> impl Iterator<Item = RangeInclusive<Token>> {
         self.tokens.iter().map(|(first, last)| Token::new(*first)..=Token::new(*last))
+    }
+
+    /// Whether this node's entries use the query's encoding of terms. During a rolling upgrade they
+    /// may not, and the rows must then be scanned.
+    pub fn is_compatible(&self) -> bool {
+        self.term_version == TERM_VERSION || matches!(self.query, SearchQuery::Nearest(_))
     }
 
     /// Returns the search that the receiver runs.
@@ -92,7 +101,10 @@ mod tests {
             6,
             true,
         );
-        let golden = b"\x03\x04\x01\x02\x04\x01a\x01\x01b\0\x05\x01\x01t\x01\x02t\0\x06\x01";
+        assert!(request.is_compatible());
+        let request = SearchRequest { term_version: 9, ..request };
+        assert!(!request.is_compatible());
+        let golden = b"\x03\x04\x01\x02\x04\x01a\x01\x01b\0\x05\x01\x01t\x01\x02t\0\x09\x06\x01";
         assert_eq!(postcard::to_stdvec(&request).unwrap(), golden);
         let nearest = NearestSearch { index: IndexId(5), query: vec![1.0], limit: 7 };
         let encoded = postcard::to_stdvec(&SearchQuery::Nearest(nearest)).unwrap();

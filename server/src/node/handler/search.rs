@@ -21,8 +21,12 @@ impl PeerHandler {
         for tokens in request.tokens() {
             self.table(request.table_epoch(), &tokens, request.as_stand_in)?;
         }
-        let found = timeout(wait, self.replica.search(request.into_local())).await;
-        let found = found.map_err(|_| Refusal::Overloaded)?.map_err(|_| Refusal::StoreFailed)?;
+        let found = if request.is_compatible() {
+            let found = timeout(wait, self.replica.search(request.into_local())).await;
+            found.map_err(|_| Refusal::Overloaded)?.map_err(|_| Refusal::StoreFailed)?
+        } else {
+            None
+        };
         let body = postcard::to_stdvec(&found).expect("serializing to memory cannot fail");
         Ok((PeerAnswer::Candidates, Body::from_iter([body.into()])))
     }
