@@ -408,6 +408,10 @@ pub struct GuardrailConfig {
     pub columns_warn: u32,
     /// The maximum number of columns in a table.
     pub columns_max: u32,
+    /// The warning threshold for `indexes_max`.
+    pub indexes_warn: u32,
+    /// The maximum number of secondary indexes of a table.
+    pub indexes_max: u32,
     /// The warning threshold for `collection_items_max`.
     pub collection_items_warn: u32,
     /// The maximum number of elements that one statement may write to a collection.
@@ -453,6 +457,8 @@ impl Default for GuardrailConfig {
             tables_max: 0,
             columns_warn: 200,
             columns_max: 0,
+            indexes_warn: 5,
+            indexes_max: 0,
             collection_items_warn: 10_000,
             collection_items_max: 0,
             collection_bytes_warn: ByteSize::mib(1),

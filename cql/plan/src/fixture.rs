@@ -167,6 +167,7 @@ fn guardrails() -> Guardrails {
     Guardrails {
         tables: off("tables"),
         columns: off("columns"),
+        indexes: off("indexes"),
         collection_items: off("collection_items"),
         collection_bytes: off("collection_bytes"),
         partition_key_bytes: off("partition_key_bytes"),

@@ -3,7 +3,7 @@
 //! Invariant: guardrails inspect only data that the request already has, and cause no extra reads.
 //! A CQL partition or a collection is therefore measured only as far as one request touches it.
 
-use schema::{Alteration, MetadataChange, RowKey, Snapshot, Table};
+use schema::{Alteration, IndexSpec, MetadataChange, RowKey, Snapshot, Table};
 
 use super::error::PlanError;
 
@@ -28,6 +28,8 @@ pub struct Guardrails {
     pub tables: Guardrail,
     /// Columns in a table.
     pub columns: Guardrail,
+    /// Secondary indexes of a table.
+    pub indexes: Guardrail,
     /// Elements that a statement writes into a collection.
     pub collection_items: Guardrail,
     /// Bytes that a statement writes into a collection.
@@ -113,7 +115,7 @@ impl Warnings {
 }
 
 impl Guardrails {
-    /// Checks the table and column counts that result from a schema change.
+    /// Checks the table, column and index counts that result from a schema change.
     pub(super) fn check_schema(
         &self,
         change: &MetadataChange,
@@ -134,10 +136,29 @@ impl Guardrails {
                 let Some(added) = added(alteration, table) else { return Ok(()) };
                 (keyspace, name, table.columns.len() + added)
             }
+            MetadataChange::CreateIndex { spec, .. } => {
+                return self.check_index(spec, snapshot, warnings);
+            }
             _ => return Ok(()),
         };
         let what = || format!("table {keyspace}.{table} has {columns} columns");
         self.columns.check(columns, warnings, what)
+    }
+
+    fn check_index(
+        &self,
+        spec: &IndexSpec,
+        snapshot: &Snapshot,
+        warnings: &mut Warnings,
+    ) -> Result<(), PlanError> {
+        let Some(table) = snapshot.table(&spec.keyspace, &spec.table) else { return Ok(()) };
+        // Applications repeat CREATE INDEX IF NOT EXISTS at each start.
+        if spec.existing_in(table).is_some() {
+            return Ok(());
+        }
+        let count = table.indexes.len() + 1;
+        let what = || format!("table {} has {count} indexes", table.full_name());
+        self.indexes.check(count, warnings, what)
     }
 
     /// Checks the number of rows that a statement writes and the size of their partition keys.

@@ -13,6 +13,9 @@ use super::project::ValueSource;
 /// The maximum number of searches that the server chooses from.
 const SEARCHES_MAX: usize = 4;
 
+/// A longer IN list is not searched, because each round sends it to every replica.
+const TERMS_MAX: usize = 10_000;
+
 /// How many rows a predicate is expected to match. The first class matches the fewest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Selectivity {
@@ -24,7 +27,10 @@ enum Selectivity {
 /// Returns the searches for the most selective class of indexed predicates, in statement order.
 /// `is_scan` is false if the statement restricts the partition key.
 pub(super) fn searches(table: &Table, filter: &Filter, is_scan: bool) -> Vec<IndexSearch> {
-    let helps = |test: &&RowTest| is_scan || helps_in_partition(table, test);
+    let helps = |test: &&RowTest| {
+        let is_long = matches!(&test.passes, Predicate::Among(it) if it.len() > TERMS_MAX);
+        !is_long && (is_scan || helps_in_partition(table, test))
+    };
     let indexed = filter.tests().iter().filter(|test| test.index.is_some());
     let indexed: Vec<_> = indexed.filter(helps).collect();
     let best = indexed.iter().map(|test| selectivity(&test.passes)).min();

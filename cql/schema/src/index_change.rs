@@ -47,6 +47,14 @@ pub struct IndexSpec {
     pub options: BTreeMap<String, String>,
 }
 
+impl IndexSpec {
+    /// Returns the index of `table` that has this column, target and class. There is at most one.
+    pub fn existing_in<'t>(&self, table: &'t Table) -> Option<&'t Index> {
+        let wanted = (table.column(&self.column)?.id, self.target, self.class);
+        table.indexes.iter().find(|it| (it.column, it.target, it.class) == wanted)
+    }
+}
+
 impl Keyspace {
     /// Looks up an index by name, and returns it with its table.
     pub fn index(&self, name: &str) -> Option<(&Table, &Index)> {
@@ -140,9 +148,7 @@ pub(super) fn create(
         None => keyspace.default_index_name(&spec.table, &spec.column),
     };
     let index = define(table, spec, IndexId(schema.next_index), name)?;
-    let is_rival =
-        |it: &&Index| (it.column, it.target, it.class) == (index.column, index.target, index.class);
-    if let Some(rival) = table.indexes.iter().find(is_rival) {
+    if let Some(rival) = spec.existing_in(table) {
         let existing = rival.name.clone();
         return if rival.behaves_like(&index) {
             unless_tolerated(ChangeError::DuplicateIndex { index: index.name, existing })

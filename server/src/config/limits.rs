@@ -47,6 +47,7 @@ impl GuardrailConfig {
         Guardrails {
             tables: count("tables", self.tables_warn, self.tables_max),
             columns: count("columns", self.columns_warn, self.columns_max),
+            indexes: count("indexes", self.indexes_warn, self.indexes_max),
             collection_items: count(
                 "collection_items",
                 self.collection_items_warn,

@@ -20,7 +20,7 @@ pub enum FilterError {
     /// A relation on a column with a vector index.
     #[error("Vector indexes only support ANN queries")]
     VectorIndex,
-    /// A LIKE pattern that is empty, or has a `%` before its end.
+    /// A LIKE pattern that is empty, or starts with `%`.
     #[error("LIKE on {column} supports only 'text' and 'prefix%', which must not be empty")]
     LikePattern {
         /// The column.
@@ -45,6 +45,14 @@ pub enum FilterError {
     Like {
         /// The relation.
         relation: String,
+    },
+    /// Like [`Self::Like`], for a column that a new index would serve.
+    #[error("{} To use an index: {statement}", Self::Like { relation: relation.clone() })]
+    LikeNeedsIndex {
+        /// The relation.
+        relation: String,
+        /// The statement that creates the index.
+        statement: String,
     },
     /// A comparison of a whole non-frozen collection.
     #[error(

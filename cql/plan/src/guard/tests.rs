@@ -41,6 +41,23 @@ fn columns_per_table_are_limited() {
 }
 
 #[test]
+fn indexes_per_table_are_limited() {
+    let mut fixture = guarded(|all| &mut all.indexes);
+    fixture.define("CREATE TABLE x (k int PRIMARY KEY, a int, b int, c int, d int, e int)");
+    let create = |column| format!("CREATE INDEX IF NOT EXISTS ON x ({column})");
+    fixture.define(&create("a"));
+    assert!(warnings(&fixture, &create("b")).is_empty());
+    fixture.define(&create("b"));
+    let third = warnings(&fixture, &create("c"));
+    assert_eq!(third, ["table app.x has 3 indexes; guardrails.indexes_warn is 2"]);
+    fixture.define(&create("c"));
+    fixture.define(&create("d"));
+    let refused = "table app.x has 5 indexes; guardrails.indexes_max is 4";
+    assert_eq!(refusal(&fixture, &create("e")), refused);
+    assert!(warnings(&fixture, &create("d")).is_empty());
+}
+
+#[test]
 fn tables_per_cluster_are_limited() {
     let mut fixture = guarded(|all| &mut all.tables);
     let text = "CREATE TABLE x (a int PRIMARY KEY)";

@@ -386,12 +386,13 @@ impl TestPlan {
         Ok(RowTest { of: self.of.clone(), passes, index: self.index, analyzer: self.analyzer })
     }
 
-    /// Binds `LIKE 'text'` or `LIKE 'prefix%'`. As in Cassandra, `_` is an ordinary character.
+    /// Binds `LIKE 'text'` or `LIKE 'prefix%'`. As in Cassandra, `_` and an inner `%` are ordinary
+    /// characters.
     fn like(&self, pattern: &Expression, values: &BoundValues<'_>) -> Result<Predicate, PlanError> {
         let bound = pattern.bind_value(values)?;
         let prefix = bound.strip_suffix(b"%");
         let text = prefix.unwrap_or(&bound);
-        if text.is_empty() || text.contains(&b'%') {
+        if text.is_empty() || text.starts_with(b"%") {
             return Err(FilterError::LikePattern { column: pattern.name().to_owned() }.into());
         }
         let mut encoded = self.joined(&[text], values)?;

@@ -27,14 +27,20 @@ impl ResolvedRelation<'_> {
             index.column == column.id && index.target == target && index.similarity.is_none()
         };
         let indexes = table.indexes.iter().filter(covers);
-        indexes
-            .min_by_key(|index| (!self.is_served_by(index.class), index.class == IndexClass::Plain))
+        // Their text options may differ, so the choice must not depend on the names of the indexes.
+        indexes.min_by_key(|Index { class, .. }| {
+            (!self.is_served_by(*class), *class != IndexClass::Sai, *class == IndexClass::Plain)
+        })
     }
 
     /// Rejects LIKE without an index that serves it, and any relation on an indexed vector.
     pub(super) fn check_indexes(&self, table: &Table) -> Result<(), FilterError> {
         if matches!(self.relation.test, Test::Like(_)) && self.serving_class(table).is_none() {
-            return Err(FilterError::Like { relation: self.relation.to_string() });
+            let relation = self.relation.to_string();
+            return Err(match self.create_index(table) {
+                Some(statement) => FilterError::LikeNeedsIndex { relation, statement },
+                None => FilterError::Like { relation },
+            });
         }
         let is_indexed = |column: &Column| {
             table.indexes.iter().any(|it| it.column == column.id && it.similarity.is_some())
@@ -95,7 +101,7 @@ impl ResolvedRelation<'_> {
         }
         let class = "org.apache.cassandra.index.sasi.SASIIndex";
         let on = table_name(table);
-        (!is_partition_key)
+        (!is_partition_key && self.is_served_by(IndexClass::Sasi))
             .then(|| format!("CREATE CUSTOM INDEX ON {on} ({target}) USING '{class}'"))
     }
 }

@@ -153,8 +153,11 @@ impl OptionReader {
             given: truncate(given),
             supported,
         };
+        // SPARSE only changes how Cassandra stores values that are not text.
+        let is_text = self.values == IndexedValues::Text;
         if let Some(mode) = self.unread.remove("mode")
             && !mode.eq_ignore_ascii_case("PREFIX")
+            && (is_text || !mode.eq_ignore_ascii_case("SPARSE"))
         {
             return Err(unsupported("mode", &mode, "PREFIX"));
         }

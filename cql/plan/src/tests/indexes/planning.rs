@@ -141,6 +141,9 @@ fn a_refusal_suggests_the_indexes_that_would_serve_the_filter() {
         let wanted = format!("{}. To use an index instead: {statements}", FilterError::Needed);
         assert_eq!(table.refusal(&format!("SELECT c FROM x WHERE {relations}")), wanted);
     }
+    let like = table.refusal("SELECT c FROM x WHERE t LIKE 'a%'");
+    assert!(like.ends_with(&format!("is not valid. To use an index: {sasi}")), "{like}");
+    assert!(table.refusal("SELECT c FROM x WHERE n LIKE 1").ends_with("is not valid."));
     for text in [
         "SELECT c FROM x WHERE u = 1h AND t = 'a'",
         "SELECT c FROM x WHERE f CONTAINS 1",
@@ -193,13 +196,35 @@ fn the_filter_folds_text_like_the_index() {
 }
 
 #[test]
+fn a_storage_attached_index_decides_how_equality_folds_text() {
+    let mut table = Indexed::new("k int PRIMARY KEY, t text", "");
+    table.index("t", Sasi, Whole);
+    table.index_with("t", Sai, |it| it.analyzer.ignores_case = true);
+    table.write("INSERT INTO x (k, t) VALUES (1, 'Acme')");
+    assert_eq!(table.found("t = 'acme'", &[]), "1");
+    assert_eq!(table.found("t LIKE 'acme'", &[]), "");
+}
+
+#[test]
+fn a_very_long_in_list_is_filtered_without_a_search() {
+    let searches = |count: u32| {
+        let list = (0..count).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
+        indexed(Sai).plan(&format!("SELECT c FROM x WHERE n IN ({list})")).searches.len()
+    };
+    assert_eq!((searches(10_000), searches(10_001)), (1, 0));
+}
+
+#[test]
 fn like_matches_a_text_or_a_prefix() {
-    let table = texts(Sasi, Analyzer::default(), &["a", "ab", "a_c", "abc", "b"]);
+    let table = texts(Sasi, Analyzer::default(), &["a", "ab", "a_c", "abc", "b", "c%20d"]);
     assert_eq!(table.found("t LIKE 'ab'", &[]), "1");
     assert_eq!(table.found("t LIKE 'ab%'", &[]), "1 3");
     assert_eq!(table.found("t LIKE 'a_%'", &[]), "2");
+    assert_eq!(table.found("t LIKE 'a%c'", &[]), "");
+    assert_eq!(table.found("t LIKE 'c%20d'", &[]), "5");
+    assert_eq!(table.found("t LIKE 'c%%'", &[]), "5");
     assert_eq!(table.found("t LIKE ?", &[Sent::Bytes(b"a%")]), "0 1 2 3");
-    for pattern in ["", "%", "%a", "%a%", "a%c", "a%%"] {
+    for pattern in ["", "%", "%a", "%a%"] {
         let refusal = table.refusal(&format!("SELECT k FROM x WHERE t LIKE '{pattern}'"));
         assert!(refusal.starts_with("LIKE on t supports only"), "{pattern}: {refusal}");
     }
