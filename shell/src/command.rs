@@ -129,6 +129,8 @@ pub(crate) enum Show {
     WholeRing,
     /// The pending hints for each node.
     Hints,
+    /// The build progress and the size of each secondary index on each node.
+    Indexes,
     /// Whether the replicas of a table, or of all tables, agree. The name is kept as typed.
     Repair(Option<String>),
 }
@@ -341,12 +343,13 @@ fn path(name: &str) -> PathBuf {
 /// The syntax of SHOW.
 const SHOW: &str = "SHOW VERSION, HOST, SESSION id, REPLICAS table key, \
                     REPLICAS token [keyspace], SIBLINGS table key, CONFLICTS [table [key]], \
-                    RING, HINTS, REPAIR [table], STALENESS, TABLES or KEYSPACES";
+                    RING, HINTS, REPAIR [table], STALENESS, INDEXES, TABLES or KEYSPACES";
 
 fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
     Ok(match rest {
         ["VERSION"] => Show::Version,
         ["STALENESS"] => Show::Staleness,
+        ["INDEXES"] => Show::Indexes,
         ["HOST"] => Show::Host,
         ["RING"] => Show::Ring,
         ["RING", "ALL"] => Show::WholeRing,

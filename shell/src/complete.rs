@@ -29,6 +29,7 @@ const ARGUMENTS: &[(&str, &[&str])] = &[
             "RING",
             "HINTS",
             "REPAIR",
+            "INDEXES",
         ],
     ),
     ("SHOW RING", &["ALL"]),

@@ -45,6 +45,7 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
         ("show staleness", Command::Show(Show::Staleness)),
         ("SHOW HOST", Command::Show(Show::Host)),
         ("SHOW RING", Command::Show(Show::Ring)),
+        ("show indexes", Command::Show(Show::Indexes)),
         ("SHOW HINTS", Command::Show(Show::Hints)),
         ("SHOW REPAIR", Command::Show(Show::Repair(None))),
         ("SHOW REPAIR k.T", Command::Show(Show::Repair(Some("k.T".to_owned())))),
@@ -101,7 +102,7 @@ fn wrong_commands_say_what_was_expected() {
     );
     assert!(error("\\dt a b").starts_with("expected one name"));
     assert_eq!(error("\\foo 1"), "unknown command \\foo; \\? lists all commands");
-    assert!(error("show indexes").starts_with("expected SHOW VERSION, HOST"));
+    assert!(error("show views").starts_with("expected SHOW VERSION, HOST"));
     assert!(error("SHOW SIBLINGS t").starts_with("expected SHOW VERSION, HOST"));
     assert!(error("SHOW REPLICAS 7 'shop'").starts_with("expected SHOW VERSION, HOST"));
     let levels = error("CONSISTENCY most");

@@ -28,6 +28,7 @@ impl Shell {
             Show::Ring => self.show_ring().await,
             Show::WholeRing => self.show_whole_ring().await,
             Show::Hints => self.show_hints().await,
+            Show::Indexes => self.show_indexes().await,
             Show::Repair(table) => self.show_repair(table.as_deref()).await,
         }
     }

@@ -1,4 +1,4 @@
-//! SHOW CONFLICTS, SHOW HINTS and SHOW REPAIR, which cover all nodes.
+//! SHOW CONFLICTS, SHOW HINTS, SHOW INDEXES and SHOW REPAIR, which cover all nodes.
 //!
 //! If the cluster-wide view cannot be read, they show the view of the connected node with a warning.
 //! That happens with an earlier release, and for a role that may read only the per-node view.
@@ -19,6 +19,7 @@ const CLUSTER_HINTS: &str = "SELECT address, port, state, sum(pending) AS pendin
     FROM system_views.cluster_hints GROUP BY host_id";
 const NODE_HINTS: &str = "SELECT address, port, state, pending, delivered, is_stuck, seconds_left \
     FROM system_views.hints";
+const INDEX_COLUMNS: &str = "keyspace_name, index_name, is_building, progress, entry_count";
 /// The columns that scripts get from SHOW REPAIR.
 const REPAIR_COLUMNS: &str = "keyspace_name, table_name, address, port, partitions, complete, \
     oldest_seconds, differences, failure";
@@ -40,6 +41,13 @@ impl Shell {
     pub(super) async fn show_hints(&mut self) -> Result<(), ShellError> {
         let shown = self.statement(CLUSTER_HINTS).await;
         self.or_of_node(shown, NODE_HINTS).await
+    }
+
+    /// Executes SHOW INDEXES.
+    pub(super) async fn show_indexes(&mut self) -> Result<(), ShellError> {
+        let select = format!("SELECT node, {INDEX_COLUMNS} FROM system_views.cluster_indexes");
+        let shown = self.statement(&select).await;
+        self.or_of_node(shown, &format!("SELECT {INDEX_COLUMNS} FROM system_views.indexes")).await
     }
 
     /// Executes SHOW REPAIR, for the table with this name or for all.

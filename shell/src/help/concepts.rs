@@ -40,7 +40,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
     topic(
         &["INDEXES", "INDEX", "ANN", "LIKE"],
         "CREATE INDEX ON table (column) USING 'sai';  SELECT … ORDER BY column ANN OF vector LIMIT \
-         n;  SELECT * FROM system_views.cluster_indexes",
+         n;  SHOW INDEXES",
         "A secondary index finds rows by a column other than the partition key. The query returns \
          what ALLOW FILTERING returns at the same consistency level. It works at once, and scans \
          the table until the nodes have built the index.\n\
