@@ -85,7 +85,7 @@ pub use stand_in_quota::StandInQuota;
 pub use suspect_ranges::OldRow;
 pub use votes::{GroupId, GroupState, ProposedRows, Vote, VoteFailure};
 
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use self::dead_cells::RecentPurges;
 use self::expiry::ExpiringTables;
@@ -113,6 +113,7 @@ pub struct Replica {
     piece_rows: Option<usize>,
     /// Without a pool, all reads block their caller.
     disk_pool: Option<Arc<DiskPool>>,
+    vector_searches: Arc<Semaphore>,
     partitions: Option<PartitionCache>,
     faults: Faults,
 }
@@ -184,6 +185,7 @@ impl Replica {
             group_cache: GroupCache::default(),
             piece_rows: None,
             disk_pool: None,
+            vector_searches: Arc::new(Semaphore::new(index::VECTOR_SEARCHES_MAX)),
             partitions: None,
             faults: Faults::NONE,
         }

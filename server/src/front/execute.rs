@@ -131,13 +131,12 @@ impl Front {
         plan: &mut ReadPartitionPlan,
         coordinator: &Coordinator,
     ) -> Result<Option<MemoryPermit>, ErrorReply> {
-        let mut deadline = coordinator.read_deadline();
         let (mut memory, mut search) = (None, None);
         if let Some(nearest) = plan.nearest.take() {
-            Box::pin(read_nearest(plan, &nearest, coordinator, deadline)).await?;
+            Box::pin(read_nearest(plan, &nearest, coordinator)).await?;
             memory = self.memory.share(plan.page.bytes())?;
-            deadline = coordinator.read_deadline();
         }
+        let mut deadline = coordinator.read_deadline();
         while let Some(round) = plan.page.next_round() {
             let may_search = !plan.searches.is_empty() && !round.is_static();
             let read = plan.range_read(round);

@@ -2,11 +2,11 @@
 //!
 //! A replica's vector may be outdated, and a row may fail the filter. The search is therefore
 //! repeated with more rows until the last result is at least as good as every row that was left out.
-//! If that takes too many, the ordinary rounds read and rank all rows that pass the filter.
+//! If that takes too many, the ordinary rounds read and rank all rows that pass the filter. Like
+//! those rounds, each search and each read has a deadline of its own.
 
 use plan::{PageOp, ReadPartitionPlan, Round};
 use schema::{NearestSearch, RangeRead};
-use tokio::time::Instant;
 use wire::ErrorReply;
 
 use super::errors;
@@ -22,7 +22,8 @@ const SPARE_KEYS: u32 = 4;
 const GROWTH: u32 = 4;
 const KEYS_MAX: u32 = 8_192;
 
-/// A replica's graph computes scores in another order, so they differ by rounding.
+/// A replica's graph computes scores in another order, so they differ by rounding. The tolerance
+/// is relative, because the Euclidean scores of distant vectors are all close to zero.
 const SCORE_TOLERANCE: f32 = 1e-6;
 
 /// Completes the page of `plan` through its vector index, unless reading all rows is better.
@@ -30,14 +31,13 @@ pub(super) async fn read_nearest(
     plan: &mut ReadPartitionPlan,
     nearest: &NearestSearch,
     coordinator: &Coordinator,
-    deadline: Instant,
 ) -> Result<(), ErrorReply> {
     // A statement with partition keys reads and ranks the rows of these partitions.
     let scan = plan.page.next_round().filter(|round| round.tokens.start() != round.tokens.end());
     let Some(read) = scan.map(|round| plan.range_read(round)) else { return Ok(()) };
     let search = async |query, keys_max| {
         coordinator
-            .search(&read, query, keys_max, deadline)
+            .search(&read, query, keys_max, coordinator.read_deadline())
             .await
             .map_err(|it| errors::of_read(&it))
     };
@@ -45,15 +45,16 @@ pub(super) async fn read_nearest(
         && let Some(found) = search(SearchQuery::Terms(filter.clone()), FEW_MATCHES).await?
         && found.frontier.is_none()
     {
-        plan.page = rank(plan.page.clone(), &read, &found, coordinator, deadline).await?;
+        plan.page = rank(plan.page.clone(), &read, &found, coordinator).await?;
         return Ok(());
     }
     let mut keys_max = nearest.limit + SPARE_KEYS;
     while keys_max <= KEYS_MAX
         && let Some(found) = search(SearchQuery::Nearest(nearest.clone()), keys_max).await?
     {
-        let page = rank(plan.page.clone(), &read, &found, coordinator, deadline).await?;
-        if found.next_score.is_none_or(|next| page.lowest_score() >= Some(next - SCORE_TOLERANCE)) {
+        let page = rank(plan.page.clone(), &read, &found, coordinator).await?;
+        let needed = found.next_score.map(|next| next - next.abs() * SCORE_TOLERANCE);
+        if page.lowest_score() >= needed {
             plan.page = page;
             break;
         }
@@ -68,11 +69,11 @@ async fn rank(
     scan: &RangeRead,
     found: &Candidates,
     coordinator: &Coordinator,
-    deadline: Instant,
 ) -> Result<PageOp, ErrorReply> {
     while let Some(round) = page.next_round() {
         let (is_static, Round { tokens, range, .. }) = (round.is_static(), round);
         let read = RangeRead { tokens, range, rows_max: KEYS_MAX, ..scan.clone() };
+        let deadline = coordinator.read_deadline();
         let merged = if is_static {
             coordinator.read_range(&read, deadline).await
         } else {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::runtime::Handle;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// How many reads run at once. Threads start on demand, and end after ten idle seconds.
 const THREADS_MAX: usize = 64;
@@ -55,6 +55,23 @@ impl DiskPool {
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let Ok(place) = Arc::clone(&self.reads).try_acquire_owned() else { return Some(read()) };
+        self.run_in(place, read).await
+    }
+
+    /// Like [`Self::run`], for work that is too long to block its caller. It waits if the pool is
+    /// full.
+    pub(super) async fn run_long<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        self.run_in(Arc::clone(&self.reads).acquire_owned().await.ok()?, read).await
+    }
+
+    async fn run_in<T: Send + 'static>(
+        self: &Arc<Self>,
+        place: OwnedSemaphorePermit,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         let (pool, (sender, receiver)) = (Arc::clone(self), oneshot::channel());
         // A separate task takes the permit, so a caller that stops polling cannot block the pool.
         self.runtime.spawn(async move {

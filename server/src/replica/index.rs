@@ -38,6 +38,10 @@ use crate::store::index::{LocalIndex, RowCheck};
 /// The maximum size of the keys that one search returns.
 pub const CANDIDATE_BYTES_MAX: usize = 1 << 20;
 
+/// The number of vector searches that run at once. One may scan for seconds, so they must leave most
+/// threads of the disk pool to other reads.
+pub(super) const VECTOR_SEARCHES_MAX: usize = 16;
+
 /// A search examines this many rows for each key that it may return, because entries may be stale.
 const EXAMINED_PER_KEY: usize = 2;
 const EXAMINED_MIN: usize = 64;
@@ -122,11 +126,20 @@ impl Replica {
         self: &Arc<Self>,
         search: LocalSearch,
     ) -> Result<Option<Candidates>, FetchFailure> {
+        let permit = match *search.query {
+            SearchQuery::Terms(_) => None,
+            SearchQuery::Nearest(_) => {
+                Some(Arc::clone(&self.vector_searches).acquire_owned().await)
+            }
+        };
         let replica = Arc::clone(self);
-        let run = move || replica.search_now(&search);
+        let run = move || {
+            let _permit = permit;
+            replica.search_now(&search)
+        };
         // A search can take many milliseconds, so it does not run on a thread that serves requests.
         let found = match &self.disk_pool {
-            Some(pool) => pool.run(run).await.ok_or(FetchFailure)?,
+            Some(pool) => pool.run_long(run).await.ok_or(FetchFailure)?,
             None => run(),
         }?;
         ReplicaCounters::count(&self.counters.index_searches, 1);

@@ -39,6 +39,10 @@ use crate::faults::{Fault, Faults};
 const ROW_ENTRIES_MAX: usize = 4_096;
 const ROW_ENTRY_BYTES_MAX: usize = 1 << 20;
 
+/// Once the entries of a batch have this size, each further row gets only that entry. The limits of
+/// a batch count rows, and the entries of a large collection are many times its size.
+const BATCH_ENTRY_BYTES_MAX: usize = 32 << 20;
+
 /// The size of the stale entries that searches may queue for cleanup, per index.
 const SUSPECT_BYTES_MAX: usize = 1 << 20;
 
@@ -120,7 +124,7 @@ impl Indexes {
 
     /// Adds the entries of a batch's rows to that batch.
     pub(super) fn stage(&self, batch: &mut Batch, faults: Faults) {
-        let mut entries = Vec::new();
+        let (mut entries, mut bytes) = (Vec::new(), 0);
         self.for_each_change(batch, |index, key, change| {
             index.changes.fetch_add(1, Ordering::Relaxed);
             let value = match change {
@@ -131,9 +135,14 @@ impl Indexes {
             let before = entries.len();
             // A damaged value gets the entry that every search finds.
             _ = index.add_entries(key, value, &mut entries);
-            let added = (entries.len() - before) as u64;
-            index.entries.fetch_add(added, Ordering::Relaxed);
-            index.changes.fetch_add(added.saturating_sub(1), Ordering::Relaxed);
+            let needed = entries.len() - before;
+            if needed > 1 && bytes > BATCH_ENTRY_BYTES_MAX {
+                entries.truncate(before);
+                entries.push(entry::key(index.id(), None, key));
+            }
+            bytes += entries[before..].iter().map(Bytes::len).sum::<usize>();
+            index.entries.fetch_add((entries.len() - before) as u64, Ordering::Relaxed);
+            index.changes.fetch_add(needed.saturating_sub(1) as u64, Ordering::Relaxed);
         });
         for entry in entries {
             batch.put(Family::Marks, entry, Bytes::new());

@@ -3,14 +3,13 @@
 //! | loop | work | pace |
 //! | --- | --- | --- |
 //! | build | follows the schema, and indexes existing rows | without pauses |
-//! | cleanup | deletes the stale entries that searches have met, and sweeps whole indexes | a tenth of a core |
+//! | cleanup | deletes the stale entries that searches have met, and sweeps whole indexes | a tenth of the time, or without pauses if writes outpace it |
 //! | vectors | loads the vectors, applies changed rows, and builds the graphs | without pauses |
 //!
 //! Queries are correct whatever these loops have done. They only become faster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use schema::KeyRange;
@@ -48,6 +47,12 @@ pub struct IndexWorker {
     pub sweep_interval: Duration,
     /// The memory limit of all vector caches together.
     pub vector_bytes_max: usize,
+}
+
+/// What the cleanup loop remembers of an index.
+struct Cleanup {
+    sweep: Option<Sweep>,
+    thorough_at: Instant,
 }
 
 /// What the vector loop remembers of an index.
@@ -91,36 +96,48 @@ impl IndexWorker {
         Ok(has_worked)
     }
 
+    /// The indexes take turns, so that the sweep of a large one does not hold up the others.
     async fn keep_cleaning(&self) {
-        let mut cycle = DutyCycle::one_in(CLEANUP_PART);
-        let mut thorough_at = self.clock.now() + self.sweep_interval;
-        loop {
-            let is_thorough = self.clock.now() >= thorough_at;
-            let cleaned = self.clean(is_thorough, &mut cycle).await;
-            if is_thorough && cleaned.is_ok() {
-                thorough_at = self.clock.now() + self.sweep_interval;
-            }
-            pause_after("delete stale index entries", cleaned.map(|()| false)).await;
-        }
-    }
-
-    async fn clean(&self, is_thorough: bool, cycle: &mut DutyCycle) -> Result<(), IndexError> {
+        let (mut cycle, mut cleanups) = (DutyCycle::one_in(CLEANUP_PART), BTreeMap::new());
         let has_entries = |index: &Arc<LocalIndex>| {
             index.unbuilt().is_none() && index.definition.index.similarity.is_none()
         };
-        for index in self.replica.indexes().into_iter().filter(has_entries) {
-            let mut begun = self.clock.now();
-            self.replica.clean_entries(&index, index.take_suspects()).await?;
-            let mut sweep =
-                (is_thorough || Sweep::is_due(&index)).then(|| Sweep::new(index, is_thorough));
-            loop {
-                cycle.rest(begun, self.clock.now()).await;
-                begun = self.clock.now();
-                let Some(running) = &mut sweep else { break };
-                if !self.replica.sweep_piece(running).await? {
-                    sweep = None;
-                }
+        loop {
+            let begun = self.clock.now();
+            let (mut earlier, mut cleaned) = (std::mem::take(&mut cleanups), Ok(()));
+            for index in self.replica.indexes().into_iter().filter(has_entries) {
+                let new = Cleanup { sweep: None, thorough_at: begun + self.sweep_interval };
+                let mut cleanup = earlier.remove(&index.id()).unwrap_or(new);
+                cleaned = self.clean(&index, &mut cleanup).await.and(cleaned);
+                cleanups.insert(index.id(), cleanup);
             }
+            let sweeps = || cleanups.values().filter_map(|it| it.sweep.as_ref());
+            if !sweeps().any(Sweep::is_behind) {
+                cycle.rest(begun, self.clock.now()).await;
+            }
+            let is_sweeping = sweeps().next().is_some();
+            pause_after("delete stale index entries", cleaned.map(|()| is_sweeping)).await;
+        }
+    }
+
+    /// Deletes the stale entries that searches have met, and runs a piece of a sweep that is due.
+    async fn clean(
+        &self,
+        index: &Arc<LocalIndex>,
+        cleanup: &mut Cleanup,
+    ) -> Result<(), IndexError> {
+        self.replica.clean_entries(index, index.take_suspects()).await?;
+        let is_thorough = self.clock.now() >= cleanup.thorough_at;
+        if cleanup.sweep.is_none() && (is_thorough || Sweep::is_due(index)) {
+            cleanup.sweep = Some(Sweep::new(Arc::clone(index), is_thorough));
+            if is_thorough {
+                cleanup.thorough_at = self.clock.now() + self.sweep_interval;
+            }
+        }
+        if let Some(sweep) = &mut cleanup.sweep
+            && !self.replica.sweep_piece(sweep).await?
+        {
+            cleanup.sweep = None;
         }
         Ok(())
     }
@@ -128,14 +145,14 @@ impl IndexWorker {
     async fn keep_vectors(&self) {
         let mut loads: BTreeMap<_, VectorLoad> = BTreeMap::new();
         let name = |index: &LocalIndex| (index.table_epoch(), index.id());
+        let size = |index: &Arc<LocalIndex>| index.vectors.load_full().map_or(0, |it| it.bytes());
         loop {
             let mut indexes = self.replica.indexes();
             indexes.retain(|index| index.definition.index.similarity.is_some());
-            let caches = indexes.iter().filter_map(|index| index.vectors.load_full());
-            let mut bytes: usize = caches.map(|cache| cache.bytes()).sum();
+            let mut bytes: usize = indexes.iter().map(size).sum();
             let (mut earlier, mut worked) = (std::mem::take(&mut loads), Ok(false));
-            // The newest index is unloaded first.
-            indexes.sort_by_key(|index| std::cmp::Reverse(index.id()));
+            // The largest index is unloaded first, so that it does not displace all the others.
+            indexes.sort_by_key(|index| std::cmp::Reverse(size(index)));
             for index in indexes {
                 let mut load = earlier.remove(&name(&index)).unwrap_or_default();
                 if bytes > self.vector_bytes_max {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use schema::{CopyError, KeyRange, NearestSearch, Order, Similarity};
+use schema::{KeyRange, NearestSearch, Order, Similarity};
 
 use super::{CANDIDATE_BYTES_MAX, Candidates};
 use crate::clock::Stopwatch;
@@ -84,10 +84,12 @@ impl Replica {
         {
             return Ok(false);
         }
+        let mut reader = self.vector_reader(index);
         for (key, _) in changes {
             let value = self.engine.get_stored(Family::Rows, &key);
             if let Some(value) = value.map_err(|error| self.counters.damaged(&key, &error))? {
-                ranking.score(&key, &value).map_err(|error| self.counters.damaged(&key, &error))?;
+                let vectors = reader(&key, value);
+                ranking.score(&key, &vectors.map_err(|error| self.counters.damaged(&key, &error))?);
             }
         }
         Ok(true)
@@ -100,11 +102,13 @@ impl Replica {
         ranking: &mut Ranking<'_>,
     ) -> Result<bool, FetchFailure> {
         let (stopwatch, mut is_whole) = (Stopwatch::start(), Ok(true));
+        let mut reader = self.vector_reader(ranking.index);
         for range in ranges {
             let scanned =
                 self.engine.scan(Family::Rows, range, Order::Forward, &mut |key, value| {
-                    let scored =
-                        ranking.score(&Bytes::copy_from_slice(key), &Bytes::copy_from_slice(value));
+                    let key = Bytes::copy_from_slice(key);
+                    let vectors = reader(&key, Bytes::copy_from_slice(value));
+                    let scored = vectors.map(|it| ranking.score(&key, &it));
                     is_whole = scored.map(|()| stopwatch.elapsed() < SCAN_MAX);
                     if is_whole == Ok(true) {
                         ControlFlow::Continue(())
@@ -123,16 +127,11 @@ impl Replica {
 
 impl Ranking<'_> {
     /// Offers a row with the best score of its vectors.
-    fn score(&mut self, key: &Bytes, value: &Bytes) -> Result<(), CopyError> {
-        let mut best = None;
-        self.index.indexer.vectors(key, value, &mut |vector| {
-            best =
-                best.into_iter().chain(self.similarity.score(self.query, vector)).reduce(f32::max);
-        })?;
-        if let Some(score) = best {
+    fn score(&mut self, key: &Bytes, vectors: &[Vec<f32>]) {
+        let scores = vectors.iter().filter_map(|it| self.similarity.score(self.query, it));
+        if let Some(score) = scores.reduce(f32::max) {
             self.offer(score, key);
         }
-        Ok(())
     }
 
     fn offer(&mut self, score: f32, key: &Bytes) {

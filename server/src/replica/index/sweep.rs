@@ -30,6 +30,9 @@ const STALE_PART: u64 = 10;
 /// The number of entries that one piece checks.
 const PIECE_ENTRIES: usize = 256;
 
+/// The same if the sweep is behind the writes. One commit then deletes all stale ones among them.
+const HURRIED_PIECE_ENTRIES: usize = 2_048;
+
 /// One commit deletes no further entries once their rows have this size.
 const PIECE_BYTES_MAX: usize = 256 << 10;
 
@@ -59,26 +62,31 @@ impl Sweep {
     pub fn is_due(index: &LocalIndex) -> bool {
         3 * index.changes.load(Ordering::Relaxed) > index.entries.load(Ordering::Relaxed)
     }
+
+    /// Whether the next sweep is already due. This one must then run without pauses, or the stale
+    /// entries would grow without bound.
+    pub fn is_behind(&self) -> bool {
+        Self::is_due(&self.index)
+    }
 }
 
 impl Replica {
-    /// Checks the next entries of a sweep. Returns `false` when the sweep has ended.
+    /// Checks the next entries of a sweep. Returns `false` when the sweep has ended. After an error,
+    /// the next call checks the same entries again.
     pub async fn sweep_piece(&self, sweep: &mut Sweep) -> Result<bool, IndexError> {
-        let mut entries = Vec::new();
+        let count = if sweep.is_behind() { HURRIED_PIECE_ENTRIES } else { PIECE_ENTRIES };
+        let (mut entries, mut seen) = (Vec::new(), sweep.seen);
         self.engine.scan_once(Family::Marks, &sweep.rest, Order::Forward, &mut |key, _| {
-            sweep.seen += 1;
-            if sweep.seen.is_multiple_of(sweep.stride) {
+            seen += 1;
+            if seen.is_multiple_of(sweep.stride) {
                 entries.push(Bytes::copy_from_slice(key));
             }
             yield_between_rows();
-            if entries.len() < PIECE_ENTRIES {
-                ControlFlow::Continue(())
-            } else {
-                ControlFlow::Break(())
-            }
+            if entries.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        let last = entries.get(PIECE_ENTRIES - 1).cloned();
+        let last = entries.get(count - 1).cloned();
         sweep.stale += self.clean_entries(&sweep.index, entries).await?;
+        sweep.seen = seen;
         let index = Arc::clone(&sweep.index);
         if index.is_retired() {
             return Ok(false);
@@ -95,7 +103,8 @@ impl Replica {
             return Ok(true);
         }
         let progress = Progress { cursor: None, entries: count };
-        self.commits.commit(BuildIndex { index, entries: Vec::new(), progress }).await?;
+        // The count is only an estimate for the next start, so a failure needs no retry.
+        _ = self.commits.commit(BuildIndex { index, entries: Vec::new(), progress }).await;
         Ok(false)
     }
 
@@ -110,7 +119,8 @@ impl Replica {
         // This also loads the rows, so that the commit loop does not wait for the disk.
         let mut check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
         let (mut pieces, mut piece, mut piece_bytes) = (Vec::new(), Vec::new(), 0);
-        let entries_max = self.piece_rows(REMOVE_COST);
+        let entries_max =
+            if Sweep::is_due(index) { HURRIED_PIECE_ENTRIES } else { self.piece_rows(REMOVE_COST) };
         for entry in entries {
             yield_between_rows();
             let before = check.read_bytes();

@@ -257,6 +257,20 @@ async fn a_row_with_too_many_terms_has_one_entry_until_it_shrinks() {
 }
 
 #[tokio::test]
+async fn the_entries_of_one_batch_are_bounded_and_a_sweep_completes_them() {
+    let mut lab = Lab::with_index().await;
+    let long_key = |row: u32| [&key(row)[..], &[7; 1_000]].concat().into();
+    let rows: Vec<(Bytes, _)> = (0..60).map(|row| (long_key(row), lab.operand(0..900))).collect();
+    lab.replica.apply(rows, &[]).await.unwrap();
+    assert!(lab.entries().iter().map(Bytes::len).sum::<usize>() < 34 << 20);
+    assert_eq!(lab.find((77, 77), 99).await.unwrap().len(), 60);
+    assert!(Sweep::is_due(&lab.index()));
+    let mut sweep = Sweep::new(lab.index(), true);
+    while lab.replica.sweep_piece(&mut sweep).await.unwrap() {}
+    assert_eq!(lab.entries().len(), 60 * 900);
+}
+
+#[tokio::test]
 async fn a_range_with_very_many_entries_is_searched_by_buckets() {
     let mut lab = Lab::with_index().await;
     for row in 0..400 {

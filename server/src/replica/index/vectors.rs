@@ -3,12 +3,12 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use schema::{KeyRange, Order};
+use schema::{Conflict, CopyError, KeyRange, Order, RowKey};
 
 use super::{IndexError, IndexState};
 use crate::replica::{Replica, yield_between_rows};
 use crate::store::engine::Family;
-use crate::store::index::{EXACT_VECTORS_MAX, GraphError, LocalIndex, VectorCache};
+use crate::store::index::{EXACT_VECTORS_MAX, GraphError, LocalIndex, RowCheck, VectorCache};
 
 /// The number of rows that one piece copies.
 const COPIED_ROWS: usize = 128;
@@ -25,10 +25,11 @@ impl Replica {
         range: &KeyRange,
     ) -> Result<Option<KeyRange>, IndexError> {
         let (mut left, mut rest) = (self.piece_rows.unwrap_or(COPIED_ROWS), Ok(None));
+        let mut reader = self.vector_reader(index);
         self.engine.scan_once(Family::Rows, range, Order::Forward, &mut |key, value| {
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             left = left.saturating_sub(1);
-            let copied = self.set_vectors(index, cache, &key, Some(&value));
+            let copied = self.set_vectors(cache, &key, reader(&key, value));
             rest = copied.map(|()| (left == 0).then(|| range.after(&key)));
             if rest == Ok(None) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
@@ -36,20 +37,27 @@ impl Replica {
     }
 
     /// Applies some of the changed rows to the cache, and links some vectors. Returns whether there
-    /// was any work, or `None` if the cache has lost track of the changes.
+    /// was any work, or `None` if the cache must be loaded again.
     pub fn update_vectors(
         &self,
         index: &LocalIndex,
         cache: &VectorCache,
     ) -> Result<Option<bool>, IndexError> {
         let Some(changes) = cache.changed().first(COPIED_ROWS) else { return Ok(None) };
+        let mut reader = self.vector_reader(index);
         for (key, number) in &changes {
             let value = self.engine.get_stored(Family::Rows, key)?;
-            self.set_vectors(index, cache, key, value.as_ref())?;
+            self.set_vectors(cache, key, value.map_or(Ok(Vec::new()), |it| reader(key, it)))?;
+            if let Some(range) = shadowed_range(index, key) {
+                cache.note_range(&range);
+            }
             cache.changed().finish(key, *number);
         }
         if changes.len() == COPIED_ROWS || cache.expand_removal() {
             return Ok(Some(true));
+        }
+        if cache.is_sparse() {
+            return Ok(None);
         }
         let linked = self.rows_to_link(cache).min(LINKED_ROWS);
         for _ in 0..linked {
@@ -75,24 +83,42 @@ impl Replica {
     /// lowers that limit.
     fn rows_to_link(&self, cache: &VectorCache) -> usize {
         let needs_graph = cache.vectors() > self.piece_rows.unwrap_or(EXACT_VECTORS_MAX);
-        if needs_graph { cache.unlinked_rows() } else { 0 }
+        if needs_graph || cache.has_graph() { cache.unlinked_rows() } else { 0 }
+    }
+
+    /// Returns a function that extracts the vectors from the stored value of a row. It leaves out
+    /// those under a range tombstone, which would crowd the live rows out of a search.
+    pub(super) fn vector_reader<'a>(
+        &'a self,
+        index: &'a LocalIndex,
+    ) -> impl FnMut(&Bytes, Bytes) -> Result<Vec<Vec<f32>>, CopyError> + 'a {
+        let mut check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
+        move |key, value| {
+            // If the tombstones are unreadable, the vectors are only extra candidates.
+            let value = check.unshadowed(key, value.clone()).unwrap_or(value);
+            let mut vectors = Vec::new();
+            index.indexer.vectors(key, &value, &mut |it| vectors.push(it.to_vec()))?;
+            Ok(vectors)
+        }
     }
 
     fn set_vectors(
         &self,
-        index: &LocalIndex,
         cache: &VectorCache,
         key: &Bytes,
-        value: Option<&Bytes>,
+        vectors: Result<Vec<Vec<f32>>, CopyError>,
     ) -> Result<(), GraphError> {
-        let mut vectors = Vec::new();
-        let read =
-            value.map(|it| index.indexer.vectors(key, it, &mut |it| vectors.push(it.to_vec())));
-        if let Some(Err(error)) = read {
-            // The row's repair is a change, which adds its vectors.
-            self.counters.damaged(key, &error);
-        }
+        // The repair of a damaged row is a change, which adds its vectors.
+        let vectors = vectors.map_err(|error| self.counters.damaged(key, &error));
         yield_between_rows();
-        cache.set(key, &vectors)
+        cache.set(key, &vectors.unwrap_or_default())
     }
+}
+
+/// If `key` holds the range tombstones of a CQL partition, returns the rows that they may shadow.
+fn shadowed_range(index: &LocalIndex, key: &Bytes) -> Option<KeyRange> {
+    let (table, row) = (&index.definition.table, RowKey::read(key.clone()).ok()?);
+    let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
+    (has_ranges && row.clustering().is_empty() && !row.is_static())
+        .then(|| row.partition().range().after(key))
 }

@@ -38,14 +38,19 @@ impl<'a, G: Fn(&[u8]) -> Result<Option<Bytes>, EngineError>> RowCheck<'a, G> {
     pub fn value(&mut self, key: &Bytes) -> Result<Option<Bytes>, UnreadableRow> {
         let Some(value) = (self.get)(key).map_err(|_| UnreadableRow)? else { return Ok(None) };
         self.read_bytes += value.len();
+        self.unshadowed(key, value).map(Some)
+    }
+
+    /// Removes the cells that a range tombstone shadows from the stored value of a row.
+    pub fn unshadowed(&mut self, key: &Bytes, value: Bytes) -> Result<Bytes, UnreadableRow> {
         let key = RowKey::read(key.clone()).map_err(|_| UnreadableRow)?;
         if self.index.definition.table.conflict != Conflict::Lww || key.clustering().is_empty() {
-            return Ok(Some(value));
+            return Ok(value);
         }
-        let Some(timestamp) = self.range_deletion(&key)? else { return Ok(Some(value)) };
+        let Some(timestamp) = self.range_deletion(&key)? else { return Ok(value) };
         let mut row = Row::decode(&value).map_err(|_| UnreadableRow)?;
         row.delete(timestamp);
-        Ok(Some(row.encode().into()))
+        Ok(row.encode().into())
     }
 
     /// Returns `None` if an entry must stay. Otherwise it is stale, and the result lists the entries

@@ -17,6 +17,9 @@ const NEIGHBOURS: usize = 16;
 const BUILD_WIDTH: usize = 100;
 const SEARCH_WIDTH: usize = 200;
 
+/// The approximate memory of one vector's links and map entries.
+const VECTOR_OVERHEAD_BYTES: usize = 320;
+
 /// The number of searches that can run at once. Further ones fail.
 const SEARCHES_MAX: usize = 64;
 
@@ -33,6 +36,14 @@ pub(super) struct VectorGraph {
     rows: BTreeMap<Bytes, (blake3::Hash, Range<u64>)>,
     keys: BTreeMap<u64, Bytes>,
     next_label: u64,
+    /// The most nodes that the graph has had. The library reuses their memory, and never frees it.
+    slots: usize,
+    key_bytes: usize,
+}
+
+/// Returns the approximate memory of a vector, without its row's key.
+pub(super) fn vector_bytes(dimensions: usize) -> usize {
+    4 * dimensions + VECTOR_OVERHEAD_BYTES
 }
 
 impl VectorGraph {
@@ -51,12 +62,28 @@ impl VectorGraph {
             multi: false,
         };
         let nodes = usearch::Index::new(&options).map_err(failed)?;
-        Ok(Self { similarity, nodes, rows: BTreeMap::new(), keys: BTreeMap::new(), next_label: 0 })
+        let (rows, keys) = (BTreeMap::new(), BTreeMap::new());
+        Ok(Self { similarity, nodes, rows, keys, next_label: 0, slots: 0, key_bytes: 0 })
     }
 
-    /// Whether a row has exactly these vectors. Returns `None` if the graph lacks the row.
-    pub(super) fn has_vectors(&self, key: &[u8], vectors: &[f32]) -> Option<bool> {
-        self.rows.get(key).map(|(known, _)| *known == hash(vectors))
+    /// The approximate memory of the graph.
+    pub(super) fn bytes(&self) -> usize {
+        self.slots * vector_bytes(self.nodes.dimensions()) + self.key_bytes
+    }
+
+    /// Whether a large graph has lost more than half of its vectors.
+    pub(super) fn is_sparse(&self) -> bool {
+        self.slots > EXACT_VECTORS_MAX.max(2 * self.keys.len())
+    }
+
+    /// Returns the number of a row's vectors.
+    pub(super) fn count(&self, key: &[u8]) -> usize {
+        self.rows.get(key).map_or(0, |(_, labels)| labels.clone().count())
+    }
+
+    /// Whether the graph has the row, with exactly these vectors.
+    pub(super) fn has_vectors(&self, key: &[u8], vectors: &[f32]) -> bool {
+        self.rows.get(key).is_some_and(|(known, _)| *known == hash(vectors))
     }
 
     /// Returns the keys of the rows within `range`.
@@ -65,8 +92,12 @@ impl VectorGraph {
         keys.take_while(|key| range.contains(key))
     }
 
-    /// Adds a row that the graph does not have.
-    pub(super) fn add(&mut self, key: Bytes, vectors: &[f32]) -> Result<(), GraphError> {
+    /// Replaces the vectors of a row. Without vectors, the row is removed.
+    pub(super) fn set(&mut self, key: Bytes, vectors: &[f32]) -> Result<(), GraphError> {
+        self.remove(&key)?;
+        if vectors.is_empty() {
+            return Ok(());
+        }
         let each = vectors.chunks(self.nodes.dimensions());
         let (needed, first) = (self.keys.len() + each.len(), self.next_label);
         if needed > self.nodes.capacity() {
@@ -77,21 +108,22 @@ impl VectorGraph {
             self.keys.insert(self.next_label, key.clone());
             self.next_label += 1;
         }
+        (self.slots, self.key_bytes) = (self.slots.max(needed), self.key_bytes + key.len());
         self.rows.insert(key, (hash(vectors), first..self.next_label));
         Ok(())
     }
 
-    /// Removes a row, and returns the number of its vectors. Later rows reuse their memory.
-    pub(super) fn remove(&mut self, key: &[u8]) -> Result<usize, GraphError> {
-        let before = self.keys.len();
-        for label in self.rows.remove(key).into_iter().flat_map(|(_, labels)| labels) {
+    fn remove(&mut self, key: &[u8]) -> Result<(), GraphError> {
+        let Some((_, labels)) = self.rows.remove(key) else { return Ok(()) };
+        self.key_bytes -= key.len();
+        for label in labels {
             self.nodes.remove(label).map_err(failed)?;
             self.keys.remove(&label);
         }
         if self.keys.is_empty() {
             *self = Self::new(self.similarity, self.nodes.dimensions())?;
         }
-        Ok(before - self.keys.len())
+        Ok(())
     }
 
     /// Visits the scores and the rows of about the `count` most similar vectors.

@@ -10,7 +10,9 @@
 //! vectors from one stage to the next.
 //!
 //! Invariant: once the cache is loaded, every acknowledged vector is in one of the stages. It enters
-//! a stage before it leaves the previous one, and a search reads the stages in the same order.
+//! a stage before it leaves the previous one, and a search reads the stages in the same order. A
+//! replaced vector stays in the graph until its successor is linked, so a concurrent search finds
+//! at least one of the two.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,11 +21,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockW
 use bytes::Bytes;
 use schema::{KeyRange, Similarity};
 
-use super::graph::{GraphError, VectorGraph};
+use super::graph::{GraphError, VectorGraph, vector_bytes};
 use super::{ChangedRows, lock};
-
-/// The approximate memory of one vector's links and map entries.
-const VECTOR_OVERHEAD_BYTES: usize = 320;
 
 /// A search releases its lock after this many unlinked rows, so that it does not stall the linking.
 const LOCKED_ROWS_MAX: usize = 256;
@@ -35,11 +34,12 @@ pub struct VectorCache {
     changed: Mutex<ChangedRows>,
     /// Ranges of rows that were removed. Their vectors are only extra candidates.
     removed: Mutex<Vec<KeyRange>>,
-    /// The vectors of each row that is not in the graph, one after the other.
+    /// The vectors of each row that the graph lacks or has outdated, one after the other.
     unlinked: RwLock<BTreeMap<Bytes, Box<[f32]>>>,
     graph: RwLock<VectorGraph>,
     vectors: AtomicUsize,
-    bytes: AtomicUsize,
+    unlinked_bytes: AtomicUsize,
+    graph_bytes: AtomicUsize,
     is_loaded: AtomicBool,
 }
 
@@ -54,7 +54,8 @@ impl VectorCache {
             unlinked: RwLock::default(),
             graph: RwLock::new(VectorGraph::new(similarity, dimensions)?),
             vectors: AtomicUsize::new(0),
-            bytes: AtomicUsize::new(0),
+            unlinked_bytes: AtomicUsize::new(0),
+            graph_bytes: AtomicUsize::new(0),
             is_loaded: AtomicBool::new(false),
         })
     }
@@ -71,7 +72,17 @@ impl VectorCache {
 
     /// The approximate memory of the vectors.
     pub fn bytes(&self) -> usize {
-        self.bytes.load(Ordering::Relaxed)
+        self.unlinked_bytes.load(Ordering::Relaxed) + self.graph_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Whether any vector is linked.
+    pub fn has_graph(&self) -> bool {
+        self.graph_bytes.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether most of the graph's memory belongs to removed vectors. Only a new cache frees it.
+    pub fn is_sparse(&self) -> bool {
+        read(&self.graph).is_sparse()
     }
 
     /// The number of vectors, linked or not.
@@ -79,7 +90,7 @@ impl VectorCache {
         self.vectors.load(Ordering::Relaxed)
     }
 
-    /// The number of rows that are not in the graph.
+    /// The number of rows whose vectors are not linked.
     pub fn unlinked_rows(&self) -> usize {
         read(&self.unlinked).len()
     }
@@ -95,36 +106,31 @@ impl VectorCache {
 
     /// Lists the rows of one removed range as changed. Returns whether there was such a range.
     pub fn expand_removal(&self) -> bool {
-        let Some(range) = lock(&self.removed).pop() else { return false };
+        let range = lock(&self.removed).pop();
+        range.inspect(|range| self.note_range(range)).is_some()
+    }
+
+    /// Lists the cached rows within `range` as changed.
+    pub fn note_range(&self, range: &KeyRange) {
         let (unlinked, graph) = (read(&self.unlinked), read(&self.graph));
         let keys = unlinked.range(range.start().clone()..).map(|(key, _)| key);
-        for key in keys.take_while(|key| range.contains(key)).chain(graph.rows(&range)) {
+        for key in keys.take_while(|key| range.contains(key)).chain(graph.rows(range)) {
             self.changed().note(key);
         }
-        true
     }
 
     /// Replaces the vectors of a row. New vectors are unlinked.
     pub fn set(&self, key: &[u8], vectors: &[Vec<f32>]) -> Result<(), GraphError> {
         let vectors: Vec<_> = vectors.iter().filter_map(|it| self.prepare(it)).collect();
         let (added, vectors) = (vectors.len(), vectors.concat());
-        let is_current = read(&self.graph).has_vectors(key, &vectors);
-        if is_current == Some(true) {
-            return Ok(());
+        let linked = read(&self.graph).count(key);
+        let is_linked = read(&self.graph).has_vectors(key, &vectors);
+        let unlinked = self.set_unlinked(key, if is_linked { Vec::new() } else { vectors });
+        if added == 0 && linked > 0 {
+            self.set_linked(Bytes::copy_from_slice(key), &[])?;
         }
-        let replaced = match added {
-            0 => write(&self.unlinked).remove(key),
-            _ => write(&self.unlinked).insert(Bytes::copy_from_slice(key), vectors.into()),
-        };
-        let removed = match is_current {
-            Some(_) => write(&self.graph).remove(key)?,
-            None => replaced.map_or(0, |it| it.len() / self.dimensions),
-        };
-        let each_bytes = key.len() + 4 * self.dimensions + VECTOR_OVERHEAD_BYTES;
-        for (total, each) in [(&self.vectors, 1), (&self.bytes, each_bytes)] {
-            total.fetch_add(added * each, Ordering::Relaxed);
-            total.fetch_sub(removed * each, Ordering::Relaxed);
-        }
+        self.vectors.fetch_add(added, Ordering::Relaxed);
+        self.vectors.fetch_sub(if unlinked > 0 { unlinked } else { linked }, Ordering::Relaxed);
         Ok(())
     }
 
@@ -132,8 +138,8 @@ impl VectorCache {
     pub fn link_row(&self) -> Result<bool, GraphError> {
         let first = read(&self.unlinked).first_key_value().map(|it| (it.0.clone(), it.1.clone()));
         let Some((key, vectors)) = first else { return Ok(false) };
-        write(&self.graph).add(key.clone(), &vectors)?;
-        write(&self.unlinked).remove(&key);
+        self.set_linked(key.clone(), &vectors)?;
+        self.set_unlinked(&key, Vec::new());
         Ok(true)
     }
 
@@ -164,6 +170,27 @@ impl VectorCache {
         visit: impl FnMut(f32, &Bytes),
     ) -> Result<(), GraphError> {
         self.prepare(query).map_or(Ok(()), |query| read(&self.graph).search(&query, count, visit))
+    }
+
+    /// Replaces the unlinked vectors of a row, and returns how many it had.
+    fn set_unlinked(&self, key: &[u8], vectors: Vec<f32>) -> usize {
+        let added = vectors.len() / self.dimensions;
+        let replaced = match added {
+            0 => write(&self.unlinked).remove(key),
+            _ => write(&self.unlinked).insert(Bytes::copy_from_slice(key), vectors.into()),
+        };
+        let removed = replaced.map_or(0, |it| it.len() / self.dimensions);
+        let each_bytes = key.len() + vector_bytes(self.dimensions);
+        self.unlinked_bytes.fetch_add(added * each_bytes, Ordering::Relaxed);
+        self.unlinked_bytes.fetch_sub(removed * each_bytes, Ordering::Relaxed);
+        removed
+    }
+
+    fn set_linked(&self, key: Bytes, vectors: &[f32]) -> Result<(), GraphError> {
+        let mut graph = write(&self.graph);
+        graph.set(key, vectors)?;
+        self.graph_bytes.store(graph.bytes(), Ordering::Relaxed);
+        Ok(())
     }
 
     /// Returns the vector as the cache stores it, or `None` if it has no score. For the cosine, it

@@ -1,3 +1,5 @@
+use std::iter::repeat;
+
 use super::*;
 use crate::clock::Random;
 use crate::store::index::EXACT_VECTORS_MAX;
@@ -21,7 +23,7 @@ fn vector(random: &Random) -> Vec<f32> {
 }
 
 #[test]
-fn a_search_scores_exactly_the_current_vectors_whether_they_are_linked_or_not() {
+fn a_search_scores_all_current_vectors_and_no_others_once_they_are_linked() {
     let random = Random::seeded(45);
     for similarity in [Similarity::Cosine, Similarity::DotProduct, Similarity::Euclidean] {
         let cache = VectorCache::new(similarity, 8).unwrap();
@@ -39,6 +41,12 @@ fn a_search_scores_exactly_the_current_vectors_whether_they_are_linked_or_not() 
         }
         assert!(cache.unlinked_rows() > LOCKED_ROWS_MAX);
         let (query, count) = (vector(&random), rows.iter().flatten().count());
+        let found = search(&cache, &query, 3 * count);
+        for (number, vector) in rows.iter().enumerate().flat_map(|(at, it)| repeat(at).zip(it)) {
+            let exact = similarity.score(&query, vector).unwrap();
+            assert!(found.iter().any(|it| it.1 == number && (it.0 - exact).abs() < 1e-5));
+        }
+        while cache.link_row().unwrap() {}
         let found = search(&cache, &query, 2 * count);
         assert_eq!((found.len(), cache.vectors()), (count, count));
         for (score, number) in found {
@@ -53,6 +61,17 @@ fn a_search_scores_exactly_the_current_vectors_whether_they_are_linked_or_not() 
         }
         assert_eq!((search(&cache, &query, 1), cache.bytes()), (Vec::new(), 0));
     }
+}
+
+#[test]
+fn a_search_finds_a_row_whose_vector_is_replaced_between_its_stages() {
+    let (cache, mut found) = (VectorCache::new(Similarity::Cosine, 2).unwrap(), Vec::new());
+    cache.set(b"row", &[vec![1.0, 0.0]]).unwrap();
+    cache.link_row().unwrap();
+    cache.search_unlinked(&[1.0, 0.0], |_, key| found.push(key.clone()));
+    cache.set(b"row", &[vec![1.0, 0.1]]).unwrap();
+    cache.search_graph(&[1.0, 0.0], 1, |_, key| found.push(key.clone())).unwrap();
+    assert_eq!(found, ["row"]);
 }
 
 #[test]
@@ -74,4 +93,10 @@ fn a_large_graph_finds_nearly_all_neighbours_also_after_every_vector_was_replace
         }
         assert!(hits >= 190, "{hits} of 200 neighbours were found in round {round}");
     }
+    let bytes = cache.bytes();
+    for number in 0..=EXACT_VECTORS_MAX / 2 {
+        assert!(!cache.is_sparse());
+        cache.set(&number.to_be_bytes(), &[]).unwrap();
+    }
+    assert!(cache.is_sparse() && cache.bytes() > bytes / 10 * 9, "removals free no memory");
 }
