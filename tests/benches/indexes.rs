@@ -25,6 +25,9 @@ const MATCHES: usize = 10;
 const ROUND_WRITES: usize = 50_000;
 const ROUNDS: usize = 5;
 
+/// How often each row of one round is overwritten.
+const OVERWRITES: u32 = 12;
+
 const DIMENSIONS: usize = 768;
 
 /// Like real embeddings, the vectors lie near a space of few dimensions.
@@ -81,6 +84,7 @@ impl Target {
         self.session.use_keyspace("bench_indexes", false).await?;
         if rows > 0 {
             self.measure_writes().await?;
+            self.measure_overwrites().await?;
             self.measure_build_and_search(rows).await?;
         }
         if vectors > 0 {
@@ -102,6 +106,29 @@ impl Target {
         ratios.sort_by(f64::total_cmp);
         println!("{}: writes with one index, as a share of those without: {ratios:.2?}", self.name);
         Ok(())
+    }
+
+    /// Gives the same rows new values at full speed. The cleanup must keep up with that.
+    async fn measure_overwrites(&self) -> Result<()> {
+        if self.lww.is_empty() {
+            return Ok(());
+        }
+        let insert = self.create_table("overwritten").await?;
+        self.create_index("overwritten", "v").await?;
+        let view = "SELECT entry_count FROM system_views.indexes \
+            WHERE keyspace_name = 'bench_indexes' AND index_name = 'overwritten'";
+        let (mut entries, mut took) = (Vec::new(), Duration::ZERO);
+        for round in 0..OVERWRITES {
+            let rows = (0..ROUND_WRITES).map(row).map(|(key, _, rest)| (key, round.into(), rest));
+            took += self.write::<(i64, i64, _)>(&insert, rows, 256).await?;
+            let found = self.session.query_unpaged(view, ()).await?.into_rows_result()?;
+            entries.push(found.single_row::<(i64,)>()?.0);
+        }
+        let (name, each) = (self.name, took / OVERWRITES);
+        println!(
+            "{name}: {ROUND_WRITES} overwrites take {each:.1?}; entries after each: {entries:?}"
+        );
+        self.run("DROP TABLE overwritten").await
     }
 
     async fn measure_build_and_search(&self, rows: usize) -> Result<()> {
@@ -232,10 +259,10 @@ impl Target {
         Ok(wait::now() - begun)
     }
 
-    async fn write(
+    async fn write<Row: SerializeRow>(
         &self,
         insert: &PreparedStatement,
-        rows: impl Iterator<Item = impl SerializeRow>,
+        rows: impl Iterator<Item = Row>,
         in_flight: usize,
     ) -> Result<Duration> {
         let begun = wait::now();

@@ -2,7 +2,7 @@
 //! are acknowledged.
 
 mod cells;
-mod corruption;
+pub(crate) mod corruption;
 mod disks;
 mod kills;
 mod power;

@@ -1,12 +1,13 @@
 //! Secondary indexes and vector search on real nodes.
 
+mod applications;
 mod filtering;
 mod lifecycle;
 mod vectors;
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
-use starling_tests::{Cluster, admin};
+use starling_tests::{Client, Cluster, admin};
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
@@ -19,6 +20,19 @@ fn wait_built(cluster: &Cluster, count: usize) -> Result<()> {
             ensure!(built.count() == count, "{:?} are built", built.shown()?);
             Ok(())
         })
+    })
+}
+
+/// Waits until an index of the client's node has `count` entries, or vectors in memory.
+fn wait_entries(client: &mut Client, index: &str, count: i64) -> Result<()> {
+    let select = format!(
+        "SELECT entry_count FROM system_views.indexes \
+         WHERE keyspace_name = 'app' AND index_name = '{index}'"
+    );
+    settle("the entries of the index", || {
+        let found = client.rows(&select)?.integer_at(0, 0)?;
+        ensure!(found == count, "{index} has {found} entries instead of {count}");
+        Ok(())
     })
 }
 

@@ -40,7 +40,7 @@ const SALVAGES: &str = "starling_store_salvages_total";
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// Phrases that a node logs when it detects corruption.
-const DAMAGE: &[&str] =
+pub(crate) const DAMAGE: &[&str] =
     &["damaged", "salvag", "cannot be opened", "cannot be read", "rocksdb", "took a new store id"];
 
 #[test]

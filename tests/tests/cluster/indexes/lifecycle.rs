@@ -1,12 +1,14 @@
 //! An index through its build, a crash, overwrites, lost rows, TRUNCATE, a restore and DROP.
+//! Further tests cover a salvage and expired values.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::settle;
-use starling_tests::{Client, Cluster, Consistency, log, place};
+use starling_tests::{Client, Cluster, Consistency, admin, damage, log, place};
 
-use super::{KEYSPACE, searches, wait_built};
+use super::{KEYSPACE, searches, wait_built, wait_entries};
+use crate::durability::corruption::DAMAGE;
 use crate::merge::wait_alive;
 
 const TABLE: &str =
@@ -73,6 +75,53 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     client.run("DROP INDEX app.t_v_idx")?;
     wait_built(&cluster, 0)?;
     client.refusal("SELECT p FROM app.t WHERE v = 7")?;
+    cluster.finish()
+}
+
+#[test]
+fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
+    let builder = Cluster::builder("index-salvage").nodes(3).set("store.memtable_bytes=1MiB");
+    let mut cluster = builder.listed(&[log::PEER_LOSS, DAMAGE].concat()).start()?;
+    cluster.define(&[KEYSPACE, TABLE, "CREATE INDEX ON app.t (v)"])?;
+    wait_alive(&cluster)?;
+    fill(&mut cluster.node(0).client()?, 0)?;
+    cluster.node(2).stop()?;
+    damage::flip_in_largest_table(&cluster.node(2).data_dir())?;
+    cluster.node(2).start()?;
+    let node = &cluster.nodes()[2];
+    // These searches read every entry and every row. Those that meet the damage may fail.
+    let all_matches = || {
+        let mut client = node.client()?;
+        for value in 0..SIDE {
+            assert_eq!(matches(&mut client, value)?, SIDE, "the rows with {value}");
+        }
+        anyhow::Ok(())
+    };
+    settle("the salvage", || {
+        all_matches()?;
+        ensure!(admin::counter(node.address(), "starling_store_salvages_total")? > 0);
+        Ok(())
+    })?;
+    wait_built(&cluster, 1)?;
+    wait_entries(&mut node.client()?, "t_v_idx", (SIDE * SIDE).into())?;
+    settle("the searches", all_matches)?;
+    cluster.finish()
+}
+
+#[test]
+fn the_entries_of_expired_values_are_deleted_without_a_search() -> Result<()> {
+    let cluster = Cluster::builder("index-expiry").nodes(1).start()?;
+    let table = format!("{TABLE} AND default_time_to_live = 2");
+    cluster.define(&[KEYSPACE, &table, "CREATE INDEX ON app.t (v)"])?;
+    wait_built(&cluster, 1)?;
+    let mut client = cluster.nodes()[0].client()?;
+    for c in 0..SIDE {
+        let insert =
+            format!("INSERT INTO app.t (p, c, v) VALUES (0, {c}, 7) USING TTL {}", c.min(2));
+        client.run_at(&insert, Consistency::One)?;
+    }
+    wait_entries(&mut client, "t_v_idx", 1)?;
+    assert_eq!(matches(&mut client, 7)?, 1);
     cluster.finish()
 }
 

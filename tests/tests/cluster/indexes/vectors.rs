@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::json;
-use starling_tests::cluster::settle;
 use starling_tests::python::{self, Python};
 use starling_tests::{Client, Cluster, Consistency};
 
-use super::{KEYSPACE, wait_built};
+use super::{KEYSPACE, wait_built, wait_entries};
 use crate::merge::wait_alive;
 
 const ROWS: i32 = 3_000;
@@ -37,13 +36,7 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
         client.run_at(&format!("BEGIN BATCH {rows} APPLY BATCH"), Consistency::All)?;
     }
     assert_eq!(nearest(&mut client, "")?, ["1000", "1001", "999"]);
-    settle("the vectors to be loaded", || {
-        let view = "SELECT index_name, entry_count FROM system_views.indexes";
-        let shown = client.rows(view)?.shown()?;
-        let is_loaded = |row: &String| row.contains("t_e_idx") && row.ends_with(&ROWS.to_string());
-        ensure!(shown.iter().any(is_loaded), "{shown:?}");
-        Ok(())
-    })?;
+    wait_entries(&mut client, "t_e_idx", ROWS.into())?;
     assert_eq!(nearest(&mut client, "")?, ["1000", "1001", "999"]);
     assert_eq!(nearest(&mut client, "WHERE rare = true")?, ["1000", "2000", "0"]);
     assert_eq!(nearest(&mut client, "WHERE rare = false")?, ["1001", "999", "1002"]);
@@ -54,6 +47,30 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
     client.run_at("UPDATE app.t SET e = [1000, 0] WHERE p = 0 AND k = 7", Consistency::Quorum)?;
     client.run_at("UPDATE app.t SET e = [0, 0] WHERE p = 9 AND k = 999", Consistency::Quorum)?;
     assert_eq!(nearest(&mut client, "")?, ["7", "998", "997"]);
+    wait_entries(&mut client, "t_e_idx", (ROWS - 100).into())?;
+    assert_eq!(nearest(&mut client, "")?, ["7", "998", "997"]);
+    cluster.finish()
+}
+
+/// The Euclidean scores of these rows differ by less than a millionth.
+#[test]
+fn distant_vectors_on_different_nodes_are_ranked_exactly() -> Result<()> {
+    let cluster = Cluster::builder("index-distant").nodes(2).start()?;
+    cluster.define(&[
+        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TABLE app.t (p int, k int, ok boolean, e vector<float, 2>, PRIMARY KEY (p, k))",
+        "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
+    ])?;
+    wait_alive(&cluster)?;
+    wait_built(&cluster, 1)?;
+    let mut client = cluster.nodes()[0].client()?;
+    let near = (2_000..=2_020).map(|k| (0, k, k == 2_020));
+    for (p, k, ok) in near.chain((1..20).map(|p| (p, 9_000 + p, true))) {
+        client
+            .run(&format!("INSERT INTO app.t (p, k, ok, e) VALUES ({p}, {k}, {ok}, [{k}, 0])"))?;
+    }
+    let select = "SELECT k FROM app.t WHERE ok = true ORDER BY e ANN OF [0, 0] LIMIT 1";
+    assert_eq!(client.rows(&format!("{select} ALLOW FILTERING"))?.shown()?, ["2020"]);
     cluster.finish()
 }
 

@@ -122,6 +122,24 @@ fn every_statement_needs_exactly_its_permissions() -> Result<()> {
 }
 
 #[test]
+fn dropping_an_index_needs_alter_on_its_table() -> Result<()> {
+    let cluster = Cluster::builder("drop-index").nodes(1).secured().start()?;
+    cluster.define(&[
+        KEYSPACE,
+        TABLE,
+        "CREATE INDEX by_v ON app.t (v)",
+        "CREATE USER u WITH PASSWORD 'p'",
+        "GRANT DROP, MODIFY ON app.t TO u",
+    ])?;
+    let node = &cluster.nodes()[0];
+    let mut user = Client::log_in(node.address(), "u", "p")?;
+    check(&user.query("DROP INDEX app.by_v")?, false)?;
+    node.client()?.run("GRANT ALTER ON app.t TO u")?;
+    check(&user.query("DROP INDEX app.by_v")?, true)?;
+    cluster.finish()
+}
+
+#[test]
 fn a_change_of_rights_applies_at_once_on_every_node() -> Result<()> {
     let cluster = Cluster::builder("revoke").nodes(3).secured().start()?;
     cluster.define(&[
