@@ -12,6 +12,9 @@ use starling_tests::{Client, Cluster, admin};
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
 
+const UNREPLICATED: &str =
+    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
+
 /// Waits until every running node has built `count` indexes.
 fn wait_built(cluster: &Cluster, count: usize) -> Result<()> {
     settle("the indexes to be built", || {

@@ -8,7 +8,7 @@ use serde_json::json;
 use starling_tests::python::{self, Python};
 use starling_tests::{Cluster, place, wait};
 
-use super::{KEYSPACE, searches, wait_built};
+use super::{UNREPLICATED, searches, wait_built};
 
 const SASI: &str = "USING 'org.apache.cassandra.index.sasi.SASIIndex'";
 
@@ -17,7 +17,7 @@ const SASI: &str = "USING 'org.apache.cassandra.index.sasi.SASIIndex'";
 fn the_searches_of_tracing_servers_use_their_indexes() -> Result<()> {
     let cluster = Cluster::builder("index-tracing").nodes(1).start()?;
     cluster.define(&[
-        &format!("{KEYSPACE} AND conflict = 'lww'"),
+        &format!("{UNREPLICATED} AND conflict = 'lww'"),
         "CREATE TABLE app.spans (id int PRIMARY KEY, service text, tags text, at timestamp)",
         &format!("CREATE CUSTOM INDEX ON app.spans (service) {SASI}"),
         &format!(
@@ -57,7 +57,7 @@ fn the_searches_of_tracing_servers_use_their_indexes() -> Result<()> {
 fn cqlengine_creates_its_index_once_and_filters_by_it() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let cluster = Cluster::builder("index-mapper").nodes(1).start()?;
-    cluster.define(&[&format!("{KEYSPACE} AND conflict = 'merge'")])?;
+    cluster.define(&[&format!("{UNREPLICATED} AND conflict = 'merge'")])?;
     let arguments = [cluster.addresses()[0].to_string(), "app".to_owned()];
     let found = driver.run("indexed_model.py", &arguments, Duration::from_mins(2))?;
     assert_eq!(found, json!({"indexes": ["film_genre_idx"], "before": [1, 3], "after": [3]}));

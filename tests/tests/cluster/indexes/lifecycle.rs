@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::{Client, Cluster, Consistency, admin, damage, log, place};
 
-use super::{KEYSPACE, searches, wait_built, wait_entries};
+use super::{KEYSPACE, UNREPLICATED, searches, wait_built, wait_entries};
 use crate::durability::corruption::DAMAGE;
 use crate::merge::wait_alive;
 
@@ -110,9 +110,9 @@ fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
 
 #[test]
 fn the_entries_of_expired_values_are_deleted_without_a_search() -> Result<()> {
-    let cluster = Cluster::builder("index-expiry").nodes(1).start()?;
+    let cluster = Cluster::builder("index-expiry").nodes(1).set("gc.age=4s").start()?;
     let table = format!("{TABLE} AND default_time_to_live = 2");
-    cluster.define(&[KEYSPACE, &table, "CREATE INDEX ON app.t (v)"])?;
+    cluster.define(&[UNREPLICATED, &table, "CREATE INDEX ON app.t (v)"])?;
     wait_built(&cluster, 1)?;
     let mut client = cluster.nodes()[0].client()?;
     for c in 0..SIDE {

@@ -7,7 +7,7 @@ use serde_json::json;
 use starling_tests::python::{self, Python};
 use starling_tests::{Client, Cluster, Consistency};
 
-use super::{KEYSPACE, wait_built, wait_entries};
+use super::{KEYSPACE, UNREPLICATED, wait_built, wait_entries};
 use crate::merge::wait_alive;
 
 const ROWS: i32 = 3_000;
@@ -57,7 +57,7 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
 fn distant_vectors_on_different_nodes_are_ranked_exactly() -> Result<()> {
     let cluster = Cluster::builder("index-distant").nodes(2).start()?;
     cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        UNREPLICATED,
         "CREATE TABLE app.t (p int, k int, ok boolean, e vector<float, 2>, PRIMARY KEY (p, k))",
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
     ])?;
