@@ -93,7 +93,7 @@ impl Serial {
     /// A damaged record has lost its promises. The store therefore takes a new id, and votes again
     /// only after the other replicas have established new terms. These terms replace the record.
     async fn recover_store(&self, group: GroupId) {
-        tracing::warn!(?group, "a Paxos record is damaged: recovering from the other replicas");
+        tracing::warn!(?group, "a Paxos record is damaged: recovering under a new store id");
         let fresh = StoreId(self.coordinator.random.next_u128());
         if let Err(error) = self.coordinator.replica.renew_store(fresh).await {
             tracing::warn!(?error, "could not start the recovery, will retry");

@@ -64,6 +64,8 @@ pub struct LocalIndex {
     /// The number of changes to the table's rows since the last sweep began. A change counts once
     /// for each of its entries.
     pub changes: AtomicU64,
+    /// Whether a batch has left the entries of some rows to the next sweep.
+    pub has_deferred_entries: AtomicBool,
     /// The stale entries that were deleted since the node started.
     pub removed: AtomicU64,
     /// The vectors of a vector index. Such an index has no entries.
@@ -126,7 +128,6 @@ impl Indexes {
     pub(super) fn stage(&self, batch: &mut Batch, faults: Faults) {
         let (mut entries, mut bytes) = (Vec::new(), 0);
         self.for_each_change(batch, |index, key, change| {
-            index.changes.fetch_add(1, Ordering::Relaxed);
             let value = match change {
                 StoreOp::Merge(_) if faults.on(Fault::OperandsUnindexed) => return,
                 StoreOp::Put(value) | StoreOp::Merge(value) => value,
@@ -139,6 +140,7 @@ impl Indexes {
             if needed > 1 && bytes > BATCH_ENTRY_BYTES_MAX {
                 entries.truncate(before);
                 entries.push(entry::key(index.id(), None, key));
+                index.has_deferred_entries.store(true, Ordering::Relaxed);
             }
             bytes += entries[before..].iter().map(Bytes::len).sum::<usize>();
             index.entries.fetch_add((entries.len() - before) as u64, Ordering::Relaxed);
@@ -152,6 +154,8 @@ impl Indexes {
     /// Tells the indexes about a batch that is now visible, and not yet acknowledged.
     pub(super) fn committed(&self, batch: &Batch) {
         self.for_each_change(batch, |index, key, _| {
+            // A sweep that began before this point may not have seen the change.
+            index.changes.fetch_add(1, Ordering::Relaxed);
             if let Some(cache) = &*index.vectors.load() {
                 cache.changed().note(key);
             }
@@ -193,6 +197,7 @@ impl LocalIndex {
             definition,
             entries: AtomicU64::new(progress.entries),
             changes: AtomicU64::new(0),
+            has_deferred_entries: AtomicBool::new(false),
             removed: AtomicU64::new(0),
             vectors: ArcSwapOption::empty(),
             progress: Mutex::new(progress),

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use schema::KeyRange;
+use schema::{IndexId, KeyRange};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use types::CqlType;
@@ -145,18 +145,15 @@ impl IndexWorker {
     async fn keep_vectors(&self) {
         let mut loads: BTreeMap<_, VectorLoad> = BTreeMap::new();
         let name = |index: &LocalIndex| (index.table_epoch(), index.id());
-        let size = |index: &Arc<LocalIndex>| index.vectors.load_full().map_or(0, |it| it.bytes());
         loop {
             let mut indexes = self.replica.indexes();
             indexes.retain(|index| index.definition.index.similarity.is_some());
-            let mut bytes: usize = indexes.iter().map(size).sum();
+            let unloaded = self.limit_memory(&indexes);
             let (mut earlier, mut worked) = (std::mem::take(&mut loads), Ok(false));
-            // The largest index is unloaded first, so that it does not displace all the others.
-            indexes.sort_by_key(|index| std::cmp::Reverse(size(index)));
             for index in indexes {
                 let mut load = earlier.remove(&name(&index)).unwrap_or_default();
-                if bytes > self.vector_bytes_max {
-                    bytes = bytes.saturating_sub(self.unload(&index, &mut load));
+                if unloaded == Some(index.id()) {
+                    load.not_before = Some(self.clock.now() + LOAD_RETRY);
                 }
                 let step = self.feed(&index, &mut load).inspect_err(|_| index.vectors.store(None));
                 worked = worked.and_then(|has_worked| Ok(step? || has_worked));
@@ -202,15 +199,29 @@ impl IndexWorker {
         Ok(true)
     }
 
-    /// Discards the vector cache of an index, and returns the memory that this frees.
-    fn unload(&self, index: &LocalIndex, load: &mut VectorLoad) -> usize {
-        let Some(cache) = index.vectors.swap(None) else { return 0 };
-        load.not_before = Some(self.clock.now() + LOAD_RETRY);
+    /// Discards one vector cache if all together exceed the memory limit. Returns its index, unless
+    /// loading it again is enough to meet the limit.
+    fn limit_memory(&self, indexes: &[Arc<LocalIndex>]) -> Option<IndexId> {
+        let caches = || indexes.iter().filter_map(|it| Some((it, it.vectors.load_full()?)));
+        let fits = |bytes: fn(&VectorCache) -> usize| {
+            caches().map(|(_, cache)| bytes(&cache)).sum::<usize>() <= self.vector_bytes_max
+        };
+        if fits(VectorCache::bytes) {
+            return None;
+        }
+        if fits(VectorCache::live_bytes) {
+            let wasted = |cache: &VectorCache| cache.bytes().saturating_sub(cache.live_bytes());
+            caches().max_by_key(|(_, cache)| wasted(cache))?.0.vectors.store(None);
+            return None;
+        }
+        // Unloading a smaller index first would let one that never fits displace all the others.
+        let (index, _) = caches().max_by_key(|(_, cache)| cache.bytes())?;
+        index.vectors.store(None);
         tracing::warn!(
             index = index.definition.index.name,
             "the vectors exceed indexes.vector_bytes_max: searches of this index scan the rows"
         );
-        cache.bytes()
+        Some(index.id())
     }
 }
 

@@ -52,6 +52,7 @@ impl Sweep {
     /// Starts a sweep. If `is_thorough`, it checks all entries in any case.
     pub fn new(index: Arc<LocalIndex>, is_thorough: bool) -> Self {
         index.changes.store(0, Ordering::Relaxed);
+        let is_thorough = index.has_deferred_entries.swap(false, Ordering::Relaxed) || is_thorough;
         let estimated = index.entries.load(Ordering::Relaxed);
         let stride = if is_thorough || estimated < SAMPLED_MIN { 1 } else { SAMPLE_STRIDE };
         Self { rest: entry::range(index.id()), index, stride, estimated, seen: 0, stale: 0 }

@@ -265,8 +265,7 @@ async fn the_entries_of_one_batch_are_bounded_and_a_sweep_completes_them() {
     assert!(lab.entries().iter().map(Bytes::len).sum::<usize>() < 34 << 20);
     assert_eq!(lab.find((77, 77), 99).await.unwrap().len(), 60);
     assert!(Sweep::is_due(&lab.index()));
-    let mut sweep = Sweep::new(lab.index(), true);
-    while lab.replica.sweep_piece(&mut sweep).await.unwrap() {}
+    lab.sweep().await;
     assert_eq!(lab.entries().len(), 60 * 900);
 }
 

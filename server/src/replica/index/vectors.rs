@@ -3,7 +3,8 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use schema::{Conflict, CopyError, KeyRange, Order, RowKey};
+use repair::cells::{Kind, Ranges, kind_of};
+use schema::{Conflict, CopyError, KeyRange, Order};
 
 use super::{IndexError, IndexState};
 use crate::replica::{Replica, yield_between_rows};
@@ -47,10 +48,12 @@ impl Replica {
         let mut reader = self.vector_reader(index);
         for (key, number) in &changes {
             let value = self.engine.get_stored(Family::Rows, key)?;
-            self.set_vectors(cache, key, value.map_or(Ok(Vec::new()), |it| reader(key, it)))?;
-            if let Some(range) = shadowed_range(index, key) {
-                cache.note_range(&range);
+            if let Some(ranges) = value.as_ref().and_then(|it| range_tombstones(index, it)) {
+                // Their key is the prefix of the CQL partition, which the clustering keys follow.
+                let is_covered = |row: &[u8]| ranges.at(&row[key.len()..]).is_some();
+                cache.note_range(&KeyRange::prefix(key.clone()), is_covered);
             }
+            self.set_vectors(cache, key, value.map_or(Ok(Vec::new()), |it| reader(key, it)))?;
             cache.changed().finish(key, *number);
         }
         if changes.len() == COPIED_ROWS || cache.expand_removal() {
@@ -115,10 +118,8 @@ impl Replica {
     }
 }
 
-/// If `key` holds the range tombstones of a CQL partition, returns the rows that they may shadow.
-fn shadowed_range(index: &LocalIndex, key: &Bytes) -> Option<KeyRange> {
-    let (table, row) = (&index.definition.table, RowKey::read(key.clone()).ok()?);
-    let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
-    (has_ranges && row.clustering().is_empty() && !row.is_static())
-        .then(|| row.partition().range().after(key))
+/// Returns the range tombstones of a CQL partition, if the stored `value` holds them.
+fn range_tombstones(index: &LocalIndex, value: &Bytes) -> Option<Ranges> {
+    let is_lww = index.definition.table.conflict == Conflict::Lww;
+    (is_lww && kind_of(value)? == Kind::Ranges).then(|| Ranges::decode(value).ok())?
 }

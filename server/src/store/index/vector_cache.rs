@@ -38,6 +38,7 @@ pub struct VectorCache {
     unlinked: RwLock<BTreeMap<Bytes, Box<[f32]>>>,
     graph: RwLock<VectorGraph>,
     vectors: AtomicUsize,
+    live_bytes: AtomicUsize,
     unlinked_bytes: AtomicUsize,
     graph_bytes: AtomicUsize,
     is_loaded: AtomicBool,
@@ -54,6 +55,7 @@ impl VectorCache {
             unlinked: RwLock::default(),
             graph: RwLock::new(VectorGraph::new(similarity, dimensions)?),
             vectors: AtomicUsize::new(0),
+            live_bytes: AtomicUsize::new(0),
             unlinked_bytes: AtomicUsize::new(0),
             graph_bytes: AtomicUsize::new(0),
             is_loaded: AtomicBool::new(false),
@@ -73,6 +75,11 @@ impl VectorCache {
     /// The approximate memory of the vectors.
     pub fn bytes(&self) -> usize {
         self.unlinked_bytes.load(Ordering::Relaxed) + self.graph_bytes.load(Ordering::Relaxed)
+    }
+
+    /// The memory that a new cache would need: that without replaced and removed vectors.
+    pub fn live_bytes(&self) -> usize {
+        self.live_bytes.load(Ordering::Relaxed)
     }
 
     /// Whether any vector is linked.
@@ -107,14 +114,15 @@ impl VectorCache {
     /// Lists the rows of one removed range as changed. Returns whether there was such a range.
     pub fn expand_removal(&self) -> bool {
         let range = lock(&self.removed).pop();
-        range.inspect(|range| self.note_range(range)).is_some()
+        range.inspect(|range| self.note_range(range, |_| true)).is_some()
     }
 
-    /// Lists the cached rows within `range` as changed.
-    pub fn note_range(&self, range: &KeyRange) {
+    /// Lists those cached rows within `range` as changed whose keys pass `is_affected`.
+    pub fn note_range(&self, range: &KeyRange, is_affected: impl Fn(&[u8]) -> bool) {
         let (unlinked, graph) = (read(&self.unlinked), read(&self.graph));
         let keys = unlinked.range(range.start().clone()..).map(|(key, _)| key);
-        for key in keys.take_while(|key| range.contains(key)).chain(graph.rows(range)) {
+        let keys = keys.take_while(|key| range.contains(key)).chain(graph.rows(range));
+        for key in keys.filter(|key| is_affected(key)) {
             self.changed().note(key);
         }
     }
@@ -129,8 +137,12 @@ impl VectorCache {
         if added == 0 && linked > 0 {
             self.set_linked(Bytes::copy_from_slice(key), &[])?;
         }
-        self.vectors.fetch_add(added, Ordering::Relaxed);
-        self.vectors.fetch_sub(if unlinked > 0 { unlinked } else { linked }, Ordering::Relaxed);
+        let removed = if unlinked > 0 { unlinked } else { linked };
+        let each_bytes = key.len() + vector_bytes(self.dimensions);
+        for (total, each) in [(&self.vectors, 1), (&self.live_bytes, each_bytes)] {
+            total.fetch_add(added * each, Ordering::Relaxed);
+            total.fetch_sub(removed * each, Ordering::Relaxed);
+        }
         Ok(())
     }
 

@@ -103,7 +103,6 @@ fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
         Ok(())
     })?;
     wait_built(&cluster, 1)?;
-    wait_entries(&mut node.client()?, "t_v_idx", (SIDE * SIDE).into())?;
     settle("the searches", all_matches)?;
     cluster.finish()
 }

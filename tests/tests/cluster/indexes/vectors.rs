@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use serde_json::json;
+use starling_tests::cluster::settle;
 use starling_tests::python::{self, Python};
 use starling_tests::{Client, Cluster, Consistency};
 
@@ -49,6 +50,31 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
     assert_eq!(nearest(&mut client, "")?, ["7", "998", "997"]);
     wait_entries(&mut client, "t_e_idx", (ROWS - 100).into())?;
     assert_eq!(nearest(&mut client, "")?, ["7", "998", "997"]);
+    cluster.finish()
+}
+
+#[test]
+fn only_the_index_that_exceeds_the_memory_limit_is_unloaded_and_it_still_answers() -> Result<()> {
+    let builder = Cluster::builder("index-memory").nodes(1).set("indexes.vector_bytes_max=100KiB");
+    let cluster = builder.listed(&["exceed indexes.vector_bytes_max"]).start()?;
+    cluster.define(&[
+        UNREPLICATED,
+        "CREATE TABLE app.t (k int PRIMARY KEY, e vector<float, 2>, few vector<float, 2>)",
+        "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
+        "CREATE INDEX ON app.t (few) USING 'sai'",
+    ])?;
+    let mut client = cluster.nodes()[0].client()?;
+    for k in 500..1_500 {
+        let few = if k < 510 { "[1, 1]" } else { "null" };
+        client.run(&format!("INSERT INTO app.t (k, e, few) VALUES ({k}, [{k}, 0], {few})"))?;
+    }
+    settle("the warning", || {
+        ensure!(cluster.nodes()[0].log()?.contains("exceed indexes.vector_bytes_max"));
+        Ok(())
+    })?;
+    wait_entries(&mut client, "t_e_idx", 0)?;
+    wait_entries(&mut client, "t_few_idx", 10)?;
+    assert_eq!(nearest(&mut client, "")?, ["1000", "1001", "999"]);
     cluster.finish()
 }
 

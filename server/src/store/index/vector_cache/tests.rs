@@ -99,4 +99,5 @@ fn a_large_graph_finds_nearly_all_neighbours_also_after_every_vector_was_replace
         cache.set(&number.to_be_bytes(), &[]).unwrap();
     }
     assert!(cache.is_sparse() && cache.bytes() > bytes / 10 * 9, "removals free no memory");
+    assert!(cache.live_bytes() < bytes / 2);
 }
