@@ -1,8 +1,9 @@
 //! RETURNING returns the row's versions after the write.
 
-use anyhow::{Context as _, Result};
-use starling_tests::Client;
+use anyhow::{Context as _, Result, ensure};
+use starling_tests::cluster::settle;
 use starling_tests::cql::blob_literal;
+use starling_tests::{Client, Consistency};
 
 use super::{column, look, set, three_nodes};
 
@@ -20,6 +21,11 @@ fn a_write_can_answer_with_the_row_as_it_left_it() -> Result<()> {
     let rows = alice.rows("INSERT INTO app.t (k, v) VALUES (1, 'a') RETURNING *")?;
     assert_eq!((rows.int(0, "k")?, rows.texts("v")?), (1, vec!["a".to_owned()]));
 
+    // The result is the row of Bob's node, which may not have been in the first write's quorum.
+    settle("the write to reach the second node", || {
+        ensure!(bob.rows_at("SELECT v FROM app.t WHERE k = 1", Consistency::One)?.count() == 1);
+        Ok(())
+    })?;
     let rows = bob.rows("INSERT INTO app.t (k, v) VALUES (1, 'b') RETURNING *")?;
     assert_eq!(rows.texts("v")?, ["b", "a"], "newest first");
     let rows = bob.rows("UPDATE app.t SET v = 'c' WHERE k = 1 RETURNING *")?;
