@@ -2,8 +2,8 @@
 //!
 //! A replica's vector may be outdated, and a row may fail the filter. The search is therefore
 //! repeated with more rows until the last result is at least as good as every row that was left out.
-//! If that takes too many, the ordinary rounds read and rank all rows that pass the filter. Like
-//! those rounds, each search and each read has a deadline of its own.
+//! If that takes too many, the ordinary rounds read and rank all rows that pass the filter.
+//! Each search and each read gets a new deadline.
 
 use plan::{PageOp, ReadPartitionPlan, Round};
 use schema::{NearestSearch, RangeRead};

@@ -40,7 +40,7 @@ const ROW_ENTRIES_MAX: usize = 4_096;
 const ROW_ENTRY_BYTES_MAX: usize = 1 << 20;
 
 /// Once the entries of a batch have this size, each further row gets only that entry. The limits of
-/// a batch count rows, and the entries of a large collection are many times its size.
+/// a batch count only the bytes of its rows, and a collection's entries can be many times larger.
 const BATCH_ENTRY_BYTES_MAX: usize = 32 << 20;
 
 /// The size of the stale entries that searches may queue for cleanup, per index.

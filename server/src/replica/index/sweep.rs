@@ -64,8 +64,8 @@ impl Sweep {
         3 * index.changes.load(Ordering::Relaxed) > index.entries.load(Ordering::Relaxed)
     }
 
-    /// Whether the next sweep is already due. This one must then run without pauses, or the stale
-    /// entries would grow without bound.
+    /// Whether the next sweep is already due. This one then runs without pauses. Writes that
+    /// saturate the CPUs can still outpace it.
     pub fn is_behind(&self) -> bool {
         Self::is_due(&self.index)
     }
