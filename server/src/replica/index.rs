@@ -20,7 +20,6 @@ mod vectors;
 mod walk;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use schema::{IndexId, IndexSearch, KeyRange, NearestSearch, TableEpoch};
@@ -218,9 +217,9 @@ impl Replica {
         IndexState {
             is_built: unbuilt.is_none(),
             progress: unbuilt.map_or(1.0, share),
-            entries: index.entries.load(Ordering::Relaxed),
+            entries: index.counts.entries(),
             bytes: self.engine.bytes_of(Family::Marks, &entry::range(id)),
-            removed: index.removed.load(Ordering::Relaxed),
+            removed: index.counts.removed(),
         }
     }
 

@@ -6,6 +6,7 @@
 //! | `entry` | the keys of entries |
 //! | `record` | the stored definition of an index, and the progress of its build |
 //! | `check` | compares entries with the rows that are stored now |
+//! | `counts` | estimates the stale entries, and decides when a sweep is due |
 //! | `vector_cache`, `changed_rows`, `graph` | the vectors of a vector index in memory |
 //!
 //! Invariant: every term of a stored row has an entry, once the build has passed that row. The
@@ -14,13 +15,14 @@
 
 mod changed_rows;
 mod check;
+mod counts;
 pub mod entry;
 mod graph;
 mod record;
 mod vector_cache;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -29,6 +31,7 @@ use schema::{CopyError, IndexId, Indexer, KeyRange, TableEpoch};
 
 pub use self::changed_rows::ChangedRows;
 pub use self::check::{RowCheck, UnreadableRow};
+pub use self::counts::{EntryCounts, SweepStart};
 pub use self::graph::{EXACT_VECTORS_MAX, GraphError};
 pub use self::record::{Definition, Progress, stored_ids};
 pub use self::vector_cache::VectorCache;
@@ -59,15 +62,10 @@ pub struct LocalIndex {
     pub definition: Definition,
     /// Derives terms and vectors from rows.
     pub indexer: Indexer,
-    /// The number of entries at the last count, plus those written since.
-    pub entries: AtomicU64,
-    /// The number of changes to the table's rows since the last sweep began. A change counts once
-    /// for each of its entries.
-    pub changes: AtomicU64,
+    /// The estimated numbers of entries.
+    pub counts: EntryCounts,
     /// Whether a batch has left the entries of some rows to the next sweep.
     pub has_deferred_entries: AtomicBool,
-    /// The stale entries that were deleted since the node started.
-    pub removed: AtomicU64,
     /// The vectors of a vector index. Such an index has no entries.
     pub vectors: ArcSwapOption<VectorCache>,
     progress: Mutex<Progress>,
@@ -82,8 +80,8 @@ impl Indexes {
         let indexes = Self::default();
         for (definition, progress) in record::load(engine)? {
             if let Some(index) = LocalIndex::new(definition, progress) {
-                // The changes before the start are unknown, so a sweep is due.
-                index.changes.store(index.entries.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
+                // The changes before the start are unknown.
+                index.counts.request_sweep();
                 indexes.add(Arc::new(index));
             }
         }
@@ -143,8 +141,9 @@ impl Indexes {
                 index.has_deferred_entries.store(true, Ordering::Relaxed);
             }
             bytes += entries[before..].iter().map(Bytes::len).sum::<usize>();
-            index.entries.fetch_add((entries.len() - before) as u64, Ordering::Relaxed);
-            index.changes.fetch_add(needed.saturating_sub(1) as u64, Ordering::Relaxed);
+            index.counts.add_written((entries.len() - before) as u64);
+            // A change counts once for each of its entries, and `committed` adds the first.
+            index.counts.add_outdated(needed.saturating_sub(1) as u64);
         });
         for entry in entries {
             batch.put(Family::Marks, entry, Bytes::new());
@@ -155,7 +154,7 @@ impl Indexes {
     pub(super) fn committed(&self, batch: &Batch) {
         self.for_each_change(batch, |index, key, _| {
             // A sweep that began before this point may not have seen the change.
-            index.changes.fetch_add(1, Ordering::Relaxed);
+            index.counts.add_outdated(1);
             if let Some(cache) = &*index.vectors.load() {
                 cache.changed().note(key);
             }
@@ -164,8 +163,8 @@ impl Indexes {
             let mut touched = self.all();
             touched.retain(|index| !index.table_epoch().range().within(removed).is_empty());
             for index in touched {
-                // The number of removed rows is unknown, so the next sweep is due at once.
-                index.changes.fetch_add(index.entries.load(Ordering::Relaxed), Ordering::Relaxed);
+                // The number of removed rows is unknown.
+                index.counts.request_sweep();
                 if let Some(cache) = &*index.vectors.load() {
                     cache.note_removal(removed);
                 }
@@ -195,10 +194,8 @@ impl LocalIndex {
         Some(Self {
             indexer: Indexer::new(&definition.table, &definition.index)?,
             definition,
-            entries: AtomicU64::new(progress.entries),
-            changes: AtomicU64::new(0),
+            counts: EntryCounts::new(progress.entries),
             has_deferred_entries: AtomicBool::new(false),
-            removed: AtomicU64::new(0),
             vectors: ArcSwapOption::empty(),
             progress: Mutex::new(progress),
             suspects: Mutex::default(),

@@ -2,10 +2,13 @@
 
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// A job that has been idle may work this long without a pause.
 const BURST: Duration = Duration::from_secs(3);
+
+/// How often a resting job checks whether it has urgent work.
+const URGENCY_POLL: Duration = Duration::from_millis(200);
 
 /// The pacing of one job.
 pub(super) struct DutyCycle {
@@ -32,6 +35,25 @@ impl DutyCycle {
             tokio::task::yield_now().await;
         }
     }
+
+    /// Like [`Self::rest`], but ends when `is_urgent` returns true. The next rest is then longer.
+    pub(super) async fn rest_unless(
+        &mut self,
+        begun: Instant,
+        now: Instant,
+        is_urgent: impl Fn() -> bool,
+    ) {
+        let urgency = async {
+            while !is_urgent() {
+                sleep(URGENCY_POLL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.rest(begun, now) => {}
+            () = urgency => {}
+        }
+    }
 }
 
 #[cfg(test)]
@@ -50,5 +72,16 @@ mod tests {
             ends.push(start.elapsed().as_secs());
         }
         assert_eq!(ends, [1, 2, 3, 10, 20, 30]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[expect(clippy::disallowed_methods, reason = "the test's clock is paused")]
+    async fn urgent_work_ends_a_rest_and_the_next_rest_makes_up_for_it() {
+        let (mut cycle, start) = (DutyCycle::one_in(10), Instant::now());
+        sleep(Duration::from_secs(10)).await;
+        cycle.rest_unless(start, Instant::now(), || start.elapsed().as_secs() >= 12).await;
+        assert_eq!(start.elapsed().as_secs(), 12);
+        cycle.rest_unless(Instant::now(), Instant::now(), || false).await;
+        assert_eq!(start.elapsed().as_secs(), 70);
     }
 }

@@ -3,7 +3,7 @@
 //! | loop | work | pace |
 //! | --- | --- | --- |
 //! | build | follows the schema, and indexes existing rows | without pauses |
-//! | cleanup | deletes the stale entries that searches have met, and sweeps whole indexes | a tenth of the time, or without pauses if writes outpace it |
+//! | cleanup | deletes the stale entries that searches have met, and sweeps whole indexes | a tenth of the time, or without pauses while a sweep is urgent |
 //! | vectors | loads the vectors, applies changed rows, and builds the graphs | without pauses |
 //!
 //! Queries are correct whatever these loops have done. They only become faster.
@@ -99,25 +99,31 @@ impl IndexWorker {
     /// The indexes take turns, so that the sweep of a large one does not hold up the others.
     async fn keep_cleaning(&self) {
         let (mut cycle, mut cleanups) = (DutyCycle::one_in(CLEANUP_PART), BTreeMap::new());
-        let has_entries = |index: &Arc<LocalIndex>| {
-            index.unbuilt().is_none() && index.definition.index.similarity.is_none()
-        };
         loop {
-            let begun = self.clock.now();
+            let (begun, was_urgent) = (self.clock.now(), self.is_sweep_urgent());
             let (mut earlier, mut cleaned) = (std::mem::take(&mut cleanups), Ok(()));
-            for index in self.replica.indexes().into_iter().filter(has_entries) {
+            for index in self.indexes_with_entries() {
                 let new = Cleanup { sweep: None, thorough_at: begun + self.sweep_interval };
                 let mut cleanup = earlier.remove(&index.id()).unwrap_or(new);
                 cleaned = self.clean(&index, &mut cleanup).await.and(cleaned);
                 cleanups.insert(index.id(), cleanup);
             }
-            let sweeps = || cleanups.values().filter_map(|it| it.sweep.as_ref());
-            if !sweeps().any(Sweep::is_behind) {
-                cycle.rest(begun, self.clock.now()).await;
+            // Urgent work is not made up for, or the next sweep would start behind the writes.
+            if !was_urgent {
+                cycle.rest_unless(begun, self.clock.now(), || self.is_sweep_urgent()).await;
             }
-            let is_sweeping = sweeps().next().is_some();
-            pause_after("delete stale index entries", cleaned.map(|()| is_sweeping)).await;
+            let has_work = self.is_sweep_urgent() || cleanups.values().any(|it| it.sweep.is_some());
+            pause_after("delete stale index entries", cleaned.map(|()| has_work)).await;
         }
+    }
+
+    fn indexes_with_entries(&self) -> impl Iterator<Item = Arc<LocalIndex>> + use<> {
+        let indexes = self.replica.indexes().into_iter();
+        indexes.filter(|it| it.unbuilt().is_none() && it.definition.index.similarity.is_none())
+    }
+
+    fn is_sweep_urgent(&self) -> bool {
+        self.indexes_with_entries().any(|index| index.counts.is_sweep_urgent())
     }
 
     /// Deletes the stale entries that searches have met, and runs a piece of a sweep that is due.
@@ -128,7 +134,7 @@ impl IndexWorker {
     ) -> Result<(), IndexError> {
         self.replica.clean_entries(index, index.take_suspects()).await?;
         let is_thorough = self.clock.now() >= cleanup.thorough_at;
-        if cleanup.sweep.is_none() && (is_thorough || Sweep::is_due(index)) {
+        if cleanup.sweep.is_none() && (is_thorough || index.counts.is_sweep_due()) {
             cleanup.sweep = Some(Sweep::new(Arc::clone(index), is_thorough));
             if is_thorough {
                 cleanup.thorough_at = self.clock.now() + self.sweep_interval;

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -119,7 +118,7 @@ impl Replica {
             yield_between_rows();
             ControlFlow::Continue(())
         })?;
-        let count = index.entries.load(Ordering::Relaxed) + entries.len() as u64;
+        let count = index.counts.entries() + entries.len() as u64;
         Ok(BuildIndex {
             index: Arc::clone(index),
             entries,
@@ -131,7 +130,7 @@ impl Replica {
         let (index, progress) = (Arc::clone(&piece.index), piece.progress.clone());
         let count = piece.entries.len() as u64;
         self.commits.commit(piece).await?;
-        index.entries.fetch_add(count, Ordering::Relaxed);
+        index.counts.add_written(count);
         index.set_progress(progress);
         Ok(())
     }

@@ -2,6 +2,9 @@
 //!
 //! Checking an entry takes a read of its row. A sweep of a large index therefore first checks a
 //! sample, and ends there if few entries are stale. That is so in a table that only grows.
+//!
+//! A write adds an entry at less cost than a sweep deletes one. An urgent sweep
+//! therefore *hurries*: it keeps its share of the CPU, and works in larger pieces and commits.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -16,7 +19,7 @@ use crate::replica::{Replica, yield_between_rows};
 use crate::store::commit::{BuildIndex, CleanIndex};
 use crate::store::engine::Family;
 use crate::store::index::entry::{self, Entry};
-use crate::store::index::{LocalIndex, Progress, RowCheck};
+use crate::store::index::{LocalIndex, Progress, RowCheck, SweepStart};
 
 /// A sample has one entry in this many. The number is prime, because terms often alternate.
 const SAMPLE_STRIDE: u64 = 31;
@@ -30,11 +33,23 @@ const STALE_PART: u64 = 10;
 /// The number of entries that one piece checks.
 const PIECE_ENTRIES: usize = 256;
 
-/// The same if the sweep is behind the writes. One commit then deletes all stale ones among them.
-const HURRIED_PIECE_ENTRIES: usize = 2_048;
+/// The same for a hurried sweep. A row is read once for all its entries in a piece, so an entry
+/// costs less the further the sweep is behind.
+const HURRIED_PIECE_ENTRIES: usize = 32_768;
+
+/// A piece ends when its entries have this size.
+const PIECE_ENTRY_BYTES_MAX: usize = 4 << 20;
 
 /// One commit deletes no further entries once their rows have this size.
-const PIECE_BYTES_MAX: usize = 256 << 10;
+const COMMIT_ROW_BYTES: usize = 256 << 10;
+
+/// The limits of a hurried commit. The sweep waits for each commit, so it must delete more entries
+/// than clients can write meanwhile.
+const HURRIED_COMMIT_ENTRIES: usize = 4_096;
+const HURRIED_COMMIT_ROW_BYTES: usize = 1 << 20;
+
+/// The other tasks of the thread get a turn after this many checks.
+const CHECKS_PER_TURN: usize = 1_024;
 
 /// The state of one sweep.
 #[derive(Debug)]
@@ -42,8 +57,7 @@ pub struct Sweep {
     index: Arc<LocalIndex>,
     rest: KeyRange,
     stride: u64,
-    /// The index's estimate of its entries when the pass began.
-    estimated: u64,
+    start: SweepStart,
     seen: u64,
     stale: u64,
 }
@@ -51,23 +65,11 @@ pub struct Sweep {
 impl Sweep {
     /// Starts a sweep. If `is_thorough`, it checks all entries in any case.
     pub fn new(index: Arc<LocalIndex>, is_thorough: bool) -> Self {
-        index.changes.store(0, Ordering::Relaxed);
+        let start = index.counts.start_sweep();
         let is_thorough = index.has_deferred_entries.swap(false, Ordering::Relaxed) || is_thorough;
-        let estimated = index.entries.load(Ordering::Relaxed);
-        let stride = if is_thorough || estimated < SAMPLED_MIN { 1 } else { SAMPLE_STRIDE };
-        Self { rest: entry::range(index.id()), index, stride, estimated, seen: 0, stale: 0 }
-    }
-
-    /// Whether a third of the entries may be stale. The entries include those of the changes, so
-    /// that is half of the entries that the last sweep has left.
-    pub fn is_due(index: &LocalIndex) -> bool {
-        3 * index.changes.load(Ordering::Relaxed) > index.entries.load(Ordering::Relaxed)
-    }
-
-    /// Whether the next sweep is already due. This one then runs without pauses. Writes that
-    /// saturate the CPUs can still outpace it.
-    pub fn is_behind(&self) -> bool {
-        Self::is_due(&self.index)
+        let is_small = index.counts.entries() < SAMPLED_MIN;
+        let stride = if is_thorough || is_small { 1 } else { SAMPLE_STRIDE };
+        Self { rest: entry::range(index.id()), index, stride, start, seen: 0, stale: 0 }
     }
 }
 
@@ -75,17 +77,25 @@ impl Replica {
     /// Checks the next entries of a sweep. Returns `false` when the sweep has ended. After an error,
     /// the next call checks the same entries again.
     pub async fn sweep_piece(&self, sweep: &mut Sweep) -> Result<bool, IndexError> {
-        let count = if sweep.is_behind() { HURRIED_PIECE_ENTRIES } else { PIECE_ENTRIES };
-        let (mut entries, mut seen) = (Vec::new(), sweep.seen);
+        let is_hurried = sweep.index.counts.is_sweep_urgent();
+        let count = if is_hurried { HURRIED_PIECE_ENTRIES } else { PIECE_ENTRIES };
+        let (mut entries, mut bytes, mut seen, mut last) = (Vec::new(), 0, sweep.seen, None);
         self.engine.scan_once(Family::Marks, &sweep.rest, Order::Forward, &mut |key, _| {
             seen += 1;
             if seen.is_multiple_of(sweep.stride) {
+                bytes += key.len();
                 entries.push(Bytes::copy_from_slice(key));
             }
-            yield_between_rows();
-            if entries.len() < count { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if !is_hurried {
+                yield_between_rows();
+            }
+            let is_at_limit = seen - sweep.seen >= HURRIED_PIECE_ENTRIES as u64;
+            if entries.len() < count && bytes < PIECE_ENTRY_BYTES_MAX && !is_at_limit {
+                return ControlFlow::Continue(());
+            }
+            last = Some(Bytes::copy_from_slice(key));
+            ControlFlow::Break(())
         })?;
-        let last = entries.get(count - 1).cloned();
         sweep.stale += self.clean_entries(&sweep.index, entries).await?;
         sweep.seen = seen;
         let index = Arc::clone(&sweep.index);
@@ -96,14 +106,13 @@ impl Replica {
             sweep.rest = sweep.rest.after(&last);
             return Ok(true);
         }
-        let written = index.entries.load(Ordering::Relaxed).saturating_sub(sweep.estimated);
-        let count = sweep.seen - sweep.stale + written;
-        index.entries.store(count, Ordering::Relaxed);
+        index.counts.recount(sweep.start, sweep.seen - sweep.stale);
         if sweep.stride > 1 && sweep.stale * sweep.stride * STALE_PART > sweep.seen {
             *sweep = Sweep::new(index, true);
             return Ok(true);
         }
-        let progress = Progress { cursor: None, entries: count };
+        index.counts.end_sweep(sweep.start);
+        let progress = Progress { cursor: None, entries: index.counts.entries() };
         // The count is only an estimate for the next start, so a failure needs no retry.
         _ = self.commits.commit(BuildIndex { index, entries: Vec::new(), progress }).await;
         Ok(false)
@@ -119,33 +128,46 @@ impl Replica {
         entries.sort_by_cached_key(tail);
         // This also loads the rows, so that the commit loop does not wait for the disk.
         let mut check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
-        let (mut pieces, mut piece, mut piece_bytes) = (Vec::new(), Vec::new(), 0);
-        let entries_max =
-            if Sweep::is_due(index) { HURRIED_PIECE_ENTRIES } else { self.piece_rows(REMOVE_COST) };
-        for entry in entries {
-            yield_between_rows();
+        let is_hurried = index.counts.is_sweep_urgent();
+        let (stale_max, row_bytes_max) = if is_hurried {
+            (HURRIED_COMMIT_ENTRIES, HURRIED_COMMIT_ROW_BYTES)
+        } else {
+            (self.piece_rows(REMOVE_COST), COMMIT_ROW_BYTES)
+        };
+        let (mut stale, mut row_bytes, mut count) = (Vec::new(), 0, 0);
+        for (number, entry) in (1_usize..).zip(entries) {
+            if number.is_multiple_of(CHECKS_PER_TURN) {
+                tokio::task::yield_now().await;
+            }
+            if !is_hurried {
+                yield_between_rows();
+            }
             let before = check.read_bytes();
             if check.replacements(&entry).is_none() {
                 continue;
             }
             // The entries of one row stay together, because the commit loop reads it once for them.
-            let row_bytes = check.read_bytes() - before;
-            let is_full = piece.len() >= entries_max || piece_bytes >= PIECE_BYTES_MAX;
-            if is_full && piece.last().map(tail) != Some(tail(&entry)) {
-                pieces.push(std::mem::take(&mut piece));
-                piece_bytes = 0;
+            let is_full = stale.len() >= stale_max || row_bytes >= row_bytes_max;
+            if is_full && stale.last().map(tail) != Some(tail(&entry)) {
+                count += self.delete_stale(index, std::mem::take(&mut stale)).await?;
+                row_bytes = 0;
             }
-            piece.push(entry);
-            piece_bytes += row_bytes;
+            stale.push(entry);
+            row_bytes += check.read_bytes() - before;
         }
-        pieces.push(piece);
-        let mut count = 0;
-        for entries in pieces.into_iter().filter(|piece| !piece.is_empty()) {
-            let clean = CleanIndex { index: Arc::clone(index), entries };
-            let removed = self.commits.commit(clean).await?;
-            index.removed.fetch_add(removed, Ordering::Relaxed);
-            count += removed;
+        Ok(count + self.delete_stale(index, stale).await?)
+    }
+
+    async fn delete_stale(
+        &self,
+        index: &Arc<LocalIndex>,
+        entries: Vec<Bytes>,
+    ) -> Result<u64, IndexError> {
+        if entries.is_empty() {
+            return Ok(0);
         }
-        Ok(count)
+        let removed = self.commits.commit(CleanIndex { index: Arc::clone(index), entries }).await?;
+        index.counts.add_removed(removed);
+        Ok(removed)
     }
 }

@@ -1,5 +1,4 @@
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
 use ring::{StoreId, Strategy, Token};
@@ -177,11 +176,39 @@ async fn searches_find_exactly_the_matching_rows_and_a_sweep_leaves_exactly_thei
             _ => {}
         }
     }
-    assert!(Sweep::is_due(&lab.index()) && !lab.index().take_suspects().is_empty());
+    assert!(lab.index().counts.is_sweep_due() && !lab.index().take_suspects().is_empty());
     lab.sweep().await;
     let terms: usize = rows.values().map(BTreeSet::len).sum();
     assert_eq!(lab.entries().len(), terms);
-    assert_eq!(lab.index().entries.load(Ordering::Relaxed), terms as u64);
+    assert_eq!(lab.index().counts.entries(), terms as u64);
+}
+
+#[tokio::test]
+async fn a_sweep_keeps_up_with_overwrites_between_its_pieces() {
+    const ROWS: u32 = 5_000;
+    let (mut lab, mut sweep) = (Lab::with_index().await, None);
+    for value in 0..12 {
+        let rows = (0..ROWS).map(|row| (key(row), lab.operand([value]))).collect();
+        lab.replica.apply(rows, &[]).await.unwrap();
+        assert!(lab.entries().len() <= 3 * ROWS as usize, "round {value}");
+        let running = sweep.get_or_insert_with(|| Sweep::new(lab.index(), true));
+        if !lab.replica.sweep_piece(running).await.unwrap() {
+            sweep = None;
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_number_of_entries_falls_during_a_sweep() {
+    let mut lab = Lab::with_index().await;
+    for value in 0..2 {
+        let rows = (0..1_000).map(|row| (key(row), lab.operand([value]))).collect();
+        lab.replica.apply(rows, &[]).await.unwrap();
+    }
+    let mut sweep = Sweep::new(lab.index(), false);
+    assert!(lab.replica.sweep_piece(&mut sweep).await.unwrap());
+    assert!(lab.entries().len() < 2_000);
+    assert_eq!(lab.index().counts.entries(), lab.entries().len() as u64);
 }
 
 #[tokio::test]
@@ -264,7 +291,7 @@ async fn the_entries_of_one_batch_are_bounded_and_a_sweep_completes_them() {
     lab.replica.apply(rows, &[]).await.unwrap();
     assert!(lab.entries().iter().map(Bytes::len).sum::<usize>() < 34 << 20);
     assert_eq!(lab.find((77, 77), 99).await.unwrap().len(), 60);
-    assert!(Sweep::is_due(&lab.index()));
+    assert!(lab.index().counts.is_sweep_due());
     lab.sweep().await;
     assert_eq!(lab.entries().len(), 60 * 900);
 }

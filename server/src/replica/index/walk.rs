@@ -9,7 +9,6 @@
 //! matches, so the walk gives up there.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use schema::{IndexId, IndexSearch, KeyRange, TableEpoch};
@@ -56,7 +55,7 @@ impl Walk {
         ranges: &[KeyRange],
         rows_max: usize,
     ) -> Self {
-        let entries = usize::try_from(index.entries.load(Ordering::Relaxed)).unwrap_or(usize::MAX);
+        let entries = usize::try_from(index.counts.entries()).unwrap_or(usize::MAX);
         let prefix = entry::row_key(index.table_epoch(), &[]);
         let tails = ranges.iter().map(|range| range.strip_prefix(&prefix));
         let tails: Vec<_> = tails.filter(|range| !range.is_empty()).collect();
