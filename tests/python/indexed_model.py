@@ -16,6 +16,8 @@ from cassandra.cqlengine.models import Model
 class Film(Model):
     k = columns.Integer(primary_key=True)
     genre = columns.Text(index=True)
+    # CAST is a keyword, but not a reserved one.
+    cast = columns.Text(index=True)
 
 
 def westerns() -> list[int]:

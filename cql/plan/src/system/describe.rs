@@ -63,12 +63,16 @@ impl<'a> DescribedIndex<'a> {
     /// Returns the indexes of a table, sorted by name.
     pub(crate) fn all(table: &'a Table) -> impl Iterator<Item = Self> {
         table.indexes.iter().filter_map(|index| {
-            let column = Name::new(table.indexed_column(index)?.name.as_str());
+            // Cassandra does not quote these two words here, and cqlengine compares the text.
+            let column = match table.indexed_column(index)?.name.as_str() {
+                name @ ("as" | "cast") => name.to_owned(),
+                name => Name::new(name).to_string(),
+            };
             let target = match index.target {
                 IndexTarget::Whole if index.ty.thawed().is_unfrozen_collection() => {
                     format!("full({column})")
                 }
-                IndexTarget::Whole => column.to_string(),
+                IndexTarget::Whole => column,
                 IndexTarget::Values => format!("values({column})"),
                 IndexTarget::Keys => format!("keys({column})"),
                 IndexTarget::Entries => format!("entries({column})"),

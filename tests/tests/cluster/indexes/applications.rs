@@ -60,6 +60,7 @@ fn cqlengine_creates_its_index_once_and_filters_by_it() -> Result<()> {
     cluster.define(&[&format!("{UNREPLICATED} AND conflict = 'merge'")])?;
     let arguments = [cluster.addresses()[0].to_string(), "app".to_owned()];
     let found = driver.run("indexed_model.py", &arguments, Duration::from_mins(2))?;
-    assert_eq!(found, json!({"indexes": ["film_genre_idx"], "before": [1, 3], "after": [3]}));
+    let indexes = ["film_cast_idx", "film_genre_idx"];
+    assert_eq!(found, json!({"indexes": indexes, "before": [1, 3], "after": [3]}));
     cluster.finish()
 }
