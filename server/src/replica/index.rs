@@ -32,7 +32,7 @@ use super::{FetchFailure, Replica, ReplicaCounters};
 use crate::faults::Fault;
 use crate::store::engine::Family;
 use crate::store::index::entry::{self, Entry};
-use crate::store::index::{LocalIndex, RowCheck};
+use crate::store::index::{LocalIndex, RowCheck, UnreadableRow};
 
 /// The maximum size of the keys that one search returns.
 pub const CANDIDATE_BYTES_MAX: usize = 1 << 20;
@@ -184,17 +184,26 @@ impl Replica {
                 frontier = keys.last().cloned();
                 break;
             }
-            // The read of an unreadable row fails here, and turns to another replica.
-            let has_term = check.value(&key).map_or(true, |value| {
+            let has_term = |value: &Bytes| {
                 let mut has_term = false;
                 let visit = &mut |term: &[u8]| has_term |= search.contains(term);
-                value.is_some_and(|it| index.indexer.terms(&key, &it, visit).is_err()) || has_term
-            });
-            if has_term {
-                keys.push(key);
-            } else if Entry::read(&entry).is_some_and(|it| !it.is_for_any_term()) {
-                index.suspect(entry);
-            }
+                index.indexer.terms(&key, value, visit).is_err() || has_term
+            };
+            // The read of an unreadable row fails here, and turns to another replica.
+            let is_candidate = match check.stored(&key) {
+                Err(UnreadableRow) => true,
+                Ok(Some(stored)) if has_term(&stored) => {
+                    let visible = check.unshadowed(&key, stored.clone());
+                    visible.map_or(true, |it| it == stored || has_term(&it))
+                }
+                Ok(_) => {
+                    if Entry::read(&entry).is_some_and(|it| !it.is_for_any_term()) {
+                        index.suspect(entry);
+                    }
+                    false
+                }
+            };
+            keys.extend(is_candidate.then_some(key));
         }
         Ok(Some(Candidates { keys, frontier, next_score: None }))
     }

@@ -109,7 +109,7 @@ impl Indexes {
     /// batch fails, because the record would then claim a complete index after a restart.
     pub(super) fn retire(&self, id: IndexId) {
         for index in self.0.load().values().filter(|index| index.id() == id) {
-            index.is_retired.store(true, Ordering::Release);
+            index.retire();
         }
     }
 
@@ -211,6 +211,11 @@ impl LocalIndex {
     /// The table epoch whose rows are indexed.
     pub fn table_epoch(&self) -> TableEpoch {
         TableEpoch { table: self.definition.table.id.0, epoch: self.definition.table.epoch }
+    }
+
+    /// Ends the searches of the index. The node drops it when it next follows the schema.
+    pub fn retire(&self) {
+        self.is_retired.store(true, Ordering::Release);
     }
 
     /// Whether the index is being dropped. Its entries may then be incomplete.

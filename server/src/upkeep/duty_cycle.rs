@@ -67,7 +67,7 @@ mod tests {
         let mut ends = Vec::new();
         for _ in 0..6 {
             let begun = Instant::now();
-            tokio::time::sleep(Duration::from_secs(1)).await;
+            sleep(Duration::from_secs(1)).await;
             cycle.rest(begun, Instant::now()).await;
             ends.push(start.elapsed().as_secs());
         }

@@ -3,7 +3,7 @@
 //! Invariant: the commit loop knows an index before its build reads the first row. Each row is
 //! therefore indexed by its write, by the build, or by both.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Replica {
         let mut missing: BTreeMap<IndexId, (&Table, &Index)> = tables
             .flat_map(|table| table.indexes.iter().map(move |it| (it.id, (table.as_ref(), it))))
             .collect();
-        let mut obsolete: BTreeSet<_> = stored_ids(self.engine.as_ref())?.into_iter().collect();
+        let mut obsolete = stored_ids(self.engine.as_ref())?;
         // These references keep the commit loop from freeing the graph of a dropped index.
         let locals = self.indexes();
         for local in &locals {
@@ -90,7 +90,9 @@ impl Replica {
         if early.is_some() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        self.commits.commit(CreateIndex(index, progress)).await?;
+        // After a failure the commit loop may know the index, although its record is not stored.
+        let created = self.commits.commit(CreateIndex(Arc::clone(&index), progress)).await;
+        created.inspect_err(|_| index.retire())?;
         match early {
             Some(piece) => self.store_piece(piece).await,
             None => Ok(()),

@@ -14,7 +14,7 @@ use crate::clock::Random;
 use crate::faults::Faults;
 use crate::replica::StandInQuota;
 use crate::store::commit::{CleanIndex, QueueLimits, queue};
-use crate::store::memory::MemoryDisk;
+use crate::store::memory::{MemoryDisk, Room};
 use crate::store::open_in_memory;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
@@ -244,7 +244,7 @@ async fn a_build_resumes_after_a_crash_and_starts_again_under_a_new_store_id() {
 }
 
 #[tokio::test]
-async fn an_entry_stays_if_its_value_has_returned_and_goes_under_a_range_tombstone() {
+async fn an_entry_stays_if_its_value_has_returned_or_is_only_under_a_range_tombstone() {
     let mut lab = Lab::with_index().await;
     lab.write(1, [1]).await;
     let entries = lab.entries();
@@ -257,8 +257,36 @@ async fn an_entry_stays_if_its_value_has_returned_and_goes_under_a_range_tombsto
     let prefix = RowKey::read(key(1)).unwrap().partition().as_bytes().clone();
     lab.replica.apply(vec![(prefix, ranges.encode().into())], &[]).await.unwrap();
     assert_eq!(lab.find((1, 1), 9).await, Some(Vec::new()));
+    assert_eq!(lab.index().take_suspects(), [] as [Bytes; 0]);
+    lab.sweep().await;
+    assert_eq!(lab.entries().len(), 1);
+
+    // The purge writes the deletion into the row.
+    let deletion = lab.operand([]);
+    lab.replica.apply(vec![(key(1), deletion)], &[]).await.unwrap();
     lab.sweep().await;
     assert_eq!(lab.entries(), [] as [Bytes; 0]);
+}
+
+#[tokio::test]
+async fn an_index_whose_record_was_refused_is_created_again_or_leaves_no_entries() {
+    for is_dropped in [false, true] {
+        let disk = MemoryDisk::new();
+        let mut lab = Lab::open(&disk);
+        disk.set_room(Room::None);
+        lab.replica.follow_indexes(&lab.snapshot).await.unwrap_err();
+        disk.set_room(Room::Ample);
+        lab.write(1, [1]).await;
+        assert_eq!(lab.entries().len(), 1);
+        if !is_dropped {
+            lab.replica.follow_indexes(&lab.snapshot).await.unwrap();
+        }
+        disk.crash(0);
+        let lab = Lab::open(&disk);
+        assert_eq!(lab.replica.indexes().is_empty(), is_dropped);
+        lab.replica.follow_indexes(&snapshot(false)).await.unwrap();
+        assert_eq!(lab.entries(), [] as [Bytes; 0]);
+    }
 }
 
 #[tokio::test]

@@ -34,11 +34,11 @@ impl<'a, G: Fn(&[u8]) -> Result<Option<Bytes>, EngineError>> RowCheck<'a, G> {
         self.read_bytes
     }
 
-    /// Returns the stored value of a row, without the cells that a range tombstone shadows.
-    pub fn value(&mut self, key: &Bytes) -> Result<Option<Bytes>, UnreadableRow> {
-        let Some(value) = (self.get)(key).map_err(|_| UnreadableRow)? else { return Ok(None) };
-        self.read_bytes += value.len();
-        self.unshadowed(key, value).map(Some)
+    /// Returns the stored value of a row.
+    pub fn stored(&mut self, key: &Bytes) -> Result<Option<Bytes>, UnreadableRow> {
+        let value = (self.get)(key).map_err(|_| UnreadableRow)?;
+        self.read_bytes += value.as_ref().map_or(0, Bytes::len);
+        Ok(value)
     }
 
     /// Removes the cells that a range tombstone shadows from the stored value of a row.
@@ -54,7 +54,8 @@ impl<'a, G: Fn(&[u8]) -> Result<Option<Bytes>, EngineError>> RowCheck<'a, G> {
     }
 
     /// Returns `None` if an entry must stay. Otherwise it is stale, and the result lists the entries
-    /// that must be written when it is deleted. Unreadable rows keep their entries.
+    /// that must be written when it is deleted. Unreadable rows keep their entries. So do rows
+    /// under a range tombstone, because a handoff or a cleanup may remove the tombstone before them.
     ///
     /// A row is read once for all its entries if they are checked in succession.
     pub fn replacements(&mut self, key: &Bytes) -> Option<Vec<Bytes>> {
@@ -62,7 +63,7 @@ impl<'a, G: Fn(&[u8]) -> Result<Option<Bytes>, EngineError>> RowCheck<'a, G> {
         let row = entry::row_key(self.index.table_epoch(), entry.tail);
         if self.row.as_ref().is_none_or(|(known, _)| *known != row) {
             let mut needed = Vec::new();
-            if let Some(value) = self.value(&row).ok()? {
+            if let Some(value) = self.stored(&row).ok()? {
                 self.index.add_entries(&row, &value, &mut needed).ok()?;
             }
             needed.sort_unstable();

@@ -75,6 +75,16 @@ pub fn is_entry(key: &[u8]) -> bool {
     key.starts_with(&PREFIX)
 }
 
+/// Returns the keys of the entries of all indexes.
+pub fn all() -> KeyRange {
+    KeyRange::prefix(&PREFIX[..])
+}
+
+/// Returns the index of an entry.
+pub fn index_of(key: &[u8]) -> Option<IndexId> {
+    Some(IndexId(u32::from_be_bytes(*key.strip_prefix(&PREFIX)?.first_chunk()?)))
+}
+
 /// Returns the keys of all entries of an index.
 pub fn range(index: IndexId) -> KeyRange {
     KeyRange::prefix([&PREFIX[..], &index.0.to_be_bytes()].concat())

@@ -7,6 +7,7 @@
 //! The record is in the family of the entries, so a salvage drops both. A record that this release
 //! cannot use is ignored, and the index is built again.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -14,7 +15,8 @@ use ring::StoreId;
 use schema::{Index, IndexId, KeyRange, Order, TERM_VERSION, Table};
 use serde::{Deserialize, Serialize};
 
-use crate::store::engine::{Engine, EngineError, Family};
+use super::entry;
+use crate::store::engine::{Engine, EngineError, Family, Seek};
 
 const PREFIX: [u8; 2] = [0xFF, 0x00];
 const VERSION: u8 = 1;
@@ -75,10 +77,17 @@ pub(super) fn load(engine: &dyn Engine) -> Result<Vec<(Definition, Progress)>, E
     Ok(records)
 }
 
-/// Returns the ids of all records, including those that this release cannot use.
-pub fn stored_ids(engine: &dyn Engine) -> Result<Vec<IndexId>, EngineError> {
+/// Returns the ids of the indexes that have a record, even an unusable one, or any entry. Entries
+/// lack their record if its commit has failed, and the node has stopped before it tried again.
+pub fn stored_ids(engine: &dyn Engine) -> Result<BTreeSet<IndexId>, EngineError> {
     let records =
         engine.rows(Family::Marks, &KeyRange::prefix(&PREFIX[..]), Order::Forward, usize::MAX)?;
     let id = |(key, _): (Bytes, _)| Some(IndexId(u32::from_be_bytes(*key.last_chunk()?)));
-    Ok(records.into_iter().filter_map(id).collect())
+    let mut ids: BTreeSet<_> = records.into_iter().filter_map(id).collect();
+    engine.seek_keys(Family::Marks, &entry::all(), &mut |key| {
+        let Some(id) = entry::index_of(key) else { return Seek::Next };
+        ids.insert(id);
+        entry::range(id).end().map_or(Seek::Stop, |end| Seek::To(end.to_vec()))
+    })?;
+    Ok(ids)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use server::store::engine::Family;
-use server::store::index::{Definition, LocalIndex, RowCheck, entry};
+use server::store::index::{Definition, LocalIndex, entry};
 use tokio::time::sleep;
 
 use super::now;
@@ -67,11 +67,9 @@ fn inspect(host: &Host) -> Findings {
     for index in records {
         let (unbuilt, mut needed) = (index.unbuilt(), Vec::new());
         findings.built += usize::from(unbuilt.is_none());
-        let mut check = RowCheck::new(&index, |key| Ok(rows.get(key).cloned()));
-        for key in rows.keys().filter(|key| unbuilt.as_ref().is_none_or(|rest| !rest.contains(key)))
-        {
-            let value = check.value(key).ok().flatten().expect("simulated rows are readable");
-            index.add_entries(key, &value, &mut needed).expect("simulated rows are readable");
+        let is_passed = |key: &Bytes| unbuilt.as_ref().is_none_or(|rest| !rest.contains(key));
+        for (key, value) in rows.iter().filter(|(key, _)| is_passed(key)) {
+            index.add_entries(key, value, &mut needed).expect("simulated rows are readable");
         }
         needed.sort();
         needed.dedup();
