@@ -83,10 +83,11 @@ impl Replica {
     }
 
     /// An index that is searched exactly needs no graph. The simulation has only a few rows, so it
-    /// lowers that limit.
+    /// lowers that limit. Linking takes no simulated time, so it also leaves some rows unlinked.
     fn rows_to_link(&self, cache: &VectorCache) -> usize {
         let needs_graph = cache.vectors() > self.piece_rows.unwrap_or(EXACT_VECTORS_MAX);
-        if needs_graph || cache.has_graph() { cache.unlinked_rows() } else { 0 }
+        let unlinked = cache.unlinked_rows().saturating_sub(self.piece_rows.unwrap_or(0));
+        if needs_graph || cache.has_graph() { unlinked } else { 0 }
     }
 
     /// Returns a function that extracts the vectors from the stored value of a row. It leaves out
