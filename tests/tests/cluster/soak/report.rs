@@ -36,6 +36,9 @@ const ACTORS: Limit = Limit::Flat(Tolerance { percent: 0, slack: 1 });
 /// For deleted rows and for receipts, which background jobs remove in rounds.
 const BACKLOG: Limit = Limit::Flat(Tolerance { percent: 25, slack: 20 });
 
+/// The number of index entries, including stale ones.
+const ENTRIES: Limit = Limit::Flat(Tolerance { percent: 25, slack: 200 });
+
 /// Something that a workload measures about its own data.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Size {
@@ -58,6 +61,8 @@ pub(super) struct Usage {
     memory: u64,
     /// The receipts of idempotency keys on that node.
     receipts: u64,
+    /// The entries of all indexes on that node.
+    index_entries: u64,
 }
 
 /// The measurements of all intervals so far.
@@ -99,7 +104,10 @@ impl Usage {
         }
         let metric = |name| admin::counter(cluster.nodes()[0].address(), name);
         let deleted = metric("starling_receipts_deleted_total")?;
+        let view = "SELECT sum(entry_count) FROM system_views.indexes";
+        let entries = cluster.nodes()[0].client()?.rows(view)?.integer_at(0, 0)?;
         Ok(Self {
+            index_entries: entries.try_into()?,
             receipts: metric("starling_receipts_stored_total")? - deleted,
             disk: disk_bytes / cluster.nodes().len() as u64 / 1024,
             wal: wal_bytes_max / 1024,
@@ -117,6 +125,7 @@ impl Report {
             ("WAL KiB".to_owned(), WAL, usage.iter().map(|it| it.wal).max()),
             ("memory KiB".to_owned(), MEMORY, mean_of(|it| it.memory)),
             ("receipts".to_owned(), BACKLOG, mean_of(|it| it.receipts)),
+            ("index entries".to_owned(), ENTRIES, mean_of(|it| it.index_entries)),
         ];
         for workload in samples {
             line.extend(workload.sizes.iter().map(|(size, values)| {
