@@ -1,11 +1,12 @@
 //! Measures secondary indexes and vector search: `make bench-indexes`.
 //!
 //! It starts three nodes, and uses replication factor 3 and QUORUM. If `CASSANDRA` names a node of a
-//! running Cassandra 5 cluster, the same steps then run there. `INDEX_ROWS` and `INDEX_VECTORS`
-//! change the sizes.
+//! running Cassandra 5 cluster, the same steps then run there, after a warm-up. `INDEX_ROWS` and
+//! `INDEX_VECTORS` change the sizes.
 
 #![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -15,6 +16,7 @@ use scylla::client::session_builder::SessionBuilder;
 use scylla::serialize::row::SerializeRow;
 use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
+use starling_tests::trend::{Tolerance, ensure_flat};
 use starling_tests::{Cluster, TestRng, wait};
 use tokio::time::sleep;
 
@@ -23,7 +25,7 @@ const MATCHES: usize = 10;
 
 /// The writes of one round, and the number of rounds that alternate between two tables.
 const ROUND_WRITES: usize = 50_000;
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 10;
 
 /// How often each row of one round is overwritten.
 const OVERWRITES: u32 = 12;
@@ -42,6 +44,12 @@ const NEAREST: usize = 10;
 
 /// The time limit for a build, and for a graph to catch up.
 const WAIT_MAX: Duration = Duration::from_mins(30);
+
+/// The rows and vectors of the warm-up, its least number of rounds, and its time limit.
+const WARM_UP_ROWS: usize = 20_000;
+const WARM_UP_VECTORS: usize = 2_000;
+const WARM_UP_ROUNDS_MIN: usize = 30;
+const WARM_UP_MAX: Duration = Duration::from_mins(20);
 
 /// A cluster that is being measured.
 struct Target {
@@ -62,13 +70,16 @@ async fn main() -> Result<()> {
     let lww = "WITH conflict = 'lww'";
     let starling = Target { name: "Starling", session, lww, vector_level: Consistency::Quorum };
     starling.measure(rows, vectors).await?;
-    drop(cluster);
+    drop(starling);
+    cluster.finish()?;
     #[expect(clippy::disallowed_methods, reason = "the user names the other cluster")]
     if let Ok(host) = std::env::var("CASSANDRA") {
         let session = connect(&host).await?;
         let cassandra =
             Target { name: "Cassandra", session, lww: "", vector_level: Consistency::One };
-        cassandra.measure(rows, vectors).await?;
+        cassandra.warm_up().await?;
+        // Cassandra links a vector during its write, so the full number would take about an hour.
+        cassandra.measure(rows, vectors.min(EXACT_VECTORS)).await?;
     }
     Ok(())
 }
@@ -79,9 +90,7 @@ async fn connect(host: &str) -> Result<Session> {
 
 impl Target {
     async fn measure(&self, rows: usize, vectors: usize) -> Result<()> {
-        self.run("DROP KEYSPACE IF EXISTS bench_indexes").await?;
-        self.run("CREATE KEYSPACE bench_indexes WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}").await?;
-        self.session.use_keyspace("bench_indexes", false).await?;
+        self.create_keyspace().await?;
         if rows > 0 {
             self.measure_writes().await?;
             self.measure_overwrites().await?;
@@ -93,18 +102,49 @@ impl Target {
         Ok(())
     }
 
+    /// Repeats writes and searches until they stop getting faster. A JVM compiles while it runs.
+    async fn warm_up(&self) -> Result<()> {
+        self.create_keyspace().await?;
+        let insert = self.create_table("warm").await?;
+        self.create_index("warm", "v").await?;
+        let (insert_vector, select_nearest) = self.create_vector_table().await?;
+        let (vectors, begun) = (made_up_vectors(WARM_UP_VECTORS), wait::now());
+        let mut speeds = [const { Vec::new() }; 4];
+        let is_steady = |speeds: &Vec<_>| {
+            let tolerance = Tolerance { percent: 3, slack: 0 };
+            speeds.len() >= WARM_UP_ROUNDS_MIN && ensure_flat(speeds, tolerance).is_ok()
+        };
+        while !speeds.iter().all(is_steady) && wait::now() - begun < WARM_UP_MAX {
+            let times = [
+                self.execute_all(&insert, (0..WARM_UP_ROWS).map(row), 256).await?,
+                self.search_values("warm", WARM_UP_ROWS, 500).await?.iter().sum(),
+                self.execute_all(&insert_vector, (0_i32..).zip(&vectors).take(500), 16).await?,
+                self.execute_all(&select_nearest, vectors[..200].iter().map(|it| (it,)), 1).await?,
+            ];
+            eprintln!("warming {}: {times:.1?}", self.name);
+            for (speeds, time) in speeds.iter_mut().zip(times) {
+                speeds.push(u64::try_from(WARM_UP_MAX.as_micros() / time.as_micros().max(1)).ok());
+            }
+        }
+        let state = if speeds.iter().all(is_steady) { "steady" } else { "still getting faster" };
+        println!("{}: {state} after a warm-up of {:.0?}", self.name, wait::now() - begun);
+        Ok(())
+    }
+
     async fn measure_writes(&self) -> Result<()> {
         let (plain, indexed) =
             (self.create_table("plain").await?, self.create_table("indexed").await?);
         self.create_index("indexed", "v").await?;
-        let mut ratios = Vec::new();
+        let (mut without, mut with) = (Duration::ZERO, Duration::ZERO);
         for round in 0..ROUNDS {
             let rows = || (round * ROUND_WRITES..(round + 1) * ROUND_WRITES).map(row);
-            let without = self.write(&plain, rows(), 256).await?;
-            ratios.push(without.div_duration_f64(self.write(&indexed, rows(), 256).await?));
+            without += self.execute_all(&plain, rows(), 256).await?;
+            with += self.execute_all(&indexed, rows(), 256).await?;
         }
-        ratios.sort_by(f64::total_cmp);
-        println!("{}: writes with one index, as a share of those without: {ratios:.2?}", self.name);
+        let (name, count, share) =
+            (self.name, ROUNDS * ROUND_WRITES, without.div_duration_f64(with));
+        println!("{name}: {count} writes take {without:.1?}, and {with:.1?} with one index");
+        println!("{name}: the throughput with one index is {share:.2} of that without");
         Ok(())
     }
 
@@ -120,7 +160,7 @@ impl Target {
         let (mut entries, mut took) = (Vec::new(), Duration::ZERO);
         for round in 0..OVERWRITES {
             let rows = (0..ROUND_WRITES).map(row).map(|(key, _, rest)| (key, round.into(), rest));
-            took += self.write::<(i64, i64, _)>(&insert, rows, 256).await?;
+            took += self.execute_all::<(i64, i64, _)>(&insert, rows, 256).await?;
             let found = self.session.query_unpaged(view, ()).await?.into_rows_result()?;
             entries.push(found.single_row::<(i64,)>()?.0);
         }
@@ -133,47 +173,54 @@ impl Target {
 
     async fn measure_build_and_search(&self, rows: usize) -> Result<()> {
         let insert = self.create_table("large").await?;
-        self.write(&insert, (0..rows).map(row), 256).await?;
+        self.execute_all(&insert, (0..rows).map(row), 256).await?;
         let took = self.create_index("large", "v").await?;
         println!("{}: an index of {rows} rows is built in {took:.1?}", self.name);
-        let select = self.prepare("SELECT * FROM large WHERE v = ?", Consistency::Quorum).await?;
+        // The first half of the searches warms the caches.
+        let times = self.search_values("large", rows, 5_000).await?.split_off(2_500);
+        println!("{}: {MATCHES} matches take {}", self.name, quantiles(times));
+        Ok(())
+    }
+
+    /// Searches a table of `rows` rows for `count` random values, and returns the latencies.
+    async fn search_values(&self, table: &str, rows: usize, count: usize) -> Result<Vec<Duration>> {
+        let text = format!("SELECT * FROM {table} WHERE v = ?");
+        let select = self.prepare(&text, Consistency::Quorum).await?;
         let (mut rng, mut times) = (TestRng::new("the values"), Vec::new());
-        for _ in 0..5_000 {
+        for _ in 0..count {
             let (value, begun) = (i64::try_from(rng.below(rows / MATCHES))?, wait::now());
             let found =
                 self.session.execute_unpaged(&select, (value,)).await?.into_rows_result()?;
             times.push(wait::now() - begun);
             ensure!(found.rows_num() == MATCHES, "{} rows have {value}", found.rows_num());
         }
-        // The first half warms the caches, and the JVM.
-        println!("{}: {MATCHES} matches take {}", self.name, quantiles(times.split_off(2_500)));
-        Ok(())
+        Ok(times)
     }
 
     async fn measure_vectors(&self, count: usize) -> Result<()> {
-        let columns = format!("k int PRIMARY KEY, e vector<float, {DIMENSIONS}>");
-        self.run(&format!("CREATE TABLE vectors ({columns}) {}", self.lww)).await?;
-        self.create_index("vectors", "e").await?;
-        let insert =
-            self.prepare("INSERT INTO vectors (k, e) VALUES (?, ?)", Consistency::All).await?;
+        let (insert, select) = self.create_vector_table().await?;
         let mut vectors = made_up_vectors(count + SEARCHES);
         let (queries, mut written) = (vectors.split_off(count), 0);
-        for size in [EXACT_VECTORS.min(count), count] {
-            self.write(&insert, (0_i32..).zip(&vectors[..size]).skip(written), 16).await?;
+        for size in BTreeSet::from([EXACT_VECTORS.min(count), count]) {
+            let rows = (0_i32..).zip(&vectors[..size]).skip(written);
+            let took = self.execute_all(&insert, rows, 16).await?;
+            println!("{}: {} vectors are written in {took:.1?}", self.name, size - written);
             written = size;
-            self.measure_nearest(&vectors[..size], &queries).await?;
+            self.measure_nearest(&select, &vectors[..size], &queries).await?;
         }
         Ok(())
     }
 
     /// Measures at once, and again when the latency has settled and all graphs are current.
-    async fn measure_nearest(&self, vectors: &[Vec<f32>], queries: &[Vec<f32>]) -> Result<()> {
-        let text = format!("SELECT k FROM vectors ORDER BY e ANN OF ? LIMIT {NEAREST}");
-        let select = self.prepare(&text, self.vector_level).await?;
+    async fn measure_nearest(
+        &self,
+        select: &PreparedStatement,
+        vectors: &[Vec<f32>],
+        queries: &[Vec<f32>],
+    ) -> Result<()> {
         let search = async |query: &Vec<f32>| {
             let begun = wait::now();
-            let found =
-                self.session.execute_unpaged(&select, (query,)).await?.into_rows_result()?;
+            let found = self.session.execute_unpaged(select, (query,)).await?.into_rows_result()?;
             let keys = found.rows::<(i32,)>()?.map(|row| Ok(usize::try_from(row?.0)?));
             anyhow::Ok((wait::now() - begun, keys.collect::<Result<Vec<_>>>()?))
         };
@@ -219,6 +266,26 @@ impl Target {
         Ok(())
     }
 
+    async fn create_keyspace(&self) -> Result<()> {
+        let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
+        self.run("DROP KEYSPACE IF EXISTS bench_indexes").await?;
+        self.run(&format!("CREATE KEYSPACE bench_indexes WITH replication = {replication}"))
+            .await?;
+        Ok(self.session.use_keyspace("bench_indexes", false).await?)
+    }
+
+    /// Creates a table with a vector index, and returns its INSERT and its search.
+    async fn create_vector_table(&self) -> Result<(PreparedStatement, PreparedStatement)> {
+        let columns = format!("k int PRIMARY KEY, e vector<float, {DIMENSIONS}>");
+        self.run(&format!("CREATE TABLE vectors ({columns}) {}", self.lww)).await?;
+        self.create_index("vectors", "e").await?;
+        let select = format!("SELECT k FROM vectors ORDER BY e ANN OF ? LIMIT {NEAREST}");
+        Ok((
+            self.prepare("INSERT INTO vectors (k, e) VALUES (?, ?)", Consistency::All).await?,
+            self.prepare(&select, self.vector_level).await?,
+        ))
+    }
+
     /// Creates a table, and returns its INSERT.
     async fn create_table(&self, name: &str) -> Result<PreparedStatement> {
         self.run(&format!(
@@ -259,15 +326,16 @@ impl Target {
         Ok(wait::now() - begun)
     }
 
-    async fn write<Row: SerializeRow>(
+    /// Executes a statement once for each of `rows`, and returns how long that took.
+    async fn execute_all<Row: SerializeRow>(
         &self,
-        insert: &PreparedStatement,
+        statement: &PreparedStatement,
         rows: impl Iterator<Item = Row>,
         in_flight: usize,
     ) -> Result<Duration> {
         let begun = wait::now();
-        let writes = stream::iter(rows).map(|row| self.session.execute_unpaged(insert, row));
-        writes.buffer_unordered(in_flight).try_for_each(async |_| Ok(())).await?;
+        let results = stream::iter(rows).map(|row| self.session.execute_unpaged(statement, row));
+        results.buffer_unordered(in_flight).try_for_each(async |_| Ok(())).await?;
         Ok(wait::now() - begun)
     }
 
