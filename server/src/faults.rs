@@ -67,6 +67,8 @@ planted_bugs! {
     KeepStaleRow = "keep_stale_row",
     /// A rebuilt store serves reads after streaming from only one replica.
     LeaveFenceEarly = "leave_fence_early",
+    /// A new node recovers its rows like one that has lost them, so it waits for a lost replica.
+    FenceNewNode = "fence_new_node",
     /// A joining replica reports completion after streaming from only one replica.
     CompleteFromOne = "complete_from_one",
     /// A joining replica reports completion without streaming anything.

@@ -24,13 +24,13 @@ pub mod exchanged;
 pub mod identity;
 pub mod index;
 pub mod joined;
-
 pub mod marks;
 pub mod memory;
 mod merge;
 pub mod page_cache;
 pub mod peer_epochs;
 pub mod range_index;
+pub mod recovered;
 pub mod rocks;
 pub mod row_cache;
 mod salvage;

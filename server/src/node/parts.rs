@@ -116,7 +116,7 @@ impl Parts {
             Arc::clone(&pool),
             Arc::clone(&clock),
         ));
-        let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?);
+        let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?.with_faults(faults));
         let replica = Arc::new(replica(&config, &engine, &commits, &threads).behind(fence.clone()));
         let coordinator = Coordinator::new(CoordinatorParts {
             cluster: Arc::clone(&cluster),

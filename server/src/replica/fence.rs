@@ -2,7 +2,7 @@
 //!
 //! A store gets a new id after it was lost, damaged, restored or rolled back. The id of the last
 //! store that recovered its rows through anti-entropy is on disk. The fence is up while that id
-//! differs from the current one.
+//! differs from the current one. The first store of a new node has nothing to recover.
 //!
 //! Invariant: while the fence is up, the replica accepts and acknowledges rows, but it serves no
 //! reads, stamps no writes and does not propagate its rows.
@@ -16,15 +16,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::ArcSwapOption;
-use bytes::Bytes;
 use ring::StoreId;
 
-use crate::store::commit::{CommitError, CommitHandle, Mutation, View};
-use crate::store::engine::{Engine, EngineError, Family};
-use crate::store::suspect_ranges;
-
-const KEY: &[u8] = b"exchanged";
-const VERSION: u8 = 1;
+use crate::faults::{Fault, Faults};
+use crate::store::commit::{CommitError, CommitHandle};
+use crate::store::engine::{Engine, EngineError};
+use crate::store::recovered::{NoteRecovered, recovered_store};
 
 /// Tracks whether this node's store has recovered its rows from its peers.
 #[derive(Debug)]
@@ -41,10 +38,18 @@ impl Fence {
     /// # Errors
     /// The disk cannot be read. A damaged record is not an error, and leaves the fence up.
     pub fn load(engine: &dyn Engine, commits: CommitHandle) -> Result<Self, EngineError> {
-        let record = engine.get(Family::Local, KEY)?;
-        let exchanged = record.as_deref().and_then(decode).map(Arc::new);
+        let exchanged = recovered_store(engine)?.map(Arc::new);
         let (exchanged, has_asked) = (ArcSwapOption::new(exchanged), AtomicBool::new(false));
         Ok(Self { commits, exchanged, has_asked })
+    }
+
+    /// Applies the planted bug that fences a new node.
+    #[must_use]
+    pub fn with_faults(self, faults: Faults) -> Self {
+        if faults.on(Fault::FenceNewNode) && self.commits.store_identity().is_of_new_node() {
+            self.exchanged.store(None);
+        }
+        self
     }
 
     /// Whether the store may lack acknowledged writes.
@@ -74,48 +79,15 @@ impl Fence {
     /// # Errors
     /// [`CommitError`]. The fence is unchanged.
     pub async fn lower(&self, store: StoreId) -> Result<(), CommitError> {
-        self.commits.commit(NoteExchanged(store)).await?;
+        self.commits.commit(NoteRecovered(store)).await?;
         self.exchanged.store(Some(Arc::new(store)));
         Ok(())
     }
 }
 
-struct NoteExchanged(StoreId);
-
-impl Mutation for NoteExchanged {
-    type Answer = ();
-
-    fn size(&self) -> usize {
-        KEY.len() + 17
-    }
-
-    fn may_use_reserve(&self) -> bool {
-        true
-    }
-
-    fn run(self, view: &mut View<'_>) {
-        // If the store id has changed meanwhile, the recovery says nothing about the new store.
-        if view.store() == self.0 {
-            view.put(Family::Local, KEY, encode(self.0));
-            suspect_ranges::forget(view);
-        }
-    }
-}
-
-fn encode(store: StoreId) -> Bytes {
-    [&[VERSION][..], &store.0.to_be_bytes()].concat().into()
-}
-
-fn decode(record: &[u8]) -> Option<StoreId> {
-    let (version, store) = record.split_first()?;
-    let store = u128::from_be_bytes(store.try_into().ok()?);
-    (*version == VERSION).then_some(StoreId(store))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::faults::Faults;
     use crate::store::commit::{CommitLoop, QueueLimits, queue};
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
@@ -137,8 +109,10 @@ mod tests {
     #[tokio::test]
     async fn a_lowered_fence_stays_down_only_for_the_same_store_id() {
         let disk = MemoryDisk::new();
+        drop(opened(&disk, 0));
+        disk.remove_file("identity");
         let (fence, commit_loop) = opened(&disk, 10);
-        assert!(fence.is_up(), "a new store");
+        assert!(fence.is_up(), "the node's second store");
         let store = fence.commits.store_identity().store;
         let lowering = async {
             fence.lower(store).await.unwrap();
@@ -161,11 +135,12 @@ mod tests {
     }
 
     #[test]
-    fn the_record_format_is_stable_and_other_formats_are_rejected() {
-        let record = encode(StoreId(0x0102));
-        assert_eq!(record.as_ref(), [&[1][..], &[0; 14], &[1, 2]].concat());
-        assert_eq!(decode(&record), Some(StoreId(0x0102)));
-        assert_eq!(decode(&record[1..]), None);
-        assert_eq!(decode(&[&[2][..], &[0; 16]].concat()), None);
+    fn a_new_node_has_nothing_to_recover_even_if_it_crashes_at_once() {
+        let disk = MemoryDisk::new();
+        assert!(!opened(&disk, 10).0.is_up());
+        disk.crash(0);
+        let (fence, _commit_loop) = opened(&disk, 20);
+        fence.note_asked();
+        assert!(fence.commits.store_identity().is_kept() && !fence.is_up());
     }
 }

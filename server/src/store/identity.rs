@@ -36,7 +36,7 @@ use schema::KeyRange;
 
 use super::directory::Directory;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
-use super::suspect_ranges;
+use super::{recovered, suspect_ranges};
 use stop::ShutdownState;
 
 /// The number of epochs in a lease. The lease is extended when half a block is left.
@@ -277,8 +277,7 @@ impl Identity {
             }
         };
         let lease_end = next_epoch + LEASE_BLOCK;
-        let record = Record { host: current.host, store: current.store, lease_end };
-        persist(engine, files.as_ref(), record, used)?;
+        persist(engine, files.as_ref(), current, lease_end, used)?;
         Ok(Self {
             files,
             current,
@@ -378,8 +377,7 @@ impl Identity {
         let origin = Origin::Generated { reason, retired: Some(self.current.store) };
         let current = stand(self.current.host, fresh, origin);
         let lease_end = FIRST_EPOCH + LEASE_BLOCK;
-        let record = Record { host: current.host, store: current.store, lease_end };
-        persist(engine, self.files.as_ref(), record, EpochUsage::NONE)?;
+        persist(engine, self.files.as_ref(), current, lease_end, EpochUsage::NONE)?;
         self.current = current;
         self.next_epoch = FIRST_EPOCH;
         self.lease_end = lease_end;
@@ -460,17 +458,23 @@ impl EpochUsage {
     }
 }
 
-/// Writes both copies of `record`, and records the epoch usage and that the store is in use. Then
-/// clears any damage found at startup, which does not affect the new record.
+/// Writes both copies of the identity record, and records the epoch usage and that the store is in
+/// use. Then clears any damage found at startup, which does not affect the new record.
 fn persist(
     engine: &dyn Engine,
     files: &dyn Directory,
-    record: Record,
+    identity: StoreIdentity,
+    lease_end: u64,
     used: EpochUsage,
 ) -> Result<(), EngineError> {
+    let record = Record { host: identity.host, store: identity.store, lease_end };
     let bytes = record.encode();
     let mut batch = Batch::default();
     batch.put(Family::Local, NAME, bytes.clone());
+    if identity.is_of_new_node() {
+        // After a restart, nothing else would show that this store has lost no rows.
+        recovered::note_new(&mut batch, record.store);
+    }
     issued::note(&mut batch, record.store, used.issued_end);
     let since = record.lease_end - LEASE_BLOCK;
     let left = ShutdownState { in_use: true, since, first_safe_epoch: used.first_safe_epoch };

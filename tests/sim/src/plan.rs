@@ -110,6 +110,7 @@ impl Plan {
             _ if matches!(seed % 128, 97 | 99) => Self::Scenario(Scenario::SpareRepair),
             _ if seed % 128 == 98 => Self::Scenario(Scenario::DroppedAndBack),
             _ if seed % 128 == 35 => Self::Scenario(Scenario::LostLog),
+            _ if seed % 128 == 75 => Self::Scenario(Scenario::NewOwner),
             _ if seed % 128 == 91 => Self::Scenario(Scenario::StaleActor),
             _ if seed % 64 == 36 => Self::Scenario(Scenario::DeadCells),
             _ if seed % 128 == 118 => Self::Scenario(Scenario::IdleTables),

@@ -17,6 +17,7 @@ mod left_first;
 mod lost_answer;
 mod lost_log;
 mod lost_shard;
+mod new_owner;
 mod purged;
 mod reused_counter;
 mod roles;
@@ -40,7 +41,7 @@ use tokio::time::sleep;
 
 use crate::copies;
 use crate::fabric::Fabric;
-use crate::host::{Host, NODES, address};
+use crate::host::{Host, NODES, Removal, address};
 use crate::ledger::{Ledger, RowId};
 use crate::record::Tracer;
 use crate::tables::{KEYSPACE, Table};
@@ -87,6 +88,8 @@ pub(crate) enum Scenario {
     DroppedAndBack,
     /// A coordinator of logged batches reaches only one other node, and one of them loses its disk.
     LostLog,
+    /// A new node gets a ring partition while a member is unreachable, and another replica is lost.
+    NewOwner,
     /// Map elements are deleted or expire while a replica that has them is unreachable.
     DeadCells,
     /// A coordinator of logged batches reads a replica that has missed its last batch.
@@ -171,6 +174,7 @@ impl Testbed {
             Scenario::DroppedAndBack => dropped_and_back::run(self, clients).await,
             Scenario::Securing => securing::run(self, clients).await,
             Scenario::LostLog => lost_log::run(self, clients).await,
+            Scenario::NewOwner => new_owner::run(self).await,
             Scenario::DeadCells => dead_cells::run(self, clients).await,
             Scenario::StaleActor => stale_actor::run(self, clients).await,
             Scenario::LostAnswer => lost_answer::run(self, clients).await,
@@ -244,6 +248,14 @@ impl Testbed {
         let epoch = self.metadata()?.epoch();
         self.order(by, change);
         self.until(|now| now.epoch() > epoch).await
+    }
+
+    /// Removes a node, and waits until a new one has started at its address. Returns `None` on
+    /// timeout.
+    async fn replace_node(&self, node: u8, removal: Removal, most: Duration) -> Option<()> {
+        let (host, disks) = (self.host(node), self.host(node).new_disks());
+        host.request_removal(removal);
+        self.until_at_most(most, || host.new_disks() > disks).await
     }
 
     /// Waits until the newest metadata satisfies `is_so`. Returns `None` on timeout.

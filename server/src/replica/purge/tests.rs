@@ -192,6 +192,7 @@ async fn a_range_tombstone_is_confirmed_only_if_all_covered_rows_carry_its_delet
 async fn a_fenced_node_reports_that_it_may_have_hints() {
     let replica = replica();
     assert!(!replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
+    replica.commits.renew(StoreId(2)).await.unwrap();
     let fence = Arc::new(Fence::load(replica.engine().as_ref(), replica.commits.clone()).unwrap());
     let replica = replica.behind(Arc::clone(&fence));
     assert!(replica.has_hints(TABLE_EPOCH, &ALL).unwrap());

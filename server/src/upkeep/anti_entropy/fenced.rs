@@ -1,7 +1,7 @@
 //! Recovery of a fenced store: the node pulls all rows from its peers and sends none.
 //!
 //! ```text
-//! new node, or no table has another replica             lower the fence immediately
+//! no table has another replica                          lower the fence immediately
 //! half of the replicas, rounded up, are unfenced        pull the ring partition from them
 //! too few are unfenced, but all replicas are live       pull from all of them, fenced or not
 //! too few are unfenced, and some replicas are down      wait
@@ -101,10 +101,6 @@ impl AntiEntropy {
     /// whether the fence is down.
     pub(super) async fn fetch(&self, fetched: &mut RecoveryProgress) -> bool {
         let store_identity = self.replica.store_identity();
-        if store_identity.is_of_new_node() {
-            // A new node has never acknowledged a write.
-            return self.lower_fence(store_identity.store).await;
-        }
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let me = self.cluster.me();
         // The metadata in a rolled-back directory may be older than its tables.

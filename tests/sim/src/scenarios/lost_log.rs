@@ -28,10 +28,8 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     }
     testbed.part(&pair, &rest);
     join_all(clients.iter_mut().map(Writer::write_pair)).await;
-    let lost = testbed.host(pair[usize::from(testbed.random.below(4) > 0)]);
-    let disks = lost.new_disks();
-    lost.request_removal(Removal::LostDisk);
-    testbed.until_at_most(STEP_MAX, || lost.new_disks() > disks).await?;
+    let lost = pair[usize::from(testbed.random.below(4) > 0)];
+    testbed.replace_node(lost, Removal::LostDisk, STEP_MAX).await?;
     testbed.pause(UNDELIVERED_AFTER).await;
     Some(())
 }
