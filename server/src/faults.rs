@@ -195,6 +195,10 @@ planted_bugs! {
     OperandsUnindexed = "operands_unindexed",
     /// A stale index entry is deleted without reading its row again in the commit loop.
     CleanUnchecked = "clean_unchecked",
+    /// The index entries of rows under a range tombstone are deleted as stale.
+    CleanShadowed = "clean_shadowed",
+    /// An index whose record was not stored is not created again.
+    KeepFailedIndex = "keep_failed_index",
     /// The build of an index reads rows before the commit loop knows the index.
     BuildFirst = "build_first",
     /// An index is searched before its build has ended.

@@ -123,7 +123,7 @@ impl IndexWorker {
     }
 
     fn is_sweep_urgent(&self) -> bool {
-        self.indexes_with_entries().any(|index| index.counts.is_sweep_urgent())
+        self.indexes_with_entries().any(|index| self.replica.is_sweep_urgent(&index))
     }
 
     /// Deletes the stale entries that searches have met, and runs a piece of a sweep that is due.

@@ -7,6 +7,7 @@
 //! seed mod 3           A siblings table, a last-write-wins table or a merge table.
 //! seed mod 4 = 0, 1    Nodes join, leave and lose their disks, and the replication factor changes.
 //! seed mod 4 = 2       Deleted rows are purged.
+//! seed mod 8 = 3       A disk is full while an index is created again.
 //! seed mod 7 = 0       The table has a sloppy quorum, and clients use every level.
 //! ```
 //!
@@ -23,6 +24,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::future::{join, join_all, try_join_all};
+use server::store::memory::Room;
 use tests::Consistency;
 use tokio::time::sleep;
 
@@ -56,6 +58,9 @@ const WORK_DURATION: Duration = Duration::from_secs(8);
 
 /// The maximum pause before an index is dropped and created again.
 const SCHEMA_PAUSE_MAX: Duration = Duration::from_secs(4);
+
+/// The time in which a node applies a schema change to its own indexes.
+const FOLLOW_MAX: Duration = Duration::from_millis(1_500);
 
 /// The focus of a run with secondary indexes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,6 +107,10 @@ pub(crate) async fn lead(seed: u64, testbed: Testbed) -> turmoil::Result {
         () = work => {}
         () = entries::keep_checking(&testbed) => {}
     }
+    // This comes after the random faults, because a restart would create the index in any case.
+    if seed % 8 == 3 {
+        create_on_full_disk(&mut admin, table, &testbed).await;
+    }
     create_indexes(&mut admin, table).await?;
     entries::wait_until_exact(&testbed, INDEXES.len()).await;
     try_join_all(users.iter_mut().map(User::compare_with_scan)).await?;
@@ -128,12 +137,31 @@ async fn rebuild(admin: &mut Session, table: Table, testbed: &Testbed) {
     while now() < until {
         sleep(testbed.random.up_to(SCHEMA_PAUSE_MAX)).await;
         let index = INDEXES[testbed.random.below(INDEXES.len())];
-        let drop = format!("DROP INDEX IF EXISTS {KEYSPACE}.by_{}", index.0);
-        for statement in [drop, create_index(table, index)] {
-            if let Some(node) = admin.connect().await {
-                admin.query(node, &statement, Consistency::Quorum).await;
-            }
-        }
+        attempt(admin, &drop_index(index)).await;
+        attempt(admin, &create_index(table, index)).await;
+    }
+}
+
+/// Creates an index again, and fills a disk before its node can store the index's record.
+async fn create_on_full_disk(admin: &mut Session, table: Table, testbed: &Testbed) {
+    let index = INDEXES[testbed.random.below(INDEXES.len())];
+    let host = &testbed.hosts[testbed.random.below(testbed.hosts.len())];
+    attempt(admin, &drop_index(index)).await;
+    sleep(FOLLOW_MAX).await;
+    attempt(admin, &create_index(table, index)).await;
+    host.set_room(Room::None);
+    sleep(FOLLOW_MAX).await;
+    host.set_room(Room::Ample);
+}
+
+fn drop_index((column, _): (&str, &str)) -> String {
+    format!("DROP INDEX IF EXISTS {KEYSPACE}.by_{column}")
+}
+
+/// Sends a statement once, whatever its outcome.
+async fn attempt(admin: &mut Session, statement: &str) {
+    if let Some(node) = admin.connect().await {
+        admin.query(node, statement, Consistency::Quorum).await;
     }
 }
 

@@ -92,7 +92,10 @@ impl Replica {
         }
         // After a failure the commit loop may know the index, although its record is not stored.
         let created = self.commits.commit(CreateIndex(Arc::clone(&index), progress)).await;
-        created.inspect_err(|_| index.retire())?;
+        if created.is_err() && !self.faults.on(Fault::KeepFailedIndex) {
+            index.retire();
+        }
+        created?;
         match early {
             Some(piece) => self.store_piece(piece).await,
             None => Ok(()),

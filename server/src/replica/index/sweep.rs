@@ -3,8 +3,8 @@
 //! Checking an entry takes a read of its row. A sweep of a large index therefore first checks a
 //! sample, and ends there if few entries are stale. That is so in a table that only grows.
 //!
-//! A write adds an entry at less cost than a sweep deletes one. An urgent sweep
-//! therefore *hurries*: it keeps its share of the CPU, and works in larger pieces and commits.
+//! A write adds an entry at less cost than a sweep deletes one. An urgent sweep therefore
+//! *hurries*: it keeps its share of the CPU, and works in larger pieces and commits.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -30,6 +30,12 @@ const SAMPLED_MIN: u64 = 10_000;
 /// All entries are checked if more than one in this many of the sample is stale.
 const STALE_PART: u64 = 10;
 
+/// No sweep is urgent with fewer stale entries, or a small, busy index would keep the cleanup running.
+const URGENT_STALE_MIN: u64 = 4_096;
+
+/// The same in the simulation, whose indexes have only a few dozen entries.
+const URGENT_STALE_MIN_SIMULATED: u64 = 24;
+
 /// The number of entries that one piece checks.
 const PIECE_ENTRIES: usize = 256;
 
@@ -48,8 +54,9 @@ const COMMIT_ROW_BYTES: usize = 256 << 10;
 const HURRIED_COMMIT_ENTRIES: usize = 4_096;
 const HURRIED_COMMIT_ROW_BYTES: usize = 1 << 20;
 
-/// The other tasks of the thread get a turn after this many checks.
+/// The other tasks of the thread get a turn after this many checks, or this many bytes of rows.
 const CHECKS_PER_TURN: usize = 1_024;
+const ROW_BYTES_PER_TURN: usize = 1 << 20;
 
 /// The state of one sweep.
 #[derive(Debug)]
@@ -74,10 +81,17 @@ impl Sweep {
 }
 
 impl Replica {
+    /// Whether an index has so many stale entries that its sweep must not pause. A retired index is
+    /// never swept, so it would stay urgent and keep the cleanup spinning.
+    pub fn is_sweep_urgent(&self, index: &LocalIndex) -> bool {
+        let stale_min = self.piece_rows.map_or(URGENT_STALE_MIN, |_| URGENT_STALE_MIN_SIMULATED);
+        !index.is_retired() && index.counts.is_mostly_stale(stale_min)
+    }
+
     /// Checks the next entries of a sweep. Returns `false` when the sweep has ended. After an error,
     /// the next call checks the same entries again.
     pub async fn sweep_piece(&self, sweep: &mut Sweep) -> Result<bool, IndexError> {
-        let is_hurried = sweep.index.counts.is_sweep_urgent();
+        let is_hurried = self.is_sweep_urgent(&sweep.index);
         let count = if is_hurried { HURRIED_PIECE_ENTRIES } else { PIECE_ENTRIES };
         let (mut entries, mut bytes, mut seen, mut last) = (Vec::new(), 0, sweep.seen, None);
         self.engine.scan_once(Family::Marks, &sweep.rest, Order::Forward, &mut |key, _| {
@@ -112,6 +126,8 @@ impl Replica {
             return Ok(true);
         }
         index.counts.end_sweep(sweep.start);
+        let name = &index.definition.index.name;
+        tracing::debug!(index = name, sweep.seen, sweep.stale, is_hurried, "swept the index");
         let progress = Progress { cursor: None, entries: index.counts.entries() };
         // The count is only an estimate for the next start, so a failure needs no retry.
         _ = self.commits.commit(BuildIndex { index, entries: Vec::new(), progress }).await;
@@ -127,16 +143,19 @@ impl Replica {
         let tail = |key: &Bytes| Entry::read(key).map(|entry| key.slice_ref(entry.tail));
         entries.sort_by_cached_key(tail);
         // This also loads the rows, so that the commit loop does not wait for the disk.
-        let mut check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
-        let is_hurried = index.counts.is_sweep_urgent();
+        let check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
+        let mut check = check.with_faults(self.faults);
+        let is_hurried = self.is_sweep_urgent(index);
         let (stale_max, row_bytes_max) = if is_hurried {
             (HURRIED_COMMIT_ENTRIES, HURRIED_COMMIT_ROW_BYTES)
         } else {
             (self.piece_rows(REMOVE_COST), COMMIT_ROW_BYTES)
         };
         let (mut stale, mut row_bytes, mut count) = (Vec::new(), 0, 0);
+        let mut turn_end = ROW_BYTES_PER_TURN;
         for (number, entry) in (1_usize..).zip(entries) {
-            if number.is_multiple_of(CHECKS_PER_TURN) {
+            if number.is_multiple_of(CHECKS_PER_TURN) || check.read_bytes() >= turn_end {
+                turn_end = check.read_bytes() + ROW_BYTES_PER_TURN;
                 tokio::task::yield_now().await;
             }
             if !is_hurried {

@@ -199,15 +199,26 @@ async fn a_sweep_keeps_up_with_overwrites_between_its_pieces() {
 }
 
 #[tokio::test]
+async fn an_index_that_is_being_dropped_needs_no_urgent_sweep() {
+    let mut lab = Lab::with_index().await;
+    for value in 0..100 {
+        lab.write(0, [value]).await;
+    }
+    assert!(lab.replica.is_sweep_urgent(&lab.index()));
+    lab.index().retire();
+    assert!(!lab.replica.is_sweep_urgent(&lab.index()));
+}
+
+#[tokio::test]
 async fn the_number_of_entries_falls_during_a_sweep() {
     let mut lab = Lab::with_index().await;
     for value in 0..2 {
-        let rows = (0..1_000).map(|row| (key(row), lab.operand([value]))).collect();
+        let rows = (0..17_000).map(|row| (key(row), lab.operand([value]))).collect();
         lab.replica.apply(rows, &[]).await.unwrap();
     }
-    let mut sweep = Sweep::new(lab.index(), false);
+    let mut sweep = Sweep::new(lab.index(), true);
     assert!(lab.replica.sweep_piece(&mut sweep).await.unwrap());
-    assert!(lab.entries().len() < 2_000);
+    assert!(lab.entries().len() < 34_000);
     assert_eq!(lab.index().counts.entries(), lab.entries().len() as u64);
 }
 

@@ -119,7 +119,8 @@ impl Mutation for CleanIndex {
             return 0;
         }
         let is_unchecked = view.faults.on(Fault::CleanUnchecked);
-        let mut check = RowCheck::new(&self.index, |key| view.get_stored(Family::Rows, key));
+        let check = RowCheck::new(&self.index, |key| view.get_stored(Family::Rows, key));
+        let mut check = check.with_faults(view.faults);
         let with_replacements = |entry: Bytes| {
             let replacements =
                 if is_unchecked { Vec::new() } else { check.replacements(&entry)? };

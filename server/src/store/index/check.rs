@@ -6,6 +6,7 @@ use schema::{Conflict, RowKey};
 
 use super::LocalIndex;
 use super::entry::{self, Entry};
+use crate::faults::{Fault, Faults};
 use crate::store::engine::EngineError;
 
 /// A row, or the range tombstones of its CQL partition, cannot be read.
@@ -21,12 +22,19 @@ pub struct RowCheck<'a, G> {
     /// The key of the last row whose entry was checked, and the entries that it needs, in order.
     row: Option<(Bytes, Vec<Bytes>)>,
     read_bytes: usize,
+    faults: Faults,
 }
 
 impl<'a, G: Fn(&[u8]) -> Result<Option<Bytes>, EngineError>> RowCheck<'a, G> {
     /// Creates a check for one pass over some rows.
     pub fn new(index: &'a LocalIndex, get: G) -> Self {
-        Self { index, get, head: None, row: None, read_bytes: 0 }
+        Self { index, get, head: None, row: None, read_bytes: 0, faults: Faults::NONE }
+    }
+
+    /// Sets the planted bugs.
+    #[must_use]
+    pub fn with_faults(self, faults: Faults) -> Self {
+        Self { faults, ..self }
     }
 
     /// The size of the rows that were read so far.
@@ -63,7 +71,10 @@ impl<'a, G: Fn(&[u8]) -> Result<Option<Bytes>, EngineError>> RowCheck<'a, G> {
         let row = entry::row_key(self.index.table_epoch(), entry.tail);
         if self.row.as_ref().is_none_or(|(known, _)| *known != row) {
             let mut needed = Vec::new();
-            if let Some(value) = self.stored(&row).ok()? {
+            if let Some(mut value) = self.stored(&row).ok()? {
+                if self.faults.on(Fault::CleanShadowed) {
+                    value = self.unshadowed(&row, value).ok()?;
+                }
                 self.index.add_entries(&row, &value, &mut needed).ok()?;
             }
             needed.sort_unstable();

@@ -6,9 +6,6 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
-/// No sweep is urgent with fewer stale entries, or a small, busy index would keep the cleanup running.
-const URGENT_STALE_MIN: u64 = 4_096;
-
 /// The estimates of one index.
 #[derive(Debug, Default)]
 pub struct EntryCounts {
@@ -76,9 +73,9 @@ impl EntryCounts {
         self.is_sweep_requested.load(Relaxed) || 3 * self.stale() > self.entries()
     }
 
-    /// Whether many entries may be stale, and more than half of all.
-    pub fn is_sweep_urgent(&self) -> bool {
-        self.stale() >= URGENT_STALE_MIN && 2 * self.stale() > self.entries()
+    /// Whether at least `stale_min` entries may be stale, and more than half of all.
+    pub fn is_mostly_stale(&self, stale_min: u64) -> bool {
+        self.stale() >= stale_min && 2 * self.stale() > self.entries()
     }
 
     /// Records the start of a sweep.
@@ -111,7 +108,7 @@ mod tests {
     fn overwrite(counts: &EntryCounts, rows: u64) -> (bool, bool) {
         counts.add_written(rows);
         counts.add_outdated(rows);
-        (counts.is_sweep_due(), counts.is_sweep_urgent())
+        (counts.is_sweep_due(), counts.is_mostly_stale(4_096))
     }
 
     #[test]
@@ -122,7 +119,7 @@ mod tests {
         let start = counts.start_sweep();
         assert_eq!(overwrite(&counts, 70_000), (true, true));
         counts.add_removed(120_000);
-        assert!(!counts.is_sweep_urgent());
+        assert!(!counts.is_mostly_stale(4_096));
         counts.recount(start, 120_000);
         counts.end_sweep(start);
         assert_eq!((counts.entries(), counts.stale()), (150_000, 70_000));
