@@ -27,7 +27,7 @@ const MATCHES: usize = 10;
 const ROUND_WRITES: usize = 50_000;
 const ROUNDS: usize = 10;
 
-/// How often each row of one round is overwritten.
+/// How often each row is overwritten.
 const OVERWRITES: u32 = 12;
 
 const DIMENSIONS: usize = 768;
@@ -66,12 +66,17 @@ async fn main() -> Result<()> {
     let (rows, vectors) =
         (wait::count_of("INDEX_ROWS", 1_000_000)?, wait::count_of("INDEX_VECTORS", 200_000)?);
     let cluster = Cluster::builder("bench-indexes").nodes(3).start()?;
-    let session = connect(&cluster.addresses()[0].to_string()).await?;
-    let lww = "WITH conflict = 'lww'";
-    let starling = Target { name: "Starling", session, lww, vector_level: Consistency::Quorum };
-    starling.measure(rows, vectors).await?;
-    drop(starling);
+    Target::starling("Starling", &cluster).await?.measure(rows, vectors).await?;
     cluster.finish()?;
+    if rows > 0 {
+        let cluster = Cluster::builder("bench-indexes-uncached").nodes(3);
+        let cluster = cluster.set("store.cache_bytes=16MiB").start()?;
+        let uncached = Target::starling("Starling with a 16 MiB cache", &cluster).await?;
+        uncached.create_keyspace().await?;
+        uncached.measure_overwrites(rows / 2).await?;
+        drop(uncached);
+        cluster.finish()?;
+    }
     #[expect(clippy::disallowed_methods, reason = "the user names the other cluster")]
     if let Ok(host) = std::env::var("CASSANDRA") {
         let session = connect(&host).await?;
@@ -89,11 +94,16 @@ async fn connect(host: &str) -> Result<Session> {
 }
 
 impl Target {
+    async fn starling(name: &'static str, cluster: &Cluster) -> Result<Self> {
+        let session = connect(&cluster.addresses()[0].to_string()).await?;
+        Ok(Self { name, session, lww: "WITH conflict = 'lww'", vector_level: Consistency::Quorum })
+    }
+
     async fn measure(&self, rows: usize, vectors: usize) -> Result<()> {
         self.create_keyspace().await?;
         if rows > 0 {
             self.measure_writes().await?;
-            self.measure_overwrites().await?;
+            self.measure_overwrites(ROUND_WRITES).await?;
             self.measure_build_and_search(rows).await?;
         }
         if vectors > 0 {
@@ -149,7 +159,7 @@ impl Target {
     }
 
     /// Gives the same rows new values at full speed. The cleanup must keep up with that.
-    async fn measure_overwrites(&self) -> Result<()> {
+    async fn measure_overwrites(&self, count: usize) -> Result<()> {
         if self.lww.is_empty() {
             return Ok(());
         }
@@ -159,15 +169,13 @@ impl Target {
             WHERE keyspace_name = 'bench_indexes' AND index_name = 'overwritten'";
         let (mut entries, mut took) = (Vec::new(), Duration::ZERO);
         for round in 0..OVERWRITES {
-            let rows = (0..ROUND_WRITES).map(row).map(|(key, _, rest)| (key, round.into(), rest));
+            let rows = (0..count).map(row).map(|(key, _, rest)| (key, round.into(), rest));
             took += self.execute_all::<(i64, i64, _)>(&insert, rows, 256).await?;
             let found = self.session.query_unpaged(view, ()).await?.into_rows_result()?;
             entries.push(found.single_row::<(i64,)>()?.0);
         }
         let (name, each) = (self.name, took / OVERWRITES);
-        println!(
-            "{name}: {ROUND_WRITES} overwrites take {each:.1?}; entries after each: {entries:?}"
-        );
+        println!("{name}: {count} overwrites take {each:.1?}; entries after each: {entries:?}");
         self.run("DROP TABLE overwritten").await
     }
 
