@@ -54,6 +54,10 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     page.value("document.querySelector('details').open = true")?;
     page.wait_for(&format!("k = {MARKUP}"))?;
     page.wait_for("[\"mail\"]")?;
+    cluster.define(&["CREATE INDEX by_mail ON app.m (mail)"])?;
+    page.value("document.querySelectorAll('details')[1].open = true")?;
+    page.wait_for("by_mail")?;
+    page.wait_for("progress")?;
     visit(&mut page, &format!("nodes/{host}"), &["Settings"])?;
     page.value("document.querySelectorAll('details').forEach((it) => { it.open = true; })")?;
     page.wait_for("admin.hosts")?;
