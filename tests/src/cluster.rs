@@ -13,9 +13,10 @@
 //! [`Cluster::finish`] belongs to a failed test, so it prints the tail of each log and keeps its
 //! directory.
 
+mod converge;
 mod node;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -28,8 +29,9 @@ use tempfile::TempDir;
 use crate::doors::BEHIND_PROXIES;
 use crate::place::{self, INTERNODE_PORT, Network};
 use crate::proxy::{Links, ProxyAddresses};
-use crate::{TestRng, TestSecret, log, wait};
+use crate::{Client, TestRng, TestSecret, admin, log, wait};
 
+pub use converge::{MOVED_WITHIN, settle, wait_settled_at};
 pub use node::Node;
 
 /// Startup timeout, sized for a heavily loaded machine.
@@ -136,6 +138,14 @@ impl Builder {
         let mut cluster = self.set(&nodes_min).build()?;
         cluster.start_all()?;
         cluster.wait_ready()?;
+        Ok(cluster)
+    }
+
+    /// Like [`Self::start`], then creates the keyspace `app` with up to three replicas, and
+    /// executes further DDL.
+    pub fn start_app(self, statements: &[&str]) -> Result<Cluster> {
+        let cluster = self.start()?;
+        cluster.define_app(cluster.nodes.len().min(3), statements)?;
         Ok(cluster)
     }
 
@@ -287,14 +297,24 @@ impl Cluster {
         self.wait_schema()
     }
 
-    /// Waits until all running nodes report the same schema version.
-    pub fn wait_schema(&self) -> Result<()> {
-        settle("one version of the schema", || {
-            let versions: BTreeSet<_> =
-                self.running().map(Node::schema_version).collect::<Result<_>>()?;
-            ensure!(versions.len() == 1, "versions {versions:?}");
-            Ok(())
-        })
+    /// Creates the keyspace `app` with this replication factor, and executes further DDL.
+    pub fn define_app(&self, factor: usize, statements: &[&str]) -> Result<()> {
+        let keyspace = format!(
+            "CREATE KEYSPACE app WITH replication = \
+             {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
+        );
+        self.define(&[&[&*keyspace], statements].concat())
+    }
+
+    /// Returns a connection to each node.
+    pub fn clients<const N: usize>(&self) -> Result<[Client; N]> {
+        let clients = self.nodes.iter().map(Node::client).collect::<Result<Vec<_>>>()?;
+        clients.try_into().ok().with_context(|| format!("the cluster does not have {N} nodes"))
+    }
+
+    /// Returns the sum of a metric over the running nodes.
+    pub fn total(&self, metric: &str) -> Result<u64> {
+        self.running().map(|node| admin::counter(node.address(), metric)).sum()
     }
 
     /// Runs `starling WORDS --host NODE`, which must succeed, and returns what it printed.
@@ -350,9 +370,4 @@ impl Drop for Cluster {
             eprintln!("the directory of the cluster is kept: {}", directory.keep().display());
         }
     }
-}
-
-/// Retries `probe` for up to 30 s, until the nodes have noticed a change.
-pub fn settle<T>(what: &str, probe: impl FnMut() -> Result<T>) -> Result<T> {
-    wait::until_ok(what, Duration::from_secs(30), probe)
 }

@@ -3,6 +3,7 @@
 //! It has one connection to one node, so the test chooses the coordinator. It has no retries, pool
 //! or automatic timestamps, and can send arbitrary bytes. It shares no code with the server.
 
+pub mod code;
 mod reply;
 
 use std::collections::VecDeque;

@@ -3,6 +3,10 @@
 /// Phrases that live nodes log when a peer goes down or comes back.
 pub const PEER_LOSS: &[&str] = &["is down", "unreachable", "connection", "cannot connect"];
 
+/// Phrases that a node logs when it detects corruption.
+pub const DAMAGE: &[&str] =
+    &["damaged", "salvag", "cannot be opened", "cannot be read", "rocksdb", "took a new store id"];
+
 /// The phrase that a node logs if its data directory is older than its peers remember.
 pub const ROLLED_BACK: &str = "the data directory was rolled back";
 

@@ -40,11 +40,7 @@ fn int(number: usize) -> Vec<u8> {
 }
 
 fn define(cluster: &Cluster) -> Result<()> {
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n))",
-    ])
+    cluster.define_app(3, &["CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n))"])
 }
 
 /// Writes `rows` rows through one node, which stamps them all.

@@ -26,10 +26,7 @@ fn one_node(name: &str) -> Result<(Cluster, Client)> {
 
 /// Like [`one_node`], but with a custom configuration.
 fn one_node_of(builder: Builder) -> Result<(Cluster, Client)> {
-    let cluster = builder.nodes(1).seeds(0).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
+    let cluster = builder.nodes(1).seeds(0).start_app(&[
         "CREATE TABLE app.notes (note_id int PRIMARY KEY, body text, tags set<text>)",
         "CREATE TABLE app.lines \
          (day_name text, line_no int, body text, PRIMARY KEY (day_name, line_no))",

@@ -9,28 +9,18 @@ use anyhow::{Context as _, Result, ensure};
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Statement;
 use scylla::statement::batch::{Batch as DriverBatch, BatchType};
+use starling_tests::cql::code::UNPREPARED;
 use starling_tests::cql::{Batch, BatchStatement};
 use starling_tests::place::CQL_PORT;
 use starling_tests::python::{self, Python};
 use starling_tests::{Client, Cluster, Consistency, Reply};
 
-const UNPREPARED: i32 = 0x2500;
-
 /// The kinds of tables.
 const KINDS: [&str; 2] = ["siblings", "lww"];
-
-fn three_nodes(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name).nodes(3).start()?;
-    cluster.define(&["CREATE KEYSPACE app WITH replication = \
-                      {'class': 'SimpleStrategy', 'replication_factor': 3}"])?;
-    for kind in KINDS {
-        cluster.define(&[&format!(
-            "CREATE TABLE app.{kind} (p int, c int, v text, PRIMARY KEY (p, c)) \
-             WITH conflict = '{kind}'"
-        )])?;
-    }
-    Ok(cluster)
-}
+const TABLES: &[&str] = &[
+    "CREATE TABLE app.siblings (p int, c int, v text, PRIMARY KEY (p, c))",
+    "CREATE TABLE app.lww (p int, c int, v text, PRIMARY KEY (p, c)) WITH conflict = 'lww'",
+];
 
 fn int(number: i32) -> Vec<u8> {
     number.to_be_bytes().to_vec()
@@ -53,7 +43,7 @@ fn partition(client: &mut Client, kind: &str, p: i32) -> Result<Vec<String>> {
 
 #[test]
 fn prepared_statements_and_texts_go_together() -> Result<()> {
-    let cluster = three_nodes("batch")?;
+    let cluster = Cluster::builder("batch").start_app(TABLES)?;
     let mut client = cluster.nodes()[0].client()?;
     for kind in KINDS {
         let insert = format!("INSERT INTO app.{kind} (p, c, v) VALUES (?, ?, ?)");
@@ -106,7 +96,7 @@ fn prepared_statements_and_texts_go_together() -> Result<()> {
 
 #[test]
 fn a_batch_in_text_is_prepared_and_executed() -> Result<()> {
-    let cluster = three_nodes("batch-text")?;
+    let cluster = Cluster::builder("batch-text").start_app(TABLES)?;
     let mut client = cluster.nodes()[1].client()?;
     for kind in KINDS {
         let text = format!(
@@ -134,7 +124,7 @@ fn a_batch_in_text_is_prepared_and_executed() -> Result<()> {
 
 #[tokio::test]
 async fn the_rust_driver_sends_batches() -> Result<()> {
-    let cluster = three_nodes("batch-rust")?;
+    let cluster = Cluster::builder("batch-rust").start_app(TABLES)?;
     let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
     let session = SessionBuilder::new().known_node(contact).build().await?;
     for kind in KINDS {
@@ -167,7 +157,7 @@ async fn the_rust_driver_sends_batches() -> Result<()> {
 #[test]
 fn the_python_driver_sends_batches() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
-    let cluster = three_nodes("batch-python")?;
+    let cluster = Cluster::builder("batch-python").start_app(TABLES)?;
     let nodes: Vec<_> = cluster.addresses().iter().map(ToString::to_string).collect();
     let arguments = [nodes.join(","), "datacenter1".to_owned()];
     let found = driver.run("batches.py", &arguments, Duration::from_mins(1))?;

@@ -55,7 +55,7 @@ fn nothing_acknowledged_is_lost_and_all_replicas_are_equal_after_chaos() -> Resu
     ensure!(wrong.is_empty(), "while there were faults: {wrong:#?}");
     nemesis.heal(&mut cluster)?;
     let healed_at = wait::now();
-    settle::wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     eprintln!("all replicas are equal {:?} after the network has healed", healed_at.elapsed());
     settle::check(&cluster, &load)?;
     cluster.finish()

@@ -17,8 +17,6 @@ use starling_tests::cluster::Builder;
 use starling_tests::doors::BehindProxies;
 use starling_tests::{Cluster, admin};
 
-use crate::merge::wait_alive;
-
 /// The conflict modes. Each is also the name of a keyspace whose tables have that mode.
 const MODES: [&str; 3] = ["siblings", "lww", "merge"];
 
@@ -36,7 +34,7 @@ fn start(builder: Builder, modes: &[&str], tables: &[&str]) -> Result<Cluster> {
         let statements: Vec<_> = [&keyspace].into_iter().chain(&tables).map(|it| &**it).collect();
         cluster.define(&statements)?;
     }
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     Ok(cluster)
 }
 

@@ -4,20 +4,10 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::UNAVAILABLE;
 use starling_tests::{Client, Cluster, Consistency, Reply, log};
 
-/// Unavailable: rejected before any replica received the write.
-const UNAVAILABLE: i32 = 0x1000;
-
-fn three_nodes(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name).listed(log::PEER_LOSS).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-    ])?;
-    Ok(cluster)
-}
+const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
 fn write(client: &mut Client, key: i32, level: Consistency) -> Result<()> {
     client.run_at(&format!("INSERT INTO app.t (k, v) VALUES ({key}, 'v{key}')"), level)
@@ -66,7 +56,7 @@ fn assert_unavailable(
 
 #[test]
 fn with_one_of_three_down_quorum_works_and_all_is_unavailable() -> Result<()> {
-    let mut cluster = three_nodes("one-dead")?;
+    let mut cluster = Cluster::builder("one-dead").listed(log::PEER_LOSS).start_app(TABLE)?;
     cluster.node(2).kill()?;
     wait_alive(&cluster, 2)?;
     let mut key = 0;
@@ -88,7 +78,7 @@ fn with_one_of_three_down_quorum_works_and_all_is_unavailable() -> Result<()> {
 
 #[test]
 fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
-    let mut cluster = three_nodes("two-dead")?;
+    let mut cluster = Cluster::builder("two-dead").listed(log::PEER_LOSS).start_app(TABLE)?;
     let mut client = cluster.node(0).client()?;
     write(&mut client, 1, Consistency::All)?;
     cluster.node(1).kill()?;
@@ -105,7 +95,7 @@ fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
 #[test]
 fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down() -> Result<()> {
     const ROWS: i32 = 200;
-    let mut cluster = three_nodes("overlap")?;
+    let mut cluster = Cluster::builder("overlap").listed(log::PEER_LOSS).start_app(TABLE)?;
     cluster.node(2).kill()?;
     wait_alive(&cluster, 2)?;
     let mut client = cluster.node(0).client()?;
@@ -132,7 +122,7 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
 
 #[test]
 fn the_level_of_a_statement_overrides_that_of_the_request() -> Result<()> {
-    let mut cluster = three_nodes("override")?;
+    let mut cluster = Cluster::builder("override").listed(log::PEER_LOSS).start_app(TABLE)?;
     cluster.node(2).kill()?;
     wait_alive(&cluster, 2)?;
     let mut client = cluster.node(0).client()?;

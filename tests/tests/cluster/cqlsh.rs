@@ -64,10 +64,6 @@ impl Cqlsh {
     }
 }
 
-fn three_nodes(name: &str) -> Result<(Cluster, Cqlsh)> {
-    Ok((Cluster::builder(name).nodes(3).start()?, Cqlsh::new()?))
-}
-
 const SCHEMA: &str = "
 CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3};
 CREATE KEYSPACE \"Net\" WITH replication = {'class': 'NetworkTopologyStrategy', 'datacenter1': 2}
@@ -86,7 +82,7 @@ CREATE TABLE \"Net\".people (town int, name text, home address, work frozen<addr
 
 #[test]
 fn cqlsh_describes_everything_and_its_output_recreates_the_schema() -> Result<()> {
-    let (cluster, cqlsh) = three_nodes("describe")?;
+    let (cluster, cqlsh) = (Cluster::builder("describe").start()?, Cqlsh::new()?);
     let node = cluster.addresses()[0];
     let shown = cqlsh.run(node, "SHOW VERSION\nSHOW HOST")?;
     ensure!(shown.contains("cqlsh 6.2.2") && shown.contains("5.0.0"), "{shown}");
@@ -159,7 +155,7 @@ fn steps(shown: &str) -> Vec<(String, String, String)> {
 
 #[test]
 fn cqlsh_shows_what_every_replica_did_and_any_node_knows_the_trace() -> Result<()> {
-    let (cluster, cqlsh) = three_nodes("traces")?;
+    let (cluster, cqlsh) = (Cluster::builder("traces").start()?, Cqlsh::new()?);
     let nodes = cluster.addresses();
     let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
     cluster.define(&[
@@ -211,7 +207,7 @@ INSERT INTO \"Net\".people (town, name, point) VALUES (2, 'cat', (3, 'c'));
 
 #[test]
 fn cqlsh_copies_user_defined_types_vectors_and_static_columns() -> Result<()> {
-    let (cluster, cqlsh) = three_nodes("copy_types")?;
+    let (cluster, cqlsh) = (Cluster::builder("copy_types").start()?, Cqlsh::new()?);
     let node = cluster.addresses()[0];
     cqlsh.run(node, &format!("{SCHEMA}{PEOPLE}"))?;
     let all = "SELECT * FROM \"Net\".people;";
@@ -273,7 +269,7 @@ fn lines(path: &str) -> Result<Vec<String>> {
 
 #[test]
 fn cqlsh_copies_twenty_thousand_rows_out_and_in_unchanged() -> Result<()> {
-    let (cluster, cqlsh) = three_nodes("copy")?;
+    let (cluster, cqlsh) = (Cluster::builder("copy").start()?, Cqlsh::new()?);
     let node = cluster.addresses()[0];
     let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
     cluster.define(&[

@@ -2,7 +2,7 @@
 //! are acknowledged.
 
 mod cells;
-pub(crate) mod corruption;
+mod corruption;
 mod disks;
 mod kills;
 mod power;

@@ -22,12 +22,13 @@ fn estimates(client: &mut Client, table: &str) -> Result<Vec<[i64; 4]>> {
 #[test]
 fn the_estimates_of_all_nodes_cover_the_ring_and_add_up_to_the_table() -> Result<()> {
     let cluster = Cluster::builder("estimates").set("cluster.partitions=64").start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.large (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
-        "CREATE TABLE app.small (k int, c int, s int STATIC, PRIMARY KEY (k, c))",
-    ])?;
+    cluster.define_app(
+        1,
+        &[
+            "CREATE TABLE app.large (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
+            "CREATE TABLE app.small (k int, c int, s int STATIC, PRIMARY KEY (k, c))",
+        ],
+    )?;
     let mut client = cluster.nodes()[0].client()?;
     let value = "x".repeat(VALUE_BYTES.try_into()?);
     for first in (0..PARTITIONS).step_by(200) {

@@ -13,38 +13,14 @@ mod kills;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use starling_tests::cluster::{MOVED_WITHIN, wait_settled_at};
 use starling_tests::{Client, Cluster, Consistency, Node, Reply, TestRng, admin, log, wait};
 
 use super::chaos::load::{DEFINITIONS, Load};
 use super::chaos::settle;
 
-/// Deadline for moves to finish after the last fault.
-const MOVED_WITHIN: Duration = Duration::from_mins(1);
-
 /// Deadline for a decommissioned node to exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
-
-/// Waits until every running node reports `members` members and no moves.
-pub(crate) fn wait_settled(cluster: &Cluster, members: usize) -> Result<()> {
-    wait_settled_at(cluster.running(), members)
-}
-
-/// Like [`wait_settled`], but only for `nodes`.
-fn wait_settled_at<'a>(nodes: impl Iterator<Item = &'a Node>, members: usize) -> Result<()> {
-    let nodes: Vec<&Node> = nodes.collect();
-    wait::until_ok("moves to finish", MOVED_WITHIN, || {
-        for node in &nodes {
-            let status = admin::api(node.address(), "status")?;
-            let (moves, known) = (&status["moves"], status["members"].as_array());
-            ensure!(moves.as_array().is_some_and(Vec::is_empty), "{}: {moves}", node.address());
-            let known = known.context("members")?;
-            ensure!(known.len() == members, "{}: {} members", node.address(), known.len());
-            let is_whole = known.iter().all(|member| member["role"] == "replica");
-            ensure!(is_whole, "{}: not all own partitions: {known:?}", node.address());
-        }
-        Ok(())
-    })
-}
 
 /// Kills a node and restarts it, with random delays.
 fn bounce(cluster: &mut Cluster, node: usize, chance: &mut TestRng) -> Result<()> {
@@ -80,13 +56,13 @@ fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> 
             for node in [3, 1, 0] {
                 bounce(&mut cluster, node, &mut chance)?;
             }
-            wait_settled(&cluster, 5)?;
+            cluster.wait_settled(5)?;
             leave(&mut cluster, 3)?;
             cluster.command(0, &["leave", &cluster.addresses()[4].to_string()])?;
             bounce(&mut cluster, 2, &mut chance)?;
             let ended = cluster.node(4).wait_end(MOVED_WITHIN)?;
             ensure!(ended.success(), "a node that has left ended with {ended}");
-            wait_settled(&cluster, 3)?;
+            cluster.wait_settled(3)?;
             for node in [3, 4] {
                 cluster.node(node).empty()?;
             }
@@ -95,7 +71,7 @@ fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> 
     })?;
     eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while nodes came and went: {wrong:#?}");
-    settle::wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     settle::check(&cluster, &load)?;
     cluster.finish()
 }
@@ -146,19 +122,19 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
     let mut chance = TestRng::asked_for("GROWTH_SEED", "coming and going")?;
     let load = Load::new(cluster.addresses()[..3].to_vec(), &mut chance);
     let wrong = load.run_while(|| {
-        wait_settled(&cluster, 4)?;
+        cluster.wait_settled(4)?;
         let host = admin::status(cluster.nodes()[3].address())?.host;
         cluster.node(3).stop()?;
-        wait_settled(&cluster, 3)?;
+        cluster.wait_settled(3)?;
         cluster.node(3).start()?;
-        wait_settled(&cluster, 4)?;
+        cluster.wait_settled(4)?;
         let now = admin::status(cluster.nodes()[3].address())?.host;
         ensure!(now != host, "the node that has left came back as the same one");
         // SIGINT stops it without a decommission, and it keeps its rows.
         cluster.node(3).signal("INT")?;
         ensure!(cluster.node(3).wait_end(ENDS_WITHIN)?.success());
         cluster.node(3).start()?;
-        wait_settled(&cluster, 4)?;
+        cluster.wait_settled(4)?;
         ensure!(admin::status(cluster.nodes()[3].address())?.host == now, "SIGINT made it leave");
         // A second signal interrupts the decommission, and the next start resumes it.
         cluster.node(3).signal("TERM")?;
@@ -172,7 +148,7 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
         ensure!(status["members"].as_array().map(Vec::len) == Some(4), "it has left: {status:#}");
         cluster.node(3).start()?;
         ensure!(cluster.node(3).wait_end(MOVED_WITHIN)?.success());
-        wait_settled(&cluster, 3)
+        cluster.wait_settled(3)
     })?;
     eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a node came and went: {wrong:#?}");
@@ -182,7 +158,7 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
     ensure!(told.contains(STAYS) && told.contains(why), "{told}");
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    settle::wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     settle::check(&cluster, &load)?;
     cluster.finish()
 }
@@ -200,7 +176,7 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
         "CREATE TABLE app.kept (k int PRIMARY KEY, v int)",
         "CREATE TABLE app.kept_cells (k int PRIMARY KEY, v int) WITH conflict = 'lww' AND sloppy_quorum = true",
     ])?;
-    wait_settled(&cluster, 4)?;
+    cluster.wait_settled(4)?;
     cluster.node(3).kill()?;
     let mut chance = TestRng::asked_for("GROWTH_SEED", "leaving first")?;
     let load = Load::new(cluster.addresses()[..2].to_vec(), &mut chance);
@@ -221,11 +197,11 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
         ensure!(ended.success(), "a node that has left ended with {ended}");
         cluster.node(2).empty()?;
         cluster.node(3).start()?;
-        wait_settled(&cluster, 3)
+        cluster.wait_settled(3)
     })?;
     eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a node left and another one was down: {wrong:#?}");
-    settle::wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     settle::check(&cluster, &load)?;
     // The node that was down must have all rows locally.
     for node in [0, 1] {
@@ -258,7 +234,7 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
     cluster.define(&[
         "CREATE TABLE app.apart (k int PRIMARY KEY, v int) WITH sloppy_quorum = false",
     ])?;
-    wait_settled(&cluster, 4)?;
+    cluster.wait_settled(4)?;
     let mut chance = TestRng::asked_for("GROWTH_SEED", "the false loss")?;
     let load = Load::new(cluster.addresses()[..3].to_vec(), &mut chance);
     let host = admin::status(cluster.nodes()[3].address())?.host.to_string();
@@ -290,11 +266,11 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
         cluster.node(3).kill()?;
         cluster.node(3).empty()?;
         cluster.node(3).start()?;
-        wait_settled(&cluster, 4)
+        cluster.wait_settled(4)
     })?;
     eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a live node was removed: {wrong:#?}");
-    settle::wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     settle::check(&cluster, &load)?;
     cluster.finish()
 }
@@ -322,13 +298,13 @@ fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result
         let (dry, begun) = (cluster.command(0, &["remove", "--dry-run", &old])?, wait::now());
         ensure!(dry.contains("about MiB") && dry.contains(&old), "{dry}");
         cluster.command(0, &["remove", &old])?;
-        wait_settled(&cluster, 3)?;
+        cluster.wait_settled(3)?;
         eprintln!("all copies are back {:.1?} after `starling remove`", begun.elapsed());
         Ok(())
     })?;
     eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a node was replaced: {wrong:#?}");
-    settle::wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     settle::check(&cluster, &load)?;
     let mut client = cluster.node(2).client()?;
     for copies in [2, 3] {
@@ -336,7 +312,7 @@ fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result
             "ALTER KEYSPACE app WITH replication = \
              {{'class': 'SimpleStrategy', 'replication_factor': {copies}}}"
         ))?;
-        wait_settled(&cluster, 3)?;
+        cluster.wait_settled(3)?;
         settle::check(&cluster, &load)?;
     }
     client.rows_at("SELECT k FROM app.latest", Consistency::All)?;

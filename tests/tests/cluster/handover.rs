@@ -28,18 +28,6 @@ fn cluster(name: &str, nodes: usize, settings: &[&str], tables: &[&str]) -> Resu
     Ok(cluster)
 }
 
-/// Waits until every running node sees this many nodes alive.
-fn wait_alive(cluster: &Cluster, alive: u64) -> Result<()> {
-    for node in cluster.running() {
-        settle(&format!("{} to see {alive} nodes alive", node.address()), || {
-            let seen = admin::gauge(node.address(), "starling_nodes_alive")?;
-            ensure!(seen == alive, "it sees {seen}");
-            Ok(())
-        })?;
-    }
-    Ok(())
-}
-
 /// Returns the total number of hints on all running nodes.
 fn pending(cluster: &Cluster) -> Result<u64> {
     cluster.running().map(|node| pending_at(node.address())).sum()

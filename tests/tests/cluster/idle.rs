@@ -33,12 +33,10 @@ fn a_node_is_ready_a_second_after_exec_and_small_when_idle() -> Result<()> {
 
 #[test]
 fn a_node_that_was_used_is_ready_again_as_soon() -> Result<()> {
-    let mut cluster = Cluster::builder("idle-again").nodes(1).seeds(0).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-    ])?;
+    let mut cluster = Cluster::builder("idle-again")
+        .nodes(1)
+        .seeds(0)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     let mut client = cluster.node(0).client()?;
     for key in 0..1_000 {
         client.run(&format!("INSERT INTO app.t (k, v) VALUES ({key}, 'v{key}')"))?;

@@ -51,11 +51,7 @@ fn every_monitored_series_exists_before_its_first_event() -> Result<()> {
 
     let failed = "starling_requests_total{operation=\"read row\",outcome=\"unavailable\"}";
     ensure!(metrics.contains(&format!("{failed} 0\n")), "{metrics}");
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 2}",
-        "CREATE TABLE app.t (k int PRIMARY KEY)",
-    ])?;
+    cluster.define_app(2, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     assert_eq!(admin::gauge(node, "starling_members_down")?, 0);
     cluster.node(1).stop()?;
     settle("a member to be down", || {

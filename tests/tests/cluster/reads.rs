@@ -18,12 +18,10 @@ const BYTES_WRITTEN: &str = "starling_commit_bytes_total";
 const WRITERS: usize = 256;
 
 fn one_node(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name).nodes(1).seeds(0).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))",
-    ])?;
+    let cluster = Cluster::builder(name)
+        .nodes(1)
+        .seeds(0)
+        .start_app(&["CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))"])?;
     Ok(cluster)
 }
 
@@ -149,13 +147,10 @@ fn among_a_million_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()
     cluster.finish()
 }
 
-fn three_nodes(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name).listed(log::PEER_LOSS).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))",
-    ])?;
+fn sixty_lines(name: &str) -> Result<Cluster> {
+    let cluster = Cluster::builder(name)
+        .listed(log::PEER_LOSS)
+        .start_app(&["CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))"])?;
     let mut client = cluster.nodes()[0].client()?;
     for n in 0..60 {
         let (p, c) = (n % 4, n / 4);
@@ -173,7 +168,7 @@ const STATEMENTS: [&str; 4] = [
 
 #[test]
 fn pages_may_be_asked_of_any_node_in_turn() -> Result<()> {
-    let cluster = three_nodes("any-node")?;
+    let cluster = sixty_lines("any-node")?;
     let clients = cluster.nodes().iter().map(starling_tests::cluster::Node::client);
     let mut clients = clients.collect::<Result<Vec<_>>>()?;
     for text in STATEMENTS {
@@ -189,7 +184,7 @@ fn pages_may_be_asked_of_any_node_in_turn() -> Result<()> {
 
 #[test]
 fn a_paging_state_survives_a_restart_and_is_valid_only_for_its_statement() -> Result<()> {
-    let mut cluster = three_nodes("restart")?;
+    let mut cluster = sixty_lines("restart")?;
     let mut first = Vec::new();
     for text in STATEMENTS {
         let mut client = cluster.nodes()[0].client()?;

@@ -8,7 +8,7 @@ mod cli;
 mod configuration;
 mod cql;
 mod errors;
-mod http_api;
+pub(crate) mod http_api;
 mod metrics;
 mod page;
 mod views;
@@ -18,12 +18,10 @@ use starling_tests::Cluster;
 
 #[test]
 fn views_routes_and_metrics_are_those_of_a_running_node() -> Result<()> {
-    let cluster = Cluster::builder("reference").nodes(1).seeds(0).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.t (k int PRIMARY KEY)",
-    ])?;
+    let cluster = Cluster::builder("reference")
+        .nodes(1)
+        .seeds(0)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let node = &cluster.nodes()[0];
     // The labels of the latency histogram appear with the first request.
     node.client()?.run("INSERT INTO app.t (k) VALUES (1)")?;

@@ -188,30 +188,12 @@ fn read(rows: &Rows, row: usize) -> Result<Row> {
     Ok((rows.int(row, "p")?, rows.int(row, "c")?, rows.text(row, "v")?.to_owned()))
 }
 
-/// Waits until every running node sees exactly the running nodes as live.
-fn wait_alive(cluster: &Cluster) -> Result<()> {
-    let running = u64::try_from(cluster.running().count())?;
-    for node in cluster.running() {
-        settle(&format!("{} to see {running} nodes alive", node.address()), || {
-            let alive = admin::counter(node.address(), "starling_nodes_alive")?;
-            ensure!(alive == running, "{alive} nodes alive");
-            Ok(())
-        })?;
-    }
-    Ok(())
-}
-
 #[test]
 fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
     let mut chance = TestRng::new("the scans");
     let mut cluster = Cluster::builder("scans").listed(log::PEER_LOSS).start()?;
     let mut tables = [Table::new("app.versions", true), Table::new("app.cells", false)];
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        &tables[0].definition(),
-        &tables[1].definition(),
-    ])?;
+    cluster.define_app(3, &[&tables[0].definition(), &tables[1].definition()])?;
     let mut client = cluster.nodes()[0].client()?;
     for table in &mut tables {
         for row in 0..PARTITIONS * ROWS / 2 {
@@ -224,7 +206,7 @@ fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
         let dead = (stale + 1 + chance.below(2)) % 3;
         eprintln!("round {round}: node {stale} is stale, node {dead} is dead");
         cluster.node(stale).kill()?;
-        wait_alive(&cluster)?;
+        cluster.wait_alive()?;
         let writing = 3 - stale - dead;
         let mut client = cluster.nodes()[writing].client()?;
         for table in &mut tables {
@@ -232,9 +214,9 @@ fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
         }
         cluster.node(stale).start()?;
         cluster.wait_ready()?;
-        wait_alive(&cluster)?;
+        cluster.wait_alive()?;
         cluster.node(dead).kill()?;
-        wait_alive(&cluster)?;
+        cluster.wait_alive()?;
         for table in &tables {
             eprintln!("{} has {} rows", table.name, table.rows.len());
             for node in [stale, writing] {
@@ -244,7 +226,7 @@ fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
         }
         cluster.node(dead).start()?;
         cluster.wait_ready()?;
-        wait_alive(&cluster)?;
+        cluster.wait_alive()?;
     }
     cluster.finish()
 }

@@ -16,31 +16,9 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cql::blob_literal;
-use starling_tests::{Client, Cluster, Rows};
+use starling_tests::{Client, Rows};
 
-/// Invalid: the statement parses but is rejected.
-const INVALID: i32 = 0x2200;
-
-/// Three nodes with keyspace `app` and table `t`, and a client of each node.
-fn three_nodes(name: &str) -> Result<(Cluster, [Client; 3])> {
-    three_nodes_with(Cluster::builder(name))
-}
-
-fn three_nodes_with(builder: starling_tests::cluster::Builder) -> Result<(Cluster, [Client; 3])> {
-    let cluster = builder.nodes(3).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-    ])?;
-    let clients = clients(&cluster)?;
-    Ok((cluster, clients))
-}
-
-fn clients(cluster: &Cluster) -> Result<[Client; 3]> {
-    let [a, b, c] = cluster.nodes() else { anyhow::bail!("three nodes") };
-    Ok([a.client()?, b.client()?, c.client()?])
-}
+const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
 /// The result of reading one row of `app.t`.
 #[derive(Debug, Clone, PartialEq, Eq)]

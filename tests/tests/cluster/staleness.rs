@@ -9,10 +9,7 @@ use starling_tests::{Cluster, Consistency, admin, log, wait};
 #[test]
 fn staleness_is_measured_added_up_and_shown() -> Result<()> {
     let builder = Cluster::builder("staleness").set("repair.interval=1s");
-    let mut cluster = builder.listed(log::PEER_LOSS).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[
         "CREATE TABLE app.siblings (k int PRIMARY KEY) WITH conflict = 'siblings'",
         "CREATE TABLE app.lww (k int PRIMARY KEY) WITH conflict = 'lww'",
     ])?;

@@ -7,29 +7,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::{INVALID, UNAVAILABLE};
 use starling_tests::{Client, Cluster, Consistency, Reply, log};
 
-const UNAVAILABLE: i32 = 0x1000;
-const INVALID: i32 = 0x2200;
-
-fn three_nodes(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name).listed(log::PEER_LOSS).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-    ])?;
-    Ok(cluster)
-}
-
-fn clients(cluster: &Cluster) -> Result<Vec<Client>> {
-    cluster.addresses().into_iter().map(Client::connect).collect()
-}
+const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
 #[test]
 fn data_of_a_dropped_column_is_never_shown_again() -> Result<()> {
-    let cluster = three_nodes("dropped")?;
-    let mut clients = clients(&cluster)?;
+    let cluster = Cluster::builder("dropped").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut clients = cluster.clients::<3>()?;
     clients[0].run("INSERT INTO app.t (k, v) VALUES (1, 'old')")?;
     clients[1].run("ALTER TABLE app.t ADD w int")?;
     clients[2].run("UPDATE app.t SET w = 5 WHERE k = 1")?;
@@ -59,8 +45,8 @@ fn data_of_a_dropped_column_is_never_shown_again() -> Result<()> {
 
 #[test]
 fn a_dropped_column_neither_shows_its_cells_nor_keeps_rows_alive() -> Result<()> {
-    let cluster = three_nodes("dropped-cells")?;
-    let mut clients = clients(&cluster)?;
+    let cluster = Cluster::builder("dropped-cells").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut clients = cluster.clients::<3>()?;
     clients[0]
         .run("CREATE TABLE app.c (k int PRIMARY KEY, v text, w int) WITH conflict = 'lww'")?;
     clients[0].run("INSERT INTO app.c (k, v, w) VALUES (1, 'old', 1)")?;
@@ -82,7 +68,7 @@ fn a_dropped_column_neither_shows_its_cells_nor_keeps_rows_alive() -> Result<()>
 /// Each client adds its own column and a shared one. Exactly one succeeds with the shared one.
 #[test]
 fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
-    let cluster = three_nodes("alter-race")?;
+    let cluster = Cluster::builder("alter-race").listed(log::PEER_LOSS).start_app(TABLE)?;
     let nodes = cluster.addresses();
     let replies: Vec<(Reply, Reply)> = thread::scope(|scope| {
         let racing: Vec<_> = (0..9)
@@ -107,7 +93,7 @@ fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
     ensure!(won == 1, "{replies:?}");
     ensure!(replies.iter().filter(|(_, shared)| lost(shared)).count() == 8, "{replies:?}");
     cluster.wait_schema()?;
-    for mut client in clients(&cluster)? {
+    for mut client in cluster.clients::<3>()? {
         client.run("INSERT INTO app.t (k, own_0, own_8, shared) VALUES (2, 0, 8, 9)")?;
     }
     cluster.finish()
@@ -115,8 +101,8 @@ fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
 
 #[test]
 fn after_truncate_no_node_shows_an_older_row_and_newer_ones_stay() -> Result<()> {
-    let cluster = three_nodes("truncate")?;
-    let mut clients = clients(&cluster)?;
+    let cluster = Cluster::builder("truncate").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut clients = cluster.clients::<3>()?;
     for key in 0..50 {
         clients[0].run(&format!("INSERT INTO app.t (k, v) VALUES ({key}, 'old')"))?;
     }
@@ -140,7 +126,7 @@ fn after_truncate_no_node_shows_an_older_row_and_newer_ones_stay() -> Result<()>
 
 #[test]
 fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> {
-    let mut cluster = three_nodes("truncate-down")?;
+    let mut cluster = Cluster::builder("truncate-down").listed(log::PEER_LOSS).start_app(TABLE)?;
     let mut client = cluster.node(0).client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     cluster.node(2).kill()?;
@@ -165,7 +151,8 @@ fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "one client blocks while the others continue")]
 fn truncate_waits_for_a_paused_node() -> Result<()> {
-    let mut cluster = three_nodes("truncate-sleeper")?;
+    let mut cluster =
+        Cluster::builder("truncate-sleeper").listed(log::PEER_LOSS).start_app(TABLE)?;
     let mut sleeper = cluster.node(2).client()?;
     let mut awake = cluster.node(0).client()?;
     awake.run_at("INSERT INTO app.t (k, v) VALUES (1, 'old')", Consistency::All)?;
@@ -201,7 +188,7 @@ struct Written {
 /// TRUNCATE began must be gone, and writes begun after it returned must be present.
 #[test]
 fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<()> {
-    let cluster = three_nodes("truncate-race")?;
+    let cluster = Cluster::builder("truncate-race").listed(log::PEER_LOSS).start_app(TABLE)?;
     let nodes = cluster.addresses();
     let stop = AtomicBool::new(false);
     let (began, ended, written) = thread::scope(|scope| {

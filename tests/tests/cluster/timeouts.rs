@@ -9,11 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::{READ_TIMEOUT, WRITE_TIMEOUT};
 use starling_tests::cql::{Ask, frame_bytes, opcode, query_body};
 use starling_tests::{Client, Cluster, Consistency, Node, log, wait};
 
-const WRITE_TIMEOUT: i32 = 0x1100;
-const READ_TIMEOUT: i32 = 0x1200;
 const TRACING_FLAG: u8 = 0x02;
 
 /// `timeouts.read` and `timeouts.write`, where a test waits for them.

@@ -17,14 +17,12 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::READY_LIMIT;
+use starling_tests::commands::succeed_on;
 use starling_tests::{Cluster, admin, log, place, wait};
 use tempfile::TempDir;
 
-use crate::chaos::settle;
 use crate::growth::application::{Application, DEFINITIONS, Refused};
-use crate::growth::wait_settled;
 use crate::schema_size::{KEYSPACE, commented, problems};
-use crate::views::succeed;
 
 /// The error for a membership change while a node of the first release is live.
 const UPGRADE_FIRST: &str = "needs a newer release on all nodes: upgrade";
@@ -86,11 +84,7 @@ fn either_release_takes_and_reads_the_backup_of_a_mixed_cluster() -> Result<()> 
     cluster.start_all()?;
     cluster.wait_ready()?;
     wait_all_up(&cluster)?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.t (k int PRIMARY KEY)",
-    ])?;
+    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let mut client = cluster.nodes()[0].client()?;
     (0..30).try_for_each(|k| client.run(&format!("INSERT INTO app.t (k) VALUES ({k})")))?;
     let warning = format!("{}:{} runs an earlier", cluster.addresses()[2], place::INTERNODE_PORT);
@@ -160,10 +154,10 @@ fn upgrade_under_load_then_grow_and_shrink(release: &str) -> Result<()> {
         }
         cluster.node(4).replace_program(place::binary()?);
         cluster.node(4).start()?;
-        wait_settled(&cluster, 5)?;
+        cluster.wait_settled(5)?;
         cluster.command(3, &["leave", "--wait"])?;
         ensure!(cluster.node(3).wait_end(READY_LIMIT)?.success());
-        wait_settled(&cluster, 4)
+        cluster.wait_settled(4)
     })?;
     eprintln!("{errors:?}");
     // A coordinator of the first release times a read out if the replica that it repairs stops.
@@ -175,7 +169,7 @@ fn upgrade_under_load_then_grow_and_shrink(release: &str) -> Result<()> {
     };
     ensure!(errors.refused.len() <= 1 && errors.refused.iter().all(is_of_released), "{errors:#?}");
     application.check()?;
-    settle::wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     cluster.finish()
 }
 
@@ -208,10 +202,7 @@ fn wait_all_up(cluster: &Cluster) -> Result<()> {
 
 fn serve_together(release: &str) -> Result<()> {
     let (released, _directory) = released(release)?;
-    let mut cluster = Cluster::builder("upgrade").program(&released).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    let mut cluster = Cluster::builder("upgrade").program(&released).start_app(&[
         "CREATE TABLE app.kept (k int PRIMARY KEY, v text)",
         "CREATE TABLE app.last (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
         "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'",
@@ -249,11 +240,11 @@ fn name_the_outdated(cluster: &Cluster, upgraded: usize) -> Result<()> {
     })?;
     let Some(outdated) = nodes.get(upgraded) else { return Ok(()) };
     for node in [nodes[0], *outdated] {
-        let shown = succeed(node, &["hints"])?;
+        let shown = succeed_on(node, &["hints"])?;
         let is_honest = !shown.stdout.contains("up to date");
         ensure!(is_honest && shown.stderr.contains("earlier release"), "{shown:?}");
     }
-    let shown = succeed(*outdated, &["shell", "-e", "SHOW HINTS; SHOW REPAIR app.kept"])?;
+    let shown = succeed_on(*outdated, &["shell", "-e", "SHOW HINTS; SHOW REPAIR app.kept"])?;
     ensure!(shown.stderr.matches("covers only the connected node").count() == 2, "{shown:?}");
     Ok(())
 }

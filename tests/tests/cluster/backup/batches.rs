@@ -55,8 +55,7 @@ fn every_logged_batch_is_restored_whole_or_not_at_all() -> Result<()> {
     let folder = |number: usize| format!("{}/{number}", home.path().display());
     let cluster = Cluster::builder("backup-batches").set("cluster.partitions=16").start()?;
     // With one replica per row, any difference between the checkpoints' moments shows.
-    cluster.define(&["CREATE KEYSPACE app WITH replication = \
-                      {'class': 'SimpleStrategy', 'replication_factor': 1}"])?;
+    cluster.define_app(1, &[])?;
     for table in TABLES {
         cluster.define(&[&format!(
             "CREATE TABLE app.{table} (id int, p int, PRIMARY KEY ((id, p))) \

@@ -1,13 +1,13 @@
 //! Small requests that expand to much data inside the node, after they were planned.
 
 use anyhow::{Result, ensure};
+use starling_tests::cql::code::UNPREPARED;
 use starling_tests::cql::{Ask, frame_bytes, opcode, query_body, read_reply};
 use starling_tests::{Cluster, Consistency, Reply};
 
 use super::{MEMORY_CAP, one_node_of};
 
 const MIB: usize = 1 << 20;
-const UNPREPARED: i32 = 0x2500;
 
 fn capped(name: &str) -> starling_tests::cluster::Builder {
     Cluster::builder(name).under(MEMORY_CAP).set("timeouts.write=20s")

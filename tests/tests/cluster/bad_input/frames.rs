@@ -1,10 +1,11 @@
 //! Malformed frames and malformed request bodies.
 
 use anyhow::{Result, ensure};
+use starling_tests::cql::code::PROTOCOL_ERROR;
 use starling_tests::cql::{self, Ask, HEADER_BYTES, frame_bytes, header_bytes, opcode, query_body};
 use starling_tests::{Client, Cluster, Consistency, Reply};
 
-use super::{PROTOCOL, assert_alive, one_node};
+use super::{assert_alive, one_node};
 
 /// The default limit of a request body.
 const BODY_BYTES_MAX: u32 = 16 << 20;
@@ -107,7 +108,10 @@ fn a_truncated_body_is_a_protocol_error_and_the_connection_stays_open() -> Resul
             let Reply::Refused(refusal) = reply else {
                 anyhow::bail!("opcode {opcode:#x} cut to {length} bytes: {reply:?}")
             };
-            ensure!(refusal.code == PROTOCOL, "opcode {opcode:#x}, {length} bytes: {refusal:?}");
+            ensure!(
+                refusal.code == PROTOCOL_ERROR,
+                "opcode {opcode:#x}, {length} bytes: {refusal:?}"
+            );
         }
     }
     client.rows("SELECT body FROM app.notes WHERE note_id = 1")?;
@@ -131,7 +135,7 @@ fn false_lengths_and_counts_are_protocol_errors() -> Result<()> {
     for (opcode, body) in lies {
         let reply = client.exchange(opcode, body)?;
         let Reply::Refused(refusal) = reply else { anyhow::bail!("{body:?}: {reply:?}") };
-        ensure!(refusal.code == PROTOCOL, "{body:?}: {refusal:?}");
+        ensure!(refusal.code == PROTOCOL_ERROR, "{body:?}: {refusal:?}");
     }
     assert_alive(&cluster)?;
     cluster.finish()
@@ -161,7 +165,7 @@ fn a_length_that_no_protocol_allows_ends_the_connection() -> Result<()> {
         let mut client = connect(&cluster)?;
         client.send(&header_bytes(4, 1, opcode::QUERY, length))?;
         let refusal = client.refusal_or_end()?;
-        ensure!(refusal.is_some_and(|it| it.code == PROTOCOL), "{length} bytes: no refusal");
+        ensure!(refusal.is_some_and(|it| it.code == PROTOCOL_ERROR), "{length} bytes: no refusal");
         ensure!(client.refusal_or_end()?.is_none(), "the connection ends");
     }
     assert_alive(&cluster)?;
@@ -174,7 +178,7 @@ fn a_long_body_is_refused_before_startup() -> Result<()> {
     let mut client = Client::dial(cluster.nodes()[0].address())?;
     client.send(&header_bytes(4, 1, opcode::STARTUP, 1 << 20))?;
     let refusal = client.refusal_or_end()?;
-    ensure!(refusal.is_some_and(|it| it.code == PROTOCOL), "no refusal");
+    ensure!(refusal.is_some_and(|it| it.code == PROTOCOL_ERROR), "no refusal");
     ensure!(client.refusal_or_end()?.is_none(), "the connection ends");
     cluster.finish()
 }
@@ -203,7 +207,7 @@ fn a_statement_before_startup_is_a_protocol_error() -> Result<()> {
         let mut client = Client::dial(cluster.nodes()[0].address())?;
         let reply = client.exchange(opcode, &body)?;
         let Reply::Refused(refusal) = reply else { anyhow::bail!("{opcode:#x}: {reply:?}") };
-        ensure!(refusal.code == PROTOCOL, "{opcode:#x}: {refusal:?}");
+        ensure!(refusal.code == PROTOCOL_ERROR, "{opcode:#x}: {refusal:?}");
     }
     cluster.finish()
 }

@@ -14,11 +14,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use starling_tests::cql::code::{PROTOCOL_ERROR, SERVER_ERROR};
 use starling_tests::cql::{Ask, Batch, BatchStatement, opcode, put_string, query_body};
 use starling_tests::{Client, Cluster, Consistency, Reply, TestRng, wait};
 
 use self::generator::Generator;
-use super::{MEMORY_CAP, PROTOCOL};
+use super::MEMORY_CAP;
 
 /// The number of requests after which the data and the schema are reset.
 const ROUND: usize = 100;
@@ -26,7 +27,6 @@ const ROUND: usize = 100;
 const ROUNDS: usize = 3;
 /// A larger request is not sent, because it may exceed `cql.frame_bytes_max`.
 const REQUEST_BYTES_MAX: usize = 15 << 20;
-const SERVER_ERROR: i32 = 0x0000;
 
 /// The outcomes that every run must reach, and a phrase of each error.
 const DONE: &str = "done";
@@ -126,7 +126,8 @@ fn classify(reply: Option<Reply>) -> Result<String> {
         Some(Reply::Refused(refusal)) => refusal,
         Some(_) => return Ok(DONE.to_owned()),
     };
-    let is_clear = ![SERVER_ERROR, PROTOCOL].contains(&refusal.code) && !refusal.message.is_empty();
+    let is_clear =
+        ![SERVER_ERROR, PROTOCOL_ERROR].contains(&refusal.code) && !refusal.message.is_empty();
     ensure!(is_clear, "{refusal:?}");
     let budget = BUDGETS.into_iter().find(|phrase| refusal.message.contains(phrase));
     let words =

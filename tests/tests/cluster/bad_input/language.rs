@@ -1,6 +1,6 @@
 //! Invalid uses of types, IN, ORDER BY, timestamps, batches and ALTER TABLE.
 
-use super::statements::{CONFIG, INVALID, SYNTAX, UNAUTHORIZED};
+use starling_tests::cql::code::{CONFIG, INVALID, SYNTAX, UNAUTHORIZED};
 
 /// Tables that these cases use in addition to the shared ones.
 pub(super) const TABLES: &[&str] = &[

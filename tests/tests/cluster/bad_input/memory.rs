@@ -32,11 +32,8 @@ const LONG_ROW: usize = 4 << 20;
 fn clients_that_read_no_responses_share_one_memory_limit_and_block_no_others() -> Result<()> {
     let builder = Cluster::builder("slow-readers").nodes(1).seeds(0).set("cluster.nodes_min=1");
     let cluster = builder.set("cql.memory_max=32MiB").start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'",
-    ])?;
+    cluster
+        .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
     let node = &cluster.nodes()[0];
     let mut client = node.client()?;
     let row = blob_literal(&vec![7; LONG_ROW]);

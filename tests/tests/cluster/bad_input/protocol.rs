@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use starling_tests::cql::code::{INVALID, PROTOCOL_ERROR, UNPREPARED};
 use starling_tests::cql::{Ask, opcode, put_long_string, put_string, query_body};
 use starling_tests::{Client, Cluster, Consistency, Refusal, Reply};
 
-use super::statements::INVALID;
-use super::{PROTOCOL, assert_alive, one_node, one_node_of};
-
-const UNPREPARED: i32 = 0x2500;
+use super::{assert_alive, one_node, one_node_of};
 
 /// A request and its expected error.
 struct Case {
@@ -84,10 +82,10 @@ fn batches() -> Vec<Case> {
     let select = text("SELECT body FROM app.notes WHERE note_id = 1");
     let many: Vec<_> = (0..20_000).map(insert).collect();
     vec![
-        of("a batch of an unknown kind", batch(3, &[insert(1)]), PROTOCOL, "batch"),
-        of("an entry of an unknown kind", batch(LOGGED, &[vec![2]]), PROTOCOL, "batch"),
-        of("a batch that counts one too many", lying, PROTOCOL, ""),
-        of("a batch with named values", named, PROTOCOL, "names"),
+        of("a batch of an unknown kind", batch(3, &[insert(1)]), PROTOCOL_ERROR, "batch"),
+        of("an entry of an unknown kind", batch(LOGGED, &[vec![2]]), PROTOCOL_ERROR, "batch"),
+        of("a batch that counts one too many", lying, PROTOCOL_ERROR, ""),
+        of("a batch with named values", named, PROTOCOL_ERROR, "names"),
         of("an unprepared id", batch(UNLOGGED, &[insert(1), unprepared]), UNPREPARED, ""),
         of("a SELECT", batch(UNLOGGED, &[insert(1), select]), INVALID, "SELECT"),
         of("USE", batch(UNLOGGED, &[text("USE app")]), INVALID, "BATCH"),
@@ -134,7 +132,7 @@ fn events() -> Vec<Case> {
         what,
         opcode: opcode::REGISTER,
         body: register(kinds),
-        code: PROTOCOL,
+        code: PROTOCOL_ERROR,
         phrase: "event",
     };
     vec![

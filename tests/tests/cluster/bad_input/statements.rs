@@ -1,15 +1,10 @@
 //! Invalid statements: each gets an exact error code and a message that names the problem.
 
 use anyhow::{Result, ensure};
+use starling_tests::cql::code::{CONFIG, EXISTS, INVALID, SYNTAX, UNAUTHORIZED};
 use starling_tests::{Consistency, Reply};
 
 use super::{language, one_node};
-
-pub(super) const SYNTAX: i32 = 0x2000;
-pub(super) const UNAUTHORIZED: i32 = 0x2100;
-pub(super) const INVALID: i32 = 0x2200;
-pub(super) const CONFIG: i32 = 0x2300;
-const EXISTS: i32 = 0x2400;
 
 /// Statement, code, phrase.
 const CASES: &[(&str, i32, &str)] = &[

@@ -8,33 +8,6 @@ use starling_tests::{Cluster, admin, wait};
 
 use super::load::{Load, lock, siblings};
 
-/// Deadline for convergence after healing.
-const EQUAL_WITHIN: Duration = Duration::from_secs(30);
-
-/// Waits until all replicas of every ring partition hold the same rows, byte for byte.
-pub(crate) fn wait_equal(cluster: &Cluster) -> Result<()> {
-    wait::until_ok("all replicas to be equal", EQUAL_WITHIN, || {
-        let mut roots = BTreeMap::new();
-        for node in cluster.running() {
-            let digests = admin::api(node.address(), "digests")?;
-            let tables = digests["tables"].as_object().context("tables")?;
-            for (table, partitions) in tables {
-                for (partition, root) in partitions.as_object().context("partitions")? {
-                    let of_node = (node.address(), root.clone());
-                    let place = (table.clone(), partition.clone());
-                    roots.entry(place).or_insert_with(Vec::new).push(of_node);
-                }
-            }
-        }
-        ensure!(!roots.is_empty(), "no node reports any digest");
-        for (place, roots) in &roots {
-            let is_one = roots.iter().all(|(_, root)| *root == roots[0].1);
-            ensure!(is_one && roots.len() == 3, "{place:?} differs: {roots:?}");
-        }
-        Ok(())
-    })
-}
-
 /// Reads all rows at QUORUM through every node, and checks them against the history.
 pub(crate) fn check(cluster: &Cluster, load: &Load) -> Result<()> {
     let mut wrong = Vec::new();

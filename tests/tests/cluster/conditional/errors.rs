@@ -11,7 +11,6 @@ use starling_tests::python::{self, Python};
 use starling_tests::{Cluster, Consistency, log, wait};
 
 use super::{proposer, session_with, start};
-use crate::merge::wait_alive;
 
 const TABLE: &str = "t (k int PRIMARY KEY, v int)";
 const INSERT: &str = "INSERT INTO lww.t (k, v) VALUES (1, 0) IF NOT EXISTS";
@@ -35,7 +34,7 @@ async fn each_protocol_version_has_its_errors() -> Result<()> {
 
     let session = session_with(coordinator).await?;
     order[..2].iter().try_for_each(|node| cluster.node(*node).kill())?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     let unavailable = json!({"4": "Unavailable SERIAL", "5": "Unavailable SERIAL"});
     assert_eq!(driver.run("condition_errors.py", &arguments[..1], LIMIT)?, unavailable);
     let write = Request::from("UPDATE lww.t SET v = -1 WHERE k = 1 IF EXISTS");

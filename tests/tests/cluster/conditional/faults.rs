@@ -22,7 +22,6 @@ use tokio::task::JoinSet;
 use self::counter::Counter;
 use self::guarded::GuardedRow;
 use super::{MODES, proposer, start, through_proxies};
-use crate::merge::wait_alive;
 
 const CLIENTS: usize = 50;
 /// The clients share this many sessions.
@@ -142,7 +141,7 @@ impl Faults<'_> {
     fn wait_recovered(&mut self) -> Result<()> {
         self.cluster.start_all()?;
         self.cluster.wait_ready()?;
-        wait_alive(self.cluster)?;
+        self.cluster.wait_alive()?;
         let (value, token) = (self.counter.highest(), self.guarded.highest());
         wait::until("more increments and a new lock holder", PROGRESS_LIMIT, || {
             Ok((self.counter.highest() > value + 5 && self.guarded.highest() > token).then_some(()))

@@ -6,11 +6,11 @@ use anyhow::{Result, ensure};
 use driver::{ExecuteError, ReadError, Request, Session, Value};
 use futures::future::try_join_all;
 use serde_json::json;
+use starling_tests::commands::succeed;
 use starling_tests::python::{self, Python};
 use starling_tests::{Cluster, Consistency, admin, place};
 
 use super::{MODES, proposer, session_with, start};
-use crate::shell::succeed;
 
 const USERS: &str = "users (k int PRIMARY KEY, name text, age int)";
 

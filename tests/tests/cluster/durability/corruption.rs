@@ -39,10 +39,6 @@ const SALVAGES: &str = "starling_store_salvages_total";
 /// Deadline for a node to recover and for the replicas to converge.
 const LIMIT: Duration = Duration::from_mins(1);
 
-/// Phrases that a node logs when it detects corruption.
-pub(crate) const DAMAGE: &[&str] =
-    &["damaged", "salvag", "cannot be opened", "cannot be read", "rocksdb", "took a new store id"];
-
 #[test]
 fn a_damaged_file_is_harmless_or_detected_and_repaired_from_peers() -> Result<()> {
     let count = wait::count_of("CORRUPTIONS", CORRUPTIONS)?;
@@ -62,7 +58,7 @@ fn a_damaged_file_is_harmless_or_detected_and_repaired_from_peers() -> Result<()
 #[test]
 fn a_salvage_resumes_after_power_cuts_and_loses_one_block() -> Result<()> {
     let mut chance = TestRng::new("the moments of the cuts");
-    let listed = [log::PEER_LOSS, DAMAGE].concat();
+    let listed = [log::PEER_LOSS, log::DAMAGE].concat();
     let builder = Cluster::builder("salvage-cuts").nodes(NODES).set("store.memtable_bytes=1MiB");
     let mut cluster = builder.listed(&listed).on_power_disks().start()?;
     define(&cluster, 1)?;
@@ -100,7 +96,7 @@ struct Found {
 }
 
 fn one_cluster(count: usize, chance: &mut TestRng) -> Result<Found> {
-    let listed = [log::PEER_LOSS, DAMAGE].concat();
+    let listed = [log::PEER_LOSS, log::DAMAGE].concat();
     let builder = Cluster::builder("corruption").nodes(NODES).set("repair.interval=1s");
     let mut cluster = builder.set("store.memtable_bytes=1MiB").listed(&listed).start()?;
     define(&cluster, NODES)?;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cql::blob_literal;
+use starling_tests::cql::code::OVERLOADED;
 use starling_tests::power::Mounted;
 use starling_tests::{Client, Cluster, History, Reply, Tear, admin, wait};
 
@@ -18,8 +19,6 @@ const BALLAST_BYTES: usize = 24 << 20;
 /// Size of a row's incompressible value.
 const ROW_BYTES: usize = 8 << 10;
 
-/// The protocol's Overloaded code, on which drivers retry later.
-const OVERLOADED: i32 = 0x1001;
 /// The expected phrase in the error message.
 const FULL: &str = "disk nearly full";
 
@@ -49,12 +48,13 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
     fs::write(&ballast, vec![0; BALLAST_BYTES])?;
     cluster.start_all()?;
     cluster.wait_ready()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.siblings (k int PRIMARY KEY, v blob)",
-        "CREATE TABLE app.lww (k int PRIMARY KEY, v blob) WITH conflict = 'lww'",
-    ])?;
+    cluster.define_app(
+        1,
+        &[
+            "CREATE TABLE app.siblings (k int PRIMARY KEY, v blob)",
+            "CREATE TABLE app.lww (k int PRIMARY KEY, v blob) WITH conflict = 'lww'",
+        ],
+    )?;
     let mut client = cluster.nodes()[0].client()?;
     let mut history = History::default();
     let mut next = 0;
@@ -103,11 +103,8 @@ fn on_a_small_disk(name: &str) -> Result<(Cluster, Mounted)> {
     let mounted = Mounted::tmpfs(&cluster.node(0).data_dir(), DISK_BYTES)?;
     cluster.start_all()?;
     cluster.wait_ready()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'",
-    ])?;
+    cluster
+        .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
     Ok((cluster, mounted))
 }
 

@@ -17,12 +17,10 @@ const WRITTEN_FOR: Duration = Duration::from_secs(6);
 #[test]
 fn a_rolled_back_directory_is_detected_through_peers_and_serves_no_stale_data() -> Result<()> {
     let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();
-    let mut cluster = Cluster::builder("restored").nodes(3).listed(&listed).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'lww'",
-    ])?;
+    let mut cluster = Cluster::builder("restored")
+        .nodes(3)
+        .listed(&listed)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'lww'"])?;
     write(&mut cluster.nodes()[0].client()?, 0)?;
     cluster.node(VICTIM).stop()?;
     cluster.node(VICTIM).back_up()?;

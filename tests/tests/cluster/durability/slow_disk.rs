@@ -62,8 +62,7 @@ fn rows_that_are_not_cached_are_read_and_changed_through_the_disk_pool() -> Resu
     let builder = builder.set("store.cache_bytes=1MiB").set("store.memtable_bytes=2MiB");
     let builder = builder.set("timeouts.read=20s").set("timeouts.write=20s");
     let mut cluster = builder.under(&SLOW_READS.split(' ').collect::<Vec<_>>()).start()?;
-    cluster.define(&["CREATE KEYSPACE app WITH replication = \
-                      {'class': 'SimpleStrategy', 'replication_factor': 2}"])?;
+    cluster.define_app(2, &[])?;
     for table in TABLES {
         let columns = "k int, c int, v text, n int, PRIMARY KEY (k, c)";
         cluster.define(&[&format!(

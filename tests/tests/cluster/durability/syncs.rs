@@ -44,12 +44,11 @@ fn traced_run(builder: starling_tests::cluster::Builder) -> Result<SyncReport> {
     let output = directory.path().join("calls");
     let output = output.to_str().context("the path is not UTF-8")?;
     let command = [trace::COMMAND, &[output]].concat();
-    let mut cluster = builder.nodes(1).seeds(0).under(&command).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.marks (mark text PRIMARY KEY, again text)",
-    ])?;
+    let mut cluster = builder
+        .nodes(1)
+        .seeds(0)
+        .under(&command)
+        .start_app(&["CREATE TABLE app.marks (mark text PRIMARY KEY, again text)"])?;
     let clients = (0..CLIENTS).map(|_| cluster.nodes()[0].client()).collect::<Result<Vec<_>>>()?;
     let ports = clients.iter().map(|client| Ok(client.local_address()?.port()));
     let ports = ports.collect::<Result<Vec<_>>>()?;

@@ -4,6 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use starling_tests::cql::code::BOOTSTRAPPING;
 use starling_tests::{Client, Cluster, Reply, log, wait};
 
 use super::{FORMED, assert_one_ring};
@@ -11,7 +12,6 @@ use super::{FORMED, assert_one_ring};
 const ROUNDS: usize = 20;
 /// The default of `cluster.partitions`.
 const PARTITIONS: usize = 256;
-const IS_BOOTSTRAPPING: i32 = 0x1002;
 
 /// Waits until five nodes are one ring, and returns how long that took.
 fn wait_formed(cluster: &mut Cluster) -> Result<Duration> {
@@ -62,7 +62,7 @@ fn assert_bootstrapping(cluster: &Cluster, how_long: Duration) -> Result<()> {
             // The port may not be open yet in the first moments.
             let Ok(mut client) = Client::dial(node.address()) else { continue };
             match client.startup()? {
-                Reply::Refused(refusal) => assert_eq!(refusal.code, IS_BOOTSTRAPPING),
+                Reply::Refused(refusal) => assert_eq!(refusal.code, BOOTSTRAPPING),
                 reply => anyhow::bail!("{} let a client in: {reply:?}", node.address()),
             }
             refused += 1;
@@ -117,11 +117,7 @@ fn a_node_after_the_first_keyspace_gets_its_share_by_itself() -> Result<()> {
         cluster.node(node).start()?;
     }
     cluster.wait_ready()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-    ])?;
+    cluster.define_app(3, &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     cluster.node(3).start()?;
     cluster.wait_ready()?;
     cluster.wait_schema()?;

@@ -92,12 +92,10 @@ fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result
 #[test]
 fn a_cluster_of_one_whose_store_is_damaged_serves_again_by_itself() -> Result<()> {
     let listed = ["damaged", "salvag", "cannot be", "seed reform"];
-    let mut cluster = Cluster::builder("lone").nodes(1).listed(&listed).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-    ])?;
+    let mut cluster = Cluster::builder("lone")
+        .nodes(1)
+        .listed(&listed)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     cluster.node(0).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     let before = status(cluster.addresses()[0])?;
     cluster.node(0).stop()?;

@@ -15,11 +15,12 @@ use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use scylla::client::session::Session;
 use scylla::statement::prepared::PreparedStatement;
+use starling_tests::cluster::MOVED_WITHIN;
 use starling_tests::{Cluster, Node, admin, log, wait};
 use tokio::runtime::Runtime;
 
 use super::application::{DEFINITIONS, connect};
-use super::{MOVED_WITHIN, leave, wait_settled};
+use super::leave;
 
 /// Interval between requests in an open loop: 500 per second.
 const EVERY: Duration = Duration::from_millis(2);
@@ -193,7 +194,7 @@ fn a_join_or_leave_moves_little_more_than_the_share_of_the_node() -> Result<()> 
         } else {
             leave(&mut cluster, to)?;
         }
-        wait_settled(&cluster, to)?;
+        cluster.wait_settled(to)?;
         let moved = copies(&cluster)?.difference(&before).count();
         let ideal = before.len() / from.max(to);
         let percent = moved * 100 / ideal;

@@ -9,8 +9,6 @@ use starling_tests::cluster::READY_LIMIT;
 use starling_tests::python::{self, Python};
 use starling_tests::{Cluster, admin, log, place, wait};
 
-use super::wait_settled;
-
 /// Waits until a node has executed some of the client's writes.
 fn wait_writing(cluster: &Cluster, node: usize) -> Result<()> {
     let mutations = || admin::counter(cluster.addresses()[node], admin::MUTATIONS);
@@ -24,7 +22,7 @@ fn leave_and_restart(cluster: &mut Cluster) -> Result<()> {
     wait_writing(cluster, 3)?;
     cluster.command(3, &["leave", "--wait"])?;
     ensure!(cluster.node(3).wait_end(READY_LIMIT)?.success());
-    wait_settled(cluster, 3)?;
+    cluster.wait_settled(3)?;
     wait_writing(cluster, 2)?;
     cluster.node(2).stop()?;
     cluster.node(2).start()?;
@@ -38,12 +36,8 @@ fn leave_and_restart(cluster: &mut Cluster) -> Result<()> {
 fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let builder = Cluster::builder("departures").nodes(4).set("cluster.nodes_min=4");
-    let mut cluster = builder.listed(log::PEER_LOSS).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY)",
-    ])?;
+    let mut cluster =
+        builder.listed(log::PEER_LOSS).start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let directory = place::scratch("departures-client")?;
     let stop = directory.path().join("stop");
     let arguments = [cluster.addresses()[0].to_string(), stop.display().to_string()];

@@ -1,20 +1,15 @@
 //! Cleanup drops a large ring partition as one range, and the node can stream it in again.
 
 use anyhow::{Result, ensure};
+use starling_tests::cluster::MOVED_WITHIN;
 use starling_tests::{Cluster, Consistency, Node, admin, log, wait};
 
 use super::application::DEFINITIONS;
-use super::{MOVED_WITHIN, wait_settled};
-use crate::chaos::settle;
 
 /// Each of the eight ring partitions gets well over the 1 000 rows that trigger a range delete.
 const ROWS: u64 = 16_000;
 
 const ROWS_A_BATCH: u64 = 50;
-
-fn total(cluster: &Cluster, counter: &str) -> Result<u64> {
-    cluster.running().map(|node| admin::counter(node.address(), counter)).sum()
-}
 
 fn replicate(cluster: &Cluster, factor: u8) -> Result<()> {
     cluster.define(&[&format!(
@@ -41,16 +36,16 @@ fn large_partitions_are_dropped_at_once_and_fetched_again() -> Result<()> {
     cluster.define(DEFINITIONS)?;
     fill(&cluster.nodes()[0])?;
     for is_killed in [false, true] {
-        settle::wait_equal(&cluster)?;
-        let given = total(&cluster, "starling_moved_rows_given_total")?;
-        let committed = total(&cluster, "starling_commit_bytes_total")?;
+        cluster.wait_equal()?;
+        let given = cluster.total("starling_moved_rows_given_total")?;
+        let committed = cluster.total("starling_commit_bytes_total")?;
         replicate(&cluster, 1)?;
         wait::until("two copies of each row to be dropped", MOVED_WITHIN, || {
-            let given = total(&cluster, "starling_moved_rows_given_total")? - given;
+            let given = cluster.total("starling_moved_rows_given_total")? - given;
             Ok((given == 2 * ROWS).then_some(()))
         })?;
         // Every key has at least 16 bytes, for its table and its token.
-        let committed = total(&cluster, "starling_commit_bytes_total")? - committed;
+        let committed = cluster.total("starling_commit_bytes_total")? - committed;
         ensure!(committed < 16 * ROWS, "{committed} bytes were committed: rows went one by one");
         for node in (0..3).filter(|_| is_killed) {
             cluster.node(node).kill()?;
@@ -58,7 +53,7 @@ fn large_partitions_are_dropped_at_once_and_fetched_again() -> Result<()> {
         }
         cluster.wait_ready()?;
         replicate(&cluster, 3)?;
-        wait_settled(&cluster, 3)?;
+        cluster.wait_settled(3)?;
         for node in cluster.running() {
             // At ONE, a node reads its local copy and performs no read repair.
             let found =

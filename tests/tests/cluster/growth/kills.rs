@@ -4,11 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use starling_tests::cluster::{MOVED_WITHIN, wait_settled_at};
 use starling_tests::{Cluster, admin, log, wait};
 
 use super::application::{Application, DEFINITIONS, Refused};
-use super::{MOVED_WITHIN, wait_settled};
-use crate::chaos::settle;
 
 /// The nodes that join and leave.
 const MOVERS: [usize; 2] = [3, 4];
@@ -85,7 +84,7 @@ fn resize<T>(
             cluster.node(node).empty()?;
         }
     }
-    wait_settled(cluster, if grows { 5 } else { 3 })?;
+    cluster.wait_settled(if grows { 5 } else { 3 })?;
     Ok(outcome)
 }
 
@@ -126,7 +125,7 @@ fn a_keyspace_expands_to_a_new_data_center_under_load() -> Result<()> {
                     first["tables"]["app.last"].as_object().is_some_and(|it| !it.is_empty());
                 Ok((holds == copies.contains("datacenter1")).then_some(()))
             })?;
-            wait_settled(&cluster, 5)
+            cluster.wait_settled(5)
         })
     })?;
     ensure!(errors.refused.is_empty(), "{errors:#?}");
@@ -156,7 +155,7 @@ fn newcomer_source_and_proposer_are_killed_in_every_state_and_nothing_is_lost() 
     ensure!(errors.refused.iter().all(is_explained), "unexpected error");
     ensure!(refused <= UNDER_WAY_MAX, "{refused} requests were refused");
     application.check()?;
-    settle::wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     cluster.finish()
 }
 

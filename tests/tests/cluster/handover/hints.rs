@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use starling_tests::{Consistency, admin, wait};
 
-use super::{cluster, pending, side_by_side, values, wait_alive};
+use super::{cluster, pending, side_by_side, values};
 
 const ROWS: i32 = 1_000;
 const REWRITES: i32 = 100;
@@ -22,7 +22,7 @@ fn rows_that_are_rewritten_a_hundred_times_cost_one_hint_each_and_are_equal_soon
     ];
     let mut cluster = cluster("hints", 3, &[], &tables)?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     side_by_side(cluster.nodes()[0].address(), CLIENTS, |client, number| {
         let rows = (0..ROWS).skip(number).step_by(CLIENTS);
         for key in rows {
@@ -44,7 +44,7 @@ fn rows_that_are_rewritten_a_hundred_times_cost_one_hint_each_and_are_equal_soon
     cluster.node(0).kill()?;
     cluster.node(0).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     ensure!(pending(&cluster)? == kept, "hints must survive a restart");
 
     cluster.node(2).start()?;
@@ -71,7 +71,7 @@ fn rows_that_are_rewritten_a_hundred_times_cost_one_hint_each_and_are_equal_soon
     // Kill the other nodes, so that reads return only this node's rows.
     cluster.node(0).kill()?;
     cluster.node(1).kill()?;
-    wait_alive(&cluster, 1)?;
+    cluster.wait_alive_count(1)?;
     let last = (REWRITES - 1).to_string();
     side_by_side(cluster.nodes()[2].address(), CLIENTS, |client, number| {
         for key in (0..ROWS).skip(number).step_by(CLIENTS) {
@@ -91,7 +91,7 @@ fn past_the_hint_window_replicas_keep_no_hints_and_report_it() -> Result<()> {
     let table = "CREATE TABLE app.latest (k int PRIMARY KEY, v text) WITH conflict = 'lww'";
     let mut cluster = cluster("hint-window", 3, &["hints.window=0s"], &[table])?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     let node = cluster.nodes()[0].address();
     side_by_side(node, 1, |client, _| {
         client.run_at("INSERT INTO app.latest (k, v) VALUES (1, 'a')", Consistency::Quorum)
@@ -115,7 +115,7 @@ fn a_row_larger_than_an_internode_frame_is_handed_off_and_blocks_no_other() -> R
     ];
     let mut cluster = cluster("long-row", 3, &[], &tables)?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     let mut client = cluster.nodes()[0].client()?;
     let value = "v".repeat(ELEMENT_BYTES);
     for element in 0..ELEMENTS {

@@ -6,12 +6,11 @@ use std::net::IpAddr;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::json;
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::INVALID;
 use starling_tests::{Client, Cluster, Consistency, admin, place};
 
 use super::stand_ins::replicas;
-use super::{cluster, values, wait_alive};
-
-const INVALID: i32 = 0x2200;
+use super::{cluster, values};
 
 const TABLES: [&str; 3] = [
     "CREATE TABLE app.flock (k int PRIMARY KEY, v text)",
@@ -34,7 +33,7 @@ fn of_node(client: &mut Client, node: IpAddr, columns: &str, table: &str) -> Res
 
 fn shell(cluster: &Cluster, node: usize, command: &str) -> Result<String> {
     let host = cluster.addresses()[node].to_string();
-    crate::shell::succeed(&["shell", &host, "-e", command])
+    starling_tests::commands::succeed(&["shell", &host, "-e", command])
 }
 
 #[test]
@@ -51,7 +50,7 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
     assert_eq!(listed, roles.map(|(node, role)| format!("{node} | {role} | up | none")));
 
     cluster.node(owners[2]).kill()?;
-    wait_alive(&cluster, 3)?;
+    cluster.wait_alive_count(3)?;
     let insert = "INSERT INTO app.flock (k, v) VALUES (1, 'sloppy')";
     let warning = format!("2 replicas, 1 stand-in: {stand_in} stands in for {down}");
     // The stand-in is not a replica, so it forwards its write.
@@ -97,7 +96,7 @@ fn a_stand_in_is_shown_with_its_hint_and_named_in_messages() -> Result<()> {
 
     cluster.node(owners[2]).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster, 4)?;
+    cluster.wait_alive_count(4)?;
     settle("the stand-in to hand the row off", || {
         let copies = client.rows(&select("copy", "flock", "1"))?.texts("copy")?;
         ensure!(copies == ["current", "current", "current", "none"], "{copies:?}");
@@ -191,12 +190,12 @@ fn a_stale_replica_is_shown_and_stays_stale_until_a_read_repairs_it() -> Result<
     };
     client.run_at(&update("old", 1_000), Consistency::All)?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     client.run_at(&update("new", 2_000), Consistency::Quorum)?;
     client.run_at("INSERT INTO app.flock (k, v) VALUES (1, 'new')", Consistency::Quorum)?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster, 3)?;
+    cluster.wait_alive_count(3)?;
 
     settle("the restarted node to report", || {
         ensure!(of_node(&mut client, stale, "state", "latest")? == "up");

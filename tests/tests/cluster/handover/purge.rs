@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::{Cluster, Consistency, admin, wait};
 
-use super::{cluster, wait_alive};
+use super::cluster;
 
 const ROWS: i32 = 50;
 
@@ -80,7 +80,7 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
         }
     }
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     fill_and_remove(&cluster)?;
     let rounds = |cluster: &Cluster| -> Result<u64> {
         admin::counter(cluster.nodes()[0].address(), "starling_purge_rounds_total")
@@ -93,7 +93,7 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
     ensure!(purged(&cluster)? == [0, 0], "{:?}", purged(&cluster)?);
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster, 3)?;
+    cluster.wait_alive_count(3)?;
     settle("every replica to purge all", || {
         let purged = purged(&cluster)?;
         ensure!(

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use starling_tests::{Consistency, admin};
 
-use super::{cluster, values, wait_alive};
+use super::{cluster, values};
 
 /// Two replicas have a row. The third was down and got no hint. A QUORUM read through it must
 /// repair it before responding, so it still has the row after the other two are killed.
@@ -20,7 +20,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
     let mut client = cluster.node(0).client()?;
     client.run_at("INSERT INTO app.cells (p, k, v) VALUES (1, 99, 'old')", Consistency::All)?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     for key in 0..20 {
         for table in ["latest", "flock"] {
             let insert = format!("INSERT INTO app.{table} (k, v) VALUES ({key}, 'v{key}')");
@@ -34,7 +34,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
     client.run_at("DELETE FROM app.cells WHERE p = 1 AND k > 50", Consistency::Quorum)?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster, 3)?;
+    cluster.wait_alive_count(3)?;
 
     let stale = cluster.nodes()[2].address();
     let mut client = cluster.node(2).client()?;
@@ -57,7 +57,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
 
     cluster.node(0).kill()?;
     cluster.node(1).kill()?;
-    wait_alive(&cluster, 1)?;
+    cluster.wait_alive_count(1)?;
     for key in 0..20 {
         for table in ["latest", "flock"] {
             let read = values(&mut client, table, key, Consistency::One)?;

@@ -4,12 +4,10 @@
 use anyhow::{Context as _, Result, ensure};
 use ring::{HostId, Placement, Strategy, Token};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::UNAVAILABLE;
 use starling_tests::{Client, Cluster, Consistency, admin};
 
-use super::{cluster, pending, values, wait_alive};
-
-/// Unavailable: rejected before any replica received the write.
-const UNAVAILABLE: i32 = 0x1000;
+use super::{cluster, pending, values};
 
 const NODES: usize = 5;
 
@@ -78,7 +76,7 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
     let owners = replicas(&cluster, 1)?;
     cluster.node(owners[1]).kill()?;
     cluster.node(owners[2]).kill()?;
-    wait_alive(&cluster, 3)?;
+    cluster.wait_alive_count(3)?;
 
     let mut client = cluster.node(owners[0]).client()?;
     insert(&mut client, "flock", 1, "sloppy", Consistency::Quorum)?;
@@ -101,7 +99,7 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
     cluster.node(owners[1]).start()?;
     cluster.node(owners[2]).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster, NODES as u64)?;
+    cluster.wait_alive_count(NODES as u64)?;
     settle("stand-ins to hand off all rows", || {
         ensure!((pending(&cluster)?, held(&cluster)?) == (0, 0));
         Ok(())
@@ -110,7 +108,7 @@ fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_
     for node in (0..NODES).filter(|node| !owners[1..].contains(node)) {
         cluster.node(node).kill()?;
     }
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     for owner in &owners[1..] {
         let mut client = cluster.node(*owner).client()?;
         let mut read = values(&mut client, "flock", 1, Consistency::Two)?;
@@ -128,7 +126,7 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
     for owner in &owners {
         cluster.node(*owner).kill()?;
     }
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive_count(2)?;
     let mut client = outsider(&cluster, &owners)?;
     insert(&mut client, "flock", 1, "one", Consistency::One)?;
     expect_stand_ins(&client, "0 replicas", 1)?;
@@ -146,7 +144,7 @@ fn with_all_replicas_down_stand_ins_take_the_row_and_any_works_on_every_table() 
         cluster.node(*owner).start()?;
     }
     cluster.wait_ready()?;
-    wait_alive(&cluster, NODES as u64)?;
+    cluster.wait_alive_count(NODES as u64)?;
     settle("stand-ins to hand off all rows", || {
         ensure!((pending(&cluster)?, held(&cluster)?) == (0, 0));
         Ok(())
@@ -166,7 +164,7 @@ fn a_node_at_its_stand_in_size_limit_takes_no_more_rows() -> Result<()> {
     let owners = replicas(&cluster, 1)?;
     cluster.node(owners[1]).kill()?;
     cluster.node(owners[2]).kill()?;
-    wait_alive(&cluster, 3)?;
+    cluster.wait_alive_count(3)?;
     let mut client = cluster.node(owners[0]).client()?;
     insert(&mut client, "flock", 1, "small", Consistency::Quorum)?;
     let large = format!("INSERT INTO app.flock (k, v) VALUES (1, '{}')", "x".repeat(300));

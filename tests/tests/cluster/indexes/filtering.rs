@@ -5,7 +5,6 @@ use starling_tests::cql::Ask;
 use starling_tests::{Client, Cluster, Consistency, TestRng, log};
 
 use super::{KEYSPACE, searches, wait_built};
-use crate::merge::wait_alive;
 
 const MODES: [&str; 3] = ["siblings", "lww", "merge"];
 
@@ -61,7 +60,7 @@ fn indexed_queries_return_what_filtering_returns() -> Result<()> {
         let options = format!("conflict = '{}' AND sloppy_quorum = false", table.1);
         cluster.define(&[&format!("CREATE TABLE {} ({COLUMNS}) WITH {options}", table.0)])?;
     }
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     write(&cluster, &mut rng)?;
     let mut client = cluster.node(0).client()?;
     for mode in MODES {
@@ -73,11 +72,11 @@ fn indexed_queries_return_what_filtering_returns() -> Result<()> {
     }
     wait_built(&cluster, MODES.len() * TARGETS.len())?;
     cluster.node(3).stop()?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     write(&cluster, &mut rng)?;
     cluster.node(3).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
 
     let (mut clients, mut found) = ([cluster.node(3).client()?, client], 0);
     for (round, query) in QUERIES.iter().cycle().take(6 * QUERIES.len()).enumerate() {

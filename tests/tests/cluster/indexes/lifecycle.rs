@@ -8,8 +8,6 @@ use starling_tests::cluster::settle;
 use starling_tests::{Client, Cluster, Consistency, admin, damage, log, place};
 
 use super::{KEYSPACE, UNREPLICATED, searches, wait_built, wait_entries};
-use crate::durability::corruption::DAMAGE;
-use crate::merge::wait_alive;
 
 const TABLE: &str =
     "CREATE TABLE app.t (p int, c int, v int, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
@@ -22,7 +20,7 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     let builder = Cluster::builder("index-lifecycle").nodes(3).listed(log::PEER_LOSS);
     let mut cluster = builder.start()?;
     cluster.define(&[KEYSPACE, TABLE])?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;
     fill(&mut client, 0)?;
     let refusal = client.refusal("SELECT p FROM app.t WHERE v = 7")?;
@@ -45,7 +43,7 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     std::fs::remove_dir_all(cluster.node(1).data_dir().join("rows"))?;
     cluster.node(1).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     wait_built(&cluster, 1)?;
     for node in cluster.nodes() {
         assert_eq!(settle("a search", || matches(&mut node.client()?, 7))?, SIDE);
@@ -81,9 +79,9 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
 #[test]
 fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
     let builder = Cluster::builder("index-salvage").nodes(3).set("store.memtable_bytes=1MiB");
-    let mut cluster = builder.listed(&[log::PEER_LOSS, DAMAGE].concat()).start()?;
+    let mut cluster = builder.listed(&[log::PEER_LOSS, log::DAMAGE].concat()).start()?;
     cluster.define(&[KEYSPACE, TABLE, "CREATE INDEX ON app.t (v)"])?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     fill(&mut cluster.node(0).client()?, 0)?;
     cluster.node(2).stop()?;
     damage::flip_in_largest_table(&cluster.node(2).data_dir())?;

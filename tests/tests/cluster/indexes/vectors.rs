@@ -9,7 +9,6 @@ use starling_tests::python::{self, Python};
 use starling_tests::{Client, Cluster, Consistency};
 
 use super::{KEYSPACE, UNREPLICATED, wait_built, wait_entries};
-use crate::merge::wait_alive;
 
 const ROWS: i32 = 3_000;
 
@@ -23,7 +22,7 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
         "CREATE INDEX ON app.t (rare) USING 'sai'",
     ])?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     wait_built(&cluster, 2)?;
     let mut client = cluster.nodes()[0].client()?;
     for p in 0..ROWS / 100 {
@@ -87,7 +86,7 @@ fn distant_vectors_on_different_nodes_are_ranked_exactly() -> Result<()> {
         "CREATE TABLE app.t (p int, k int, ok boolean, e vector<float, 2>, PRIMARY KEY (p, k))",
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
     ])?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     wait_built(&cluster, 1)?;
     let mut client = cluster.nodes()[0].client()?;
     let near = (2_000..=2_020).map(|k| (0, k, k == 2_020));
@@ -110,7 +109,7 @@ fn the_vector_store_of_langchain_works_unmodified() -> Result<()> {
     let langchain = Python::with(python::LANGCHAIN)?;
     let cluster = Cluster::builder("index-langchain").nodes(3).start()?;
     cluster.define(&[&format!("{KEYSPACE} AND conflict = 'lww'")])?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     let arguments = [cluster.addresses()[0].to_string(), "app".to_owned()];
     let found = langchain.run("vector_store.py", &arguments, Duration::from_mins(3))?;
     let expected = json!({

@@ -4,14 +4,17 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use anyhow::{Result, ensure};
+use starling_tests::Cluster;
 
-use super::{assert_shown, shown, three_nodes};
+use super::{assert_shown, shown};
 
-const LINES: &str = "CREATE TABLE app.lines (p int, c int, v text, PRIMARY KEY (p, c))";
+const LINES: &str =
+    "CREATE TABLE app.lines (p int, c int, v text, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
 
 #[test]
 fn readers_of_one_copy_see_all_of_a_batch_or_nothing_of_it() -> Result<()> {
-    let (cluster, [mut writer, mut reader, mut other]) = three_nodes("atomic", &[LINES])?;
+    let cluster = Cluster::builder("atomic").start_app(&[LINES])?;
+    let [mut writer, mut reader, mut other] = cluster.clients()?;
     let is_over = AtomicBool::new(false);
     let select = "SELECT v FROM app.lines WHERE p = 1";
     thread::scope(|scope| {
@@ -49,7 +52,8 @@ fn readers_of_one_copy_see_all_of_a_batch_or_nothing_of_it() -> Result<()> {
 
 #[test]
 fn the_later_statement_of_a_batch_wins() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("order", &[LINES])?;
+    let cluster = Cluster::builder("order").start_app(&[LINES])?;
+    let mut clients = cluster.clients::<3>()?;
     for n in 0..50 {
         clients[n % 3].run(&format!(
             "BEGIN BATCH USING TIMESTAMP {} \

@@ -1,19 +1,17 @@
 //! An LWW write performs no reads.
 
 use anyhow::{Result, ensure};
-use starling_tests::admin;
+use starling_tests::{Cluster, admin};
 
-use super::{assert_shown, three_nodes};
+use super::assert_shown;
 
 #[test]
 fn a_thousand_writes_read_no_row_on_any_node() -> Result<()> {
-    let (cluster, mut clients) = three_nodes(
-        "blind",
-        &[
-            "CREATE TABLE app.t (k int PRIMARY KEY, v text, s set<text>)",
-            "CREATE TABLE app.lines (p int, c int, v text, PRIMARY KEY (p, c))",
-        ],
-    )?;
+    let cluster = Cluster::builder("blind").start_app(&[
+        "CREATE TABLE app.t (k int PRIMARY KEY, v text, s set<text>) WITH conflict = 'lww'",
+        "CREATE TABLE app.lines (p int, c int, v text, PRIMARY KEY (p, c)) WITH conflict = 'lww'",
+    ])?;
+    let mut clients = cluster.clients::<3>()?;
     let reads = || -> Result<u64> {
         let reads = |node| admin::counter(node, admin::STORE_READS);
         cluster.addresses().into_iter().map(reads).sum()

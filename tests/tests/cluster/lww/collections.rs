@@ -1,15 +1,18 @@
 //! Collections whose elements are cells.
 
 use anyhow::{Result, ensure};
+use starling_tests::Cluster;
+use starling_tests::cql::code::INVALID;
 
-use super::{INVALID, assert_shown, shown, three_nodes};
+use super::{assert_shown, shown};
 
-const BAGS: &str =
-    "CREATE TABLE app.bags (k int PRIMARY KEY, s set<text>, m map<text, int>, l list<text>)";
+const BAGS: &str = "CREATE TABLE app.bags (k int PRIMARY KEY, s set<text>, m map<text, int>, l list<text>) \
+     WITH conflict = 'lww'";
 
 #[test]
 fn elements_that_two_writers_add_are_both_there() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("bags", &[BAGS])?;
+    let cluster = Cluster::builder("bags").start_app(&[BAGS])?;
+    let mut clients = cluster.clients::<3>()?;
     clients[0].run("INSERT INTO app.bags (k, s, m, l) VALUES (1, {'a'}, {'x': 1}, ['p'])")?;
     for statement in [
         "UPDATE app.bags SET s = s + {'c'}, m = m + {'z': 26}, l = l + ['q'] WHERE k = 1",
@@ -35,7 +38,8 @@ fn elements_that_two_writers_add_are_both_there() -> Result<()> {
 
 #[test]
 fn an_overwrite_removes_earlier_elements_and_no_later_ones() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("overwrite", &[BAGS])?;
+    let cluster = Cluster::builder("overwrite").start_app(&[BAGS])?;
+    let mut clients = cluster.clients::<3>()?;
     let writes = [
         "UPDATE app.bags USING TIMESTAMP 10 SET s = s + {'early'} WHERE k = K",
         "UPDATE app.bags USING TIMESTAMP 20 SET s = {'over'} WHERE k = K",
@@ -57,7 +61,8 @@ fn an_overwrite_removes_earlier_elements_and_no_later_ones() -> Result<()> {
 
 #[test]
 fn list_indexes_match_what_a_read_shows() -> Result<()> {
-    let (cluster, [mut client, mut other, _]) = three_nodes("lists", &[BAGS])?;
+    let cluster = Cluster::builder("lists").start_app(&[BAGS])?;
+    let [mut client, mut other, _] = cluster.clients()?;
     client.run("UPDATE app.bags SET l = ['a', 'b', 'c', 'b'] WHERE k = 1")?;
     let list = "SELECT l FROM app.bags WHERE k = 1";
     other.run("UPDATE app.bags SET l[1] = 'x' WHERE k = 1")?;

@@ -1,15 +1,18 @@
 //! Cell, row and range tombstones, written before or after the data that they cover.
 
 use anyhow::Result;
+use starling_tests::Cluster;
 
-use super::{assert_shown, three_nodes};
+use super::assert_shown;
 
-const LINES: &str = "CREATE TABLE app.lines (p int, c int, v text, w text, PRIMARY KEY (p, c))";
+const LINES: &str = "CREATE TABLE app.lines (p int, c int, v text, w text, PRIMARY KEY (p, c)) \
+     WITH conflict = 'lww'";
 
 #[test]
 fn a_range_tombstone_covers_earlier_rows_and_no_later_ones_in_whatever_order_they_come()
 -> Result<()> {
-    let (cluster, mut clients) = three_nodes("ranges", &[LINES])?;
+    let cluster = Cluster::builder("ranges").start_app(&[LINES])?;
+    let mut clients = cluster.clients::<3>()?;
     let early = |p: i32, c: i32| {
         format!("INSERT INTO app.lines (p, c, v) VALUES ({p}, {c}, 'early') USING TIMESTAMP 10")
     };
@@ -43,7 +46,8 @@ fn a_range_tombstone_covers_earlier_rows_and_no_later_ones_in_whatever_order_the
 
 #[test]
 fn a_partition_is_deleted_as_a_whole_and_can_be_written_again() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("partition", &[LINES])?;
+    let cluster = Cluster::builder("partition").start_app(&[LINES])?;
+    let mut clients = cluster.clients::<3>()?;
     for c in 0..20 {
         clients[0].run(&format!("INSERT INTO app.lines (p, c, v) VALUES (1, {c}, 'x')"))?;
     }
@@ -58,7 +62,8 @@ fn a_partition_is_deleted_as_a_whole_and_can_be_written_again() -> Result<()> {
 
 #[test]
 fn a_row_is_live_if_its_marker_or_any_cell_is_live() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("markers", &[LINES])?;
+    let cluster = Cluster::builder("markers").start_app(&[LINES])?;
+    let mut clients = cluster.clients::<3>()?;
     let select = "SELECT c, v, w FROM app.lines WHERE p = 1";
     clients[0].run("UPDATE app.lines SET v = 'x' WHERE p = 1 AND c = 1")?;
     clients[0].run("INSERT INTO app.lines (p, c, v) VALUES (1, 2, 'x')")?;

@@ -2,9 +2,8 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::INVALID;
 use starling_tests::{Cluster, Consistency, Node, admin};
-
-use super::INVALID;
 
 const SETTINGS: [&str; 4] = [
     "gc.age=4s",
@@ -20,10 +19,7 @@ const ELEMENT_BYTES: usize = 500_000;
 fn a_row_that_is_too_large_to_send_says_so_until_its_elements_expire() -> Result<()> {
     let builder = SETTINGS.iter().fold(Cluster::builder("large-row"), |it, set| it.set(set));
     let cluster = builder.nodes(3).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 2}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, name text, m map<int, text>) WITH conflict = 'lww'",
+    cluster.define_app(2, &["CREATE TABLE app.t (k int PRIMARY KEY, name text, m map<int, text>) WITH conflict = 'lww'",
     ])?;
     let mut clients = cluster.running().map(Node::client).collect::<Result<Vec<_>>>()?;
     clients[0].run_at("INSERT INTO app.t (k, name) VALUES (1, 'alice')", Consistency::All)?;

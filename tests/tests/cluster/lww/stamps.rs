@@ -3,18 +3,20 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
-use starling_tests::Client;
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::INVALID;
 use starling_tests::cql::{Batch, BatchStatement};
+use starling_tests::{Client, Cluster};
 use starling_tests::{Consistency, Reply};
 
-use super::{INVALID, assert_shown, shown, three_nodes};
+use super::{assert_shown, shown};
 
-const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w int)";
+const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w int) WITH conflict = 'lww'";
 
 #[test]
 fn each_cell_has_the_write_of_the_latest_timestamp_in_whatever_order_they_come() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("stamps", &[TABLE])?;
+    let cluster = Cluster::builder("stamps").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
     let writes = [
         "INSERT INTO app.t (k, v, w) VALUES (1, 'old', 1) USING TIMESTAMP 10",
         "UPDATE app.t USING TIMESTAMP 30 SET v = 'new' WHERE k = 1",
@@ -33,7 +35,8 @@ fn each_cell_has_the_write_of_the_latest_timestamp_in_whatever_order_they_come()
 
 #[test]
 fn a_write_without_a_timestamp_is_later_than_what_its_writer_saw() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("clock", &[TABLE])?;
+    let cluster = Cluster::builder("clock").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
     for round in 0..60 {
         let client = &mut clients[round % 3];
         client.run(&format!("INSERT INTO app.t (k, v) VALUES (1, '{round}')"))?;
@@ -47,7 +50,8 @@ fn a_write_without_a_timestamp_is_later_than_what_its_writer_saw() -> Result<()>
 
 #[test]
 fn the_first_write_of_a_restarted_node_is_taken_and_loses_against_a_later_one() -> Result<()> {
-    let (mut cluster, [mut other, ..]) = three_nodes("restarted", &[TABLE])?;
+    let mut cluster = Cluster::builder("restarted").start_app(&[TABLE])?;
+    let [mut other, ..] = cluster.clients::<3>()?;
     for _ in 0..3 {
         cluster.node(2).kill()?;
         cluster.node(2).start()?;
@@ -61,7 +65,8 @@ fn the_first_write_of_a_restarted_node_is_taken_and_loses_against_a_later_one() 
 
 #[test]
 fn all_cells_of_one_statement_win_or_lose_together_under_equal_timestamps() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("together", &[TABLE])?;
+    let cluster = Cluster::builder("together").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
     for key in 0..100 {
         for (writer, client) in clients.iter_mut().enumerate() {
             client.run(&format!(
@@ -79,7 +84,8 @@ fn all_cells_of_one_statement_win_or_lose_together_under_equal_timestamps() -> R
 
 #[test]
 fn a_tombstone_wins_against_values_of_its_own_timestamp() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("ties", &[TABLE])?;
+    let cluster = Cluster::builder("ties").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
     let insert = "INSERT INTO app.t (k, v) VALUES (K, 'x') USING TIMESTAMP 5";
     let delete = "DELETE FROM app.t USING TIMESTAMP 5 WHERE k = K";
     let later = "UPDATE app.t USING TIMESTAMP 6 SET w = 1 WHERE k = K";
@@ -114,7 +120,8 @@ fn insert_at(client: &mut Client, key: i32, timestamp: i64) -> Result<Reply> {
 
 #[test]
 fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> Result<()> {
-    let (cluster, [mut client, ..]) = three_nodes("future", &[TABLE])?;
+    let cluster = Cluster::builder("future").start_app(&[TABLE])?;
+    let [mut client, ..] = cluster.clients::<3>()?;
     let minutes = |count: u64| i64::try_from(Duration::from_mins(count).as_micros());
     let far = now_us()? + minutes(11)?;
     let Reply::Refused(refusal) = insert_at(&mut client, 1, far)? else {
@@ -137,7 +144,8 @@ fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> R
 
 #[test]
 fn using_context_and_returning_are_refused_on_lww_tables() -> Result<()> {
-    let (cluster, [mut client, ..]) = three_nodes("refused", &[TABLE])?;
+    let cluster = Cluster::builder("refused").start_app(&[TABLE])?;
+    let [mut client, ..] = cluster.clients::<3>()?;
     for statement in [
         "INSERT INTO app.t (k) VALUES (1) USING CONTEXT 0x00",
         "DELETE FROM app.t WHERE k = 1 RETURNING *",

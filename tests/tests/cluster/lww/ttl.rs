@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use starling_tests::{Client, Consistency, wait};
+use starling_tests::cql::code::INVALID;
+use starling_tests::{Client, Cluster, Consistency, wait};
 
-use super::{INVALID, assert_shown, shown, three_nodes};
+use super::{assert_shown, shown};
 
-const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w text)";
+const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w text) WITH conflict = 'lww'";
 
 /// Whether a read at ONE through this client returns the row.
 fn is_seen(client: &mut Client, key: i32) -> Result<bool> {
@@ -17,7 +18,8 @@ fn is_seen(client: &mut Client, key: i32) -> Result<bool> {
 
 #[test]
 fn a_row_with_a_ttl_expires_on_all_nodes_at_the_same_time() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("ttl", &[TABLE])?;
+    let cluster = Cluster::builder("ttl").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
     let written = wait::now();
     clients[0].run_at("INSERT INTO app.t (k, v) VALUES (1, 'x') USING TTL 4", Consistency::All)?;
     let acknowledged = wait::now();
@@ -46,7 +48,8 @@ fn a_row_with_a_ttl_expires_on_all_nodes_at_the_same_time() -> Result<()> {
 
 #[test]
 fn only_the_cells_of_an_update_with_a_ttl_expire() -> Result<()> {
-    let (cluster, mut clients) = three_nodes("cells-ttl", &[TABLE])?;
+    let cluster = Cluster::builder("cells-ttl").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
     clients[0].run("INSERT INTO app.t (k, v, w) VALUES (1, 'v', 'w')")?;
     clients[1].run("UPDATE app.t USING TTL 2 SET v = 'short' WHERE k = 1")?;
     let rows = clients[2].rows("SELECT ttl(v), ttl(w) FROM app.t WHERE k = 1")?;
@@ -62,7 +65,8 @@ fn only_the_cells_of_an_update_with_a_ttl_expire() -> Result<()> {
 
 #[test]
 fn a_ttl_lies_between_none_and_twenty_years() -> Result<()> {
-    let (cluster, [mut client, ..]) = three_nodes("ttl-bounds", &[TABLE])?;
+    let cluster = Cluster::builder("ttl-bounds").start_app(&[TABLE])?;
+    let [mut client, ..] = cluster.clients::<3>()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'x') USING TTL 0")?;
     client.run("INSERT INTO app.t (k, v) VALUES (2, 'x') USING TTL 630720000")?;
     let rows = client.rows("SELECT ttl(v) FROM app.t WHERE k = 1")?;

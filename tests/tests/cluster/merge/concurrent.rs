@@ -2,9 +2,10 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::{UNAVAILABLE, WRITE_TIMEOUT};
 use starling_tests::{Client, Cluster, Consistency, log};
 
-use super::{UNAVAILABLE, WRITE_TIMEOUT, expect, start, total, wait_alive};
+use super::{expect, start};
 
 const TABLE: &str = "CREATE TABLE app.t (k int, c int, owner text STATIC, email text, name text, \
                      town text, tags set<text>, m map<text, int>, l list<int>, PRIMARY KEY (k, c))";
@@ -71,7 +72,7 @@ fn wait_listed(cluster: &Cluster, wanted: &[&str]) -> Result<()> {
 
 /// Checks the merged rows, and that each hidden value stays until its cell is written again.
 fn check_merged(cluster: &Cluster) -> Result<()> {
-    wait_alive(cluster)?;
+    cluster.wait_alive()?;
     let mut client = cluster.nodes()[1].client()?;
     for (select, row) in MERGED {
         settle("the merged row", || expect(&mut client, select, &[row]))?;
@@ -81,10 +82,10 @@ fn check_merged(cluster: &Cluster) -> Result<()> {
     let email = "SELECT email, conflicts(email) FROM app.t WHERE k = 1";
     client.run("UPDATE app.t SET name = 'Anne' WHERE k = 1 AND c = 1")?;
     expect(&mut client, email, &["second@x | [first@x]"])?;
-    assert_eq!(total(cluster, OVERWRITTEN)?, 0);
+    assert_eq!(cluster.total(OVERWRITTEN)?, 0);
     client.run("UPDATE app.t SET email = 'third@x' WHERE k = 1 AND c = 1")?;
     expect(&mut client, email, &["third@x | []"])?;
-    assert_eq!(total(cluster, OVERWRITTEN)?, 1);
+    assert_eq!(cluster.total(OVERWRITTEN)?, 1);
 
     client.run("UPDATE app.t SET owner = 'third' WHERE k = 4")?;
     client.run("DELETE FROM app.t WHERE k = 5")?;
@@ -119,7 +120,7 @@ fn writes_of_replicas_that_were_never_up_together_are_merged() -> Result<()> {
     cluster.node(2).kill()?;
     (0..2).try_for_each(|node| cluster.node(node).start())?;
     cluster.wait_ready()?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     run_all(&mut cluster.nodes()[0].client()?, SECOND_SIDE, Consistency::Quorum)?;
     cluster.start_all()?;
     cluster.wait_ready()?;

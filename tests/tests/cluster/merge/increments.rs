@@ -2,11 +2,10 @@
 
 use anyhow::Result;
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::INVALID;
 use starling_tests::{Cluster, Consistency, admin, log};
 
-use super::{INVALID, expect, start, wait_alive};
-use crate::chaos::settle::wait_equal;
-use crate::growth::wait_settled;
+use super::{expect, start};
 
 const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)";
 
@@ -32,9 +31,9 @@ fn a_delete_removes_exactly_the_increments_that_it_has_seen() -> Result<()> {
         minority.run_at(&increment(k, 100), Consistency::LocalOne)?;
     }
     cluster.links().heal();
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     // Hinted handoff and anti-entropy deliver the rows, because no read has repaired them.
-    wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     let select = "SELECT n FROM app.hits WHERE k IN (1, 2, 3)";
     settle("the sums", || expect(majority, select, &["113", "110", "110"]))?;
     cluster.finish()
@@ -51,8 +50,8 @@ fn a_node_that_replaces_a_lost_disk_keeps_the_increments_of_that_disk() -> Resul
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     settle("the old member to be removed", || cluster.command(0, &["remove", &lost]))?;
-    wait_settled(&cluster, 3)?;
-    wait_alive(&cluster)?;
+    cluster.wait_settled(3)?;
+    cluster.wait_alive()?;
     cluster.nodes()[2].client()?.run(&increment(1, 10))?;
     settle("the sum", || expect(&mut clients[0], "SELECT n FROM app.hits", &["13"]))?;
     cluster.finish()
@@ -73,7 +72,7 @@ fn a_node_that_was_rolled_back_by_a_moment_loses_no_increment() -> Result<()> {
     cluster.node(0).go_back()?;
     cluster.start_all()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     let mut client = cluster.nodes()[0].client()?;
     client.run_at(&increment(1, 100), Consistency::All)?;
     expect(&mut client, "SELECT n FROM app.hits WHERE k = 1", &["131"])?;

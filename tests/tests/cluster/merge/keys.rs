@@ -2,10 +2,11 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
 use starling_tests::proxy::Condition;
 use starling_tests::{Cluster, log};
 
-use super::{INVALID, UNAVAILABLE, WRITE_TIMEOUT, expect, new_key, start, total, wait_alive};
+use super::{expect, new_key, start};
 
 const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)";
 const SELECT: &str = "SELECT n FROM app.hits";
@@ -30,16 +31,16 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
     for client in [&mut first, &mut second, &mut third] {
         settle("the repeat to succeed", || client.run(&statement))?;
     }
-    assert_eq!(total(&cluster, "starling_receipts_stored_total")?, 2);
-    ensure!(total(&cluster, "starling_increments_repeated_total")? >= 3);
+    assert_eq!(cluster.total("starling_receipts_stored_total")?, 2);
+    ensure!(cluster.total("starling_increments_repeated_total")? >= 3);
 
     cluster.node(2).kill()?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     assert_eq!(first.refusal(&statement)?.code, UNAVAILABLE);
     first.run(&increment(&new_key(&mut second, 1)?))?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster)?;
+    cluster.wait_alive()?;
     settle("the repeat to succeed", || first.run(&statement))?;
     settle("the sum", || expect(&mut second, SELECT, &["3"]))?;
     cluster.finish()
@@ -52,7 +53,7 @@ fn a_key_whose_receipt_was_deleted_is_refused() -> Result<()> {
     let statement = increment(&new_key(&mut client, 1)?);
     client.run(&statement)?;
     settle("the receipt to be deleted", || {
-        ensure!(total(&cluster, "starling_receipts_deleted_total")? == 1);
+        ensure!(cluster.total("starling_receipts_deleted_total")? == 1);
         Ok(())
     })?;
     let refusal = client.refusal(&statement)?;

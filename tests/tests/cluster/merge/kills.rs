@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use starling_tests::cluster::{READY_LIMIT, settle};
+use starling_tests::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
 use starling_tests::{Client, Cluster, Consistency, Reply, TestRng, log, place, wait};
 
-use super::{INVALID, KEYSPACE, UNAVAILABLE, WRITE_TIMEOUT, new_key, wait_alive};
-use crate::growth::wait_settled;
+use super::{KEYSPACE, new_key};
 
 const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, plain counter, keyed counter)";
 
@@ -80,7 +80,7 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
     load.run_while(cluster.addresses(), &mut random, || {
         cluster.command(0, &["backup", folder])?;
         cluster.node(3).start()?;
-        wait_settled(&cluster, 4)?;
+        cluster.wait_settled(4)?;
         cluster.command(1, &["restore", folder])?;
         load.wait_progress()
     })?;
@@ -188,7 +188,7 @@ impl Load {
 
     /// Compares the counters with the tallies. Returns the number of actors of each row.
     fn check(&self, cluster: &Cluster) -> Result<Vec<usize>> {
-        wait_alive(cluster)?;
+        cluster.wait_alive()?;
         // Each replica stamps each row, so its current actor is in the version vector.
         for node in cluster.running() {
             let mut client = node.client()?;

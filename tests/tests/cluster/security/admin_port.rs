@@ -111,13 +111,15 @@ fn probes_are_open_looking_needs_a_grant_and_changing_needs_a_superuser() -> Res
 fn the_replicas_of_a_row_need_select_on_its_table() -> Result<()> {
     let cluster = Cluster::builder("replicas-login").nodes(1).secured().start()?;
     let (node, secret) = (cluster.addresses()[0], cluster.secret().clone());
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-        "INSERT INTO app.t (k, v) VALUES (1, 'private')",
-        "CREATE USER u WITH PASSWORD 'p'",
-        "GRANT SELECT ON KEYSPACE system_views TO u",
-    ])?;
+    cluster.define_app(
+        1,
+        &[
+            "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
+            "INSERT INTO app.t (k, v) VALUES (1, 'private')",
+            "CREATE USER u WITH PASSWORD 'p'",
+            "GRANT SELECT ON KEYSPACE system_views TO u",
+        ],
+    )?;
     let (mut admin, mut user) = (cluster.nodes()[0].client()?, Client::log_in(node, "u", "p")?);
     let select = "SELECT versions FROM system_views.replicas \
                   WHERE keyspace_name = 'app' AND table_name = 't' AND key = '1'";

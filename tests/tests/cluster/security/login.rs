@@ -8,6 +8,7 @@ use std::sync::Arc;
 use anyhow::{Result, bail, ensure};
 use rustls::ClientConnection;
 use starling_tests::cluster::{READY_LIMIT, settle};
+use starling_tests::cql::code::{BAD_CREDENTIALS, OVERLOADED, PROTOCOL_ERROR};
 use starling_tests::cql::{
     frame_bytes, header_bytes, opcode, password_body, read_reply, startup_body,
 };
@@ -15,10 +16,6 @@ use starling_tests::place::{ADMIN_PORT, CQL_PORT, INTERNODE_PORT};
 use starling_tests::{Client, Cluster, Reply, TestRng, admin};
 
 use super::nodes::logged;
-
-const PROTOCOL_ERROR: i32 = 0x000A;
-const BAD_CREDENTIALS: i32 = 0x0100;
-const OVERLOADED: i32 = 0x1001;
 
 const APP: &str = "CREATE ROLE app WITH PASSWORD = 'first secret' AND LOGIN = true";
 

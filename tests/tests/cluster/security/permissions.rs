@@ -3,11 +3,10 @@
 mod secrecy;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use starling_tests::cql::code::UNAUTHORIZED;
 use starling_tests::cql::{Ask, Batch, BatchStatement, opcode, query_body};
 use starling_tests::{Client, Cluster, Reply};
 use types::Consistency::Quorum;
-
-const UNAUTHORIZED: i32 = 0x2100;
 
 const KEYSPACE: &str = "CREATE KEYSPACE app WITH replication = \
                         {'class': 'SimpleStrategy', 'replication_factor': 1}";

@@ -6,13 +6,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use starling_tests::prompt::{DRAWN, ask, press};
 use starling_tests::terminal::{CTRL_C, plain};
 use starling_tests::wait::Outcome;
 use starling_tests::{Cluster, Terminal, place, wait};
 use tempfile::TempDir;
 
 use super::driver::{Authority, OWN_NAME, REFUSALS, with_certificate};
-use crate::shell::{DRAWN, ask, press};
 
 const LIMIT: Duration = Duration::from_mins(1);
 

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use starling_tests::prompt::{ask, person};
 use starling_tests::terminal::CTRL_D;
 use starling_tests::{Cluster, log, place};
-
-use super::{ask, person};
 
 #[test]
 fn failover_to_another_node_keeps_the_session_state() -> Result<()> {

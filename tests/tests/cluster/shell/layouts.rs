@@ -4,10 +4,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::commands::{starling, succeed};
+use starling_tests::prompt::{ask, person};
 use starling_tests::terminal::{CTRL_D, plain};
 use starling_tests::{Cluster, Terminal, place};
-
-use super::{ask, person, starling, succeed};
 
 fn ensure_fits(text: &str) -> Result<()> {
     ensure!(text.lines().all(|line| line.chars().count() <= 100), "too wide:\n{text}");

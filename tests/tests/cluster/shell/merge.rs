@@ -3,9 +3,10 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use starling_tests::Cluster;
+use starling_tests::commands::{rows, succeed};
 use starling_tests::cql::blob_literal;
 
-use super::{SHOP, rows, succeed};
+use super::SHOP;
 
 #[test]
 fn conflicts_are_listed_and_a_write_of_the_shell_replaces_them() -> Result<()> {

@@ -7,9 +7,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use starling_tests::cluster::settle;
+use starling_tests::commands::{rows, succeed};
 use starling_tests::{Cluster, place, wait};
-
-use super::{rows, succeed};
 
 #[test]
 fn status_and_ring_are_there_for_people_and_for_programs() -> Result<()> {

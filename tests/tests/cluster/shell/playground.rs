@@ -5,11 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use starling_tests::commands::{LIMIT, rows};
 use starling_tests::place::{self, Network};
+use starling_tests::prompt::{DRAWN, PROMPT, ask};
 use starling_tests::terminal::CTRL_D;
 use starling_tests::{Terminal, wait};
-
-use super::{DRAWN, LIMIT, PROMPT, ask, rows};
 
 /// The interactive shell of a playground.
 pub(super) struct Playground(Option<Terminal>);

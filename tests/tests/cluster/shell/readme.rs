@@ -7,11 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
+use starling_tests::commands::{rows, succeed};
 use starling_tests::manual::examples;
 use starling_tests::python::{self, Python};
 use starling_tests::{Cluster, place, wait};
-
-use super::{rows, succeed};
 
 /// Timeout of an example program.
 const LIMIT: Duration = Duration::from_mins(1);

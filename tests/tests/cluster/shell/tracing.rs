@@ -1,10 +1,10 @@
 //! TRACING and SHOW SESSION: what the nodes did for a statement.
 
 use anyhow::{Context as _, Result, ensure};
+use starling_tests::commands::succeed;
+use starling_tests::prompt::{ask, person};
 use starling_tests::terminal::CTRL_D;
 use starling_tests::{Cluster, place};
-
-use super::{ask, person, succeed};
 
 #[test]
 fn a_traced_statement_is_followed_by_what_every_node_did_for_it() -> Result<()> {

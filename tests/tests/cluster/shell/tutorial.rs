@@ -12,10 +12,11 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use starling_tests::commands::LIMIT;
+use starling_tests::prompt::PROMPT;
 use starling_tests::{place, wait};
 
 use super::playground::Playground;
-use super::{LIMIT, PROMPT};
 
 /// How long regeneration waits for the old output of a SHOW before it takes the new one.
 const WRITE_LIMIT: Duration = Duration::from_secs(5);

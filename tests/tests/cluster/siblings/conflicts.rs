@@ -1,12 +1,14 @@
 //! How siblings are created and resolved.
 
 use anyhow::{Result, ensure};
+use starling_tests::Cluster;
 
-use super::{insert, insert_after, look, set, three_nodes};
+use super::{TABLE, insert, insert_after, look, set};
 
 #[test]
 fn writes_without_context_are_siblings_until_a_write_has_seen_them() -> Result<()> {
-    let (cluster, [mut alice, mut bob, mut reader]) = three_nodes("conflict")?;
+    let cluster = Cluster::builder("conflict").start_app(TABLE)?;
+    let [mut alice, mut bob, mut reader] = cluster.clients()?;
     insert(&mut alice, 1, "milk")?;
     insert(&mut bob, 1, "bread")?;
     let both = look(&mut reader, 1)?;
@@ -22,7 +24,8 @@ fn writes_without_context_are_siblings_until_a_write_has_seen_them() -> Result<(
 
 #[test]
 fn writes_of_equal_content_are_siblings_too() -> Result<()> {
-    let (cluster, [mut alice, mut bob, mut reader]) = three_nodes("equal")?;
+    let cluster = Cluster::builder("equal").start_app(TABLE)?;
+    let [mut alice, mut bob, mut reader] = cluster.clients()?;
     insert(&mut alice, 1, "same")?;
     insert(&mut bob, 1, "same")?;
     let rows = reader.rows("SELECT v FROM app.t WHERE k = 1")?;
@@ -34,7 +37,8 @@ fn writes_of_equal_content_are_siblings_too() -> Result<()> {
 /// writes without having seen the other's last write.
 #[test]
 fn a_thousand_rounds_of_read_modify_write_never_grow_past_two_siblings() -> Result<()> {
-    let (cluster, [mut alice, mut bob, _]) = three_nodes("rounds")?;
+    let cluster = Cluster::builder("rounds").start_app(TABLE)?;
+    let [mut alice, mut bob, _] = cluster.clients()?;
     insert(&mut alice, 1, "start")?;
     let mut contexts = [look(&mut alice, 1)?.context, look(&mut bob, 1)?.context];
     let mut most = 0;
@@ -57,7 +61,8 @@ fn a_thousand_rounds_of_read_modify_write_never_grow_past_two_siblings() -> Resu
 /// Newest first, and every version of a row carries the same context.
 #[test]
 fn siblings_are_shown_newest_first() -> Result<()> {
-    let (cluster, [mut client, ..]) = three_nodes("order")?;
+    let cluster = Cluster::builder("order").start_app(TABLE)?;
+    let [mut client, ..] = cluster.clients::<3>()?;
     for value in ["first", "second", "third"] {
         insert(&mut client, 1, value)?;
     }

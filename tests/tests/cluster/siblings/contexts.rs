@@ -2,9 +2,10 @@
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cql::blob_literal;
+use starling_tests::cql::code::INVALID;
 use starling_tests::{Client, Cluster, Consistency};
 
-use super::{INVALID, column, insert, look, set, three_nodes, three_nodes_with};
+use super::{TABLE, column, insert, look, set};
 
 /// The context of a row as bytes.
 fn context_bytes(client: &mut Client, table: &str, key: i32) -> Result<Vec<u8>> {
@@ -30,7 +31,8 @@ fn assert_refused(client: &mut Client, what: &str, context: &[u8]) -> Result<()>
 
 #[test]
 fn a_context_that_was_changed_is_refused() -> Result<()> {
-    let (cluster, [mut client, mut other, _]) = three_nodes("forged")?;
+    let cluster = Cluster::builder("forged").start_app(TABLE)?;
+    let [mut client, mut other, _] = cluster.clients()?;
     insert(&mut client, 1, "a")?;
     insert(&mut other, 1, "b")?;
     let whole = context_bytes(&mut client, "t", 1)?;
@@ -50,7 +52,8 @@ fn a_context_that_was_changed_is_refused() -> Result<()> {
 
 #[test]
 fn a_context_of_another_row_table_or_cluster_is_refused() -> Result<()> {
-    let (cluster, [mut client, ..]) = three_nodes("foreign")?;
+    let cluster = Cluster::builder("foreign").start_app(TABLE)?;
+    let [mut client, ..] = cluster.clients::<3>()?;
     cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY, v text)"])?;
     insert(&mut client, 1, "here")?;
     insert(&mut client, 2, "another row")?;
@@ -59,7 +62,8 @@ fn a_context_of_another_row_table_or_cluster_is_refused() -> Result<()> {
         let foreign = context_bytes(&mut client, table, key)?;
         assert_refused(&mut client, what, &foreign)?;
     }
-    let (abroad, [mut foreigner, ..]) = three_nodes("abroad")?;
+    let abroad = Cluster::builder("abroad").start_app(TABLE)?;
+    let [mut foreigner, ..] = abroad.clients::<3>()?;
     insert(&mut foreigner, 1, "another cluster")?;
     let foreign = context_bytes(&mut foreigner, "t", 1)?;
     abroad.finish()?;
@@ -72,7 +76,8 @@ fn a_context_of_another_row_table_or_cluster_is_refused() -> Result<()> {
 #[test]
 fn an_old_context_is_refused_by_name() -> Result<()> {
     let builder = Cluster::builder("expired").set("gc.age=4s");
-    let (cluster, [mut client, ..]) = three_nodes_with(builder)?;
+    let cluster = builder.start_app(TABLE)?;
+    let [mut client, ..] = cluster.clients::<3>()?;
     insert(&mut client, 1, "a")?;
     let context = look(&mut client, 1)?.context;
     std::thread::sleep(std::time::Duration::from_secs(3));
@@ -87,7 +92,8 @@ fn an_old_context_is_refused_by_name() -> Result<()> {
 /// Reads at ONE, which may reach a replica that does not have the write yet.
 #[test]
 fn a_read_with_a_context_includes_what_the_context_names() -> Result<()> {
-    let (cluster, [mut writer, _, mut reader]) = three_nodes("causal")?;
+    let cluster = Cluster::builder("causal").start_app(TABLE)?;
+    let [mut writer, _, mut reader] = cluster.clients()?;
     for key in 0..200 {
         let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'mine') RETURNING context()");
         let written = writer.rows_at(&insert, Consistency::One)?;

@@ -7,13 +7,14 @@ use std::thread;
 use anyhow::{Result, ensure};
 use starling_tests::{Client, Cluster, admin};
 
-use super::{insert, look, three_nodes};
+use super::{TABLE, insert, look};
 
 const CLIENTS: usize = 64;
 
 #[test]
 fn writes_of_64_clients_at_once_are_64_siblings_in_fewer_syncs() -> Result<()> {
-    let (cluster, [_, _, mut reader]) = three_nodes("crowd")?;
+    let cluster = Cluster::builder("crowd").start_app(TABLE)?;
+    let [_, _, mut reader] = cluster.clients()?;
     let mut clients = Vec::new();
     for client in 0..CLIENTS {
         clients.push(cluster.nodes()[client % 3].client()?);

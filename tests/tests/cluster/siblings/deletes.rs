@@ -3,11 +3,12 @@
 use anyhow::Result;
 use starling_tests::Cluster;
 
-use super::{insert, insert_after, look, set, three_nodes, three_nodes_with};
+use super::{TABLE, insert, insert_after, look, set};
 
 #[test]
 fn a_delete_with_a_context_removes_what_the_context_covers() -> Result<()> {
-    let (cluster, [mut alice, mut bob, mut reader]) = three_nodes("delete")?;
+    let cluster = Cluster::builder("delete").start_app(TABLE)?;
+    let [mut alice, mut bob, mut reader] = cluster.clients()?;
     insert(&mut alice, 1, "seen")?;
     let context = look(&mut reader, 1)?.context;
     insert(&mut bob, 1, "not seen")?;
@@ -23,7 +24,8 @@ fn a_delete_with_a_context_removes_what_the_context_covers() -> Result<()> {
 
 #[test]
 fn a_delete_without_a_context_reads_first_and_removes_what_it_read() -> Result<()> {
-    let (cluster, [mut alice, mut bob, mut reader]) = three_nodes("blind-delete")?;
+    let cluster = Cluster::builder("blind-delete").start_app(TABLE)?;
+    let [mut alice, mut bob, mut reader] = cluster.clients()?;
     insert(&mut alice, 1, "a")?;
     insert(&mut bob, 1, "b")?;
     reader.run("DELETE FROM app.t WHERE k = 1")?;
@@ -33,7 +35,8 @@ fn a_delete_without_a_context_reads_first_and_removes_what_it_read() -> Result<(
 
 #[test]
 fn a_deleted_row_can_be_made_again_and_old_contexts_do_not_touch_it() -> Result<()> {
-    let (cluster, [mut alice, mut bob, mut reader]) = three_nodes("again")?;
+    let cluster = Cluster::builder("again").start_app(TABLE)?;
+    let [mut alice, mut bob, mut reader] = cluster.clients()?;
     insert(&mut alice, 1, "first life")?;
     let old = look(&mut bob, 1)?.context;
     alice.run(&format!("DELETE FROM app.t USING CONTEXT {old} WHERE k = 1"))?;
@@ -53,7 +56,8 @@ fn a_deleted_row_can_be_made_again_and_old_contexts_do_not_touch_it() -> Result<
 
 #[test]
 fn a_write_with_the_context_of_a_removal_replaces_nothing_and_lives_alone() -> Result<()> {
-    let (cluster, [mut alice, mut bob, _]) = three_nodes("tombstone")?;
+    let cluster = Cluster::builder("tombstone").start_app(TABLE)?;
+    let [mut alice, mut bob, _] = cluster.clients()?;
     insert(&mut alice, 1, "a")?;
     alice.run("DELETE FROM app.t WHERE k = 1")?;
     let context = look(&mut bob, 1)?.context;
@@ -65,7 +69,8 @@ fn a_write_with_the_context_of_a_removal_replaces_nothing_and_lives_alone() -> R
 /// A partition is removed row by row, each row with its own context.
 #[test]
 fn a_delete_of_a_partition_removes_its_rows_and_no_others() -> Result<()> {
-    let (cluster, [mut client, mut other, _]) = three_nodes("partition")?;
+    let cluster = Cluster::builder("partition").start_app(TABLE)?;
+    let [mut client, mut other, _] = cluster.clients()?;
     cluster.define(&["CREATE TABLE app.lines (p int, c int, v text, PRIMARY KEY (p, c))"])?;
     for p in [1, 2] {
         for c in 0..10 {
@@ -85,7 +90,8 @@ fn a_delete_of_a_partition_removes_its_rows_and_no_others() -> Result<()> {
 #[test]
 fn a_delete_of_a_large_partition_runs_in_steps_unless_it_is_in_a_batch() -> Result<()> {
     let builder = Cluster::builder("steps").set("guardrails.delete_rows_max=30");
-    let (cluster, [mut client, mut other, _]) = three_nodes_with(builder)?;
+    let cluster = builder.start_app(TABLE)?;
+    let [mut client, mut other, _] = cluster.clients::<3>()?;
     cluster.define(&["CREATE TABLE app.lines (p int, c int, s int STATIC, PRIMARY KEY (p, c))"])?;
     for p in [1, 2] {
         let insert = |c| format!("INSERT INTO app.lines (p, c) VALUES ({p}, {c});");

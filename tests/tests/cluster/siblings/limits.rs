@@ -2,9 +2,10 @@
 //! rejected above 100. A write that resolves siblings is never rejected.
 
 use anyhow::{Result, ensure};
-use starling_tests::Client;
+use starling_tests::cql::code::INVALID;
+use starling_tests::{Client, Cluster};
 
-use super::{INVALID, insert, insert_after, look, set, three_nodes};
+use super::{TABLE, insert, insert_after, look, set};
 
 fn fill(client: &mut Client, key: i32, from: usize, to: usize) -> Result<()> {
     (from..to).try_for_each(|number| insert(client, key, &number.to_string()))
@@ -12,7 +13,8 @@ fn fill(client: &mut Client, key: i32, from: usize, to: usize) -> Result<()> {
 
 #[test]
 fn the_second_sibling_is_warned_of_with_both_ways_out_and_the_101st_is_refused() -> Result<()> {
-    let (cluster, [mut client, mut other, _]) = three_nodes("limits")?;
+    let cluster = Cluster::builder("limits").start_app(TABLE)?;
+    let [mut client, mut other, _] = cluster.clients()?;
     fill(&mut client, 1, 0, 1)?;
     ensure!(client.warnings().is_empty(), "{:?}", client.warnings());
     for siblings in 2..5 {
@@ -45,7 +47,8 @@ fn the_second_sibling_is_warned_of_with_both_ways_out_and_the_101st_is_refused()
 
 #[test]
 fn a_full_row_is_resolved_and_deleted_like_any_other() -> Result<()> {
-    let (cluster, [mut client, mut other, _]) = three_nodes("full")?;
+    let cluster = Cluster::builder("full").start_app(TABLE)?;
+    let [mut client, mut other, _] = cluster.clients()?;
     fill(&mut client, 1, 0, 100)?;
     let context = look(&mut other, 1)?.context;
     insert_after(&mut other, 1, "resolved", &context)?;

@@ -7,12 +7,12 @@
 use anyhow::{Context as _, Result, ensure};
 use ring::{HostId, Placement, Strategy, Token};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::WRITE_TIMEOUT;
 use starling_tests::proxy::Condition;
 use starling_tests::{Cluster, Consistency, Reply, admin, log};
 
 use super::{Seen, seen};
 
-const WRITE_TIMEOUT: i32 = 0x1100;
 /// Number of lost responses.
 const ROUNDS: usize = 5;
 /// The node that coordinates.
@@ -20,12 +20,7 @@ const COORDINATOR: usize = 3;
 
 fn four_nodes(name: &str) -> Result<Cluster> {
     let builder = Cluster::builder(name).nodes(4).behind_proxies().listed(log::PEER_LOSS);
-    let cluster = builder.start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
-    ])?;
+    let cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     Ok(cluster)
 }
 

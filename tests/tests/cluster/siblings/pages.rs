@@ -6,13 +6,14 @@ use anyhow::{Result, ensure};
 use starling_tests::cql::Ask;
 use starling_tests::{Client, Cluster, Consistency};
 
-use super::three_nodes;
+use super::TABLE;
 
 const ROWS: i32 = 20;
 const VERSIONS: usize = 3;
 
 fn lines(name: &str) -> Result<(Cluster, [Client; 3])> {
-    let (cluster, mut clients) = three_nodes(name)?;
+    let cluster = Cluster::builder(name).start_app(TABLE)?;
+    let mut clients = cluster.clients::<3>()?;
     cluster.define(&["CREATE TABLE app.lines (p int, c int, v text, PRIMARY KEY (p, c))"])?;
     for c in 0..ROWS {
         for client in &mut clients {

@@ -3,9 +3,9 @@
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::cql::blob_literal;
-use starling_tests::{Client, Consistency};
+use starling_tests::{Client, Cluster, Consistency};
 
-use super::{column, look, set, three_nodes};
+use super::{TABLE, column, look, set};
 
 /// Runs a statement that must return one row per version, and returns its context.
 fn context(client: &mut Client, statement: &str, versions: usize) -> Result<String> {
@@ -17,7 +17,8 @@ fn context(client: &mut Client, statement: &str, versions: usize) -> Result<Stri
 
 #[test]
 fn a_write_can_answer_with_the_row_as_it_left_it() -> Result<()> {
-    let (cluster, [mut alice, mut bob, _]) = three_nodes("returning")?;
+    let cluster = Cluster::builder("returning").start_app(TABLE)?;
+    let [mut alice, mut bob, _] = cluster.clients()?;
     let rows = alice.rows("INSERT INTO app.t (k, v) VALUES (1, 'a') RETURNING *")?;
     assert_eq!((rows.int(0, "k")?, rows.texts("v")?), (1, vec!["a".to_owned()]));
 
@@ -35,7 +36,8 @@ fn a_write_can_answer_with_the_row_as_it_left_it() -> Result<()> {
 
 #[test]
 fn a_chain_of_returned_contexts_needs_no_reads() -> Result<()> {
-    let (cluster, [mut alice, mut bob, _]) = three_nodes("chain")?;
+    let cluster = Cluster::builder("chain").start_app(TABLE)?;
+    let [mut alice, mut bob, _] = cluster.clients()?;
     let mut seen =
         context(&mut alice, "INSERT INTO app.t (k, v) VALUES (1, '0') RETURNING context()", 1)?;
     for step in 1..20 {
@@ -50,7 +52,8 @@ fn a_chain_of_returned_contexts_needs_no_reads() -> Result<()> {
 
 #[test]
 fn a_row_without_live_versions_still_returns_one_row() -> Result<()> {
-    let (cluster, [mut client, ..]) = three_nodes("nothing-left")?;
+    let cluster = Cluster::builder("nothing-left").start_app(TABLE)?;
+    let [mut client, ..] = cluster.clients::<3>()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'a')")?;
     let rows = client.rows("DELETE FROM app.t WHERE k = 1 RETURNING *")?;
     assert_eq!((rows.count(), rows.int(0, "k")?, rows.cell(0, "v")?), (1, 1, None));

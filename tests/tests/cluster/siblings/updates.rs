@@ -5,12 +5,14 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::cql::blob_literal;
+use starling_tests::cql::code::INVALID;
 use starling_tests::{Client, Cluster};
 
-use super::{INVALID, column, three_nodes};
+use super::{TABLE, column};
 
 fn wide(name: &str) -> Result<(Cluster, [Client; 3])> {
-    let (cluster, clients) = three_nodes(name)?;
+    let cluster = Cluster::builder(name).start_app(TABLE)?;
+    let clients = cluster.clients::<3>()?;
     cluster.define(&["CREATE TABLE app.wide (k int PRIMARY KEY, a text, b text)"])?;
     Ok((cluster, clients))
 }

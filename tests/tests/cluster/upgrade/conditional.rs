@@ -2,11 +2,11 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::cql::code::OVERLOADED;
 use starling_tests::{Cluster, Consistency, log, place};
 
 use super::{SECOND, UPGRADE_FIRST, released, wait_all_up};
 
-const OVERLOADED: i32 = 0x1001;
 const INDEX: &str = "CREATE INDEX ON app.t (v)";
 const INSERT: &str = "INSERT INTO app.t (k) VALUES (1) IF NOT EXISTS";
 
@@ -23,11 +23,7 @@ fn a_cluster_with_an_outdated_node_refuses_conditions_and_indexes_and_names_the_
     cluster.start_all()?;
     cluster.wait_ready()?;
     wait_all_up(&cluster)?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v int)",
-    ])?;
+    cluster.define_app(3, &["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
 
     let named = format!("{UPGRADE_FIRST} {}:{}", cluster.addresses()[2], place::INTERNODE_PORT);
     let read = ("SELECT k FROM app.t WHERE k = 1", Consistency::Serial);

@@ -1,13 +1,12 @@
 //! Statements keep working while a cluster is upgraded node by node.
 
 use anyhow::{Result, bail, ensure};
+use starling_tests::cql::code::{OVERLOADED, UNPREPARED};
 use starling_tests::cql::{Batch, BatchStatement, blob_literal};
 use starling_tests::{Client, Cluster, Consistency, Node, Reply, log, place};
 
 use super::{SECOND, released, wait_all_up};
 
-const UNPREPARED: i32 = 0x2500;
-const OVERLOADED: i32 = 0x1001;
 const DELETE: &str = "DELETE FROM app.t WHERE k = -1";
 
 fn connect(node: &Node) -> Result<Client> {
@@ -61,11 +60,10 @@ fn statement_ids_and_unset_values_survive_a_rolling_upgrade() -> Result<()> {
     let (released, _directory) = released(SECOND)?;
     let builder = Cluster::builder("upgrade-statements").program(&released);
     let mut cluster = builder.listed(log::PEER_LOSS).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE app WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 1}",
-        "CREATE TABLE app.t (k int PRIMARY KEY, v text, w text) WITH sloppy_quorum = false",
-    ])?;
+    cluster.define_app(
+        1,
+        &["CREATE TABLE app.t (k int PRIMARY KEY, v text, w text) WITH sloppy_quorum = false"],
+    )?;
     let old_id = prepare(&mut connect(&cluster.nodes()[0])?)?;
     for upgraded in 0..3 {
         cluster.node(upgraded).stop()?;

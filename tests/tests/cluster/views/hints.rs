@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use starling_tests::cluster::settle;
+use starling_tests::commands::succeed_on;
 use starling_tests::{Client, Cluster, Consistency, admin, log, place};
 
-use super::{KEYSPACE, on_terminal, succeed};
+use super::{KEYSPACE, on_terminal};
 
 const ROWS: u64 = 60;
 const UP_TO_DATE: &str = "all nodes are up to date";
@@ -29,7 +30,7 @@ fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down()
             Ok(())
         })?;
     }
-    let shown = succeed(live[0], &["hints"])?;
+    let shown = succeed_on(live[0], &["hints"])?;
     ensure!(shown.stdout.starts_with("the nodes that responded store no hints"), "{shown:?}");
     names_exactly(&shown.stderr, live, down)?;
 
@@ -53,7 +54,7 @@ fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down()
 }
 
 fn says_up_to_date(node: IpAddr) -> Result<()> {
-    let shown = succeed(node, &["hints"])?;
+    let shown = succeed_on(node, &["hints"])?;
     ensure!(shown.stdout.starts_with(UP_TO_DATE) && shown.stderr.is_empty(), "{shown:?}");
     Ok(())
 }
@@ -85,14 +86,14 @@ fn hints_are_the_same(live: &[IpAddr], down: &[IpAddr]) -> Result<()> {
         ensure!(sum.shown()? == [total.to_string()], "{:?} of {total}", sum.shown());
         names_exactly(&client.warnings().concat(), live, down)?;
 
-        let json: Value = serde_json::from_str(&succeed(*node, &["hints", "--json"])?.stdout)?;
+        let json: Value = serde_json::from_str(&succeed_on(*node, &["hints", "--json"])?.stdout)?;
         ensure!((pending(&json)?, pending(&json["cluster"])?) == (own, total), "{json}");
         let view = admin::api(*node, "view/cluster_hints")?;
         ensure!(view["missing"] == json["cluster"]["missing"], "{view}");
         ensure!(view["missing"].as_array().map(Vec::len) == Some(down.len()), "{view}");
 
-        let command = succeed(*node, &["hints"])?;
-        let shell = succeed(*node, &["shell", "--format", "csv", "-e", "SHOW HINTS"])?;
+        let command = succeed_on(*node, &["hints"])?;
+        let shell = succeed_on(*node, &["shell", "--format", "csv", "-e", "SHOW HINTS"])?;
         names_exactly(&command.stderr, live, down)?;
         names_exactly(&shell.stderr, live, down)?;
         let mut lines = shell.stdout.lines();
@@ -152,7 +153,7 @@ fn other_views_cover_all_nodes(live: &[IpAddr], down: &[IpAddr]) -> Result<()> {
     let last = format!("{}:{}", live[2], place::INTERNODE_PORT);
     let seen = on_terminal(live[0], &["view", "disk_usage"], &last)?;
     names_exactly(&seen, live, down)?;
-    let piped = succeed(live[0], &["view", "disk_usage"])?;
+    let piped = succeed_on(live[0], &["view", "disk_usage"])?;
     ensure!(piped.stdout.starts_with(" keyspace_name | table_name | mebibytes\n"), "{piped:?}");
     ensure!(piped.stderr.contains("cluster_disk_usage covers all nodes"), "{piped:?}");
 

@@ -7,9 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use starling_tests::cluster::settle;
+use starling_tests::commands::{run_on, succeed_on};
 use starling_tests::{Client, Cluster, Consistency, Node, admin, log};
 
-use super::{KEYSPACE, on_terminal, run, succeed};
+use super::{KEYSPACE, on_terminal};
 
 const ROWS: usize = 3;
 const SHOW: [&str; 3] = ["shell", "-e", "SHOW REPAIR app.t"];
@@ -57,7 +58,7 @@ fn a_difference_is_shown_until_a_repair_has_removed_it() -> Result<()> {
         pairs[1]["rows_repaired"] == ROWS && pairs[1]["compared_seconds"].is_u64(),
         "{pairs:?}"
     );
-    let status = succeed(nodes[2], &["repair", "--status"])?.stdout;
+    let status = succeed_on(nodes[2], &["repair", "--status"])?.stdout;
     ensure!(status.ends_with("agree in 6 of 6 replica pairs\n"), "{status}");
 
     scripts_get_the_released_rows_and_a_note(nodes[0])?;
@@ -68,7 +69,7 @@ fn a_difference_is_shown_until_a_repair_has_removed_it() -> Result<()> {
 
 /// Returns the rows of `SHOW REPAIR app.t` as a script gets them.
 fn pairs(node: IpAddr) -> Result<Vec<Value>> {
-    let shown = succeed(node, &[&SHOW[..], &["--format", "json"]].concat())?;
+    let shown = succeed_on(node, &[&SHOW[..], &["--format", "json"]].concat())?;
     shown.stdout.lines().map(|line| Ok(serde_json::from_str(line)?)).collect()
 }
 
@@ -87,7 +88,7 @@ fn partitions_with_rows(client: &mut Client) -> Result<Vec<usize>> {
 }
 
 fn scripts_get_the_released_rows_and_a_note(node: IpAddr) -> Result<()> {
-    let shown = succeed(node, &["shell", "--format", "csv", "-e", "SHOW REPAIR"])?;
+    let shown = succeed_on(node, &["shell", "--format", "csv", "-e", "SHOW REPAIR"])?;
     let lines: Vec<_> = shown.stdout.lines().collect();
     let head = "keyspace_name,table_name,address,port,partitions,complete,oldest_seconds,\
                 differences,failure";
@@ -103,7 +104,7 @@ fn unknown_tables_are_refused(node: IpAddr) -> Result<()> {
         (&["shell", "-e", "SHOW REPAIR t"], "no keyspace selected"),
         (&["repair", "--status", "--table", "app.t' &x"], "there is no table app.t' &x"),
     ] {
-        let outcome = run(node, words)?;
+        let outcome = run_on(node, words)?;
         ensure!(outcome.status.code() == Some(1) && outcome.stderr.contains(error), "{outcome:?}");
     }
     Ok(())
@@ -120,7 +121,7 @@ fn wait_joins_or_follows_a_running_round(node: IpAddr, peer: &Node) -> Result<()
                     peer.resume()
                 });
                 let started = admin::change(node, "repair", &json!({ "preview": preview }));
-                let outcome = succeed(node, &["repair", "--wait", "--json"]);
+                let outcome = succeed_on(node, &["repair", "--wait", "--json"]);
                 resumed.join().expect("a signal does not panic").map(|()| (started, outcome))
             })?;
             let (running, outcome) = (started?["round"].as_u64().context("no round")?, outcome?);

@@ -1,0 +1,91 @@
+//! Waits until the running nodes of a cluster agree: on liveness, schema, members or rows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::{Cluster, Node};
+use crate::{admin, wait};
+
+/// Deadline for moves to finish after the last fault.
+pub const MOVED_WITHIN: Duration = Duration::from_mins(1);
+
+impl Cluster {
+    /// Waits until every running node sees exactly the running nodes as live.
+    pub fn wait_alive(&self) -> Result<()> {
+        self.wait_alive_count(self.running().count() as u64)
+    }
+
+    /// Waits until every running node sees this many nodes as live.
+    pub fn wait_alive_count(&self, alive: u64) -> Result<()> {
+        settle("the nodes to agree on liveness", || {
+            self.running().try_for_each(|node| {
+                let seen = admin::gauge(node.address(), "starling_nodes_alive")?;
+                ensure!(seen == alive, "{} sees {seen} of {alive} nodes", node.address());
+                Ok(())
+            })
+        })
+    }
+
+    /// Waits until all running nodes report the same schema version.
+    pub fn wait_schema(&self) -> Result<()> {
+        settle("one version of the schema", || {
+            let versions: BTreeSet<_> =
+                self.running().map(Node::schema_version).collect::<Result<_>>()?;
+            ensure!(versions.len() == 1, "versions {versions:?}");
+            Ok(())
+        })
+    }
+
+    /// Waits until every running node reports `members` members and no moves.
+    pub fn wait_settled(&self, members: usize) -> Result<()> {
+        wait_settled_at(self.running(), members)
+    }
+
+    /// Waits until the three replicas of every ring partition hold the same rows, byte for byte.
+    pub fn wait_equal(&self) -> Result<()> {
+        settle("all replicas to be equal", || {
+            let mut roots = BTreeMap::new();
+            for node in self.running() {
+                let digests = admin::api(node.address(), "digests")?;
+                let tables = digests["tables"].as_object().context("tables")?;
+                for (table, partitions) in tables {
+                    for (partition, root) in partitions.as_object().context("partitions")? {
+                        let of_node = (node.address(), root.clone());
+                        let place = (table.clone(), partition.clone());
+                        roots.entry(place).or_insert_with(Vec::new).push(of_node);
+                    }
+                }
+            }
+            ensure!(!roots.is_empty(), "no node reports any digest");
+            for (place, roots) in &roots {
+                let is_one = roots.iter().all(|(_, root)| *root == roots[0].1);
+                ensure!(is_one && roots.len() == 3, "{place:?} differs: {roots:?}");
+            }
+            Ok(())
+        })
+    }
+}
+
+/// Like [`Cluster::wait_settled`], but only for `nodes`.
+pub fn wait_settled_at<'a>(nodes: impl Iterator<Item = &'a Node>, members: usize) -> Result<()> {
+    let nodes: Vec<&Node> = nodes.collect();
+    wait::until_ok("moves to finish", MOVED_WITHIN, || {
+        for node in &nodes {
+            let status = admin::api(node.address(), "status")?;
+            let (moves, known) = (&status["moves"], status["members"].as_array());
+            ensure!(moves.as_array().is_some_and(Vec::is_empty), "{}: {moves}", node.address());
+            let known = known.context("members")?;
+            ensure!(known.len() == members, "{}: {} members", node.address(), known.len());
+            let is_whole = known.iter().all(|member| member["role"] == "replica");
+            ensure!(is_whole, "{}: not all own partitions: {known:?}", node.address());
+        }
+        Ok(())
+    })
+}
+
+/// Retries `probe` for up to 30 s, until the nodes have noticed a change.
+pub fn settle<T>(what: &str, probe: impl FnMut() -> Result<T>) -> Result<T> {
+    wait::until_ok(what, Duration::from_secs(30), probe)
+}

@@ -1,0 +1,50 @@
+//! Types into the interactive shell, and waits for its prompt.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::terminal::plain;
+use crate::{Terminal, place};
+
+/// The line editor writes this when it takes over the terminal. The prompt is useless as a marker,
+/// because every key redraws it.
+pub const TAKEN: &str = "\x1b[?2004h";
+/// The line editor has finished a redraw.
+pub const DRAWN: &str = "\x1b[?2026l";
+/// The line editor has released the terminal.
+pub const GIVEN: &str = "\x1b[?2004l";
+
+/// A pause in the output this long means that drawing is complete.
+pub const QUIET: Duration = Duration::from_millis(50);
+
+/// The end of the prompt of a shell that uses no keyspace.
+pub const PROMPT: &str = "starling> ";
+
+/// Starts an interactive shell with `home` as its home directory, and waits for the prompt.
+pub fn person(host: &str, home: &Path) -> Result<Terminal> {
+    let mut command = Command::new(place::binary()?);
+    command.args(["shell", host]).env("HOME", home).env_remove("NO_COLOR");
+    let mut shell = Terminal::start(&command)?;
+    shell.expect(PROMPT)?;
+    shell.expect(DRAWN)?;
+    Ok(shell)
+}
+
+/// Enters a line and returns the output up to the next prompt.
+pub fn ask(shell: &mut Terminal, line: &str) -> Result<String> {
+    shell.type_in(line)?;
+    // The editor may drop keys that arrive together with Enter.
+    shell.read_for(QUIET);
+    press(shell, "\r")
+}
+
+/// Presses a key that ends the line, and waits like [`ask`].
+pub fn press(shell: &mut Terminal, key: &str) -> Result<String> {
+    shell.type_in(key)?;
+    shell.expect(GIVEN)?;
+    let seen = shell.expect(TAKEN)? + &shell.expect(DRAWN)?;
+    Ok(plain(&seen))
+}
