@@ -21,12 +21,13 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
 
-use crate::doors::BEHIND_PROXIES;
+use crate::doors::{BEHIND_PROXIES, BehindProxies};
 use crate::place::{self, INTERNODE_PORT, Network};
 use crate::proxy::{Links, ProxyAddresses};
 use crate::{Client, TestRng, TestSecret, admin, log, wait};
@@ -100,6 +101,11 @@ impl Builder {
     pub fn under(mut self, command: &[&str]) -> Self {
         self.prefix = command.iter().map(|&word| word.to_owned()).collect();
         self
+    }
+
+    /// Limits each node to 4 GiB of address space. A node that needs more aborts.
+    pub fn memory_capped(self) -> Self {
+        self.under(&["prlimit", "--as=4294967296"])
     }
 
     /// Runs a different binary, such as an earlier release.
@@ -315,6 +321,25 @@ impl Cluster {
     /// Returns the sum of a metric over the running nodes.
     pub fn total(&self, metric: &str) -> Result<u64> {
         self.running().map(|node| admin::counter(node.address(), metric)).sum()
+    }
+
+    /// Returns the index of the proposer, after conditional statements on only one key.
+    pub fn proposer(&self) -> Result<usize> {
+        let terms = |node: &IpAddr| admin::counter(*node, "starling_conditional_terms_total");
+        let terms = self.addresses().iter().map(terms).collect::<Result<Vec<_>>>()?;
+        ensure!(terms.iter().sum::<u64>() == 1, "the nodes have started {terms:?} terms");
+        terms.iter().position(|count| *count == 1).context("no node has started a term")
+    }
+
+    /// Returns a builder for a session with a cluster that is behind proxies.
+    pub fn through_proxies(&self) -> driver::Builder {
+        let builder = driver::Session::builder().address_translator(Arc::new(BehindProxies));
+        self.addresses().iter().map(IpAddr::to_string).fold(builder, driver::Builder::contact)
+    }
+
+    /// Returns the problems in the status of the first node.
+    pub fn problems(&self) -> Result<String> {
+        Ok(admin::api(self.nodes[0].address(), "status")?["problems"].to_string())
     }
 
     /// Runs `starling WORDS --host NODE`, which must succeed, and returns what it printed.

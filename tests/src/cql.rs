@@ -261,7 +261,13 @@ impl Client {
         }
     }
 
-    /// Returns the warnings of the last response.
+    /// Returns a new idempotency key for the CQL partition `k` of a table, as a blob literal.
+    pub fn idempotency_key(&mut self, table: &str, k: usize) -> Result<String> {
+        let rows = self.rows(&format!("SELECT idempotency_key() FROM {table} WHERE k = {k}"))?;
+        Ok(blob_literal(rows.bytes(0, "idempotency_key()")?))
+    }
+
+    /// Returns the warnings of the last response. of the last response.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }

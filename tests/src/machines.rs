@@ -145,7 +145,7 @@ fn hold(script: &str, arguments: &[PathBuf]) -> Result<Child> {
     let mut holder = unshare.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let mut line = String::new();
     BufReader::new(holder.stdout.take().context("a pipe")?).read_line(&mut line)?;
-    ensure!(line == "ready\n", "cannot make namespaces; `make test` skips this test then");
+    ensure!(line == "ready\n", "cannot make namespaces; `make test-long` skips this test then");
     Ok(holder)
 }
 

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 
 use crate::place;
 
-/// The pages whose commands `tests/cluster/operations.rs` runs. The first one starts the cluster.
+/// The pages whose commands `tests/long/operations.rs` runs. The first one starts the cluster.
 pub const OPERATIONS: &[&str] = &[
     "docs/how-to/start-cluster.md",
     "docs/how-to/add-datacenter.md",

@@ -120,6 +120,3 @@ impl Drop for PowerDisk {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

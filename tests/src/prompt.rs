@@ -23,6 +23,12 @@ pub const QUIET: Duration = Duration::from_millis(50);
 /// The end of the prompt of a shell that uses no keyspace.
 pub const PROMPT: &str = "starling> ";
 
+/// A keyspace with replication factor 1, and a table in it.
+pub const SHOP: [&str; 2] = [
+    "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+    "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
+];
+
 /// Starts an interactive shell with `home` as its home directory, and waits for the prompt.
 pub fn person(host: &str, home: &Path) -> Result<Terminal> {
     let mut command = Command::new(place::binary()?);

@@ -12,16 +12,16 @@ use super::OPERATIONS;
 use crate::place;
 
 /// The test that runs the examples of all pages that need no special cluster.
-pub const GENERAL: &str = "tests/tests/cluster/examples.rs";
+pub const GENERAL: &str = "tests/tests/long/examples.rs";
 
 /// The test that runs examples on a secured cluster.
-pub const SECURED: &str = "tests/tests/cluster/examples/secured.rs";
+pub const SECURED: &str = "tests/tests/long/examples/secured.rs";
 
 /// The test of the benchmark commands, which `make prove-examples` runs.
-pub const BENCHMARKS: &str = "tests/tests/cluster/examples/benchmarks.rs";
+pub const BENCHMARKS: &str = "tests/tests/long/examples/benchmarks.rs";
 
 /// The test of the Java and Go examples, which `make prove-examples` runs.
-const JAVA_AND_GO: &str = "tests/tests/cluster/examples/java_and_go.rs";
+const JAVA_AND_GO: &str = "tests/tests/long/examples/java_and_go.rs";
 
 /// A page, the languages of some of its blocks, and the file that runs these blocks.
 ///
@@ -30,26 +30,22 @@ const JAVA_AND_GO: &str = "tests/tests/cluster/examples/java_and_go.rs";
 pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("DIFFERENCES.md", &["sql"], "tests/tests/cluster/sql.rs"),
     ("DIFFERENCES.md", &["python"], "tests/python/models.py"),
-    ("README.md", &["rust"], "tests/tests/cluster/shell/readme.rs"),
+    ("README.md", &["rust"], "tests/tests/long/readme.rs"),
     ("README.md", &["sh"], ".ci/run"),
     ("docs/from-cassandra.md", &["sh"], GENERAL),
     ("docs/from-cassandra.md", &["java", "go"], JAVA_AND_GO),
-    ("docs/how-to/containers.md", &["sh"], "tests/tests/cluster/containers.rs"),
+    ("docs/how-to/containers.md", &["sh"], "tests/tests/long/containers.rs"),
     ("docs/how-to/install.md", &["sh", "toml", "ini"], "package/prove"),
     ("docs/how-to/locks.md", &["rust"], "driver/src/lib.rs"),
     ("docs/how-to/locks.md", &["sh"], GENERAL),
     ("docs/performance.md", &["sh"], BENCHMARKS),
     ("docs/reference/cql.md", &["sql"], "tests/tests/cluster/sql.rs"),
     ("docs/reference/driver.md", &["rust"], "driver/src/lib.rs"),
-    ("docs/reference/driver.md", &["toml"], "tests/tests/cluster/shell/readme.rs"),
+    ("docs/reference/driver.md", &["toml"], "tests/tests/long/readme.rs"),
     ("docs/reference/errors.md", &["sql"], "tests/tests/cluster/sql.rs"),
     ("docs/reference/roles.md", &["sql"], SECURED),
     ("docs/reference/shell.md", &["sh"], GENERAL),
-    (
-        "docs/security.md",
-        &["sh", "sql", "python", "toml"],
-        "tests/tests/cluster/security/manual.rs",
-    ),
+    ("docs/security.md", &["sh", "sql", "python", "toml"], "tests/tests/long/security_manual.rs"),
     ("docs/security.md", &["hocon", "go"], JAVA_AND_GO),
     ("docs/tutorial.md", &["sh", "sql"], "tests/tests/cluster/shell/tutorial.rs"),
 ];
@@ -74,7 +70,7 @@ impl Example {
         let listed = RUNNERS.iter().find(|it| it.0 == page && it.1.contains(&language));
         listed.map(|it| it.2).or(match language {
             "sql" | "python" => Some(GENERAL),
-            "sh" if OPERATIONS.contains(&page) => Some("tests/tests/cluster/operations.rs"),
+            "sh" if OPERATIONS.contains(&page) => Some("tests/tests/long/operations.rs"),
             _ => None,
         })
     }

@@ -1,23 +1,14 @@
 //! Malformed input gets a clear error, does not crash the server, and cannot make it allocate
 //! memory for a merely declared length.
 
-mod expansion;
 mod frames;
-mod fuzz;
 mod language;
-mod memory;
 mod protocol;
 mod statements;
 
 use anyhow::Result;
 use starling_tests::cluster::Builder;
 use starling_tests::{Client, Cluster};
-
-/// A protocol error.
-const PROTOCOL: i32 = 0x000A;
-
-/// A command prefix that limits a node to 4 GiB of address space. A node that needs more aborts.
-const MEMORY_CAP: &[&str] = &["prlimit", "--as=4294967296"];
 
 /// Starts one node with tables whose names and columns are easy to find in an error message.
 fn one_node(name: &str) -> Result<(Cluster, Client)> {

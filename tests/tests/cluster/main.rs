@@ -1,52 +1,32 @@
-//! All tests that need real processes, with one module per subject. They form one program, because
-//! each test program takes a minute to build. The runner starts a separate process for each test.
+//! The tests on real processes that `make test` runs, with one module per subject. Each needs only
+//! a few seconds, the program and the Python driver; the others are in the program `long`.
+//!
+//! They form one program, because each takes a minute to build. The runner starts a separate process
+//! for each test.
 
-mod anti_entropy;
-mod backup;
 mod bad_input;
 mod batches;
-mod cart;
-mod chaos;
 mod clients;
 mod conditional;
 mod consistency;
-mod containers;
-mod copy;
-mod cqlsh;
-mod ddl;
-mod durability;
 mod estimates;
 mod events;
-mod examples;
-mod failure;
 mod formation;
-mod growth;
-mod guarantees;
 mod handover;
-mod idle;
 mod indexes;
-mod install;
-mod logged;
 mod lww;
 mod merge;
-mod monitoring;
-mod operations;
-mod page;
 mod prepared;
 mod protocol;
-mod reads;
 mod reference;
-mod scans;
+mod released;
+mod restarts;
 mod schema_size;
 mod security;
 mod shell;
 mod siblings;
-mod soak;
 mod sql;
-mod staleness;
 mod tables;
-mod timeouts;
 mod typed_rows;
 mod types;
-mod upgrade;
 mod views;

@@ -6,13 +6,11 @@ mod backups;
 mod concurrent;
 mod increments;
 mod keys;
-mod kills;
 mod sequential;
 
 use anyhow::{Context as _, Result, ensure};
-use starling_tests::cluster::{Builder, settle};
-use starling_tests::cql::blob_literal;
-use starling_tests::{Client, Cluster, Consistency, Node, admin};
+use starling_tests::cluster::Builder;
+use starling_tests::{Client, Cluster, Consistency, Node};
 
 const KEYSPACE: &str = "CREATE KEYSPACE app WITH replication = \
                         {'class': 'SimpleStrategy', 'replication_factor': 3} \
@@ -32,10 +30,4 @@ fn expect(client: &mut Client, select: &str, wanted: &[&str]) -> Result<()> {
     let found = client.rows_at(select, Consistency::All)?.shown()?;
     ensure!(found == wanted, "{select}: {found:?} instead of {wanted:?}");
     Ok(())
-}
-
-/// Returns a new idempotency key for the CQL partition `k` of `app.hits`, as a blob literal.
-fn new_key(client: &mut Client, k: usize) -> Result<String> {
-    let rows = client.rows(&format!("SELECT idempotency_key() FROM app.hits WHERE k = {k}"))?;
-    Ok(blob_literal(rows.bytes(0, "idempotency_key()")?))
 }

@@ -4,19 +4,14 @@ use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::{Cluster, admin, log};
 
-pub(crate) const KEYSPACE: &str =
+const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
 
 const STALLED: &str = "schema and membership changes are failing";
 
 /// Returns a CREATE TABLE statement with a comment of this length.
-pub(crate) fn commented(table: &str, bytes: usize) -> String {
+fn commented(table: &str, bytes: usize) -> String {
     format!("CREATE TABLE app.{table} (k int PRIMARY KEY) WITH comment = '{}'", "x".repeat(bytes))
-}
-
-/// Returns the problems in the status of the first node.
-pub(crate) fn problems(cluster: &Cluster) -> Result<String> {
-    Ok(admin::api(cluster.addresses()[0], "status")?["problems"].to_string())
 }
 
 #[test]
@@ -52,13 +47,13 @@ fn definitions_that_are_too_large_are_refused_and_others_send_only_their_differe
 fn status_reports_failing_changes_until_the_seeds_agree_again() -> Result<()> {
     let builder = Cluster::builder("schema-stall").listed(log::PEER_LOSS);
     let mut cluster = builder.set("timeouts.metadata=2s").start()?;
-    ensure!(!problems(&cluster)?.contains(STALLED));
+    ensure!(!cluster.problems()?.contains(STALLED));
     (1..3).try_for_each(|seed| cluster.node(seed).kill())?;
     cluster.node(0).client()?.refusal(KEYSPACE)?;
-    ensure!(problems(&cluster)?.contains(STALLED), "{}", problems(&cluster)?);
+    ensure!(cluster.problems()?.contains(STALLED), "{}", cluster.problems()?);
     cluster.node(1).start()?;
     settle("the problem to end without another change", || {
-        ensure!(!problems(&cluster)?.contains(STALLED));
+        ensure!(!cluster.problems()?.contains(STALLED));
         Ok(())
     })?;
     cluster.finish()

@@ -10,7 +10,7 @@ use starling_tests::cluster::settle;
 use starling_tests::python::{self, Python};
 use starling_tests::{Cluster, Consistency, log, wait};
 
-use super::{proposer, session_with, start};
+use super::{session_with, start};
 
 const TABLE: &str = "t (k int PRIMARY KEY, v int)";
 const INSERT: &str = "INSERT INTO lww.t (k, v) VALUES (1, 0) IF NOT EXISTS";
@@ -23,7 +23,7 @@ async fn each_protocol_version_has_its_errors() -> Result<()> {
     let mut cluster = start(builder, &["lww"], &[TABLE])?;
     let session = session_with(cluster.addresses()[0]).await?;
     ensure!(session.execute(INSERT).await?.applied()?);
-    let proposer = proposer(&cluster)?;
+    let proposer = cluster.proposer()?;
     let order = [0, 1, 2].map(|offset| (proposer + offset) % 3);
     let coordinator = cluster.addresses()[order[2]];
 

@@ -8,7 +8,7 @@ use futures::future::try_join_all;
 use starling_tests::proxy::Condition;
 use starling_tests::{Cluster, wait};
 
-use super::{MODES, session_with, start, through_proxies};
+use super::{MODES, session_with, start};
 
 const LONG: Duration = Duration::from_mins(1);
 const SHORT: Duration = Duration::from_secs(2);
@@ -67,11 +67,11 @@ fn a_serial_read_resolves_an_acquisition_whose_outcome_is_unknown() -> Result<()
 
 async fn acquire_without_an_answer(cluster: &Cluster) -> Result<()> {
     const ONE_WAY: Duration = Duration::from_millis(200);
-    let patient = through_proxies(cluster).connect().await?;
+    let patient = cluster.through_proxies().connect().await?;
     let patient = patient.locks("lww.locks")?;
     patient.try_acquire("a", LONG).await?.context("the lock is new")?.release().await?;
     let limit = (ONE_WAY * 4).saturating_sub(Duration::from_millis(10));
-    let hasty = through_proxies(cluster).request_limit(limit).connect().await?;
+    let hasty = cluster.through_proxies().request_limit(limit).connect().await?;
 
     cluster.links().set_all(&Condition::slow(ONE_WAY));
     let write = hasty.execute("UPDATE lww.locks SET owner = null WHERE name = 'a' IF EXISTS").await;

@@ -10,7 +10,7 @@ use starling_tests::commands::succeed;
 use starling_tests::python::{self, Python};
 use starling_tests::{Cluster, Consistency, admin, place};
 
-use super::{MODES, proposer, session_with, start};
+use super::{MODES, session_with, start};
 
 const USERS: &str = "users (k int PRIMARY KEY, name text, age int)";
 
@@ -68,7 +68,7 @@ async fn the_driver_sends_a_prepared_condition_to_the_proposer() -> Result<()> {
     for _ in 0..20 {
         ensure!(session.execute(update.bind_values((7,))?).await?.applied()?);
     }
-    let proposer = cluster.addresses()[proposer(&cluster)?];
+    let proposer = cluster.addresses()[cluster.proposer()?];
     assert_eq!(admin::counter(proposer, "starling_conditional_applied_total")?, 20);
     cluster.finish()
 }

@@ -1,11 +1,7 @@
-//! `ORDER BY … ANN OF` before and after the vectors are in memory, and through LangChain.
-
-use std::time::Duration;
+//! `ORDER BY … ANN OF` before and after the vectors are in memory.
 
 use anyhow::{Result, ensure};
-use serde_json::json;
 use starling_tests::cluster::settle;
-use starling_tests::python::{self, Python};
 use starling_tests::{Client, Cluster, Consistency};
 
 use super::{KEYSPACE, UNREPLICATED, wait_built, wait_entries};
@@ -102,22 +98,4 @@ fn distant_vectors_on_different_nodes_are_ranked_exactly() -> Result<()> {
 fn nearest(client: &mut Client, filter: &str) -> Result<Vec<String>> {
     let select = format!("SELECT k FROM app.t {filter} ORDER BY e ANN OF [1000.25, 0] LIMIT 3");
     client.rows_at(&select, Consistency::Quorum)?.shown()
-}
-
-#[test]
-fn the_vector_store_of_langchain_works_unmodified() -> Result<()> {
-    let langchain = Python::with(python::LANGCHAIN)?;
-    let cluster = Cluster::builder("index-langchain").nodes(3).start()?;
-    cluster.define(&[&format!("{KEYSPACE} AND conflict = 'lww'")])?;
-    cluster.wait_alive()?;
-    let arguments = [cluster.addresses()[0].to_string(), "app".to_owned()];
-    let found = langchain.run("vector_store.py", &arguments, Duration::from_mins(3))?;
-    let expected = json!({
-        "nearest": ["10", "11", "9"],
-        "filtered": ["11", "9", "13"],
-        "after_changes": ["changed 10", "9", "12"],
-        "after_clear": [],
-    });
-    assert_eq!(found, expected);
-    cluster.finish()
 }

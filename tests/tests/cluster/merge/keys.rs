@@ -6,7 +6,7 @@ use starling_tests::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
 use starling_tests::proxy::Condition;
 use starling_tests::{Cluster, log};
 
-use super::{expect, new_key, start};
+use super::{expect, start};
 
 const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)";
 const SELECT: &str = "SELECT n FROM app.hits";
@@ -21,8 +21,8 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
     let (mut cluster, [mut first, mut second, mut third]) = start(builder, &[TABLE])?;
     // Every node is a replica, so a key names the node that made it. The first increment opens the
     // connection that then loses its responses.
-    first.run(&increment(&new_key(&mut third, 1)?))?;
-    let statement = increment(&new_key(&mut third, 1)?);
+    first.run(&increment(&third.idempotency_key("app.hits", 1)?))?;
+    let statement = increment(&third.idempotency_key("app.hits", 1)?);
     cluster.links().set(2, 0, &Condition::mute());
     let refusal = first.refusal(&statement)?;
     ensure!(refusal.code == WRITE_TIMEOUT, "{refusal:?}");
@@ -37,7 +37,7 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
     cluster.node(2).kill()?;
     cluster.wait_alive()?;
     assert_eq!(first.refusal(&statement)?.code, UNAVAILABLE);
-    first.run(&increment(&new_key(&mut second, 1)?))?;
+    first.run(&increment(&second.idempotency_key("app.hits", 1)?))?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     cluster.wait_alive()?;
@@ -50,7 +50,7 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
 fn a_key_whose_receipt_was_deleted_is_refused() -> Result<()> {
     let builder = Cluster::builder("counter-receipts").set("counters.receipt_age=2s");
     let (cluster, [mut client, _, _]) = start(builder, &[TABLE])?;
-    let statement = increment(&new_key(&mut client, 1)?);
+    let statement = increment(&client.idempotency_key("app.hits", 1)?);
     client.run(&statement)?;
     settle("the receipt to be deleted", || {
         ensure!(cluster.total("starling_receipts_deleted_total")? == 1);

@@ -5,8 +5,7 @@ use serde_json::{Value, json};
 use starling_tests::Cluster;
 use starling_tests::commands::{rows, succeed};
 use starling_tests::cql::blob_literal;
-
-use super::SHOP;
+use starling_tests::prompt::SHOP;
 
 #[test]
 fn conflicts_are_listed_and_a_write_of_the_shell_replaces_them() -> Result<()> {

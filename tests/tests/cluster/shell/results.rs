@@ -6,9 +6,8 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use serde_json::Value;
 use starling_tests::commands::{rows, starling, succeed};
+use starling_tests::prompt::SHOP;
 use starling_tests::{Cluster, Terminal, place};
-
-use super::SHOP;
 
 #[test]
 fn a_command_ends_with_the_code_of_its_outcome() -> Result<()> {

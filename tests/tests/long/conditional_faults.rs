@@ -21,8 +21,8 @@ use tokio::task::JoinSet;
 
 use self::counter::Counter;
 use self::guarded::GuardedRow;
-use super::{MODES, proposer, start, through_proxies};
 
+const MODES: [&str; 3] = ["siblings", "lww", "merge"];
 const CLIENTS: usize = 50;
 /// The clients share this many sessions.
 const SESSIONS: usize = 3;
@@ -42,14 +42,16 @@ fn no_value_or_token_is_won_twice_under_kills_pauses_cuts_and_power_cuts() -> Re
 fn run(mode: &str, rng: &mut TestRng) -> Result<()> {
     eprintln!("conflict mode: {mode}");
     let builder = Cluster::builder("conditional-faults").behind_proxies().on_power_disks();
-    let tables = [counter::TABLE, guarded::TABLE];
-    let mut cluster = start(builder.listed(log::PEER_LOSS), &[mode], &tables)?;
+    let [counter, guarded] = [counter::TABLE, guarded::TABLE]
+        .map(|it| format!("CREATE TABLE app.{it} WITH conflict = '{mode}'"));
+    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[&counter, &guarded])?;
+    cluster.wait_alive()?;
     let runtime = Runtime::new()?;
-    let builder = through_proxies(&cluster).keyspace(mode).request_limit(REQUEST_LIMIT);
+    let builder = cluster.through_proxies().keyspace("app").request_limit(REQUEST_LIMIT);
     let sessions = runtime.block_on(try_join_all((0..SESSIONS).map(|_| builder.clone().connect())));
     let sessions: Vec<_> = sessions?.into_iter().map(Arc::new).collect();
     let counter = Arc::new(runtime.block_on(Counter::create(&sessions[0]))?);
-    let proposer = proposer(&cluster)?;
+    let proposer = cluster.proposer()?;
     let guarded = Arc::new(runtime.block_on(GuardedRow::create(&sessions[0]))?);
 
     let stop = Arc::new(AtomicBool::new(false));

@@ -1,10 +1,12 @@
+//! The disk that loses unsynced data, which the tests of power cuts rely on. It needs root.
+
 use std::fs::{self, File, OpenOptions};
 use std::io::Write as _;
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::Path;
 use std::thread;
 
-use super::*;
-use crate::place;
+use starling_tests::{PowerDisk, Tear, TestRng, place};
 
 /// Returns a temporary directory and a disk mounted in it.
 fn disk() -> (tempfile::TempDir, PowerDisk) {
@@ -24,8 +26,8 @@ fn sync_names(directory: &Path) {
 
 #[test]
 fn bytes_that_were_not_synced_vanish_and_others_stay() {
-    let (_directory, mut disk) = disk();
-    let place = disk.place.clone();
+    let (directory, mut disk) = disk();
+    let place = directory.path().join("disk");
     let mut file = File::create(place.join("log")).unwrap();
     sync_names(&place);
     file.write_all(b"synced ").unwrap();
@@ -39,8 +41,8 @@ fn bytes_that_were_not_synced_vanish_and_others_stay() {
 
 #[test]
 fn a_write_through_a_synchronous_descriptor_is_synced() {
-    let (_directory, mut disk) = disk();
-    let place = disk.place.clone();
+    let (directory, mut disk) = disk();
+    let place = directory.path().join("disk");
     let dsync = rustix::fs::OFlags::DSYNC.bits().cast_signed();
     let mut options = OpenOptions::new();
     let file = options.write(true).create(true).custom_flags(dsync).open(place.join("f")).unwrap();
@@ -53,8 +55,8 @@ fn a_write_through_a_synchronous_descriptor_is_synced() {
 
 #[test]
 fn closing_a_file_syncs_nothing() {
-    let (_directory, mut disk) = disk();
-    let place = disk.place.clone();
+    let (directory, mut disk) = disk();
+    let place = directory.path().join("disk");
     fs::write(place.join("f"), b"bytes").unwrap();
     sync_names(&place);
     cut(&mut disk);
@@ -63,8 +65,8 @@ fn closing_a_file_syncs_nothing() {
 
 #[test]
 fn a_directory_of_files_is_made_listed_renamed_and_removed() {
-    let (_directory, mut disk) = disk();
-    let place = disk.place.clone();
+    let (directory, mut disk) = disk();
+    let place = directory.path().join("disk");
     let rows = place.join("rows");
     fs::create_dir(&rows).unwrap();
     for n in 0..300 {
@@ -82,8 +84,8 @@ fn a_directory_of_files_is_made_listed_renamed_and_removed() {
 
 #[test]
 fn a_writer_blocks_during_a_power_cut_until_it_is_killed() {
-    let (_directory, mut disk) = disk();
-    let place = disk.place.clone();
+    let (directory, mut disk) = disk();
+    let place = directory.path().join("disk");
     let file = File::create(place.join("f")).unwrap();
     sync_names(&place);
     let writer = thread::scope(|scope| {
@@ -111,8 +113,8 @@ fn a_writer_blocks_during_a_power_cut_until_it_is_killed() {
 
 #[test]
 fn injected_sync_failures_last_until_the_power_returns() {
-    let (_directory, mut disk) = disk();
-    let place = disk.place.clone();
+    let (directory, mut disk) = disk();
+    let place = directory.path().join("disk");
     disk.fail_syncs_after(2);
     let file = File::create(place.join("f")).unwrap();
     sync_names(&place);

@@ -36,7 +36,7 @@ const DEFINITIONS: &[&str] = &[
 fn require_engine() -> Result<()> {
     ensure!(
         compose::is_there(),
-        "no container engine responds; `make test` skips these tests then"
+        "no container engine responds; `make test-long` skips these tests then"
     );
     Ok(())
 }

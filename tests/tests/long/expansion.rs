@@ -1,21 +1,25 @@
 //! Small requests that expand to much data inside the node, after they were planned.
 
 use anyhow::{Result, ensure};
+use starling_tests::cluster::Builder;
 use starling_tests::cql::code::UNPREPARED;
 use starling_tests::cql::{Ask, frame_bytes, opcode, query_body, read_reply};
-use starling_tests::{Cluster, Consistency, Reply};
-
-use super::{MEMORY_CAP, one_node_of};
+use starling_tests::{Client, Cluster, Consistency, Reply};
 
 const MIB: usize = 1 << 20;
 
-fn capped(name: &str) -> starling_tests::cluster::Builder {
-    Cluster::builder(name).under(MEMORY_CAP).set("timeouts.write=20s")
+/// Starts one node under a memory cap.
+fn capped(builder: Builder) -> Result<(Cluster, Client)> {
+    let table = "CREATE TABLE app.notes (note_id int PRIMARY KEY, body text, tags set<text>)";
+    let builder = builder.nodes(1).seeds(0).memory_capped().set("timeouts.write=20s");
+    let cluster = builder.start_app(&[table])?;
+    let [client] = cluster.clients()?;
+    Ok((cluster, client))
 }
 
 #[test]
 fn a_batch_cannot_rewrite_a_large_row_without_bound() -> Result<()> {
-    let (cluster, mut client) = one_node_of(capped("rewrites"))?;
+    let (cluster, mut client) = capped(Cluster::builder("rewrites"))?;
     let body = "x".repeat(MIB);
     client.run(&format!(
         "BEGIN BATCH INSERT INTO app.notes (note_id, body) VALUES (1, '{body}'); {} APPLY BATCH",
@@ -38,7 +42,7 @@ fn a_batch_cannot_rewrite_a_large_row_without_bound() -> Result<()> {
 #[test]
 fn concurrent_expanded_writes_share_the_memory_limit() -> Result<()> {
     const REQUESTS: i16 = 20;
-    let (cluster, mut client) = one_node_of(capped("expanded").set("cql.memory_max=8MiB"))?;
+    let (cluster, mut client) = capped(Cluster::builder("expanded").set("cql.memory_max=8MiB"))?;
     let keys: Vec<_> = (0..300).map(|key| key.to_string()).collect();
     let (body, keys) = ("x".repeat(20_000), keys.join(", "));
     let update = format!("UPDATE app.notes SET body = '{body}' WHERE note_id IN ({keys})");
@@ -60,7 +64,7 @@ fn concurrent_expanded_writes_share_the_memory_limit() -> Result<()> {
 
 #[test]
 fn large_prepared_statements_are_evicted_by_their_size() -> Result<()> {
-    let (cluster, mut client) = one_node_of(capped("large-prepared"))?;
+    let (cluster, mut client) = capped(Cluster::builder("large-prepared"))?;
     let comment = "x".repeat(12 * MIB);
     let mut executions = Vec::new();
     for key in 0..10 {

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::cluster::MOVED_WITHIN;
-use starling_tests::{Cluster, Consistency, Node, admin, log, wait};
+use starling_tests::{Cluster, Consistency, Node, log, wait};
 
 use super::application::DEFINITIONS;
 

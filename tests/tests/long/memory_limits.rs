@@ -7,8 +7,6 @@ use starling_tests::cluster::settle;
 use starling_tests::cql::{Ask, blob_literal, frame_bytes, header_bytes, opcode, query_body};
 use starling_tests::{Client, Cluster, Consistency, Reply, wait};
 
-use super::{assert_alive, one_node};
-
 const CONNECTIONS: usize = 1_000;
 const DECLARED_BYTES: u32 = 16 << 20;
 const MIB: u64 = 1 << 20;
@@ -87,8 +85,8 @@ fn a_client_over_the_connection_limit_gets_an_error() -> Result<()> {
 
 #[test]
 fn a_thousand_declared_frames_cost_what_was_sent() -> Result<()> {
-    let (cluster, client) = one_node("declared")?;
-    drop(client);
+    let builder = Cluster::builder("declared").nodes(1).seeds(0);
+    let cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     allow_open_files()?;
     let node = &cluster.nodes()[0];
     let before = node.resident_bytes()?;
@@ -101,7 +99,7 @@ fn a_thousand_declared_frames_cost_what_was_sent() -> Result<()> {
     }
     std::thread::sleep(std::time::Duration::from_secs(1)); // Everything has arrived.
     let during = node.resident_bytes()?;
-    assert_alive(&cluster)?;
+    node.client()?.rows("SELECT k FROM app.t WHERE k = 1")?;
     drop(clients);
     let growth = during.saturating_sub(before);
     eprintln!(

@@ -1,13 +1,12 @@
-//! Upgrades from earlier releases: rolling upgrades under load, and their data and backups.
+//! Upgrades from earlier releases, node by node and under load.
 //!
-//! The released programs and their data are too large for the repository. `RELEASES` names their
-//! directory. Without it these tests fail, so `make test` skips them and says so.
+//! The released programs are too large for the repository. `RELEASES` names their directory.
+//! Without it these tests fail, so `make test-long` skips them and says so.
 
 mod conditional;
 mod merge;
 mod secure;
 mod statements;
-mod stored;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -22,7 +21,6 @@ use starling_tests::{Cluster, admin, log, place, wait};
 use tempfile::TempDir;
 
 use crate::growth::application::{Application, DEFINITIONS, Refused};
-use crate::schema_size::{KEYSPACE, commented, problems};
 
 /// The error for a membership change while a node of the first release is live.
 const UPGRADE_FIRST: &str = "needs a newer release on all nodes: upgrade";
@@ -106,7 +104,7 @@ fn a_schema_that_the_second_release_let_grow_too_large_can_shrink() -> Result<()
     let (released, _directory) = released(SECOND)?;
     let builder = Cluster::builder("upgrade-large").program(&released);
     let mut cluster = builder.listed(log::PEER_LOSS).set("timeouts.metadata=4s").start()?;
-    cluster.define(&[KEYSPACE])?;
+    cluster.define_app(3, &[])?;
     // The seeds accept this value, whether or not the release then finds it chosen in time.
     cluster.node(0).client()?.query(&commented("large", 9 << 20))?;
     cluster.kill_all()?;
@@ -120,9 +118,9 @@ fn a_schema_that_the_second_release_let_grow_too_large_can_shrink() -> Result<()
         ensure!(refusal.message.contains("the schema would exceed its limit"), "{refusal:?}");
         Ok(())
     })?;
-    ensure!(problems(&cluster)?.contains("cannot grow"), "{}", problems(&cluster)?);
+    ensure!(cluster.problems()?.contains("cannot grow"), "{}", cluster.problems()?);
     cluster.define(&["DROP TABLE app.large", &commented("small", 0)])?;
-    ensure!(!problems(&cluster)?.contains("cannot grow"), "{}", problems(&cluster)?);
+    ensure!(!cluster.problems()?.contains("cannot grow"), "{}", cluster.problems()?);
     cluster.finish()
 }
 
@@ -274,4 +272,9 @@ fn write_and_read(cluster: &Cluster, rows: &mut usize) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Returns a CREATE TABLE statement with a comment of this length.
+fn commented(table: &str, bytes: usize) -> String {
+    format!("CREATE TABLE app.{table} (k int PRIMARY KEY) WITH comment = '{}'", "x".repeat(bytes))
 }

@@ -3,7 +3,7 @@
 //! The node fetches unreadable rows from its peers and serves no reads until then. A seed node
 //! correctly loses its vote, which the test restores before it corrupts the next file.
 //!
-//! `CORRUPTIONS` raises the count above that of `make test`, as `make prove-power` does.
+//! `CORRUPTIONS` raises the count above that of `make test-long`, as `make prove-power` does.
 
 use std::collections::BTreeSet;
 use std::thread;
@@ -16,7 +16,7 @@ use starling_tests::{Client, Cluster, Consistency, Node, Reply, Tear, TestRng, a
 
 use super::writers::read_back_at;
 
-/// How often `make test` damages a file.
+/// How often `make test-long` damages a file.
 const CORRUPTIONS: usize = 10;
 /// Corruptions per cluster. A fresh cluster keeps the data small.
 const CORRUPTIONS_A_CLUSTER: usize = 10;

@@ -13,7 +13,8 @@ use starling_tests::cluster::settle;
 use starling_tests::{Cluster, Consistency, log, place, wait};
 use tempfile::TempDir;
 
-use super::{FIRST, SECOND, release_file};
+const FIRST: &str = "72afc4c";
+const SECOND: &str = "372c66b";
 
 #[test]
 fn data_of_the_first_release_opens_whole() -> Result<()> {
@@ -57,7 +58,7 @@ fn unpack(release: &str) -> Result<TempDir> {
     let directory = place::scratch("released")?;
     let mut tar = Command::new("tar");
     tar.args(["--zstd", "--no-same-owner", "-xf"])
-        .arg(release_file(&format!("{release}.tar.zst"))?);
+        .arg(place::repository().join(format!("tests/data/{release}.tar.zst")));
     let status = tar.arg("-C").arg(directory.path()).status()?;
     ensure!(status.success(), "{tar:?}: {status}");
     Ok(directory)

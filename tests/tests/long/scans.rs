@@ -10,9 +10,8 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use ring::Token;
-use starling_tests::cluster::settle;
 use starling_tests::cql::Ask;
-use starling_tests::{Client, Cluster, Consistency, Rows, TestRng, admin, log};
+use starling_tests::{Client, Cluster, Consistency, Rows, TestRng, log};
 
 const PARTITIONS: usize = 12;
 const ROWS: usize = 12;

@@ -14,8 +14,6 @@ use starling_tests::cluster::{READY_LIMIT, settle};
 use starling_tests::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
 use starling_tests::{Client, Cluster, Consistency, Reply, TestRng, log, place, wait};
 
-use super::{KEYSPACE, new_key};
-
 const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, plain counter, keyed counter)";
 
 const CLIENTS: i64 = 50;
@@ -73,7 +71,7 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
     let mut cluster = builder.set("moves.settle=200ms").build()?;
     (0..3).try_for_each(|node| cluster.node(node).start())?;
     cluster.wait_ready()?;
-    cluster.define(&[KEYSPACE, TABLE])?;
+    cluster.define_app(3, &[TABLE])?;
     let load = Load::default();
 
     load.run_with_kills(&mut cluster, kills / 2, &mut random)?;
@@ -159,7 +157,9 @@ impl Load {
     }
 
     fn increment_with_key(&self, session: &mut Session, row: usize) -> Result<()> {
-        let key = settle("a key", || session.with_node(|client| new_key(client, row))?)?;
+        let key = settle("a key", || {
+            session.with_node(|client| client.idempotency_key("app.hits", row))?
+        })?;
         let statement = format!(
             "UPDATE app.hits USING IDEMPOTENCY KEY {key} SET keyed = keyed + 1 WHERE k = {row}"
         );

@@ -19,8 +19,6 @@ use starling_tests::cql::{Ask, Batch, BatchStatement, opcode, put_string, query_
 use starling_tests::{Client, Cluster, Consistency, Reply, TestRng, wait};
 
 use self::generator::Generator;
-use super::MEMORY_CAP;
-
 /// The number of requests after which the data and the schema are reset.
 const ROUND: usize = 100;
 /// The minimum number of rounds.
@@ -35,7 +33,7 @@ const BUDGETS: [&str; 3] = ["intermediate results", "changes to all rows", "a ro
 #[test]
 fn every_statement_ends_with_a_result_or_a_clear_error() -> Result<()> {
     let duration = wait::duration_of("STATEMENT_FUZZ_S", Duration::ZERO)?;
-    let builder = Cluster::builder("fuzz").nodes(1).seeds(0).under(MEMORY_CAP);
+    let builder = Cluster::builder("fuzz").nodes(1).seeds(0).memory_capped();
     // A lower limit makes the fixed sequence quick. It does not hide a missing check.
     let (builder, rng) = if duration.is_zero() {
         (builder.set("guardrails.statement_bytes_max=4MiB"), TestRng::of(1))

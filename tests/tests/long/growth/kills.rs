@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use starling_tests::cluster::{MOVED_WITHIN, wait_settled_at};
+use starling_tests::cluster::MOVED_WITHIN;
 use starling_tests::{Cluster, admin, log, wait};
 
 use super::application::{Application, DEFINITIONS, Refused};

@@ -6,11 +6,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use starling_tests::prompt::{DRAWN, GIVEN, PROMPT, QUIET, TAKEN, ask, person, press};
+use starling_tests::prompt::{DRAWN, GIVEN, PROMPT, QUIET, SHOP, TAKEN, ask, person, press};
 use starling_tests::terminal::{CTRL_C, CTRL_D, CTRL_R, RIGHT, UP, plain};
 use starling_tests::{Cluster, Terminal, place, wait};
-
-use super::SHOP;
 
 /// One node and a home directory for its shells.
 struct Place {

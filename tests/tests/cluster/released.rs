@@ -1,0 +1,4 @@
+//! What earlier releases have stored and shown, which every later release must keep.
+
+mod outputs;
+mod stored;

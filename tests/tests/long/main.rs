@@ -1,0 +1,39 @@
+//! The tests on real processes that `make test-long` runs. They run for a fixed time, load large
+//! data, or need more than the program and the Python driver.
+
+mod anti_entropy;
+mod backup;
+mod cart;
+mod chaos;
+mod conditional_faults;
+mod containers;
+mod copy;
+mod counter_kills;
+mod cqlsh;
+mod ddl;
+mod driver_logins;
+mod durability;
+mod examples;
+mod expansion;
+mod failure;
+mod fuzz;
+mod growth;
+mod guarantees;
+mod idle;
+mod install;
+mod langchain;
+mod line_editing;
+mod logged;
+mod memory_limits;
+mod monitoring;
+mod operations;
+mod page;
+mod power_disk;
+mod readme;
+mod reads;
+mod scans;
+mod security_manual;
+mod soak;
+mod staleness;
+mod timeouts;
+mod upgrade;
