@@ -1,43 +1,11 @@
-# CI and people call the same targets.
-#
-#   make playground       three real nodes and a shell
-#   make test             everything that must pass before a change is merged
-#   make unit             unit tests with incremental builds; ONLY='test(name)' selects some
-#   make cluster          the tests with real processes; ONLY='test(name)' selects some
-#   make reference        rewrites the generated parts of docs/reference, and checks the others
-#   SEED=7 make sim       one simulated run with its logs and its trace; SEEDS=1000 runs that many
-#   make prove            30 000 simulated runs, every planted bug and the long tests; resumable
-#   make prove-repair     anti-entropy on three nodes with a million rows each
-#   make prove-network    ten minutes of saturated cores, and of faults on five real nodes
-#   make prove-copy       COPY of a million rows out and in, with siblings, compared with cqlsh
-#   make prove-power      500 power cuts and 100 damaged files; resumable
-#   make prove-growth     a million rows go from three nodes to four while clients are timed
-#   make prove-conditional  compare-and-set and locks under kills, pauses, cut links and power cuts
-#   make prove-soak       30 minutes of expiring, deleted and hot rows, in which nothing may grow
-#   make prove-console    load time and CPU cost of the web console, with 20 nodes and 1 000 tables
-#   make prove-scale      simulates clusters of 100 and 500 nodes: balance, gossip, metadata, joins
-#   make bench            three nodes, compared with raw RocksDB, a raw connection and a secured cluster
-#   make bench-indexes    indexed writes, builds, searches and vector searches on three nodes
-#   make bench-parts      microbenchmarks of merges, plans, frames and commits
-#   make fuzz             every fuzz target for FUZZ_S seconds
-#   make image            the image starling:latest, for docker/compose.yaml
-#   make docker-test      the container tests; CONTAINER_STARTS=10 starts five nodes ten times
-#   make prove-image      builds the image from the sources and starts five nodes of it ten times
-#   make prove-kubernetes runs docker/k8s on a local Kubernetes; needs root, see docker/test/kubernetes
-#   make package          a tarball and a Debian package, in target/package or OUT=DIRECTORY
-#   make package PGO=1    the same with profile-guided optimization; needs llvm-profdata
-#   make prove-install    follows the install guide, with cargo and on a fresh Debian; needs root
-#   make prove-examples   the manual's Java, Go and benchmark examples; JAVA_DRIVER=DIRECTORY of jars
-#   make deny             licences, advisories and sources of the dependencies
-#   make deps             installs what a Debian 12 with git, make and curl lacks
-#
+# CI and people call the same targets. CONTRIBUTING.md lists them.
 # Everything uses the release profile, so RocksDB is compiled once.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-image prove-kubernetes bench bench-indexes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-image prove-kubernetes bench bench-indexes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -46,11 +14,13 @@ ONLY ?= all()
 SEEDS ?= 100
 LOG ?= info
 FUZZ_S ?= 60
-# The earlier releases' programs and data, for the upgrade tests; see CONTRIBUTING.md.
-export RELEASES ?= ../shared/released
 SHIPPED := $(TARGET)/shipped/starling
 # Only the simulation turns on fault injection. With the other members, most dependencies are reused.
 WITHOUT_FAULTS := --release --locked --workspace --exclude starling-sim --bin starling
+QUICK := --release --locked --workspace
+EDIT := --config .cargo/edit.toml --release --locked --workspace
+# Runs tests on real processes.
+PROCESSES := cargo nextest run $(QUICK) --test cluster --test long
 
 export PATH := $(or $(CARGO_HOME),$(HOME)/.cargo)/bin:$(PATH)
 # Select the toolchain that Cargo.toml names, unless it is already in use.
@@ -73,24 +43,32 @@ playground:
 	@echo '==> Starting three nodes and a shell.'
 	$(TARGET)/release/starling playground
 
-# One build for the program, the tests and the examples that they run keeps all cores busy.
-test: deps
+# The patterns `[!l]*` and `l*` divide the test programs between the two commands: cargo cannot
+# leave out `long` by name. One build for the programs and the tests keeps all cores busy.
+test: test-deps
 	cargo fmt --all --check
+	cargo build $(QUICK) --bins --examples --test '[!l]*'
+	cargo nextest run $(EDIT) --lib --no-fail-fast
+	cargo nextest run $(QUICK) --bins --test '[!l]*' --profile quick -E "$$(tests/runnable)"
+	@echo 'Left to `make test-long`: clippy, the doc tests, the tests under load and faults, those with'
+	@echo 'Docker, a browser or earlier releases, most simulation seeds, and the planted bugs.'
+
+test-long: deps
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	cargo clippy $(WITHOUT_FAULTS) -- -D warnings
-	cargo build --release --locked --workspace --bins --tests --examples
-	cargo nextest run --release --locked --workspace --tests --profile ci -E "$$(tests/runnable)"
-	cargo test --release --locked --workspace --doc
+	cargo build $(QUICK) --bins --examples --test 'l*' --test sim
+	cargo nextest run $(QUICK) --test 'l*' --test sim --profile long -E "$$(tests/runnable long)"
+	cargo test $(QUICK) --doc
 
-unit: deps
-	cargo nextest run --config .cargo/edit.toml --release --locked --workspace --lib -E '$(ONLY)'
+unit: test-deps
+	cargo nextest run $(EDIT) --lib -E '$(ONLY)'
 
-sim: deps
+sim: test-deps
 ifdef SEED
-	cargo build --release --locked --workspace --bin sim
+	cargo build $(QUICK) --bin sim
 	$(TARGET)/release/sim --seed $(SEED) --log $(LOG) --trace $(TARGET)/sim-$(SEED).trace
 else
-	SIM_SEEDS=$(SEEDS) cargo nextest run --release --locked --workspace -E 'package(starling-sim)'
+	SIM_SEEDS=$(SEEDS) cargo nextest run $(QUICK) --test sim --success-output immediate
 endif
 
 # Each proof is a file with its figures. It is kept until the program changes.
@@ -103,7 +81,7 @@ NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(
     $(PROVED)/merge.txt $(PROVED)/counters.txt $(PROVED)/conditional.txt
 
 prove: deps
-	cargo build --release --locked --workspace --bins
+	cargo build $(QUICK) --bins
 	@mkdir -p $(PROVED)
 	@outcome=0; $(MAKE) --no-print-directory --keep-going proofs || outcome=$$?; \
 	    for proof in $(SIM_PROOFS); do \
@@ -136,59 +114,59 @@ $(PROVED)/sim-planted.txt: $(SIM)
 	! grep 'NOT FOUND' $@
 
 cluster: deps build
-	cargo nextest run --release --locked --workspace --profile cluster -E '($(ONLY)) and '"$$(tests/runnable)"
+	$(PROCESSES) --profile cluster -E '($(ONLY)) and '"$$(tests/runnable long)"
 
-reference: deps build
-	REFERENCE=write cargo nextest run --release --locked --workspace --profile cluster --no-fail-fast \
-	    -E 'binary(=cluster) and test(/^(reference::|sql::scripts_return)/)'
+reference: test-deps build
+	REFERENCE=write $(PROCESSES) --profile cluster --no-fail-fast \
+	    -E 'test(/^(reference::|sql::scripts_return)/)'
 
 prove-repair: deps build
-	ANTI_ENTROPY_ROWS=1000000 cargo nextest run --release --locked --workspace --profile cluster \
+	ANTI_ENTROPY_ROWS=1000000 $(PROCESSES) --profile cluster \
 	    -E 'test(/^anti_entropy::.*one_round/)'
 
 prove-network: deps build
-	SATURATION_S=600 CHAOS_S=600 cargo nextest run --release --locked --workspace --profile prove \
+	SATURATION_S=600 CHAOS_S=600 $(PROCESSES) --profile prove \
 	    -E 'test(/^chaos::/) or test(/^failure::saturation/)'
 
 prove-copy: deps build
-	COPY_ROWS=1000000 cargo nextest run --release --locked --workspace --profile prove \
+	COPY_ROWS=1000000 $(PROCESSES) --profile prove \
 	    -E 'test(/^copy::.*(makes_the_same_table_again|rates_are_compared)/)'
 
 prove-growth: deps build
-	GROWTH_ROWS=1000000 cargo nextest run --release --locked --workspace --profile prove \
+	GROWTH_ROWS=1000000 $(PROCESSES) --profile prove \
 	    -E 'test(/^growth::cost::/)'
 	GROWTH_ROWS=1000000 GROWTH_APART=$(or $(GROWTH_APART),/dev/shm) \
-	cargo nextest run --release --locked --workspace --profile prove -E 'test(/^growth::cost::a_fourth/)'
+	$(PROCESSES) --profile prove -E 'test(/^growth::cost::a_fourth/)'
 
 prove-merge: deps build
-	MERGE_SAVES=10000 cargo nextest run --release --locked --workspace --profile prove \
-	    -E 'binary(=cluster) and test(/^merge::sequential::many_saves/)'
+	MERGE_SAVES=10000 $(PROCESSES) --profile prove \
+	    -E 'test(/^merge::sequential::many_saves/)'
 
 prove-counters: deps build
-	COUNTER_KILLS=100 cargo nextest run --release --locked --workspace --profile prove \
-	    -E 'binary(=cluster) and test(/^merge::kills::/)'
+	COUNTER_KILLS=100 $(PROCESSES) --profile prove \
+	    -E 'test(/^counter_kills::/)'
 
 prove-conditional: deps build
 	CONDITIONAL_RUNS=3 CONDITIONAL_ROUNDS=3 CONDITIONAL_PAUSE_S=60 \
-	cargo nextest run --release --locked --workspace --profile prove \
-	    -E 'binary(=cluster) and test(/^conditional::faults::/)'
+	$(PROCESSES) --profile prove \
+	    -E 'test(/^conditional_faults::/)'
 
 prove-soak: deps build
-	SOAK_S=$(or $(SOAK_S),1800) cargo nextest run --release --locked --workspace --profile prove \
-	    --run-ignored only --no-capture -E 'binary(=cluster) and test(/^soak::/)'
+	SOAK_S=$(or $(SOAK_S),1800) $(PROCESSES) --profile prove \
+	    --run-ignored only --no-capture -E 'test(/^soak::/)'
 
 # CONSOLE_NODES, CONSOLE_TABLES and CONSOLE_S change the size and the duration.
 prove-console: deps build
-	cargo nextest run --release --locked --workspace --profile prove \
-	    --run-ignored only --no-capture -E 'binary(=cluster) and test(/^page::scale::/)'
+	$(PROCESSES) --profile prove \
+	    --run-ignored only --no-capture -E 'test(/^page::scale::/)'
 
 # docs/scaling.md has the results.
 prove-scale: deps
-	cargo build --release --locked --workspace --bin sim
+	cargo build $(QUICK) --bin sim
 	$(TARGET)/release/sim --balance 100
 	$(TARGET)/release/sim --balance 500
 	$(TARGET)/release/sim --cluster 100
-	cargo nextest run --config .cargo/edit.toml --release --locked --workspace --lib --profile prove \
+	cargo nextest run $(EDIT) --lib --profile prove \
 	    --run-ignored only --no-capture -E 'test(/^upkeep::gossip::tests::scale::/)'
 
 # Results that are older than the program are discarded.
@@ -197,7 +175,7 @@ prove-power: deps build
 	@find $(PROVED) \( -name 'power-cuts-*' -o -name corruptions \) \
 	    ! -newer $(TARGET)/release/starling -delete
 	PROVE=$(abspath $(PROVED)) POWER_CUTS=250 CORRUPTIONS=100 \
-	cargo nextest run --release --locked --workspace --profile prove \
+	$(PROCESSES) --profile prove \
 	    -E 'test(/^durability::.*(over_power_cuts|damaged_file)/)'
 	@cd $(PROVED) && grep -H . power-cuts-* corruptions
 
@@ -217,7 +195,7 @@ fuzz: deps build
 	    BOLERO_RANDOM_TEST_TIME_MS=$(FUZZ_S)000 BOLERO_RANDOM_ITERATIONS=1000000000 \
 	    BOLERO_RANDOM_SEED=$${BOLERO_RANDOM_SEED:-$$RANDOM$$RANDOM} \
 	    PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$RANDOM$$RANDOM} \
-	cargo nextest run --release --locked --workspace --profile fuzz
+	cargo nextest run $(QUICK) --profile fuzz
 
 package: shipped
 	STARLING=$(SHIPPED) OUT=$(or $(OUT),$(TARGET)/package) package/build
@@ -226,14 +204,14 @@ image: shipped
 	docker/image $(SHIPPED) starling:latest
 
 docker-test: deps build
-	CONTAINER_STARTS=$(or $(CONTAINER_STARTS),3) cargo nextest run --release --locked --workspace --profile prove \
+	CONTAINER_STARTS=$(or $(CONTAINER_STARTS),3) $(PROCESSES) --profile prove \
 	    -E 'test(/^containers::/)'
 
 prove-image: deps build
 	$(call apt,debootstrap)
 	docker/test/sources starling:from-sources
 	CONTAINER_IMAGE=starling:from-sources CONTAINER_STARTS=10 \
-	cargo nextest run --release --locked --workspace --profile prove -E 'test(/^containers::(five_nodes_are|the_image_is)/)'
+	$(PROCESSES) --profile prove -E 'test(/^containers::(five_nodes_are|the_image_is)/)'
 
 prove-kubernetes: image
 	$(call apt,busybox-static containernetworking-plugins iproute2 jq openssl)
@@ -247,8 +225,8 @@ prove-examples: deps build
 	@[ -d '$(JAVA_DRIVER)' ] || { echo 'Set JAVA_DRIVER to a directory with the jars of' \
 	    'org.apache.cassandra:java-driver-core and its dependencies.'; exit 1; }
 	$(call apt,default-jdk-headless golang-go golang-github-gocql-gocql-dev)
-	JAVA_DRIVER=$(abspath $(JAVA_DRIVER)) cargo nextest run --release --locked --workspace --profile prove \
-	    --run-ignored only -E 'binary(=cluster) and test(/^examples::/)'
+	JAVA_DRIVER=$(abspath $(JAVA_DRIVER)) $(PROCESSES) --profile prove \
+	    --run-ignored only -E 'test(/^examples::/)'
 
 deny:
 	@cargo deny --version >/dev/null 2>&1 || \
@@ -256,7 +234,7 @@ deny:
 	cargo deny --locked check
 
 build: build-deps
-	cargo build --release --locked --workspace --bin starling
+	cargo build $(QUICK) --bin starling
 
 # The program for packages and images. PGO=1 adds profile-guided optimization.
 shipped: build-deps
@@ -288,8 +266,11 @@ build-deps:
 	    rustup toolchain install $(RUST) --profile minimal; \
 	}
 
-deps: build-deps
-	$(call apt,chromium iproute2 python3-venv strace zstd)
+deps: test-deps
+	$(call apt,chromium iproute2 strace)
+
+test-deps: build-deps
+	$(call apt,python3-venv zstd)
 	@{ cargo clippy --version && cargo fmt --version; } >/dev/null 2>&1 \
 	    || rustup component add clippy rustfmt
 	@cargo nextest --version >/dev/null 2>&1 \

@@ -2,9 +2,10 @@
 //! rows.
 //!
 //! Every failure is reproducible: `SEED=7 make sim` prints the nodes' logs and saves the trace.
+//! `make test` runs the first seeds of each kind, and `make test-long` the module `long`.
 //! `make sim SEEDS=1000` runs more seeds, and `make prove` runs ten thousand.
 
-use std::path::Path;
+use std::ops::Range;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
@@ -12,22 +13,20 @@ use server::faults::Fault;
 use tests::place::scratch;
 use tests::wait::count_of;
 
-/// Default number of seeds. `SIM_SEEDS` overrides it.
-const SEEDS: u64 = 300;
+/// A kind of run: its first seed, the number of seeds in `make test`, and the default number in
+/// all. `SIM_SEEDS` overrides the latter.
+struct Seeds {
+    first: usize,
+    quick: usize,
+    all: usize,
+}
 
-/// The first seed of the runs with conditional statements, and the default number of those runs.
-const FIRST_CONDITIONAL: u64 = 1_000_001;
-const CONDITIONAL_SEEDS: u64 = 72;
-
-/// The same for the runs with secondary indexes.
-const FIRST_INDEXED: u64 = 2_000_001;
-const INDEXED_SEEDS: u64 = 60;
-
-/// Seeds that are run twice.
-const TWICE: [u64; 6] = [3, 11, 29, 42, FIRST_CONDITIONAL, FIRST_INDEXED];
+const PLAIN: Seeds = Seeds { first: 1, quick: 40, all: 300 };
+const CONDITIONAL: Seeds = Seeds { first: 1_000_001, quick: 12, all: 72 };
+const INDEXED: Seeds = Seeds { first: 2_000_001, quick: 12, all: 60 };
 
 /// A planted bug must be found by one of this many seeds.
-const SEARCHED: u64 = 1_000;
+const SEARCHED: usize = 1_000;
 
 /// The seed that last found each planted bug. Code changes alter what a seed does. If a seed no
 /// longer finds its bug, the test searches again and prints the seed to record.
@@ -59,93 +58,117 @@ fn sim(arguments: &[&str]) -> Result<Outcome> {
     Ok(Outcome { text, is_good: output.status.success() })
 }
 
-#[expect(clippy::disallowed_methods, reason = "the user chooses the number of seeds")]
-fn seeds_wanted(default: u64) -> Result<u64> {
-    match std::env::var("SIM_SEEDS") {
-        Ok(count) => count.parse().with_context(|| format!("SIM_SEEDS={count} is not a number")),
-        Err(_) => Ok(default),
-    }
-}
-
 #[test]
 fn guarantees_hold_under_all_faults() -> Result<()> {
-    check_seeds(1, seeds_wanted(SEEDS)?)
+    PLAIN.check_first()
 }
 
 #[test]
 fn conditional_statements_are_linearizable_under_all_faults() -> Result<()> {
-    check_seeds(FIRST_CONDITIONAL, seeds_wanted(CONDITIONAL_SEEDS)?)
+    CONDITIONAL.check_first()
 }
 
 #[test]
 fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
-    check_seeds(FIRST_INDEXED, seeds_wanted(INDEXED_SEEDS)?)
-}
-
-fn check_seeds(first: u64, count: u64) -> Result<()> {
-    let outcome = sim(&["--seeds", &format!("{first}-{}", first + count - 1)])?;
-    ensure!(outcome.is_good, "{}", outcome.text);
-    eprintln!("{}", outcome.last());
-    Ok(())
+    INDEXED.check_first()
 }
 
 #[test]
 fn two_runs_of_a_seed_leave_one_trace_with_logs_and_without() -> Result<()> {
+    repeated_trace(3).map(drop)
+}
+
+mod long {
+    use super::*;
+
+    #[test]
+    fn guarantees_hold_under_all_faults() -> Result<()> {
+        PLAIN.check_rest()
+    }
+
+    #[test]
+    fn conditional_statements_are_linearizable_under_all_faults() -> Result<()> {
+        CONDITIONAL.check_rest()
+    }
+
+    #[test]
+    fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
+        INDEXED.check_rest()
+    }
+
+    #[test]
+    fn each_seed_has_a_trace_of_its_own() -> Result<()> {
+        let traces = [11, 29, 42, CONDITIONAL.first, INDEXED.first].map(repeated_trace);
+        let traces = traces.into_iter().collect::<Result<Vec<_>>>()?;
+        ensure!(traces[0] != traces[1], "different seeds produced the same trace");
+        Ok(())
+    }
+
+    #[test]
+    fn staleness_views_predict_reads_at_one() -> Result<()> {
+        let rows = count_of("STALENESS_ROWS", STALENESS_ROWS)?.to_string();
+        let outcome = sim(&["--seed", "1", "--staleness", &rows])?;
+        ensure!(outcome.is_good, "{}", outcome.text);
+        eprintln!("{}", outcome.text);
+        Ok(())
+    }
+
+    #[test]
+    fn planted_bugs_are_found() -> Result<()> {
+        let mut missed = Vec::new();
+        for (fault, bug) in Fault::BUGS {
+            let found = if STALENESS_BUGS.contains(fault) { find_by_reads(bug) } else { find(bug) };
+            match found? {
+                Some(line) => eprintln!("{bug}: {line}"),
+                None => missed.push(bug),
+            }
+        }
+        ensure!(missed.is_empty(), "none of {SEARCHED} seeds has found {missed:?}");
+        Ok(())
+    }
+}
+
+impl Seeds {
+    fn check_first(&self) -> Result<()> {
+        self.check(0..self.quick)
+    }
+
+    fn check_rest(&self) -> Result<()> {
+        self.check(self.quick..count_of("SIM_SEEDS", self.all)?.max(self.quick + 1))
+    }
+
+    fn check(&self, offsets: Range<usize>) -> Result<()> {
+        let (first, last) = (self.first + offsets.start, self.first + offsets.end - 1);
+        let outcome = sim(&["--seeds", &format!("{first}-{last}")])?;
+        ensure!(outcome.is_good, "{}", outcome.text);
+        eprintln!("{}", outcome.last());
+        Ok(())
+    }
+}
+
+/// Runs a seed with logs and without, and returns its trace if both runs have the same one.
+fn repeated_trace(seed: usize) -> Result<String> {
     let home = scratch("sim")?;
-    let trace = |seed: u64, name: &str, more: &[&str]| -> Result<String> {
+    let trace = |name: &str, more: &[&str]| -> Result<String> {
         let path = home.path().join(name);
         let written = path.to_str().context("the path is not UTF-8")?;
         sim(&[&["--seed", &seed.to_string(), "--trace", written], more].concat())?;
-        read(&path)
+        std::fs::read_to_string(&path).with_context(|| format!("no trace in {written}"))
     };
-    for seed in TWICE {
-        let (one, other) = (trace(seed, "one", &[])?, trace(seed, "other", &["--log", "info"])?);
-        ensure!(one.lines().count() > 1_000, "the trace of seed {seed} is nearly empty");
-        let first =
-            one.lines().zip(other.lines()).enumerate().find(|(_, (one, other))| one != other);
-        ensure!(one == other, "the runs of seed {seed} differ, from line {first:?}");
-    }
-    ensure!(
-        trace(TWICE[0], "one", &[])? != trace(TWICE[1], "other", &[])?,
-        "different seeds produced the same trace"
-    );
-    Ok(())
-}
-
-fn read(path: &Path) -> Result<String> {
-    std::fs::read_to_string(path).with_context(|| format!("no trace in {}", path.display()))
-}
-
-#[test]
-fn staleness_views_predict_reads_at_one() -> Result<()> {
-    let rows = count_of("STALENESS_ROWS", STALENESS_ROWS)?.to_string();
-    let outcome = sim(&["--seed", "1", "--staleness", &rows])?;
-    ensure!(outcome.is_good, "{}", outcome.text);
-    eprintln!("{}", outcome.text);
-    Ok(())
-}
-
-#[test]
-fn planted_bugs_are_found() -> Result<()> {
-    let mut missed = Vec::new();
-    for (fault, bug) in Fault::BUGS {
-        let found = if STALENESS_BUGS.contains(fault) { find_by_reads(bug) } else { find(bug) };
-        match found? {
-            Some(line) => eprintln!("{bug}: {line}"),
-            None => missed.push(bug),
-        }
-    }
-    ensure!(missed.is_empty(), "none of {SEARCHED} seeds has found {missed:?}");
-    Ok(())
+    let (one, other) = (trace("one", &[])?, trace("other", &["--log", "info"])?);
+    ensure!(one.lines().count() > 1_000, "the trace of seed {seed} is nearly empty");
+    let first = one.lines().zip(other.lines()).enumerate().find(|(_, (one, other))| one != other);
+    ensure!(one == other, "the runs of seed {seed} differ, from line {first:?}");
+    Ok(one)
 }
 
 /// Returns the output line that reports a planted bug. Tries the recorded seed, then searches.
 fn find(bug: &str) -> Result<Option<String>> {
     let mut first = 1;
     if let Some(seed) = recorded(bug)? {
-        let number: u64 = seed.parse()?;
+        let number: usize = seed.parse()?;
         first =
-            [FIRST_INDEXED, FIRST_CONDITIONAL].into_iter().find(|it| *it <= number).unwrap_or(1);
+            [INDEXED.first, CONDITIONAL.first].into_iter().find(|it| *it <= number).unwrap_or(1);
         let outcome = sim(&["--seed", seed, "--planted", bug])?;
         if !outcome.is_good && outcome.last().contains("promises broken") {
             return Ok(Some(outcome.last().to_owned()));
