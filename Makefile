@@ -17,7 +17,7 @@ FUZZ_S ?= 60
 SHIPPED := $(TARGET)/shipped/starling
 # Only the simulation turns on fault injection. With the other members, most dependencies are reused.
 WITHOUT_FAULTS := --release --locked --workspace --exclude starling-sim --bin starling
-QUICK := --release --locked --workspace
+QUICK := --config .cargo/quick.toml --release --locked --workspace
 EDIT := --config .cargo/edit.toml --release --locked --workspace
 # Runs tests on real processes.
 PROCESSES := cargo nextest run $(QUICK) --test cluster --test long
@@ -65,7 +65,7 @@ unit: test-deps
 
 sim: test-deps
 ifdef SEED
-	cargo build $(QUICK) --bin sim
+	cargo build $(QUICK) --bin sim --example counter
 	$(TARGET)/release/sim --seed $(SEED) --log $(LOG) --trace $(TARGET)/sim-$(SEED).trace
 else
 	SIM_SEEDS=$(SEEDS) cargo nextest run $(QUICK) --test sim --success-output immediate
@@ -81,7 +81,7 @@ NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(
     $(PROVED)/merge.txt $(PROVED)/counters.txt $(PROVED)/conditional.txt
 
 prove: deps
-	cargo build $(QUICK) --bins
+	cargo build $(QUICK) --bins --example counter
 	@mkdir -p $(PROVED)
 	@outcome=0; $(MAKE) --no-print-directory --keep-going proofs || outcome=$$?; \
 	    for proof in $(SIM_PROOFS); do \
@@ -162,7 +162,7 @@ prove-console: deps build
 
 # docs/scaling.md has the results.
 prove-scale: deps
-	cargo build $(QUICK) --bin sim
+	cargo build $(QUICK) --bin sim --example counter
 	$(TARGET)/release/sim --balance 100
 	$(TARGET)/release/sim --balance 500
 	$(TARGET)/release/sim --cluster 100
@@ -184,7 +184,7 @@ prove-power: deps build
 bench: shipped
 	STARLING=$(abspath $(SHIPPED)) cargo bench --profile release --locked --workspace --bench beside
 
-bench-indexes: deps build
+bench-indexes: shipped
 	cargo bench --profile release --locked --workspace --bench indexes
 
 bench-parts: build-deps
@@ -233,8 +233,10 @@ deny:
 	    { echo 'cargo-deny is missing: cargo install --locked cargo-deny'; exit 1; }
 	cargo deny --locked check
 
+# With an example, cargo also enables the features that the tests' dependencies need. Otherwise the
+# tests would compile the server again.
 build: build-deps
-	cargo build $(QUICK) --bin starling
+	cargo build $(QUICK) --bin starling --example counter
 
 # The program for packages and images. PGO=1 adds profile-guided optimization.
 shipped: build-deps
