@@ -7,18 +7,19 @@
 //! scan    split by ring partition -> read the pieces -> concatenate -> answer
 //! ```
 //!
-//! [`WriteOp`], [`ReadOp`] and [`ScanOp`] are pure state machines that take events and return
-//! steps. They do not send, wait or read a clock; only `drive` does. Start reading at `write.rs`.
+//! Each operation has a folder. [`WriteOp`], [`ReadOp`] and [`ScanOp`] are pure state machines that
+//! take events and return steps. Only the modules named `drive` send, wait or read a clock. Start
+//! reading at `write.rs`.
 //!
-//! | files | purpose |
+//! | folder | purpose |
 //! | --- | --- |
-//! | `write`, `ack_tracker` | a write to one CQL partition, and its hints |
-//! | `read`, `gather` | a read of one row, and the choice of replicas |
-//! | `page`, `scan` | range reads within a CQL partition and across the ring |
-//! | `batch_dots`, `log_holders` | logged batches |
-//! | `availability`, `ack_count`, `latency` | which nodes count, responded, and are fast |
-//! | `staleness` | how long after the answer each replica acknowledges a write |
-//! | `drive` | executes the steps |
+//! | `placement` | the replicas of a row, which of them are live, and which are fast |
+//! | `write` | a write to one CQL partition, its hints, and the delays of its replicas |
+//! | `read` | a read of one row, the choice of replicas, and speculative retry |
+//! | `range` | range reads within a CQL partition and across the ring |
+//! | `search` | searches of secondary indexes |
+//! | `batch` | logged batches |
+//! | `drive` | the [`Coordinator`], and what all drivers share |
 //!
 //! Terms:
 //! - To *stamp* a write to a siblings table is to give it a dot (a unique id of the write) and to
@@ -28,38 +29,34 @@
 //! - A *tally* counts responses against a consistency level.
 
 mod ack_count;
-mod ack_tracker;
-mod availability;
-mod batch_dots;
+mod batch;
 mod drive;
 mod error;
-mod gather;
-mod latency;
-mod log_holders;
-mod page;
+mod placement;
+mod range;
 mod read;
-mod scan;
 mod search;
-mod staleness;
 mod timeouts;
 mod write;
 
 pub use ack_count::{AckCount, StandInNames};
-pub use ack_tracker::{KeepHint, SendTo, WriteTargets};
-pub use availability::{ClusterView, Extent};
-pub use batch_dots::BATCH_DOTS_MAX;
-pub use drive::{
-    BACKGROUND_MAX, CoordCounters, Coordinator, CoordinatorParts, DigestListener, DigestRequest,
-    LocalRead, PageForm, ReplicaPlanCache, SearchRequest, page_answer, selected_ranges,
-};
+pub use batch::batch_dots::BATCH_DOTS_MAX;
+pub use drive::{CoordCounters, Coordinator, CoordinatorParts};
 pub use error::{BatchError, ReadError, RowError, WriteError};
-pub use gather::Hosts;
-pub use latency::{Kind, Latencies};
-pub use page::{MergedPage, merge_pages};
+pub use placement::availability::{ClusterView, Extent};
+pub use placement::drive::plan_cache::ReplicaPlanCache;
+pub use placement::latency::{Kind, Latencies};
+pub use range::drive::page_codec::{PageForm, page_answer, selected_ranges};
+pub use range::page::{MergedPage, merge_pages};
+pub use range::scan::{Piece, ScanOp, ScanStep, ScanSteps, cut};
+pub use read::drive::local_read::{DigestListener, DigestRequest, LocalRead};
+pub use read::gather::Hosts;
 pub use read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
-pub use scan::{Piece, ScanOp, ScanStep, ScanSteps, cut};
-pub use staleness::{DelayHistogram, DelayTotals, ReplicationDelays};
+pub use search::drive::search_codec::SearchRequest;
 pub use timeouts::Timeouts;
+pub use write::ack_tracker::{KeepHint, SendTo, WriteTargets};
+pub use write::drive::hints::BACKGROUND_MAX;
+pub use write::staleness::{DelayHistogram, DelayTotals, ReplicationDelays};
 pub use write::{WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};
 
 pub use crate::replica::{Candidates, SearchQuery};

@@ -1,48 +1,16 @@
-//! Executes the steps of the coordinator's state machines. All sending and waiting happens here.
+//! The [`Coordinator`], and what the drivers of all operations share. Drivers execute the steps of
+//! the state machines. All sending and waiting happens in modules named `drive`.
 //!
 //! | files | purpose |
 //! | --- | --- |
-//! | `replica_plan`, `plan_cache` | the replicas of a row, and which of them are live |
-//! | `write`, `in_flight`, `stamp`, `forward` | the write path |
-//! | `read_first`, `idempotency` | writes to merge tables, and increments with a key |
-//! | `deadlines`, `background` | write timeouts, and hints after a write |
-//! | `local_read`, `read` | point reads: the first round, and the rest |
-//! | `range`, `range_repair` | range reads and scans |
-//! | `search`, `search_codec` | searches of secondary indexes |
-//! | `speculation` | speculative retry |
-//! | `logged`, `stamp_ahead`, `replay` | logged batches |
 //! | `client` | one interface to the local replica and to remote ones |
-//! | `tracing`, `counters`, `delays` | trace events and metrics |
+//! | `tracing`, `counters` | trace events and metrics |
 
-mod background;
-mod batch_turns;
-mod client;
+pub(super) mod client;
 mod counters;
-mod deadlines;
-mod delays;
-mod faults;
-mod forward;
-mod future_set;
-mod idempotency;
-mod in_flight;
-mod local_read;
-mod log_copies;
-mod logged;
-mod page_codec;
-mod plan_cache;
-mod range;
-mod range_repair;
-mod read;
-mod read_first;
-mod replay;
-mod replica_plan;
-mod search;
-mod search_codec;
-mod speculation;
-mod stamp;
-mod stamp_ahead;
+pub(super) mod faults;
+pub(super) mod future_set;
 mod tracing;
-mod write;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -55,19 +23,15 @@ use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-pub use self::background::BACKGROUND_MAX;
-use self::batch_turns::BatchTurns;
 pub use self::counters::CoordCounters;
-use self::deadlines::Deadlines;
-pub use self::local_read::{DigestListener, DigestRequest, LocalRead};
-pub use self::page_codec::{PageForm, page_answer, selected_ranges};
-pub use self::plan_cache::ReplicaPlanCache;
-use self::replica_plan::ReplicaPlan;
-pub use self::search_codec::SearchRequest;
+use super::batch::drive::batch_turns::BatchTurns;
+use super::placement::drive::replica_plan::ReplicaPlan;
+use super::write::drive::deadlines::Deadlines;
 
-use self::speculation::kind_of;
-use super::batch_dots::BatchDots;
-use super::latency::Latencies;
+use super::batch::batch_dots::BatchDots;
+use super::placement::drive::plan_cache::ReplicaPlanCache;
+use super::placement::latency::Latencies;
+use super::read::drive::speculation::kind_of;
 use super::timeouts::Timeouts;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
@@ -83,22 +47,22 @@ use crate::trace::{Component, Trace};
 #[derive(Debug, Clone)]
 pub struct Coordinator {
     parts: Arc<CoordinatorParts>,
-    deadlines: Arc<Deadlines>,
-    batches: Arc<BatchActors>,
+    pub(super) deadlines: Arc<Deadlines>,
+    pub(super) batches: Arc<BatchActors>,
     runtime: Handle,
     /// When this node started.
-    started: Instant,
+    pub(super) started: Instant,
     /// The trace of the current request; see [`Coordinator::tracing`].
-    trace: Trace,
+    pub(super) trace: Trace,
 }
 
 /// What logged batches need to mint their dots.
 #[derive(Debug, Default)]
-struct BatchActors {
-    dots: BatchDots,
+pub(super) struct BatchActors {
+    pub(super) dots: BatchDots,
     /// Set when `dots` has taken over the actors of the last run.
-    is_open: OnceCell<()>,
-    turns: BatchTurns,
+    pub(super) is_open: OnceCell<()>,
+    pub(super) turns: BatchTurns,
 }
 
 impl Deref for Coordinator {
@@ -162,7 +126,7 @@ impl Coordinator {
     }
 
     /// Spawns work that continues after the client is answered, or whose caller must not block.
-    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+    pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(work);
     }
 
@@ -179,7 +143,7 @@ impl Coordinator {
     }
 
     /// Adds an event to the trace, if the request is traced.
-    fn note(&self, activity: impl FnOnce() -> String) {
+    pub(super) fn note(&self, activity: impl FnOnce() -> String) {
         self.trace.note(Component::Coord, activity);
     }
 
@@ -206,23 +170,27 @@ impl Coordinator {
     /// Like [`Self::hinted`], for hints that are stored together with the row.
     ///
     /// A stand-in ignores the hint window, because without a hint it would never hand the row off.
-    fn hints_to_store_with_row(&self, plan: &ReplicaPlan, missed: &[HostId]) -> Missed {
+    pub(super) fn hints_to_store_with_row(&self, plan: &ReplicaPlan, missed: &[HostId]) -> Missed {
         if self.is_replica(plan) { self.hinted(missed) } else { missed.into() }
     }
 
-    fn is_replica(&self, plan: &ReplicaPlan) -> bool {
+    pub(super) fn is_replica(&self, plan: &ReplicaPlan) -> bool {
         plan.targets.replicas.contains(&self.cluster.me())
     }
 
     /// Whether this node accepts rows of these sizes. A replica always does; a stand-in charges
     /// them to its quota.
-    fn admits(&self, plan: &ReplicaPlan, bytes: impl IntoIterator<Item = usize>) -> bool {
+    pub(super) fn admits(
+        &self,
+        plan: &ReplicaPlan,
+        bytes: impl IntoIterator<Item = usize>,
+    ) -> bool {
         self.is_replica(plan) || self.replica.stand_in_quota().admit(bytes.into_iter().sum())
     }
 
     /// Sends a request to another node. The future has no timeout, so the caller enforces the
     /// deadline.
-    fn ask(
+    pub(super) fn ask(
         &self,
         plan: &ReplicaPlan,
         to: HostId,
@@ -257,7 +225,7 @@ impl Coordinator {
     }
 
     /// Like [`Self::ask`], but fails with [`CallError::Lost`] at the deadline.
-    fn call(
+    pub(super) fn call(
         &self,
         plan: &ReplicaPlan,
         to: HostId,
@@ -271,7 +239,7 @@ impl Coordinator {
 
     /// Sends a request whose response goes to `callback`. If no response arrives, the callback may
     /// never be called, so the caller enforces the deadline.
-    fn call_with_callback(
+    pub(super) fn call_with_callback(
         &self,
         plan: &ReplicaPlan,
         to: HostId,
@@ -293,7 +261,7 @@ impl Coordinator {
     }
 }
 
-fn len(bytes: &Bytes) -> u32 {
+pub(super) fn len(bytes: &Bytes) -> u32 {
     u32::try_from(bytes.len()).expect("keys are far below 4 GiB")
 }
 

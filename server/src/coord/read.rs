@@ -19,15 +19,18 @@
 //! - A stand-in that lacks the row does not count towards the level.
 //! - Stand-ins get no read repair.
 
+pub(super) mod drive;
+pub(super) mod gather;
+
 use repair::version::{Siblings, VersionVector};
 use ring::{HOSTS_INLINE, HostId, Tally};
 use schema::{Conflict, ReadDigest, RowCopy};
 use smallvec::SmallVec;
 use types::Consistency;
 
+use self::gather::{Hosts, ReplicaSelector};
 use super::ack_count::{AckCount, StandInNames};
 use super::error::ReadError;
-use super::gather::{Hosts, ReplicaSelector};
 
 /// What the driver must do next for one read.
 #[derive(Debug, Clone, PartialEq, Eq)]

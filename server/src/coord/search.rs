@@ -13,6 +13,8 @@
 //!
 //! Invariant: nothing beyond the lowest frontier is used, because one replica has not searched there.
 
+pub(super) mod drive;
+
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
@@ -20,7 +22,7 @@ use ring::{HostId, Tally};
 use schema::{KeyRange, RowKey, Table};
 
 use super::error::ReadError;
-use super::gather::{Hosts, ReplicaSelector};
+use super::read::gather::{Hosts, ReplicaSelector};
 use crate::replica::{CANDIDATE_BYTES_MAX, Candidates};
 
 /// The pieces that each node must search, by their numbers.

@@ -23,14 +23,18 @@
 //! - Sending continues after the client is answered, because every replica must get every write.
 //! - A refusal such as [`WriteError::NotReady`] means that no node has applied the write.
 
+pub(super) mod ack_tracker;
+pub(super) mod drive;
+pub(super) mod staleness;
+
 use repair::version::{Siblings, StampError, Stamped};
 use ring::HostId;
 use smallvec::{SmallVec, smallvec};
 
+use self::ack_tracker::{AckTracker, KeepHint, SendTo, WriteOutcome, WriteTargets};
 use super::ack_count::{AckCount, StandInNames};
-use super::ack_tracker::{AckTracker, KeepHint, SendTo, WriteOutcome, WriteTargets};
 use super::error::{RowError, WriteError};
-use super::gather::Hosts;
+use super::read::gather::Hosts;
 use crate::replica::WriteFailure;
 
 /// The result of one change to a row of a siblings table.

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! ChangesOp -> [reads] -> one write per CQL partition, concurrently -> warnings or an error
-//!                         a LOGGED batch of several partitions: `coord/drive/logged`
+//!                         a LOGGED batch of several partitions: `coord/batch/drive/logged`
 //! ```
 //!
 //! Invariants: after the first failure no further partition is started. The error never says that

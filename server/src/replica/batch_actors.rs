@@ -1,7 +1,7 @@
 //! Stores the actors of this node's logged batches between a clean shutdown and their next use.
 //!
 //! ```text
-//! local: "batch-actors" -> the saved state (`coord/batch_dots/saved`)
+//! local: "batch-actors" -> the saved state (`coord/batch/batch_dots/saved`)
 //! ```
 
 use bytes::Bytes;

@@ -14,9 +14,8 @@ const PURE_CRATES: &[&str] = &[
     "cql/schema/src",
     "cql/plan/src",
 ];
-/// The server's pure module. Only its submodule `coord/drive` has side effects.
-const PURE_ROOM: &str = "server/src/coord";
-const DRIVER_OF_COORD: &str = "server/src/coord/drive";
+/// The server's pure module. Only its submodules named `drive` have side effects.
+const PURE_MODULE: &str = "server/src/coord";
 
 const BANNED: &[&str] = &[
     "HashMap",
@@ -69,8 +68,8 @@ fn pure_crates_name_no_side_effects() {
 
 #[test]
 fn operations_of_the_coordinator_name_no_side_effects() {
-    let mut sources = rust_files(&[PURE_ROOM]);
-    sources.retain(|source| !source.path.to_string_lossy().starts_with(DRIVER_OF_COORD));
+    let mut sources = rust_files(&[PURE_MODULE]);
+    sources.retain(|source| !source.path.with_extension("").iter().any(|part| part == "drive"));
     assert_none(&findings(&sources, BANNED));
 }
 

@@ -10,12 +10,12 @@ use schema::{Conflict, ReadDigest, RowCopy, RowKey};
 use tokio::time::Instant;
 
 use super::Coordinator;
-use super::in_flight::row_list;
-use super::page_codec::{PageForm, page_request, parse_page};
-use super::range::{PieceRead, RangeRequestKind};
-use super::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
-use super::search_codec::SearchRequest;
-use crate::coord::page::PageResponse;
+use crate::coord::placement::drive::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
+use crate::coord::range::drive::page_codec::{PageForm, page_request, parse_page};
+use crate::coord::range::drive::{PieceRead, RangeRequestKind};
+use crate::coord::range::page::PageResponse;
+use crate::coord::search::drive::search_codec::SearchRequest;
+use crate::coord::write::drive::in_flight::row_list;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
 use crate::replica::{Candidates, Reader, Replica};
 use crate::trace::Component;
@@ -34,7 +34,7 @@ pub(super) struct ReplicaClient<'a> {
 
 impl Coordinator {
     /// Returns a client for `host`.
-    pub(super) fn client<'a>(
+    pub(in crate::coord) fn client<'a>(
         &'a self,
         plan: &'a ReplicaPlan,
         host: HostId,
@@ -80,7 +80,7 @@ impl ReplicaClient<'_> {
     /// # Errors
     /// The request failed or does not count. The error holds the newer metadata epoch, if the node
     /// reported one.
-    pub(super) async fn row(
+    pub(in crate::coord) async fn row(
         &self,
         conflict: Conflict,
         key: &RowKey,
@@ -110,7 +110,7 @@ impl ReplicaClient<'_> {
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
-    pub(super) async fn digest(
+    pub(in crate::coord) async fn digest(
         &self,
         conflict: Conflict,
         key: &RowKey,
@@ -132,7 +132,7 @@ impl ReplicaClient<'_> {
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
-    pub(super) async fn digest_of(
+    pub(in crate::coord) async fn digest_of(
         &self,
         response: Result<PeerReply, CallError>,
     ) -> Result<ReadDigest, NewerEpoch> {
@@ -149,7 +149,7 @@ impl ReplicaClient<'_> {
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
-    pub(super) async fn page(
+    pub(in crate::coord) async fn page(
         &self,
         piece_read: &PieceRead<'_>,
         wanted: RangeRequestKind,
@@ -215,7 +215,7 @@ impl ReplicaClient<'_> {
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
-    pub(super) async fn search(
+    pub(in crate::coord) async fn search(
         &self,
         request: SearchRequest,
     ) -> Result<Option<Candidates>, NewerEpoch> {
@@ -244,7 +244,7 @@ impl ReplicaClient<'_> {
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
-    pub(super) async fn apply(&self, rows: Rows, made_us: i64) -> Result<(), NewerEpoch> {
+    pub(in crate::coord) async fn apply(&self, rows: Rows, made_us: i64) -> Result<(), NewerEpoch> {
         if let Some(replica) = self.here() {
             let applied = replica.apply(rows, &[]).await;
             let trace = &self.coordinator.trace;
@@ -264,7 +264,7 @@ impl ReplicaClient<'_> {
 
     /// Like [`Self::apply`], but returns as soon as the request is queued. If the merge fails, a
     /// later read or anti-entropy finds the difference again.
-    pub(super) fn apply_later(&self, rows: Rows, made_us: i64) {
+    pub(in crate::coord) fn apply_later(&self, rows: Rows, made_us: i64) {
         match self.here() {
             Some(replica) => replica.apply_with_callback(rows, &[], |_| {}),
             None => drop(self.ask(apply_request(made_us), Body::from_iter([row_list(&rows)]))),
@@ -273,7 +273,7 @@ impl ReplicaClient<'_> {
 
     /// Asks the node, which has the rows at `keys`, to store hints for the `missed` replicas.
     /// Returns `false` if the local write fails or the remote node does not respond.
-    pub(super) async fn keep_hints(&self, keys: &[Bytes], missed: Vec<HostId>) -> bool {
+    pub(in crate::coord) async fn keep_hints(&self, keys: &[Bytes], missed: Vec<HostId>) -> bool {
         if let Some(replica) = self.here() {
             let missed = self.coordinator.hinted(&missed);
             return replica.keep_hints(keys.to_vec(), &missed).await.is_ok();

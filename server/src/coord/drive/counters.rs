@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::coord::staleness::ReplicationDelays;
+use crate::coord::write::staleness::ReplicationDelays;
 
 /// Totals since the node started.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub struct CoordCounters {
 }
 
 impl CoordCounters {
-    pub(super) fn count(counter: &AtomicU64) {
+    pub(in crate::coord) fn count(counter: &AtomicU64) {
         counter.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -4,14 +4,14 @@ use ring::Tally;
 use schema::{PartitionWrite, ReplicaMutation};
 
 use super::Coordinator;
-use super::replica_plan::ReplicaPlan;
+use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::{ReadOp, ReadStep, ReadSteps};
 use crate::faults::Fault;
 
 impl Coordinator {
     /// Returns the plan's tally. If `bug` is on, the new replicas of a moving ring partition count
     /// as having acknowledged already.
-    pub(super) fn tally_unless(&self, bug: Fault, plan: &ReplicaPlan) -> Tally {
+    pub(in crate::coord) fn tally_unless(&self, bug: Fault, plan: &ReplicaPlan) -> Tally {
         let mut tally = plan.tally().clone();
         if self.faults.on(bug) {
             plan.newcomers().for_each(|host| _ = tally.acknowledge(host));
@@ -20,14 +20,14 @@ impl Coordinator {
     }
 
     /// With [`Fault::RepairOldList`], returns a read repair tally that ignores the new replicas.
-    pub(super) fn repaired_by_bug(&self, plan: &ReplicaPlan) -> Option<Tally> {
+    pub(in crate::coord) fn repaired_by_bug(&self, plan: &ReplicaPlan) -> Option<Tally> {
         let bug = Fault::RepairOldList;
         self.faults.on(bug).then(|| self.tally_unless(bug, plan))
     }
 
     /// With [`Fault::CoverStatic`], a static column change that accompanies a row change replaces
     /// all siblings. With [`Fault::SkipReadFirst`], a write to a merge table reads nothing.
-    pub(super) fn inject_into_write(&self, write: &mut PartitionWrite) {
+    pub(in crate::coord) fn inject_into_write(&self, write: &mut PartitionWrite) {
         if self.faults.on(Fault::SkipReadFirst) {
             for change in &mut write.changes {
                 change.reads_first &= !change.table.conflict.is_merge();
@@ -44,7 +44,7 @@ impl Coordinator {
 }
 
 /// Reports the read repairs among `steps` as successful without sending them.
-pub(super) fn as_if_repaired(op: &mut ReadOp, steps: ReadSteps) -> ReadSteps {
+pub(in crate::coord) fn as_if_repaired(op: &mut ReadOp, steps: ReadSteps) -> ReadSteps {
     let after = |step| match step {
         ReadStep::Repair { to, .. } => op.on_repaired(to, true),
         step => ReadSteps::from_iter([step]),

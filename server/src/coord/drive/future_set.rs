@@ -10,22 +10,22 @@ use std::task::Poll;
 use smallvec::SmallVec;
 
 /// A small set of futures of one type.
-pub(super) struct SmallFutureSet<F>(SmallVec<[Pin<Box<F>>; 3]>);
+pub(in crate::coord) struct SmallFutureSet<F>(SmallVec<[Pin<Box<F>>; 3]>);
 
 impl<F: Future> SmallFutureSet<F> {
     /// Creates an empty set.
-    pub(super) fn new() -> Self {
+    pub(in crate::coord) fn new() -> Self {
         Self(SmallVec::new())
     }
 
     /// Adds a future.
-    pub(super) fn push(&mut self, future: F) {
+    pub(in crate::coord) fn push(&mut self, future: F) {
         self.0.push(Box::pin(future));
     }
 
     /// Waits for the next future to complete. Returns `None` if the set is empty. This is
     /// cancel-safe.
-    pub(super) async fn next(&mut self) -> Option<F::Output> {
+    pub(in crate::coord) async fn next(&mut self) -> Option<F::Output> {
         poll_fn(|cx| {
             for at in 0..self.0.len() {
                 if let Poll::Ready(output) = self.0[at].as_mut().poll(cx) {

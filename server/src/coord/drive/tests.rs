@@ -20,10 +20,12 @@ use tokio::sync::Notify;
 use types::{Consistency, CqlType};
 use uuid::Uuid;
 
-use super::forward::{ForwardedRow, forwarded_body, read_forwarded};
 use super::*;
 use crate::clock::SystemClock;
-use crate::coord::{AckCount, ReadError, WriteError, WriteResult, WrittenRow};
+use crate::coord::write::drive::forward::{ForwardedRow, forwarded_body, read_forwarded};
+use crate::coord::{
+    AckCount, BACKGROUND_MAX, PageForm, ReadError, WriteError, WriteResult, WrittenRow, page_answer,
+};
 use crate::network::TcpNetwork;
 use crate::peer::{
     Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PoolOptions, RangeRequest,

@@ -9,9 +9,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::Coordinator;
-use super::replica_plan::ReplicaPlan;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::WriteError;
+use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Target};
 use crate::replica::FetchFailure;
 use crate::trace::{Component, TraceRecord, decode_trace};
@@ -61,7 +61,7 @@ impl Coordinator {
     }
 
     /// Adds the replica plan to the trace.
-    pub(super) fn note_plan(&self, keyspace: &str, partition: usize, plan: &ReplicaPlan) {
+    pub(in crate::coord) fn note_plan(&self, keyspace: &str, partition: usize, plan: &ReplicaPlan) {
         self.note(|| {
             let tally = plan.tally();
             let (level, required) = (tally.level(), tally.required());
@@ -85,7 +85,7 @@ impl Coordinator {
     }
 
     /// Adds the result of a write attempt to the trace.
-    pub(super) fn note_answered(&self, outcome: Result<&AckCount, &WriteError>) {
+    pub(in crate::coord) fn note_answered(&self, outcome: Result<&AckCount, &WriteError>) {
         self.note(|| match outcome {
             Ok(AckCount { replicas, stand_ins: 0 }) => {
                 format!("Enough replicas have acknowledged: {replicas}")
@@ -98,7 +98,7 @@ impl Coordinator {
     }
 
     /// Adds the result of reading the local row to the trace.
-    pub(super) fn note_read(
+    pub(in crate::coord) fn note_read(
         &self,
         conflict: Conflict,
         row: Result<Option<&RowCopy>, &FetchFailure>,

@@ -5,7 +5,7 @@ use ring::{StoreId, Strategy};
 use std::num::NonZeroU64;
 
 use super::*;
-use crate::coord::ack_tracker::tests::{host, targets};
+use crate::coord::write::ack_tracker::tests::{host, targets};
 
 /// A version vector that covers the first `counter` writes of one actor.
 fn seen(counter: u64) -> VersionVector {

@@ -3,8 +3,8 @@
 use ring::Unavailable;
 use types::Consistency;
 
+use super::ack_tracker::tests::{host, kept, send, targets};
 use super::*;
-use crate::coord::ack_tracker::tests::{host, kept, send, targets};
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
 use crate::store::identity::EpochError;

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use tokio::time::timeout;
 
 use super::*;
-use crate::coord::drive::deadlines::WRITES_MAX;
+use crate::coord::write::drive::deadlines::WRITES_MAX;
 
 const SHORT: Duration = Duration::from_millis(100);
 

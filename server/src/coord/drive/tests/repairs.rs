@@ -3,6 +3,7 @@
 use schema::{Order, RangeRead};
 
 use super::*;
+use crate::coord::DigestListener;
 
 /// How the row is read.
 #[derive(Debug, Clone, Copy)]

@@ -1,0 +1,275 @@
+//! Stamps the rows of a logged batch on the coordinator, before the batch is logged.
+//!
+//! Rows of last-write-wins tables need no stamp. Each other row is read, and the batch's
+//! changes are applied to it with dots from `coord/batch_dots`. As after any other stamp,
+//! the whole resulting row is logged and sent. Nothing is on disk yet, so a failure here has no
+//! effect.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream;
+use repair::logged::LoggedWrite;
+use repair::version::{
+    Dot, Minter, RewrittenBytes, Siblings, StampError, VersionVector, Write, stamp_after,
+};
+use ring::StoreId;
+use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
+use tokio::time::{Instant, timeout_at};
+use types::Consistency;
+
+use crate::coord::Coordinator;
+use crate::coord::batch::batch_dots::{Lane, NoEpochs, Reservations};
+use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
+use crate::coord::read::drive::ReadPurpose;
+use crate::coord::write::WrittenRow;
+use crate::faults::Fault;
+
+/// How many rows of one batch are read at once.
+const READS_AT_ONCE: usize = 32;
+
+/// How often a row is read from all replicas to find an actor that can be reused.
+const SEARCHES_MAX: usize = 3;
+
+/// A batch's changes to one row of a siblings or merge table, in statement order.
+struct BatchRowChanges {
+    table: Arc<Table>,
+    key: RowKey,
+    /// The changes, and whether each replaces what a read finds.
+    writes: Vec<(Write, bool)>,
+    level: Consistency,
+}
+
+/// The encoded row after the batch, and the result of each change. `row` is empty if the row has
+/// never been written.
+struct StampedBatchRow {
+    key: Bytes,
+    row: Bytes,
+    written: Vec<WrittenRow>,
+}
+
+impl Coordinator {
+    /// Returns the rows that the replicas must merge, grouped by CQL partition, and the result of
+    /// each stamped change.
+    pub(in crate::coord) async fn stamp_ahead(
+        &self,
+        writes: Vec<PartitionWrite>,
+        dots: &Reservations<'_>,
+        deadline: Instant,
+    ) -> Result<(Vec<LoggedWrite>, Vec<WrittenRow>), BatchError> {
+        let mut changed: BTreeMap<Bytes, BatchRowChanges> = BTreeMap::new();
+        let mut all = Vec::with_capacity(writes.len());
+        for PartitionWrite { changes, level, .. } in writes {
+            let mut rows = Vec::new();
+            for RowChange { table, reads_first, change } in changes {
+                match change {
+                    ReplicaMutation::Cells { key, operand } => rows.push((key, operand)),
+                    ReplicaMutation::Versioned { key, write } => {
+                        let plan = key.as_bytes().clone();
+                        let row = changed.entry(plan.clone()).or_insert_with(|| {
+                            rows.push((plan, Bytes::new()));
+                            BatchRowChanges { table, key, writes: Vec::new(), level }
+                        });
+                        row.writes.push((write, reads_first));
+                    }
+                }
+            }
+            all.push(LoggedWrite { level, rows });
+        }
+        let rewritten = RewrittenBytes::default();
+        let stamped =
+            changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, dots, deadline));
+        let stamped: Vec<_> = stamped.collect();
+        let mut stamped = stream::iter(stamped).buffer_unordered(READS_AT_ONCE);
+        let (mut rows, mut written) = (BTreeMap::new(), Vec::new());
+        while let Some(row) = stamped.next().await {
+            let row = row?;
+            rows.insert(row.key, row.row);
+            written.extend(row.written);
+        }
+        for write in &mut all {
+            for (key, row) in &mut write.rows {
+                if let Some(stamped) = rows.remove(key) {
+                    *row = stamped;
+                }
+            }
+            // A DELETE that found no row has nothing to write.
+            write.rows.retain(|(_, row)| !row.is_empty());
+        }
+        Ok((all, written))
+    }
+
+    async fn stamp_row_ahead(
+        &self,
+        changed: BatchRowChanges,
+        rewritten: &RewrittenBytes,
+        dots: &Reservations<'_>,
+        deadline: Instant,
+    ) -> Result<StampedBatchRow, BatchError> {
+        let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
+        let mut before = self.read_ahead(&changed, deadline).await.map_err(refused)?;
+        let lane = self.reserve_actor(&changed, &mut before, dots, deadline).await;
+        let (mut row, mut own, mut written) = (before.clone(), Vec::<Dot>::new(), Vec::new());
+        for (write, reads_first) in &changed.writes {
+            let mut write = write.clone();
+            if *reads_first {
+                write.context = before.vector().clone();
+            }
+            let mut minter = Minter { store: lane.store(), epochs: NoEpochs, rule: &lane };
+            let stamped = stamp_after(Some(&row), &write, &own, &mut minter)
+                .and_then(|stamped| rewritten.count(&write, &stamped).map(|()| stamped))
+                .map_err(|error| refused(of_stamp(&error, changed.level)))?;
+            own.extend(stamped.dot);
+            row = stamped.row.clone();
+            written.push(WrittenRow::from(stamped));
+        }
+        // A change to a merge table has a dot for each cell.
+        let last = own.last().and_then(|own| row.vector().dots().find(|it| it.actor == own.actor));
+        dots.minted(&lane, last);
+        let key = changed.key.as_bytes().clone();
+        let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };
+        Ok(StampedBatchRow { key, row, written })
+    }
+
+    /// Reserves the actor under which the batch writes a row. To avoid a new actor, it may read the
+    /// row from all replicas and merge the result into `row`.
+    async fn reserve_actor<'a>(
+        &self,
+        changed: &BatchRowChanges,
+        row: &mut Siblings,
+        dots: &Reservations<'a>,
+        deadline: Instant,
+    ) -> Lane<'a> {
+        self.open_batch_actors(deadline).await;
+        let start = || self.batches.dots.read_start();
+        // A slow replica must leave time for the other rows, and then costs only a new actor.
+        let now = self.clock.now();
+        let until = now + deadline.saturating_duration_since(now) / 2;
+        let mut of_all = self.faults.on(Fault::ReuseBatchActor).then(start);
+        for search in 0..=SEARCHES_MAX {
+            let snapshot = self.metadata();
+            self.batches.dots.note_metadata(snapshot.epoch(), !snapshot.value.is_settled());
+            if let Some(lane) = dots.reuse(row.vector(), of_all) {
+                return lane;
+            }
+            if search == SEARCHES_MAX || !self.batches.dots.may_find_actor(row.vector()) {
+                break;
+            }
+            of_all = Some(start());
+            let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
+            let read = RowRead { table, key, level: Consistency::All, at_least: None };
+            match self.read_row_by(&read, until).await {
+                Ok(found) if found.ack_count.stand_ins == 0 => {
+                    row.merge(&found.row.into_siblings().unwrap_or_default());
+                }
+                _ => break,
+            }
+        }
+        dots.fresh(|| self.new_batch_store())
+    }
+
+    fn new_batch_store(&self) -> StoreId {
+        self.replica.store_identity().store.of_batches(self.random.next_u64())
+    }
+
+    /// Takes over the actors that the last run has saved, unless that has happened already. If it
+    /// fails, the batch gets actors for a single use.
+    async fn open_batch_actors(&self, deadline: Instant) {
+        let open = self.batches.is_open.get_or_try_init(async || {
+            // Until a peer confirms the store, it may be an old copy with an outdated record.
+            let identity = Some(self.replica.store_identity()).filter(|it| it.is_confirmed);
+            let store = identity.ok_or(())?.store;
+            let saved = self.replica.swap_batch_actors(None).await.map_err(drop)?;
+            self.batches.dots.open(saved.as_deref(), store, self.new_batch_store());
+            Ok::<(), ()>(())
+        });
+        let _ = timeout_at(deadline, open).await;
+    }
+
+    /// Saves the actors of logged batches for the next run. Call this when the node stops.
+    pub async fn save_batch_actors(&self) {
+        let Some(saved) = self.batches.dots.close(self.replica.store_identity().store) else {
+            return;
+        };
+        if let Err(error) = self.replica.swap_batch_actors(Some(saved)).await {
+            tracing::debug!(%error, "could not save the actors of logged batches");
+        }
+    }
+
+    /// Reads the row to which the changes apply.
+    ///
+    /// The row must cover the contexts of the UPDATE statements. A DELETE without a context makes
+    /// the read use the batch's level. Other changes can do without the row if no replica is live.
+    /// That costs a new actor, so a timeout under load fails the batch instead.
+    async fn read_ahead(
+        &self,
+        changed: &BatchRowChanges,
+        deadline: Instant,
+    ) -> Result<Siblings, WriteError> {
+        if changed.table.conflict.is_merge() {
+            return self.read_cells_ahead(changed, deadline).await.map_err(|error| of_read(&error));
+        }
+        let reads_first = changed.writes.iter().any(|(_, reads_first)| *reads_first);
+        let updates = changed.writes.iter().filter(|(it, _)| it.change.changes_to_base().is_some());
+        let (mut seen, mut needs_row) = (VersionVector::default(), reads_first);
+        for (update, _) in updates {
+            seen.join(&update.context);
+            needs_row = true;
+        }
+        let read = RowRead {
+            table: Arc::clone(&changed.table),
+            key: changed.key.clone(),
+            level: if reads_first { changed.level } else { Consistency::One },
+            at_least: (!seen.is_empty()).then_some(seen),
+        };
+        match self.read_row_by(&read, deadline).await {
+            Ok(found) => Ok(found.row.into_siblings().unwrap_or_default()),
+            Err(ReadError::Outdated) => Err(WriteError::Outdated),
+            Err(ReadError::Unavailable { .. }) if !needs_row => Ok(Siblings::default()),
+            Err(error) => Err(of_read(&error)),
+        }
+    }
+
+    /// Like [`Self::read_ahead`], for a merge table. The row must cover all contexts.
+    async fn read_cells_ahead(
+        &self,
+        changed: &BatchRowChanges,
+        deadline: Instant,
+    ) -> Result<Siblings, ReadError> {
+        let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
+        let read = RowRead { table, key, level: changed.level, at_least: None };
+        let mut row = self.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
+        let seen: VersionVector =
+            changed.writes.iter().flat_map(|(write, _)| write.context.dots()).collect();
+        if !row.vector().includes(&seen) {
+            let read = RowRead { level: Consistency::One, at_least: Some(seen), ..read };
+            let found = self.read_row_by(&read, deadline).await?;
+            row.merge(&found.row.into_siblings().unwrap_or_default());
+        }
+        Ok(row)
+    }
+}
+
+/// Converts the error of a read into that of the write which depends on it.
+fn of_read(error: &ReadError) -> WriteError {
+    match *error {
+        ReadError::Unavailable { level, required, alive } => {
+            WriteError::Unavailable { level, required, alive }
+        }
+        ReadError::Timeout { level, received, required }
+        | ReadError::Behind { level, received, required } => {
+            WriteError::Timeout { level, received: received.min(required - 1), required }
+        }
+        ReadError::Outdated => WriteError::Outdated,
+        ReadError::TooLarge { bytes } => RowError::TooLong { bytes: bytes as usize }.into(),
+    }
+}
+
+fn of_stamp(error: &StampError, level: Consistency) -> WriteError {
+    match RowError::of(error) {
+        Some(refused) => WriteError::Invalid(refused),
+        None => WriteError::Timeout { level, received: 0, required: 1 },
+    }
+}

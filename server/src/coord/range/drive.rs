@@ -1,0 +1,347 @@
+//! The read driver for key ranges: one round within a CQL partition, or a scan of a token range.
+//!
+//! In each round, one replica sends a page and the others send digests of theirs. Pages that differ
+//! are merged (`page`), and stale replicas are repaired (`range_repair`).
+
+pub(in crate::coord) mod page_codec;
+mod range_repair;
+
+use std::iter;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use futures::StreamExt;
+use futures::future::{join, join_all};
+use futures::stream::FuturesUnordered;
+use ring::{HostId, Token, stand_ins};
+use schema::{Conflict, KeyRange, RangeRead, Snapshot, Table, TableEpoch};
+use tokio::time::{Instant, timeout_at};
+
+use self::page_codec::PageForm;
+use self::range_repair::{MissingRows, RangeRepair};
+use super::page::{
+    MergedPage, PageResponse, PageResponses, behind, merge_heads, merge_pages, missing_heads,
+};
+use super::scan::{Piece, ScanOp, ScanStep, cut};
+use crate::cluster::Feature;
+use crate::coord::Coordinator;
+use crate::coord::error::{PlacementError, ReadError};
+use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan, keyspace_of};
+use crate::coord::placement::latency::Kind;
+use crate::coord::read::drive::encoded;
+use crate::coord::read::drive::speculation::Speculation;
+use crate::coord::read::gather::{Hosts, ReplicaSelector};
+use crate::replica::ReplicaPage;
+
+/// A scan returns a partial page after half of the read timeout.
+const LATE_PART: u32 = 2;
+
+/// A read of one key range with one replica set.
+pub(in crate::coord) struct PieceRead<'a> {
+    pub(in crate::coord) read: &'a RangeRead,
+    pub(in crate::coord) piece: Piece,
+    pub(in crate::coord) rows_max: u32,
+    /// If set, only these parts of the piece are read.
+    pub(in crate::coord) selected: Option<Arc<[KeyRange]>>,
+}
+
+/// What a range request asks a node for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::coord) enum RangeRequestKind {
+    Page,
+    Digest,
+    /// The page of rows that the node holds as a stand-in.
+    HeldPage,
+}
+
+impl Coordinator {
+    /// Returns the deadline of a read that starts now.
+    pub fn read_deadline(&self) -> Instant {
+        self.clock.now() + self.timeouts.read
+    }
+
+    /// Whether a read with this deadline has used so much time that it should return a partial
+    /// page.
+    pub fn is_late(&self, deadline: Instant) -> bool {
+        self.clock.now() + self.timeouts.read / LATE_PART >= deadline
+    }
+
+    /// Reads a key range and merges the replicas' pages row by row.
+    ///
+    /// Within one CQL partition this is one round, which returns at least one row unless it reaches
+    /// the end of the range. A scan continues until it has the requested number of rows or is
+    /// [late](Self::is_late).
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn read_range(
+        &self,
+        read: &RangeRead,
+        deadline: Instant,
+    ) -> Result<MergedPage, ReadError> {
+        loop {
+            let mut newer = NewerEpoch::default();
+            let outcome = if read.tokens.start() == read.tokens.end() {
+                self.read_partition(read, deadline, &mut newer).await
+            } else {
+                self.scan(read, deadline, &mut newer).await
+            };
+            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
+                return outcome.map_err(|error| newer.explain(error));
+            }
+        }
+    }
+
+    async fn read_partition(
+        &self,
+        read: &RangeRead,
+        deadline: Instant,
+        newer: &mut NewerEpoch,
+    ) -> Result<MergedPage, ReadError> {
+        let snapshot = self.metadata();
+        let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
+        let piece_read = PieceRead { read, piece, rows_max: read.rows_max, selected: None };
+        let plan = self.place_piece(&snapshot, &piece_read)?;
+        self.read_replicas(&plan, &piece_read, deadline, newer).await
+    }
+
+    async fn scan(
+        &self,
+        read: &RangeRead,
+        deadline: Instant,
+        newer: &mut NewerEpoch,
+    ) -> Result<MergedPage, ReadError> {
+        let snapshot = self.metadata();
+        let placement = &keyspace_of(&snapshot, &read.table)?.placement;
+        let pieces = cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range);
+        let (mut op, mut steps) = ScanOp::begin(pieces, read.rows_max);
+        let mut until = (self.clock.now() + self.timeouts.read / LATE_PART).min(deadline);
+        let mut asked = FuturesUnordered::new();
+        loop {
+            for step in steps {
+                match step {
+                    ScanStep::Ask { piece: number, rows_max } => {
+                        let piece_read = PieceRead {
+                            read,
+                            piece: op.piece(number).clone(),
+                            rows_max,
+                            selected: None,
+                        };
+                        asked.push(self.read_piece(&snapshot, number, piece_read, deadline));
+                    }
+                    ScanStep::Answer(outcome) => return outcome,
+                }
+            }
+            // The set is not empty: an unanswered scan always has a piece in flight, and every
+            // piece ends by the deadline.
+            let read = timeout_at(until, asked.select_next_some()).await;
+            steps = if let Ok((number, page, told)) = read {
+                newer.note(told);
+                op.on_page(number, page)
+            } else {
+                until = deadline + self.timeouts.read;
+                op.on_late()
+            };
+        }
+    }
+
+    pub(in crate::coord) async fn read_piece(
+        &self,
+        snapshot: &Arc<Snapshot>,
+        number: usize,
+        piece_read: PieceRead<'_>,
+        deadline: Instant,
+    ) -> (usize, Result<MergedPage, ReadError>, NewerEpoch) {
+        let mut newer = NewerEpoch::default();
+        let page = match self.place_piece(snapshot, &piece_read) {
+            Ok(plan) => self.read_replicas(&plan, &piece_read, deadline, &mut newer).await,
+            Err(error) => Err(error.into()),
+        };
+        (number, page, newer)
+    }
+
+    fn place_piece(
+        &self,
+        snapshot: &Arc<Snapshot>,
+        piece_read: &PieceRead<'_>,
+    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
+        let keyspace = keyspace_of(snapshot, &piece_read.read.table)?;
+        let partition = snapshot.ring.partition_of(*piece_read.piece.tokens.start());
+        // Stand-ins never count for a range read, even on a table with a sloppy quorum.
+        self.replica_plan_in(snapshot, keyspace, partition, piece_read.read.level, false)
+    }
+
+    /// Runs one round on a range whose ring partitions have the same replicas.
+    async fn read_replicas(
+        &self,
+        plan: &ReplicaPlan,
+        piece_read: &PieceRead<'_>,
+        deadline: Instant,
+        newer: &mut NewerEpoch,
+    ) -> Result<MergedPage, ReadError> {
+        if self.clock.now() >= deadline {
+            // A local read from the caches never waits, so no timeout would notice the deadline.
+            return Err(ReadError::timeout(plan.tally()));
+        }
+        let begun_us = self.clock.wall_us();
+        let (retry, nearest) = (self.retry_of(plan, &piece_read.read.table), self.nearest(plan));
+        let mut speculation = self.speculation(retry, &nearest, Kind::Range, deadline);
+        let at_last = speculation.at_last();
+        let helpers = self.helpers(plan, &piece_read.read.table, &piece_read.piece.tokens);
+        let form = self.page_form(piece_read, &nearest, &helpers);
+        let ask = async |of| {
+            self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage, form).await
+        };
+        // A stand-in that does not respond needs a timeout of its own.
+        let held = helpers.into_iter().map(|of| timeout_at(at_last, ask(of)));
+        let asked =
+            self.ask_replicas(plan, nearest, (piece_read, form), &mut speculation, deadline, newer);
+        let (asked, held) = join(asked, join_all(held)).await;
+        let (answers, gather) = asked?;
+        let held = held.into_iter().filter_map(|found| match found {
+            Ok(Ok(PageResponse::Page(page, _))) => Some(page),
+            _ => None,
+        });
+        let (merged, lacking) = self.merge(piece_read, answers, held.collect());
+        let repair = RangeRepair { coordinator: self, plan, lacking, begun_us, deadline };
+        repair.run(piece_read.read, &gather, speculation, newer).await?;
+        Ok(merged)
+    }
+
+    /// Requests a page from one replica, and digests from as many others as the level needs. On a
+    /// digest mismatch, it fetches that replica's page too.
+    async fn ask_replicas(
+        &self,
+        plan: &ReplicaPlan,
+        nearest: Hosts,
+        (piece_read, form): (&PieceRead<'_>, PageForm),
+        speculation: &mut Speculation,
+        deadline: Instant,
+        newer: &mut NewerEpoch,
+    ) -> Result<(PageResponses, ReplicaSelector), ReadError> {
+        let (mut gather, first) = ReplicaSelector::begin(&nearest, plan.tally().clone());
+        let ask = |of, wanted, form| async move {
+            (of, self.client(plan, of, deadline).page(piece_read, wanted, form).await)
+        };
+        let fetch = |of| ask(of, RangeRequestKind::Page, form.unabridged());
+        let wanted =
+            iter::once(RangeRequestKind::Page).chain(iter::repeat(RangeRequestKind::Digest));
+        let mut asked: FuturesUnordered<_> =
+            first.into_iter().zip(wanted).map(|(of, wanted)| ask(of, wanted, form)).collect();
+        let mut answers = PageResponses::default();
+        loop {
+            if gather.is_met() {
+                let different = gather.on_different(answers.take_different());
+                if different.is_empty() {
+                    return Ok((answers, gather));
+                }
+                asked.extend(different.into_iter().map(fetch));
+            }
+            let others = match timeout_at(speculation.until(), asked.next()).await {
+                Ok(Some((from, Ok(found)))) => {
+                    speculation.note_answered(from);
+                    gather.on_answer(from);
+                    answers.add(from, found);
+                    Hosts::new()
+                }
+                Ok(Some((_, Err(told)))) if told.is_some() => {
+                    // The replica set may have changed, so the read starts over.
+                    newer.note(told);
+                    return Err(gather.timeout());
+                }
+                Ok(Some((from, Err(told)))) => {
+                    newer.note(told);
+                    gather.on_failed(from)
+                }
+                Err(_) => match speculation.on_slow() {
+                    Some(true) => {
+                        let more = gather.on_slow();
+                        speculation.note_asked(more.first().copied());
+                        more
+                    }
+                    Some(false) => Hosts::new(),
+                    None => return Err(gather.timeout()),
+                },
+                Ok(None) => return Err(gather.timeout()),
+            };
+            asked.extend(others.into_iter().map(fetch));
+        }
+    }
+
+    /// Merges the replicas' pages and those `held` by stand-ins. Also returns the rows and range
+    /// tombstones that each replica lacks; that list is empty if there was only one distinct page.
+    fn merge(
+        &self,
+        piece_read: &PieceRead<'_>,
+        answers: PageResponses,
+        held: Vec<ReplicaPage>,
+    ) -> (MergedPage, Vec<MissingRows>) {
+        let order = piece_read.read.order;
+        let pages = answers.into_pages();
+        if held.is_empty() && pages.len() == 1 {
+            self.note(|| "All answers are equal".to_owned());
+            let pages = pages.into_iter().map(|(_, page)| page).collect();
+            return (merge_pages(pages, order), Vec::new());
+        }
+        let all: Vec<_> = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
+        let heads = merge_heads(all.iter().flat_map(|page| page.heads.clone()));
+        let merged = merge_pages(all, order);
+        self.note(|| format!("Merged the answers: {} rows", merged.rows.len()));
+        let range = &piece_read.piece.range;
+        let last = merged.resume_after.as_ref();
+        let spanned = last.map_or_else(|| range.clone(), |last| range.through(last, order));
+        let lacking = |(hosts, page)| {
+            let mut rows = missing_heads(&page, &heads, &spanned);
+            rows.extend(encoded(&behind(&page, &merged)));
+            MissingRows { hosts, rows }
+        };
+        let lacking = pages.into_iter().map(lacking).collect();
+        (merged, lacking)
+    }
+
+    /// Chooses one form for all pages of a round, so that their digests are comparable.
+    fn page_form(&self, piece_read: &PieceRead<'_>, replicas: &Hosts, helpers: &Hosts) -> PageForm {
+        let table = &piece_read.read.table;
+        let can_seek =
+            |host: &HostId| self.cluster.supports(*host, Feature::SeekRange) == Some(true);
+        let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
+        if has_ranges
+            && piece_read.selected.is_none()
+            && replicas.iter().chain(helpers).all(can_seek)
+        {
+            // The rows of stand-ins are merged with the replicas' range tombstones.
+            PageForm::Unshadowed { may_abridge: helpers.is_empty() }
+        } else {
+            PageForm::Stored
+        }
+    }
+
+    /// Returns the current stand-ins for the down replicas of a range, if the table has a sloppy
+    /// quorum.
+    pub(in crate::coord) fn helpers(
+        &self,
+        plan: &ReplicaPlan,
+        table: &Table,
+        tokens: &RangeInclusive<Token>,
+    ) -> Hosts {
+        let mut helpers = Hosts::new();
+        if plan.targets.down.is_empty() || !table.sloppy_quorum {
+            return helpers;
+        }
+        let (ring, alive) = (&plan.snapshot.goal, self.cluster.alive());
+        let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
+        for partition in ring.partitions().iter().filter(|it| (first..=last).contains(it)) {
+            let replicas = &plan.targets.replicas;
+            for it in stand_ins(ring, partition, replicas, |host| alive.contains(&host)) {
+                if !helpers.contains(&it.host) {
+                    helpers.push(it.host);
+                }
+            }
+        }
+        helpers
+    }
+}
+
+pub(in crate::coord) fn table_epoch(read: &RangeRead) -> TableEpoch {
+    TableEpoch { table: read.table.id.0, epoch: read.table.epoch }
+}

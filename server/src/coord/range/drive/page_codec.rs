@@ -1,0 +1,130 @@
+//! The internode messages of range reads: the request for a page, and the page in the response.
+//!
+//! The encoding and the decoding are both here, so that they stay in step; `node` calls the encoder.
+
+use bytes::Bytes;
+use schema::{Conflict, KeyRange, Order, TableEpoch};
+
+use super::{PieceRead, RangeRequestKind, table_epoch};
+use crate::coord::drive::len;
+use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, RowList};
+use crate::replica::{EncodedPage, PageQuery};
+
+/// A page is abridged if its range tombstones take more memory than this. That is about 1 KiB on
+/// the wire.
+const HEADS_BYTES_MAX: usize = 8 << 10;
+
+/// What a page contains. Only pages of the same form have comparable digests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PageForm {
+    /// Every stored row, and whole range tombstones. See `Reader::scan_range`.
+    Stored,
+    /// No shadowed rows. See `Reader::seek_range`.
+    Unshadowed {
+        /// Whether the response may leave out the range tombstones if there are many.
+        may_abridge: bool,
+    },
+}
+
+impl PageForm {
+    /// Returns the query for a page of this form.
+    pub fn query(
+        self,
+        conflict: Conflict,
+        range: KeyRange,
+        order: Order,
+        rows_max: u32,
+    ) -> PageQuery {
+        PageQuery { conflict, range, order, rows_max, omits_shadowed: self != Self::Stored }
+    }
+
+    pub(in crate::coord) fn may_abridge(self) -> bool {
+        self == Self::Unshadowed { may_abridge: true }
+    }
+
+    /// Returns the same form, with all range tombstones of the page.
+    pub(super) fn unabridged(self) -> Self {
+        if self.may_abridge() { Self::Unshadowed { may_abridge: false } } else { self }
+    }
+}
+
+pub(in crate::coord) fn page_request(
+    piece_read: &PieceRead<'_>,
+    wanted: RangeRequestKind,
+    form: PageForm,
+) -> (PeerRequest, Body) {
+    let PieceRead { read, piece, rows_max, selected } = piece_read;
+    let tokens = &piece.tokens;
+    let TableEpoch { table, epoch } = table_epoch(read);
+    let start = piece.range.start().clone();
+    let range = RangeRequest {
+        table,
+        table_epoch: epoch,
+        first: tokens.start().value(),
+        last: tokens.end().value(),
+        start_len: len(&start),
+        rows_max: *rows_max,
+        is_reverse: read.order == Order::Reverse,
+        as_stand_in: wanted == RangeRequestKind::HeldPage,
+        digest: wanted == RangeRequestKind::Digest,
+    };
+    if let Some(selected) = selected {
+        let mut list = RowList::default();
+        for range in selected.iter() {
+            let end = range.end().filter(|_| !range.is_single_key());
+            list.push(range.start(), end.map_or(&[], |end| end));
+        }
+        let request = PeerRequest::ReadSelected(RangeRequest { start_len: 0, ..range });
+        return (request, Body::from_iter([list.into_body()]));
+    }
+    let request = match form {
+        PageForm::Stored => PeerRequest::ReadRange(range),
+        PageForm::Unshadowed { may_abridge } => PeerRequest::SeekRange { range, may_abridge },
+    };
+    let end = piece.range.end().cloned().unwrap_or_default();
+    (request, Body::from_iter([start, end]))
+}
+
+/// Decodes the body of [`PeerRequest::ReadSelected`]. Returns `None` if it is malformed.
+pub fn selected_ranges(body: Bytes) -> Option<Vec<KeyRange>> {
+    let range = |(start, end): (Bytes, Bytes)| {
+        if end.is_empty() { KeyRange::single(&start) } else { KeyRange::between(start, end) }
+    };
+    Some(RowList::read(body)?.into_iter().map(range).collect())
+}
+
+/// Encodes a page, or its digest, as a response.
+pub fn page_answer(page: &EncodedPage, digest: bool, form: PageForm) -> (PeerAnswer, Body) {
+    if digest {
+        return (PeerAnswer::Digest(page.digest().0), Body::new());
+    }
+    let more = page.has_more();
+    // An incomplete page without rows needs its last head, which tells where it ends.
+    let is_abridged = form.may_abridge()
+        && !(more && page.row_count() == 0)
+        && page.heads().iter().map(|(_, ranges)| ranges.bytes()).sum::<usize>() > HEADS_BYTES_MAX;
+    if is_abridged {
+        let answer = PeerAnswer::AbridgedRows { more, digest: page.digest().0 };
+        return (answer, Body::from_iter([page.rows().clone()]));
+    }
+    let mut list = RowList::default();
+    for (prefix, ranges) in page.heads() {
+        list.push(prefix, &ranges.encode());
+    }
+    let heads = u32::try_from(page.heads().len()).expect("a page is at most a few megabytes");
+    (PeerAnswer::Rows { heads, more }, Body::from_iter([list.into_body(), page.rows().clone()]))
+}
+
+pub(in crate::coord) fn parse_page(
+    order: Order,
+    body: &Bytes,
+    heads: u32,
+    has_more: bool,
+) -> Option<EncodedPage> {
+    let page = EncodedPage::from_body(body, heads as usize, has_more)?;
+    // A page that made no progress must be the last one, or the next round would repeat it. Range
+    // tombstones count as progress only in forward order, where they precede their CQL partition's
+    // rows.
+    let has_moved = page.row_count() > 0 || (order == Order::Forward && !page.heads().is_empty());
+    (has_moved || !has_more).then_some(page)
+}

@@ -1,0 +1,111 @@
+//! Read repair for range reads.
+//!
+//! It follows the rule for single rows: above level `ONE`, the answer waits until a write quorum
+//! has the merged rows. If a repair fails or is slow, the rows go to a replica that was not read.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use ring::HostId;
+use schema::RangeRead;
+use tokio::time::{Instant, timeout_at};
+
+use crate::coord::error::ReadError;
+use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan};
+use crate::coord::read::drive::speculation::Speculation;
+use crate::coord::read::gather::{Hosts, ReplicaSelector};
+use crate::coord::read::repairs_first;
+use crate::coord::{CoordCounters, Coordinator};
+use crate::faults::Fault;
+
+/// A group of replicas that have the same page, and what this page lacks.
+pub(super) struct MissingRows {
+    pub(super) hosts: Hosts,
+    /// Rows and range tombstones, in their stored encoding.
+    pub(super) rows: Vec<(Bytes, Bytes)>,
+}
+
+/// The read repairs after one round of a range read.
+pub(super) struct RangeRepair<'a> {
+    pub(super) coordinator: &'a Coordinator,
+    pub(super) plan: &'a ReplicaPlan,
+    pub(super) lacking: Vec<MissingRows>,
+    /// The wall time at which the round began.
+    pub(super) begun_us: i64,
+    pub(super) deadline: Instant,
+}
+
+impl RangeRepair<'_> {
+    /// Sends the missing rows, and waits for them if the level promises monotonic reads. `gather`
+    /// is the state of the round that read the rows.
+    pub(super) async fn run(
+        &self,
+        read: &RangeRead,
+        gather: &ReplicaSelector,
+        mut speculation: Speculation,
+        newer: &mut NewerEpoch,
+    ) -> Result<(), ReadError> {
+        let Self { coordinator, plan, lacking, begun_us, .. } = self;
+        let (whole, stale): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.rows.is_empty());
+        if stale.is_empty() {
+            return Ok(());
+        }
+        let mut tally = Coordinator::write_quorum_of(plan, read);
+        for host in whole.iter().flat_map(|it| &it.hosts) {
+            tally.acknowledge(*host);
+        }
+        let stale: Hosts = stale.iter().flat_map(|it| &it.hosts).copied().collect();
+        if tally.is_met() || !repairs_first(read.level) {
+            for host in stale {
+                coordinator.repair_later(plan, host, self.rows_for(host), *begun_us);
+            }
+            return Ok(());
+        }
+        speculation.on_repairs(coordinator.clock.now());
+        let mut sent: FuturesUnordered<_> = stale.iter().map(|to| self.send(*to)).collect();
+        let mut repairs = ReplicaSelector::of_repairs(stale, gather.unheard().collect(), tally);
+        while !repairs.is_met() {
+            let others = match timeout_at(speculation.until(), sent.next()).await {
+                Ok(Some((to, Ok(())))) => {
+                    repairs.on_answer(to);
+                    Hosts::new()
+                }
+                Ok(Some((_, Err(told)))) if told.is_some() => {
+                    // The replica set may have changed, so the read starts over.
+                    newer.note(told);
+                    return Err(repairs.timeout());
+                }
+                Ok(Some((to, Err(_)))) => repairs.on_failed(to),
+                Err(_) if speculation.on_slow().is_some() => repairs.on_slow(),
+                Ok(None) | Err(_) => return Err(repairs.timeout()),
+            };
+            if coordinator.faults.on(Fault::SkipSparePage) {
+                others.into_iter().for_each(|to| repairs.on_answer(to));
+            } else {
+                sent.extend(others.into_iter().map(|to| self.send(to)));
+            }
+        }
+        Ok(())
+    }
+
+    async fn send(&self, to: HostId) -> (HostId, Result<(), NewerEpoch>) {
+        CoordCounters::count(&self.coordinator.counters.repairs_awaited);
+        let client = self.coordinator.client(self.plan, to, self.deadline);
+        (to, client.apply(self.rows_for(to), self.begun_us).await)
+    }
+
+    /// Returns the rows that a replica lacks.
+    ///
+    /// A replica that was not read gets every row that any replica lacks. It needs no other rows,
+    /// because all replicas that were read have those, and they form a quorum.
+    fn rows_for(&self, host: HostId) -> Vec<(Bytes, Bytes)> {
+        if let Some(own) = self.lacking.iter().find(|it| it.hosts.contains(&host)) {
+            return own.rows.clone();
+        }
+        // Replicas can lack different range tombstones under the same key.
+        let all: BTreeSet<_> = self.lacking.iter().flat_map(|it| &it.rows).collect();
+        all.into_iter().cloned().collect()
+    }
+}

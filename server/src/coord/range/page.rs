@@ -1,0 +1,217 @@
+//! Merges the pages that several replicas return for a key range. It performs no I/O.
+//!
+//! One replica sends its page and the others send digests. [`PageResponses`] finds the replicas whose
+//! digests mismatch, so that their pages can be fetched too.
+//!
+//! A replica that returned a full page may have more rows, and nothing is known about them. Rows
+//! are therefore merged only up to the earliest last key of the full pages, and the next round
+//! starts after that key. Otherwise a deleted row could be returned because the page of the replica
+//! with its tombstone ended earlier (Cassandra calls this short read protection).
+//!
+//! Pages of last-write-wins tables carry the range tombstones of every CQL partition that they
+//! touch. These are merged across replicas and applied to the merged rows, so one replica's range
+//! tombstone deletes another replica's row. Read repair sends such rows with the deletion applied.
+//!
+//! A page may omit the rows that its own range tombstones shadow. Read repair therefore also sends
+//! the range tombstones that a replica lacks, or a later read could return an omitted row.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use repair::cells::Ranges;
+use ring::{HOSTS_INLINE, HostId};
+use schema::{Conflict, KeyRange, Order, ReadDigest, RowCopy};
+use smallvec::SmallVec;
+
+use crate::coord::read::gather::Hosts;
+use crate::replica::{EncodedPage, ReplicaPage};
+
+/// The result of merging the replicas' pages.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MergedPage {
+    /// Keys and merged rows, including tombstones.
+    pub rows: Vec<(Bytes, RowCopy)>,
+    /// The key after which the next round starts. `None` at the end of the range.
+    pub resume_after: Option<Bytes>,
+}
+
+/// One replica's response to a range request.
+#[derive(Debug)]
+pub(in crate::coord) enum PageResponse {
+    /// A page, and the same page as it was read.
+    Page(ReplicaPage, Arc<EncodedPage>),
+    /// A page without its range tombstones, and the digest of the page with them. It cannot be merged
+    /// with other pages.
+    Abridged(ReplicaPage, ReadDigest),
+    Digest(ReadDigest),
+}
+
+/// The replicas' responses in one round.
+#[derive(Debug, Default)]
+pub(super) struct PageResponses {
+    /// Each distinct page, with the replicas that have it.
+    pages: Vec<(Hosts, ReplicaPage)>,
+    /// The same pages as they were read, for their digests.
+    encoded: SmallVec<[Arc<EncodedPage>; 1]>,
+    digests: SmallVec<[(HostId, ReadDigest); HOSTS_INLINE]>,
+    /// The abridged page, if there is one. Its digest is in `digests`.
+    abridged: Option<ReplicaPage>,
+}
+
+impl PageResponses {
+    /// Records a replica's response.
+    pub(in crate::coord) fn add(&mut self, from: HostId, found: PageResponse) {
+        match found {
+            PageResponse::Digest(digest) => self.digests.push((from, digest)),
+            PageResponse::Abridged(page, digest) => {
+                self.digests.push((from, digest));
+                self.abridged = Some(page);
+            }
+            PageResponse::Page(page, encoded) => {
+                if let Some((hosts, _)) = self.pages.iter_mut().find(|(_, known)| *known == page) {
+                    hosts.push(from);
+                } else {
+                    self.pages.push((Hosts::from_iter([from]), page));
+                    self.encoded.push(encoded);
+                }
+            }
+        }
+    }
+
+    /// Matches the digests against the received pages. Discards those that match none, and returns
+    /// their senders. An abridged page is used if all responses agree, and otherwise counts as a
+    /// digest.
+    pub(super) fn take_different(&mut self) -> Hosts {
+        let mut different = Hosts::new();
+        if self.digests.is_empty() {
+            return different;
+        }
+        if let Some(page) = self.abridged.take()
+            && self.pages.is_empty()
+            && self.digests.iter().all(|(_, digest)| *digest == self.digests[0].1)
+        {
+            self.pages.push((self.digests.drain(..).map(|(host, _)| host).collect(), page));
+            return different;
+        }
+        for (host, digest) in self.digests.drain(..) {
+            match self.encoded.iter().position(|page| page.digest() == digest) {
+                Some(at) => self.pages[at].0.push(host),
+                None => different.push(host),
+            }
+        }
+        different
+    }
+
+    /// Returns each distinct page, with the replicas that have it.
+    pub(super) fn into_pages(self) -> Vec<(Hosts, ReplicaPage)> {
+        self.pages
+    }
+}
+
+/// Merges the pages of one round. All of them must be sorted in `order`.
+pub fn merge_pages(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
+    let compare = |one: &Bytes, other: &Bytes| match order {
+        Order::Forward => one.cmp(other),
+        Order::Reverse => other.cmp(one),
+    };
+    let ends = pages.iter().filter(|page| page.has_more).filter_map(last_key);
+    let known_to = ends.min_by(compare);
+    let heads = merge_heads(pages.iter_mut().flat_map(|page| std::mem::take(&mut page.heads)));
+    // Usually the replicas agree, and the rows of their one page stay where they are.
+    let mut pages = pages.into_iter().map(|page| page.rows);
+    let mut rows = pages.next().unwrap_or_default();
+    if pages.len() > 0 {
+        rows.extend(pages.flatten());
+        rows.sort_by(|(one, _), (other, _)| compare(one, other));
+    }
+    if let Some(end) = &known_to {
+        rows.truncate(rows.partition_point(|(key, _)| compare(key, end) != Ordering::Greater));
+    }
+    rows.dedup_by(|(key, row), (kept_key, kept)| {
+        let is_same = key == kept_key;
+        if is_same {
+            kept.merge(row);
+        }
+        is_same
+    });
+    for (key, row) in &mut rows {
+        cover(key, row, &heads);
+    }
+    MergedPage { rows, resume_after: known_to }
+}
+
+/// Merges range tombstones by CQL partition.
+pub(super) fn merge_heads(heads: impl Iterator<Item = (Bytes, Ranges)>) -> BTreeMap<Bytes, Ranges> {
+    let mut merged: BTreeMap<Bytes, Ranges> = BTreeMap::new();
+    for (prefix, ranges) in heads {
+        match merged.entry(prefix) {
+            Entry::Vacant(place) => drop(place.insert(ranges)),
+            Entry::Occupied(mut known) => known.get_mut().merge(&ranges),
+        }
+    }
+    merged
+}
+
+/// Returns the `merged` range tombstones within `spanned` that `page` lacks, in their stored
+/// encoding.
+pub(super) fn missing_heads(
+    page: &ReplicaPage,
+    merged: &BTreeMap<Bytes, Ranges>,
+    spanned: &KeyRange,
+) -> Vec<(Bytes, Bytes)> {
+    let own: BTreeMap<&Bytes, &Ranges> = page.heads.iter().map(|(key, it)| (key, it)).collect();
+    let missing = |(prefix, ranges): (&Bytes, &Ranges)| {
+        let keys = spanned.strip_prefix(prefix);
+        let mut missing = ranges.within(keys.start(), keys.end());
+        if let Some(own) = own.get(prefix) {
+            missing = missing.newer_than(own);
+        }
+        (!missing.is_empty()).then(|| (prefix.clone(), missing.encode().into()))
+    };
+    merged.iter().filter_map(missing).collect()
+}
+
+/// Returns the merged rows that `page` lacks or has in a different state.
+pub(in crate::coord) fn behind(page: &ReplicaPage, merged: &MergedPage) -> Vec<(Bytes, RowCopy)> {
+    let heads: BTreeMap<Bytes, Ranges> = page.heads.iter().cloned().collect();
+    let rows: BTreeMap<&Bytes, &RowCopy> = page.rows.iter().map(|(key, row)| (key, row)).collect();
+    let is_behind = |(key, row): &&(Bytes, RowCopy)| match rows.get(key) {
+        None if row.as_cells().is_some() => {
+            let mut own = RowCopy::new(Conflict::Lww);
+            cover(key, &mut own, &heads);
+            own != *row
+        }
+        None => !row.is_unwritten(),
+        Some(RowCopy::Siblings(own)) => row.as_siblings() != Some(own),
+        Some(own) => {
+            let mut own = RowCopy::clone(own);
+            cover(key, &mut own, &heads);
+            own != *row
+        }
+    };
+    merged.rows.iter().filter(is_behind).cloned().collect()
+}
+
+/// Returns the last key that an incomplete page covers, normally that of its last row. A page
+/// without rows is a forward page over CQL partitions that hold only range tombstones.
+fn last_key(page: &ReplicaPage) -> Option<Bytes> {
+    let row = page.rows.last().map(|(key, _)| key);
+    row.or(page.heads.last().map(|(prefix, _)| prefix)).cloned()
+}
+
+/// Applies the range tombstone that covers the row, if there is one.
+fn cover(key: &Bytes, row: &mut RowCopy, heads: &BTreeMap<Bytes, Ranges>) {
+    let RowCopy::Cells(row) = row else { return };
+    // Partition prefixes are prefix-free, so only the last head before the row can be the row's.
+    let head = heads.range::<Bytes, _>(..=key).next_back();
+    let Some((prefix, ranges)) = head.filter(|(prefix, _)| key.starts_with(prefix)) else { return };
+    if let Some(timestamp) = ranges.at(&key[prefix.len()..]) {
+        row.delete(timestamp);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,225 @@
+//! The state machine of a scan: a range read over several ring partitions. It performs no I/O.
+//!
+//! ```text
+//! cut      the range into pieces with one replica set each, in token order
+//! request  the first piece; raise the concurrency while pieces hold few rows
+//! join     the pieces in order; if a piece has more rows, request the rest
+//! answer   when the page is full or the range ends; if time runs short, with a partial page
+//! ```
+//!
+//! A piece that cannot be read fails the scan only when the scan reaches it, because the page may
+//! fill up earlier.
+//!
+//! Invariants: the result consists of whole pieces and a prefix of one more, so no row is skipped.
+//! At most [`WIDTH_MAX`] pieces are in flight or buffered at once.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use ring::{HostId, Placement, Ring, Token};
+use schema::{KeyRange, RowCopy, TableEpoch};
+use smallvec::{SmallVec, smallvec};
+
+use super::page::MergedPage;
+use crate::coord::error::ReadError;
+use crate::coord::read::gather::Hosts;
+
+/// The maximum number of pieces that are in flight or buffered.
+const WIDTH_MAX: usize = 16;
+
+/// A part of a scan whose ring partitions all have the same replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Piece {
+    /// The token range.
+    pub tokens: RangeInclusive<Token>,
+    /// The keys that have not been read yet.
+    pub range: KeyRange,
+}
+
+/// What the driver must do next for one scan.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ScanStep {
+    /// Read rows of a piece.
+    Ask {
+        /// The index of the piece.
+        piece: usize,
+        /// The maximum number of rows to request from each replica.
+        rows_max: u32,
+    },
+    /// Answer the caller.
+    Answer(Result<MergedPage, ReadError>),
+}
+
+/// The steps after one event.
+pub type ScanSteps = SmallVec<[ScanStep; 4]>;
+
+/// One scan. It turns events into steps, and neither sends nor waits.
+#[derive(Debug)]
+pub struct ScanOp {
+    pieces: Vec<Piece>,
+    /// The index of the piece whose rows come next.
+    front: usize,
+    /// The index of the first piece that has not been requested.
+    begun: usize,
+    /// Buffered results that have not been joined yet, by piece index.
+    answers: BTreeMap<usize, Result<MergedPage, ReadError>>,
+    /// How many pieces are requested concurrently.
+    width: usize,
+    rows_max: u32,
+    rows: Vec<(Bytes, RowCopy)>,
+    /// The last key that the scan has covered. It is a row's key if there was a row.
+    last: Option<Bytes>,
+    is_late: bool,
+    is_answered: bool,
+}
+
+/// Cuts the part of `range` that lies within `tokens` into pieces.
+///
+/// The pieces are non-empty and in token order. There is at most one per ring partition.
+pub fn cut(
+    table_epoch: TableEpoch,
+    ring: &Ring,
+    placement: &Placement,
+    tokens: &RangeInclusive<Token>,
+    range: &KeyRange,
+) -> Vec<Piece> {
+    let mut pieces: Vec<([Hosts; 2], RangeInclusive<Token>)> = Vec::new();
+    if tokens.is_empty() {
+        return Vec::new();
+    }
+    let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
+    for partition in ring.partitions().iter().filter(|it| (first..=last).contains(it)) {
+        let whole = ring.partitions().tokens_of(partition);
+        let start = *whole.start().max(tokens.start());
+        let end = *whole.end().min(tokens.end());
+        // A moving ring partition has two replica sets. It joins its neighbour only if both match.
+        let mut lists = placement.counted(partition).map(|it| sorted(it.replicas(partition)));
+        let hosts = [0, 1].map(|_| lists.next().unwrap_or_default());
+        match pieces.last_mut() {
+            Some((before, joined)) if *before == hosts => *joined = *joined.start()..=end,
+            _ => pieces.push((hosts, start..=end)),
+        }
+    }
+    let piece = |(_, tokens): ([Hosts; 2], RangeInclusive<Token>)| {
+        let range = range.within(&table_epoch.range_of_tokens(&tokens));
+        Piece { tokens, range }
+    };
+    pieces.into_iter().map(piece).filter(|piece| !piece.range.is_empty()).collect()
+}
+
+fn sorted(hosts: &[HostId]) -> Hosts {
+    let mut hosts = Hosts::from_slice(hosts);
+    hosts.sort_unstable();
+    hosts
+}
+
+impl ScanOp {
+    /// Starts a scan of `pieces` for `rows_max` rows.
+    pub fn begin(pieces: Vec<Piece>, rows_max: u32) -> (Self, ScanSteps) {
+        let mut op = Self {
+            pieces,
+            front: 0,
+            begun: 0,
+            answers: BTreeMap::new(),
+            width: 1,
+            rows_max: rows_max.max(1),
+            rows: Vec::new(),
+            last: None,
+            is_late: false,
+            is_answered: false,
+        };
+        let steps = op.settle();
+        (op, steps)
+    }
+
+    /// Returns a piece, with its unread key range.
+    pub fn piece(&self, number: usize) -> &Piece {
+        &self.pieces[number]
+    }
+
+    /// A read of a piece has returned a page or has failed.
+    pub fn on_page(&mut self, piece: usize, page: Result<MergedPage, ReadError>) -> ScanSteps {
+        self.answers.insert(piece, page);
+        self.settle()
+    }
+
+    /// Time is running short. The scan answers with a partial page as soon as it has made progress.
+    pub fn on_late(&mut self) -> ScanSteps {
+        self.is_late = true;
+        self.settle()
+    }
+
+    fn settle(&mut self) -> ScanSteps {
+        while !self.is_answered {
+            if self.front == self.pieces.len() {
+                return self.answer(None);
+            }
+            if self.is_enough() {
+                let last = self.last.take();
+                return self.answer(last);
+            }
+            match self.answers.remove(&self.front) {
+                Some(Ok(page)) => {
+                    if let Some(again) = self.join(page) {
+                        return smallvec![again];
+                    }
+                }
+                Some(Err(error)) => {
+                    self.is_answered = true;
+                    return smallvec![ScanStep::Answer(Err(error))];
+                }
+                None => return self.ask_more(),
+            }
+        }
+        ScanSteps::new()
+    }
+
+    /// Appends a page of the front piece. Returns a request for the rest of the piece, if needed.
+    fn join(&mut self, page: MergedPage) -> Option<ScanStep> {
+        if let Some((key, _)) = page.rows.last() {
+            self.last = Some(key.clone());
+        }
+        self.rows.extend(page.rows);
+        let Some(last) = page.resume_after else {
+            self.front += 1;
+            // The piece is exhausted, so rows are sparse. Double the concurrency.
+            self.width = (self.width * 2).min(WIDTH_MAX);
+            return None;
+        };
+        let piece = &mut self.pieces[self.front];
+        piece.range = piece.range.after(&last);
+        self.last = Some(last);
+        if piece.range.is_empty() {
+            self.front += 1;
+            return None;
+        }
+        (!self.is_enough()).then(|| ScanStep::Ask { piece: self.front, rows_max: self.wanted() })
+    }
+
+    fn ask_more(&mut self) -> ScanSteps {
+        let until = self.pieces.len().min(self.front + self.width);
+        let rows_max = self.wanted();
+        let asks = self.begun..until;
+        self.begun = self.begun.max(until);
+        asks.map(|piece| ScanStep::Ask { piece, rows_max }).collect()
+    }
+
+    fn wanted(&self) -> u32 {
+        let have = u32::try_from(self.rows.len()).unwrap_or(u32::MAX);
+        self.rows_max.saturating_sub(have).max(1)
+    }
+
+    fn is_enough(&self) -> bool {
+        self.rows.len() >= self.rows_max as usize || (self.is_late && self.last.is_some())
+    }
+
+    fn answer(&mut self, resume_after: Option<Bytes>) -> ScanSteps {
+        self.is_answered = true;
+        let rows = std::mem::take(&mut self.rows);
+        smallvec![ScanStep::Answer(Ok(MergedPage { rows, resume_after }))]
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,338 @@
+//! The read driver for one row: executes the requests and read repairs of a [`ReadOp`].
+//!
+//! Invariant: a read has one deadline, even if it began in `local_read` or restarts under newer
+//! metadata.
+
+pub(in crate::coord) mod local_read;
+pub(in crate::coord) mod speculation;
+
+use std::future::ready;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::future::Either;
+use ring::{HostId, Tally};
+use schema::{RangeRead, ReadDigest, RowCopy, RowRead, Table};
+use tokio::time::{Instant, timeout_at};
+use types::Consistency;
+
+use self::local_read::DigestRequest;
+use self::speculation::Speculation;
+use super::gather::Hosts;
+use crate::coord::drive::faults::as_if_repaired;
+use crate::coord::drive::future_set::SmallFutureSet;
+use crate::coord::error::{PlacementError, ReadError};
+use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan};
+use crate::coord::placement::latency::Kind;
+use crate::coord::read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
+use crate::coord::{CoordCounters, Coordinator};
+use crate::faults::Fault;
+
+/// The local row and the digest request with which `local_read` began a read.
+type FirstRound = (RowCopy, Arc<DigestRequest>);
+
+/// Why a row is read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::coord) enum ReadPurpose {
+    /// To be shown, or to get its causal context.
+    Client,
+    /// Before this node stamps a write to a merge table. The stamp reads the local row itself.
+    Stamp,
+    /// Before a logged batch is stamped ahead.
+    StampAhead,
+}
+
+/// The result of one request or read repair.
+enum ReplicaResponse {
+    Row(Option<RowCopy>),
+    Digest(ReadDigest),
+    /// The request failed. Unless it reports a newer metadata epoch, the read tries another node.
+    Failed(NewerEpoch),
+    Repaired(Result<(), NewerEpoch>),
+}
+
+impl Coordinator {
+    /// Reads one row from as many replicas as the level requires, and merges their copies.
+    ///
+    /// A key that was never written yields an empty row.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn read_row(&self, read: RowRead) -> Result<FoundRow, ReadError> {
+        let deadline = self.clock.now() + self.timeouts.read;
+        self.read_row_by(&read, deadline).await
+    }
+
+    /// Continues a read whose local `row` was not confirmed in time by `request`. The row and the
+    /// digest are reused, so a mismatch costs only the fetch of the other replica's row.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn continue_read(
+        &self,
+        read: RowRead,
+        row: RowCopy,
+        request: Arc<DigestRequest>,
+    ) -> Result<FoundRow, ReadError> {
+        let (plan, deadline) = (Arc::clone(&request.plan), request.timing.deadline);
+        self.read_with_retries(plan, (&read, ReadPurpose::Client), deadline, Some((row, request)))
+            .await
+    }
+
+    pub(in crate::coord) async fn read_row_by(
+        &self,
+        read: &RowRead,
+        deadline: Instant,
+    ) -> Result<FoundRow, ReadError> {
+        self.read_with_retries(self.plan_read(read)?, (read, ReadPurpose::Client), deadline, None)
+            .await
+    }
+
+    pub(in crate::coord) fn plan_read(
+        &self,
+        read: &RowRead,
+    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
+        self.replica_plan([read.table.as_ref()], read.key.token(), read.level)
+    }
+
+    /// Reads, and starts over whenever a replica reports newer metadata.
+    pub(in crate::coord) async fn read_with_retries(
+        &self,
+        mut plan: Arc<ReplicaPlan>,
+        (read, purpose): (&RowRead, ReadPurpose),
+        deadline: Instant,
+        mut first_round: Option<FirstRound>,
+    ) -> Result<FoundRow, ReadError> {
+        loop {
+            let mut newer = NewerEpoch::default();
+            let attempt =
+                self.read_row_at(&plan, (read, purpose), deadline, first_round.take(), &mut newer);
+            let outcome = attempt.await;
+            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
+                return outcome.map_err(|error| newer.explain(error));
+            }
+            plan = self.plan_read(read)?;
+        }
+    }
+
+    /// Returns the live replicas in request order, the read's speculative retry, and the wall time
+    /// at which the read began.
+    fn begin_read(
+        &self,
+        plan: &ReplicaPlan,
+        read: &RowRead,
+        deadline: Instant,
+        sent: Option<&DigestRequest>,
+    ) -> (Hosts, Speculation, i64) {
+        let (retry, mut replicas) = (self.retry_of(plan, &read.table), self.nearest(plan));
+        let Some(DigestRequest { timing, retry_delay, .. }) = sent else {
+            let speculation = self.speculation(retry, &replicas, Kind::Row, deadline);
+            return (replicas, speculation, self.clock.wall_us());
+        };
+        replicas.sort_by_key(|host| (*host != self.cluster.me(), *host != timing.host));
+        let speculation = self.speculation_since(timing.begun, retry, *retry_delay, deadline);
+        let elapsed = self.clock.now().saturating_duration_since(timing.begun);
+        let elapsed_us = i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX);
+        (replicas, speculation, self.clock.wall_us().saturating_sub(elapsed_us))
+    }
+
+    async fn read_row_at(
+        &self,
+        plan: &ReplicaPlan,
+        (read, purpose): (&RowRead, ReadPurpose),
+        deadline: Instant,
+        first_round: Option<FirstRound>,
+        newer: &mut NewerEpoch,
+    ) -> Result<FoundRow, ReadError> {
+        let (mut local_row, mut sent) = first_round.unzip();
+        let (nearest, mut speculation, begun_us) =
+            self.begin_read(plan, read, deadline, sent.as_deref());
+        let start =
+            if purpose == ReadPurpose::Client { ReadOp::ask } else { ReadOp::ask_before_write };
+        let (mut op, mut steps) = start(self.asking(plan, read, nearest));
+        if purpose == ReadPurpose::Stamp {
+            local_row = Some(RowCopy::new(read.table.conflict));
+        }
+        let (mut asked, mut is_repairing) = (SmallFutureSet::new(), false);
+        loop {
+            if is_repairing && self.faults.on(Fault::SkipSpareRow) {
+                steps = as_if_repaired(&mut op, steps);
+            }
+            if !is_repairing && op.is_repairing() {
+                is_repairing = true;
+                speculation.on_repairs(self.clock.now());
+            }
+            let mut outcome = None;
+            for step in steps {
+                if matches!(step, ReadStep::Repair { .. }) {
+                    CoordCounters::count(&self.counters.repairs_awaited);
+                }
+                match step {
+                    ReadStep::Answer(answer) => outcome = Some(answer),
+                    ReadStep::RepairLater { to, row } => {
+                        let rows = encoded(&[(read.key.as_bytes().clone(), row)]);
+                        self.repair_later(plan, to, rows, begun_us);
+                    }
+                    ReadStep::AskRow { of, .. }
+                        if of == self.cluster.me() && local_row.is_some() =>
+                    {
+                        let response = (of, ReplicaResponse::Row(local_row.take()));
+                        asked.push(Either::Left(ready(response)));
+                    }
+                    step => {
+                        let is_asked = |it: &mut Arc<DigestRequest>| {
+                            step == ReadStep::AskDigest { of: it.timing.host }
+                        };
+                        let sent = sent.take_if(is_asked);
+                        let step = self.execute(plan, read, step, sent, begun_us, deadline);
+                        asked.push(Either::Right(step));
+                    }
+                }
+            }
+            if let Some(mut outcome) = outcome {
+                if let Ok(found) = &mut outcome {
+                    found.stand_ins = plan.stand_in_names(found.ack_count);
+                    self.note_merged(&found.row);
+                }
+                if outcome.as_ref().is_ok_and(|found| found.ack_count.stand_ins > 0) {
+                    CoordCounters::count(&self.counters.sloppy_reads);
+                }
+                return outcome;
+            }
+            steps = match timeout_at(speculation.until(), asked.next()).await {
+                Ok(Some((from, ReplicaResponse::Row(row)))) => {
+                    speculation.note_answered(from);
+                    op.on_row(from, row)
+                }
+                Ok(Some((from, ReplicaResponse::Digest(digest)))) => {
+                    speculation.note_answered(from);
+                    op.on_digest(from, digest)
+                }
+                Ok(Some((
+                    _,
+                    ReplicaResponse::Failed(reported) | ReplicaResponse::Repaired(Err(reported)),
+                ))) if reported.is_some() => {
+                    // The replica set may have changed, so the read starts over.
+                    newer.note(reported);
+                    return Err(ReadError::timeout(plan.tally()));
+                }
+                Ok(Some((from, ReplicaResponse::Failed(reported)))) => {
+                    newer.note(reported);
+                    op.on_failed(from)
+                }
+                Ok(Some((to, ReplicaResponse::Repaired(outcome)))) => {
+                    op.on_repaired(to, outcome.is_ok())
+                }
+                Err(_) => match speculation.on_slow() {
+                    Some(true) => {
+                        self.note(|| "Replicas are slow: asking one more".to_owned());
+                        let more = op.on_slow();
+                        speculation.note_asked(asked_of(&more));
+                        more
+                    }
+                    Some(false) => ReadSteps::new(),
+                    None => op.on_deadline(),
+                },
+                Ok(None) => op.on_deadline(),
+            };
+        }
+    }
+
+    fn asking(&self, plan: &ReplicaPlan, read: &RowRead, replicas: Hosts) -> ReadTargets {
+        let others = read.at_least.as_ref().map(|_| self.former_stand_ins(plan));
+        ReadTargets {
+            replicas,
+            stand_ins: plan.stand_ins(),
+            others: others.unwrap_or_default(),
+            tally: self.tally_unless(Fault::AskOldList, plan),
+            write_quorum: (read.level == Consistency::All)
+                .then(|| Self::quorum_of(plan, &read.table))
+                .or_else(|| self.repaired_by_bug(plan)),
+            conflict: read.table.conflict,
+            at_least: read.at_least.clone(),
+        }
+    }
+
+    /// Returns an empty tally of the replicas that must have the rows before a range read returns
+    /// them. It is that of the read's level, except that a quorum suffices at `ALL`.
+    pub(in crate::coord) fn write_quorum_of(plan: &ReplicaPlan, read: &RangeRead) -> Tally {
+        match read.level {
+            Consistency::All => Self::quorum_of(plan, &read.table),
+            _ => plan.tally().clone(),
+        }
+    }
+
+    fn quorum_of(plan: &ReplicaPlan, table: &Table) -> Tally {
+        let snapshot = &plan.snapshot;
+        let keyspace = snapshot.keyspaces.get(&table.keyspace);
+        let placement = &keyspace.expect("the plan was computed from this keyspace").placement;
+        placement.tally(plan.partition, Consistency::Quorum, "", &[])
+    }
+
+    /// Executes one request or read repair. `sent` is the request, if the first round has sent it.
+    async fn execute(
+        &self,
+        plan: &ReplicaPlan,
+        read: &RowRead,
+        step: ReadStep,
+        sent: Option<Arc<DigestRequest>>,
+        made_us: i64,
+        deadline: Instant,
+    ) -> (HostId, ReplicaResponse) {
+        let (conflict, key) = (read.table.conflict, &read.key);
+        match step {
+            ReadStep::AskRow { of, as_stand_in } => {
+                let row = self.client(plan, of, deadline).row(conflict, key, as_stand_in).await;
+                (of, row.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Row))
+            }
+            ReadStep::AskDigest { of } => {
+                let client = self.client(plan, of, deadline);
+                let digest = match sent {
+                    Some(sent) if self.faults.on(Fault::IgnoreDigestMismatch) => {
+                        Ok(sent.local_digest)
+                    }
+                    Some(sent) => client.digest_of(sent.response().await).await,
+                    None => client.digest(conflict, key).await,
+                };
+                (of, digest.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Digest))
+            }
+            ReadStep::Repair { to, .. } if self.faults.on(Fault::SkipReadRepair) => {
+                (to, ReplicaResponse::Repaired(Ok(())))
+            }
+            ReadStep::Repair { to, row } => {
+                let rows = encoded(&[(key.as_bytes().clone(), row)]);
+                let client = self.client(plan, to, deadline);
+                (to, ReplicaResponse::Repaired(Box::pin(client.apply(rows, made_us)).await))
+            }
+            ReadStep::RepairLater { .. } | ReadStep::Answer(_) => {
+                unreachable!("the caller handles these steps")
+            }
+        }
+    }
+
+    /// Starts a background read repair of a stale replica.
+    pub(in crate::coord) fn repair_later(
+        &self,
+        plan: &ReplicaPlan,
+        to: HostId,
+        rows: Vec<(Bytes, Bytes)>,
+        made_us: i64,
+    ) {
+        CoordCounters::count(&self.counters.repairs_behind);
+        let deadline = self.clock.now() + self.timeouts.write;
+        self.client(plan, to, deadline).apply_later(rows, made_us);
+    }
+}
+
+/// Converts keys and rows to their stored encoding.
+pub(in crate::coord) fn encoded(rows: &[(Bytes, RowCopy)]) -> Vec<(Bytes, Bytes)> {
+    rows.iter().map(|(key, row)| (key.clone(), Bytes::from(row.encode()))).collect()
+}
+
+/// Returns the target of the first read request among `steps`.
+fn asked_of(steps: &ReadSteps) -> Option<HostId> {
+    steps.iter().find_map(|step| match step {
+        ReadStep::AskRow { of, .. } | ReadStep::AskDigest { of } => Some(*of),
+        _ => None,
+    })
+}

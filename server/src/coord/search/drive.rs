@@ -1,0 +1,330 @@
+//! The driver of index searches: sends one request to each node, and then reads the rows found.
+//!
+//! `coord/search` has the rules.
+
+pub(in crate::coord) mod search_codec;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, FuturesUnordered};
+use futures::{StreamExt, future};
+use ring::HostId;
+use schema::{ColumnKind, IndexSearch, RangeRead, Snapshot, SpeculativeRetry};
+use tokio::time::{Instant, timeout_at};
+use types::Consistency;
+
+use self::search_codec::SearchRequest;
+use crate::coord::Coordinator;
+use crate::coord::error::ReadError;
+use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan, keyspace_of};
+use crate::coord::range::drive::{PieceRead, table_epoch};
+use crate::coord::range::page::MergedPage;
+use crate::coord::range::scan::{Piece, cut};
+use crate::coord::read::drive::speculation::SLOW_PART;
+use crate::coord::search::{Requests, SearchOp, Selection, merge, with_static_row};
+use crate::faults::Fault;
+use crate::replica::{Candidates, LocalSearch, SearchQuery};
+
+/// The maximum number of candidates that one round reads.
+const ROUND_KEYS_MAX: u32 = 1_000;
+
+/// No further piece is read once the rows of a round have this size.
+const ROUND_BYTES_MAX: usize = 4 << 20;
+
+/// The number of pieces whose rows are read concurrently.
+const PIECES_IN_FLIGHT: usize = 16;
+
+/// The number of keys up to which the local indexes are searched to choose among predicates.
+const SAMPLE_KEYS: u32 = 32;
+
+/// The pieces of a search that enough live replicas can serve.
+struct PlacedSearch<'a> {
+    read: &'a RangeRead,
+    query: &'a Arc<SearchQuery>,
+    keys_max: u32,
+    pieces: Vec<(Piece, Arc<ReplicaPlan>)>,
+}
+
+impl Coordinator {
+    /// Like [`Self::read_range`], but may leave out the rows that have no term of `search`. A page
+    /// may be empty and still have a next one. Returns `None` if the rows must be scanned instead.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn read_matching(
+        &self,
+        read: &RangeRead,
+        search: &IndexSearch,
+        deadline: Instant,
+    ) -> Result<Option<MergedPage>, ReadError> {
+        let (query, keys_max) =
+            (SearchQuery::Terms(search.clone()), read.rows_max.min(ROUND_KEYS_MAX));
+        let Some(found) = self.search(read, query, keys_max, deadline).await? else {
+            return Ok(None);
+        };
+        self.read_candidates(read, &found, deadline).await.map(Some)
+    }
+
+    /// Returns the search that finds the fewest rows on this node.
+    pub async fn most_selective<'a>(
+        &self,
+        read: &RangeRead,
+        searches: &'a [IndexSearch],
+    ) -> Option<&'a IndexSearch> {
+        if searches.len() < 2 {
+            return searches.first();
+        }
+        let slow_at = self.clock.now() + self.timeouts.read / SLOW_PART;
+        let sample = async |search: &'a IndexSearch| {
+            let query = Arc::new(SearchQuery::Terms(search.clone()));
+            let (table_epoch, ranges) = (table_epoch(read), vec![read.range.clone()]);
+            let sample = LocalSearch { table_epoch, ranges, query, keys_max: SAMPLE_KEYS };
+            // The farther a search gets, the rarer are its matches.
+            let rank = |found: Candidates| {
+                (found.frontier.is_some(), std::cmp::Reverse(found.frontier), found.keys.len())
+            };
+            let found = timeout_at(slow_at, self.replica.search(sample)).await;
+            let found = found.ok().and_then(Result::ok).flatten();
+            ((found.is_none(), found.map(rank)), search)
+        };
+        let samples = future::join_all(searches.iter().map(sample)).await;
+        samples.into_iter().min_by(|one, other| one.0.cmp(&other.0)).map(|(_, search)| search)
+    }
+
+    /// Searches an index on as many replicas as the level of `read` needs. Returns about `keys_max`
+    /// keys, or `None` if the rows must be scanned instead.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn search(
+        &self,
+        read: &RangeRead,
+        query: SearchQuery,
+        keys_max: u32,
+        deadline: Instant,
+    ) -> Result<Option<Candidates>, ReadError> {
+        let query = Arc::new(query);
+        loop {
+            let mut newer = NewerEpoch::default();
+            let outcome = self.search_once(read, &query, keys_max, deadline, &mut newer).await;
+            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
+                return outcome;
+            }
+        }
+    }
+
+    /// Reads the first of the rows that a search has found within the range of `read`.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn read_candidates(
+        &self,
+        read: &RangeRead,
+        found: &Candidates,
+        deadline: Instant,
+    ) -> Result<MergedPage, ReadError> {
+        let keys_max = read.rows_max.min(ROUND_KEYS_MAX) as usize;
+        let selection = Selection::new(&read.table, &read.range, found, keys_max);
+        self.note(|| format!("Reading {} ranges that the index has found", selection.ranges.len()));
+        let trusts = self.faults.on(Fault::TrustCandidates);
+        let read = &RangeRead {
+            level: if trusts { Consistency::One } else { read.level },
+            ..read.clone()
+        };
+        loop {
+            let mut newer = NewerEpoch::default();
+            let outcome = self.read_selection(read, &selection, deadline, &mut newer).await;
+            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
+                return outcome.map_err(|error| newer.explain(error));
+            }
+        }
+    }
+
+    async fn search_once(
+        &self,
+        read: &RangeRead,
+        query: &Arc<SearchQuery>,
+        keys_max: u32,
+        deadline: Instant,
+        newer: &mut NewerEpoch,
+    ) -> Result<Option<Candidates>, ReadError> {
+        let (placed, frontier) = self.place_search(&self.metadata(), read, query, keys_max)?;
+        let mut all = Candidates { frontier, ..Candidates::default() };
+        let slow_at = (self.clock.now() + self.timeouts.read / SLOW_PART).min(deadline);
+        let is_patient = read.table.speculative_retry == SpeculativeRetry::Never;
+        let mut until = if is_patient { deadline } else { slow_at };
+        let replicas =
+            placed.pieces.iter().map(|(_, plan)| (self.nearest(plan), plan.tally().clone()));
+        let (mut op, mut requests) = SearchOp::begin(replicas);
+        let ask = async |(host, pieces): (HostId, Vec<usize>)| {
+            (host, self.search_node(&placed, host, &pieces, false, deadline).await, pieces)
+        };
+        let of_replicas = async {
+            let (mut asked, mut results) = (FuturesUnordered::new(), Vec::new());
+            while let Some(timeout) = op.unmet() {
+                asked.extend(std::mem::take(&mut requests).into_iter().map(ask));
+                match timeout_at(until, asked.next()).await {
+                    Ok(Some((from, Ok(found), pieces))) => {
+                        op.on_answer(from, &pieces);
+                        results.push(found);
+                    }
+                    Ok(Some((_, Err(told), _))) if told.is_some() => {
+                        // The replica sets may have changed, so the search starts over.
+                        newer.note(told);
+                        return Err(timeout);
+                    }
+                    Ok(Some((from, Err(_), pieces))) => requests = op.on_failed(from, &pieces),
+                    Err(_) if until < deadline => (until, requests) = (deadline, op.on_slow()),
+                    Ok(None) | Err(_) => return Err(timeout),
+                }
+            }
+            Ok(results)
+        };
+        let (of_replicas, of_stand_ins) =
+            future::join(of_replicas, self.search_stand_ins(&placed, slow_at)).await;
+        for found in of_replicas?.into_iter().chain(of_stand_ins) {
+            let Some(found) = found else { return Ok(None) };
+            let highest = all.frontier.clone().max(found.frontier.clone());
+            merge(&mut all, found);
+            if self.faults.on(Fault::IgnoreFrontier) {
+                all.frontier = highest;
+            }
+        }
+        Ok(Some(all))
+    }
+
+    /// Plans the pieces of a search. Like a scan, a search for terms fails only when it reaches a
+    /// piece that is unavailable. It then also returns the key before that piece.
+    fn place_search<'a>(
+        &self,
+        snapshot: &Arc<Snapshot>,
+        read: &'a RangeRead,
+        query: &'a Arc<SearchQuery>,
+        keys_max: u32,
+    ) -> Result<(PlacedSearch<'a>, Option<Bytes>), ReadError> {
+        let table = &read.table;
+        let keyspace = keyspace_of(snapshot, table)?;
+        let column = table.index(query.index()).and_then(|index| table.indexed_column(index));
+        let is_static = column.is_some_and(|column| column.kind == ColumnKind::Static);
+        let range = if is_static { with_static_row(&read.range) } else { read.range.clone() };
+        let level =
+            if self.faults.on(Fault::SearchOneReplica) { Consistency::One } else { read.level };
+        let mut placed = PlacedSearch { read, query, keys_max, pieces: Vec::new() };
+        for piece in
+            cut(table_epoch(read), &snapshot.ring, &keyspace.placement, &read.tokens, &range)
+        {
+            let partition = snapshot.ring.partition_of(*piece.tokens.start());
+            match self.replica_plan_in(snapshot, keyspace, partition, level, false) {
+                Ok(plan) => placed.pieces.push((piece, plan)),
+                Err(_) if !placed.pieces.is_empty() && matches!(**query, SearchQuery::Terms(_)) => {
+                    return Ok((placed, Some(piece.range.start().clone())));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok((placed, None))
+    }
+
+    /// Returns the results of the stand-ins that respond before `deadline`. They do not count
+    /// towards the level.
+    async fn search_stand_ins(
+        &self,
+        placed: &PlacedSearch<'_>,
+        deadline: Instant,
+    ) -> Vec<Option<Candidates>> {
+        let mut requests = Requests::new();
+        for (number, (piece, plan)) in placed.pieces.iter().enumerate() {
+            for host in self.helpers(plan, &placed.read.table, &piece.tokens) {
+                requests.entry(host).or_default().push(number);
+            }
+        }
+        let ask = async |(host, pieces): (HostId, Vec<usize>)| {
+            timeout_at(deadline, self.search_node(placed, host, &pieces, true, deadline)).await
+        };
+        future::join_all(requests.into_iter().map(ask))
+            .await
+            .into_iter()
+            .flatten()
+            .flatten()
+            .collect()
+    }
+
+    async fn search_node(
+        &self,
+        placed: &PlacedSearch<'_>,
+        host: HostId,
+        numbers: &[usize],
+        as_stand_in: bool,
+        deadline: Instant,
+    ) -> Result<Option<Candidates>, NewerEpoch> {
+        let pieces = numbers.iter().map(|number| &placed.pieces[*number].0);
+        // Each node is asked for its share of the keys. The best vectors may all be on one node.
+        let share = (placed.keys_max as usize * numbers.len()).div_ceil(placed.pieces.len());
+        let keys_max = match **placed.query {
+            SearchQuery::Terms(_) => {
+                u32::try_from(2 * share).unwrap_or(u32::MAX).min(placed.keys_max)
+            }
+            SearchQuery::Nearest(_) => placed.keys_max,
+        };
+        let request = SearchRequest::new(
+            table_epoch(placed.read),
+            pieces,
+            placed.query,
+            keys_max,
+            as_stand_in,
+        );
+        let plan = &placed.pieces[numbers[0]].1;
+        let found = self.client(plan, host, deadline).search(request).await?;
+        self.note(|| match &found {
+            Some(found) => format!(
+                "The index on {} has {} rows",
+                plan.snapshot.node_name(host),
+                found.keys.len()
+            ),
+            None => {
+                format!("The index on {} cannot serve this search", plan.snapshot.node_name(host))
+            }
+        });
+        Ok(found)
+    }
+
+    async fn read_selection(
+        &self,
+        read: &RangeRead,
+        selection: &Selection,
+        deadline: Instant,
+        newer: &mut NewerEpoch,
+    ) -> Result<MergedPage, ReadError> {
+        let snapshot = self.metadata();
+        let placement = &keyspace_of(&snapshot, &read.table)?.placement;
+        let (mut reads, mut rest) = (Vec::new(), selection.ranges.as_slice());
+        for piece in cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range) {
+            let inside = rest.partition_point(|range| piece.range.contains(range.start()));
+            let (selected, later) = rest.split_at(inside);
+            rest = later;
+            if !selected.is_empty() {
+                // Static rows do not count, so that the rows of one round normally fit one page.
+                let rows_max =
+                    read.rows_max.saturating_add(u32::try_from(inside).unwrap_or(u32::MAX));
+                let piece_read =
+                    PieceRead { read, piece, rows_max, selected: Some(selected.into()) };
+                reads.push(self.read_piece(&snapshot, reads.len(), piece_read, deadline));
+            }
+        }
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut pages = stream::iter(reads).buffered(PIECES_IN_FLIGHT);
+        while let Some((_, page, told)) = pages.next().await {
+            newer.note(told);
+            let page = page?;
+            bytes += page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum::<usize>();
+            rows.extend(page.rows);
+            let last =
+                || rows.last().filter(|_| bytes >= ROUND_BYTES_MAX).map(|(key, _)| key.clone());
+            if let Some(last) = page.resume_after.or_else(last) {
+                return Ok(MergedPage { rows, resume_after: Some(last) });
+            }
+        }
+        Ok(MergedPage { rows, resume_after: selection.resume_after.clone() })
+    }
+}

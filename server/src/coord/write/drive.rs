@@ -1,0 +1,260 @@
+//! The write driver. Every write takes this path: plain, traced, batched, forwarded and restored.
+//!
+//! ```text
+//! start_write -> replica plan -> one attempt (in_flight.rs) -> the callback, once
+//!                  ^    └ this node cannot stamp: forward.rs       |
+//!                  └──────── a replica has newer metadata ─────────┘
+//! ```
+//!
+//! An attempt is driven by callbacks from the peer links, the commit loop and the deadline queue,
+//! so an ordinary write needs no future. A step that has to wait runs as a task and then calls
+//! back.
+//!
+//! Invariants: a write has one deadline, which is set before anything is queued. A later attempt
+//! sends the rows that were already stamped; it never stamps again.
+
+pub(in crate::coord) mod deadlines;
+mod delays;
+mod forward;
+pub(in crate::coord) mod hints;
+mod idempotency;
+pub(in crate::coord) mod in_flight;
+mod read_first;
+pub(in crate::coord) mod stamp;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use ring::Token;
+use schema::{PartitionWrite, ReplicaMutation, RowChange, Table};
+use tokio::sync::oneshot;
+use tokio::time::Instant;
+use types::Consistency;
+
+use self::in_flight::WriteInFlight;
+use super::ack_tracker::WriteOutcome;
+use crate::coord::ack_count::AckCount;
+use crate::coord::error::{PlacementError, WriteError};
+use crate::coord::placement::drive::replica_plan::{
+    NewerEpoch, ReplicaPlan, keyspace_of, no_live_replica,
+};
+use crate::coord::write::{WriteResult, WrittenRow};
+use crate::coord::{CoordCounters, Coordinator};
+use crate::replica::StampedRows;
+
+type WriteCallback = Box<dyn FnOnce(Result<WriteResult, WriteError>) + Send>;
+
+/// Where a write comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteOrigin {
+    /// A client of this node, or the batch log.
+    Client,
+    /// Another coordinator. The write is not forwarded again.
+    Peer,
+    /// A backup. Stand-ins do not count.
+    Restore,
+}
+
+/// A write whose caller has not been answered yet. It outlives its attempts.
+pub(super) struct WriteRequest {
+    pub(super) write: PartitionWrite,
+    pub(super) deadline: Instant,
+    /// The result of the stamp step, once that has run.
+    pub(super) stamped: Option<Arc<StampedRows>>,
+    origin: WriteOrigin,
+    /// The error of an earlier attempt that may have been applied.
+    earlier_error: Option<WriteError>,
+    callback: WriteCallback,
+}
+
+impl Coordinator {
+    /// Starts a write to one CQL partition. Each replica applies it atomically.
+    ///
+    /// `callback` is called exactly once, at the latest after `timeouts.write`. It may run on any
+    /// thread, or before this returns, and must not block.
+    pub fn start_write(
+        &self,
+        write: PartitionWrite,
+        callback: impl FnOnce(Result<WriteResult, WriteError>) + Send + 'static,
+    ) {
+        let deadline = self.clock.now() + self.timeouts.write;
+        self.attempt(WriteRequest::new(write, WriteOrigin::Client, deadline, Box::new(callback)));
+    }
+
+    /// [`Self::start_write`] as a future.
+    ///
+    /// # Errors
+    /// [`WriteError::may_have_applied`] tells whether a replica may have the write.
+    pub async fn write(&self, write: PartitionWrite) -> Result<WriteResult, WriteError> {
+        wait_for_write(|callback| self.start_write(write, callback)).await
+    }
+
+    /// Merges rows of a backup into all their replicas and waits for a strict quorum. The rows must
+    /// belong to the ring partition of `token`. They keep their dots and timestamps.
+    ///
+    /// # Errors
+    /// [`WriteError`]. Some replicas may have merged the rows.
+    pub async fn restore_rows(
+        &self,
+        table: &Arc<Table>,
+        token: Token,
+        rows: Vec<(Bytes, Bytes)>,
+        deadline: Instant,
+    ) -> Result<AckCount, WriteError> {
+        let change = |(key, row): (Bytes, Bytes)| RowChange::cells(Arc::clone(table), key, row);
+        let changes = rows.into_iter().map(change).collect();
+        let write = PartitionWrite { token, changes, level: Consistency::Quorum };
+        let request = |callback| WriteRequest::new(write, WriteOrigin::Restore, deadline, callback);
+        let result = wait_for_write(|callback| self.attempt(request(callback))).await;
+        result.map(|result| result.ack_count)
+    }
+
+    /// Makes one attempt under the current metadata.
+    fn attempt(&self, mut request: WriteRequest) {
+        match self.plan_write(&request) {
+            Ok(plan) => self.attempt_with(plan, request),
+            Err(error @ PlacementError::Unavailable(_)) => {
+                let error = request.earlier_error.take().unwrap_or_else(|| error.into());
+                self.respond(request, Err(error));
+            }
+            // Whatever an earlier attempt wrote is gone with its table.
+            // That does not hold for increments in the write's other tables.
+            Err(error @ PlacementError::Outdated) => {
+                let earlier = request.earlier_error.take().filter(|_| request.write.has_counters());
+                self.respond(request, Err(earlier.unwrap_or_else(|| error.into())));
+            }
+        }
+    }
+
+    pub(super) fn attempt_with(&self, plan: Arc<ReplicaPlan>, request: WriteRequest) {
+        if let Some(rows) = request.rows_to_merge() {
+            return WriteInFlight::merge(self, plan, request, &rows);
+        }
+        let me = self.cluster.me();
+        let named = request.write.idempotency_key().map(|key| self.host_of_key(&plan, key.store));
+        let named = match named.transpose() {
+            Ok(named) => named,
+            Err(refusal) => return self.respond(request, Err(refusal)),
+        };
+        if named.map_or_else(|| plan.may_stamp(me), |host| host == me) {
+            WriteInFlight::stamp(self, plan, request);
+        } else {
+            let refusal = no_live_replica(request.write.level, plan.tally().required());
+            self.stamp_elsewhere(plan, request, refusal.into());
+        }
+    }
+
+    /// Answers the caller after an attempt, or makes another attempt if that can succeed.
+    pub(super) fn finish_attempt(
+        &self,
+        plan: &Arc<ReplicaPlan>,
+        mut request: WriteRequest,
+        outcome: WriteOutcome,
+        newer: NewerEpoch,
+    ) {
+        self.note_answered(outcome.as_ref());
+        let error = match outcome {
+            Ok(ack_count) => {
+                let stamped = request.stamped.iter().flat_map(|rows| &rows.stamped);
+                let written = stamped.cloned().map(WrittenRow::from).collect();
+                let stand_ins = plan.stand_in_names(ack_count);
+                return self.respond(request, Ok(WriteResult { written, ack_count, stand_ins }));
+            }
+            Err(error @ WriteError::NotReady) if request.needs_stamp() => {
+                return self.stamp_elsewhere(Arc::clone(plan), request, error);
+            }
+            Err(error) if error.may_have_applied() => error,
+            Err(refusal) => request.earlier_error.take().unwrap_or(refusal),
+        };
+        if !newer.is_some() {
+            return self.respond(request, Err(error));
+        }
+        let coordinator = self.clone();
+        self.spawn(async move {
+            if coordinator.catch_up(newer, request.deadline).await {
+                request.earlier_error = Some(error).filter(WriteError::may_have_applied);
+                coordinator.attempt(request);
+            } else {
+                coordinator.respond(request, Err(error));
+            }
+        });
+    }
+
+    fn plan_write(&self, request: &WriteRequest) -> Result<Arc<ReplicaPlan>, PlacementError> {
+        let write = &request.write;
+        match write.tables().next() {
+            Some(table) if request.origin == WriteOrigin::Restore => {
+                let snapshot = self.metadata();
+                let keyspace = keyspace_of(&snapshot, table)?;
+                let partition = snapshot.ring.partition_of(write.token);
+                self.replica_plan_in(&snapshot, keyspace, partition, write.level, false)
+            }
+            _ => self.replica_plan(write.tables(), write.token, write.level),
+        }
+    }
+
+    /// Forwards a write that this node cannot stamp. The caller gets `refusal` if no node can.
+    fn stamp_elsewhere(&self, plan: Arc<ReplicaPlan>, request: WriteRequest, refusal: WriteError) {
+        if request.origin == WriteOrigin::Peer {
+            // The write has made its one hop. Its sender tries the next replica.
+            return self.respond(request, Err(WriteError::NotReady));
+        }
+        let coordinator = self.clone();
+        self.spawn(async move {
+            match coordinator.forward(&plan, &request.write, refusal, request.deadline).await {
+                Some(result) => coordinator.respond(request, result),
+                None => coordinator.attempt(request),
+            }
+        });
+    }
+
+    fn respond(&self, request: WriteRequest, result: Result<WriteResult, WriteError>) {
+        let is_sloppy = result.as_ref().is_ok_and(|result| result.ack_count.stand_ins > 0);
+        if is_sloppy && request.origin == WriteOrigin::Client {
+            CoordCounters::count(&self.counters.sloppy_writes);
+        }
+        (request.callback)(result);
+    }
+}
+
+impl WriteRequest {
+    pub(in crate::coord) fn new(
+        write: PartitionWrite,
+        origin: WriteOrigin,
+        deadline: Instant,
+        callback: WriteCallback,
+    ) -> Self {
+        Self { write, deadline, stamped: None, origin, earlier_error: None, callback }
+    }
+
+    /// Whether the rows come from a backup instead of a client.
+    pub(super) fn is_restore(&self) -> bool {
+        self.origin == WriteOrigin::Restore
+    }
+
+    fn needs_stamp(&self) -> bool {
+        self.stamped.is_none() && !self.write.is_blind()
+    }
+
+    /// The keys and values that replicas merge. Returns `None` if a stamp must come first.
+    fn rows_to_merge(&self) -> Option<Vec<(Bytes, Bytes)>> {
+        if let Some(stamped) = &self.stamped {
+            return Some(stamped.rows.clone());
+        }
+        let cells = |change: &RowChange| match &change.change {
+            ReplicaMutation::Cells { key, operand } => Some((key.clone(), operand.clone())),
+            ReplicaMutation::Versioned { .. } => None,
+        };
+        self.write.changes.iter().map(cells).collect()
+    }
+}
+
+/// Calls `start` with a callback and waits for the result that the callback receives.
+pub(super) async fn wait_for_write(
+    start: impl FnOnce(WriteCallback),
+) -> Result<WriteResult, WriteError> {
+    let (sender, receiver) = oneshot::channel();
+    start(Box::new(move |result| drop(sender.send(result))));
+    // The callback is dropped unused only while the node shuts down.
+    receiver.await.unwrap_or(Err(WriteError::Store))
+}

@@ -1,0 +1,255 @@
+//! Forwards a write that this node cannot stamp to a node that can. Both sides are here.
+//!
+//! Invariant: a write is forwarded over at most one hop. It goes to a second target only if the
+//! first one refused it or was never sent it, so it is stamped at most once.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use repair::version::{Change, SiblingLimits, Siblings, VersionVector, Write};
+use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, Table};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use types::Consistency;
+
+use super::{WriteOrigin, WriteRequest, wait_for_write};
+use crate::cluster::Feature;
+use crate::coord::Coordinator;
+use crate::coord::ack_count::AckCount;
+use crate::coord::error::{PlacementError, WriteError};
+use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan};
+use crate::coord::write::{WriteResult, WrittenRow};
+use crate::faults::Fault;
+use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
+
+/// The receiver shortens its timeout by 1/20, so that the sender still learns how many replicas
+/// acknowledged a write that timed out.
+const ANSWER_EARLY_PART: u32 = 20;
+
+/// The internode encoding of one row's change. It is sent together with the row's key.
+#[derive(Serialize, Deserialize)]
+enum ForwardedChange {
+    Versioned {
+        context: VersionVector,
+        change: Change,
+        now: i64,
+        write_time: i64,
+        reads_first: bool,
+    },
+    Cells {
+        operand: Bytes,
+    },
+}
+
+/// The internode encoding of a [`WrittenRow`].
+#[derive(Serialize, Deserialize)]
+pub(in crate::coord) struct ForwardedRow {
+    pub(in crate::coord) row: Bytes,
+    pub(in crate::coord) replaced: usize,
+    pub(in crate::coord) has_equal_sibling: bool,
+    pub(in crate::coord) is_crowded: bool,
+}
+
+impl Coordinator {
+    /// Coordinates a write to one CQL partition that another node has forwarded, and returns the
+    /// encoded result. This node must be a replica of the rows, or their first stand-in.
+    ///
+    /// # Errors
+    /// [`Refusal`] if nothing was written, so that the sender may try another replica.
+    pub async fn write_forwarded(
+        &self,
+        changes: Vec<(Arc<Table>, RowKey, Bytes)>,
+        level: Consistency,
+        wait: Duration,
+        limits: SiblingLimits,
+    ) -> Result<Bytes, Refusal> {
+        let write = read_forwarded(changes, level, limits).ok_or(Refusal::Damaged)?;
+        let deadline = self.clock.now() + wait - wait / ANSWER_EARLY_PART;
+        let outcome = match self.replica_plan(write.tables(), write.token, level) {
+            Ok(plan) if !plan.may_stamp(self.cluster.me()) => {
+                return Err(Refusal::NotReplica { epoch: plan.snapshot.epoch() });
+            }
+            Ok(plan) => {
+                let request = |done| WriteRequest::new(write, WriteOrigin::Peer, deadline, done);
+                match wait_for_write(|done| self.attempt_with(plan, request(done))).await {
+                    Err(WriteError::NotReady) => return Err(Refusal::NotReady),
+                    outcome => outcome,
+                }
+            }
+            Err(PlacementError::Outdated) => {
+                return Err(Refusal::TableEnded { epoch: self.cluster.epoch() });
+            }
+            Err(unavailable) => Err(unavailable.into()),
+        };
+        let outcome = outcome.map(|done| {
+            let written: Vec<ForwardedRow> =
+                done.written.into_iter().map(ForwardedRow::from).collect();
+            (written, done.ack_count)
+        });
+        Ok(postcard::to_stdvec(&outcome).expect("serializing an outcome cannot fail").into())
+    }
+
+    /// Forwards a write to another live replica, or to the first stand-in if all replicas are down.
+    ///
+    /// Returns `None` if this node has fetched newer metadata and the write needs a new replica
+    /// plan. If every target refuses, the error is `refusal` or [`WriteError::NotReady`].
+    pub(in crate::coord) async fn forward(
+        &self,
+        plan: &ReplicaPlan,
+        write: &PartitionWrite,
+        mut refusal: WriteError,
+        deadline: Instant,
+    ) -> Option<Result<WriteResult, WriteError>> {
+        let body = forwarded_body(write);
+        let has_upsert = versioned(write).any(|it| matches!(it.change, Change::Upsert { .. }));
+        let stand_in = plan.first_stand_in();
+        let as_stand_in = stand_in.is_some();
+        let stampers = self.nearest(plan).into_iter().filter(|host| plan.may_stamp(*host));
+        let named = write.idempotency_key().map(|key| self.host_of_key(plan, key.store).ok());
+        let targets = stampers.chain(stand_in).filter(|to| named.is_none_or(|it| it == Some(*to)));
+        for to in targets.filter(|host| *host != self.cluster.me()) {
+            let request = PeerRequest::Write { level: write.level, as_stand_in };
+            let lacks_upserts = || {
+                self.cluster.supports(to, Feature::Upsert) != Some(true)
+                    || self.faults.on(Fault::EraseUnset)
+            };
+            let body = if has_upsert && lacks_upserts() {
+                let (write, may_erase) = without_upserts(write);
+                if may_erase && !self.faults.on(Fault::EraseUnset) {
+                    refusal = WriteError::NotReady;
+                    continue;
+                }
+                forwarded_body(&write)
+            } else {
+                body.clone()
+            };
+            let body = Body::from_iter([body]);
+            let reply = match self.call(plan, to, request, body, deadline).await {
+                Ok(reply) => reply,
+                Err(CallError::NotSent { why, .. }) => {
+                    tracing::debug!(%to, %why, "could not forward a write to a replica");
+                    continue;
+                }
+                Err(CallError::Lost) if self.faults.on(Fault::StampAgain) => continue,
+                Err(CallError::Lost) => return Some(Err(WriteError::timeout(plan.tally()))),
+            };
+            match &reply.answer {
+                PeerAnswer::Written => return Some(read_outcome(&reply.body, plan)),
+                PeerAnswer::Refused(refused) => {
+                    tracing::debug!(%to, %refused, "a replica refused a forwarded write");
+                    let newer = NewerEpoch::of(&reply, plan.snapshot.epoch());
+                    if self.catch_up(newer, deadline).await {
+                        return None;
+                    }
+                    if *refused == Refusal::NotReady {
+                        refusal = WriteError::NotReady;
+                    }
+                }
+                _ => return Some(Err(WriteError::timeout(plan.tally()))),
+            }
+        }
+        Some(Err(refusal))
+    }
+}
+
+impl From<WrittenRow> for ForwardedRow {
+    fn from(written: WrittenRow) -> Self {
+        let WrittenRow { row, replaced, has_equal_sibling, is_crowded } = written;
+        Self { row: row.encode().into(), replaced, has_equal_sibling, is_crowded }
+    }
+}
+
+impl ForwardedRow {
+    fn read(self) -> Option<WrittenRow> {
+        let Self { row, replaced, has_equal_sibling, is_crowded } = self;
+        let row = Siblings::decode(&row).ok()?;
+        Some(WrittenRow { row, replaced, has_equal_sibling, is_crowded })
+    }
+}
+
+/// Returns the changes to rows of siblings tables.
+fn versioned(write: &PartitionWrite) -> impl Iterator<Item = &Write> {
+    write.changes.iter().filter_map(|change| match &change.change {
+        ReplicaMutation::Versioned { write, .. } => Some(write),
+        ReplicaMutation::Cells { .. } => None,
+    })
+}
+
+/// Rewrites a write for a release that stores null for unset values. Also returns whether that may
+/// erase a value, because such an INSERT replaces a version.
+fn without_upserts(write: &PartitionWrite) -> (PartitionWrite, bool) {
+    let (mut rewritten, mut keys, mut may_erase) = (write.clone(), BTreeSet::new(), false);
+    for change in &mut rewritten.changes {
+        let ReplicaMutation::Versioned { key, write } = &mut change.change else { continue };
+        let is_first_of_row = keys.insert(key.clone());
+        if let Change::Upsert { changes, marker } = &write.change {
+            may_erase |= !write.context.is_empty() || !is_first_of_row;
+            write.change = Change::insert_of(changes, *marker);
+        }
+    }
+    (rewritten, may_erase)
+}
+
+/// Encodes a write as a list of keys and their changes.
+pub(in crate::coord) fn forwarded_body(write: &PartitionWrite) -> Bytes {
+    let mut rows = RowList::default();
+    for change in &write.changes {
+        let forwarded = match &change.change {
+            ReplicaMutation::Versioned { write, .. } => ForwardedChange::Versioned {
+                context: write.context.clone(),
+                change: write.change.clone(),
+                now: write.now,
+                write_time: write.write_time,
+                reads_first: change.reads_first,
+            },
+            ReplicaMutation::Cells { operand, .. } => {
+                ForwardedChange::Cells { operand: operand.clone() }
+            }
+        };
+        let forwarded = postcard::to_stdvec(&forwarded).expect("serializing a write cannot fail");
+        rows.push(change.change.key(), &forwarded);
+    }
+    rows.into_body()
+}
+
+/// Decodes a forwarded write. Returns `None` if it is malformed or spans several tokens or
+/// keyspaces.
+pub(in crate::coord) fn read_forwarded(
+    changes: Vec<(Arc<Table>, RowKey, Bytes)>,
+    level: Consistency,
+    limits: SiblingLimits,
+) -> Option<PartitionWrite> {
+    let (first_table, first_key, _) = changes.first()?;
+    let (keyspace, token) = (first_table.keyspace.clone(), first_key.token());
+    let read = |(table, key, body): (Arc<Table>, RowKey, Bytes)| {
+        if table.keyspace != keyspace || key.token() != token {
+            return None;
+        }
+        Some(match postcard::from_bytes(&body).ok()? {
+            ForwardedChange::Versioned { context, change, now, write_time, reads_first } => {
+                let write = Write { context, change, now, write_time, limits };
+                RowChange::versioned(table, key, write, reads_first)
+            }
+            ForwardedChange::Cells { operand } => RowChange::cells(table, key, operand),
+        })
+    };
+    let changes = changes.into_iter().map(read).collect::<Option<Vec<_>>>()?;
+    Some(PartitionWrite { token, changes, level })
+}
+
+fn read_outcome(body: &[u8], plan: &ReplicaPlan) -> Result<WriteResult, WriteError> {
+    let tally = plan.tally();
+    let outcome: Result<(Vec<ForwardedRow>, AckCount), WriteError> =
+        postcard::from_bytes(body).map_err(|_| WriteError::timeout(tally))?;
+    let (written, ack_count) = outcome?;
+    let written = written.into_iter().map(ForwardedRow::read).collect::<Option<Vec<_>>>();
+    written
+        .map(|written| WriteResult {
+            written,
+            ack_count,
+            stand_ins: plan.stand_in_names(ack_count),
+        })
+        .ok_or_else(|| WriteError::timeout(tally))
+}

@@ -1,0 +1,146 @@
+//! The reads that precede a write to a merge table.
+//!
+//! A write replaces the cells that these reads find. At a quorum level the read has the write's
+//! level, so it finds every write that was acknowledged at such a level.
+//!
+//! Drivers default to `LOCAL_ONE`, and a DELETE right after an INSERT has to work there. At the
+//! lower levels the read therefore asks all live replicas of this data center. It continues without
+//! those that fail or are slow, which can only leave a replaced value behind as a concurrent one.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use repair::version::Siblings;
+use ring::HostId;
+use schema::{RangeRead, RowRead};
+use tokio::time::{Instant, timeout_at};
+use types::Consistency;
+
+use crate::coord::Coordinator;
+use crate::coord::error::ReadError;
+use crate::coord::placement::drive::replica_plan::ReplicaPlan;
+use crate::coord::range::page::MergedPage;
+use crate::coord::read::drive::ReadPurpose;
+use crate::coord::read::gather::Hosts;
+use crate::faults::Fault;
+
+/// A read below the quorum levels waits for one part in this many of `timeouts.write`.
+const PATIENCE_PART: u32 = 10;
+
+/// How long after a restart increments read first. Anti-entropy repairs the rows meanwhile.
+const RESTART_CAUTION: Duration = Duration::from_mins(5);
+
+impl Coordinator {
+    /// Whether increments read the row from all live replicas first.
+    ///
+    /// A table with counters keeps its actors across restarts. If the store was rolled back by less
+    /// than its peers can detect, it would mint dots that they have already seen. The read finds
+    /// those dots, and the stamp then takes a new actor.
+    pub(super) fn distrusts_own_shards(&self) -> bool {
+        self.clock.now() < self.started + RESTART_CAUTION
+            && self.replica.store_identity().is_kept()
+            && !self.faults.on(Fault::SendBeforeFsync)
+    }
+
+    /// Reads a row of a merge table before it is written at the level of `read`.
+    pub(in crate::coord) async fn read_first(
+        &self,
+        read: &RowRead,
+        purpose: ReadPurpose,
+        deadline: Instant,
+    ) -> Result<Siblings, ReadError> {
+        let plan = self.plan_read(read)?;
+        // A sloppy quorum must not depend on the replicas that are down.
+        if is_quorum(read.level) && plan.targets.stand_ins.is_empty() {
+            let found = self.read_with_retries(plan, (read, purpose), deadline, None).await?;
+            return Ok(found.row.into_siblings().unwrap_or_default());
+        }
+        self.read_live_copies(&plan, read, purpose, deadline).await
+    }
+
+    /// Reads the rows that a range or partition DELETE removes. On a merge table below the quorum
+    /// levels, it first tries a level that includes all live replicas of this data center, and then
+    /// a local quorum.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn read_range_to_delete(&self, mut read: RangeRead) -> Result<MergedPage, ReadError> {
+        let level = read.level;
+        if read.table.conflict.is_merge() && !is_quorum(level) {
+            let plan = self.replica_plan([read.table.as_ref()], *read.tokens.start(), level)?;
+            let (near, required) = (self.near_replicas(&plan).len(), plan.tally().required());
+            let of_all = level_of_all(&plan, near).filter(|_| near > required as usize);
+            let of_quorum = (near > 2 && required == 1).then_some(Consistency::LocalQuorum);
+            for (wider, wait) in [(of_all, self.patience()), (of_quorum, self.timeouts.read)] {
+                let Some(wider) = wider else { continue };
+                read.level = wider;
+                if let Ok(page) = self.read_range(&read, self.clock.now() + wait).await {
+                    return Ok(page);
+                }
+            }
+        }
+        self.read_range(&RangeRead { level, ..read }, self.read_deadline()).await
+    }
+
+    /// Merges the copies of the nearby replicas and of the stand-ins that respond in time.
+    async fn read_live_copies(
+        &self,
+        plan: &ReplicaPlan,
+        read: &RowRead,
+        purpose: ReadPurpose,
+        deadline: Instant,
+    ) -> Result<Siblings, ReadError> {
+        let (me, is_stamped_here) = (self.cluster.me(), purpose == ReadPurpose::Stamp);
+        let replicas = self.near_replicas(plan).into_iter().map(|host| (host, false));
+        let targets = replicas.chain(plan.stand_ins().into_iter().map(|host| (host, true)));
+        let ask = |(host, as_stand_in): (HostId, bool)| async move {
+            let client = self.client(plan, host, deadline);
+            (host, client.row(read.table.conflict, &read.key, as_stand_in).await)
+        };
+        let mut asked: FuturesUnordered<_> =
+            targets.filter(|(host, _)| !is_stamped_here || *host != me).map(ask).collect();
+        let patient_until = deadline.min(self.clock.now() + self.patience());
+        let mut merged = is_stamped_here.then(Siblings::default);
+        let mut awaits_local = !is_stamped_here && plan.alive.contains(&me);
+        loop {
+            let until = if merged.is_some() && !awaits_local { patient_until } else { deadline };
+            match timeout_at(until, asked.next()).await {
+                Ok(Some((host, row))) => {
+                    awaits_local &= host != me;
+                    let Ok(row) = row else { continue };
+                    let merged = merged.get_or_insert_default();
+                    row.and_then(schema::RowCopy::into_siblings)
+                        .inspect(|row| _ = merged.merge(row));
+                }
+                Ok(None) | Err(_) => return merged.ok_or_else(|| ReadError::timeout(plan.tally())),
+            }
+        }
+    }
+
+    /// Returns the live replicas of this data center, or all live replicas if it has none.
+    fn near_replicas(&self, plan: &ReplicaPlan) -> Hosts {
+        let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
+        let mine = datacenter(self.cluster.me());
+        let near: Hosts = plan.alive.iter().copied().filter(|it| datacenter(*it) == mine).collect();
+        if near.is_empty() { plan.alive.clone() } else { near }
+    }
+
+    fn patience(&self) -> Duration {
+        self.timeouts.write / PATIENCE_PART
+    }
+}
+
+fn is_quorum(level: Consistency) -> bool {
+    use Consistency::{All, EachQuorum, LocalQuorum, Quorum};
+    matches!(level, Quorum | LocalQuorum | EachQuorum | All)
+}
+
+/// Returns a level that asks all `near` live replicas, if there is one.
+fn level_of_all(plan: &ReplicaPlan, near: usize) -> Option<Consistency> {
+    match near {
+        2 => Some(Consistency::Two),
+        3 => Some(Consistency::Three),
+        _ => (near == plan.targets.replicas.len()).then_some(Consistency::All),
+    }
+}
