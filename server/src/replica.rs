@@ -20,76 +20,53 @@
 //! Repair, hinted handoff and streaming have no write path of their own. Their rows are merged by
 //! [`Apply`], like any replicated write.
 
-mod apply;
-mod batch_actors;
 mod batch_log;
 mod bulk;
-mod cleanup;
-mod dead_cells;
-mod digests;
-mod disk_pool;
-mod estimates;
-mod expiry;
-mod failure;
 mod faults;
-mod fence;
-mod fetch;
-mod garbage;
-mod hints;
 mod index;
-mod missed_unhinted;
 mod occupied;
-mod page;
-mod partition_cache;
-mod purge;
-mod reader;
-mod receipts;
-mod repair_rows;
-mod rewrite;
-mod seek;
-mod select;
-mod stamp;
-mod stand_in_quota;
-mod suspect_ranges;
+mod read;
+mod reclaim;
+mod repair;
 mod votes;
-mod write_gate;
+mod write;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-pub use apply::{Apply, IncomingRow};
 pub use batch_log::{BatchLog, BatchRecord, BatchesWaiting, CutRecords, Retention};
 pub(crate) use bulk::yield_between_rows;
-pub use cleanup::UnownedRows;
-pub use digests::{DigestOptions, Digests, FoundRows, PartitionTree, RowDigests};
-pub use disk_pool::DiskPool;
-pub use expiry::ExpiredRows;
-pub use failure::WriteFailure;
-pub use fence::Fence;
-pub use fetch::FetchFailure;
-pub use garbage::{Garbage, GarbageRegion};
-pub use hints::{DeliveredHint, Missed};
 pub use index::{
     CANDIDATE_BYTES_MAX, Candidates, IndexError, IndexState, LocalSearch, SearchQuery, Sweep,
 };
-pub use missed_unhinted::MissedUnhinted;
 pub(crate) use occupied::occupied_partitions;
-pub use page::{EncodedPage, ReplicaPage};
-pub use partition_cache::PageQuery;
-pub use purge::PurgeCandidates;
-pub use reader::Reader;
-pub use receipts::ReceiptError;
-pub use repair_rows::RepairRows;
-pub use stamp::{Stamp, StampListener, StampedRows};
-pub use stand_in_quota::StandInQuota;
-pub use suspect_ranges::OldRow;
+pub use read::disk_pool::DiskPool;
+pub use read::fetch::FetchFailure;
+pub use read::page::{EncodedPage, ReplicaPage};
+pub use read::partition_cache::PageQuery;
+pub use read::reader::Reader;
+pub use reclaim::cleanup::UnownedRows;
+pub use reclaim::expiry::ExpiredRows;
+pub use reclaim::garbage::{Garbage, GarbageRegion};
+pub use reclaim::purge::PurgeCandidates;
+pub use repair::digests::{DigestOptions, Digests, FoundRows, PartitionTree, RowDigests};
+pub use repair::fence::Fence;
+pub use repair::hints::{DeliveredHint, Missed};
+pub use repair::missed_unhinted::MissedUnhinted;
+pub use repair::repair_rows::RepairRows;
+pub use repair::suspect_ranges::OldRow;
 pub use votes::{GroupId, GroupState, ProposedRows, Vote, VoteFailure};
+pub use write::apply::{Apply, IncomingRow};
+pub use write::failure::WriteFailure;
+pub use write::receipts::ReceiptError;
+pub use write::stamp::{Stamp, StampListener, StampedRows};
+pub use write::stand_in_quota::StandInQuota;
 
 use tokio::sync::{Semaphore, watch};
 
-use self::dead_cells::RecentPurges;
-use self::expiry::ExpiringTables;
-use self::partition_cache::PartitionCache;
+use self::read::partition_cache::PartitionCache;
+use self::reclaim::dead_cells::RecentPurges;
+use self::reclaim::expiry::ExpiringTables;
 use self::votes::GroupCache;
 use crate::faults::Faults;
 use crate::store::commit::CommitHandle;

@@ -12,7 +12,7 @@ use repair::tombstone::{Recall, is_removed, written_us};
 use ring::HostId;
 use schema::{KeyRange, Order, RowKey, TableEpoch};
 
-use super::Replica;
+use crate::replica::Replica;
 use crate::store::commit::CommitError;
 use crate::store::engine::{EngineError, Family};
 use crate::store::exchanged::NoteExchangeTimes;

@@ -17,9 +17,9 @@ use repair::merkle::Digest;
 use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 
-use super::bulk::yield_between_rows;
 use super::purge::{PIECE, TOGETHER_BYTES_MAX, TOGETHER_MAX};
-use super::{Replica, ReplicaCounters};
+use crate::replica::bulk::yield_between_rows;
+use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Removal};
 use crate::store::engine::{EngineError, Family};
 

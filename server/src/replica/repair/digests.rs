@@ -31,9 +31,9 @@ use schema::{KeyRange, Order, RowKey, TableEpoch};
 use tokio::time::Instant;
 
 use self::tables::Occupancies;
-use super::bulk::yield_between_rows;
 use crate::clock::Clock;
 use crate::faults::{Fault, Faults};
+use crate::replica::bulk::yield_between_rows;
 use crate::store::engine::{Engine, EngineError, Family};
 use crate::store::marks::Marks;
 

@@ -7,7 +7,7 @@ use repair::cells::Ranges;
 use schema::{Conflict, CopyError, KeyRange, Order, RowKey};
 
 use super::fetch::Scan;
-use super::{EncodedPage, FetchFailure, Reader};
+use crate::replica::{EncodedPage, FetchFailure, Reader};
 use crate::store::engine::RowSnapshot;
 
 impl Reader<'_> {

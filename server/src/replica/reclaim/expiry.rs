@@ -11,17 +11,17 @@ use repair::expiry::{drop_expired, worth_dropping_at};
 use ring::Token;
 use schema::{KeyRange, Order, Table, TableEpoch};
 
-use super::bulk::yield_between_rows;
 use super::purge::{PIECE, TOGETHER_BYTES_MAX};
 use super::rewrite::{Rule, Shrunk};
-use super::{Replica, ReplicaCounters};
 use crate::faults::Fault;
+use crate::replica::bulk::yield_between_rows;
+use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::CommitError;
 use crate::store::engine::{EngineError, Family};
 
 /// The tables in which the purge scan has seen values that expire.
 #[derive(Default)]
-pub(super) struct ExpiringTables(Mutex<BTreeSet<TableEpoch>>);
+pub(in crate::replica) struct ExpiringTables(Mutex<BTreeSet<TableEpoch>>);
 
 impl ExpiringTables {
     pub(super) fn add(&self, table_epoch: TableEpoch) {
@@ -132,6 +132,7 @@ fn without_markers(_: &[u8], value: &Bytes, now: &i64) -> Option<Shrunk> {
 /// For [`Fault::DropExpiredWinner`].
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "the signature of a `Rule`")]
 fn without_dead_cells(_: &[u8], value: &Bytes, now: &i64) -> Option<Shrunk> {
-    let row = super::faults::only_living(&repair::version::Siblings::decode(value).ok()?, *now);
+    let row =
+        crate::replica::faults::only_living(&repair::version::Siblings::decode(value).ok()?, *now);
     Some(Shrunk { value: Some(row.encode()), count: 0 })
 }

@@ -11,7 +11,7 @@ use schema::{ReplicaMutation, TableEpoch};
 use super::*;
 use crate::faults::Faults;
 use crate::replica::StandInQuota;
-use crate::replica::rewrite::Shrunk;
+use crate::replica::reclaim::rewrite::Shrunk;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;

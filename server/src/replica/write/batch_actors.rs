@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 
-use super::Replica;
+use crate::replica::Replica;
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::Family;
 

@@ -7,7 +7,7 @@ use repair::cells::{Kind, Ranges, kind_of};
 use schema::{Conflict, CopyError, KeyRange, Order, ReadDigest, RowCopy, RowKey};
 
 use super::page::{PAGE_BYTES_MAX, PageBuilder};
-use super::{EncodedPage, Reader, ReplicaPage};
+use crate::replica::{EncodedPage, Reader, ReplicaPage};
 use crate::store::engine::Family;
 
 /// A row is unreadable, or the replica is fenced. This never means that the row does not exist.
@@ -211,13 +211,17 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    pub(super) fn new(conflict: Conflict, rows_max: u32) -> Self {
+    pub(in crate::replica) fn new(conflict: Conflict, rows_max: u32) -> Self {
         let rows_max = (rows_max as usize).max(1);
         Self { conflict, page: PageBuilder::default(), rows_max, bytes: 0 }
     }
 
     /// Adds the next entry to the page, or ends the page if it is full.
-    pub(super) fn take(&mut self, key: &[u8], value: &[u8]) -> Result<ControlFlow<()>, CopyError> {
+    pub(in crate::replica) fn take(
+        &mut self,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<ControlFlow<()>, CopyError> {
         let is_head = self.conflict == Conflict::Lww && kind_of(value) == Some(Kind::Ranges);
         let is_full = !is_head && self.page.row_count() >= self.rows_max;
         if is_full || self.bytes >= PAGE_BYTES_MAX {

@@ -16,7 +16,7 @@ use repair::cells::{Kind, Ranges, Row, kind_of};
 use schema::{Conflict, CopyError, KeyRange, Order, RowCopy, RowKey};
 
 use super::page::{PAGE_BYTES_MAX, PageBuilder};
-use super::{EncodedPage, FetchFailure, Reader};
+use crate::replica::{EncodedPage, FetchFailure, Reader};
 use crate::store::engine::{Engine, EngineError, Tier};
 use crate::store::range_index::{IndexedSnapshot, PartitionView, RangeIndex};
 use partition::PartitionScan;

@@ -12,20 +12,20 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{DiskPool, FetchFailure, Replica, ReplicaCounters};
 use crate::faults::Fault;
+use crate::replica::{DiskPool, FetchFailure, Replica, ReplicaCounters};
 use crate::store::engine::{EngineError, Family, Tier};
 
 /// Reads the committed rows of a replica from one tier of its store.
 pub struct Reader<'a> {
-    pub(super) replica: &'a Replica,
+    pub(in crate::replica) replica: &'a Replica,
     pub(super) tier: Tier,
     has_missed: Cell<bool>,
 }
 
 /// Rows that a write will read in the commit loop, and that are on a slow disk. They are loaded into
 /// the caches first, because all writes wait while the commit loop reads.
-pub(super) struct Prefetch<'a> {
+pub(in crate::replica) struct Prefetch<'a> {
     replica: &'a Replica,
     pool: &'a Arc<DiskPool>,
     keys: Vec<Bytes>,
@@ -33,7 +33,7 @@ pub(super) struct Prefetch<'a> {
 
 impl Prefetch<'_> {
     /// Loads the rows, and then calls `submit`, which queues a write of `bytes`.
-    pub(super) fn then(self, bytes: usize, submit: impl FnOnce() + Send + 'static) {
+    pub(in crate::replica) fn then(self, bytes: usize, submit: impl FnOnce() + Send + 'static) {
         let (engine, keys) = (Arc::clone(&self.replica.engine), self.keys);
         ReplicaCounters::count(&self.replica.counters.pooled_reads, 1);
         // After an error the commit loop fails in the same way, and reports it.
@@ -53,7 +53,7 @@ impl Reader<'_> {
         self.replica.counters.damaged(key, error)
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, FetchFailure> {
+    pub(in crate::replica) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, FetchFailure> {
         match self.replica.engine.get_in(self.tier, Family::Rows, key) {
             Err(EngineError::NotCached) if self.replica.faults.on(Fault::MissMeansAbsent) => {
                 Ok(None)
@@ -106,7 +106,7 @@ impl Replica {
     }
 
     /// Returns the prefetch for a write that reads `keys`, if it needs one.
-    pub(super) fn prefetch<'k>(
+    pub(in crate::replica) fn prefetch<'k>(
         &self,
         keys: impl Iterator<Item = &'k Bytes>,
     ) -> Option<Prefetch<'_>> {

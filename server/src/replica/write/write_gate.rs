@@ -4,7 +4,7 @@
 //! rejected and every acknowledged write is on disk. A scan from then on sees everything that this
 //! node has acknowledged. The commit loop guarantees this order.
 
-use super::Replica;
+use crate::replica::Replica;
 use crate::store::commit::{CommitError, Mutation, View};
 
 /// A mutation that opens or closes the store for row writes.

@@ -13,11 +13,11 @@ use repair::version::{
 use ring::HostId;
 use schema::{ReplicaMutation, RowKey};
 
-use super::faults::{Rule, with_stamp_bugs, without_found_cells};
-use super::hints::{Missed, put_hints};
 use super::receipts::Receipt;
-use super::{FetchFailure, Replica, ReplicaCounters, WriteFailure};
 use crate::faults::Fault;
+use crate::replica::faults::{Rule, with_stamp_bugs, without_found_cells};
+use crate::replica::repair::hints::{Missed, put_hints};
+use crate::replica::{FetchFailure, Replica, ReplicaCounters, WriteFailure};
 use crate::store::commit::{CommitError, Listener, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
@@ -321,7 +321,7 @@ pub(super) struct Epochs<'a, 'v> {
 }
 
 impl<'a, 'v> Epochs<'a, 'v> {
-    pub(super) fn of(view: &'a mut View<'v>) -> Self {
+    pub(in crate::replica) fn of(view: &'a mut View<'v>) -> Self {
         Self { view, failure: None, survives_crashes: false }
     }
 }

@@ -15,7 +15,7 @@ use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 use schema::{Conflict, KeyRange, Order};
 
-use super::{EncodedPage, FetchFailure, Reader, ReplicaCounters, ReplicaPage};
+use crate::replica::{EncodedPage, FetchFailure, Reader, ReplicaCounters, ReplicaPage};
 use crate::store::write_tracker::{ReadPoint, WriteTracker};
 
 /// Larger pages are not cached, so that paging through a long partition evicts nothing.
@@ -42,7 +42,7 @@ pub struct PageQuery {
 }
 
 /// The cached pages of one replica.
-pub(super) struct PartitionCache {
+pub(in crate::replica) struct PartitionCache {
     shards: [Mutex<Shard>; SHARDS],
 }
 
@@ -119,7 +119,7 @@ impl PageQuery {
 
 impl PartitionCache {
     /// Creates a cache that uses about `bytes_max` bytes at most.
-    pub(super) fn new(bytes_max: usize) -> Self {
+    pub(in crate::replica) fn new(bytes_max: usize) -> Self {
         let shard = |_| {
             let (bytes, lifecycle) = ((bytes_max / SHARDS) as u64, DefaultLifecycle::default());
             Mutex::new(Cache::with(bytes, PageWeight, RandomState::new(), lifecycle))

@@ -18,25 +18,27 @@ use repair::is_sound;
 use repair::version::{ActorRule, SafeRule, Siblings};
 use schema::RowKey;
 
-use super::bulk::{MERGE_COST, yield_between_rows};
-use super::{Apply, FetchFailure, IncomingRow, Missed, Replica, ReplicaCounters, WriteFailure};
 use crate::faults::Fault;
+use crate::replica::bulk::{MERGE_COST, yield_between_rows};
+use crate::replica::{
+    Apply, FetchFailure, IncomingRow, Missed, Replica, ReplicaCounters, WriteFailure,
+};
 use crate::store::commit::{Mutation, View};
 use crate::store::engine::{EngineError, Family};
 
 /// The local state of a row that another replica's row is merged into.
-pub(super) struct Local {
+pub(in crate::replica) struct Local {
     /// The readable part of the row.
-    pub(super) row: Option<Siblings>,
+    pub(in crate::replica) row: Option<Siblings>,
     /// Whether the stored row is corrupt.
-    pub(super) is_damaged: bool,
+    pub(in crate::replica) is_damaged: bool,
 }
 
 /// Reads the local row through the pending batch and the row cache.
 ///
 /// # Errors
 /// [`FetchFailure`] on an I/O error.
-pub(super) fn local_row(
+pub(in crate::replica) fn local_row(
     view: &View<'_>,
     key: &RowKey,
     counters: &ReplicaCounters,
@@ -48,7 +50,7 @@ pub(super) fn local_row(
 ///
 /// # Errors
 /// [`FetchFailure`] on an I/O error.
-pub(super) fn stored_row(
+pub(in crate::replica) fn stored_row(
     view: &View<'_>,
     key: &RowKey,
     counters: &ReplicaCounters,

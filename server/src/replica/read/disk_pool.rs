@@ -50,7 +50,7 @@ impl DiskPool {
     }
 
     /// Runs `read`. Returns `None` if it panics or the runtime shuts down.
-    pub(super) async fn run<T: Send + 'static>(
+    pub(in crate::replica) async fn run<T: Send + 'static>(
         self: &Arc<Self>,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
@@ -60,7 +60,7 @@ impl DiskPool {
 
     /// Like [`Self::run`], for work that is too long to block its caller. It waits if the pool is
     /// full.
-    pub(super) async fn run_long<T: Send + 'static>(
+    pub(in crate::replica) async fn run_long<T: Send + 'static>(
         self: &Arc<Self>,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {

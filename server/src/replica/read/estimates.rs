@@ -10,7 +10,7 @@ use bytes::Bytes;
 use ring::Token;
 use schema::{KeyRange, Order, RowKey, TableEpoch};
 
-use super::Replica;
+use crate::replica::Replica;
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// A sample ends after this many CQL partitions, or after two if it has read this many bytes.

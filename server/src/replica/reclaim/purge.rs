@@ -21,13 +21,13 @@ use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 
 use super::rewrite::Shrunk;
-use super::{Replica, ReplicaCounters};
+use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// The number of rows read between two yields, and the maximum number of confirmations or
 /// unthrottled deletions in one commit.
-pub(super) const PIECE: usize = 1_000;
+pub(in crate::replica) const PIECE: usize = 1_000;
 
 /// The maximum number of tombstones of a ring partition that one round processes, not counting
 /// those that wait for their second confirmation. Cleanup hands over this many rows at a time too,

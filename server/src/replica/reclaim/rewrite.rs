@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::bulk::REMOVE_COST;
 use super::purge::PIECE;
-use super::{Replica, ReplicaCounters};
+use crate::replica::bulk::REMOVE_COST;
+use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::Family;
 
@@ -20,15 +20,15 @@ use crate::store::engine::Family;
 const REST: Duration = Duration::from_micros(1);
 
 /// A change to a stored row.
-pub(super) struct Shrunk {
+pub(in crate::replica) struct Shrunk {
     /// The new value. `None` deletes the row.
-    pub(super) value: Option<Vec<u8>>,
+    pub(in crate::replica) value: Option<Vec<u8>>,
     /// What the change counts as, in the caller's unit.
-    pub(super) count: usize,
+    pub(in crate::replica) count: usize,
 }
 
 /// Decides how to change the row with this key and value. `None` leaves it alone.
-pub(super) type Rule<A> = fn(&[u8], &Bytes, &A) -> Option<Shrunk>;
+pub(in crate::replica) type Rule<A> = fn(&[u8], &Bytes, &A) -> Option<Shrunk>;
 
 /// A mutation that applies a rule to rows, each with its own argument.
 struct Rewrite<A> {
@@ -80,7 +80,7 @@ impl Replica {
     ///
     /// # Errors
     /// The store failed. Some rows may have been changed anyway.
-    pub(super) async fn rewrite<A: Clone + Send + Sync + 'static>(
+    pub(in crate::replica) async fn rewrite<A: Clone + Send + Sync + 'static>(
         &self,
         rows: &[(Bytes, A)],
         rule: Rule<A>,

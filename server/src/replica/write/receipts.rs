@@ -19,9 +19,9 @@ use repair::version::{CellWrite, Dot, IdempotencyKey, Siblings};
 use schema::{KeyRange, Order, RowKey};
 use serde::{Deserialize, Serialize};
 
-use super::purge::PIECE;
-use super::{Replica, ReplicaCounters, WriteFailure};
 use crate::faults::Fault;
+use crate::replica::reclaim::purge::PIECE;
+use crate::replica::{Replica, ReplicaCounters, WriteFailure};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{EngineError, Family};
 
@@ -65,7 +65,7 @@ impl Receipt {
     ///
     /// # Errors
     /// The key names another store.
-    pub(super) fn of(
+    pub(in crate::replica) fn of(
         view: &View<'_>,
         key: IdempotencyKey,
         row: &RowKey,
@@ -117,7 +117,7 @@ impl Receipt {
     }
 
     /// Stores the receipt of the increment that got `dot`.
-    pub(super) fn put(self, view: &mut View<'_>, dot: Dot) {
+    pub(in crate::replica) fn put(self, view: &mut View<'_>, dot: Dot) {
         let mut value = vec![VERSION];
         value.put_u32(self.amounts);
         value.put_u64(dot.actor.epoch);

@@ -10,12 +10,12 @@ use ring::HostId;
 use schema::{RowKey, removes_only};
 use tokio::sync::oneshot;
 
-use super::faults::{Rule, is_unlucky, static_row_tombstones};
-use super::hints::{Missed, put_hints};
-use super::repair_rows::{Local, local_row, stored_row};
 use super::stamp::{Epochs, put_row};
-use super::{Replica, ReplicaCounters, WriteFailure};
 use crate::faults::Fault;
+use crate::replica::faults::{Rule, is_unlucky, static_row_tombstones};
+use crate::replica::repair::hints::{Missed, put_hints};
+use crate::replica::repair::repair_rows::{Local, local_row, stored_row};
+use crate::replica::{Replica, ReplicaCounters, WriteFailure};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
@@ -223,7 +223,7 @@ impl Replica {
 
     /// Builds the mutation for the commit loop. Returns `None` if an injected fault drops the
     /// write.
-    pub(super) fn to_apply(
+    pub(in crate::replica) fn to_apply(
         &self,
         mut rows: Vec<(Bytes, Bytes)>,
         missed: &[HostId],

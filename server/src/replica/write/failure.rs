@@ -2,7 +2,7 @@
 
 use repair::version::StampError;
 
-use super::{FetchFailure, ReceiptError};
+use crate::replica::{FetchFailure, ReceiptError};
 use crate::store::commit::CommitError;
 use crate::store::identity::EpochError;
 

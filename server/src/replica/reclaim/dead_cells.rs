@@ -13,7 +13,7 @@ use bytes::Bytes;
 use repair::cells::Row;
 
 use super::rewrite::Shrunk;
-use super::{Replica, ReplicaCounters};
+use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::CommitError;
 
 /// The approximate size at which a generation of recent purges ends early.
@@ -21,7 +21,7 @@ const GENERATION_BYTES_MAX: usize = 4 << 20;
 
 /// The cells that were purged in the current and in the previous generation.
 #[derive(Default)]
-pub(super) struct RecentPurges {
+pub(in crate::replica) struct RecentPurges {
     /// Saves writes the lock while there are none.
     has_some: AtomicBool,
     generations: Mutex<[Generation; 2]>,
@@ -35,7 +35,7 @@ struct Generation {
 
 impl RecentPurges {
     /// Removes recently purged cells from incoming rows, and drops rows that have nothing else.
-    pub(super) fn strip(&self, rows: &mut Vec<(Bytes, Bytes)>) {
+    pub(in crate::replica) fn strip(&self, rows: &mut Vec<(Bytes, Bytes)>) {
         if !self.has_some.load(Ordering::Acquire) {
             return;
         }

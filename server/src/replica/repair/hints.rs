@@ -14,8 +14,8 @@ use ring::HostId;
 use schema::{KeyRange, Order};
 use smallvec::SmallVec;
 
-use super::{FetchFailure, Replica, ReplicaCounters};
 use crate::faults::{Fault, Faults};
+use crate::replica::{FetchFailure, Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
@@ -26,7 +26,7 @@ const PIECE: usize = 1_000;
 pub type Missed = SmallVec<[HostId; 2]>;
 
 /// Stores a hint for each row and each `missed` replica.
-pub(super) fn put_hints<'a>(
+pub(in crate::replica) fn put_hints<'a>(
     view: &mut View<'_>,
     rows: impl IntoIterator<Item = &'a [u8]>,
     missed: &[HostId],

@@ -148,7 +148,7 @@ impl From<&ReplicaPage> for EncodedPage {
 
 impl PageBuilder {
     /// Appends a row in its stored encoding.
-    pub(super) fn push(&mut self, key: &[u8], row: &[u8]) {
+    pub(in crate::replica) fn push(&mut self, key: &[u8], row: &[u8]) {
         if self.len == 0 {
             self.rows = RowList::with_capacity(BUFFER_BYTES);
         }
@@ -166,7 +166,7 @@ impl PageBuilder {
         (self.has_more && self.len > 0).then(|| Bytes::copy_from_slice(&self.last_key))
     }
 
-    pub(super) fn finish(self) -> EncodedPage {
+    pub(in crate::replica) fn finish(self) -> EncodedPage {
         let Self { heads, has_more, rows, len, .. } = self;
         EncodedPage { heads, rows: rows.into_body(), len, has_more, digest: OnceLock::new() }
     }

@@ -1,0 +1,9 @@
+//! Writes: stamps the writes of clients, and merges the rows of other replicas.
+
+pub(super) mod apply;
+pub(super) mod batch_actors;
+pub(super) mod failure;
+pub(super) mod receipts;
+pub(super) mod stamp;
+pub(super) mod stand_in_quota;
+pub(super) mod write_gate;
