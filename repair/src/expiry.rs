@@ -10,7 +10,7 @@
 //! value does not bring it back. The result is in the ordinary row format, so all releases merge it
 //! correctly.
 //!
-//! In the server, `upkeep/expiry` applies this rule.
+//! In the server, `upkeep/reclaim/expiry` applies this rule.
 
 use bytes::Bytes;
 

@@ -20,7 +20,7 @@
 //! The null cells of a live LWW row follow the same rule, with those cells as T. The rest of the
 //! row may change between the confirmations.
 //!
-//! In the server, `upkeep/purge` applies these rules.
+//! In the server, `upkeep/reclaim/purge` applies these rules.
 
 use bytes::Bytes;
 

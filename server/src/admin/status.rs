@@ -27,7 +27,7 @@ use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::handoff::HandOffProgress;
 use crate::upkeep::membership::{MembershipWarnings, Phase};
 use crate::upkeep::moves::MoveProgress;
-use crate::upkeep::purge::PurgeCounters;
+use crate::upkeep::reclaim::purge::PurgeCounters;
 
 /// The node components that the admin handlers use.
 #[derive(Clone)]

@@ -41,7 +41,7 @@ use crate::upkeep::handoff::{HandOff, HandOffProgress};
 use crate::upkeep::index::IndexWorker;
 use crate::upkeep::membership::{FormationSettings, MemberAddress, Membership, Phase};
 use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
-use crate::upkeep::purge::{PurgeCounters, PurgeWorker};
+use crate::upkeep::reclaim::purge::{PurgeCounters, PurgeWorker};
 use crate::upkeep::scrub::Scrub;
 
 /// The interval of an internode connection's liveness check. The connection is closed after ten

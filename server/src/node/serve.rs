@@ -15,7 +15,6 @@ use super::files::Files;
 use super::jobs::Jobs;
 use super::machine::size_store;
 use super::parts::{Parts, advertised, block_cache_bytes};
-use crate::admin;
 use crate::auth::{PendingConnections, Security};
 use crate::clock::{Clock, Random};
 use crate::config::{Config, StoreSizes};
@@ -26,11 +25,11 @@ use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::store::engine::Engine;
 use crate::store::rocks::RocksOptions;
 use crate::store::{self, OpenStore};
-use crate::upkeep;
-use crate::upkeep::dropped_rows::DroppedRows;
-use crate::upkeep::expiry::ExpiryWorker;
 use crate::upkeep::gossip::{self, GossipOptions, Heartbeat, INBOX_MAX, PeerAhead};
 use crate::upkeep::moves::Clients;
+use crate::upkeep::reclaim::dropped_rows::DroppedRows;
+use crate::upkeep::reclaim::expiry::ExpiryWorker;
+use crate::{admin, upkeep};
 
 /// How long a stopping node waits for its in-flight requests.
 const DRAIN_MAX: Duration = Duration::from_secs(6);

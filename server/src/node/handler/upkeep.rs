@@ -12,7 +12,7 @@ use super::rows::{still_current, table_epochs};
 use super::{Outcome, PeerHandler, refusal};
 use crate::peer::{Body, PeerAnswer, Refusal, RowList};
 use crate::replica::GroupId;
-use crate::upkeep::purge::{digests_body, read_cells, read_digests};
+use crate::upkeep::reclaim::purge::{digests_body, read_cells, read_digests};
 
 impl PeerHandler {
     /// Stores hints for rows that this node already has.

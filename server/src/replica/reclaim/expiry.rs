@@ -1,6 +1,6 @@
 //! The storage side of expiry: finds rows with expired values, and drops those values.
 //!
-//! [`repair::expiry`] defines the rule, and `upkeep/expiry` drives it.
+//! [`repair::expiry`] defines the rule, and `upkeep/reclaim/expiry` drives it.
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, RangeInclusive};

@@ -1,4 +1,4 @@
-//! Tracks where purges and expiry have removed data, so that `upkeep/compaction` can reclaim it.
+//! Tracks where purges and expiry have removed data, so that `upkeep/reclaim/compaction` can reclaim it.
 //!
 //! A *region* is a 256th of a table's token range. The record is kept only in memory. Garbage that
 //! it misses is reclaimed by RocksDB's own compactions, or together with later garbage.

@@ -1,7 +1,7 @@
 //! The storage side of tombstone purging: finds tombstones, confirms them for other replicas, and
 //! deletes them.
 //!
-//! [`repair::tombstone`] defines the rule, and `upkeep/purge` drives it.
+//! [`repair::tombstone`] defines the rule, and `upkeep/reclaim/purge` drives it.
 //!
 //! Invariant: a row is purged only if it still equals the row that all replicas confirmed
 //! (compare-and-delete inside the commit loop).

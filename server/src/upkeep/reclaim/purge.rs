@@ -128,7 +128,7 @@ impl PurgeWorker {
     }
 
     /// The mean time between rounds: a tenth of the age, and at most an hour.
-    pub(super) fn interval(&self) -> Duration {
+    pub(in crate::upkeep) fn interval(&self) -> Duration {
         (self.age / 10).clamp(Duration::from_millis(100), Duration::from_hours(1))
     }
 
@@ -348,7 +348,7 @@ impl PurgeWorker {
     }
 
     /// Sends a request to a live member. Returns `None` if no response arrives.
-    pub(super) async fn ask(
+    pub(in crate::upkeep) async fn ask(
         &self,
         snapshot: &Snapshot,
         host: HostId,

@@ -14,7 +14,7 @@ use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
-use crate::upkeep::expiry::ExpiryWorker;
+use crate::upkeep::reclaim::expiry::ExpiryWorker;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 

@@ -6,9 +6,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::steady_time::SteadyTime;
 use crate::clock::Clock;
 use crate::replica::Replica;
+use crate::upkeep::steady_time::SteadyTime;
 
 /// The bounds of the pause between rounds, which is a tenth of the age.
 const PAUSE_MIN: Duration = Duration::from_millis(500);

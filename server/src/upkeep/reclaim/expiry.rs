@@ -25,11 +25,11 @@ use ring::{HostId, PartitionId};
 use schema::{KeyRange, Snapshot, TableEpoch};
 use tokio::time::Instant;
 
-use super::duty_cycle::DutyCycle;
 use super::purge::{Blocked, PurgeWorker, row_lists};
-use super::steady_time::SteadyTime;
 use crate::cluster::Feature;
 use crate::peer::{PeerAnswer, PeerRequest};
+use crate::upkeep::duty_cycle::DutyCycle;
+use crate::upkeep::steady_time::SteadyTime;
 
 /// The bounds of the pause between rounds, which is a tenth of `gc.age`.
 const ROUND_MIN: Duration = Duration::from_millis(500);
@@ -99,7 +99,7 @@ impl ExpiryWorker {
         (self.purge.age / 10).clamp(ROUND_MIN, ROUND_MAX)
     }
 
-    pub(super) async fn round(&mut self, snapshot: &Snapshot) {
+    pub(in crate::upkeep) async fn round(&mut self, snapshot: &Snapshot) {
         let tables = snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
         let mut earlier = std::mem::take(&mut self.tables);
         for table in self.purge.replica.expiring_tables(tables.map(Arc::as_ref)) {

@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use schema::Order;
 
-use super::duty_cycle::DutyCycle;
 use crate::clock::Clock;
 use crate::replica::{GarbageRegion, Replica};
 use crate::store::engine::{Engine, Family};
+use crate::upkeep::duty_cycle::DutyCycle;
 
 /// The wait for further garbage before regions are examined.
 const GATHER: Duration = Duration::from_millis(100);

@@ -1,0 +1,8 @@
+//! The jobs that remove obsolete data and return its disk space.
+
+pub mod compaction;
+pub mod disk_room;
+pub mod dropped_rows;
+pub mod expiry;
+pub mod purge;
+pub mod receipts;
