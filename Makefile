@@ -167,7 +167,7 @@ prove-scale: deps
 	$(TARGET)/release/sim --balance 500
 	$(TARGET)/release/sim --cluster 100
 	cargo nextest run $(EDIT) --lib --profile prove \
-	    --run-ignored only --no-capture -E 'test(/^upkeep::gossip::tests::scale::/)'
+	    --run-ignored only --no-capture -E 'test(/^membership::gossip::tests::scale::/)'
 
 # Results that are older than the program are discarded.
 prove-power: deps build

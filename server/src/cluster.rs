@@ -7,7 +7,9 @@
 //! but never changes ownership.
 
 mod features;
+mod phase;
 mod refusals;
+mod skews;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -23,7 +25,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 pub use self::features::{Feature, Features, UnsupportedFeature};
+pub use self::phase::Phase;
 pub use self::refusals::{RefusalKind, Refusals};
+pub use self::skews::Skews;
 use crate::clock::Clock;
 
 /// The shared view of the cluster.

@@ -60,14 +60,13 @@ pub use views::{Coverage, MissingNode, NodeViews, View, ViewFailure, ViewQuery, 
 
 use crate::auth::{Audit, Clients, Logins, Security};
 use crate::clock::{Clock, HybridClock, Random};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Phase};
 use crate::config::Config;
 use crate::coord::Coordinator;
 use crate::register::Proposals;
 use crate::reports::Reports;
 use crate::serial::{Serial, SerialCounters};
 use crate::trace::Traces;
-use crate::upkeep::membership::Phase;
 use collectors::SiblingLog;
 use memory::Memory;
 use replicas::RowLookups;

@@ -1,8 +1,19 @@
 //! One node of a Starling cluster. This crate has the storage, networking and background tasks, and
 //! takes its rules from the pure crates.
 //!
-//! Imports run one way: `front -> coord`; `coord, upkeep -> peer, replica`; `replica -> store`.
-//! `admin` may read any component, and `node` wires them together. Start reading at
+//! A module imports only from the lines below its own:
+//!
+//! ```text
+//! node                              wires everything together
+//! admin                             reads every layer below
+//! front   backup   upkeep
+//! serial   membership
+//! coord
+//! register   reports   replica
+//! peer   store
+//! ```
+//!
+//! The other modules are base modules, which import none of these. Start reading at
 //! `coord/write.rs`.
 
 pub mod admin;
@@ -15,6 +26,7 @@ pub mod coord;
 pub mod durations;
 pub mod faults;
 pub mod front;
+pub mod membership;
 pub mod network;
 pub mod node;
 pub mod outbox;

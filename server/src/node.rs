@@ -20,5 +20,4 @@ mod serve;
 mod table_epoch;
 
 pub use environment::{Environment, Orders, Pace, Threads};
-pub use introduction::Skews;
 pub use serve::{Ended, run, run_on};

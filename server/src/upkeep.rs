@@ -3,11 +3,8 @@
 pub mod anti_entropy;
 pub mod clock_bound;
 mod duty_cycle;
-pub mod gossip;
 pub mod handoff;
 pub mod index;
-pub mod liveness;
-pub mod membership;
 pub mod moves;
 pub mod reclaim;
 pub mod scrub;

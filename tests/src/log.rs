@@ -43,7 +43,7 @@ mod tests {
 
     const LOG: &str = "\
 2026-11-20T16:10:34.100000Z  INFO starling_server::node: ready
-2026-11-20T16:10:35.100000Z  WARN starling_server::upkeep::gossip: node 2 is down
+2026-11-20T16:10:35.100000Z  WARN starling_server::membership::gossip: node 2 is down
 2026-11-20T16:10:36.100000Z ERROR starling_server::store: disk full
 ";
 

@@ -28,6 +28,7 @@ use crate::cluster::Cluster;
 use crate::coord::{Coordinator, PageForm};
 use crate::faults::{Fault, Faults};
 use crate::front::Front;
+use crate::membership::gossip::Heartbeat;
 use crate::peer::{
     Answers, Body, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Pool,
     ReceivedRequest, Refusal, Target,
@@ -41,7 +42,6 @@ use crate::store::engine::Engine;
 use crate::store::peer_epochs::peer_epoch;
 use crate::trace::{Component, Trace, Traces, encode_trace};
 use crate::upkeep::anti_entropy::{AntiEntropy, RepairRequestHeader};
-use crate::upkeep::gossip::Heartbeat;
 
 /// Executes requests from other nodes.
 pub(crate) struct PeerHandler {

@@ -1,15 +1,12 @@
 //! This node's side of the internode handshake: what it sends, and what it records about peers.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
-
-use ring::HostId;
 
 use crate::auth::Security;
 use crate::clock::Clock;
-use crate::cluster::{Cluster, RefusalKind};
+use crate::cluster::{Cluster, RefusalKind, Skews};
 use crate::peer::{Class, Handshake, Hello, PROTOCOL};
 use crate::store::commit::CommitHandle;
 
@@ -24,22 +21,6 @@ pub(crate) struct NodeHandshake {
     pub(crate) skew_warn: Duration,
     pub(crate) skews: Skews,
     pub(crate) security: Option<Arc<Security>>,
-}
-
-/// Each peer's clock skew at its last handshake, in microseconds. It is positive if the peer's
-/// clock is ahead, and is not corrected for network latency.
-#[derive(Debug, Clone, Default)]
-pub struct Skews(Arc<Mutex<BTreeMap<HostId, i64>>>);
-
-impl Skews {
-    /// Returns the skews by host id.
-    pub fn all(&self) -> BTreeMap<HostId, i64> {
-        self.0.lock().expect("nothing panics while it holds this lock").clone()
-    }
-
-    fn note(&self, host: HostId, skew_us: i64) {
-        self.0.lock().expect("nothing panics while it holds this lock").insert(host, skew_us);
-    }
 }
 
 impl Handshake for NodeHandshake {

@@ -13,7 +13,7 @@
 //! (`issued`). This distinguishes a rollback within one lease from a crash. Rows are sent to other
 //! replicas during their fsync, so after a crash peers may have seen up to [`EARLY_MAX`] more
 //! epochs (`stop`). A rollback that lost no more than that is detected by the bound on write
-//! timestamps (`upkeep/membership`).
+//! timestamps (`membership`).
 //!
 //! The identity record is stored twice, and the copies must agree:
 //!

@@ -1,7 +1,7 @@
 //! Records whether this node has ever been a member of a cluster.
 //!
 //! A former member was decommissioned or removed, so its rows are no longer a valid replica.
-//! `upkeep/membership` writes and checks the record.
+//! `membership` writes and checks the record.
 //!
 //! ```text
 //! local: "joined" -> version 1 (u8)

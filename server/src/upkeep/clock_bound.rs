@@ -6,7 +6,7 @@
 //! not get an old timestamp. A forward jump of the wall clock wakes the loop immediately.
 //!
 //! Nodes gossip their persisted bounds and store those of their peers. If a data directory has a
-//! lower bound than its peers remember, it was rolled back (see `upkeep/membership`).
+//! lower bound than its peers remember, it was rolled back (see `membership`).
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::rooms::imports;
+use super::layers::imports;
 use super::{Source, assert_none, rust_files};
 
 /// Returns the top-level module of a file.

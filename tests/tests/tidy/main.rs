@@ -3,9 +3,9 @@
 mod architecture;
 mod circles;
 mod crates;
+mod layers;
 mod manual;
 mod purity;
-mod rooms;
 mod text;
 
 use std::fs;

@@ -17,7 +17,7 @@ use uuid::Uuid;
 use super::*;
 use crate::auth::{Audit, Logins};
 use crate::clock::{Clock, HybridClock, Random, SystemClock};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Phase};
 use crate::config::Config;
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Faults;
@@ -33,7 +33,6 @@ use crate::store::commit::{QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
 use crate::trace::{TraceLimits, Traces};
-use crate::upkeep::membership::Phase;
 
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);
 const STARTUP: u8 = 0x01;

@@ -27,8 +27,8 @@ use schema::{KeyRange, Snapshot, TableEpoch};
 use super::AntiEntropy;
 use super::shared_ranges::{SharedRanges, lists_of, shares, table_epoch_of};
 use crate::faults::{Fault, Faults};
+use crate::membership::LISTEN_MAX;
 use crate::replica::GroupId;
-use crate::upkeep::membership::LISTEN_MAX;
 
 /// The maximum number of ring partitions pulled in one session.
 const PARTITIONS_TOGETHER: usize = 16;

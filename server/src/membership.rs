@@ -12,7 +12,8 @@
 //! Invariant: a cluster is formed only after every configured seed has reported that it belongs to
 //! none. A late seed delays formation but never causes a split.
 
-mod phase;
+pub mod gossip;
+pub mod liveness;
 mod remarks;
 
 use std::collections::BTreeMap;
@@ -29,10 +30,9 @@ use schema::access::Stage;
 use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secrets, Snapshot};
 use tokio::time::{Instant, timeout};
 
-pub use self::phase::Phase;
 pub use self::remarks::MembershipWarnings;
 use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Phase};
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
 use crate::register::{MetadataCache, Proposals, ProposeFailure};
 use crate::replica::Fence;

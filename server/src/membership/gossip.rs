@@ -43,11 +43,10 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use transport::{ANY_CONTACT, Internode};
 
+use super::liveness::{Liveness, Outcome, Verdict};
 use crate::clock::Clock;
-use crate::cluster::{Cluster, Feature, Features, RefusalKind};
+use crate::cluster::{Cluster, Feature, Features, Phase, RefusalKind};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Pool, Target};
-use crate::upkeep::liveness::{Liveness, Outcome, Verdict};
-use crate::upkeep::membership::Phase;
 
 /// The gossip key for a node's metadata version.
 const VERSION_KEY: &str = "version";

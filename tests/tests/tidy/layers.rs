@@ -1,12 +1,16 @@
 //! Checks the layering of the server's top-level modules.
 //!
 //! ```text
-//! front --> coord ---> peer
-//!           upkeep --> replica --> commits --> store
-//!           register -> commits, peer
+//! node                              wires everything together
+//! admin                             reads every layer below
+//! front   backup   upkeep
+//! serial   membership
+//! coord
+//! register   reports   replica
+//! peer   store
 //! ```
 //!
-//! `node` wires everything together and `admin` reads everything. Base modules import no layer.
+//! A layer imports only lower ones. Base modules import no layer.
 
 use super::{Source, assert_none, rust_files};
 
@@ -25,14 +29,31 @@ const BASE: &[&str] = &[
 ];
 
 /// Each layer and the layers that it may import, all of which are listed below it.
-const ROOMS: &[(&str, &[&str])] = &[
-    // Schema changes go through the register. The membership phase decides when to reject clients.
-    ("front", &["coord", "register", "reports", "serial", "upkeep::membership::Phase"]),
+const LAYERS: &[(&str, &[&str])] = &[
+    (
+        "admin",
+        &[
+            "front",
+            "backup",
+            "upkeep",
+            "membership",
+            "serial",
+            "coord",
+            "register",
+            "reports",
+            "peer",
+            "replica",
+            "store",
+        ],
+    ),
+    // Schema changes go through the register.
+    ("front", &["coord", "register", "reports", "serial"]),
     // A backup copies the store directly. A restore sends rows as another replica would.
     ("backup", &["coord", "peer", "replica", "register", "store"]),
     // Moves and the recovery of a store establish Paxos terms.
-    ("upkeep", &["peer", "replica", "register", "serial", "store"]),
-    ("serial", &["coord", "peer", "replica"]),
+    ("upkeep", &["membership", "peer", "replica", "register", "serial", "store"]),
+    ("membership", &["peer", "replica", "register", "store"]),
+    ("serial", &["coord", "peer", "register", "replica"]),
     ("coord", &["peer", "replica", "register"]),
     ("register", &["peer", "store"]),
     ("reports", &["peer"]),
@@ -42,10 +63,10 @@ const ROOMS: &[(&str, &[&str])] = &[
 ];
 
 /// These modules may import every layer.
-const WIRING: &[&str] = &["lib", "node", "admin"];
+const WIRING: &[&str] = &["lib", "node"];
 
 /// Returns the top-level module of a file in `server/src`.
-fn room(source: &Source) -> String {
+fn layer(source: &Source) -> String {
     let below = source.path.strip_prefix("server/src").expect("it was found there");
     let first = below.components().next().expect("a file has a name");
     first.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
@@ -90,24 +111,21 @@ fn read_path<'a>(text: &'a str, before: &str, found: &mut Vec<String>) -> &'a st
 
 /// Whether `from` may import `path`.
 fn may_import(from: &str, path: &str) -> bool {
-    let is_below = |wanted: &&str| {
-        path.strip_prefix(*wanted).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
-    };
     let to = path.split("::").next().unwrap_or_default();
     let is_of_the_crate = to.starts_with(char::is_uppercase) || to.is_empty() || to == "version";
-    let row = ROOMS.iter().find(|(room, _)| *room == from);
+    let row = LAYERS.iter().find(|(layer, _)| *layer == from);
     is_of_the_crate
         || from == to
         || WIRING.contains(&from)
         || BASE.contains(&to)
-        || row.is_some_and(|(_, rooms)| rooms.iter().any(is_below))
+        || row.is_some_and(|(_, layers)| layers.contains(&to))
 }
 
 #[test]
 fn imports_inside_the_server_run_one_way() {
     let mut findings = Vec::new();
     for source in rust_files(&["server/src"]).iter().filter(|source| !source.is_test()) {
-        let from = room(source);
+        let from = layer(source);
         let code = source.program().map(|(_, line)| line).collect::<Vec<_>>().join("\n");
         for (at, path) in
             imports(&code, "crate::").into_iter().filter(|(_, path)| !may_import(&from, path))
@@ -127,7 +145,7 @@ fn only_client_facing_modules_use_the_planner() {
     let plans = |source: &Source| {
         let names =
             |line: &str| line.trim_start().starts_with("use plan::") || line.contains(" plan::");
-        source.program().any(|(_, line)| names(line)) && !PLANNERS.contains(&room(source).as_str())
+        source.program().any(|(_, line)| names(line)) && !PLANNERS.contains(&layer(source).as_str())
     };
     let sources = rust_files(&["server/src"]);
     let strays = sources.iter().filter(|source| !source.is_test() && plans(source));
@@ -136,22 +154,22 @@ fn only_client_facing_modules_use_the_planner() {
 
 #[test]
 fn every_file_of_the_server_is_in_a_known_module() {
-    let known = |room: &str| {
-        let is_room = ROOMS.iter().any(|(name, _)| *name == room);
-        is_room || BASE.contains(&room) || WIRING.contains(&room)
+    let known = |layer: &str| {
+        let is_layer = LAYERS.iter().any(|(name, _)| *name == layer);
+        is_layer || BASE.contains(&layer) || WIRING.contains(&layer)
     };
     let sources = rust_files(&["server/src"]);
-    let strays = sources.iter().filter(|source| !known(&room(source)));
+    let strays = sources.iter().filter(|source| !known(&layer(source)));
     assert_none(&strays.map(|source| source.path.display().to_string()).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_module_is_listed_above_all_that_it_imports() {
-    let place = |room: &str| ROOMS.iter().position(|(name, _)| *name == room);
-    for (at, (room, imports)) in ROOMS.iter().enumerate() {
+    let place = |layer: &str| LAYERS.iter().position(|(name, _)| *name == layer);
+    for (at, (layer, imports)) in LAYERS.iter().enumerate() {
         for import in *imports {
-            let import = import.split("::").next().and_then(place);
-            assert!(import > Some(at), "{room} may not import upwards: {imports:?}");
+            let import = place(import);
+            assert!(import > Some(at), "{layer} may not import upwards: {imports:?}");
         }
     }
 }
@@ -172,5 +190,5 @@ fn imports_run_down_and_not_up() {
     assert!(may_import("replica", "store::Engine") && !may_import("store", "replica"));
     assert!(may_import("peer", "config::Config") && !may_import("config", "peer"));
     assert!(may_import("front", "coord::ReadError") && !may_import("front", "store::Engine"));
-    assert!(!may_import("coord", "front"));
+    assert!(!may_import("coord", "front") && !may_import("admin", "node"));
 }
