@@ -49,13 +49,27 @@ pub use self::message::Failure;
 use self::queue::Queues;
 use self::term::Terms;
 pub use self::view::PartitionView;
-use crate::clock::HybridClock;
+use crate::clock::{Clock, HybridClock, Random};
+use crate::cluster::Cluster;
 use crate::config::Config;
-use crate::coord::Coordinator;
+use crate::coord::{Coordinator, Timeouts};
+use crate::faults::Faults;
+use crate::peer::Pool;
+use crate::register::MetadataCache;
+use crate::replica::Replica;
 
 /// The proposer and the acceptor of one node.
 pub struct Serial {
+    /// Reads ranges and decides on hints.
     coordinator: Arc<Coordinator>,
+    cluster: Arc<Cluster>,
+    pool: Arc<Pool>,
+    replica: Arc<Replica>,
+    metadata_cache: Arc<MetadataCache>,
+    clock: Arc<dyn Clock>,
+    random: Random,
+    timeouts: Timeouts,
+    faults: Faults,
     write_clock: Arc<HybridClock>,
     limits: SerialLimits,
     counters: SerialCounters,
@@ -102,13 +116,22 @@ impl SerialLimits {
 }
 
 impl Serial {
-    /// Creates the service. Its tasks run on the current Tokio runtime.
+    /// Creates the service, which shares the parts of `coordinator`. Its tasks run on the current
+    /// Tokio runtime.
     pub fn new(
         coordinator: Arc<Coordinator>,
         write_clock: Arc<HybridClock>,
         limits: SerialLimits,
     ) -> Self {
         Self {
+            cluster: Arc::clone(&coordinator.cluster),
+            pool: Arc::clone(&coordinator.pool),
+            replica: Arc::clone(&coordinator.replica),
+            metadata_cache: Arc::clone(&coordinator.metadata_cache),
+            clock: Arc::clone(&coordinator.clock),
+            random: coordinator.random.clone(),
+            timeouts: coordinator.timeouts,
+            faults: coordinator.faults,
             coordinator,
             write_clock,
             limits,

@@ -26,15 +26,14 @@ impl Serial {
     /// The request cannot be decoded.
     pub async fn serve(&self, body: &[u8]) -> Result<Body, Refusal> {
         let message: Message = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
-        let age_us = self.coordinator.clock.wall_us().saturating_sub(message.sent_us);
+        let age_us = self.clock.wall_us().saturating_sub(message.sent_us);
         if i128::from(age_us) > self.limits.age_max.as_micros().cast_signed() {
             return Err(Refusal::Stale { age_us });
         }
-        let may_vote = !self.coordinator.replica.is_fenced()
-            || self.coordinator.faults.on(Fault::AcceptWhileFenced);
+        let may_vote = !self.replica.is_fenced() || self.faults.on(Fault::AcceptWhileFenced);
         let reply = if may_vote { self.accept(message).await } else { Err(Failure::NotReady) };
         let body = Body::from_iter([encode(&reply)]);
-        if self.coordinator.pool.can_send(&body) {
+        if self.pool.can_send(&body) {
             return Ok(body);
         }
         Ok(Body::from_iter([encode(&Err::<Reply, _>(Failure::TooLarge))]))
@@ -50,14 +49,14 @@ impl Serial {
     }
 
     pub(super) async fn list_groups(&self) -> Option<GroupList> {
-        let replica = &self.coordinator.replica;
+        let replica = &self.replica;
         Some(GroupList { has_lost_data: replica.has_lost_data(), groups: replica.groups().await? })
     }
 
     /// Executes a request of any proposer. A fenced store serves only its own.
     pub(super) async fn accept(&self, message: Message) -> Result<Reply, Failure> {
         let Message { group: id, membership, request, .. } = message;
-        let (cluster, replica) = (&self.coordinator.cluster, &self.coordinator.replica);
+        let (cluster, replica) = (&self.cluster, &self.replica);
         let current = || as_member(cluster, id, membership, replica.store_identity().store);
         let group = current().ok_or(Failure::Outdated)?;
         let reply = match request {
@@ -78,10 +77,9 @@ impl Serial {
             Vote::Accept { commits: false, .. } => Some(Reply::Accepted),
             Vote::Establish(_) | Vote::Release(..) => Some(Reply::Done),
         };
-        let (cluster, id, membership) =
-            (Arc::clone(&self.coordinator.cluster), group.id, group.membership);
+        let (cluster, id, membership) = (Arc::clone(&self.cluster), group.id, group.membership);
         let is_current = move |store| as_member(&cluster, id, membership, store).is_some();
-        let state = self.coordinator.replica.vote(id, vote, is_current).await?;
+        let state = self.replica.vote(id, vote, is_current).await?;
         Ok(reply.unwrap_or_else(|| Reply::Promise(Arc::unwrap_or_clone(state))))
     }
 
@@ -93,7 +91,7 @@ impl Serial {
         ballot: Ballot,
         rows: Vec<(Bytes, Option<[u8; 16]>)>,
     ) -> Result<Reply, Failure> {
-        let (replica, conflict) = (&self.coordinator.replica, group.table.conflict);
+        let (replica, conflict) = (&self.replica, group.table.conflict);
         let read = move |reader: &Reader<'_>| {
             let mut differing = Vec::new();
             for (key, known) in &rows {

@@ -122,12 +122,12 @@ impl Serial {
 
     /// Returns the key's group, if this node can propose in it now.
     fn group_as_proposer(&self, key: &RowKey) -> Result<Group, SerialError> {
-        let cluster = &self.coordinator.cluster;
+        let cluster = &self.cluster;
         let group = Group::of_row(cluster, key).ok_or(SerialError::TableEnded)?;
         if !group.proposers().contains(&cluster.me()) {
             return Err(SerialError::Declined(Failure::Outdated));
         }
-        if self.coordinator.replica.is_fenced() {
+        if self.replica.is_fenced() {
             return Err(SerialError::Declined(Failure::NotReady));
         }
         self.check_available(&group, Consistency::Serial)?;
@@ -194,7 +194,7 @@ impl Serial {
         found: &mut FoundRows,
         mut page: Option<Verdict>,
     ) -> (Vec<Evaluated>, Vec<Waiting>) {
-        let (now, mut bytes) = (self.coordinator.clock.now(), 0);
+        let (now, mut bytes) = (self.clock.now(), 0);
         let (mut evaluated, mut rest) = (Vec::with_capacity(statements.len()), Vec::new());
         for waiting in statements {
             if bytes > SHARED_BYTES_MAX {
@@ -220,7 +220,7 @@ impl Serial {
         found: &mut FoundRows,
         bytes: &mut usize,
     ) -> Result<Verdict, SerialError> {
-        let now_us = self.coordinator.clock.wall_us();
+        let now_us = self.clock.wall_us();
         let clock_us = self.write_clock.tick_us();
         match plan.decide(found, now_us, clock_us)? {
             Decision::NotApplied => {
@@ -228,7 +228,7 @@ impl Serial {
                 Ok(Verdict::NotApplied { rows, now_us })
             }
             Decision::Applied { mut rows, warnings, .. } => {
-                if self.coordinator.faults.on(Fault::StampByClock) {
+                if self.faults.on(Fault::StampByClock) {
                     stamp_by_clock(&mut rows, clock_us);
                 }
                 let (written, max) = (size(&rows), self.proposal_bytes_max());
@@ -261,7 +261,7 @@ impl Serial {
             for (key, row) in &written {
                 rows.push(key, row);
             }
-            let made_us = self.coordinator.clock.wall_us();
+            let made_us = self.clock.wall_us();
             let value = ProposedRows { made_us, rows: rows.into_body() };
             return self.propose(term, key.as_bytes().clone(), value, true).await.map(Some);
         }
@@ -278,8 +278,8 @@ impl Serial {
         evaluated: Vec<Evaluated>,
         error: TermError,
     ) -> Vec<Waiting> {
-        let is_in_doubt = matches!(error, TermError::InDoubt(_))
-            && !self.coordinator.faults.on(Fault::EvaluateAgain);
+        let is_in_doubt =
+            matches!(error, TermError::InDoubt(_)) && !self.faults.on(Fault::EvaluateAgain);
         let mut others = Vec::new();
         for (waiting, verdict) in evaluated {
             if is_in_doubt && matches!(verdict, Ok(Verdict::Applied { .. })) {
@@ -310,7 +310,7 @@ impl Serial {
     }
 
     fn proposal_bytes_max(&self) -> usize {
-        self.coordinator.pool.row_bytes_max() / PROPOSAL_PART
+        self.pool.row_bytes_max() / PROPOSAL_PART
     }
 }
 

@@ -68,7 +68,7 @@ impl Serial {
             let mut progress = term.progress();
             (progress.begin(), progress.clone())
         };
-        let (me, rows, faults) = (term.ballot.host, value.rows.clone(), self.coordinator.faults);
+        let (me, rows, faults) = (term.ballot.host, value.rows.clone(), self.faults);
         let proposal = Proposal { ballot: term.ballot, sequence, key, value };
         let accept = |commits| {
             let (proposal, progress) = (proposal.clone(), progress.clone());
@@ -130,12 +130,11 @@ impl Serial {
         if missed.is_empty() {
             return;
         }
-        let coordinator = &self.coordinator;
         let keys = RowList::read(rows).into_iter().flatten().map(|(key, _)| key).collect();
-        let is_kept = !missed.contains(&coordinator.cluster.me())
-            && coordinator.replica.keep_hints(keys, &coordinator.hinted(&missed)).await.is_ok();
+        let is_kept = !missed.contains(&self.cluster.me())
+            && self.replica.keep_hints(keys, &self.coordinator.hinted(&missed)).await.is_ok();
         if !is_kept {
-            count(&coordinator.counters.hints_forgone);
+            count(&self.coordinator.counters.hints_forgone);
         }
     }
 }

@@ -214,7 +214,7 @@ impl Serial {
         let _guard = QueueGuard(&self.queues, &key);
         let mut unanswered = Vec::new();
         loop {
-            let taken = self.queues.next(&key, unanswered, self.coordinator.clock.now());
+            let taken = self.queues.next(&key, unanswered, self.clock.now());
             if taken.is_empty() {
                 return;
             }

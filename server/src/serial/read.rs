@@ -36,7 +36,7 @@ impl Serial {
         let all = Request::Read { ballot, rows: keys.map(|key| (key, None)).collect() };
         let own = self.ask_here(&term.group, all).await.and_then(&mut merge);
         let own = own.map_err(TermError::Local)?;
-        if self.coordinator.faults.on(Fault::EvaluateOwnCopy) {
+        if self.faults.on(Fault::EvaluateOwnCopy) {
             return Ok(Vec::new());
         }
         let rows = own.into_iter().map(|(key, row)| (key, Some(digest(&row)))).collect();

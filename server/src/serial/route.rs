@@ -45,7 +45,7 @@ impl Serial {
         plan: Arc<ConditionalPlan>,
         encoded: Bytes,
     ) -> Result<Verdict, SerialError> {
-        let (key, origin) = (plan.partition().row(&[]), self.coordinator.cluster.me());
+        let (key, origin) = (plan.partition().row(&[]), self.cluster.me());
         let statement =
             Statement { key, action: Action::Write(plan), origin, deadline: self.step_deadline() };
         let outcome = self.route(statement, &encoded).await;
@@ -77,14 +77,14 @@ impl Serial {
         let Forwarded { key, sent_us, action } =
             postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
         let key = RowKey::read(key).map_err(|_| Refusal::Damaged)?;
-        let clock = &self.coordinator.clock;
+        let clock = &self.clock;
         let deadline = clock.now() + wait - wait / ANSWER_EARLY_PART;
         let age_us = clock.wall_us().saturating_sub(sent_us);
         let outcome = async {
             if i128::from(age_us) > (wait + CLOCK_SKEW_MAX).as_micros().cast_signed() {
                 return Err(SerialError::Late(age_us / 1_000_000));
             }
-            let group = Group::of_row(&self.coordinator.cluster, &key);
+            let group = Group::of_row(&self.cluster, &key);
             let group = group.ok_or(SerialError::TableEnded)?;
             let action = match action {
                 ForwardedAction::Write(it) => {
@@ -99,7 +99,7 @@ impl Serial {
             self.execute_here(&group, statement).await
         };
         let mut body = Body::from_iter([encode(&outcome.await)]);
-        if !self.coordinator.pool.can_send(&body) {
+        if !self.pool.can_send(&body) {
             // Only the rows of a statement that has not written can be this large.
             let error = SerialError::Invalid(Failure::TooLarge.to_string());
             body = Body::from_iter([encode(&Err::<Verdict, _>(error))]);
@@ -113,7 +113,7 @@ impl Serial {
         group: &Group,
         level: Consistency,
     ) -> Result<(), SerialError> {
-        let (me, alive) = (self.coordinator.cluster.me(), self.coordinator.cluster.alive());
+        let (me, alive) = (self.cluster.me(), self.cluster.alive());
         Ok(group.tally(level, me).check_alive(|host| alive.contains(&host))?)
     }
 
@@ -123,7 +123,7 @@ impl Serial {
         statement: Statement,
         encoded: &Bytes,
     ) -> Result<Verdict, SerialError> {
-        let cluster = &self.coordinator.cluster;
+        let cluster = &self.cluster;
         let mut refusal = SerialError::Declined(Failure::NotReady);
         for _ in 0..ROUNDS_MAX {
             let group = Group::of_row(cluster, &statement.key).ok_or(SerialError::TableEnded)?;
@@ -133,7 +133,7 @@ impl Serial {
                 self.check_available(&group, plan.level())?;
             }
             for host in group.proposers().iter().copied().filter(|it| self.is_reachable(*it)) {
-                if self.coordinator.clock.now() >= statement.deadline {
+                if self.clock.now() >= statement.deadline {
                     return Err(SerialError::Timeout);
                 }
                 let outcome = if host == cluster.me() {
@@ -161,7 +161,7 @@ impl Serial {
     /// Refuses the statement if a member runs an earlier release. A member that has been down since
     /// this node started does not block it, or a restart during an outage would stop all locks.
     fn check_supported(&self, group: &Group) -> Result<(), SerialError> {
-        let (cluster, metadata) = (&self.coordinator.cluster, &group.snapshot.value);
+        let (cluster, metadata) = (&self.cluster, &group.snapshot.value);
         let outdated = metadata.members.iter().filter(|member| {
             cluster.supports(member.host, Feature::Conditions) == Some(false)
                 && !metadata.is_lost(member.host)
@@ -177,13 +177,13 @@ impl Serial {
         statement: &Statement,
         encoded: &Bytes,
     ) -> Result<Verdict, SerialError> {
-        let (key, sent_us) = (statement.key.as_bytes().clone(), self.coordinator.clock.wall_us());
+        let (key, sent_us) = (statement.key.as_bytes().clone(), self.clock.wall_us());
         let action = match &statement.action {
             Action::Write(_) => ForwardedAction::Write(encoded.clone()),
             Action::Read(selection) => ForwardedAction::Read(selection.clone()),
         };
         let body = encode(&Forwarded { key, sent_us, action });
-        if body.len() > self.coordinator.pool.row_bytes_max() {
+        if body.len() > self.pool.row_bytes_max() {
             let text = "the conditional statement is larger than internode.frame_bytes_max";
             return Err(SerialError::Invalid(text.to_owned()));
         }

@@ -138,7 +138,7 @@ impl Serial {
         selection: Selection,
         deadline: Instant,
     ) -> Result<MergedPage, SerialError> {
-        let (key, origin) = (partition.row(&[]), self.coordinator.cluster.me());
+        let (key, origin) = (partition.row(&[]), self.cluster.me());
         let statement = Statement { key, action: Action::Read(selection), origin, deadline };
         let damaged = || SerialError::Declined(Failure::Damaged);
         let Verdict::Read { rows, resume_after } = self.route(statement, &Bytes::new()).await?

@@ -27,18 +27,18 @@ pub(super) type Call = BoxFuture<'static, (HostId, Result<Reply, Failure>)>;
 impl Serial {
     /// The deadline of one step of the protocol that starts now.
     pub(super) fn step_deadline(&self) -> Instant {
-        self.coordinator.clock.now() + self.coordinator.timeouts.write
+        self.clock.now() + self.timeouts.write
     }
 
     /// Whether `host` is live and understands the requests of this module.
     pub(super) fn is_reachable(&self, host: HostId) -> bool {
-        let cluster = &self.coordinator.cluster;
+        let cluster = &self.cluster;
         cluster.alive().contains(&host) && cluster.supports(host, Feature::Conditions) == Some(true)
     }
 
     /// Returns the other replicas that can be asked.
     pub(super) fn peers(&self, group: &Group) -> Hosts {
-        let (me, replicas) = (self.coordinator.cluster.me(), group.replicas().iter().copied());
+        let (me, replicas) = (self.cluster.me(), group.replicas().iter().copied());
         replicas.filter(|host| *host != me && self.is_reachable(*host)).collect()
     }
 
@@ -50,7 +50,7 @@ impl Serial {
     /// Starts a request. One to another node is sent at once, and a local one when it is polled.
     pub(super) fn ask(self: &Arc<Self>, group: &Group, host: HostId, request: Request) -> Call {
         let message = self.message(group, request);
-        if host == self.coordinator.cluster.me() {
+        if host == self.cluster.me() {
             let serial = Arc::clone(self);
             return async move { (host, serial.accept(message).await) }.boxed();
         }
@@ -78,8 +78,8 @@ impl Serial {
             (first, spare) = first.into_iter().partition(|host| responders.contains(host));
         }
         let mut calls: FuturesUnordered<_> = first.into_iter().map(ask).collect();
-        let slow_at = self.coordinator.clock.now() + SLOW_READ;
-        let mut hosts = Hosts::from_iter([self.coordinator.cluster.me()]);
+        let slow_at = self.clock.now() + SLOW_READ;
+        let mut hosts = Hosts::from_iter([self.cluster.me()]);
         let (mut replies, mut cause) = (Vec::new(), Failure::Uncertain);
         while !term.voters.is_quorum(&hosts) {
             let next = if spare.is_empty() {
@@ -114,12 +114,12 @@ impl Serial {
         body: Bytes,
         deadline: Instant,
     ) -> impl Future<Output = Result<Option<Bytes>, CallError>> + Send + use<> {
-        let (pool, body) = (&self.coordinator.pool, Body::from_iter([body]));
-        let call = self.coordinator.cluster.snapshot().and_then(|snapshot| {
+        let (pool, body) = (&self.pool, Body::from_iter([body]));
+        let call = self.cluster.snapshot().and_then(|snapshot| {
             let target = Target { address: snapshot.member(host)?.internode, host: Some(host) };
             Some(pool.call(target, Class::Rows, snapshot.epoch(), request, body, deadline))
         });
-        let metadata_cache = Arc::clone(&self.coordinator.metadata_cache);
+        let metadata_cache = Arc::clone(&self.metadata_cache);
         async move {
             let Some(call) = call else { return Ok(None) };
             let reply = call.await?;
@@ -129,7 +129,7 @@ impl Serial {
     }
 
     fn message(&self, group: &Group, request: Request) -> Message {
-        let sent_us = self.coordinator.clock.wall_us();
+        let sent_us = self.clock.wall_us();
         Message { group: group.id, membership: group.membership, sent_us, request }
     }
 }

@@ -79,7 +79,7 @@ impl Serial {
         if self.is_skipped(Fault::CompleteWithoutTerm) {
             return BTreeSet::new();
         }
-        let me = self.coordinator.cluster.me();
+        let me = self.cluster.me();
         // A node completes the move for each keyspace in whose new list it is.
         let mut lists = Vec::new();
         for entry in snapshot.keyspaces.values().filter(|entry| !entry.tables.is_empty()) {
@@ -114,7 +114,7 @@ impl Serial {
         if self.is_skipped(Fault::AcceptWhileFenced) {
             return true;
         }
-        let me = self.coordinator.cluster.me();
+        let me = self.cluster.me();
         let mut lists = BTreeSet::new();
         for entry in snapshot.keyspaces.values().filter(|entry| !entry.tables.is_empty()) {
             for partition in snapshot.ring.partitions().iter() {
@@ -136,12 +136,12 @@ impl Serial {
 
     /// Fault injection: whether `bug`, or one of [`HIDDEN_BUGS`], leaves out the terms.
     fn is_skipped(&self, bug: Fault) -> bool {
-        HIDDEN_BUGS.into_iter().chain([bug]).any(|bug| self.coordinator.faults.on(bug))
+        HIDDEN_BUGS.into_iter().chain([bug]).any(|bug| self.faults.on(bug))
     }
 
     /// Asks the live nodes of `lists` for their groups.
     async fn survey(&self, lists: impl Iterator<Item = &[HostId]>) -> Survey {
-        let cluster = &self.coordinator.cluster;
+        let cluster = &self.cluster;
         let hosts: BTreeSet<HostId> = lists.flatten().copied().collect();
         let ask = async |host: HostId| {
             if host == cluster.me() {
@@ -169,7 +169,7 @@ impl Serial {
 
     /// Recovers groups among the replicas that still have their data, and returns which succeeded.
     async fn settle(self: &Arc<Self>, groups: Vec<Group>, survey: &Survey) -> Vec<(GroupId, bool)> {
-        let (me, replica) = (self.coordinator.cluster.me(), &self.coordinator.replica);
+        let (me, replica) = (self.cluster.me(), &self.replica);
         let recover = async |group: Group| {
             let is_lost = |host| {
                 group.snapshot.value.is_lost(host)

@@ -169,9 +169,9 @@ impl Serial {
     /// Whether this node's disk is nearly full, and a later replica can propose instead. A term of
     /// this node would preempt that replica, and end at its first write.
     fn leaves_proposing_to_others(&self, group: &Group) -> bool {
-        let me = self.coordinator.cluster.me();
+        let me = self.cluster.me();
         let mut later = group.proposers().iter().skip_while(|host| **host != me).skip(1);
-        self.coordinator.replica.engine().room().is_err() && later.any(|it| self.is_reachable(*it))
+        self.replica.engine().room().is_err() && later.any(|it| self.is_reachable(*it))
     }
 
     async fn start_term(
@@ -180,10 +180,10 @@ impl Serial {
         group: &Group,
         voters: Voters,
     ) -> Result<Term, TermError> {
-        let (replica, host) = (&self.coordinator.replica, self.coordinator.cluster.me());
+        let (replica, host) = (&self.replica, self.cluster.me());
         let rival = slot.rival().take();
         if rival.is_some_and(|rival| rival.host != host && self.is_reachable(rival.host)) {
-            sleep(BACKOFF_MIN + self.coordinator.random.up_to(BACKOFF_JITTER)).await;
+            sleep(BACKOFF_MIN + self.random.up_to(BACKOFF_JITTER)).await;
         }
         let promised = replica.group_state(group.id).and_then(|state| state.promised());
         let seen = promised.max(rival);
@@ -217,7 +217,7 @@ impl Serial {
 
     async fn establish(self: &Arc<Self>, term: &Term) -> Result<(), TermError> {
         let mut found = recover(self.prepare(term).await?);
-        if self.coordinator.faults.on(Fault::ForgetProposals) {
+        if self.faults.on(Fault::ForgetProposals) {
             found.clear();
         }
         try_join_all(found.into_iter().map(async |proposal| {

@@ -63,7 +63,7 @@ impl Serial {
 
     /// Deletes obsolete groups, and returns the proposals of the others.
     async fn scan(&self) -> BTreeSet<ProposalId> {
-        let (cluster, replica) = (Arc::clone(&self.coordinator.cluster), &self.coordinator.replica);
+        let (cluster, replica) = (Arc::clone(&self.cluster), &self.replica);
         let (mut proposals, mut obsolete) = (BTreeSet::new(), Vec::new());
         let (was_fenced, mut damaged) = (replica.is_fenced(), None);
         self.terms.retain(|id| !is_obsolete(&cluster, id));
@@ -94,18 +94,18 @@ impl Serial {
     /// only after the other replicas have established new terms. These terms replace the record.
     async fn recover_store(&self, group: GroupId) {
         tracing::warn!(?group, "a Paxos record is damaged: recovering under a new store id");
-        let fresh = StoreId(self.coordinator.random.next_u128());
-        if let Err(error) = self.coordinator.replica.renew_store(fresh).await {
+        let fresh = StoreId(self.random.next_u128());
+        if let Err(error) = self.replica.renew_store(fresh).await {
             tracing::warn!(?error, "could not start the recovery, will retry");
         }
     }
 
     async fn recover_abandoned(self: &Arc<Self>, groups: BTreeSet<GroupId>) {
-        if self.coordinator.replica.is_fenced() {
+        if self.replica.is_fenced() {
             return;
         }
         let recover = async |id| {
-            if let Some(group) = Group::current(&self.coordinator.cluster, id)
+            if let Some(group) = Group::current(&self.cluster, id)
                 && self.check_available(&group, Consistency::Serial).is_ok()
             {
                 // After a failure, the next scan finds the proposal again.
