@@ -3,13 +3,16 @@
 //!
 //! | files | purpose |
 //! | --- | --- |
-//! | `client` | one interface to the local replica and to remote ones |
+//! | `attempt` | the loops of all reads: waiting for replicas, and starting over |
+//! | `client`, `replica_error` | one interface to the local replica and to remote ones |
 //! | `tracing`, `counters` | trace events and metrics |
 
+pub(super) mod attempt;
 pub(super) mod client;
 mod counters;
 pub(super) mod faults;
 pub(super) mod future_set;
+pub(super) mod replica_error;
 mod tracing;
 
 use std::ops::Deref;
@@ -24,15 +27,14 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 pub use self::counters::CoordCounters;
-use super::batch::drive::batch_turns::BatchTurns;
-use super::placement::drive::replica_plan::ReplicaPlan;
-use super::write::drive::deadlines::Deadlines;
-
 use super::batch::batch_dots::BatchDots;
+use super::batch::drive::batch_turns::BatchTurns;
 use super::placement::drive::plan_cache::ReplicaPlanCache;
+use super::placement::drive::replica_plan::ReplicaPlan;
 use super::placement::latency::Latencies;
 use super::read::drive::speculation::kind_of;
 use super::timeouts::Timeouts;
+use super::write::drive::deadlines::Deadlines;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
@@ -49,7 +51,7 @@ pub struct Coordinator {
     parts: Arc<CoordinatorParts>,
     pub(super) deadlines: Arc<Deadlines>,
     pub(super) batches: Arc<BatchActors>,
-    runtime: Handle,
+    pub(super) runtime: Handle,
     /// When this node started.
     pub(super) started: Instant,
     /// The trace of the current request; see [`Coordinator::tracing`].

@@ -10,7 +10,8 @@ use schema::{Conflict, ReadDigest, RowCopy, RowKey};
 use tokio::time::Instant;
 
 use super::Coordinator;
-use crate::coord::placement::drive::replica_plan::{NewerEpoch, PlanEpoch, ReplicaPlan, Span};
+use super::replica_error::ReplicaError;
+use crate::coord::placement::drive::replica_plan::{PlanEpoch, ReplicaPlan, Span};
 use crate::coord::range::drive::page_codec::{PageForm, page_request, parse_page};
 use crate::coord::range::drive::{PieceRead, RangeRequestKind};
 use crate::coord::range::page::PageResponse;
@@ -63,35 +64,31 @@ impl ReplicaClient<'_> {
         &self,
         plan_epoch: PlanEpoch<'_>,
         reply: &PeerReply,
-    ) -> Result<(), NewerEpoch> {
-        self.coordinator.check_epoch_after_fetch(plan_epoch, reply, self.deadline).await
+    ) -> Result<(), ReplicaError> {
+        Ok(self.coordinator.check_epoch_after_fetch(plan_epoch, reply, self.deadline).await?)
     }
 
-    /// Returns the newer metadata epoch that a failed request reports, if any.
-    fn newer(&self, outcome: Result<PeerReply, CallError>) -> NewerEpoch {
-        outcome.map_or_else(
-            |_| NewerEpoch::default(),
-            |it| NewerEpoch::of(&it, self.plan.snapshot.epoch()),
-        )
+    /// Classifies a lost request or an unexpected reply.
+    fn error_of(&self, outcome: Result<PeerReply, CallError>) -> ReplicaError {
+        outcome.map_or(ReplicaError::Failed, |it| ReplicaError::of(&it, self.plan.snapshot.epoch()))
     }
 
     /// Reads the node's copy of a row. Returns `None` if it has none.
     ///
     /// # Errors
-    /// The request failed or does not count. The error holds the newer metadata epoch, if the node
-    /// reported one.
+    /// The request failed or does not count.
     pub(in crate::coord) async fn row(
         &self,
         conflict: Conflict,
         key: &RowKey,
         as_stand_in: bool,
-    ) -> Result<Option<RowCopy>, NewerEpoch> {
+    ) -> Result<Option<RowCopy>, ReplicaError> {
         if let Some(replica) = self.here() {
             let key = key.clone();
             let row = replica.read(move |reader| reader.fetch(conflict, &key)).await;
             self.coordinator.note_read(conflict, row.as_ref().map(Option::as_ref));
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
-            return row.map_err(|_| NewerEpoch::default());
+            return row.map_err(|_| ReplicaError::Failed);
         }
         let body = Body::from_iter([key.as_bytes().clone()]);
         match self.ask(PeerRequest::ReadRow { as_stand_in, digest: false }, body).await {
@@ -100,9 +97,9 @@ impl ReplicaClient<'_> {
                 if reply.body.is_empty() {
                     return Ok(None);
                 }
-                RowCopy::decode(conflict, &reply.body).map(Some).map_err(|_| NewerEpoch::default())
+                RowCopy::decode(conflict, &reply.body).map(Some).map_err(|_| ReplicaError::Failed)
             }
-            other => Err(self.newer(other)),
+            other => Err(self.error_of(other)),
         }
     }
 
@@ -114,14 +111,14 @@ impl ReplicaClient<'_> {
         &self,
         conflict: Conflict,
         key: &RowKey,
-    ) -> Result<ReadDigest, NewerEpoch> {
+    ) -> Result<ReadDigest, ReplicaError> {
         if let Some(replica) = self.here() {
             let key = key.clone();
             let digest = replica.read(move |reader| reader.digest(conflict, &key)).await;
             let trace = &self.coordinator.trace;
             trace.note(Component::Replica, || "Read a digest of the row here".to_owned());
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
-            return digest.map_err(|_| NewerEpoch::default());
+            return digest.map_err(|_| ReplicaError::Failed);
         }
         let body = Body::from_iter([key.as_bytes().clone()]);
         let request = PeerRequest::ReadRow { as_stand_in: false, digest: true };
@@ -135,13 +132,13 @@ impl ReplicaClient<'_> {
     pub(in crate::coord) async fn digest_of(
         &self,
         response: Result<PeerReply, CallError>,
-    ) -> Result<ReadDigest, NewerEpoch> {
+    ) -> Result<ReadDigest, ReplicaError> {
         match response {
             Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. }) => {
                 self.check_epoch(self.plan.plan_epoch(), &reply).await?;
                 Ok(ReadDigest(digest))
             }
-            other => Err(self.newer(other)),
+            other => Err(self.error_of(other)),
         }
     }
 
@@ -154,7 +151,7 @@ impl ReplicaClient<'_> {
         piece_read: &PieceRead<'_>,
         wanted: RangeRequestKind,
         form: PageForm,
-    ) -> Result<PageResponse, NewerEpoch> {
+    ) -> Result<PageResponse, ReplicaError> {
         let (conflict, order) = (piece_read.read.table.conflict, piece_read.read.order);
         let snapshot = &self.plan.snapshot;
         let partitions = Span::of(snapshot.ring.partitions(), &piece_read.piece.tokens);
@@ -180,12 +177,12 @@ impl ReplicaClient<'_> {
                 Err(failure) => failure.to_string(),
             });
             self.coordinator.check_local_epoch(plan_epoch)?;
-            return found.map(|(_, found)| found).map_err(|_| NewerEpoch::default());
+            return found.map(|(_, found)| found).map_err(|_| ReplicaError::Failed);
         }
         let decode = |body: &Bytes, heads, has_more| {
             let page = parse_page(order, body, heads, has_more);
             let both = page.and_then(|page| Some((page.decode(conflict).ok()?, page)));
-            both.ok_or_else(NewerEpoch::default)
+            both.ok_or(ReplicaError::Failed)
         };
         let (request, body) = page_request(piece_read, wanted, form);
         match self.ask(request, body).await {
@@ -207,7 +204,7 @@ impl ReplicaClient<'_> {
                 self.check_epoch(plan_epoch, &reply).await?;
                 Ok(PageResponse::Digest(ReadDigest(digest)))
             }
-            other => Err(self.newer(other)),
+            other => Err(self.error_of(other)),
         }
     }
 
@@ -218,24 +215,23 @@ impl ReplicaClient<'_> {
     pub(in crate::coord) async fn search(
         &self,
         request: SearchRequest,
-    ) -> Result<Option<Candidates>, NewerEpoch> {
+    ) -> Result<Option<Candidates>, ReplicaError> {
         let snapshot = &self.plan.snapshot;
         let tokens = request.tokens().reduce(|first, last| *first.start()..=*last.end());
-        let partitions =
-            Span::of(snapshot.ring.partitions(), &tokens.ok_or_else(NewerEpoch::default)?);
+        let partitions = Span::of(snapshot.ring.partitions(), &tokens.ok_or(ReplicaError::Failed)?);
         let plan_epoch = PlanEpoch { snapshot, partitions };
         if let Some(replica) = self.here() {
             let found = replica.search(request.into_local()).await;
             self.coordinator.check_local_epoch(plan_epoch)?;
-            return found.map_err(|_| NewerEpoch::default());
+            return found.map_err(|_| ReplicaError::Failed);
         }
         let body = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
         match self.ask(PeerRequest::Search, Body::from_iter([body.into()])).await {
             Ok(reply) if reply.answer == PeerAnswer::Candidates => {
                 self.check_epoch(plan_epoch, &reply).await?;
-                postcard::from_bytes(&reply.body).map_err(|_| NewerEpoch::default())
+                postcard::from_bytes(&reply.body).map_err(|_| ReplicaError::Failed)
             }
-            other => Err(self.newer(other)),
+            other => Err(self.error_of(other)),
         }
     }
 
@@ -244,21 +240,25 @@ impl ReplicaClient<'_> {
     ///
     /// # Errors
     /// As [`ReplicaClient::row`].
-    pub(in crate::coord) async fn apply(&self, rows: Rows, made_us: i64) -> Result<(), NewerEpoch> {
+    pub(in crate::coord) async fn apply(
+        &self,
+        rows: Rows,
+        made_us: i64,
+    ) -> Result<(), ReplicaError> {
         if let Some(replica) = self.here() {
             let applied = replica.apply(rows, &[]).await;
             let trace = &self.coordinator.trace;
             trace.note(Component::Replica, || "Repaired this node's own copy".to_owned());
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
-            return applied.map(drop).map_err(|_| NewerEpoch::default());
+            return applied.map(drop).map_err(|_| ReplicaError::Failed);
         }
         let reply = self.ask(apply_request(made_us), Body::from_iter([row_list(&rows)]));
         match tokio::time::timeout_at(self.deadline, reply).await {
             Ok(Ok(reply)) if reply.answer == PeerAnswer::Applied => {
                 self.check_epoch(self.plan.plan_epoch(), &reply).await
             }
-            Ok(other) => Err(self.newer(other)),
-            Err(_) => Err(NewerEpoch::default()),
+            Ok(other) => Err(self.error_of(other)),
+            Err(_) => Err(ReplicaError::Failed),
         }
     }
 

@@ -3,10 +3,10 @@
 //! Every wake-up polls all futures, in insertion order. With about three replicas, that is cheaper
 //! than tracking which future was woken, as `FuturesUnordered` does.
 
-use std::future::poll_fn;
 use std::pin::Pin;
-use std::task::Poll;
+use std::task::{Context, Poll};
 
+use futures::Stream;
 use smallvec::SmallVec;
 
 /// A small set of futures of one type.
@@ -22,19 +22,18 @@ impl<F: Future> SmallFutureSet<F> {
     pub(in crate::coord) fn push(&mut self, future: F) {
         self.0.push(Box::pin(future));
     }
+}
 
-    /// Waits for the next future to complete. Returns `None` if the set is empty. This is
-    /// cancel-safe.
-    pub(in crate::coord) async fn next(&mut self) -> Option<F::Output> {
-        poll_fn(|cx| {
-            for at in 0..self.0.len() {
-                if let Poll::Ready(output) = self.0[at].as_mut().poll(cx) {
-                    self.0.remove(at);
-                    return Poll::Ready(Some(output));
-                }
+impl<F: Future> Stream for SmallFutureSet<F> {
+    type Item = F::Output;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<F::Output>> {
+        for at in 0..self.0.len() {
+            if let Poll::Ready(output) = self.0[at].as_mut().poll(cx) {
+                self.0.remove(at);
+                return Poll::Ready(Some(output));
             }
-            if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }
-        })
-        .await
+        }
+        if self.0.is_empty() { Poll::Ready(None) } else { Poll::Pending }
     }
 }

@@ -1,9 +1,9 @@
 //! Tracks the read latency of other nodes, to rank replicas and to time speculative retries. The
 //! ranking corresponds to Cassandra's dynamic snitch.
 //!
-//! Each peer has one histogram for point reads and one for range reads. The counts are halved every
-//! few seconds, so recent samples weigh most and old ones disappear. A peer with outstanding
-//! requests is at least as slow as the time for which it has not responded.
+//! Each peer has one histogram for each kind of read. The counts are halved every few seconds, so
+//! recent samples weigh most and old ones disappear. A peer with outstanding requests is
+//! at least as slow as the time for which it has not responded.
 //!
 //! ```text
 //! 1 ms, 1.2 ms     equally fast: the two peers share the reads
@@ -14,7 +14,7 @@
 //! - A slow peer gets few reads but is never excluded. After a brief slowdown it gets its share
 //!   again within seconds.
 //! - Speculative retries that a latency percentile triggers are a bounded fraction of all reads.
-//!   (`drive/speculation` exempts reads that have waited for a tenth of their timeout.)
+//!   (`read/drive/speculation` exempts reads that have waited for a tenth of their timeout.)
 //!
 //! This module reads no clock; callers pass the time.
 
@@ -63,6 +63,8 @@ pub enum Kind {
     Row,
     /// A range of rows, which takes longer.
     Range,
+    /// A search of an index.
+    Search,
 }
 
 /// The read latencies of all peers, and the budget for speculative retries.
@@ -84,14 +86,14 @@ struct Peer {
     open: u32,
     /// The time of the last response, or of the first request after an idle period.
     silent_since: Instant,
-    rows: Histogram,
-    ranges: Histogram,
+    /// One histogram for each [`Kind`].
+    latencies: [Histogram; 3],
 }
 
 impl Peer {
     fn new(now: Instant) -> Self {
-        let (rows, ranges) = (Histogram::new(now), Histogram::new(now));
-        Self { asked_at: now, open: 0, silent_since: now, rows, ranges }
+        let latencies = std::array::from_fn(|_| Histogram::new(now));
+        Self { asked_at: now, open: 0, silent_since: now, latencies }
     }
 
     fn ask(&mut self, now: Instant) {
@@ -114,10 +116,7 @@ impl Peer {
     }
 
     fn of(&mut self, kind: Kind) -> &mut Histogram {
-        match kind {
-            Kind::Row => &mut self.rows,
-            Kind::Range => &mut self.ranges,
-        }
+        &mut self.latencies[kind as usize]
     }
 }
 

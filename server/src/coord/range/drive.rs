@@ -10,9 +10,9 @@ use std::iter;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use ring::{HostId, Token, stand_ins};
 use schema::{Conflict, KeyRange, RangeRead, Snapshot, Table, TableEpoch};
 use tokio::time::{Instant, timeout_at};
@@ -25,11 +25,12 @@ use super::page::{
 use super::scan::{Piece, ScanOp, ScanStep, cut};
 use crate::cluster::Feature;
 use crate::coord::Coordinator;
-use crate::coord::error::{PlacementError, ReadError};
-use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan, keyspace_of};
+use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
+use crate::coord::drive::replica_error::ReplicaError;
+use crate::coord::error::ReadError;
+use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of};
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::drive::encoded;
-use crate::coord::read::drive::speculation::Speculation;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
 use crate::replica::ReplicaPage;
 
@@ -79,44 +80,24 @@ impl Coordinator {
         read: &RangeRead,
         deadline: Instant,
     ) -> Result<MergedPage, ReadError> {
-        loop {
-            let mut newer = NewerEpoch::default();
-            let outcome = if read.tokens.start() == read.tokens.end() {
-                self.read_partition(read, deadline, &mut newer).await
-            } else {
-                self.scan(read, deadline, &mut newer).await
-            };
-            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
-                return outcome.map_err(|error| newer.explain(error));
+        let attempt = || async {
+            if read.tokens.start() != read.tokens.end() {
+                return self.scan(read, deadline).await;
             }
-        }
+            let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
+            let piece_read = PieceRead { read, piece, rows_max: read.rows_max, selected: None };
+            self.read_piece(&self.metadata(), piece_read, deadline).await
+        };
+        self.with_restarts(deadline, attempt).await
     }
 
-    async fn read_partition(
-        &self,
-        read: &RangeRead,
-        deadline: Instant,
-        newer: &mut NewerEpoch,
-    ) -> Result<MergedPage, ReadError> {
-        let snapshot = self.metadata();
-        let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
-        let piece_read = PieceRead { read, piece, rows_max: read.rows_max, selected: None };
-        let plan = self.place_piece(&snapshot, &piece_read)?;
-        self.read_replicas(&plan, &piece_read, deadline, newer).await
-    }
-
-    async fn scan(
-        &self,
-        read: &RangeRead,
-        deadline: Instant,
-        newer: &mut NewerEpoch,
-    ) -> Result<MergedPage, ReadError> {
+    async fn scan(&self, read: &RangeRead, deadline: Instant) -> Result<MergedPage, AttemptError> {
         let snapshot = self.metadata();
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
         let pieces = cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range);
         let (mut op, mut steps) = ScanOp::begin(pieces, read.rows_max);
         let mut until = (self.clock.now() + self.timeouts.read / LATE_PART).min(deadline);
-        let mut asked = FuturesUnordered::new();
+        let (mut asked, mut cause) = (FuturesUnordered::new(), ReplicaError::Failed);
         loop {
             for step in steps {
                 match step {
@@ -127,17 +108,20 @@ impl Coordinator {
                             rows_max,
                             selected: None,
                         };
-                        asked.push(self.read_piece(&snapshot, number, piece_read, deadline));
+                        let page = self.read_piece(&snapshot, piece_read, deadline);
+                        asked.push(page.map(move |page| (number, page)));
                     }
-                    ScanStep::Answer(outcome) => return outcome,
+                    ScanStep::Answer(outcome) => {
+                        return outcome.map_err(|error| AttemptError { error, cause });
+                    }
                 }
             }
             // The set is not empty: an unanswered scan always has a piece in flight, and every
             // piece ends by the deadline.
             let read = timeout_at(until, asked.select_next_some()).await;
-            steps = if let Ok((number, page, told)) = read {
-                newer.note(told);
-                op.on_page(number, page)
+            steps = if let Ok((number, page)) = read {
+                cause = page.as_ref().err().map_or(cause, |failure| cause.max(failure.cause));
+                op.on_page(number, page.map_err(|failure| failure.error))
             } else {
                 until = deadline + self.timeouts.read;
                 op.on_late()
@@ -145,57 +129,34 @@ impl Coordinator {
         }
     }
 
+    /// Runs one round on a range whose ring partitions have the same replicas.
     pub(in crate::coord) async fn read_piece(
         &self,
         snapshot: &Arc<Snapshot>,
-        number: usize,
         piece_read: PieceRead<'_>,
         deadline: Instant,
-    ) -> (usize, Result<MergedPage, ReadError>, NewerEpoch) {
-        let mut newer = NewerEpoch::default();
-        let page = match self.place_piece(snapshot, &piece_read) {
-            Ok(plan) => self.read_replicas(&plan, &piece_read, deadline, &mut newer).await,
-            Err(error) => Err(error.into()),
-        };
-        (number, page, newer)
-    }
-
-    fn place_piece(
-        &self,
-        snapshot: &Arc<Snapshot>,
-        piece_read: &PieceRead<'_>,
-    ) -> Result<Arc<ReplicaPlan>, PlacementError> {
-        let keyspace = keyspace_of(snapshot, &piece_read.read.table)?;
+    ) -> Result<MergedPage, AttemptError> {
+        let (piece_read, read) = (&piece_read, piece_read.read);
+        let keyspace = keyspace_of(snapshot, &read.table)?;
         let partition = snapshot.ring.partition_of(*piece_read.piece.tokens.start());
         // Stand-ins never count for a range read, even on a table with a sloppy quorum.
-        self.replica_plan_in(snapshot, keyspace, partition, piece_read.read.level, false)
-    }
-
-    /// Runs one round on a range whose ring partitions have the same replicas.
-    async fn read_replicas(
-        &self,
-        plan: &ReplicaPlan,
-        piece_read: &PieceRead<'_>,
-        deadline: Instant,
-        newer: &mut NewerEpoch,
-    ) -> Result<MergedPage, ReadError> {
+        let plan = &*self.replica_plan_in(snapshot, keyspace, partition, read.level, false)?;
         if self.clock.now() >= deadline {
             // A local read from the caches never waits, so no timeout would notice the deadline.
-            return Err(ReadError::timeout(plan.tally()));
+            return Err(ReadError::timeout(plan.tally()).into());
         }
         let begun_us = self.clock.wall_us();
-        let (retry, nearest) = (self.retry_of(plan, &piece_read.read.table), self.nearest(plan));
-        let mut speculation = self.speculation(retry, &nearest, Kind::Range, deadline);
-        let at_last = speculation.at_last();
-        let helpers = self.helpers(plan, &piece_read.read.table, &piece_read.piece.tokens);
+        let (retry, nearest) = (self.retry_of(plan, &read.table), self.nearest(plan));
+        let mut wait = ReplicaWait::new(self.speculation(retry, &nearest, Kind::Range, deadline));
+        let at_last = wait.speculation.at_last();
+        let helpers = self.helpers(plan, &read.table, &piece_read.piece.tokens);
         let form = self.page_form(piece_read, &nearest, &helpers);
         let ask = async |of| {
             self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage, form).await
         };
         // A stand-in that does not respond needs a timeout of its own.
         let held = helpers.into_iter().map(|of| timeout_at(at_last, ask(of)));
-        let asked =
-            self.ask_replicas(plan, nearest, (piece_read, form), &mut speculation, deadline, newer);
+        let asked = self.ask_replicas(plan, nearest, (piece_read, form), &mut wait, deadline);
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
@@ -204,7 +165,7 @@ impl Coordinator {
         });
         let (merged, lacking) = self.merge(piece_read, answers, held.collect());
         let repair = RangeRepair { coordinator: self, plan, lacking, begun_us, deadline };
-        repair.run(piece_read.read, &gather, speculation, newer).await?;
+        repair.run(read, &gather, wait).await?;
         Ok(merged)
     }
 
@@ -215,10 +176,9 @@ impl Coordinator {
         plan: &ReplicaPlan,
         nearest: Hosts,
         (piece_read, form): (&PieceRead<'_>, PageForm),
-        speculation: &mut Speculation,
+        wait: &mut ReplicaWait,
         deadline: Instant,
-        newer: &mut NewerEpoch,
-    ) -> Result<(PageResponses, ReplicaSelector), ReadError> {
+    ) -> Result<(PageResponses, ReplicaSelector), AttemptError> {
         let (mut gather, first) = ReplicaSelector::begin(&nearest, plan.tally().clone());
         let ask = |of, wanted, form| async move {
             (of, self.client(plan, of, deadline).page(piece_read, wanted, form).await)
@@ -237,32 +197,21 @@ impl Coordinator {
                 }
                 asked.extend(different.into_iter().map(fetch));
             }
-            let others = match timeout_at(speculation.until(), asked.next()).await {
-                Ok(Some((from, Ok(found)))) => {
-                    speculation.note_answered(from);
+            let others = match wait.next(&mut asked).await {
+                ReplicaEvent::Response(from, found) => {
                     gather.on_answer(from);
                     answers.add(from, found);
                     Hosts::new()
                 }
-                Ok(Some((_, Err(told)))) if told.is_some() => {
-                    // The replica set may have changed, so the read starts over.
-                    newer.note(told);
-                    return Err(gather.timeout());
+                ReplicaEvent::Failed(from) => gather.on_failed(from),
+                ReplicaEvent::Slow => {
+                    let more = gather.on_slow();
+                    wait.speculation.note_asked(more.first().copied());
+                    more
                 }
-                Ok(Some((from, Err(told)))) => {
-                    newer.note(told);
-                    gather.on_failed(from)
+                ReplicaEvent::NewerEpoch | ReplicaEvent::Deadline => {
+                    return Err(wait.fail(gather.timeout()));
                 }
-                Err(_) => match speculation.on_slow() {
-                    Some(true) => {
-                        let more = gather.on_slow();
-                        speculation.note_asked(more.first().copied());
-                        more
-                    }
-                    Some(false) => Hosts::new(),
-                    None => return Err(gather.timeout()),
-                },
-                Ok(None) => return Err(gather.timeout()),
             };
             asked.extend(others.into_iter().map(fetch));
         }

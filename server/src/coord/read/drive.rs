@@ -13,16 +13,18 @@ use bytes::Bytes;
 use futures::future::Either;
 use ring::{HostId, Tally};
 use schema::{RangeRead, ReadDigest, RowCopy, RowRead, Table};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 use types::Consistency;
 
 use self::local_read::DigestRequest;
 use self::speculation::Speculation;
 use super::gather::Hosts;
+use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
 use crate::coord::drive::faults::as_if_repaired;
 use crate::coord::drive::future_set::SmallFutureSet;
+use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::{PlacementError, ReadError};
-use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan};
+use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
 use crate::coord::{CoordCounters, Coordinator};
@@ -42,13 +44,17 @@ pub(in crate::coord) enum ReadPurpose {
     StampAhead,
 }
 
-/// The result of one request or read repair.
+/// Why a request is sent. A replica can have one of each kind outstanding.
+enum RequestKind {
+    Read,
+    Repair,
+}
+
+/// The response to one request or read repair.
 enum ReplicaResponse {
     Row(Option<RowCopy>),
     Digest(ReadDigest),
-    /// The request failed. Unless it reports a newer metadata epoch, the read tries another node.
-    Failed(NewerEpoch),
-    Repaired(Result<(), NewerEpoch>),
+    Repaired,
 }
 
 impl Coordinator {
@@ -98,21 +104,23 @@ impl Coordinator {
     /// Reads, and starts over whenever a replica reports newer metadata.
     pub(in crate::coord) async fn read_with_retries(
         &self,
-        mut plan: Arc<ReplicaPlan>,
+        plan: Arc<ReplicaPlan>,
         (read, purpose): (&RowRead, ReadPurpose),
         deadline: Instant,
-        mut first_round: Option<FirstRound>,
+        first_round: Option<FirstRound>,
     ) -> Result<FoundRow, ReadError> {
-        loop {
-            let mut newer = NewerEpoch::default();
-            let attempt =
-                self.read_row_at(&plan, (read, purpose), deadline, first_round.take(), &mut newer);
-            let outcome = attempt.await;
-            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
-                return outcome.map_err(|error| newer.explain(error));
+        let mut first = Some((plan, first_round));
+        let attempt = || {
+            let first = first.take();
+            async move {
+                let (plan, first_round) = match first {
+                    Some(first) => first,
+                    None => (self.plan_read(read)?, None),
+                };
+                self.read_row_at(&plan, (read, purpose), deadline, first_round).await
             }
-            plan = self.plan_read(read)?;
-        }
+        };
+        self.with_restarts(deadline, attempt).await
     }
 
     /// Returns the live replicas in request order, the read's speculative retry, and the wall time
@@ -142,11 +150,11 @@ impl Coordinator {
         (read, purpose): (&RowRead, ReadPurpose),
         deadline: Instant,
         first_round: Option<FirstRound>,
-        newer: &mut NewerEpoch,
-    ) -> Result<FoundRow, ReadError> {
+    ) -> Result<FoundRow, AttemptError> {
         let (mut local_row, mut sent) = first_round.unzip();
-        let (nearest, mut speculation, begun_us) =
+        let (nearest, speculation, begun_us) =
             self.begin_read(plan, read, deadline, sent.as_deref());
+        let mut wait = ReplicaWait::new(speculation);
         let start =
             if purpose == ReadPurpose::Client { ReadOp::ask } else { ReadOp::ask_before_write };
         let (mut op, mut steps) = start(self.asking(plan, read, nearest));
@@ -160,7 +168,7 @@ impl Coordinator {
             }
             if !is_repairing && op.is_repairing() {
                 is_repairing = true;
-                speculation.on_repairs(self.clock.now());
+                wait.speculation.on_repairs(self.clock.now());
             }
             let mut outcome = None;
             for step in steps {
@@ -176,8 +184,8 @@ impl Coordinator {
                     ReadStep::AskRow { of, .. }
                         if of == self.cluster.me() && local_row.is_some() =>
                     {
-                        let response = (of, ReplicaResponse::Row(local_row.take()));
-                        asked.push(Either::Left(ready(response)));
+                        let response = Ok(ReplicaResponse::Row(local_row.take()));
+                        asked.push(Either::Left(ready(((of, RequestKind::Read), response))));
                     }
                     step => {
                         let is_asked = |it: &mut Arc<DigestRequest>| {
@@ -197,43 +205,24 @@ impl Coordinator {
                 if outcome.as_ref().is_ok_and(|found| found.ack_count.stand_ins > 0) {
                     CoordCounters::count(&self.counters.sloppy_reads);
                 }
-                return outcome;
+                return outcome.map_err(|error| wait.fail(error));
             }
-            steps = match timeout_at(speculation.until(), asked.next()).await {
-                Ok(Some((from, ReplicaResponse::Row(row)))) => {
-                    speculation.note_answered(from);
-                    op.on_row(from, row)
-                }
-                Ok(Some((from, ReplicaResponse::Digest(digest)))) => {
-                    speculation.note_answered(from);
-                    op.on_digest(from, digest)
-                }
-                Ok(Some((
-                    _,
-                    ReplicaResponse::Failed(reported) | ReplicaResponse::Repaired(Err(reported)),
-                ))) if reported.is_some() => {
-                    // The replica set may have changed, so the read starts over.
-                    newer.note(reported);
-                    return Err(ReadError::timeout(plan.tally()));
-                }
-                Ok(Some((from, ReplicaResponse::Failed(reported)))) => {
-                    newer.note(reported);
-                    op.on_failed(from)
-                }
-                Ok(Some((to, ReplicaResponse::Repaired(outcome)))) => {
-                    op.on_repaired(to, outcome.is_ok())
-                }
-                Err(_) => match speculation.on_slow() {
-                    Some(true) => {
-                        self.note(|| "Replicas are slow: asking one more".to_owned());
-                        let more = op.on_slow();
-                        speculation.note_asked(asked_of(&more));
-                        more
-                    }
-                    Some(false) => ReadSteps::new(),
-                    None => op.on_deadline(),
+            steps = match wait.next(&mut asked).await {
+                ReplicaEvent::Response((host, _), response) => match response {
+                    ReplicaResponse::Row(row) => op.on_row(host, row),
+                    ReplicaResponse::Digest(digest) => op.on_digest(host, digest),
+                    ReplicaResponse::Repaired => op.on_repaired(host, true),
                 },
-                Ok(None) => op.on_deadline(),
+                ReplicaEvent::Failed((host, RequestKind::Read)) => op.on_failed(host),
+                ReplicaEvent::Failed((host, RequestKind::Repair)) => op.on_repaired(host, false),
+                ReplicaEvent::Slow => {
+                    self.note(|| "Replicas are slow: asking one more".to_owned());
+                    let more = op.on_slow();
+                    wait.speculation.note_asked(asked_of(&more));
+                    more
+                }
+                ReplicaEvent::NewerEpoch => return Err(wait.fail(ReadError::timeout(plan.tally()))),
+                ReplicaEvent::Deadline => op.on_deadline(),
             };
         }
     }
@@ -278,12 +267,12 @@ impl Coordinator {
         sent: Option<Arc<DigestRequest>>,
         made_us: i64,
         deadline: Instant,
-    ) -> (HostId, ReplicaResponse) {
+    ) -> ((HostId, RequestKind), Result<ReplicaResponse, ReplicaError>) {
         let (conflict, key) = (read.table.conflict, &read.key);
         match step {
             ReadStep::AskRow { of, as_stand_in } => {
                 let row = self.client(plan, of, deadline).row(conflict, key, as_stand_in).await;
-                (of, row.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Row))
+                ((of, RequestKind::Read), row.map(ReplicaResponse::Row))
             }
             ReadStep::AskDigest { of } => {
                 let client = self.client(plan, of, deadline);
@@ -294,15 +283,15 @@ impl Coordinator {
                     Some(sent) => client.digest_of(sent.response().await).await,
                     None => client.digest(conflict, key).await,
                 };
-                (of, digest.map_or_else(ReplicaResponse::Failed, ReplicaResponse::Digest))
+                ((of, RequestKind::Read), digest.map(ReplicaResponse::Digest))
             }
             ReadStep::Repair { to, .. } if self.faults.on(Fault::SkipReadRepair) => {
-                (to, ReplicaResponse::Repaired(Ok(())))
+                ((to, RequestKind::Repair), Ok(ReplicaResponse::Repaired))
             }
             ReadStep::Repair { to, row } => {
                 let rows = encoded(&[(key.as_bytes().clone(), row)]);
-                let client = self.client(plan, to, deadline);
-                (to, ReplicaResponse::Repaired(Box::pin(client.apply(rows, made_us)).await))
+                let applied = Box::pin(self.client(plan, to, deadline).apply(rows, made_us)).await;
+                ((to, RequestKind::Repair), applied.map(|()| ReplicaResponse::Repaired))
             }
             ReadStep::RepairLater { .. } | ReadStep::Answer(_) => {
                 unreachable!("the caller handles these steps")

@@ -10,18 +10,22 @@ use bytes::Bytes;
 use futures::stream::{self, FuturesUnordered};
 use futures::{StreamExt, future};
 use ring::HostId;
-use schema::{ColumnKind, IndexSearch, RangeRead, Snapshot, SpeculativeRetry};
+use schema::{ColumnKind, IndexSearch, RangeRead, Snapshot};
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
 use self::search_codec::SearchRequest;
 use crate::coord::Coordinator;
+use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
+use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::ReadError;
-use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan, keyspace_of};
+use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of};
+use crate::coord::placement::latency::Kind;
 use crate::coord::range::drive::{PieceRead, table_epoch};
 use crate::coord::range::page::MergedPage;
 use crate::coord::range::scan::{Piece, cut};
 use crate::coord::read::drive::speculation::SLOW_PART;
+use crate::coord::read::gather::Hosts;
 use crate::coord::search::{Requests, SearchOp, Selection, merge, with_static_row};
 use crate::faults::Fault;
 use crate::replica::{Candidates, LocalSearch, SearchQuery};
@@ -105,13 +109,7 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<Option<Candidates>, ReadError> {
         let query = Arc::new(query);
-        loop {
-            let mut newer = NewerEpoch::default();
-            let outcome = self.search_once(read, &query, keys_max, deadline, &mut newer).await;
-            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
-                return outcome;
-            }
-        }
+        self.with_restarts(deadline, || self.search_once(read, &query, keys_max, deadline)).await
     }
 
     /// Reads the first of the rows that a search has found within the range of `read`.
@@ -132,13 +130,7 @@ impl Coordinator {
             level: if trusts { Consistency::One } else { read.level },
             ..read.clone()
         };
-        loop {
-            let mut newer = NewerEpoch::default();
-            let outcome = self.read_selection(read, &selection, deadline, &mut newer).await;
-            if outcome.is_ok() || !self.catch_up(newer, deadline).await {
-                return outcome.map_err(|error| newer.explain(error));
-            }
-        }
+        self.with_restarts(deadline, || self.read_selection(read, &selection, deadline)).await
     }
 
     async fn search_once(
@@ -147,36 +139,37 @@ impl Coordinator {
         query: &Arc<SearchQuery>,
         keys_max: u32,
         deadline: Instant,
-        newer: &mut NewerEpoch,
-    ) -> Result<Option<Candidates>, ReadError> {
+    ) -> Result<Option<Candidates>, AttemptError> {
         let (placed, frontier) = self.place_search(&self.metadata(), read, query, keys_max)?;
         let mut all = Candidates { frontier, ..Candidates::default() };
-        let slow_at = (self.clock.now() + self.timeouts.read / SLOW_PART).min(deadline);
-        let is_patient = read.table.speculative_retry == SpeculativeRetry::Never;
-        let mut until = if is_patient { deadline } else { slow_at };
         let replicas =
             placed.pieces.iter().map(|(_, plan)| (self.nearest(plan), plan.tally().clone()));
         let (mut op, mut requests) = SearchOp::begin(replicas);
+        let first: Hosts = requests.keys().copied().filter(|it| *it != self.cluster.me()).collect();
+        let retry = read.table.speculative_retry;
+        let mut wait = ReplicaWait::new(self.speculation(retry, &first, Kind::Search, deadline));
+        let slow_at = wait.speculation.at_last();
         let ask = async |(host, pieces): (HostId, Vec<usize>)| {
-            (host, self.search_node(&placed, host, &pieces, false, deadline).await, pieces)
+            let found = self.search_node(&placed, host, &pieces, false, deadline).await;
+            ((host, pieces), found)
         };
         let of_replicas = async {
             let (mut asked, mut results) = (FuturesUnordered::new(), Vec::new());
             while let Some(timeout) = op.unmet() {
                 asked.extend(std::mem::take(&mut requests).into_iter().map(ask));
-                match timeout_at(until, asked.next()).await {
-                    Ok(Some((from, Ok(found), pieces))) => {
+                match wait.next(&mut asked).await {
+                    ReplicaEvent::Response((from, pieces), found) => {
                         op.on_answer(from, &pieces);
                         results.push(found);
                     }
-                    Ok(Some((_, Err(told), _))) if told.is_some() => {
-                        // The replica sets may have changed, so the search starts over.
-                        newer.note(told);
-                        return Err(timeout);
+                    ReplicaEvent::Failed((from, pieces)) => requests = op.on_failed(from, &pieces),
+                    ReplicaEvent::Slow => {
+                        requests = op.on_slow();
+                        wait.speculation.note_asked(requests.keys().next().copied());
                     }
-                    Ok(Some((from, Err(_), pieces))) => requests = op.on_failed(from, &pieces),
-                    Err(_) if until < deadline => (until, requests) = (deadline, op.on_slow()),
-                    Ok(None) | Err(_) => return Err(timeout),
+                    ReplicaEvent::NewerEpoch | ReplicaEvent::Deadline => {
+                        return Err(wait.fail(timeout));
+                    }
                 }
             }
             Ok(results)
@@ -257,7 +250,7 @@ impl Coordinator {
         numbers: &[usize],
         as_stand_in: bool,
         deadline: Instant,
-    ) -> Result<Option<Candidates>, NewerEpoch> {
+    ) -> Result<Option<Candidates>, ReplicaError> {
         let pieces = numbers.iter().map(|number| &placed.pieces[*number].0);
         // Each node is asked for its share of the keys. The best vectors may all be on one node.
         let share = (placed.keys_max as usize * numbers.len()).div_ceil(placed.pieces.len());
@@ -294,8 +287,7 @@ impl Coordinator {
         read: &RangeRead,
         selection: &Selection,
         deadline: Instant,
-        newer: &mut NewerEpoch,
-    ) -> Result<MergedPage, ReadError> {
+    ) -> Result<MergedPage, AttemptError> {
         let snapshot = self.metadata();
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
         let (mut reads, mut rest) = (Vec::new(), selection.ranges.as_slice());
@@ -309,13 +301,12 @@ impl Coordinator {
                     read.rows_max.saturating_add(u32::try_from(inside).unwrap_or(u32::MAX));
                 let piece_read =
                     PieceRead { read, piece, rows_max, selected: Some(selected.into()) };
-                reads.push(self.read_piece(&snapshot, reads.len(), piece_read, deadline));
+                reads.push(self.read_piece(&snapshot, piece_read, deadline));
             }
         }
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let mut pages = stream::iter(reads).buffered(PIECES_IN_FLIGHT);
-        while let Some((_, page, told)) = pages.next().await {
-            newer.note(told);
+        while let Some(page) = pages.next().await {
             let page = page?;
             bytes += page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum::<usize>();
             rows.extend(page.rows);

@@ -15,7 +15,7 @@
 
 pub(in crate::coord) mod deadlines;
 mod delays;
-mod forward;
+pub(in crate::coord) mod forward;
 pub(in crate::coord) mod hints;
 mod idempotency;
 pub(in crate::coord) mod in_flight;
@@ -34,10 +34,9 @@ use types::Consistency;
 use self::in_flight::WriteInFlight;
 use super::ack_tracker::WriteOutcome;
 use crate::coord::ack_count::AckCount;
+use crate::coord::drive::replica_error::NewerEpoch;
 use crate::coord::error::{PlacementError, WriteError};
-use crate::coord::placement::drive::replica_plan::{
-    NewerEpoch, ReplicaPlan, keyspace_of, no_live_replica,
-};
+use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of, no_live_replica};
 use crate::coord::write::{WriteResult, WrittenRow};
 use crate::coord::{CoordCounters, Coordinator};
 use crate::replica::StampedRows;
@@ -150,7 +149,7 @@ impl Coordinator {
         plan: &Arc<ReplicaPlan>,
         mut request: WriteRequest,
         outcome: WriteOutcome,
-        newer: NewerEpoch,
+        newer: Option<NewerEpoch>,
     ) {
         self.note_answered(outcome.as_ref());
         let error = match outcome {
@@ -166,9 +165,7 @@ impl Coordinator {
             Err(error) if error.may_have_applied() => error,
             Err(refusal) => request.earlier_error.take().unwrap_or(refusal),
         };
-        if !newer.is_some() {
-            return self.respond(request, Err(error));
-        }
+        let Some(newer) = newer else { return self.respond(request, Err(error)) };
         let coordinator = self.clone();
         self.spawn(async move {
             if coordinator.catch_up(newer, request.deadline).await {

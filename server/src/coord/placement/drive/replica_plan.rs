@@ -8,8 +8,6 @@
 //! epoch and the sender's.
 
 use std::borrow::Cow;
-use std::net::SocketAddr;
-use std::num::NonZeroU32;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -21,13 +19,14 @@ use types::Consistency;
 use super::plan_cache::PlanKey;
 use crate::coord::Coordinator;
 use crate::coord::ack_count::{AckCount, StandInNames};
-use crate::coord::error::{PlacementError, ReadError};
+use crate::coord::drive::replica_error::{NewerEpoch, ReplicaError};
+use crate::coord::error::PlacementError;
 use crate::coord::placement::availability::{ClusterView, allows_stand_ins};
 use crate::coord::read::drive::local_read::DigestCandidates;
 use crate::coord::read::gather::Hosts;
 use crate::coord::write::ack_tracker::WriteTargets;
 use crate::faults::Fault;
-use crate::peer::{PeerAnswer, PeerReply, Refusal};
+use crate::peer::PeerReply;
 use crate::replica::Missed;
 
 /// The maximum number of possible former stand-ins that a read asks for the versions in a context.
@@ -80,56 +79,6 @@ impl Span {
             return is_so(first);
         }
         all.iter().filter(|it| (first..=last).contains(it)).all(is_so)
-    }
-}
-
-/// The newest metadata epoch that an operation's responses have reported, if any. It also keeps the
-/// one refusal whose cause the client must hear.
-#[derive(Debug, Clone, Copy, Default)]
-pub(in crate::coord) struct NewerEpoch {
-    /// The epoch, and the address from which to fetch it.
-    newer: Option<(u64, SocketAddr)>,
-    /// The size of a response that was too large to send.
-    too_large: Option<NonZeroU32>,
-}
-
-impl NewerEpoch {
-    fn at(newer: Option<(u64, SocketAddr)>) -> Self {
-        Self { newer, too_large: None }
-    }
-
-    /// Returns the metadata epoch in a refusal, if it is newer than `epoch`.
-    pub(in crate::coord) fn of(reply: &PeerReply, epoch: u64) -> Self {
-        match &reply.answer {
-            PeerAnswer::Refused(Refusal::TooLarge { bytes }) => {
-                let too_large = NonZeroU32::new(u32::try_from(*bytes).unwrap_or(u32::MAX));
-                Self { newer: None, too_large }
-            }
-            PeerAnswer::Refused(refusal) => {
-                let newer = refusal.epoch().filter(|told| *told > epoch);
-                Self::at(newer.map(|told| (told, reply.from.internode)))
-            }
-            _ => Self::default(),
-        }
-    }
-
-    /// Whether a newer epoch was reported.
-    pub(in crate::coord) fn is_some(self) -> bool {
-        self.newer.is_some()
-    }
-
-    /// Keeps the newer of `self` and `other`.
-    pub(in crate::coord) fn note(&mut self, other: Self) {
-        self.newer = self.newer.max(other.newer);
-        self.too_large = self.too_large.max(other.too_large);
-    }
-
-    /// Replaces the timeout of a read by its cause, if a replica has reported one.
-    pub(in crate::coord) fn explain(self, error: ReadError) -> ReadError {
-        match (self.too_large, error) {
-            (Some(bytes), ReadError::Timeout { .. }) => ReadError::TooLarge { bytes: bytes.get() },
-            (_, error) => error,
-        }
     }
 }
 
@@ -342,7 +291,7 @@ impl Coordinator {
         let now = self.metadata();
         let is_known = now.epoch() >= reply.epoch;
         let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
-        let newer = NewerEpoch::at(Some((now.epoch(), reply.from.internode)));
+        let newer = NewerEpoch { epoch: now.epoch(), from: reply.from.internode };
         is_known.then(|| if partitions.all(is_placed) { Ok(()) } else { Err(newer) })
     }
 
@@ -358,7 +307,7 @@ impl Coordinator {
         }
         self.metadata_cache.catch_up(reply.from.internode, reply.epoch, deadline).await;
         self.check_epoch(plan_epoch, reply)
-            .unwrap_or(Err(NewerEpoch::at(Some((reply.epoch, reply.from.internode)))))
+            .unwrap_or(Err(NewerEpoch { epoch: reply.epoch, from: reply.from.internode }))
     }
 
     /// Like [`Self::check_epoch`], for a response of the local replica. This node may have learned
@@ -366,7 +315,7 @@ impl Coordinator {
     pub(in crate::coord) fn check_local_epoch(
         &self,
         plan_epoch: PlanEpoch<'_>,
-    ) -> Result<(), NewerEpoch> {
+    ) -> Result<(), ReplicaError> {
         let PlanEpoch { snapshot, partitions } = plan_epoch;
         let now = self.metadata();
         let is_placed = |it: PartitionId| now.is_placed_since(it, snapshot.epoch());
@@ -374,14 +323,15 @@ impl Coordinator {
         if skips || Arc::ptr_eq(&now, snapshot) || partitions.all(is_placed) {
             return Ok(());
         }
-        let me = now.member(self.cluster.me()).map(|member| member.internode);
-        Err(NewerEpoch::at(me.map(|address| (now.epoch(), address))))
+        let me = now.member(self.cluster.me());
+        let newer = me.map(|me| NewerEpoch { epoch: now.epoch(), from: me.internode });
+        Err(newer.map_or(ReplicaError::Failed, ReplicaError::NewerEpoch))
     }
 
     /// Fetches the metadata that a response has reported. Returns `true` if this node has it now,
     /// so that the operation can be planned again.
     pub(in crate::coord) async fn catch_up(&self, newer: NewerEpoch, deadline: Instant) -> bool {
-        let Some((epoch, from)) = newer.newer else { return false };
+        let NewerEpoch { epoch, from } = newer;
         self.clock.now() < deadline && self.metadata_cache.catch_up(from, epoch, deadline).await
     }
 }

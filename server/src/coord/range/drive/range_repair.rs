@@ -6,15 +6,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use ring::HostId;
 use schema::RangeRead;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
-use crate::coord::error::ReadError;
-use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan};
-use crate::coord::read::drive::speculation::Speculation;
+use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
+use crate::coord::drive::replica_error::ReplicaError;
+use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
 use crate::coord::read::repairs_first;
 use crate::coord::{CoordCounters, Coordinator};
@@ -44,9 +43,8 @@ impl RangeRepair<'_> {
         &self,
         read: &RangeRead,
         gather: &ReplicaSelector,
-        mut speculation: Speculation,
-        newer: &mut NewerEpoch,
-    ) -> Result<(), ReadError> {
+        mut wait: ReplicaWait,
+    ) -> Result<(), AttemptError> {
         let Self { coordinator, plan, lacking, begun_us, .. } = self;
         let (whole, stale): (Vec<_>, Vec<_>) = lacking.iter().partition(|it| it.rows.is_empty());
         if stale.is_empty() {
@@ -63,23 +61,20 @@ impl RangeRepair<'_> {
             }
             return Ok(());
         }
-        speculation.on_repairs(coordinator.clock.now());
+        wait.speculation.on_repairs(coordinator.clock.now());
         let mut sent: FuturesUnordered<_> = stale.iter().map(|to| self.send(*to)).collect();
         let mut repairs = ReplicaSelector::of_repairs(stale, gather.unheard().collect(), tally);
         while !repairs.is_met() {
-            let others = match timeout_at(speculation.until(), sent.next()).await {
-                Ok(Some((to, Ok(())))) => {
+            let others = match wait.next(&mut sent).await {
+                ReplicaEvent::Response(to, ()) => {
                     repairs.on_answer(to);
                     Hosts::new()
                 }
-                Ok(Some((_, Err(told)))) if told.is_some() => {
-                    // The replica set may have changed, so the read starts over.
-                    newer.note(told);
-                    return Err(repairs.timeout());
+                ReplicaEvent::Failed(to) => repairs.on_failed(to),
+                ReplicaEvent::Slow => repairs.on_slow(),
+                ReplicaEvent::NewerEpoch | ReplicaEvent::Deadline => {
+                    return Err(wait.fail(repairs.timeout()));
                 }
-                Ok(Some((to, Err(_)))) => repairs.on_failed(to),
-                Err(_) if speculation.on_slow().is_some() => repairs.on_slow(),
-                Ok(None) | Err(_) => return Err(repairs.timeout()),
             };
             if coordinator.faults.on(Fault::SkipSparePage) {
                 others.into_iter().for_each(|to| repairs.on_answer(to));
@@ -90,7 +85,7 @@ impl RangeRepair<'_> {
         Ok(())
     }
 
-    async fn send(&self, to: HostId) -> (HostId, Result<(), NewerEpoch>) {
+    async fn send(&self, to: HostId) -> (HostId, Result<(), ReplicaError>) {
         CoordCounters::count(&self.coordinator.counters.repairs_awaited);
         let client = self.coordinator.client(self.plan, to, self.deadline);
         (to, client.apply(self.rows_for(to), self.begun_us).await)

@@ -160,8 +160,8 @@ impl Speculation {
     }
 
     /// Records a response that arrived before the read finished.
-    pub(in crate::coord) fn note_answered(&self, by: HostId) {
-        if self.asked == Some(by) {
+    pub(in crate::coord) fn note_answered(&mut self, by: HostId) {
+        if self.asked.take_if(|asked| *asked == by).is_some() {
             self.latencies.spares_won.fetch_add(1, Ordering::Relaxed);
         }
     }
@@ -172,13 +172,14 @@ pub(in crate::coord) fn kind_of(request: &PeerRequest) -> Option<Kind> {
     match request {
         PeerRequest::ReadRow { .. } => Some(Kind::Row),
         PeerRequest::ReadRange(_) | PeerRequest::SeekRange { .. } => Some(Kind::Range),
+        PeerRequest::Search => Some(Kind::Search),
         _ => None,
     }
 }
 
 /// A request whose latency is recorded even if the future is dropped. Otherwise a replica that
 /// loses to a speculative request would appear as fast as the winner.
-pub(super) struct TimedCall {
+pub(in crate::coord) struct TimedCall {
     call: Option<BoxFuture<'static, Result<PeerReply, CallError>>>,
     timing: Timing,
 }

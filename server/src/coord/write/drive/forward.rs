@@ -18,8 +18,9 @@ use super::{WriteOrigin, WriteRequest, wait_for_write};
 use crate::cluster::Feature;
 use crate::coord::Coordinator;
 use crate::coord::ack_count::AckCount;
+use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::{PlacementError, WriteError};
-use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan};
+use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::{WriteResult, WrittenRow};
 use crate::faults::Fault;
 use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
@@ -139,8 +140,10 @@ impl Coordinator {
                 PeerAnswer::Written => return Some(read_outcome(&reply.body, plan)),
                 PeerAnswer::Refused(refused) => {
                     tracing::debug!(%to, %refused, "a replica refused a forwarded write");
-                    let newer = NewerEpoch::of(&reply, plan.snapshot.epoch());
-                    if self.catch_up(newer, deadline).await {
+                    if let Some(newer) =
+                        ReplicaError::of(&reply, plan.snapshot.epoch()).newer_epoch()
+                        && self.catch_up(newer, deadline).await
+                    {
                         return None;
                     }
                     if *refused == Refusal::NotReady {

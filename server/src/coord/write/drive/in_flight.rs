@@ -20,8 +20,9 @@ use tokio::time::{Instant, sleep_until};
 
 use super::WriteRequest;
 use super::delays::WriteAnswer;
+use crate::coord::drive::replica_error::{NewerEpoch, ReplicaError};
 use crate::coord::error::WriteError;
-use crate::coord::placement::drive::replica_plan::{NewerEpoch, ReplicaPlan};
+use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::ack_tracker::SendTo;
 use crate::coord::write::{WriteOp, WriteStep, WriteSteps};
 use crate::coord::{CoordCounters, Coordinator};
@@ -48,7 +49,7 @@ struct State {
     request: Option<WriteRequest>,
     /// The keys of the rows that were sent, for hints.
     keys: SmallVec<[Bytes; 1]>,
-    newer: NewerEpoch,
+    newer: Option<NewerEpoch>,
     /// Enforces the deadline if the deadline queue was full.
     timer: Option<AbortHandle>,
     /// Set from a successful answer until the delays of all replicas are recorded.
@@ -61,11 +62,11 @@ enum TargetResponse {
     /// It has the write on disk.
     Acknowledged,
     /// It has the write on disk, but its metadata names another replica set.
-    Outdated(NewerEpoch),
+    Outdated(Option<NewerEpoch>),
     /// It may or may not have the write.
     Lost,
     /// It has not merged the write.
-    Refused(WriteError, NewerEpoch),
+    Refused(WriteError, Option<NewerEpoch>),
 }
 
 impl WriteInFlight {
@@ -148,7 +149,7 @@ impl WriteInFlight {
         deadline: Instant,
         request: Option<WriteRequest>,
     ) -> Arc<Self> {
-        let (keys, newer) = (SmallVec::new(), NewerEpoch::default());
+        let (keys, newer) = (SmallVec::new(), None);
         let write = Arc::new(Self {
             coordinator: coordinator.clone(),
             plan,
@@ -267,11 +268,11 @@ impl WriteInFlight {
             TargetResponse::Acknowledged => state.op.on_acknowledged(from),
             TargetResponse::Lost => state.op.on_failed(from),
             TargetResponse::Outdated(newer) => {
-                state.newer.note(*newer);
+                state.newer = state.newer.max(*newer);
                 state.op.on_outdated(from)
             }
             TargetResponse::Refused(reason, newer) => {
-                state.newer.note(*newer);
+                state.newer = state.newer.max(*newer);
                 state.op.on_refused(from, reason)
             }
         });
@@ -335,8 +336,11 @@ pub(in crate::coord) fn row_list(rows: &[(Bytes, Bytes)]) -> Bytes {
     list.into_body()
 }
 
-fn of_acknowledgement(epoch_check: Result<(), NewerEpoch>) -> TargetResponse {
-    epoch_check.map_or_else(TargetResponse::Outdated, |()| TargetResponse::Acknowledged)
+fn of_acknowledgement(epoch_check: Result<(), impl Into<ReplicaError>>) -> TargetResponse {
+    match epoch_check {
+        Ok(()) => TargetResponse::Acknowledged,
+        Err(error) => TargetResponse::Outdated(error.into().newer_epoch()),
+    }
 }
 
 fn of_local_failure(failure: &WriteFailure) -> TargetResponse {
@@ -349,7 +353,7 @@ fn of_local_failure(failure: &WriteFailure) -> TargetResponse {
         WriteFailure::Overloaded => WriteError::Overloaded,
         WriteFailure::NoSpace => WriteError::NoSpace,
     };
-    TargetResponse::Refused(reason, NewerEpoch::default())
+    TargetResponse::Refused(reason, None)
 }
 
 /// Classifies a reply other than an acknowledgement, to a request that was made in `epoch`.
@@ -369,5 +373,5 @@ fn of_failure_reply(reply: &PeerReply, epoch: u64) -> TargetResponse {
             return TargetResponse::Lost;
         }
     };
-    TargetResponse::Refused(why, NewerEpoch::of(reply, epoch))
+    TargetResponse::Refused(why, ReplicaError::of(reply, epoch).newer_epoch())
 }
