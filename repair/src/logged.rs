@@ -28,14 +28,14 @@ const FORMAT: u8 = 1;
 pub struct BatchId(pub Uuid);
 
 impl BatchId {
-    /// Creates the id of a batch started at `made_us`, in microseconds since the Unix epoch.
+    /// Creates the id of a batch started at `created_us`, in microseconds since the Unix epoch.
     /// `drawn` is a random number.
-    pub fn new(made_us: i64, drawn: u64) -> Self {
-        Self(Uuid::from_u64_pair(made_us.max(0).cast_unsigned(), drawn))
+    pub fn new(created_us: i64, drawn: u64) -> Self {
+        Self(Uuid::from_u64_pair(created_us.max(0).cast_unsigned(), drawn))
     }
 
     /// The start time by the coordinator's wall clock, in microseconds since the Unix epoch.
-    pub fn made_us(self) -> i64 {
+    pub fn created_us(self) -> i64 {
         self.0.as_u64_pair().0.cast_signed()
     }
 }
@@ -159,7 +159,7 @@ mod tests {
     fn older_batches_sort_first() {
         let [old, new] = [(5, u64::MAX), (6, 0)].map(|(at, drawn)| BatchId::new(at, drawn));
         assert!(old < new);
-        assert_eq!([old.made_us(), new.made_us()], [5, 6]);
+        assert_eq!([old.created_us(), new.created_us()], [5, 6]);
     }
 
     #[test]

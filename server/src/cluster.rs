@@ -204,16 +204,16 @@ impl Cluster {
     /// version. Peers that are missing from `news` keep their entries.
     pub fn note_peer_metadata(&self, news: &BTreeMap<HostId, PeerMetadata>) {
         self.peer_metadata.rcu(|known| {
-            let is_new = |(host, told): &(&HostId, &PeerMetadata)| {
-                known.get(host).is_none_or(|known| known.version < told.version)
+            let is_new = |(host, announced): &(&HostId, &PeerMetadata)| {
+                known.get(host).is_none_or(|known| known.version < announced.version)
             };
             let mut news = news.iter().filter(is_new).peekable();
             if news.peek().is_none() {
                 return Arc::clone(known);
             }
-            let mut told = BTreeMap::clone(known);
-            told.extend(news);
-            Arc::new(told)
+            let mut announced = BTreeMap::clone(known);
+            announced.extend(news);
+            Arc::new(announced)
         });
     }
 
@@ -355,7 +355,7 @@ mod tests {
         HostId(Uuid::from_u128(id))
     }
 
-    fn told(epoch: u64) -> PeerMetadata {
+    fn announced(epoch: u64) -> PeerMetadata {
         let generation = ring::register::Generation::FIRST;
         PeerMetadata { version: Version { generation, epoch }, schema_version: Uuid::nil() }
     }
@@ -383,11 +383,14 @@ mod tests {
     #[test]
     fn peer_metadata_is_replaced_only_by_a_newer_version() {
         let cluster = Cluster::new(host(1));
-        cluster.note_peer_metadata(&BTreeMap::from([(host(2), told(1)), (host(3), told(1))]));
-        cluster.note_peer_metadata(&BTreeMap::from([(host(3), told(2))]));
-        let expected = BTreeMap::from([(host(2), told(1)), (host(3), told(2))]);
+        cluster.note_peer_metadata(&BTreeMap::from([
+            (host(2), announced(1)),
+            (host(3), announced(1)),
+        ]));
+        cluster.note_peer_metadata(&BTreeMap::from([(host(3), announced(2))]));
+        let expected = BTreeMap::from([(host(2), announced(1)), (host(3), announced(2))]);
         assert_eq!(*cluster.peer_metadata(), expected);
-        cluster.note_peer_metadata(&BTreeMap::from([(host(3), told(1))]));
+        cluster.note_peer_metadata(&BTreeMap::from([(host(3), announced(1))]));
         assert_eq!(*cluster.peer_metadata(), expected, "a stale report is ignored");
     }
 

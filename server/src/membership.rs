@@ -77,7 +77,7 @@ pub struct Membership {
     /// Keeps the store from serving until its peers have been asked whether it was rolled back.
     pub fence: Arc<Fence>,
     /// The highest write time bound that peers may have been sent before this start.
-    pub told_bound_us: i64,
+    pub announced_bound_us: i64,
     /// Connections to other nodes.
     pub pool: Arc<Pool>,
     /// The clock for deadlines.
@@ -133,7 +133,7 @@ impl Membership {
         let mut listens_since = self.clock.now();
         let mut all_answered_at = None;
         let mut looked_at = None;
-        let (mut told, mut was_ready) = (Vec::new(), false);
+        let (mut reported, mut was_ready) = (Vec::new(), false);
         let (mut has_joined, mut is_weighed, mut asked_at) = (false, false, None);
         if self.is_only_member() {
             // Learn whether the seeds belong to another cluster before serving clients.
@@ -167,7 +167,7 @@ impl Membership {
                 self.ping_seeds().await;
                 looked_at = Some(self.clock.now());
             }
-            self.tell(&mut told);
+            self.log_remarks(&mut reported);
             let is_ready = **self.phase.load() == Phase::Member && !self.fence.is_up();
             if is_ready && !was_ready {
                 tracing::info!("ready: clients connect to {}", self.address.cql);
@@ -283,13 +283,13 @@ impl Membership {
     }
 
     /// Logs the warnings about members that are new since the previous round.
-    fn tell(&self, told: &mut Vec<String>) {
+    fn log_remarks(&self, reported: &mut Vec<String>) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let remarks = MembershipWarnings::of(&self.cluster, &snapshot.value).on_members();
-        for remark in remarks.iter().filter(|remark| !told.contains(remark)) {
+        for remark in remarks.iter().filter(|remark| !reported.contains(remark)) {
             tracing::info!("{remark}");
         }
-        *told = remarks;
+        *reported = remarks;
     }
 
     /// Returns how many more members the cluster needs before it serves clients.
@@ -417,7 +417,7 @@ impl Membership {
         let mut seen = None;
         while let Some(answer) = asked.next().await {
             let Some((epoch, bound_us)) = answer else { continue };
-            if bound_us > Some(self.told_bound_us) {
+            if bound_us > Some(self.announced_bound_us) {
                 // The lost writes may have had no dots, so no actor epoch reveals them.
                 seen = Some(u64::MAX);
                 break;

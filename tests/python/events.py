@@ -19,12 +19,12 @@ PATIENCE_S = 150
 
 def main(node, victim):
     cluster = Cluster([node], connect_timeout=30, schema_event_refresh_window=0, topology_event_refresh_window=0)
-    events, told = [], threading.Condition()
+    events, changed = [], threading.Condition()
 
     def note(event):
-        with told:
+        with changed:
             events.append({key: str(value) for key, value in event.items()})
-            told.notify_all()
+            changed.notify_all()
 
     try:
         session = cluster.connect()

@@ -48,8 +48,8 @@ def main(nodes, compression):
         keyspaces(session, f"{name}_other")
         many_at_once(session)
         times(cluster, session, name)
-        told = cluster.protocol_version
-    print(json.dumps([found, told]))
+        negotiated = cluster.protocol_version
+    print(json.dumps([found, negotiated]))
 
 
 def large_values(session):

@@ -70,17 +70,17 @@ pub(super) struct Opener<'a> {
     pub(super) age_max_us: i64,
 }
 
-/// Seals `content` for `subject`, with the creation time `made_us`.
+/// Seals `content` for `subject`, with the creation time `created_us`.
 pub(super) fn seal(
     secret: &Secret,
     purpose: Purpose,
     subject: &[u8],
-    made_us: i64,
+    created_us: i64,
     content: &[u8],
 ) -> Vec<u8> {
     let mut sealed = Vec::with_capacity(HEAD_BYTES + content.len() + MAC_BYTES);
     sealed.extend_from_slice(&[FORMAT, secret.id]);
-    sealed.extend_from_slice(&made_us.to_be_bytes());
+    sealed.extend_from_slice(&created_us.to_be_bytes());
     sealed.extend_from_slice(content);
     let mac = mac(secret, purpose, subject, &sealed);
     sealed.extend_from_slice(&mac);
@@ -100,12 +100,12 @@ impl Opener<'_> {
     ) -> Result<&'s [u8], SealError> {
         let (covered, claimed) = sealed.split_last_chunk::<MAC_BYTES>().ok_or(SealError::Forged)?;
         let (head, content) = covered.split_first_chunk::<HEAD_BYTES>().ok_or(SealError::Forged)?;
-        let [format, key_id, made_us @ ..] = *head;
+        let [format, key_id, created_us @ ..] = *head;
         let secret = self.secret(key_id).ok_or(SealError::Forged)?;
         if format != FORMAT || !is_same(claimed, &mac(secret, purpose, subject, covered)) {
             return Err(SealError::Forged);
         }
-        let age_us = self.now_us.saturating_sub(i64::from_be_bytes(made_us));
+        let age_us = self.now_us.saturating_sub(i64::from_be_bytes(created_us));
         if age_us > self.age_max_us {
             return Err(SealError::Expired);
         }
@@ -203,10 +203,10 @@ mod tests {
     proptest! {
         #[test]
         fn sealed_values_round_trip(
-            subject: Vec<u8>, content: Vec<u8>, made_us: i64, id in 1..=2_u8,
+            subject: Vec<u8>, content: Vec<u8>, created_us: i64, id in 1..=2_u8,
         ) {
-            let sealed = seal(&secret(id), Purpose::Context, &subject, made_us, &content);
-            prop_assert_eq!(open(&sealed, &subject, made_us), Ok(content));
+            let sealed = seal(&secret(id), Purpose::Context, &subject, created_us, &content);
+            prop_assert_eq!(open(&sealed, &subject, created_us), Ok(content));
         }
 
         #[test]

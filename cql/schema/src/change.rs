@@ -267,7 +267,7 @@ impl InitialMetadata {
             nodes_min: self.nodes_min,
             members: vec![self.member.clone()],
             layouts: vec![Layout { owners: vec![owners], strategies: BTreeMap::new() }],
-            places: vec![PartitionState::default(); self.partitions as usize],
+            partition_states: vec![PartitionState::default(); self.partitions as usize],
             weights: BTreeMap::new(),
             leaving: BTreeMap::new(),
             schema: Arc::default(),

@@ -1,7 +1,7 @@
 //! Ring ownership: layouts assign owners to ring partitions, and each partition follows a layout.
 //!
 //! ```text
-//! layouts   oldest first; the last is the goal     places   one per ring partition
+//! layouts   oldest first; the last is the goal     partition states: one per ring partition
 //!   0       a b c a b c                              uses layout 0
 //!   1       a b d a b c                              joint: layouts 0 and 1 both count
 //! ```
@@ -41,13 +41,13 @@ pub struct DatacenterOwners {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct PartitionState {
     /// The index of the current layout.
-    pub held: u8,
+    pub layout: u8,
     /// The index of the target layout while the partition is joint. Both replica sets then count.
     pub joint: Option<u8>,
     /// The metadata epoch in which the replica sets last changed, or 0 if they never have.
     pub since: u64,
     /// The stores that have reported `Ready` or `Complete` for the next step.
-    pub told: Vec<StoreId>,
+    pub reported_by: Vec<StoreId>,
 }
 
 /// Why a member is leaving the cluster.
@@ -139,8 +139,10 @@ impl KeyspacePlacements {
         let lists = self.rings.iter().zip(strategies);
         let lists = lists.map(|(ring, strategy)| ReplicaLists::new(ring, (*strategy).clone()));
         let lists: Vec<_> = lists.map(Arc::new).collect();
-        let held_by =
-            value.places.iter().map(|place| ActiveLists { old: place.held, new: place.joint });
+        let held_by = value
+            .partition_states
+            .iter()
+            .map(|place| ActiveLists { old: place.layout, new: place.joint });
         Placement::of_moving(lists, self.rings[0].partitions().iter().zip(held_by))
     }
 }

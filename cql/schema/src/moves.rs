@@ -99,8 +99,8 @@ impl ClusterMetadata {
         self.members.iter().find(|member| member.store == store).map(|member| member.host)
     }
 
-    fn has_reported(&self, place: &PartitionState, host: HostId) -> bool {
-        self.member(host).is_some_and(|member| place.told.contains(&member.store))
+    fn has_reported(&self, state: &PartitionState, host: HostId) -> bool {
+        self.member(host).is_some_and(|member| state.reported_by.contains(&member.store))
     }
 }
 
@@ -166,8 +166,8 @@ fn owners(next: &ClusterMetadata, changed: &str) -> Vec<DatacenterOwners> {
 /// owners.
 fn claim(next: &ClusterMetadata, datacenter: &str, nodes: &[Node]) -> DatacenterOwners {
     let is_in = |host| next.member(host).is_some_and(|member| member.datacenter == datacenter);
-    let current = next.places.iter().enumerate().map(|(partition, place)| {
-        let layout = &next.layouts[usize::from(place.joint.unwrap_or(place.held))];
+    let current = next.partition_states.iter().enumerate().map(|(partition, state)| {
+        let layout = &next.layouts[usize::from(state.joint.unwrap_or(state.layout))];
         layout.owner(datacenter, partition, is_in)
     });
     let current: Vec<_> = current.collect();
@@ -181,7 +181,7 @@ fn claim(next: &ClusterMetadata, datacenter: &str, nodes: &[Node]) -> Datacenter
 /// that are no longer referenced.
 pub(super) fn advance_moves(next: &mut ClusterMetadata) {
     // A partition that has finished one move may need no copying for the next one.
-    while next.places.iter().any(|place| place.held != next.goal()) && step(next) {}
+    while next.partition_states.iter().any(|state| state.layout != next.goal()) && step(next) {}
     forget_layouts(next);
     let leaving = next.leaving.keys().copied();
     let lost: Vec<HostId> =
@@ -197,24 +197,29 @@ fn step(next: &mut ClusterMetadata) -> bool {
     let (goal, since) = (next.goal(), next.epoch + 1);
     let mut has_changed = false;
     for partition in placing.rings[0].partitions().iter() {
-        let place = &next.places[partition.index()];
-        let told = Vec::new();
-        let has_reported = |host: HostId| next.has_reported(place, host);
-        let stepped = if let Some(joint) = place.joint {
+        let state = &next.partition_states[partition.index()];
+        let reported_by = Vec::new();
+        let has_reported = |host: HostId| next.has_reported(state, host);
+        let stepped = if let Some(joint) = state.joint {
             let is_done = |it: &Arc<Placement>| is_done(it, partition, &has_reported);
             let is_done = placing.distinct.iter().all(is_done);
-            is_done.then_some(PartitionState { held: joint, joint: None, since, told })
-        } else if place.held == goal {
+            is_done.then_some(PartitionState { layout: joint, joint: None, since, reported_by })
+        } else if state.layout == goal {
             None
         } else if placing.distinct.iter().all(|it| are_equal(pair(it, partition))) {
-            Some(PartitionState { held: goal, joint: None, since: place.since, told })
+            Some(PartitionState { layout: goal, joint: None, since: state.since, reported_by })
         } else {
             let are_ready = newcomers(&placing, partition).into_iter().all(has_reported);
-            let are_ready = are_ready && !place.told.is_empty();
-            are_ready.then_some(PartitionState { held: place.held, joint: Some(goal), since, told })
+            let are_ready = are_ready && !state.reported_by.is_empty();
+            are_ready.then_some(PartitionState {
+                layout: state.layout,
+                joint: Some(goal),
+                since,
+                reported_by,
+            })
         };
-        if let Some(place) = stepped {
-            next.places[partition.index()] = place;
+        if let Some(state) = stepped {
+            next.partition_states[partition.index()] = state;
             has_changed = true;
         }
     }
@@ -222,7 +227,7 @@ fn step(next: &mut ClusterMetadata) -> bool {
 }
 
 fn forget_layouts(next: &mut ClusterMetadata) {
-    let held = next.places.iter().flat_map(|place| [Some(place.held), place.joint]);
+    let held = next.partition_states.iter().flat_map(|state| [Some(state.layout), state.joint]);
     let used: BTreeSet<u8> = held.flatten().chain([next.goal()]).collect();
     if used.len() == next.layouts.len() {
         return;
@@ -231,9 +236,9 @@ fn forget_layouts(next: &mut ClusterMetadata) {
     let layouts = std::mem::take(&mut next.layouts);
     let layouts = (0..).zip(layouts).filter(|(number, _)| used.contains(number));
     next.layouts = layouts.map(|(_, layout)| layout).collect();
-    for place in &mut next.places {
-        place.held = renumbered[&place.held];
-        place.joint = place.joint.map(|joint| renumbered[&joint]);
+    for state in &mut next.partition_states {
+        state.layout = renumbered[&state.layout];
+        state.joint = state.joint.map(|joint| renumbered[&joint]);
     }
 }
 
@@ -418,9 +423,9 @@ pub(super) fn ready(next: &mut ClusterMetadata, store: StoreId, partitions: &[u1
         let newcomers = newcomers(&placing, partition);
         let has_part = newcomers.contains(&host)
             || (newcomers.is_empty() && is_in_new(&placing, partition, host));
-        let place = &mut next.places[partition.index()];
-        if place.joint.is_none() && place.held != goal && has_part {
-            tell(place, store);
+        let state = &mut next.partition_states[partition.index()];
+        if state.joint.is_none() && state.layout != goal && has_part {
+            tell(state, store);
         }
     }
     advance_moves(next);
@@ -433,10 +438,10 @@ pub(super) fn complete(next: &mut ClusterMetadata, store: StoreId, partitions: &
     let placing = next.placing();
     for (number, since) in partitions {
         let Some(partition) = placing.rings[0].partitions().numbered(*number) else { continue };
-        let place = &mut next.places[partition.index()];
-        let is_of_this = place.joint.is_some() && place.since == *since;
+        let state = &mut next.partition_states[partition.index()];
+        let is_of_this = state.joint.is_some() && state.since == *since;
         if is_of_this && is_in_new(&placing, partition, host) {
-            tell(place, store);
+            tell(state, store);
         }
     }
     advance_moves(next);
@@ -447,9 +452,14 @@ pub(super) fn complete(next: &mut ClusterMetadata, store: StoreId, partitions: &
 pub(super) fn withdraw(next: &mut ClusterMetadata, partitions: &[(u16, u64)]) {
     let now = next.epoch + 1;
     for (partition, since) in partitions {
-        let place = next.places.get_mut(usize::from(*partition));
-        if let Some(place) = place.filter(|place| place.joint.is_some() && place.since == *since) {
-            *place = PartitionState { held: place.held, joint: None, since: now, told: Vec::new() };
+        let state = next.partition_states.get_mut(usize::from(*partition));
+        if let Some(state) = state.filter(|state| state.joint.is_some() && state.since == *since) {
+            *state = PartitionState {
+                layout: state.layout,
+                joint: None,
+                since: now,
+                reported_by: Vec::new(),
+            };
         }
     }
     advance_moves(next);
@@ -487,9 +497,9 @@ fn is_in_new(placing: &KeyspacePlacements, partition: PartitionId, host: HostId)
     placing.distinct.iter().any(|placement| placement.next(partition).contains(&host))
 }
 
-fn tell(place: &mut PartitionState, store: StoreId) {
-    if !place.told.contains(&store) {
-        place.told.push(store);
+fn tell(state: &mut PartitionState, store: StoreId) {
+    if !state.reported_by.contains(&store) {
+        state.reported_by.push(store);
     }
 }
 
@@ -536,7 +546,7 @@ pub(super) fn join_in_order(
     let nodes: Vec<Node> =
         ranked.iter().map(|(&host, member)| Node { host, ..member.node() }).collect();
     let weight = |rank| next.weight_of(ranked[&rank].host);
-    let unowned = vec![None; next.places.len()];
+    let unowned = vec![None; next.partition_states.len()];
     let ranks = ring::claim_by_weight(&nodes, weight, &unowned, next.claim_spread as usize);
     let ranks = ranks.expect("the nodes are distinct, and include the one that joined");
     let mut owners = next.layouts[usize::from(next.goal())].owners.clone();

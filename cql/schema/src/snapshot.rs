@@ -118,7 +118,7 @@ impl Snapshot {
     /// `epoch`.
     #[inline]
     pub fn is_placed_since(&self, partition: PartitionId, epoch: u64) -> bool {
-        self.value.places[partition.index()].since <= epoch
+        self.value.partition_states[partition.index()].since <= epoch
     }
 
     /// Returns the table with this id, if it exists in this snapshot.

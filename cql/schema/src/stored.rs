@@ -102,7 +102,8 @@ impl ClusterMetadata {
             return None;
         };
         let [owners] = &owners[..] else { return None };
-        let has_moved = self.places.iter().any(|place| *place != PartitionState::default());
+        let has_moved =
+            self.partition_states.iter().any(|place| *place != PartitionState::default());
         (!has_moved).then(|| owners.hosts.clone())
     }
 
@@ -194,15 +195,15 @@ struct Stored<S, O = Vec<HostId>> {
 #[derive(Serialize, Deserialize)]
 struct Plans {
     layouts: Vec<Layout>,
-    places: Vec<PartitionState>,
+    partition_states: Vec<PartitionState>,
     weights: BTreeMap<HostId, u16>,
     leaving: BTreeMap<HostId, Leaving>,
 }
 
 impl Plans {
     fn of(value: &ClusterMetadata) -> Self {
-        let ClusterMetadata { layouts, places, weights, leaving, .. } = value.clone();
-        Self { layouts, places, weights, leaving }
+        let ClusterMetadata { layouts, partition_states, weights, leaving, .. } = value.clone();
+        Self { layouts, partition_states, weights, leaving }
     }
 }
 
@@ -215,8 +216,9 @@ impl ClusterMetadata {
         let are_owned = owners.all(|owners| owners.hosts.len() == partitions);
         let is_there = |layout: u8| usize::from(layout) < self.layouts.len();
         let is_held =
-            |place: &PartitionState| is_there(place.held) && place.joint.is_none_or(is_there);
-        let are_held = self.places.len() == partitions && self.places.iter().all(is_held);
+            |place: &PartitionState| is_there(place.layout) && place.joint.is_none_or(is_there);
+        let are_held =
+            self.partition_states.len() == partitions && self.partition_states.iter().all(is_held);
         !self.layouts.is_empty() && are_owned && are_held
     }
 }
@@ -237,17 +239,18 @@ impl Owners for Vec<HostId> {
         let owners = members.iter().filter(|member| self.contains(&member.host));
         let datacenters: BTreeSet<_> = owners.map(|member| &member.datacenter).collect();
         let only = datacenters.first().filter(|_| datacenters.len() == 1);
-        let places = vec![PartitionState::default(); self.len()];
+        let partition_states = vec![PartitionState::default(); self.len()];
         let owners = DatacenterOwners { datacenter: only.map(ToString::to_string), hosts: self };
         let layout = Layout { owners: vec![owners], strategies: BTreeMap::new() };
         let (weights, leaving) = Default::default();
-        Plans { layouts: vec![layout], places, weights, leaving }
+        Plans { layouts: vec![layout], partition_states, weights, leaving }
     }
 }
 
 impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
     fn from(stored: Stored<S, O>) -> Self {
-        let Plans { layouts, places, weights, leaving } = stored.owners.plans(&stored.members);
+        let Plans { layouts, partition_states, weights, leaving } =
+            stored.owners.plans(&stored.members);
         Self {
             cluster_id: stored.cluster_id,
             name: stored.name,
@@ -258,7 +261,7 @@ impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
             nodes_min: stored.nodes_min,
             members: stored.members,
             layouts,
-            places,
+            partition_states,
             weights,
             leaving,
             schema: Arc::new(stored.schema.into()),

@@ -85,7 +85,7 @@ pub struct ClusterMetadata {
     /// value already has a member.
     pub layouts: Vec<Layout>,
     /// For each ring partition, the layouts that it uses.
-    pub places: Vec<PartitionState>,
+    pub partition_states: Vec<PartitionState>,
     /// The weights of members whose weight is not the default.
     pub weights: BTreeMap<HostId, u16>,
     /// Members that are being decommissioned or are lost.
@@ -136,9 +136,9 @@ impl ClusterMetadata {
     /// omitted if another owner, or `me`, has taken over its address.
     pub fn peers_of(&self, me: HostId) -> impl Iterator<Item = &Member> {
         let is_replaced = move |old: &Member| {
-            let is_told = |new: &Member| new.host == me || self.owns_partitions(new.host);
+            let is_known = |new: &Member| new.host == me || self.owns_partitions(new.host);
             let is_there = |new: &Member| new.cql == old.cql && !self.is_lost(new.host);
-            self.is_lost(old.host) && self.members.iter().any(|new| is_there(new) && is_told(new))
+            self.is_lost(old.host) && self.members.iter().any(|new| is_there(new) && is_known(new))
         };
         let is_peer = move |member: &&Member| {
             member.host != me && self.owns_partitions(member.host) && !is_replaced(member)
@@ -167,7 +167,7 @@ impl ClusterMetadata {
     /// Returns whether any replica set has changed since the metadata epoch `epoch`. If so, a
     /// former replica may have deleted its rows.
     pub fn has_moved_since(&self, epoch: u64) -> bool {
-        self.places.iter().any(|place| place.since > epoch)
+        self.partition_states.iter().any(|place| place.since > epoch)
     }
 
     /// Returns how many members own ring partitions.

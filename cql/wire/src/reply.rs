@@ -182,7 +182,7 @@ impl<'a> ReplyWriter<'a> {
 
     /// Starts a `RESULT` with rows. Append the cells to the returned writer.
     pub fn rows(self, head: &RowsHead<'_>) -> RowsWriter<'a> {
-        let told = match self.known_columns {
+        let detail = match self.known_columns {
             Some(id) if self.version > Version::V4 && id != head.columns.id() => {
                 MetadataDetail::New
             }
@@ -190,7 +190,7 @@ impl<'a> ReplyWriter<'a> {
             _ => MetadataDetail::Columns,
         };
         let reply = self.open_result(kind::ROWS);
-        put_columns(reply.out, head.columns, head.paging_state, told);
+        put_columns(reply.out, head.columns, head.paging_state, detail);
         let row_count_at = reply.out.len();
         reply.out.put_i32(0);
         RowsWriter { reply, columns: head.columns.len(), cells: 0, row_count_at }
@@ -274,9 +274,9 @@ impl Prepared<'_> {
             out.put_u16(*marker);
         }
         out.put_slice(markers.specs());
-        let told =
+        let detail =
             if self.columns.is_empty() { MetadataDetail::Nothing } else { MetadataDetail::Columns };
-        put_columns(out, self.columns, None, told);
+        put_columns(out, self.columns, None, detail);
     }
 }
 
@@ -456,24 +456,24 @@ fn put_columns(
     out: &mut BytesMut,
     columns: &Columns,
     paging_state: Option<&[u8]>,
-    told: MetadataDetail,
+    detail: MetadataDetail,
 ) {
-    let table = match (told, columns.is_of_one_table()) {
+    let table = match (detail, columns.is_of_one_table()) {
         (MetadataDetail::Nothing, _) => columns_flag::NO_COLUMNS,
         (_, true) => columns_flag::ONE_TABLE,
         (_, false) => 0,
     };
-    let new = if told == MetadataDetail::New { columns_flag::NEW_ID } else { 0 };
+    let new = if detail == MetadataDetail::New { columns_flag::NEW_ID } else { 0 };
     let pages = if paging_state.is_some() { columns_flag::MORE_PAGES } else { 0 };
     out.put_i32(table | pages | new);
     put_count(out, columns.len());
     if paging_state.is_some() {
         put_bytes(out, paging_state);
     }
-    if told == MetadataDetail::New {
+    if detail == MetadataDetail::New {
         put_short_bytes(out, columns.id());
     }
-    if told != MetadataDetail::Nothing {
+    if detail != MetadataDetail::Nothing {
         out.put_slice(columns.specs());
     }
 }

@@ -37,7 +37,7 @@ struct Node {
 #[derive(Default)]
 struct Model {
     nodes: [Node; NODES],
-    told: [Chain; 2],
+    acknowledged: [Chain; 2],
     counter: u64,
     skips_recovery: bool,
     skips_cancelling: bool,
@@ -87,10 +87,10 @@ impl Model {
         } else {
             asked.iter().try_for_each(|at| merge(&mut self.nodes[*at].rows[step.key], &value))?;
         }
-        if !value.starts_with(&self.told[step.key]) {
+        if !value.starts_with(&self.acknowledged[step.key]) {
             return Err("a stale value was returned");
         }
-        self.told[step.key] = value;
+        self.acknowledged[step.key] = value;
         Ok(true)
     }
 

@@ -104,9 +104,9 @@ fn requested_host(headers: &HeaderMap) -> String {
 /// Whether a browser sent the request. Browsers send `Sec-Fetch-…` only over loopback and HTTPS,
 /// and some let a page set `User-Agent`. No browser lets a page remove `Accept-Language`.
 fn is_from_browser(headers: &HeaderMap) -> bool {
-    let told = [header::ACCEPT_LANGUAGE, header::ORIGIN, header::REFERER];
+    let extra_headers = [header::ACCEPT_LANGUAGE, header::ORIGIN, header::REFERER];
     let agent = headers.get(header::USER_AGENT).map_or(&b""[..], |agent| agent.as_bytes());
-    told.iter().any(|name| headers.contains_key(name))
+    extra_headers.iter().any(|name| headers.contains_key(name))
         || headers.contains_key("sec-fetch-site")
         || agent.starts_with(b"Mozilla/")
 }
@@ -129,9 +129,9 @@ mod tests {
         AllowedHosts::new(&config, "db3\n", hosts)
     }
 
-    fn refusal(method: &Method, host: &str, told: &[(&str, &str)]) -> Option<String> {
+    fn refusal(method: &Method, host: &str, extra_headers: &[(&str, &str)]) -> Option<String> {
         let all = [("host", host)];
-        let headers = all.iter().chain(told).map(|(name, value)| {
+        let headers = all.iter().chain(extra_headers).map(|(name, value)| {
             (name.parse::<HeaderName>().unwrap(), value.parse::<HeaderValue>().unwrap())
         });
         names().refusal(method, &headers.collect())
@@ -176,27 +176,31 @@ mod tests {
 
     #[test]
     fn browsers_are_detected_by_their_headers_and_other_programs_pass() {
-        for told in [
+        for extra_headers in [
             BROWSER,
             ("referer", "http://evil.example/"),
             ("origin", "null"),
             ("sec-fetch-site", "same-origin"),
             ("user-agent", "Mozilla/5.0 (X11; Linux x86_64; rv:9.0) Gecko/20100101 Firefox/9.0"),
         ] {
-            assert!(refusal(&Method::GET, "evil.example", &[told]).is_some(), "{told:?}");
+            assert!(
+                refusal(&Method::GET, "evil.example", &[extra_headers]).is_some(),
+                "{extra_headers:?}"
+            );
         }
         for agent in ["curl/8.5.0", "Prometheus/2.53.0", "kube-probe/1.30", "Go-http-client/1.1"] {
-            let told = [("user-agent", agent), ("accept", "*/*"), ("accept-encoding", "gzip")];
-            assert_eq!(refusal(&Method::GET, "starling-1:7080", &told), None, "{agent}");
-            assert_eq!(refusal(&Method::POST, "starling-1:7080", &told), None, "{agent}");
+            let extra_headers =
+                [("user-agent", agent), ("accept", "*/*"), ("accept-encoding", "gzip")];
+            assert_eq!(refusal(&Method::GET, "starling-1:7080", &extra_headers), None, "{agent}");
+            assert_eq!(refusal(&Method::POST, "starling-1:7080", &extra_headers), None, "{agent}");
         }
     }
 
     #[test]
     fn changes_from_web_pages_are_refused_even_from_the_same_origin() {
-        let told = [("origin", "http://127.0.0.1:7080")];
-        let why = refusal(&Method::POST, "127.0.0.1:7080", &told);
+        let extra_headers = [("origin", "http://127.0.0.1:7080")];
+        let why = refusal(&Method::POST, "127.0.0.1:7080", &extra_headers);
         assert_eq!(why.as_deref(), Some("changes are not accepted from web pages"));
-        assert_eq!(refusal(&Method::GET, "127.0.0.1:7080", &told), None);
+        assert_eq!(refusal(&Method::GET, "127.0.0.1:7080", &extra_headers), None);
     }
 }

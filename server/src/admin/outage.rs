@@ -77,7 +77,7 @@ mod tests {
 
     use super::*;
 
-    fn told(down: &[u8]) -> Option<String> {
+    fn summary_of(down: &[u8]) -> Option<String> {
         let mut keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
         keyspace.sloppy_quorum = Some(false);
         let schema = [
@@ -92,10 +92,10 @@ mod tests {
 
     #[test]
     fn the_summary_names_down_nodes_and_failing_levels() {
-        assert_eq!(told(&[]), None);
-        assert_eq!(told(&[2]).unwrap(), "1 of 3 nodes is down (127.0.0.2:7000): ALL fails");
+        assert_eq!(summary_of(&[]), None);
+        assert_eq!(summary_of(&[2]).unwrap(), "1 of 3 nodes is down (127.0.0.2:7000): ALL fails");
         assert_eq!(
-            told(&[2, 3]).unwrap(),
+            summary_of(&[2, 3]).unwrap(),
             "2 of 3 nodes are down (127.0.0.2:7000, 127.0.0.3:7000): QUORUM and ALL fail, \
              the schema cannot change"
         );

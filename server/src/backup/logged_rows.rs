@@ -62,7 +62,7 @@ impl LoggedRows {
         }
         for (key, value) in records {
             let record = BatchRecord::decode(&key, &value).ok_or_else(damaged)?;
-            let age_us = part.manifest.taken_us.saturating_sub(record.id.made_us());
+            let age_us = part.manifest.taken_us.saturating_sub(record.id.created_us());
             let is_stale = Some(record.store) != own_store && age_us > part.manifest.gc_age_us / 2;
             if !is_stale && !self.batches.contains(&record.id) {
                 self.add_batch(&record).ok_or_else(damaged)?;

@@ -174,8 +174,8 @@ mod tests {
             (&["127.0.0.1", "fe80::1"], None),
             (&["127.0.0.1", "172.18.0.9"], Some("172.18.0.9")),
         ] {
-            let told = config.listen.moved_to(addresses(found)).map(|it| it.to_string());
-            assert_eq!(told.as_deref(), moved, "{found:?}");
+            let advertised = config.listen.moved_to(addresses(found)).map(|it| it.to_string());
+            assert_eq!(advertised.as_deref(), moved, "{found:?}");
         }
     }
 }

@@ -4,8 +4,8 @@
 //! state changes, the difference between the two becomes the events:
 //!
 //! ```text
-//! told  {snapshot of epoch 7, nodes up}  -difference->  events, sent between two replies
-//! now   {snapshot of epoch 9, nodes up}  replaces `told`
+//! announced  {snapshot of epoch 7, nodes up}  -difference->  events, between two replies
+//! now        {snapshot of epoch 9, nodes up}  replaces `announced`
 //! ```
 //!
 //! Events are never queued. A client that stops reading costs only one old state, and gets the net
@@ -33,7 +33,7 @@ pub(super) struct Subscription {
     kinds: BTreeSet<EventKind>,
     epochs: watch::Receiver<u64>,
     liveness: watch::Receiver<u64>,
-    told: View,
+    announced: View,
 }
 
 /// The cluster as a client knows it.
@@ -50,9 +50,9 @@ impl Subscription {
     pub(super) fn new(cluster: &Arc<Cluster>) -> Option<Self> {
         // Subscribe before reading the state, so that no change is missed in between.
         let (epochs, liveness) = (cluster.watch_epoch(), cluster.watch_liveness());
-        let told = View::now(cluster)?;
+        let announced = View::now(cluster)?;
         let cluster = Arc::clone(cluster);
-        Some(Self { cluster, kinds: BTreeSet::new(), epochs, liveness, told })
+        Some(Self { cluster, kinds: BTreeSet::new(), epochs, liveness, announced })
     }
 
     /// Adds event kinds to the subscription.
@@ -73,8 +73,8 @@ impl Subscription {
     /// Returns the events since the last call.
     pub(super) fn take(&mut self) -> Vec<Event> {
         let Some(now) = View::now(&self.cluster) else { return Vec::new() };
-        let mut events = difference::events(&self.told, &now, self.cluster.me());
-        self.told = now;
+        let mut events = difference::events(&self.announced, &now, self.cluster.me());
+        self.announced = now;
         events.retain(|event| self.kinds.contains(&event.kind()));
         events
     }

@@ -225,14 +225,14 @@ fn chitchat_config(options: &GossipOptions) -> ChitchatConfig {
 /// Publishes this node's gossip keys, such as its metadata version and whether it serves clients.
 async fn tell(handle: &ChitchatHandle, cluster: &Cluster, phase: &Phase) {
     let Some(snapshot) = cluster.snapshot() else { return };
-    let told = PeerMetadata::of(&snapshot);
+    let announced = PeerMetadata::of(&snapshot);
     let clients = if phase.serving(cluster).is_some() { SERVED } else { "refused" };
     let store = snapshot.member(cluster.me()).map(|member| member.store);
     let bound = store.and_then(|store| Some((store, cluster.clock_bound_of(store)?)));
     let conflict = cluster.default_conflict_of(cluster.me());
     handle
         .with_chitchat(|chitchat| {
-            for (key, value) in write_metadata(&told) {
+            for (key, value) in write_metadata(&announced) {
                 chitchat.self_node_state().set(key, value);
             }
             chitchat.self_node_state().set(CLIENTS_KEY, clients);
@@ -251,10 +251,10 @@ async fn tell(handle: &ChitchatHandle, cluster: &Cluster, phase: &Phase) {
         .await;
 }
 
-fn write_metadata(told: &PeerMetadata) -> [(&'static str, String); 2] {
-    let Version { generation: Generation { number, reform }, epoch } = told.version;
+fn write_metadata(announced: &PeerMetadata) -> [(&'static str, String); 2] {
+    let Version { generation: Generation { number, reform }, epoch } = announced.version;
     let version = format!("{number}.{reform}.{epoch}");
-    [(VERSION_KEY, version), (SCHEMA_KEY, told.schema_version.to_string())]
+    [(VERSION_KEY, version), (SCHEMA_KEY, announced.schema_version.to_string())]
 }
 
 fn read_metadata<'a>(value_of: impl Fn(&str) -> Option<&'a str>) -> Option<PeerMetadata> {
@@ -317,9 +317,9 @@ impl Watcher {
             if let Some((store, bound_us)) = state.get(BOUND_KEY).and_then(read_bound) {
                 self.cluster.note_clock_bound(store, bound_us);
             }
-            if let Some(told) = read_metadata(|key| state.get(key)) {
-                news.insert(host, told);
-                self.note_version(node.gossip_advertise_addr, told.version);
+            if let Some(announced) = read_metadata(|key| state.get(key)) {
+                news.insert(host, announced);
+                self.note_version(node.gossip_advertise_addr, announced.version);
             }
         }
         self.cluster.note_peer_metadata(&news);
@@ -501,13 +501,13 @@ mod tests {
     fn metadata_keys_round_trip() {
         let generation = Generation { number: 3, reform: ChangeId(0xab) };
         let version = Version { generation, epoch: 42 };
-        let told = PeerMetadata { version, schema_version: uuid::Uuid::from_u128(7) };
-        let written = write_metadata(&told).map(|(_, value)| value);
+        let announced = PeerMetadata { version, schema_version: uuid::Uuid::from_u128(7) };
+        let written = write_metadata(&announced).map(|(_, value)| value);
         let [version, schema] = [written[0].as_str(), written[1].as_str()];
         let read = |version, schema| {
             read_metadata(|key| Some(if key == VERSION_KEY { version } else { schema }))
         };
-        assert_eq!(read(version, schema), Some(told));
+        assert_eq!(read(version, schema), Some(announced));
         for broken in ["", "3", "3.ab", "3.ab.", "3.xy.42", "-3.ab.42", "3.ab.42.1"] {
             assert_eq!(read(broken, schema), None, "{broken}");
         }

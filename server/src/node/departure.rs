@@ -41,9 +41,9 @@ pub(super) struct Departure {
 }
 
 impl Departure {
-    /// Waits for `told`, then tries to leave the cluster.
-    pub(super) async fn begin_when(&self, told: impl Future<Output = ()>) -> Ended {
-        told.await;
+    /// Waits for `signal`, then tries to leave the cluster.
+    pub(super) async fn begin_when(&self, signal: impl Future<Output = ()>) -> Ended {
+        signal.await;
         if self.execute().await { Ended::Left } else { Ended::Stopped }
     }
 
@@ -84,7 +84,7 @@ impl Departure {
                 return Ok(());
             }
             // A node whose successor is down leaves as a lost member. That is not a failure.
-            if snapshot.value.is_lost(me) && !self.gone.has_told.load(Ordering::Relaxed) {
+            if snapshot.value.is_lost(me) && !self.gone.has_announced.load(Ordering::Relaxed) {
                 return Err("this node was removed from the cluster as lost".to_owned());
             }
             if self.gone.is_held_up.load(Ordering::Relaxed)

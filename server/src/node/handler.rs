@@ -95,12 +95,18 @@ impl Handler for PeerHandler {
                 let form = PageForm::Unshadowed { may_abridge };
                 self.read_now(from.host, self.range_reading(&received, range, form))
             }
-            PeerRequest::Apply { made_us, missed, as_stand_in } => {
+            PeerRequest::Apply { created_us, missed, as_stand_in } => {
                 let (id, answers) = (received.id, Arc::clone(answers));
                 let early_epoch = self.faults.on(Fault::LookOnce).then(|| self.cluster.epoch());
-                self.apply(received.body, made_us, &missed, as_stand_in, move |cluster, answer| {
-                    answers.put(id, early_epoch.unwrap_or_else(|| cluster.epoch()), answer);
-                });
+                self.apply(
+                    received.body,
+                    created_us,
+                    &missed,
+                    as_stand_in,
+                    move |cluster, answer| {
+                        answers.put(id, early_epoch.unwrap_or_else(|| cluster.epoch()), answer);
+                    },
+                );
                 return HandlerStart::UnderWay;
             }
             _ => None,
@@ -194,13 +200,15 @@ impl PeerHandler {
             PeerRequest::ReadRow { as_stand_in, digest } => {
                 self.read_row(from.host, received.body, as_stand_in, digest, wait).await
             }
-            PeerRequest::Apply { made_us, missed, as_stand_in } => {
+            PeerRequest::Apply { created_us, missed, as_stand_in } => {
                 let (sender, receiver) = oneshot::channel();
                 let respond = |_: &Cluster, answer| drop(sender.send(answer));
-                self.apply(received.body, made_us, &missed, as_stand_in, respond);
+                self.apply(received.body, created_us, &missed, as_stand_in, respond);
                 Ok((receiver.await.map_err(|_| Refusal::StoreFailed)?, Body::new()))
             }
-            PeerRequest::RepairRows { made_us } => self.repair_rows(received.body, made_us).await,
+            PeerRequest::RepairRows { created_us } => {
+                self.repair_rows(received.body, created_us).await
+            }
             PeerRequest::ReadRange(range) => {
                 self.read_range(from.host, &received, range, PageForm::Stored).await
             }
@@ -214,16 +222,16 @@ impl PeerHandler {
             }
             PeerRequest::Probe { host } => self.probe(host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
-            PeerRequest::Exchange { table, table_epoch, is_fenced, made_us } => {
+            PeerRequest::Exchange { table, table_epoch, is_fenced, created_us } => {
                 let table_epoch = TableEpoch { table, epoch: table_epoch };
                 let asked =
-                    RepairRequestHeader { from: from.host, table_epoch, is_fenced, made_us };
+                    RepairRequestHeader { from: from.host, table_epoch, is_fenced, created_us };
                 let answer = self.anti_entropy.answer(asked, &received.body).await;
                 let (is_fenced, reply) = answer?;
                 Ok((PeerAnswer::Exchanged { is_fenced }, Body::from_iter([Bytes::from(reply)])))
             }
-            PeerRequest::CompareTables { is_fenced, made_us } => {
-                self.compare_tables(from.host, is_fenced, made_us, &received.body).await
+            PeerRequest::CompareTables { is_fenced, created_us } => {
+                self.compare_tables(from.host, is_fenced, created_us, &received.body).await
             }
             PeerRequest::HasHints { table, table_epoch, partition } => {
                 self.has_hints(TableEpoch { table, epoch: table_epoch }, partition)
@@ -232,11 +240,13 @@ impl PeerHandler {
                 let table_epoch = TableEpoch { table, epoch: table_epoch };
                 self.holding(table_epoch, partition, received.body).await
             }
-            PeerRequest::Purge { made_us } => self.purge(received.body, made_us).await,
+            PeerRequest::Purge { created_us } => self.purge(received.body, created_us).await,
             PeerRequest::DropExpired { expired_us } => {
                 self.drop_expired(received.body, expired_us).await
             }
-            PeerRequest::PurgeCells { made_us } => self.purge_cells(received.body, made_us).await,
+            PeerRequest::PurgeCells { created_us } => {
+                self.purge_cells(received.body, created_us).await
+            }
             PeerRequest::Recall => {
                 let recalls = self.anti_entropy.recall(from.host, received.body).await?;
                 Ok((PeerAnswer::Recall, Body::from_iter([Bytes::from(recalls)])))
@@ -253,18 +263,9 @@ impl PeerHandler {
             PeerRequest::Conditional => self.conditional(from.host, &received.body, wait).await,
             PeerRequest::Paxos => Ok((PeerAnswer::Paxos, self.serial.serve(&received.body).await?)),
             PeerRequest::PaxosGroups => Ok((PeerAnswer::Paxos, self.serial.serve_groups().await?)),
-            PeerRequest::BackupStep => {
-                let outcome = self.backups.step_for(&received.body).await;
-                Ok((PeerAnswer::Copied, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
-            }
-            PeerRequest::BackupFiles => {
-                let outcome = self.backups.files_for(&received.body).await;
-                Ok((PeerAnswer::Copied, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
-            }
-            PeerRequest::Copy => {
-                let copied = self.backups.copy_for(&received.body).await;
-                Ok((PeerAnswer::Copied, Body::from_iter([copied.ok_or(Refusal::Damaged)?])))
-            }
+            PeerRequest::BackupStep => copied(self.backups.step_for(&received.body).await),
+            PeerRequest::BackupFiles => copied(self.backups.files_for(&received.body).await),
+            PeerRequest::Copy => copied(self.backups.copy_for(&received.body).await),
         }
     }
 
@@ -388,4 +389,9 @@ fn refusal(failure: &WriteFailure) -> Refusal {
         WriteFailure::NoSpace => Refusal::NoSpace,
         WriteFailure::Store | WriteFailure::NoSpaceAfterSending => Refusal::StoreFailed,
     }
+}
+
+/// Wraps the response to a step of a backup. It is `None` if the request was unreadable.
+fn copied(response: Option<Bytes>) -> Outcome {
+    Ok((PeerAnswer::Copied, Body::from_iter([response.ok_or(Refusal::Damaged)?])))
 }

@@ -260,7 +260,7 @@ impl Parts {
     ) -> anyhow::Result<Jobs> {
         let mut jobs = Jobs::default();
         let (heartbeats, inbox) = mpsc::channel(INBOX_MAX);
-        let (ahead, told_ahead) = watch::channel(None);
+        let (ahead, announced_ahead) = watch::channel(None);
         let local: Arc<dyn Handshake> = self.introduction.clone();
         let backups = self.backups();
         let handler = self.handler(heartbeats, &backups, front);
@@ -294,17 +294,21 @@ impl Parts {
         jobs.start_on(&bulk, "expiry", ExpiryWorker::new(self.purge()).run());
         let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
         let receipt_age = self.config.counters.receipt_age;
-        jobs.start_on(&bulk, "receipts", upkeep::receipts::run(replica, clock, receipt_age));
+        jobs.start_on(
+            &bulk,
+            "receipts",
+            upkeep::reclaim::receipts::run(replica, clock, receipt_age),
+        );
         jobs.start_on(&bulk, "indexes", self.index_worker().run());
         let moves = self.moves(front);
         jobs.start_on(&bulk, "moves", async move { moves.run().await });
         let anti_entropy = Arc::clone(&self.anti_entropy);
         jobs.start_on(&bulk, "anti-entropy", async move { anti_entropy.run().await });
-        jobs.start("metadata", follow(Arc::clone(&self.metadata_cache), told_ahead));
+        jobs.start("metadata", follow(Arc::clone(&self.metadata_cache), announced_ahead));
         if let Threads::Own { .. } = self.threads {
-            jobs.start("disk room", upkeep::disk_room::keep(Arc::clone(&self.engine)));
+            jobs.start("disk room", upkeep::reclaim::disk_room::keep(Arc::clone(&self.engine)));
             let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
-            jobs.start("compaction", upkeep::compaction::run(replica, clock));
+            jobs.start("compaction", upkeep::reclaim::compaction::run(replica, clock));
         }
         if let Threads::None { orders, .. } = &self.threads {
             let (proposals, clock) = (Arc::clone(&self.proposals), Arc::clone(&self.clock));
@@ -390,9 +394,12 @@ async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: O
 }
 
 /// Fetches newer metadata whenever a heartbeat announces it.
-async fn follow(metadata_cache: Arc<MetadataCache>, mut told: watch::Receiver<Option<PeerAhead>>) {
-    while told.changed().await.is_ok() {
-        let ahead = *told.borrow_and_update();
+async fn follow(
+    metadata_cache: Arc<MetadataCache>,
+    mut peers_ahead: watch::Receiver<Option<PeerAhead>>,
+) {
+    while peers_ahead.changed().await.is_ok() {
+        let ahead = *peers_ahead.borrow_and_update();
         if let Some(PeerAhead { address, version }) = ahead {
             metadata_cache.catch_up_with(address, version).await;
         }

@@ -158,7 +158,7 @@ mod tests {
     }
 
     fn frame(id: u64, body: &[u8]) -> (Head, BytesMut) {
-        let request = PeerRequest::Apply { made_us: -5, missed: Vec::new(), as_stand_in: true };
+        let request = PeerRequest::Apply { created_us: -5, missed: Vec::new(), as_stand_in: true };
         let head = Head::Request { id, epoch: 9, wait_ms: 100, request };
         let mut out = BytesMut::new();
         write(&head, &Body::from_iter([Bytes::copy_from_slice(body)]), &mut out);
@@ -181,8 +181,9 @@ mod tests {
         let request = PeerRequest::ReadRow { as_stand_in: false, digest: true };
         let asked = Head::Traced { id: 1, epoch: 2, wait_ms: 3, request };
         assert_eq!(postcard::to_stdvec(&asked).unwrap(), [4, 1, 2, 3, 8, 0, 1]);
-        let told = Head::TracedAnswer { id: 1, epoch: 2, answer: PeerAnswer::Applied, part_len: 7 };
-        assert_eq!(postcard::to_stdvec(&told).unwrap(), [5, 1, 2, 5, 7]);
+        let traced =
+            Head::TracedAnswer { id: 1, epoch: 2, answer: PeerAnswer::Applied, part_len: 7 };
+        assert_eq!(postcard::to_stdvec(&traced).unwrap(), [5, 1, 2, 5, 7]);
     }
 
     #[test]

@@ -97,7 +97,7 @@ pub enum PeerRequest {
     /// table may contain only the new cells.
     Apply {
         /// When the sender read or created the rows, by its wall clock, in microseconds.
-        made_us: i64,
+        created_us: i64,
         /// The replicas for which the receiver should store hints with the rows.
         missed: Vec<HostId>,
         /// Whether the receiver is a stand-in for a replica that is down.
@@ -133,7 +133,7 @@ pub enum PeerRequest {
         /// Whether the sender is fenced.
         is_fenced: bool,
         /// When the request was sent, by the sender's wall clock, in microseconds.
-        made_us: i64,
+        created_us: i64,
     },
     /// Asks whether the node holds hints, and so possibly stand-in rows, in a ring partition.
     HasHints {
@@ -156,7 +156,7 @@ pub enum PeerRequest {
     /// Purges the rows whose local digests match. Body: a [`RowList`] of keys and digests.
     Purge {
         /// When all replicas confirmed the rows, by the sender's wall clock, in microseconds.
-        made_us: i64,
+        created_us: i64,
     },
     /// Asks whether rows that the sender recovered from a damaged store have been purged. Body: a
     /// [`RowList`] of keys and their latest write times, in microseconds since the Unix epoch, big
@@ -166,7 +166,7 @@ pub enum PeerRequest {
     /// pieces, not atomically. Body: a [`RowList`].
     RepairRows {
         /// When the sender read the rows, by its wall clock, in microseconds.
-        made_us: i64,
+        created_us: i64,
     },
     /// Fetches a stored trace.
     Trace {
@@ -199,7 +199,7 @@ pub enum PeerRequest {
     /// Purges null cells from live rows. Body: a [`RowList`] of keys and rows with those cells.
     PurgeCells {
         /// When all replicas confirmed the cells, by the sender's wall clock, in microseconds.
-        made_us: i64,
+        created_us: i64,
     },
     /// Like [`PeerRequest::Metadata`], but the response may be [`PeerAnswer::Delta`].
     MetadataDelta {
@@ -226,7 +226,7 @@ pub enum PeerRequest {
         /// Whether the sender is fenced.
         is_fenced: bool,
         /// When the request was sent, by the sender's wall clock, in microseconds.
-        made_us: i64,
+        created_us: i64,
     },
     /// Lists, deletes or reads the files of backups. Body: the order. The response is
     /// [`PeerAnswer::Copied`].

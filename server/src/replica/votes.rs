@@ -53,7 +53,7 @@ pub struct GroupId {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProposedRows {
     /// When the rows were first proposed, by the proposer's wall clock, in microseconds.
-    pub made_us: i64,
+    pub created_us: i64,
     /// The keys and rows, as a [`RowList`].
     pub rows: Bytes,
 }
@@ -170,7 +170,7 @@ impl Replica {
 
     /// Whether the group may have an old proposal, whose recovery could bring back a deleted row.
     pub fn has_old_proposal(&self, group: GroupId, now_us: i64) -> bool {
-        let is_old = |it: &ProposedRows| now_us.saturating_sub(it.made_us) >= PURGE_DELAY_AGE_US;
+        let is_old = |it: &ProposedRows| now_us.saturating_sub(it.created_us) >= PURGE_DELAY_AGE_US;
         self.group_state(group).is_none_or(|it| it.proposals().iter().any(|it| is_old(&it.value)))
     }
 

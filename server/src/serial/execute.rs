@@ -261,8 +261,8 @@ impl Serial {
             for (key, row) in &written {
                 rows.push(key, row);
             }
-            let made_us = self.clock.wall_us();
-            let value = ProposedRows { made_us, rows: rows.into_body() };
+            let created_us = self.clock.wall_us();
+            let value = ProposedRows { created_us, rows: rows.into_body() };
             return self.propose(term, key.as_bytes().clone(), value, true).await.map(Some);
         }
         if !differing.is_empty() {

@@ -43,7 +43,7 @@ impl Group {
         let replicas = placement.replicas(partition).iter();
         let members = replicas.filter_map(|host| snapshot.member(*host));
         let membership = Membership {
-            since: snapshot.value.places[partition.index()].since,
+            since: snapshot.value.partition_states[partition.index()].since,
             stores: members.fold(0, |stores, member| stores ^ member.store.0),
         };
         Some(Self { id, table, membership, snapshot, placement, partition })

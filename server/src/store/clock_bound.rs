@@ -28,7 +28,7 @@ use super::commit::{Mutation, View};
 use super::engine::{Batch, Durability, Engine, EngineError, Family};
 
 const KEY: &str = "clock-bound";
-const TOLD: &str = "told-bound";
+const ANNOUNCED: &str = "told-bound";
 const PEER: &[u8] = b"peer-bound/";
 
 /// A peer's bound is written again only when it has risen by this many microseconds.
@@ -62,8 +62,8 @@ pub fn boot(engine: &dyn Engine, wall_us: i64, lease_us: i64) -> Result<ClockSta
     let before_us = known.flatten().unwrap_or(i64::MIN);
     let was_set_back = wall_us < before_us.saturating_sub(lease_us);
     let floor_us = if was_set_back { before_us } else { before_us.min(wall_us) };
-    let told = engine.get(Family::Local, TOLD.as_bytes())?;
-    let announced_us = told.map_or(before_us, |bytes| decode(&bytes).unwrap_or(i64::MIN));
+    let announced = engine.get(Family::Local, ANNOUNCED.as_bytes())?;
+    let announced_us = announced.map_or(before_us, |bytes| decode(&bytes).unwrap_or(i64::MIN));
     let bound_us = floor_us.max(wall_us).saturating_add(lease_us);
     let mut batch = Batch::default();
     batch.put(Family::Local, KEY, encode(bound_us));
@@ -113,7 +113,7 @@ impl Mutation for RaiseBound {
         if !view.is_confirmed() {
             return None;
         }
-        view.put(Family::Local, TOLD, encode(self.bound_us));
+        view.put(Family::Local, ANNOUNCED, encode(self.bound_us));
         Some(view.store())
     }
 }
@@ -312,8 +312,10 @@ mod tests {
         let engine = Arc::clone(&opened.engine);
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         let peer = StoreId(9);
-        for (told, kept) in [(5, 5), (PEER_STEP_US + 4, 5), (PEER_STEP_US + 5, PEER_STEP_US + 5)] {
-            committer.run(RaiseBound { bound_us: 1, others: vec![(peer, told)] }).unwrap();
+        for (announced, kept) in
+            [(5, 5), (PEER_STEP_US + 4, 5), (PEER_STEP_US + 5, PEER_STEP_US + 5)]
+        {
+            committer.run(RaiseBound { bound_us: 1, others: vec![(peer, announced)] }).unwrap();
             assert_eq!(peer_bound(engine.as_ref(), peer), Ok(Some(kept)));
         }
         assert_eq!(peer_bound(engine.as_ref(), StoreId(10)), Ok(None));

@@ -57,13 +57,13 @@ async fn peer_events_are_centered_between_request_and_response() {
     tokio::time::advance(ms(3)).await;
     trace.absorb(&part, asked_us);
     trace.note(Component::Coord, || "heard".to_owned());
-    let told: Vec<_> = trace
+    let activities: Vec<_> = trace
         .events()
         .into_iter()
         .map(|event| (event.at_us, event.source, event.source_elapsed_us, event.activity))
         .collect();
     assert_eq!(
-        told,
+        activities,
         [
             (10_000, node(1), 10_000, "asking".to_owned()),
             (17_000, node(2), 4_000, "reading".to_owned()),

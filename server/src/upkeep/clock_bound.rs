@@ -25,9 +25,9 @@ pub async fn keep(clock: Arc<HybridClock>, commits: CommitHandle, cluster: Arc<C
         if let Some(bound_us) = clock.wanted_bound_us() {
             let others = cluster.clock_bounds();
             match commits.commit(RaiseBound { bound_us, others }).await {
-                Ok(told) => {
+                Ok(renewed) => {
                     clock.raise_bound(bound_us);
-                    if let Some(store) = told {
+                    if let Some(store) = renewed {
                         cluster.note_clock_bound(store, bound_us);
                     }
                     is_failing = false;

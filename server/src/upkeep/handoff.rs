@@ -200,11 +200,11 @@ impl HandOff {
 
     /// Sends a batch to its receivers and deletes the hints whose rows reached all of them.
     async fn deliver(&self, snapshot: &Snapshot, host: HostId, batch: Batch) -> Outcome {
-        let made_us = self.clock.wall_us();
+        let created_us = self.clock.wall_us();
         let sends = batch.sends(self.pool.row_bytes_max()).into_iter();
         let sends = sends.map(async |(to, messages)| {
             for message in messages {
-                if !self.send(snapshot, &to, message.into_body(), made_us).await {
+                if !self.send(snapshot, &to, message.into_body(), created_us).await {
                     return None;
                 }
             }
@@ -234,14 +234,14 @@ impl HandOff {
         }
     }
 
-    async fn send(&self, snapshot: &Snapshot, to: &Receiver, body: Bytes, made_us: i64) -> bool {
+    async fn send(&self, snapshot: &Snapshot, to: &Receiver, body: Bytes, created_us: i64) -> bool {
         let Receiver { host: to, missed } = to.clone();
         let Some(member) = snapshot.member(to).filter(|_| self.cluster.alive().contains(&to))
         else {
             return false;
         };
         let target = Target { address: member.internode, host: Some(to) };
-        let request = PeerRequest::Apply { made_us, missed, as_stand_in: false };
+        let request = PeerRequest::Apply { created_us, missed, as_stand_in: false };
         let (body, deadline) = (Body::from_iter([body]), self.clock.now() + ANSWER_MAX);
         let epoch = snapshot.epoch();
         let reply = self.pool.call(target, Class::Rows, epoch, request, body, deadline).await;

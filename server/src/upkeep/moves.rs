@@ -69,7 +69,7 @@ const PASSES_MAX: usize = 5;
 
 /// The minimum interval between reports of pre-copied ring partitions. Each report is a metadata
 /// change. After it, the sources compare and drop those partitions while this node copies the next.
-const TELL_EVERY: Duration = Duration::from_secs(20);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
 /// The initial interval between scans for unowned rows. It doubles up to `CLEAN_EVERY_MAX` while
 /// nothing moves. Rescans are needed because in-flight writes can arrive after a ring partition has
@@ -128,7 +128,7 @@ pub struct DepartureState {
     /// Whether this node is leaving and nothing more can move until a down node returns.
     pub is_held_up: AtomicBool,
     /// Whether this node has announced that the other nodes have all its rows.
-    pub has_told: AtomicBool,
+    pub has_announced: AtomicBool,
     /// Notified when this node has left and the other nodes have all its rows.
     pub left: Notify,
     /// Notified when this node was removed as lost. It may still have the only copy of some rows.
@@ -308,7 +308,7 @@ impl Moves {
     /// Pre-copies incoming ring partitions and reports them as ready.
     async fn copy(&self, snapshot: &Snapshot, work: Vec<PartitionId>) -> bool {
         let mut ready = Vec::new();
-        let mut told_at = self.clock.now();
+        let mut logged_at = self.clock.now();
         for partitions in work.chunks(TOGETHER) {
             let mut took_before = Duration::MAX;
             for pass in 1..=PASSES_MAX {
@@ -322,9 +322,9 @@ impl Moves {
                     break;
                 }
             }
-            if self.clock.now().saturating_duration_since(told_at) >= TELL_EVERY {
+            if self.clock.now().saturating_duration_since(logged_at) >= PROGRESS_INTERVAL {
                 self.tell_ready(std::mem::take(&mut ready)).await;
-                told_at = self.clock.now();
+                logged_at = self.clock.now();
             }
             if self
                 .snapshot()
@@ -393,12 +393,14 @@ impl Moves {
             epochs.mark_unchanged();
             let me = self.cluster.me();
             if let Some(now) = self.cluster.snapshot() {
-                let has_told = self.gone.has_told.load(Ordering::Relaxed);
+                let has_announced = self.gone.has_announced.load(Ordering::Relaxed);
                 let is_gone = now.member(me).is_none();
-                let goes_ahead = has_told && now.value.is_lost(me);
+                let goes_ahead = has_announced && now.value.is_lost(me);
                 match stood.take_if(|_| is_gone) {
                     // A node that was cut off may learn of its removal without the earlier steps.
-                    Some(leaving) if !has_told && leaving != Some(Leaving::Decommissioning) => {
+                    Some(leaving)
+                        if !has_announced && leaving != Some(Leaving::Decommissioning) =>
+                    {
                         tracing::warn!(
                             "this node was removed from the cluster as lost: its data directory \
                              may have rows that no other node has"
@@ -424,10 +426,10 @@ impl Moves {
                 let is_leaving = snapshot.value.leaving.contains_key(&me);
                 if !is_leaving {
                     // The decommission was cancelled, if there was one.
-                    self.gone.has_told.store(false, Ordering::Relaxed);
+                    self.gone.has_announced.store(false, Ordering::Relaxed);
                 }
-                let (places, now) = (&snapshot.value.places, self.clock.now());
-                let known = clean.take().filter(|(known, _, _)| known == places);
+                let (partition_states, now) = (&snapshot.value.partition_states, self.clock.now());
+                let known = clean.take().filter(|(known, _, _)| known == partition_states);
                 let is_due = |(_, at, pause): &(_, Instant, Duration)| {
                     now.saturating_duration_since(*at) >= *pause
                 };
@@ -437,7 +439,7 @@ impl Moves {
                     let pause = clean.map_or(CLEAN_EVERY, |(_, _, pause)| pause * 2);
                     let is_clean = self.clean_up(&snapshot).await;
                     let pause = pause.min(CLEAN_EVERY_MAX);
-                    clean = is_clean.then(|| (places.clone(), self.clock.now(), pause));
+                    clean = is_clean.then(|| (partition_states.clone(), self.clock.now(), pause));
                     if is_clean && is_leaving {
                         self.leave(&snapshot).await;
                     }

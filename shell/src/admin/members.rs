@@ -141,14 +141,14 @@ fn run(plan: &PlanArgs, path: &str, node: Option<&str>, accept_loss: bool, end: 
 }
 
 fn wait(admin: &AdminArgs, end: End) -> Exit {
-    let mut told = Vec::new();
+    let mut reported = Vec::new();
     loop {
         std::thread::sleep(PAUSE);
         match Answer::get(admin, "/api/status").and_then(Answer::read_as::<Status>) {
             Ok((status, _)) if status.is_done(end != End::Still) => return Exit::Done,
-            Ok((status, _)) if status.moves != told => {
+            Ok((status, _)) if status.moves != reported => {
                 note(&status.moves.join("; "));
-                told = status.moves;
+                reported = status.moves;
             }
             Ok(_) => {}
             Err(AdminError::Unreachable { .. }) if end == End::Silent => return Exit::Done,

@@ -31,7 +31,7 @@ const GONE: &str = "the node restarted, and the repair round was lost. A node re
 const OTHER_ROUNDS_MAX: usize = 16;
 
 /// Progress is printed once per this many polls.
-const TELL_EVERY: usize = 8;
+const PROGRESS_INTERVAL: usize = 8;
 
 /// `starling repair`.
 #[derive(Debug, Clone, clap::Args)]
@@ -191,9 +191,9 @@ fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
             }
             answer => answer?,
         };
-        let (told, text): (RepairStatus, String) = answer.read_as()?;
+        let (reported, text): (RepairStatus, String) = answer.read_as()?;
         // An earlier release ignores the id and sends its last round.
-        let round = told.round.filter(|round| round.id == id);
+        let round = reported.round.filter(|round| round.id == id);
         let Some(round) = round else {
             return Err(Answer::gone(&args.admin, GONE));
         };
@@ -202,7 +202,7 @@ fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
             let json = json.and_then(|json| Some(format!("{}\n", json.get("round")?)));
             return Ok((round, json.unwrap_or(text)));
         }
-        if look % TELL_EVERY == TELL_EVERY - 1 {
+        if look % PROGRESS_INTERVAL == PROGRESS_INTERVAL - 1 {
             let (done, all) = (round.partitions_done, round.partitions);
             note(&format!("{done} of {all} partitions, {} rows differ", round.differences));
         }
@@ -249,7 +249,7 @@ impl Round {
 mod tests {
     use super::*;
 
-    fn told(preview: bool) -> Round {
+    fn finished_round(preview: bool) -> Round {
         let answer = format!(
             r#"{{"id": 1, "table": null, "preview": {preview}, "is_done": true, "partitions": 256,
             "partitions_done": 250, "rows_compared": 1000, "differences": 7, "mended_here": 3,
@@ -277,7 +277,7 @@ mod tests {
             "not compared: 6 partitions of k.t with b:1: the node is down\n",
         );
         let names = Names::from([("h2", "a:1"), ("h3", "b:1")]);
-        assert_eq!(told(false).text(&names), expected);
-        assert!(!told(true).text(&names).contains("repaired"));
+        assert_eq!(finished_round(false).text(&names), expected);
+        assert!(!finished_round(true).text(&names).contains("repaired"));
     }
 }

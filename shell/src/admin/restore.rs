@@ -39,7 +39,7 @@ const STDIN: &str = "-";
 const PATIENCE: Duration = Duration::from_mins(1);
 
 /// How often progress is printed.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The header that tells the node that this program obeys [`Target::columns`].
 const RENUMBERS: (&str, &str) = ("starling-renumbers-columns", "1");
@@ -453,17 +453,17 @@ impl Progress {
 
 /// Rate-limits progress messages.
 struct Throttle {
-    told: Instant,
+    printed_at: Instant,
 }
 
 impl Throttle {
     fn new() -> Self {
-        Self { told: clock::now() }
+        Self { printed_at: clock::now() }
     }
 
     fn tell(&mut self, what: impl FnOnce() -> String) {
-        if self.told.elapsed() >= TELL_EVERY {
-            self.told = clock::now();
+        if self.printed_at.elapsed() >= PROGRESS_INTERVAL {
+            self.printed_at = clock::now();
             note(&what());
         }
     }

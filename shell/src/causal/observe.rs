@@ -108,13 +108,13 @@ fn place(row: &Row, function: &str) -> Option<usize> {
 }
 
 /// Returns the value of an appended function.
-fn told(row: &Row, function: &str) -> Option<Value> {
+fn selected(row: &Row, function: &str) -> Option<Value> {
     row.value(place(row, function)?).ok()?
 }
 
 /// When the version was written.
 fn written_us(row: &Row) -> Option<i64> {
-    match told(row, "writetime") {
+    match selected(row, "writetime") {
         Some(Value::Bigint(us)) => Some(us),
         _ => None,
     }
@@ -122,7 +122,7 @@ fn written_us(row: &Row) -> Option<i64> {
 
 /// The node that wrote the version.
 fn writer(row: &Row) -> Option<String> {
-    match told(row, "writenode") {
+    match selected(row, "writenode") {
         Some(Value::Text(node)) => Some(node),
         _ => None,
     }
@@ -130,7 +130,7 @@ fn writer(row: &Row) -> Option<String> {
 
 /// Returns the row's number of versions.
 fn versions(row: &Row) -> u32 {
-    let count = match told(row, "sibling_count") {
+    let count = match selected(row, "sibling_count") {
         Some(Value::Int(count)) => u32::try_from(count).ok(),
         Some(Value::Bigint(count)) => u32::try_from(count).ok(),
         _ => None,

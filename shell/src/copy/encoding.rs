@@ -19,7 +19,7 @@ pub(super) fn named(name: &str) -> Option<&'static Encoding> {
 }
 
 /// Detects the encoding from a BOM, or from the zero bytes of UTF-16 text.
-pub(super) fn told_by(bytes: &[u8]) -> Option<&'static Encoding> {
+pub(super) fn detect(bytes: &[u8]) -> Option<&'static Encoding> {
     if let Some((encoding, _)) = Encoding::for_bom(bytes) {
         return Some(encoding);
     }
@@ -100,8 +100,8 @@ mod tests {
 
     #[test]
     fn utf8_that_begins_with_a_nul_character_is_not_utf16() {
-        assert_eq!(told_by(b"a\0,1\nb,2\n"), None);
-        assert_eq!(told_by(b"a\0,\x001\0\n\0"), Some(UTF_16LE));
+        assert_eq!(detect(b"a\0,1\nb,2\n"), None);
+        assert_eq!(detect(b"a\0,\x001\0\n\0"), Some(UTF_16LE));
     }
 
     #[test]

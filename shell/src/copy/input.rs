@@ -99,7 +99,7 @@ impl Input {
         if let Some(format) = encoding::binary_format(&self.buffer) {
             return Err(CopyError::Binary { file: self.name(), format });
         }
-        let encoding = encoding::told_by(&self.buffer).or(said).unwrap_or(UTF_8);
+        let encoding = encoding::detect(&self.buffer).or(said).unwrap_or(UTF_8);
         if encoding != UTF_8 {
             let bytes = std::mem::take(&mut self.buffer);
             self.reading = Some(Reading::new(encoding));

@@ -99,14 +99,14 @@ fn element(row: &Row) -> String {
 }
 
 fn cluster(row: &Row) -> String {
-    let mut told = format!(
+    let mut description = format!(
         "\nCluster: {}\nPartitioner: {}\nSnitch: {}\n\n",
         text(row, "cluster"),
         text(row, "partitioner"),
         text(row, "snitch"),
     );
     if let Ok(Some(Value::Map(ranges))) = row.find("range_ownership") {
-        told.push_str("Range ownership:\n");
+        description.push_str("Range ownership:\n");
         for (end, owners) in ranges {
             let owners = match owners {
                 Value::List(owners) => {
@@ -114,29 +114,30 @@ fn cluster(row: &Row) -> String {
                 }
                 other => vec![other.plain().to_string()],
             };
-            writeln!(told, " {:>39}  [{}]", end.plain().to_string(), owners.join(", "))
+            writeln!(description, " {:>39}  [{}]", end.plain().to_string(), owners.join(", "))
                 .expect("writing to a String cannot fail");
         }
-        told.push('\n');
+        description.push('\n');
     }
-    told
+    description
 }
 
 /// Lists names under a heading for each keyspace.
 fn list(rows: &[Row], is_of_one: bool, width: usize) -> String {
-    let mut told = String::new();
+    let mut description = String::new();
     for run in rows.chunk_by(|one, next| keyspace_of(one) == keyspace_of(next)) {
-        told.push('\n');
+        description.push('\n');
         let keyspace = keyspace_of(&run[0]);
         if let (Some(keyspace), false) = (keyspace, is_of_one) {
             let rule = "-".repeat("Keyspace ".len() + keyspace.chars().count());
-            writeln!(told, "Keyspace {keyspace}\n{rule}").expect("writing to a String cannot fail");
+            writeln!(description, "Keyspace {keyspace}\n{rule}")
+                .expect("writing to a String cannot fail");
         }
         let names: Vec<String> = run.iter().map(|row| text(row, "name")).collect();
-        told.push_str(&columns(&names, width));
+        description.push_str(&columns(&names, width));
     }
-    told.push('\n');
-    told
+    description.push('\n');
+    description
 }
 
 /// Returns the keyspace of a list entry, or `None` if the entry is a keyspace.
@@ -155,7 +156,7 @@ fn columns(names: &[String], width: usize) -> String {
     };
     let lines = (1..=names.len()).find(fits).unwrap_or(names.len().max(1));
     let table: Vec<&[String]> = names.chunks(lines).collect();
-    let mut told = String::new();
+    let mut description = String::new();
     for line in 0..lines.min(names.len()) {
         let mut text = String::new();
         for column in &table {
@@ -164,9 +165,9 @@ fn columns(names: &[String], width: usize) -> String {
                 write!(text, "{name:width$}").expect("writing to a String cannot fail");
             }
         }
-        writeln!(told, "{}", text.trim_end()).expect("writing to a String cannot fail");
+        writeln!(description, "{}", text.trim_end()).expect("writing to a String cannot fail");
     }
-    told
+    description
 }
 
 fn text(row: &Row, column: &str) -> String {
@@ -233,8 +234,8 @@ mod tests {
     #[test]
     fn a_cluster_is_described_line_by_line() {
         let names = ["cluster", "partitioner", "snitch"];
-        let told = described(&answer(&names, &[&["c", "p", "s"]]), 3, false, 80);
-        assert_eq!(told, "\nCluster: c\nPartitioner: p\nSnitch: s\n\n");
+        let description = described(&answer(&names, &[&["c", "p", "s"]]), 3, false, 80);
+        assert_eq!(description, "\nCluster: c\nPartitioner: p\nSnitch: s\n\n");
     }
 
     #[test]

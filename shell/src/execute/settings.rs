@@ -12,7 +12,7 @@ use crate::print::Expand;
 impl Shell {
     /// Executes a settings command and prints the resulting setting.
     pub(super) fn set(&mut self, command: Command) -> Result<(), ShellError> {
-        let told = match command {
+        let message = match command {
             Command::Consistency(level) => {
                 if let Some(level) = level {
                     self.session.set_consistency(level);
@@ -25,7 +25,7 @@ impl Shell {
             }
             Command::Causal(on) => {
                 self.is_causal = on.unwrap_or(self.is_causal);
-                told_causal(self.is_causal).to_owned()
+                describe_causal(self.is_causal).to_owned()
             }
             Command::Tracing(on) => {
                 self.is_traced = on.unwrap_or(self.is_traced);
@@ -33,15 +33,15 @@ impl Shell {
             }
             Command::Expand(when) => {
                 self.expand = when.unwrap_or(self.expand);
-                told_expand(self.expand).to_owned()
+                describe_expand(self.expand).to_owned()
             }
             Command::ToggleExpand => {
                 self.expand = if self.expand == Expand::On { Expand::Off } else { Expand::On };
-                told_expand(self.expand).to_owned()
+                describe_expand(self.expand).to_owned()
             }
             Command::Paging(paging) => {
                 self.page(paging);
-                told_paging(self.paging)
+                describe_paging(self.paging)
             }
             Command::Timing(on) => {
                 self.timing = Some(on.unwrap_or(self.timing != Some(true)));
@@ -52,7 +52,7 @@ impl Shell {
             // `Shell::command` handles all other commands.
             _ => return Ok(()),
         };
-        Ok(self.output.screen.say(&told)?)
+        Ok(self.output.screen.say(&message)?)
     }
 
     fn page(&mut self, paging: Option<Paging>) {
@@ -86,7 +86,7 @@ fn on_or_off(is_on: bool) -> &'static str {
     if is_on { "on" } else { "off" }
 }
 
-fn told_causal(is_on: bool) -> &'static str {
+fn describe_causal(is_on: bool) -> &'static str {
     if is_on {
         "CAUSAL is on: writes replace the versions of a row that you have seen here"
     } else {
@@ -94,7 +94,7 @@ fn told_causal(is_on: bool) -> &'static str {
     }
 }
 
-fn told_expand(expand: Expand) -> &'static str {
+fn describe_expand(expand: Expand) -> &'static str {
     match expand {
         Expand::On => "expanded output is on: rows are printed one column per line",
         Expand::Off => "expanded output is off: rows are printed as tables",
@@ -104,7 +104,7 @@ fn told_expand(expand: Expand) -> &'static str {
     }
 }
 
-fn told_paging(paging: PageSize) -> String {
+fn describe_paging(paging: PageSize) -> String {
     if paging.asks {
         format!("paging is on: {} rows at a time", paging.rows)
     } else {

@@ -125,7 +125,7 @@ impl Shell {
 
     /// Sends a statement unchanged and prints the result.
     async fn send(&mut self, request: Request) -> Result<Done, ShellError> {
-        let mut pages = self.session.pages(self.told(request));
+        let mut pages = self.session.pages(self.with_settings(request));
         let mut printer = Printer::new(self.format, self.look());
         let (mut done, mut reader) = (Done::default(), Reader::default());
         while let Some(answer) = pages.next().await? {
@@ -152,7 +152,7 @@ impl Shell {
         reading: &RewrittenSelect,
         expand: Expand,
     ) -> Result<Done, ShellError> {
-        let request = self.told(Request::from(reading.text.as_str()).idempotent());
+        let request = self.with_settings(Request::from(reading.text.as_str()).idempotent());
         let mut pages = self.session.pages(request);
         let mut printer = Printer::new(self.format, DisplayOptions { expand, ..self.look() });
         let (mut done, mut reader) = (Done::default(), Reader::default());
@@ -187,7 +187,7 @@ impl Shell {
     async fn write(&mut self, writing: &RewrittenWrite) -> Result<Done, ShellError> {
         let used = self.recalled(writing);
         let sent = writing.text(used.as_ref().map(|seen| &seen.context));
-        let answer = match self.session.execute(self.told(sent.into())).await {
+        let answer = match self.session.execute(self.with_settings(sent.into())).await {
             Ok(answer) => answer,
             Err(error) => {
                 self.refused(&error, slice::from_ref(&writing.row));
@@ -269,7 +269,7 @@ impl Shell {
     }
 
     /// Applies the shell's paging, tracing and serial consistency settings to a request.
-    fn told(&self, request: Request) -> Request {
+    fn with_settings(&self, request: Request) -> Request {
         // The driver's page size is capped, but the prompt still follows the requested row count.
         let rows = NonZeroU16::try_from(self.paging.rows).unwrap_or(NonZeroU16::MAX);
         let request = request.page_rows(rows);

@@ -87,8 +87,8 @@ fn moving(metadata: &Snapshot) -> Option<String> {
         return None;
     }
     let placement = &metadata.keyspaces.get(KEYSPACE)?.placement;
-    let mut places = metadata.ring.partitions().iter().zip(&value.places);
-    let moving = places.find(|(_, place)| place.held != value.goal());
+    let mut partition_states = metadata.ring.partitions().iter().zip(&value.partition_states);
+    let moving = partition_states.find(|(_, place)| place.layout != value.goal());
     let moving = moving.map(|(partition, place)| {
         let [old, next] = [placement.old(partition), placement.next(partition)];
         format!("{partition} from {old:?} to {next:?}, {place:?}")

@@ -73,12 +73,12 @@ impl LatestRow {
         let was_written = |(value, fate): &(Option<String>, WriteOutcome)| {
             value.as_deref() == found && *fate != WriteOutcome::Refused
         };
-        let told = format!("{:?} at {owed:?}, for {found:?}", owed.map(|time| self.value(time)));
+        let summary = format!("{:?} at {owed:?}, for {found:?}", owed.map(|time| self.value(time)));
         Some(match found {
             Some(found) if !self.writes.values().any(was_written) => {
                 Violation::Phantom(found.to_owned())
             }
-            _ => missing(told),
+            _ => missing(summary),
         })
     }
 

@@ -95,7 +95,7 @@ fn events_announce_when_a_node_joins_goes_down_or_comes_up() -> Result<()> {
         for listener in &mut listeners {
             expect_of(listener, third, "STATUS_CHANGE DOWN")?;
         }
-        eprintln!("told down after {:?}", killed_at.elapsed());
+        eprintln!("announced down after {:?}", killed_at.elapsed());
         cluster.node(2).start()?;
         for listener in &mut listeners {
             expect_of(listener, third, "STATUS_CHANGE UP")?;

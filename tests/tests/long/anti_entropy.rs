@@ -93,7 +93,7 @@ fn forget(node: IpAddr, rows: usize, partitions: usize) -> Result<()> {
 }
 
 /// Runs `starling repair --wait`, which must succeed, and returns its output.
-fn repair_told(node: IpAddr, more: &[&str]) -> Result<String> {
+fn repair_output(node: IpAddr, more: &[&str]) -> Result<String> {
     let mut command = Command::new(place::binary()?);
     command.args(["repair", "--wait", "--host"]).arg(node.to_string()).args(more);
     let outcome = wait::run(&mut command, ROUND_LIMIT)?;
@@ -101,10 +101,10 @@ fn repair_told(node: IpAddr, more: &[&str]) -> Result<String> {
     Ok(outcome.stdout)
 }
 
-/// Like [`repair_told`], but returns the JSON output.
+/// Like [`repair_output`], but returns the JSON output.
 fn repair(node: IpAddr, more: &[&str]) -> Result<Value> {
-    let told = repair_told(node, &[&["--json"], more].concat())?;
-    serde_json::from_str(&told).with_context(|| told.clone())
+    let output = repair_output(node, &[&["--json"], more].concat())?;
+    serde_json::from_str(&output).with_context(|| output.clone())
 }
 
 fn number(round: &Value, field: &str) -> Result<u64> {
@@ -168,7 +168,7 @@ fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Res
     eprintln!("none missing: {bytes:?} bytes with each peer, {} ms", number(&again, "took_ms")?);
     ensure!(bytes.iter().all(|bytes| *bytes < 64 << 10), "{bytes:?}");
     wait_equal(&cluster)?;
-    eprintln!("{}", repair_told(asked, &[])?);
+    eprintln!("{}", repair_output(asked, &[])?);
     cluster.finish()
 }
 
@@ -190,9 +190,9 @@ fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
             Ok(())
         })?;
     }
-    let told = admin::api(nodes[0], "repair")?;
-    let exchanges = told["exchanges"].as_array().context("no exchanges")?;
-    ensure!(exchanges.len() == 2, "{told}");
+    let output = admin::api(nodes[0], "repair")?;
+    let exchanges = output["exchanges"].as_array().context("no exchanges")?;
+    ensure!(exchanges.len() == 2, "{output}");
     cluster.finish()
 }
 

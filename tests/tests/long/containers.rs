@@ -290,9 +290,11 @@ fn only_one_service_builds_the_image() -> Result<()> {
 fn kubernetes_takes_the_manifests() -> Result<()> {
     let schemas = Python::with("kubernetes-validate==1.37.0")?;
     let manifests = place::repository().join("docker/k8s/starling.yaml");
-    let told = schemas.command("kubernetes-validate").arg("--strict").arg(manifests).output()?;
-    let told = String::from_utf8_lossy(&[told.stdout, told.stderr].concat()).into_owned();
-    ensure!(told.matches(" passed for resource ").count() == 5, "{told}");
+    let validated =
+        schemas.command("kubernetes-validate").arg("--strict").arg(manifests).output()?;
+    let validated =
+        String::from_utf8_lossy(&[validated.stdout, validated.stderr].concat()).into_owned();
+    ensure!(validated.matches(" passed for resource ").count() == 5, "{validated}");
     Ok(())
 }
 

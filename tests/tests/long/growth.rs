@@ -153,9 +153,9 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
     eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a node came and went: {wrong:#?}");
     cluster.node(2).stop()?;
-    let told = cluster.node(2).log()?;
+    let output = cluster.node(2).log()?;
     let why = "keyspace app has replication factor 3 in datacenter1, which would have 2 nodes";
-    ensure!(told.contains(STAYS) && told.contains(why), "{told}");
+    ensure!(output.contains(STAYS) && output.contains(why), "{output}");
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     cluster.wait_equal()?;

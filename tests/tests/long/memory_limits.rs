@@ -76,8 +76,8 @@ fn a_client_over_the_connection_limit_gets_an_error() -> Result<()> {
     let node = &cluster.nodes()[0];
     let clients = (0..3).map(|_| node.client()).collect::<Result<Vec<_>>>()?;
     let refusal = Client::dial(node.address())?.refusal_or_end()?;
-    let is_told = refusal.as_ref().is_some_and(|it| it.message.contains("cql.connections_max"));
-    ensure!(is_told, "{refusal:?}");
+    let is_named = refusal.as_ref().is_some_and(|it| it.message.contains("cql.connections_max"));
+    ensure!(is_named, "{refusal:?}");
     drop(clients);
     settle("a free connection slot", || node.client().map(|_| ()))?;
     cluster.finish()

@@ -50,7 +50,7 @@ pub(super) struct PagingState {
 pub(super) struct PagingSeal {
     secret: Secret,
     subject: [u8; 32],
-    made_us: i64,
+    created_us: i64,
     has_partition_limit: bool,
     has_groups: bool,
     row_ranges: usize,
@@ -66,7 +66,7 @@ impl PagingSeal {
         Self {
             secret: request.snapshot.value.secrets.current.clone(),
             subject: subject(statement, row_ranges),
-            made_us: request.wall_us,
+            created_us: request.wall_us,
             has_partition_limit,
             has_groups: false,
             row_ranges: row_ranges.len(),
@@ -94,7 +94,7 @@ impl PagingSeal {
         }
         content.push(u8::from(place.behind.is_some()));
         content.extend_from_slice(place.behind.as_deref().unwrap_or_default());
-        seal(&self.secret, Purpose::Paging, &self.subject, self.made_us, &content).into()
+        seal(&self.secret, Purpose::Paging, &self.subject, self.created_us, &content).into()
     }
 
     /// Verifies and decodes the paging state of a request.

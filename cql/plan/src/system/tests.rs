@@ -521,7 +521,7 @@ fn node_records_match_the_columns_of_their_tables() {
     let Fixture { snapshot, .. } = Fixture::new();
     let (alive, kept) = (BTreeSet::new(), [kept(1, &[(0, "x")])]);
     let failed = RepairStats { failure: Some("silent".to_owned()), ..exchanges() };
-    let told = [
+    let reported = [
         (NodeTable::TraceSessions, traces::sessions(&kept)),
         (NodeTable::TraceEvents, traces::events(&kept)),
         (NodeTable::Ring, views::ring(&snapshot, &alive)),
@@ -529,12 +529,12 @@ fn node_records_match_the_columns_of_their_tables() {
         (NodeTable::Hints, views::hints(&[hints()])),
         (NodeTable::Repair, views::repair(&[failed])),
     ];
-    for (node_table, records) in told {
+    for (node_table, records) in reported {
         let is_it = |rows: &Rows| matches!(rows, Rows::Node(it) if *it == node_table);
         let table = tables().find(|table| is_it(&table.rows)).unwrap();
         for column in table.columns {
-            let is_told = records.iter().flatten().any(|(name, _)| *name == column.name);
-            assert!(is_told, "no value for {node_table:?}.{}", column.name);
+            let has_value = records.iter().flatten().any(|(name, _)| *name == column.name);
+            assert!(has_value, "no value for {node_table:?}.{}", column.name);
         }
         for (name, _) in records.iter().flatten() {
             let is_column = table.columns.iter().any(|column| column.name == *name);

@@ -219,25 +219,22 @@ fn a_key_of_another_form_is_an_error_and_not_a_panic() {
 /// The model of a version: the text in `v`, and the expiry of that text and of the row (`None` for
 /// never).
 #[derive(Debug, Clone)]
-struct Told {
+struct Sample {
     write_time: i64,
     value: Option<(String, Option<i64>)>,
     has_marker: bool,
     end: Option<i64>,
 }
 
-fn told() -> impl Strategy<Value = Told> {
+fn sample() -> impl Strategy<Value = Sample> {
     let end = || prop::option::of(prop_oneof![Just(NOW_US), Just(NOW_US + 1), 0..2 * NOW_US]);
     let value = prop::option::of(("[a-z]{0,3}", end()));
-    (0..4_i64, value, any::<bool>(), end()).prop_map(|(write_time, value, has_marker, end)| Told {
-        write_time,
-        value,
-        has_marker,
-        end,
+    (0..4_i64, value, any::<bool>(), end()).prop_map(|(write_time, value, has_marker, end)| {
+        Sample { write_time, value, has_marker, end }
     })
 }
 
-impl Told {
+impl Sample {
     fn lives(end: Option<i64>) -> bool {
         end.is_none_or(|end| end > NOW_US)
     }
@@ -263,21 +260,21 @@ proptest! {
     /// Compares the result for an arbitrary row with an independent model.
     #[test]
     fn a_row_is_shown_as_its_live_versions(
-        told in prop::collection::vec(told(), 0..6), limit in 1..7_usize,
+        sample in prop::collection::vec(sample(), 0..6), limit in 1..7_usize,
     ) {
         let fixture = Fixture::new();
         let v = id(&fixture, "v");
-        let versions = (1..).zip(&told).map(|(counter, told)| told.stored(v, counter)).collect();
+        let versions = (1..).zip(&sample).map(|(counter, sample)| sample.stored(v, counter)).collect();
         let stored = row(9, versions);
-        let mut living: Vec<_> = told.iter().filter(|told| told.is_living()).collect();
-        living.sort_by_key(|told| -told.write_time);
+        let mut living: Vec<_> = sample.iter().filter(|sample| sample.is_living()).collect();
+        living.sort_by_key(|sample| -sample.write_time);
         let count = living.len();
         let wanted: Vec<_> = living
             .iter()
             .take(limit)
-            .map(|told| {
-                let time = told.value().map_or("null".to_owned(), |_| told.write_time.to_string());
-                format!("{} | {time} | {count}", told.value().unwrap_or("null"))
+            .map(|sample| {
+                let time = sample.value().map_or("null".to_owned(), |_| sample.write_time.to_string());
+                format!("{} | {time} | {count}", sample.value().unwrap_or("null"))
             })
             .collect();
         let text = format!(

@@ -49,7 +49,7 @@ fn carried_out(mut value: ClusterMetadata) -> ClusterMetadata {
             value = try_change(&value, &MetadataChange::Ready { store: *store, partitions });
         }
         for store in stores {
-            let since = value.places.iter().map(|place| place.since);
+            let since = value.partition_states.iter().map(|state| state.since);
             let partitions = all.iter().copied().zip(since).collect();
             value = try_change(&value, &MetadataChange::Complete { store, partitions });
         }
@@ -57,7 +57,7 @@ fn carried_out(mut value: ClusterMetadata) -> ClusterMetadata {
             return value;
         }
     }
-    panic!("the moves did not finish: {:?}", value.places)
+    panic!("the moves did not finish: {:?}", value.partition_states)
 }
 
 fn copies(value: &ClusterMetadata) -> BTreeMap<HostId, (usize, usize)> {
@@ -73,22 +73,22 @@ fn a_joining_node_owns_its_share_after_streaming_it() {
     assert!(!value.is_settled() && !value.owns_partitions(new.host));
     assert_eq!(copies(&value)[&new.host], (0, 6), "a quarter of 24 copies");
     // Two of the eight ring partitions keep their replica sets.
-    let moving = value.places.iter().filter(|place| place.held == 0).count();
+    let moving = value.partition_states.iter().filter(|state| state.layout == 0).count();
     assert_eq!(moving, 6);
 
     let ready = MetadataChange::Ready { store: new.store, partitions: vec![0, 1, 2] };
     let joint = after(value.clone(), &[ready]);
-    let both = joint.places.iter().filter(|place| place.joint.is_some()).count();
-    assert!((1..=3).contains(&both), "{:?}", joint.places);
+    let both = joint.partition_states.iter().filter(|state| state.joint.is_some()).count();
+    assert!((1..=3).contains(&both), "{:?}", joint.partition_states);
     let since: Vec<(u16, u64)> =
-        (0..).zip(&joint.places).map(|(number, place)| (number, place.since)).collect();
+        (0..).zip(&joint.partition_states).map(|(number, state)| (number, state.since)).collect();
     let stranger = MetadataChange::Complete { store: StoreId(9), partitions: since.clone() };
     assert_eq!(try_change(&joint, &stranger), joint);
     let late = since.iter().map(|(number, since)| (*number, since + 1)).collect();
     let late = MetadataChange::Complete { store: new.store, partitions: late };
     assert_eq!(try_change(&joint, &late), joint, "a report for a different move");
     let complete = MetadataChange::Complete { store: new.store, partitions: since };
-    assert!(after(joint, &[complete]).places.iter().all(|place| place.joint.is_none()));
+    assert!(after(joint, &[complete]).partition_states.iter().all(|state| state.joint.is_none()));
 
     let done = carried_out(value);
     assert_eq!(copies(&done)[&new.host], (6, 6));
@@ -103,11 +103,11 @@ fn a_withdrawn_move_restarts_and_ignores_earlier_reports() {
     let all: Vec<u16> = (0..8).collect();
     let joint = after(value, &[MetadataChange::Ready { store, partitions: all.clone() }]);
     let since = |value: &ClusterMetadata| -> Vec<(u16, u64)> {
-        (0..).zip(&value.places).map(|(number, place)| (number, place.since)).collect()
+        (0..).zip(&value.partition_states).map(|(number, state)| (number, state.since)).collect()
     };
     let before = since(&joint);
     let withdrawn = after(joint, &[MetadataChange::Withdraw { partitions: before.clone() }]);
-    assert!(withdrawn.places.iter().all(|place| place.joint.is_none()));
+    assert!(withdrawn.partition_states.iter().all(|state| state.joint.is_none()));
     let again = after(withdrawn, &[MetadataChange::Ready { store, partitions: all }]);
     let void = MetadataChange::Complete { store, partitions: before };
     assert_eq!(try_change(&again, &void), again);
@@ -131,7 +131,7 @@ fn a_node_leaves_before_its_down_successor_is_ready_if_the_others_are_a_majority
     assert_eq!(try_change(&cluster(4), &left), cluster(4), "the node is not leaving");
     let going = after(cluster(4), &[stand(4, Some(Leaving::Decommissioning))]);
     let gone = after(going.clone(), std::slice::from_ref(&left));
-    assert!(gone.is_lost(member(4).host) && gone.places == going.places);
+    assert!(gone.is_lost(member(4).host) && gone.partition_states == going.partition_states);
     for late in [
         stand(4, Some(Leaving::Decommissioning)),
         MetadataChange::LeaveWithoutRebalance { host: member(4).host },
@@ -227,11 +227,15 @@ fn a_strategy_change_moves_partitions() {
     // There is no new replica, but the remaining replicas must have all the data.
     let ready = MetadataChange::Ready { store: member(1).store, partitions: (0..8).collect() };
     let joint = after(fewer.clone(), &[ready]);
-    let place = joint.places.iter().enumerate().find(|(_, place)| place.joint.is_some()).unwrap();
-    let number = u16::try_from(place.0).unwrap();
-    let partitions = vec![(number, place.1.since)];
+    let state =
+        joint.partition_states.iter().enumerate().find(|(_, state)| state.joint.is_some()).unwrap();
+    let number = u16::try_from(state.0).unwrap();
+    let partitions = vec![(number, state.1.since)];
     let one = after(joint, &[MetadataChange::Complete { store: member(1).store, partitions }]);
-    assert!(one.places[usize::from(number)].joint.is_some(), "one of two is not a majority");
+    assert!(
+        one.partition_states[usize::from(number)].joint.is_some(),
+        "one of two is not a majority"
+    );
 
     let more = carried_out(after(fewer, &[alter(4)]));
     assert_eq!(held(&more), 32);
@@ -273,9 +277,9 @@ fn plans_that_contradict_themselves_are_refused() {
     assert_eq!(spoilt(|_| {}).as_ref(), Ok(&value));
     assert!(spoilt(|value| value.layouts.truncate(1)).is_err(), "a layout in use is missing");
     assert!(spoilt(|value| value.layouts[1].owners[0].hosts.truncate(1)).is_err());
-    assert!(spoilt(|value| value.places.truncate(1)).is_err());
+    assert!(spoilt(|value| value.partition_states.truncate(1)).is_err());
     let nothing = spoilt(|value| {
-        (value.partitions, value.layouts, value.places) = (0, Vec::new(), Vec::new());
+        (value.partitions, value.layouts, value.partition_states) = (0, Vec::new(), Vec::new());
     });
     assert!(nothing.is_err());
 }
@@ -315,7 +319,7 @@ fn change(value: &ClusterMetadata, step: &Step) -> MetadataChange {
     let store = |number: u8| {
         value.member(member(number).host).map_or(StoreId(u128::from(number)), |it| it.store)
     };
-    let since = |partition: u16| value.places[usize::from(partition)].since;
+    let since = |partition: u16| value.partition_states[usize::from(partition)].since;
     match *step {
         Step::Join(number) => MetadataChange::Join(member(number)),
         Step::Go(number, true) => stand(number, Some(Leaving::Lost { accepts_loss: true })),

@@ -160,8 +160,8 @@ fn deliveries(world: &World) -> Vec<Action> {
 fn is_awaited(world: &World, answer: &RegisterAnswer<Value>) -> bool {
     world.clients.iter().any(|client| match &client.proposer {
         Some(proposer) if proposer.ballot() == answer.ballot => {
-            let mut told = proposer.clone();
-            !told.on_answer(answer.clone()).is_empty() || told != *proposer
+            let mut informed = proposer.clone();
+            !informed.on_answer(answer.clone()).is_empty() || informed != *proposer
         }
         _ => false,
     })

@@ -31,10 +31,10 @@ fn row((key, deletion): &(&str, i64)) -> (Bytes, Bytes) {
 const OWN_STORE: u128 = 7;
 
 /// The log record of a batch with one write per row.
-fn record(made_us: i64, store: u128, rows: &[(&str, i64)]) -> (Bytes, Bytes) {
+fn record(created_us: i64, store: u128, rows: &[(&str, i64)]) -> (Bytes, Bytes) {
     let write = |it| LoggedWrite { level: Consistency::One, rows: vec![row(it)] };
     let batch = LoggedBatch { holders: Vec::new(), writes: rows.iter().map(write).collect() };
-    BatchRecord { id: BatchId::new(made_us, 0), store: StoreId(store), batch }.encode()
+    BatchRecord { id: BatchId::new(created_us, 0), store: StoreId(store), batch }.encode()
 }
 
 /// Writes the part of node a or b of a two-node cluster, with these rows in table 0.

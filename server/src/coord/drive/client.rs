@@ -26,7 +26,7 @@ type Rows = Vec<(Bytes, Bytes)>;
 
 /// A client for one replica or stand-in, with a deadline.
 #[derive(Clone, Copy)]
-pub(super) struct ReplicaClient<'a> {
+pub(in crate::coord) struct ReplicaClient<'a> {
     coordinator: &'a Coordinator,
     plan: &'a ReplicaPlan,
     host: HostId,
@@ -235,7 +235,7 @@ impl ReplicaClient<'_> {
         }
     }
 
-    /// Merges rows that were read at `made_us` into the node's copy (read repair). Succeeds once
+    /// Merges rows that were read at `created_us` into the node's copy (read repair). Succeeds once
     /// the rows are on disk and the metadata epoch check has passed.
     ///
     /// # Errors
@@ -243,7 +243,7 @@ impl ReplicaClient<'_> {
     pub(in crate::coord) async fn apply(
         &self,
         rows: Rows,
-        made_us: i64,
+        created_us: i64,
     ) -> Result<(), ReplicaError> {
         if let Some(replica) = self.here() {
             let applied = replica.apply(rows, &[]).await;
@@ -252,7 +252,7 @@ impl ReplicaClient<'_> {
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
             return applied.map(drop).map_err(|_| ReplicaError::Failed);
         }
-        let reply = self.ask(apply_request(made_us), Body::from_iter([row_list(&rows)]));
+        let reply = self.ask(apply_request(created_us), Body::from_iter([row_list(&rows)]));
         match tokio::time::timeout_at(self.deadline, reply).await {
             Ok(Ok(reply)) if reply.answer == PeerAnswer::Applied => {
                 self.check_epoch(self.plan.plan_epoch(), &reply).await
@@ -264,10 +264,10 @@ impl ReplicaClient<'_> {
 
     /// Like [`Self::apply`], but returns as soon as the request is queued. If the merge fails, a
     /// later read or anti-entropy finds the difference again.
-    pub(in crate::coord) fn apply_later(&self, rows: Rows, made_us: i64) {
+    pub(in crate::coord) fn apply_later(&self, rows: Rows, created_us: i64) {
         match self.here() {
             Some(replica) => replica.apply_with_callback(rows, &[], |_| {}),
-            None => drop(self.ask(apply_request(made_us), Body::from_iter([row_list(&rows)]))),
+            None => drop(self.ask(apply_request(created_us), Body::from_iter([row_list(&rows)]))),
         }
     }
 
@@ -289,6 +289,6 @@ impl ReplicaClient<'_> {
     }
 }
 
-fn apply_request(made_us: i64) -> PeerRequest {
-    PeerRequest::Apply { made_us, missed: Vec::new(), as_stand_in: false }
+fn apply_request(created_us: i64) -> PeerRequest {
+    PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false }
 }

@@ -56,8 +56,8 @@ impl Coordinator {
         };
         let asked = others.filter(|member| alive.contains(&member.host)).map(ask);
         let replies = join_all(asked).await.into_iter().flatten();
-        let mut told = replies.filter(|reply| reply.answer == PeerAnswer::Trace);
-        told.find_map(|reply| decode_trace(&reply.body))
+        let mut traces = replies.filter(|reply| reply.answer == PeerAnswer::Trace);
+        traces.find_map(|reply| decode_trace(&reply.body))
     }
 
     /// Adds the replica plan to the trace.

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use ring::{HostId, Token, stand_ins};
+use ring::{HostId, Token};
 use schema::{Conflict, KeyRange, RangeRead, Snapshot, Table, TableEpoch};
 use tokio::time::{Instant, timeout_at};
 
@@ -149,13 +149,13 @@ impl Coordinator {
         let (retry, nearest) = (self.retry_of(plan, &read.table), self.nearest(plan));
         let mut wait = ReplicaWait::new(self.speculation(retry, &nearest, Kind::Range, deadline));
         let at_last = wait.speculation.at_last();
-        let helpers = self.helpers(plan, &read.table, &piece_read.piece.tokens);
-        let form = self.page_form(piece_read, &nearest, &helpers);
+        let stand_ins = self.range_stand_ins(plan, &read.table, &piece_read.piece.tokens);
+        let form = self.page_form(piece_read, &nearest, &stand_ins);
         let ask = async |of| {
             self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage, form).await
         };
         // A stand-in that does not respond needs a timeout of its own.
-        let held = helpers.into_iter().map(|of| timeout_at(at_last, ask(of)));
+        let held = stand_ins.into_iter().map(|of| timeout_at(at_last, ask(of)));
         let asked = self.ask_replicas(plan, nearest, (piece_read, form), &mut wait, deadline);
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
@@ -249,17 +249,22 @@ impl Coordinator {
     }
 
     /// Chooses one form for all pages of a round, so that their digests are comparable.
-    fn page_form(&self, piece_read: &PieceRead<'_>, replicas: &Hosts, helpers: &Hosts) -> PageForm {
+    fn page_form(
+        &self,
+        piece_read: &PieceRead<'_>,
+        replicas: &Hosts,
+        stand_ins: &Hosts,
+    ) -> PageForm {
         let table = &piece_read.read.table;
         let can_seek =
             |host: &HostId| self.cluster.supports(*host, Feature::SeekRange) == Some(true);
         let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
         if has_ranges
             && piece_read.selected.is_none()
-            && replicas.iter().chain(helpers).all(can_seek)
+            && replicas.iter().chain(stand_ins).all(can_seek)
         {
             // The rows of stand-ins are merged with the replicas' range tombstones.
-            PageForm::Unshadowed { may_abridge: helpers.is_empty() }
+            PageForm::Unshadowed { may_abridge: stand_ins.is_empty() }
         } else {
             PageForm::Stored
         }
@@ -267,27 +272,27 @@ impl Coordinator {
 
     /// Returns the current stand-ins for the down replicas of a range, if the table has a sloppy
     /// quorum.
-    pub(in crate::coord) fn helpers(
+    pub(in crate::coord) fn range_stand_ins(
         &self,
         plan: &ReplicaPlan,
         table: &Table,
         tokens: &RangeInclusive<Token>,
     ) -> Hosts {
-        let mut helpers = Hosts::new();
+        let mut stand_ins = Hosts::new();
         if plan.targets.down.is_empty() || !table.sloppy_quorum {
-            return helpers;
+            return stand_ins;
         }
         let (ring, alive) = (&plan.snapshot.goal, self.cluster.alive());
         let (first, last) = (ring.partition_of(*tokens.start()), ring.partition_of(*tokens.end()));
         for partition in ring.partitions().iter().filter(|it| (first..=last).contains(it)) {
             let replicas = &plan.targets.replicas;
-            for it in stand_ins(ring, partition, replicas, |host| alive.contains(&host)) {
-                if !helpers.contains(&it.host) {
-                    helpers.push(it.host);
+            for it in ring::stand_ins(ring, partition, replicas, |host| alive.contains(&host)) {
+                if !stand_ins.contains(&it.host) {
+                    stand_ins.push(it.host);
                 }
             }
         }
-        helpers
+        stand_ins
     }
 }
 

@@ -265,7 +265,7 @@ impl Coordinator {
         read: &RowRead,
         step: ReadStep,
         sent: Option<Arc<DigestRequest>>,
-        made_us: i64,
+        created_us: i64,
         deadline: Instant,
     ) -> ((HostId, RequestKind), Result<ReplicaResponse, ReplicaError>) {
         let (conflict, key) = (read.table.conflict, &read.key);
@@ -290,7 +290,8 @@ impl Coordinator {
             }
             ReadStep::Repair { to, row } => {
                 let rows = encoded(&[(key.as_bytes().clone(), row)]);
-                let applied = Box::pin(self.client(plan, to, deadline).apply(rows, made_us)).await;
+                let applied =
+                    Box::pin(self.client(plan, to, deadline).apply(rows, created_us)).await;
                 ((to, RequestKind::Repair), applied.map(|()| ReplicaResponse::Repaired))
             }
             ReadStep::RepairLater { .. } | ReadStep::Answer(_) => {
@@ -305,11 +306,11 @@ impl Coordinator {
         plan: &ReplicaPlan,
         to: HostId,
         rows: Vec<(Bytes, Bytes)>,
-        made_us: i64,
+        created_us: i64,
     ) {
         CoordCounters::count(&self.counters.repairs_behind);
         let deadline = self.clock.now() + self.timeouts.write;
-        self.client(plan, to, deadline).apply_later(rows, made_us);
+        self.client(plan, to, deadline).apply_later(rows, created_us);
     }
 }
 

@@ -228,7 +228,7 @@ impl Coordinator {
     ) -> Vec<Option<Candidates>> {
         let mut requests = Requests::new();
         for (number, (piece, plan)) in placed.pieces.iter().enumerate() {
-            for host in self.helpers(plan, &placed.read.table, &piece.tokens) {
+            for host in self.range_stand_ins(plan, &placed.read.table, &piece.tokens) {
                 requests.entry(host).or_default().push(number);
             }
         }

@@ -18,7 +18,7 @@ pub(super) fn events(before: &View, after: &View, me: HostId) -> Vec<Event> {
     let mut events = Vec::new();
     let (old, new) = (nodes(&before.snapshot, me), nodes(&after.snapshot, me));
     let (old_open, new_open) = (open_nodes(&before.snapshot, me), open_nodes(&after.snapshot, me));
-    let told = |change| move |node| Event::Topology { change, node };
+    let event_of = |change| move |node| Event::Topology { change, node };
     // Clients identify nodes by address, so a node whose address changes is removed and added.
     // An address that another known node has taken over is not removed.
     let mut staying = new.clone();
@@ -26,8 +26,8 @@ pub(super) fn events(before: &View, after: &View, me: HostId) -> Vec<Event> {
     staying.extend(after.snapshot.member(me).map(|member| (me, member.cql)));
     let is_unused = |node: &SocketAddr| !staying.values().any(|it| it == node);
     let removed = missing_from(&new_open, &old_open).filter(is_unused);
-    events.extend(removed.map(told(TopologyChange::RemovedNode)));
-    events.extend(missing_from(&old, &new).map(told(TopologyChange::NewNode)));
+    events.extend(removed.map(event_of(TopologyChange::RemovedNode)));
+    events.extend(missing_from(&old, &new).map(event_of(TopologyChange::NewNode)));
     for (host, node) in &new {
         let was_up = before.up.contains(host) && old.get(host) == Some(node);
         let change = match (was_up, after.up.contains(host)) {

@@ -136,7 +136,7 @@ impl World {
         self
     }
 
-    fn told(&mut self) -> Vec<Event> {
+    fn take_events(&mut self) -> Vec<Event> {
         self.client.take()
     }
 }
@@ -179,84 +179,84 @@ fn the_changes_of_skipped_epochs_are_all_reported() {
         create_table("b", "u", ""),
     ]);
     let expected = [keyspace("a"), table("a", "t"), keyspace("b"), table("b", "u")].map(created);
-    assert_eq!(world.told(), expected);
-    assert_eq!(world.told(), []);
+    assert_eq!(world.take_events(), expected);
+    assert_eq!(world.take_events(), []);
 }
 
 #[test]
 fn a_keyspace_is_dropped_after_its_tables() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
-    world.told();
+    world.take_events();
     world.skip_to(&[drop_keyspace("a")]);
-    assert_eq!(world.told(), [table("a", "t"), keyspace("a")].map(dropped));
+    assert_eq!(world.take_events(), [table("a", "t"), keyspace("a")].map(dropped));
 }
 
 #[test]
 fn a_recreated_table_is_reported_as_dropped_and_created() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
-    world.told();
+    world.take_events();
     world.skip_to(&[drop_table("a", "t"), create_table("a", "t", "")]);
-    assert_eq!(world.told(), [dropped(table("a", "t")), created(table("a", "t"))]);
+    assert_eq!(world.take_events(), [dropped(table("a", "t")), created(table("a", "t"))]);
 }
 
 #[test]
 fn changes_that_cancel_out_produce_no_events() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), drop_keyspace("a")]);
-    assert_eq!(world.told(), []);
+    assert_eq!(world.take_events(), []);
 }
 
 #[test]
 fn changed_options_are_updates_and_truncate_is_not() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), create_table("a", "t", "")]);
-    world.told();
+    world.take_events();
     let space = |value: &mut ClusterMetadata| value.schema_mut().keyspaces.remove("a").unwrap();
     world.see(|value| {
         let mut changed = space(value);
         changed.tables.get_mut("t").unwrap().epoch += 1;
         value.schema_mut().keyspaces.insert("a".to_owned(), changed);
     });
-    assert_eq!(world.told(), []);
+    assert_eq!(world.take_events(), []);
     world.see(|value| {
         let mut changed = space(value);
         changed.durable_writes = false;
         changed.tables.get_mut("t").unwrap().comment = "altered".to_owned();
         value.schema_mut().keyspaces.insert("a".to_owned(), changed);
     });
-    assert_eq!(world.told(), [keyspace("a"), table("a", "t")].map(updated));
+    assert_eq!(world.take_events(), [keyspace("a"), table("a", "t")].map(updated));
 }
 
 #[test]
 fn a_node_comes_up_when_it_serves_clients_and_not_before() {
     let mut world = World::new();
     world.skip_to(&[MetadataChange::Join(member(2))]);
-    assert_eq!(world.told(), [topology(TopologyChange::NewNode, 2)]);
+    assert_eq!(world.take_events(), [topology(TopologyChange::NewNode, 2)]);
     world.cluster.set_alive(BTreeSet::from([host(2)]));
-    assert_eq!(world.told(), []);
+    assert_eq!(world.take_events(), []);
     world.cluster.set_serving(BTreeSet::from([host(2)]));
-    assert_eq!(world.told(), [status(StatusChange::Up, 2)]);
+    assert_eq!(world.take_events(), [status(StatusChange::Up, 2)]);
     world.up(&[]);
-    assert_eq!(world.told(), [status(StatusChange::Down, 2)]);
+    assert_eq!(world.take_events(), [status(StatusChange::Down, 2)]);
     world.up(&[2]);
     world.cluster.set_serving(BTreeSet::new());
-    assert_eq!(world.told(), [], "it was up too briefly to be reported");
+    assert_eq!(world.take_events(), [], "it was up too briefly to be reported");
 }
 
 #[test]
 fn only_nodes_that_own_ring_partitions_are_reported() {
     let mut world = World::new();
     world.skip_to(&[create_keyspace("a", 1), MetadataChange::Join(member(2))]).up(&[2]);
-    assert_eq!(world.told(), [created(keyspace("a"))]);
+    assert_eq!(world.take_events(), [created(keyspace("a"))]);
 }
 
 #[test]
 fn a_node_with_a_new_address_is_removed_and_added_again() {
     let mut world = World::new();
     world.skip_to(&[MetadataChange::Join(member(2))]).up(&[2]);
-    world.told();
+    world.take_events();
     let moved = Member { cql: cql(3), internode: ([127, 0, 0, 3], 7000).into(), ..member(2) };
     world.skip_to(&[MetadataChange::Join(moved)]);
     let expected = [
@@ -264,7 +264,7 @@ fn a_node_with_a_new_address_is_removed_and_added_again() {
         topology(TopologyChange::NewNode, 3),
         status(StatusChange::Up, 3),
     ];
-    assert_eq!(world.told(), expected);
+    assert_eq!(world.take_events(), expected);
 }
 
 #[test]
@@ -272,10 +272,10 @@ fn an_address_that_another_node_has_taken_over_is_not_removed() {
     let mut world = World::new();
     let successor = Member { cql: cql(2), internode: member(2).internode, ..member(3) };
     world.skip_to(&[MetadataChange::Join(member(2)), MetadataChange::Join(successor)]);
-    world.told();
+    world.take_events();
     let moved = Member { cql: cql(4), internode: member(4).internode, ..member(2) };
     world.skip_to(&[MetadataChange::Join(moved)]);
-    assert_eq!(world.told(), [topology(TopologyChange::NewNode, 4)]);
+    assert_eq!(world.take_events(), [topology(TopologyChange::NewNode, 4)]);
 }
 
 #[test]
@@ -284,10 +284,10 @@ fn a_client_gets_an_event_kind_only_after_registering_for_it() {
     world.client = Subscription::new(&world.cluster).unwrap();
     world.client.add(&BTreeSet::from([EventKind::StatusChange]));
     world.skip_to(&[MetadataChange::Join(member(2)), create_keyspace("a", 1)]).up(&[2]);
-    assert_eq!(world.told(), [status(StatusChange::Up, 2)]);
+    assert_eq!(world.take_events(), [status(StatusChange::Up, 2)]);
     world.client.add(&BTreeSet::from([EventKind::SchemaChange]));
     world.skip_to(&[create_keyspace("b", 1)]).up(&[]);
-    assert_eq!(world.told(), [status(StatusChange::Down, 2), created(keyspace("b"))]);
+    assert_eq!(world.take_events(), [status(StatusChange::Down, 2), created(keyspace("b"))]);
 }
 
 #[tokio::test]
@@ -295,10 +295,10 @@ async fn metadata_and_liveness_changes_wake_the_subscription() {
     let mut world = World::new();
     world.skip_to(&[MetadataChange::Join(member(2))]);
     world.client.changed().await;
-    assert_eq!(world.told().len(), 1);
+    assert_eq!(world.take_events().len(), 1);
     world.up(&[2]);
     world.client.changed().await;
-    assert_eq!(world.told(), [status(StatusChange::Up, 2)]);
+    assert_eq!(world.take_events(), [status(StatusChange::Up, 2)]);
 }
 
 /// The keyspace and table names that a client derives from its events.
@@ -359,7 +359,7 @@ proptest! {
                 }
             }
             world.cluster.install(Snapshot::new(world.value.clone()).unwrap());
-            believe(&mut known, &world.told());
+            believe(&mut known, &world.take_events());
             prop_assert_eq!(&known, &truth(&world.value));
         }
     }

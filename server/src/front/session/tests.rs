@@ -371,9 +371,9 @@ async fn only_a_traced_request_gets_a_trace_and_its_id() {
     assert_eq!((asked.client, asked.request.as_str()), (ADDRESS.ip(), "Execute CQL3 query"));
     let query = ("query".to_owned(), String::from_utf8(statement.to_vec()).unwrap());
     assert!(asked.parameters.contains(&query), "{:?}", asked.parameters);
-    let told: Vec<&str> = kept.events.iter().map(|event| event.activity.as_str()).collect();
-    assert_eq!(told[1], "Parsed");
-    assert!(told.last().is_some_and(|last| last.starts_with("Answering")), "{told:?}");
+    let activities: Vec<&str> = kept.events.iter().map(|event| event.activity.as_str()).collect();
+    assert_eq!(activities[1], "Parsed");
+    assert!(activities.last().is_some_and(|last| last.starts_with("Answering")), "{activities:?}");
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ impl PeerHandler {
     /// Stores a batch. It is subject to the same age limit as any row.
     pub(super) async fn keep_batch(&self, id: Uuid, batch: Bytes) -> Outcome {
         let id = BatchId(id);
-        self.refuse_old(id.made_us())?;
+        self.refuse_old(id.created_us())?;
         let kept = self.replica.batch_log().keep(self.cluster.me(), id, batch).await;
         kept.map_err(|failure| refusal(&failure))?;
         Ok((PeerAnswer::Applied, Body::new()))

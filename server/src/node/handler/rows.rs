@@ -25,13 +25,13 @@ impl PeerHandler {
     pub(super) fn apply(
         &self,
         body: Bytes,
-        made_us: i64,
+        created_us: i64,
         missed: &[HostId],
         as_stand_in: bool,
         respond: impl FnOnce(&Cluster, PeerAnswer) + Send + 'static,
     ) {
         let Merge { rows, missed, table_epochs } =
-            match self.to_apply(body, made_us, missed, as_stand_in) {
+            match self.to_apply(body, created_us, missed, as_stand_in) {
                 Ok(merge) => merge,
                 Err(refusal) => return respond(&self.cluster, PeerAnswer::Refused(refusal)),
             };
@@ -148,11 +148,11 @@ impl PeerHandler {
     fn to_apply(
         &self,
         body: Bytes,
-        made_us: i64,
+        created_us: i64,
         missed: &[HostId],
         as_stand_in: bool,
     ) -> Result<Merge, Refusal> {
-        self.refuse_old(made_us)?;
+        self.refuse_old(created_us)?;
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
         let keys =
             rows.iter().map(|(key, _)| self.row(key.clone(), as_stand_in).map(|(key, _)| key));
@@ -165,8 +165,8 @@ impl PeerHandler {
     }
 
     /// Rejects rows that were read or created too long ago.
-    pub(super) fn refuse_old(&self, made_us: i64) -> Result<(), Refusal> {
-        let age_us = self.clock.wall_us().saturating_sub(made_us);
+    pub(super) fn refuse_old(&self, created_us: i64) -> Result<(), Refusal> {
+        let age_us = self.clock.wall_us().saturating_sub(created_us);
         let is_old = i128::from(age_us) > self.age_max.as_micros().cast_signed();
         if is_old { Err(Refusal::Stale { age_us }) } else { Ok(()) }
     }

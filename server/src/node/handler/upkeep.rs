@@ -30,16 +30,16 @@ impl PeerHandler {
         &self,
         from: HostId,
         is_fenced: bool,
-        made_us: i64,
+        created_us: i64,
         body: &[u8],
     ) -> Outcome {
-        let equal = self.anti_entropy.compare_tables(from, is_fenced, made_us, body).await?;
+        let equal = self.anti_entropy.compare_tables(from, is_fenced, created_us, body).await?;
         Ok((PeerAnswer::Exchanged { is_fenced: false }, Body::from_iter([Bytes::from(equal)])))
     }
 
     /// Merges rows that anti-entropy has found to differ.
-    pub(super) async fn repair_rows(&self, body: Bytes, made_us: i64) -> Outcome {
-        self.refuse_old(made_us)?;
+    pub(super) async fn repair_rows(&self, body: Bytes, created_us: i64) -> Outcome {
+        self.refuse_old(created_us)?;
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
         let keys = rows.iter().map(|(key, _)| self.row(key.clone(), false).map(|(key, _)| key));
         let table_epochs = table_epochs(&keys.collect::<Result<Vec<_>, _>>()?);
@@ -83,8 +83,8 @@ impl PeerHandler {
     }
 
     /// Purges rows that all replicas have confirmed, if the local digests still match.
-    pub(super) async fn purge(&self, body: Bytes, made_us: i64) -> Outcome {
-        self.refuse_old(made_us)?;
+    pub(super) async fn purge(&self, body: Bytes, created_us: i64) -> Outcome {
+        self.refuse_old(created_us)?;
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
         let read = |(key, digest): (Bytes, Bytes)| {
             self.row(key.clone(), false)?;
@@ -109,8 +109,8 @@ impl PeerHandler {
     }
 
     /// Purges null cells that all replicas have confirmed.
-    pub(super) async fn purge_cells(&self, body: Bytes, made_us: i64) -> Outcome {
-        self.refuse_old(made_us)?;
+    pub(super) async fn purge_cells(&self, body: Bytes, created_us: i64) -> Outcome {
+        self.refuse_old(created_us)?;
         let rows = read_cells(body).ok_or(Refusal::Damaged)?;
         rows.iter().try_for_each(|(key, _)| self.row(key.clone(), false).map(drop))?;
         self.replica.purge_cells(rows).await.map_err(|_| Refusal::StoreFailed)?;

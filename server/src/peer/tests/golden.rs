@@ -41,7 +41,7 @@ where
 #[test]
 fn requests_keep_their_bytes() {
     use PeerRequest as R;
-    let (table, table_epoch, partition, made_us) = (1, 2, 3, 4);
+    let (table, table_epoch, partition, created_us) = (1, 2, 3, 4);
     let (host, level) = (HostId(ID), Consistency::Quorum);
     let range = RangeRequest {
         table,
@@ -62,28 +62,28 @@ fn requests_keep_their_bytes() {
         (R::HighestEpoch { store: StoreId(7) }, "07"),
         (R::Gossip, ""),
         (R::Write { level, as_stand_in: true }, "04 01"),
-        (R::Apply { made_us, missed: vec![host], as_stand_in: true }, "08 01 ID 01"),
+        (R::Apply { created_us, missed: vec![host], as_stand_in: true }, "08 01 ID 01"),
         (R::ReadRow { as_stand_in: false, digest: true }, "00 01"),
         (R::ReadRange(range), "01 02 01 06 04 05 01 00 00"),
         (R::Probe { host }, "ID"),
         (R::Hint { missed: vec![host] }, "01 ID"),
-        (R::Exchange { table, table_epoch, is_fenced: true, made_us }, "01 02 01 08"),
+        (R::Exchange { table, table_epoch, is_fenced: true, created_us }, "01 02 01 08"),
         (R::HasHints { table, table_epoch, partition }, "01 02 03"),
         (R::Holding { table, table_epoch, partition }, "01 02 03"),
-        (R::Purge { made_us }, "08"),
+        (R::Purge { created_us }, "08"),
         (R::Recall, ""),
-        (R::RepairRows { made_us }, "08"),
+        (R::RepairRows { created_us }, "08"),
         (R::Trace { session: ID }, "ID"),
         (R::Copy, ""),
         (R::KeepBatch { id: ID }, "ID"),
         (R::ForgetBatch { id: ID, is_withdrawn: true }, "ID 01"),
         (R::BackupStep, ""),
         (R::DropExpired { expired_us: 4 }, "08"),
-        (R::PurgeCells { made_us }, "08"),
+        (R::PurgeCells { created_us }, "08"),
         (R::MetadataDelta { base: [7; 16] }, &"07 ".repeat(16)),
         (R::RegisterDelta { base: [7; 16] }, &"07 ".repeat(16)),
         (R::SeekRange { range, may_abridge: true }, "01 02 01 06 04 05 01 00 00 01"),
-        (R::CompareTables { is_fenced: true, made_us }, "01 08"),
+        (R::CompareTables { is_fenced: true, created_us }, "01 08"),
         (R::BackupFiles, ""),
         (R::Security, ""),
         (R::Report { name: "a/1".to_owned() }, "03 61 2f 31"),

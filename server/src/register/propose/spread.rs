@@ -49,7 +49,7 @@ impl Proposals {
         let Some(snapshot) = self.cluster.snapshot() else { return Ok(()) };
         let me = self.cluster.me();
         let others = snapshot.value.members.iter().filter(|member| member.host != me);
-        let told = others.map(async |member| {
+        let notifications = others.map(async |member| {
             while !self.knows(member, epoch, deadline).await {
                 if self.clock.now() + SPREAD_PAUSE >= deadline {
                     return Some(member.host);
@@ -58,7 +58,7 @@ impl Proposals {
             }
             None
         });
-        let lacking: Vec<HostId> = join_all(told).await.into_iter().flatten().collect();
+        let lacking: Vec<HostId> = join_all(notifications).await.into_iter().flatten().collect();
         if lacking.is_empty() { Ok(()) } else { Err(lacking) }
     }
 

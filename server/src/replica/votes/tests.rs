@@ -37,7 +37,7 @@ fn accept(counter: u64, commits: bool) -> Vote {
     let (mut row, mut rows) = (Row::default(), RowList::default());
     row.set(1, WriteStamp { timestamp: 1, operation: 0 }, Expiry::Never, Some("v".into()));
     rows.push(key().as_bytes(), &row.encode());
-    let value = ProposedRows { made_us: 0, rows: rows.into_body() };
+    let value = ProposedRows { created_us: 0, rows: rows.into_body() };
     let proposal = Proposal { ballot: ballot(counter), sequence: 0, key: "k".into(), value };
     Vote::Accept { proposal, is_established: true, progress: Progress::default(), commits }
 }
@@ -98,7 +98,7 @@ async fn a_vote_that_the_disk_has_refused_is_not_remembered() {
 #[test]
 fn the_record_format_is_stable_and_damage_is_detected() {
     assert_eq!(GROUP.key(), b"serial/\0\0\0\x01\0\0\0\x02\0\x03");
-    let value = ProposedRows { made_us: 1, rows: "r".into() };
+    let value = ProposedRows { created_us: 1, rows: "r".into() };
     let mut state = GroupState::default();
     state
         .accept(Proposal { ballot: ballot(9), sequence: 8, key: "k".into(), value }, true)

@@ -101,11 +101,11 @@ impl<A, T: Listener<A>> Listener<A> for PanicGuard<T> {
 }
 
 fn guarded<T>(tell: impl FnOnce() -> T) -> Option<T> {
-    let told = catch_unwind(AssertUnwindSafe(tell)).ok();
-    if told.is_none() {
+    let returned = catch_unwind(AssertUnwindSafe(tell)).ok();
+    if returned.is_none() {
         tracing::error!("panicked while reporting the outcome of a write");
     }
-    told
+    returned
 }
 
 impl Job {

@@ -153,7 +153,7 @@ impl Listener<u64> for Witness {
 fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Faults::NONE);
-    let (tell, told) = mpsc::channel();
+    let (tell, received) = mpsc::channel();
     let with_callback =
         Job::with_callback(Op::Mint(1), Witness(tell, Arc::clone(&committer.engine)));
     let (other, answer) = Job::new(Op::Add(K));
@@ -161,7 +161,7 @@ fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
     disk.set_room(Room::None);
     committer.commit_group(group).unwrap();
     assert_eq!(
-        told.try_iter().map(|(with_callback, _)| with_callback).collect::<Vec<_>>(),
+        received.try_iter().map(|(with_callback, _)| with_callback).collect::<Vec<_>>(),
         ["made", "refused"]
     );
     assert!(answer.into_ready().unwrap_err().may_have_applied());
@@ -171,12 +171,13 @@ fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
 fn writes_are_sent_before_the_fsync_and_epochs_of_failed_ones_are_not_reused() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Faults::NONE);
-    let (tell, told) = mpsc::channel();
+    let (tell, received) = mpsc::channel();
     let run = |committer: &mut Committer, op| {
         let witness = Witness(tell.clone(), Arc::clone(&committer.engine));
         let before = syncs(committer);
         committer.run_group([Job::with_callback(op, witness)]).unwrap();
-        told.try_iter()
+        received
+            .try_iter()
             .map(|(with_callback, syncs)| (with_callback, syncs - before))
             .collect::<Vec<_>>()
     };
@@ -424,14 +425,14 @@ fn failure_of(op: Op) -> (CommitFailure, CommitError, CommitError) {
     let disk = MemoryDisk::new();
     let limits = QueueLimits { group_max: 1, ..QueueLimits::default() };
     let (handle, commit_loop) = running(&disk, limits);
-    let (tell, told) = mpsc::channel();
+    let (tell, received) = mpsc::channel();
     let answer = handle.submit(op).unwrap();
     let waiting = handle.submit(Op::Add(K)).unwrap();
     disk.set_syncs_fail(true);
     let thread = commit_loop.spawn(move |failure| tell.send(failure).unwrap()).unwrap();
     thread.join().unwrap();
     assert_eq!(handle.submit(Op::Add(K)).unwrap_err(), CommitError::Stopped);
-    (told.recv().unwrap(), answer.wait().unwrap_err(), waiting.wait().unwrap_err())
+    (received.recv().unwrap(), answer.wait().unwrap_err(), waiting.wait().unwrap_err())
 }
 
 #[test]

@@ -25,7 +25,7 @@ pub struct RepairRequestHeader {
     /// Whether the requester is fenced.
     pub is_fenced: bool,
     /// The requester's wall clock time when it made the request, in microseconds.
-    pub made_us: i64,
+    pub created_us: i64,
 }
 
 impl AntiEntropy {
@@ -41,7 +41,7 @@ impl AntiEntropy {
         asked: RepairRequestHeader,
         question: &[u8],
     ) -> Result<(bool, Vec<u8>), Refusal> {
-        self.check_request(asked.made_us)?;
+        self.check_request(asked.created_us)?;
         let is_fenced = self.fence.is_up();
         let question = postcard::from_bytes(question).map_err(|_| Refusal::Damaged)?;
         let is_greeting =
@@ -63,8 +63,8 @@ impl AntiEntropy {
 
     /// Refuses a request that is too old, or that arrives before this node knows whether its store
     /// was rolled back.
-    pub(super) fn check_request(&self, made_us: i64) -> Result<(), Refusal> {
-        let age_us = self.clock.wall_us().saturating_sub(made_us);
+    pub(super) fn check_request(&self, created_us: i64) -> Result<(), Refusal> {
+        let age_us = self.clock.wall_us().saturating_sub(created_us);
         if i128::from(age_us) > self.options.age_max.as_micros().cast_signed() {
             return Err(Refusal::Stale { age_us });
         }
@@ -145,7 +145,8 @@ impl AntiEntropy {
     /// ring partition or giving it up.
     fn is_moving(&self, asked: RepairRequestHeader, partition: u16) -> bool {
         let snapshot = self.cluster.snapshot();
-        let place = snapshot.as_ref().and_then(|it| it.value.places.get(usize::from(partition)));
+        let place =
+            snapshot.as_ref().and_then(|it| it.value.partition_states.get(usize::from(partition)));
         place.is_some_and(|place| place.joint.is_some()) || !self.is_replica(asked, partition)
     }
 

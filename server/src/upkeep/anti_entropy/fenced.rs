@@ -47,7 +47,7 @@ pub(super) struct RecoveryProgress {
     /// The Paxos groups that have had a term without this store.
     settled: BTreeSet<GroupId>,
     /// Whether the message about waiting for more replicas has been logged.
-    has_told: bool,
+    has_logged: bool,
 }
 
 /// The other replicas of a ring partition.
@@ -251,7 +251,7 @@ impl AntiEntropy {
             !others.are_enough(faults, has_given)
         });
         let lacking = lacking.count();
-        if lacking > 0 && !std::mem::replace(&mut fetched.has_told, true) {
+        if lacking > 0 && !std::mem::replace(&mut fetched.has_logged, true) {
             tracing::info!(
                 partitions = lacking,
                 "recovery is waiting for more replicas: the live ones may lack rows lost here"

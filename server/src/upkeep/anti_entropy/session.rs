@@ -305,7 +305,7 @@ impl RepairSession<'_> {
             table: self.table_epoch.table,
             table_epoch: self.table_epoch.epoch,
             is_fenced: self.all.fence.is_up(),
-            made_us: self.all.clock.wall_us(),
+            created_us: self.all.clock.wall_us(),
         };
         let (answer, body) = self.call(request, body.into()).await?;
         self.outcome.received += body.len() as u64;
@@ -374,7 +374,7 @@ impl RepairSession<'_> {
 
     async fn send(&mut self, list: RowList) -> Result<(), SessionFailure> {
         let bytes = list.len() as u64;
-        let request = PeerRequest::RepairRows { made_us: self.all.clock.wall_us() };
+        let request = PeerRequest::RepairRows { created_us: self.all.clock.wall_us() };
         let (answer, _) = self.call(request, list.into_body()).await?;
         self.budget.spend(bytes).await;
         if answer == PeerAnswer::Applied { Ok(()) } else { Err(SessionFailure::Unfit) }

@@ -83,10 +83,10 @@ impl AntiEntropy {
         &self,
         from: HostId,
         is_fenced: bool,
-        made_us: i64,
+        created_us: i64,
         request: &[u8],
     ) -> Result<Vec<u8>, Refusal> {
-        self.check_request(made_us)?;
+        self.check_request(created_us)?;
         if self.fence.is_up() {
             return Err(Refusal::Fenced);
         }
@@ -146,8 +146,8 @@ impl AntiEntropy {
     ) -> Result<BTreeSet<u32>, SessionFailure> {
         let body = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
         outcome.sent += body.len() as u64;
-        let (is_fenced, made_us) = (self.fence.is_up(), self.clock.wall_us());
-        let request = PeerRequest::CompareTables { is_fenced, made_us };
+        let (is_fenced, created_us) = (self.fence.is_up(), self.clock.wall_us());
+        let request = PeerRequest::CompareTables { is_fenced, created_us };
         let (answer, body) = self.call(snapshot, peer, request, Bytes::from(body)).await?;
         outcome.received += body.len() as u64;
         if answer != (PeerAnswer::Exchanged { is_fenced: false }) {

@@ -89,14 +89,15 @@ impl Handler for TestHandler {
         received: ReceivedRequest,
     ) -> Option<(PeerAnswer, Body)> {
         let outcome = match received.request {
-            PeerRequest::Exchange { table, table_epoch, is_fenced, made_us } => {
+            PeerRequest::Exchange { table, table_epoch, is_fenced, created_us } => {
                 let table_epoch = TableEpoch { table, epoch: table_epoch };
                 let asked =
-                    RepairRequestHeader { from: from.host, table_epoch, is_fenced, made_us };
+                    RepairRequestHeader { from: from.host, table_epoch, is_fenced, created_us };
                 self.answer(asked, &received.body).await
             }
-            PeerRequest::CompareTables { is_fenced, made_us } => {
-                let equal = self.all.compare_tables(from.host, is_fenced, made_us, &received.body);
+            PeerRequest::CompareTables { is_fenced, created_us } => {
+                let equal =
+                    self.all.compare_tables(from.host, is_fenced, created_us, &received.body);
                 let answer = PeerAnswer::Exchanged { is_fenced: false };
                 equal.await.map(|it| (answer, Body::from_iter([Bytes::from(it)])))
             }
@@ -519,17 +520,17 @@ async fn stale_or_malformed_requests_and_unknown_table_epochs_are_rejected() {
     let all = &nodes[0].all;
     let question = ExchangeRequest::Roots { age_max_ms: 0, roots: vec![(0, Digest::ZERO)] };
     let question = postcard::to_stdvec(&question).unwrap();
-    let made_us = all.clock.wall_us();
+    let created_us = all.clock.wall_us();
     let asked = RepairRequestHeader {
         from: nodes[1].host,
         table_epoch: TABLE_EPOCH,
         is_fenced: false,
-        made_us,
+        created_us,
     };
     assert!(all.answer(asked, &question).await.is_ok());
     let newcomer = RepairRequestHeader { from: HostId(uuid::Uuid::from_u128(99)), ..asked };
     assert!(all.answer(newcomer, &question).await.is_ok(), "a future replica may copy rows");
-    let late = RepairRequestHeader { made_us: made_us - 61_000_000, ..asked };
+    let late = RepairRequestHeader { created_us: created_us - 61_000_000, ..asked };
     let refused = all.answer(late, &question).await;
     assert!(matches!(refused, Err(Refusal::Stale { .. })), "{refused:?}");
     let unborn = RepairRequestHeader { table_epoch: TableEpoch { table: 0, epoch: 1 }, ..asked };

@@ -161,7 +161,9 @@ impl AntiEntropy {
 fn placement_epochs(snapshot: &Snapshot, me: HostId) -> BTreeMap<HostId, u64> {
     let mut epochs: BTreeMap<HostId, u64> = BTreeMap::new();
     for keyspace in snapshot.keyspaces.values().filter(|it| !it.tables.is_empty()) {
-        for (partition, place) in snapshot.ring.partitions().iter().zip(&snapshot.value.places) {
+        for (partition, place) in
+            snapshot.ring.partitions().iter().zip(&snapshot.value.partition_states)
+        {
             let replicas = keyspace.placement.replicas(partition);
             if replicas.contains(&me) {
                 for peer in replicas.iter().filter(|host| **host != me) {

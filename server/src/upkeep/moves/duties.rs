@@ -54,7 +54,7 @@ impl<'a> View<'a> {
         };
         let open = self.partitions().filter(|(partition, place)| {
             place.joint.is_some()
-                && !place.told.contains(&self.store)
+                && !place.reported_by.contains(&self.store)
                 && self.placements().any(|(_, placement)| has_part(*partition, placement))
         });
         open.map(|(partition, place)| (partition, place.since)).collect()
@@ -125,8 +125,8 @@ impl<'a> View<'a> {
             })
         };
         let open = self.partitions().filter(|(partition, place)| {
-            let waits = place.joint.is_none() && place.held != goal;
-            waits && !place.told.contains(&self.store) && has_part(*partition)
+            let waits = place.joint.is_none() && place.layout != goal;
+            waits && !place.reported_by.contains(&self.store) && has_part(*partition)
         });
         let mut open: Vec<PartitionId> = open.map(|(partition, _)| partition).collect();
         open.sort_by_key(|partition| {
@@ -202,8 +202,8 @@ impl<'a> View<'a> {
     }
 
     /// Returns whether any node has already reported on the ring partition's current step.
-    pub(super) fn has_been_told(self, partition: PartitionId) -> bool {
-        !self.snapshot.value.places[partition.index()].told.is_empty()
+    pub(super) fn has_reports(self, partition: PartitionId) -> bool {
+        !self.snapshot.value.partition_states[partition.index()].reported_by.is_empty()
     }
 
     /// Returns the store of a leaving acceptor and the store to replace it with. Returns `None`
@@ -243,7 +243,7 @@ impl<'a> View<'a> {
         let value = &self.snapshot.value;
         let is_stuck = |partition: PartitionId, place: &PartitionState| {
             place.joint.is_none()
-                && place.held != value.goal()
+                && place.layout != value.goal()
                 && self
                     .placements()
                     .any(|(_, placement)| !self.can_move(placement, partition, |it| !is_dead(it)))
@@ -289,7 +289,7 @@ impl<'a> View<'a> {
     }
 
     fn partitions(self) -> impl Iterator<Item = (PartitionId, &'a PartitionState)> {
-        self.snapshot.ring.partitions().iter().zip(&self.snapshot.value.places)
+        self.snapshot.ring.partitions().iter().zip(&self.snapshot.value.partition_states)
     }
 
     fn placements(self) -> impl Iterator<Item = (&'a String, &'a Placement)> {

@@ -33,7 +33,7 @@ impl Moves {
             || (faults.on(Fault::KeepReports)
                 && self.past_reports.lock().contains(&partition.number()))
             || (faults.on(Fault::AskNewcomersOnly) && stays())
-            || (faults.on(Fault::AskHalfOfFewer) && stays() && view.has_been_told(partition));
+            || (faults.on(Fault::AskHalfOfFewer) && stays() && view.has_reports(partition));
         if skips_all { Vec::new() } else { sources }
     }
 }

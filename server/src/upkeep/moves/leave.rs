@@ -101,7 +101,7 @@ impl Moves {
         if self.has_given_all(snapshot).await {
             self.clients.dismiss().await;
             // Set this first, because the change may be chosen after the proposal times out.
-            self.gone.has_told.store(true, Ordering::Relaxed);
+            self.gone.has_announced.store(true, Ordering::Relaxed);
             if self.propose(MetadataChange::Left { host: me }).await && self.is_out().await {
                 return;
             }

@@ -313,12 +313,12 @@ impl PurgeWorker {
         rows: Vec<(Bytes, Bytes)>,
     ) -> Result<(), Blocked> {
         for body in row_lists(rows) {
-            let made_us = self.clock.wall_us();
+            let created_us = self.clock.wall_us();
             let applied = self.replica.apply(RowList::read(body.clone()).unwrap_or_default(), &[]);
             applied.await.map_err(|failure| Blocked::Here(format!("{failure:?}")))?;
             let sends = duty.others.iter().map(async |host| {
                 let request =
-                    PeerRequest::Apply { made_us, missed: Vec::new(), as_stand_in: false };
+                    PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false };
                 let reply = self.ask(duty.snapshot, *host, request, body.clone()).await;
                 let is_applied = reply.is_some_and(|reply| reply.answer == PeerAnswer::Applied);
                 is_applied.then_some(()).ok_or(Blocked::By(*host))
@@ -331,7 +331,7 @@ impl PurgeWorker {
     /// Purges rows on all replicas. If a replica misses the request, anti-entropy restores its
     /// tombstones to the others and the process starts over.
     async fn purge(&self, duty: &PurgeTask<'_>, rows: Vec<(Bytes, Digest)>) -> Result<(), Blocked> {
-        let made_us = self.clock.wall_us();
+        let created_us = self.clock.wall_us();
         for piece in rows.chunks(TOGETHER) {
             let mut list = RowList::default();
             for (key, digest) in piece {
@@ -339,7 +339,8 @@ impl PurgeWorker {
             }
             let body = list.into_body();
             let sends = duty.others.iter().map(async |host| {
-                self.ask(duty.snapshot, *host, PeerRequest::Purge { made_us }, body.clone()).await
+                self.ask(duty.snapshot, *host, PeerRequest::Purge { created_us }, body.clone())
+                    .await
             });
             join_all(sends).await;
             self.replica.purge(piece.to_vec()).await?;

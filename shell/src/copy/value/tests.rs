@@ -120,7 +120,7 @@ fn wrong_fields_say_where_they_are_wrong() {
     ] {
         match read_as(kind, text) {
             Ok(_) => assert_eq!(error, "ok", "{kind}: {text}"),
-            Err(told) => assert_eq!(told, error, "{kind}: {text}"),
+            Err(reported) => assert_eq!(reported, error, "{kind}: {text}"),
         }
     }
 }

@@ -85,11 +85,13 @@ fn member(node: u16, racks: u16, random: &Random) -> Member {
 
 /// Returns the metadata of a cluster of `members`, with a full list of recent changes.
 fn claimed(members: &[Member], partitions: u32, random: &Random) -> Result<ClusterMetadata> {
-    let places = vec![PartitionState::default(); usize::try_from(partitions)?];
-    let mut value = ClusterMetadata { partitions, places, members: members.to_vec(), ..founded(1) };
+    let partition_states = vec![PartitionState::default(); usize::try_from(partitions)?];
+    let mut value =
+        ClusterMetadata { partitions, partition_states, members: members.to_vec(), ..founded(1) };
     value.members.sort_by_key(|member| member.host);
     let nodes: Vec<_> = members.iter().map(Member::node).collect();
-    let (unowned, spread) = (vec![None; value.places.len()], usize::try_from(value.claim_spread)?);
+    let (unowned, spread) =
+        (vec![None; value.partition_states.len()], usize::try_from(value.claim_spread)?);
     let owners = &mut value.layouts[0].owners[0];
     owners.datacenter = Some(DATACENTER.to_owned());
     owners.hosts = ring::claim(&nodes, &unowned, spread)?;

@@ -43,11 +43,11 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     testbed.host(lacks).set_room(Room::Ample);
     testbed.part(&[lacks], &[leaves]);
     testbed.order(has, fewer);
-    let has_told = |now: &Snapshot| {
-        let place = &now.value.places[partition.index()];
-        place.joint.is_some() && !place.told.is_empty()
+    let has_reports = |now: &Snapshot| {
+        let state = &now.value.partition_states[partition.index()];
+        state.joint.is_some() && !state.reported_by.is_empty()
     };
-    testbed.until(has_told).await?;
+    testbed.until(has_reports).await?;
     // Drop its pending request, so that it has to retry.
     testbed.fabric.break_between(address(lacks), address(leaves));
     testbed.until_held(partition, &[lacks, has]).await?;

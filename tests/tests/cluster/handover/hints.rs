@@ -58,8 +58,8 @@ fn rows_that_are_rewritten_a_hundred_times_cost_one_hint_each_and_are_equal_soon
     eprintln!("equal {:?} after the node was ready", began.elapsed());
     let text = cluster.command(0, &["hints"])?;
     ensure!(text.contains("all nodes are up to date"), "{text}");
-    let told = cluster.command(0, &["repair", "--wait", "--json"])?;
-    let round: serde_json::Value = serde_json::from_str(&told)?;
+    let output = cluster.command(0, &["repair", "--wait", "--json"])?;
+    let round: serde_json::Value = serde_json::from_str(&output)?;
     ensure!(round["rows_compared"].as_u64() >= Some(kept), "{round}");
     ensure!(round["differences"] == 0, "anti-entropy finds nothing to do: {round}");
     let repairs: u64 = cluster
@@ -133,8 +133,8 @@ fn a_row_larger_than_an_internode_frame_is_handed_off_and_blocks_no_other() -> R
         ensure!(left == 0, "{left} are left");
         Ok(())
     })?;
-    let told = cluster.command(0, &["repair", "--wait", "--json"])?;
-    let round: serde_json::Value = serde_json::from_str(&told)?;
+    let output = cluster.command(0, &["repair", "--wait", "--json"])?;
+    let round: serde_json::Value = serde_json::from_str(&output)?;
     ensure!(round["differences"] == 0, "anti-entropy finds nothing to do: {round}");
     cluster.finish()
 }

@@ -36,8 +36,8 @@ fn failover_to_another_node_keeps_the_session_state() -> Result<()> {
     shell.read_for(Duration::from_millis(300));
     // The session keeps its keyspace, level and contexts, so the write resolves the siblings.
     let seen = ask(&mut shell, "INSERT INTO carts (who, items) VALUES ('a', {'milk', 'tea'});")?;
-    let told = format!("lost {host}:9042, connected to ");
-    ensure!(seen.contains(&told), "no failover notice: {seen}");
+    let notice = format!("lost {host}:9042, connected to ");
+    ensure!(seen.contains(&notice), "no failover notice: {seen}");
     ensure!(seen.contains("resolved 2 siblings"), "{seen}");
     ensure!(seen.ends_with("starling:shop (ONE)> "), "{seen}");
     let seen = ask(&mut shell, "SELECT items FROM carts WHERE who = 'a';")?;

@@ -126,9 +126,9 @@ fn a_write_whose_context_was_forgotten_says_so() -> Result<()> {
         "-e",
         &one,
     ])?;
-    let told = &outcome.stderr;
-    ensure!(outcome.status.success(), "{told}");
-    assert_eq!(told.matches("the context of this row was evicted").count(), 1, "{told}");
-    ensure!(told.contains("row now has 2 siblings"), "the write overwrote nothing: {told}");
+    let output = &outcome.stderr;
+    ensure!(outcome.status.success(), "{output}");
+    assert_eq!(output.matches("the context of this row was evicted").count(), 1, "{output}");
+    ensure!(output.contains("row now has 2 siblings"), "the write overwrote nothing: {output}");
     cluster.finish()
 }

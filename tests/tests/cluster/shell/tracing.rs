@@ -19,18 +19,18 @@ fn a_traced_statement_is_followed_by_what_every_node_did_for_it() -> Result<()> 
     let mut shell = person(&host, home.path())?;
     ask(&mut shell, "TRACING ON")?;
     ask(&mut shell, "CONSISTENCY ALL")?;
-    let told = ask(&mut shell, "INSERT INTO shop.carts (who, items) VALUES ('a', {'tea'});")?;
-    ensure!(told.contains("Request complete"), "{told}");
-    let told = ask(&mut shell, "SELECT * FROM shop.carts WHERE who = 'a';")?;
-    ensure!(told.contains("(1 row, ") && told.contains("Request complete"), "{told}");
+    let output = ask(&mut shell, "INSERT INTO shop.carts (who, items) VALUES ('a', {'tea'});")?;
+    ensure!(output.contains("Request complete"), "{output}");
+    let output = ask(&mut shell, "SELECT * FROM shop.carts WHERE who = 'a';")?;
+    ensure!(output.contains("(1 row, ") && output.contains("Request complete"), "{output}");
     for node in cluster.addresses() {
-        ensure!(told.contains(&node.to_string()), "{node} took part: {told}");
+        ensure!(output.contains(&node.to_string()), "{node} took part: {output}");
     }
-    let session = told.lines().find_map(|line| line.strip_prefix("Tracing session: "));
+    let session = output.lines().find_map(|line| line.strip_prefix("Tracing session: "));
     let session = session.context("the trace has a name")?.trim().to_owned();
     ask(&mut shell, "TRACING OFF")?;
-    let told = ask(&mut shell, "SELECT * FROM shop.carts WHERE who = 'a';")?;
-    ensure!(told.contains("(1 row, ") && !told.contains("Tracing session"), "{told}");
+    let output = ask(&mut shell, "SELECT * FROM shop.carts WHERE who = 'a';")?;
+    ensure!(output.contains("(1 row, ") && !output.contains("Tracing session"), "{output}");
     shell.type_in(CTRL_D)?;
     shell.finish()?;
     let shown = succeed(&["shell", &host, "-e", &format!("SHOW SESSION {session}")])?;

@@ -23,7 +23,7 @@ use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Refusal, Targ
 use crate::replica::WriteFailure;
 
 /// The nodes that can store a batch log.
-pub(super) struct LogHolders {
+pub(in crate::coord) struct LogHolders {
     /// The live nodes, best first. This node is one of them.
     candidates: Vec<HostId>,
     /// The number of copies that must be confirmed.
@@ -213,7 +213,7 @@ impl Coordinator {
     /// is harmless.
     pub(super) async fn forget_logged(&self, id: BatchId, keepers: &[HostId]) {
         let until = self.clock.now() + self.timeouts.write;
-        let told = keepers.iter().map(async |host| {
+        let notifications = keepers.iter().map(async |host| {
             if *host == self.cluster.me() {
                 drop(self.replica.batch_log().forget(id, false).await);
             } else {
@@ -221,7 +221,7 @@ impl Coordinator {
                 self.ask_holder(*host, request, Bytes::new(), until).await;
             }
         });
-        futures::future::join_all(told).await;
+        futures::future::join_all(notifications).await;
     }
 
     /// Returns `None` if `host` is no longer a member.

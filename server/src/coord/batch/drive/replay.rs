@@ -75,7 +75,7 @@ impl Coordinator {
                 return false;
             }
         };
-        let age_us = i128::from(self.clock.wall_us()) - i128::from(id.made_us());
+        let age_us = i128::from(self.clock.wall_us()) - i128::from(id.created_us());
         let is_foreign = store != self.replica.store_identity().store;
         if is_foreign && age_us > age_max.as_micros().cast_signed() {
             tracing::warn!(
@@ -91,8 +91,8 @@ impl Coordinator {
         }
         CoordCounters::count(&self.counters.batches_replayed);
         let (me, alive) = (self.cluster.me(), self.cluster.alive());
-        let is_told = |host: &HostId| *host != me && alive.contains(host);
-        others.extend(batch.holders.iter().copied().filter(is_told));
+        let is_notified = |host: &HostId| *host != me && alive.contains(host);
+        others.extend(batch.holders.iter().copied().filter(is_notified));
         others.sort_unstable();
         others.dedup();
         let forgotten = log.forget(id, false).await.is_ok();

@@ -53,7 +53,7 @@ impl Restarted {
         let mut value = self.coordinator.cluster.snapshot().unwrap().value.clone();
         value.epoch += 1;
         if has_moved {
-            value.places.iter_mut().for_each(|plan| plan.since = value.epoch);
+            value.partition_states.iter_mut().for_each(|plan| plan.since = value.epoch);
         }
         for peer in &self.peers {
             peer.metadata.set(value.encode()).unwrap();

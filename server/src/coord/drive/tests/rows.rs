@@ -125,14 +125,15 @@ async fn a_traced_write_records_its_stamp_and_acknowledgements() {
     confirmed.coordinator.write(write.clone()).await.unwrap();
     assert_eq!(trace.events(), [], "an untraced write records no events");
     confirmed.coordinator.tracing(trace.clone()).write(write).await.unwrap();
-    let told: Vec<String> = trace.events().into_iter().map(|event| event.activity).collect();
-    let at = |phrase: &str| told.iter().position(|activity| activity.contains(phrase));
+    let activities: Vec<String> = trace.events().into_iter().map(|event| event.activity).collect();
+    let at = |phrase: &str| activities.iter().position(|activity| activity.contains(phrase));
     let steps = ["replicas", "Stamping here", "Sending rows", "on disk here", "has it on disk"];
-    let places = steps.map(|phrase| at(phrase).unwrap_or_else(|| panic!("{phrase}: {told:?}")));
-    assert!(places.is_sorted(), "{told:?}");
-    let acknowledged = told.iter().filter(|activity| activity.contains("has it on disk"));
-    assert_eq!(acknowledged.count(), 2, "{told:?}");
-    assert!(at("Enough replicas have acknowledged: 3").is_some(), "{told:?}");
+    let places =
+        steps.map(|phrase| at(phrase).unwrap_or_else(|| panic!("{phrase}: {activities:?}")));
+    assert!(places.is_sorted(), "{activities:?}");
+    let acknowledged = activities.iter().filter(|activity| activity.contains("has it on disk"));
+    assert_eq!(acknowledged.count(), 2, "{activities:?}");
+    assert!(at("Enough replicas have acknowledged: 3").is_some(), "{activities:?}");
 }
 
 #[tokio::test]
@@ -144,7 +145,7 @@ async fn a_traced_read_records_the_merged_row() {
     let (key, level) = (confirmed.key(b"a"), Consistency::One);
     let read = RowRead { table, key, level, at_least: None };
     confirmed.coordinator.tracing(trace.clone()).read_row(read).await.unwrap();
-    let told: Vec<String> = trace.events().into_iter().map(|event| event.activity).collect();
-    assert!(told.contains(&"Read the row here: 1 version".to_owned()), "{told:?}");
-    assert_eq!(told.last().map(String::as_str), Some("Merged the answers: 1 version"));
+    let activities: Vec<String> = trace.events().into_iter().map(|event| event.activity).collect();
+    assert!(activities.contains(&"Read the row here: 1 version".to_owned()), "{activities:?}");
+    assert_eq!(activities.last().map(String::as_str), Some("Merged the answers: 1 version"));
 }

@@ -236,8 +236,8 @@ impl WriteInFlight {
     }
 
     fn send(self: &Arc<Self>, SendTo { to, as_stand_in, missed }: SendTo, body: &Bytes) {
-        let made_us = self.coordinator.clock.wall_us();
-        let request = PeerRequest::Apply { made_us, missed: missed.into_vec(), as_stand_in };
+        let created_us = self.coordinator.clock.wall_us();
+        let request = PeerRequest::Apply { created_us, missed: missed.into_vec(), as_stand_in };
         let (write, body) = (Arc::clone(self), Body::from_iter([body.clone()]));
         self.coordinator.call_with_callback(&self.plan, to, request, body, self.deadline, write);
     }

@@ -43,7 +43,7 @@ impl WriteInFlight {
         let Some(write) = self.with_write(|write| write.clone()) else { return };
         let this = Arc::clone(self);
         self.coordinator.spawn(async move {
-            match this.coordinator.learn(&this.plan, &write, this.deadline).await {
+            match this.coordinator.fetch_history(&this.plan, &write, this.deadline).await {
                 Ok(are_learnt) => this.event(|op| op.on_learnt(are_learnt)),
                 Err(failure) => this.event(|op| op.on_stamp_failed(&failure)),
             }
@@ -121,7 +121,7 @@ impl Coordinator {
     /// # Errors
     /// The merge needs an actor epoch that the store cannot issue, or the stand-in quota is used
     /// up.
-    async fn learn(
+    async fn fetch_history(
         &self,
         plan: &ReplicaPlan,
         write: &PartitionWrite,

@@ -153,8 +153,8 @@ async fn requests_keep_their_bytes_and_bad_ones_are_rejected() {
     assert_eq!(encode(Scope::Shared), [&[0][..], &tail].concat());
     assert_eq!(of(vec![4]), [&b"\x01\x03app\x01\x04"[..], &tail].concat());
     let now_us = nodes[0].all.clock.wall_us();
-    let ask = async |made_us: i64, request: Vec<u8>| {
-        nodes[0].all.compare_tables(nodes[1].host, false, made_us, &request).await
+    let ask = async |created_us: i64, request: Vec<u8>| {
+        nodes[0].all.compare_tables(nodes[1].host, false, created_us, &request).await
     };
     assert_eq!(ask(now_us, of(vec![4])).await, Ok(vec![0]));
     assert_eq!(ask(now_us, vec![255]).await, Err(Refusal::Damaged));

@@ -13,7 +13,7 @@ fn moved(mut value: ClusterMetadata, alive: &[u8]) -> ClusterMetadata {
         for store in alive.iter().map(|number| member(*number).store) {
             let ready = MetadataChange::Ready { store, partitions: (0..8).collect() };
             value = ready.apply(&value, ChangeId(0)).unwrap_or(value);
-            let since = value.places.iter().map(|place| place.since);
+            let since = value.partition_states.iter().map(|state| state.since);
             let complete =
                 MetadataChange::Complete { store, partitions: (0..8).zip(since).collect() };
             value = complete.apply(&value, ChangeId(0)).unwrap_or(value);

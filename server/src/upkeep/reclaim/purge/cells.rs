@@ -44,10 +44,10 @@ impl PurgeWorker {
     /// Removes cells on all replicas. If a replica misses the request, anti-entropy restores its
     /// cells to the others and the process starts over.
     async fn remove_cells(&self, duty: &PurgeTask<'_>, rows: &NullCells) -> Result<(), Blocked> {
-        let made_us = self.clock.wall_us();
+        let created_us = self.clock.wall_us();
         for body in row_lists(in_pieces(rows)) {
             let sends = duty.others.iter().map(|host| {
-                self.ask(duty.snapshot, *host, PeerRequest::PurgeCells { made_us }, body.clone())
+                self.ask(duty.snapshot, *host, PeerRequest::PurgeCells { created_us }, body.clone())
             });
             let here = self.replica.purge_cells(read_cells(body.clone()).unwrap_or_default());
             futures::future::join(join_all(sends), here).await.1?;
