@@ -44,7 +44,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 pub use self::error::SerialError;
-pub use self::execute::Verdict;
+pub use self::execute::SerialOutcome;
 pub use self::message::Failure;
 use self::queue::Queues;
 use self::term::Terms;

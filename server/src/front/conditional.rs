@@ -22,7 +22,7 @@ use super::bind::{default_params, plan_text};
 use super::request::{Done, InFlightRequest, Outcome, StatementRequest};
 use super::statement::{KnownStatement, unprepared};
 use super::{Front, errors};
-use crate::serial::Verdict;
+use crate::serial::SerialOutcome;
 
 /// The factor by which a SERIAL read asks for more rows if its page was not complete.
 const VIEW_GROWTH: u32 = 4;
@@ -70,8 +70,8 @@ impl Front {
         let verdict = verdict.map_err(|it| errors::of_conditional(&it, table, context.version))?;
         let mut found = FoundRows::default();
         let (is_applied, now_us, mut warnings) = match verdict {
-            Verdict::Applied { warnings } => (true, self.parts.clock.wall_us(), warnings),
-            Verdict::NotApplied { rows, now_us } => {
+            SerialOutcome::Applied { warnings } => (true, self.parts.clock.wall_us(), warnings),
+            SerialOutcome::NotApplied { rows, now_us } => {
                 for (key, row) in rows {
                     let row = RowCopy::decode(table.conflict, &row);
                     let row = row.map_err(|it| ErrorReply::new(ErrorKind::Server, it.to_string()));
@@ -79,7 +79,7 @@ impl Front {
                 }
                 (false, now_us, Vec::new())
             }
-            Verdict::Read { .. } => return Err(unreadable()),
+            SerialOutcome::Read { .. } => return Err(unreadable()),
         };
         context.note(|| format!("The proposer has answered: [applied] = {is_applied}"));
         let (rows, more_warnings) = plan.answer(is_applied, &found, now_us)?;

@@ -43,7 +43,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use transport::{ANY_CONTACT, Internode};
 
-use super::liveness::{Liveness, Outcome, Verdict};
+use super::liveness::{Liveness, LivenessChange, Outcome};
 use crate::clock::Clock;
 use crate::cluster::{Cluster, Feature, Features, Phase, RefusalKind};
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Pool, Target};
@@ -375,11 +375,11 @@ impl Watcher {
     fn on_asked(&mut self, ProbeResult { host, outcome, took }: ProbeResult) {
         match self.liveness.on_asked(host, outcome, took, self.clock.now()) {
             None => return,
-            Some(Verdict::Up) => {
+            Some(LivenessChange::Up) => {
                 let name = self.name_of(host);
                 tracing::info!(%host, "node {name} is up");
             }
-            Some(Verdict::Down { hold }) => {
+            Some(LivenessChange::Down { hold }) => {
                 self.cluster.note_marked_down();
                 let name = self.name_of(host);
                 tracing::info!(%host, "node {name} is down: no node can reach it");

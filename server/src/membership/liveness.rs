@@ -60,7 +60,7 @@ pub enum Outcome {
 
 /// A change in a node's liveness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum LivenessChange {
     /// The node is now up.
     Up,
     /// The node is now down.
@@ -207,7 +207,7 @@ impl Liveness {
         outcome: Outcome,
         took: Duration,
         now: Instant,
-    ) -> Option<Verdict> {
+    ) -> Option<LivenessChange> {
         let node = self.0.get_mut(&host)?;
         node.is_asked = false;
         if outcome == Outcome::Answers {
@@ -217,7 +217,7 @@ impl Liveness {
             } else if is_new {
                 node.state = NodeState::Alive { is_heard: true, answered_at: now, failures: 0 };
             }
-            return is_new.then_some(Verdict::Up);
+            return is_new.then_some(LivenessChange::Up);
         }
         let NodeState::Alive { is_heard, failures, .. } = &mut node.state else { return None };
         if took > PAUSE {
@@ -227,7 +227,7 @@ impl Liveness {
         let failures_max = if *is_heard { FAILURES_OF_HEARD_MAX } else { FAILURES_MAX };
         let is_gone = outcome == Outcome::Gone && !*is_heard;
         let is_dead = is_gone || *failures >= failures_max;
-        is_dead.then(|| Verdict::Down { hold: node.die(now) })
+        is_dead.then(|| LivenessChange::Down { hold: node.die(now) })
     }
 
     /// Returns the live nodes.

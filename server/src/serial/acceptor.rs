@@ -1,6 +1,6 @@
 //! Executes a proposer's requests on this replica.
 //!
-//! Invariant: a request counts only if the replica has the proposer's [`Membership`] both before
+//! Invariant: a request counts only if the replica has the proposer's [`GroupVersion`] both before
 //! and after it. Streaming and the recovery of a lost store install newer metadata on their source
 //! first, so they see everything that was confirmed under the earlier membership.
 
@@ -12,7 +12,7 @@ use ring::serial::Ballot;
 use schema::{RowCopy, RowKey};
 
 use super::Serial;
-use super::group::{Group, Membership};
+use super::group::{Group, GroupVersion};
 use super::message::{Failure, GroupList, Message, Reply, Request, encode};
 use crate::cluster::Cluster;
 use crate::faults::Fault;
@@ -122,7 +122,7 @@ pub(super) fn digest(row: &[u8]) -> [u8; 16] {
 fn as_member(
     cluster: &Cluster,
     id: GroupId,
-    membership: Membership,
+    membership: GroupVersion,
     store: StoreId,
 ) -> Option<Group> {
     let (group, me) = (Group::current(cluster, id)?, cluster.me());

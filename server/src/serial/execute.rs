@@ -45,7 +45,7 @@ const RANGE_PAGE_ROWS: u32 = 1_000;
 
 /// The result of a conditional statement or a SERIAL read.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
+pub enum SerialOutcome {
     /// The conditions held, and a quorum has the new rows.
     Applied {
         /// Warnings for the client.
@@ -68,7 +68,7 @@ pub enum Verdict {
 }
 
 /// A statement and the outcome of its evaluation, which holds only if the proposal is chosen.
-type Evaluated = (Waiting, Result<Verdict, SerialError>);
+type Evaluated = (Waiting, Result<SerialOutcome, SerialError>);
 
 impl Serial {
     /// Executes statements of one key. Returns those that must run again.
@@ -105,7 +105,7 @@ impl Serial {
         let mut again = match self.make_durable(&term, key, &found, &differing).await {
             Ok(commits) => {
                 for (waiting, verdict) in evaluated {
-                    let is_applied = matches!(verdict, Ok(Verdict::Applied { .. }));
+                    let is_applied = matches!(verdict, Ok(SerialOutcome::Applied { .. }));
                     let commits = commits.clone().filter(|_| is_applied);
                     waiting.answer(verdict.map(|verdict| (verdict, commits)));
                 }
@@ -141,7 +141,7 @@ impl Serial {
         group: &Group,
         statement: &Statement,
         found: &mut FoundRows,
-    ) -> Result<Option<Verdict>, SerialError> {
+    ) -> Result<Option<SerialOutcome>, SerialError> {
         let Some(plan) = statement.plan() else {
             return self.read_selected_ranges(&group.table, statement).await;
         };
@@ -192,7 +192,7 @@ impl Serial {
         &self,
         statements: Vec<Waiting>,
         found: &mut FoundRows,
-        mut page: Option<Verdict>,
+        mut page: Option<SerialOutcome>,
     ) -> (Vec<Evaluated>, Vec<Waiting>) {
         let (now, mut bytes) = (self.clock.now(), 0);
         let (mut evaluated, mut rest) = (Vec::with_capacity(statements.len()), Vec::new());
@@ -204,7 +204,7 @@ impl Serial {
                     Some(plan) => self.decide(plan, found, &mut bytes),
                     None => Ok(page.take().unwrap_or_else(|| {
                         let rows = encode_rows(waiting.statement.rows(), found, &mut bytes);
-                        Verdict::Read { rows, resume_after: None }
+                        SerialOutcome::Read { rows, resume_after: None }
                     })),
                 };
                 evaluated.push((waiting, verdict));
@@ -219,13 +219,13 @@ impl Serial {
         plan: &ConditionalPlan,
         found: &mut FoundRows,
         bytes: &mut usize,
-    ) -> Result<Verdict, SerialError> {
+    ) -> Result<SerialOutcome, SerialError> {
         let now_us = self.clock.wall_us();
         let clock_us = self.write_clock.tick_us();
         match plan.decide(found, now_us, clock_us)? {
             Decision::NotApplied => {
                 let rows = encode_rows(plan.rows().iter().map(RowKey::as_bytes), found, bytes);
-                Ok(Verdict::NotApplied { rows, now_us })
+                Ok(SerialOutcome::NotApplied { rows, now_us })
             }
             Decision::Applied { mut rows, warnings, .. } => {
                 if self.faults.on(Fault::StampByClock) {
@@ -240,7 +240,7 @@ impl Serial {
                 }
                 *bytes += written;
                 found.apply(plan.table().conflict, &rows).map_err(DecideError::Plan)?;
-                Ok(Verdict::Applied { warnings })
+                Ok(SerialOutcome::Applied { warnings })
             }
         }
     }
@@ -282,7 +282,7 @@ impl Serial {
             matches!(error, TermError::InDoubt(_)) && !self.faults.on(Fault::EvaluateAgain);
         let mut others = Vec::new();
         for (waiting, verdict) in evaluated {
-            if is_in_doubt && matches!(verdict, Ok(Verdict::Applied { .. })) {
+            if is_in_doubt && matches!(verdict, Ok(SerialOutcome::Applied { .. })) {
                 waiting.answer(Err(SerialError::Unknown { required: group.quorum() }));
             } else {
                 waiting.unclaim();

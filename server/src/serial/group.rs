@@ -14,7 +14,7 @@ use crate::replica::GroupId;
 /// Identifies the replica lists of a group and the stores of their nodes. A change ends the term:
 /// a quorum of the earlier replicas need not overlap a quorum of the later ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Membership {
+pub(super) struct GroupVersion {
     /// The metadata epoch in which the lists last changed.
     pub(super) since: u64,
     /// The exclusive or of the replicas' store ids, which are random.
@@ -26,7 +26,7 @@ pub(super) struct Membership {
 pub(super) struct Group {
     pub(super) id: GroupId,
     pub(super) table: Arc<Table>,
-    pub(super) membership: Membership,
+    pub(super) membership: GroupVersion,
     pub(super) snapshot: Arc<Snapshot>,
     placement: Arc<Placement>,
     partition: PartitionId,
@@ -42,7 +42,7 @@ impl Group {
         let partition = snapshot.ring.partitions().numbered(id.partition)?;
         let replicas = placement.replicas(partition).iter();
         let members = replicas.filter_map(|host| snapshot.member(*host));
-        let membership = Membership {
+        let membership = GroupVersion {
             since: snapshot.value.partition_states[partition.index()].since,
             stores: members.fold(0, |stores, member| stores ^ member.store.0),
         };

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use ring::serial::Ballot;
 use serde::{Deserialize, Serialize};
 
-use super::group::Membership;
+use super::group::GroupVersion;
 use super::select::Selection;
 use crate::replica::{GroupId, GroupState, Vote, VoteFailure, WriteFailure};
 
@@ -19,7 +19,7 @@ const USUAL_BYTES: usize = 512;
 pub(super) struct Message {
     pub(super) group: GroupId,
     /// The replicas that the proposer counts. An acceptor that knows others refuses the request.
-    pub(super) membership: Membership,
+    pub(super) membership: GroupVersion,
     /// The proposer's wall clock, in microseconds.
     pub(super) sent_us: i64,
     pub(super) request: Request,
@@ -144,7 +144,7 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
-    use crate::serial::{SerialError, Verdict};
+    use crate::serial::{SerialError, SerialOutcome};
 
     fn check<T: Serialize + DeserializeOwned + PartialEq + Debug>(value: &T, golden: &[&[u8]]) {
         assert_eq!(encode(value), golden.concat(), "{value:?}");
@@ -171,7 +171,7 @@ mod tests {
         let action = ForwardedAction::Read(Selection::Rows(Vec::new()));
         check(&Forwarded { key: "k".into(), sent_us: 1, action }, &[b"\x01k\x02\x01\0\0"]);
         check(&GroupList { has_lost_data: true, groups: vec![group] }, &[&[1, 1, 4, 5, 6]]);
-        check(&Verdict::Read { rows: Vec::new(), resume_after: None }, &[&[2, 0, 0]]);
+        check(&SerialOutcome::Read { rows: Vec::new(), resume_after: None }, &[&[2, 0, 0]]);
         check(&[SerialError::Timeout, SerialError::NoResponse { required: 2 }], &[&[3, 10, 2]]);
     }
 }

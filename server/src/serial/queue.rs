@@ -18,7 +18,7 @@ use schema::RowKey;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::execute::Verdict;
+use super::execute::SerialOutcome;
 use super::group::Group;
 use super::propose::Commits;
 use super::select::Selection;
@@ -52,7 +52,7 @@ pub(super) enum Action {
 }
 
 /// A statement's verdict, and the commits of its proposal if it was applied.
-pub(super) type Answer = Result<(Verdict, Option<Commits>), SerialError>;
+pub(super) type Answer = Result<(SerialOutcome, Option<Commits>), SerialError>;
 
 /// A statement in a queue.
 pub(super) struct Waiting {
@@ -189,7 +189,7 @@ impl Serial {
         self: &Arc<Self>,
         group: &Group,
         statement: Statement,
-    ) -> Result<Verdict, SerialError> {
+    ) -> Result<SerialOutcome, SerialError> {
         let (key, deadline) = (statement.key.clone(), statement.deadline);
         let tally = statement.plan().map(|it| group.tally(it.level(), statement.origin));
         let (is_taken, (sender, receiver)) = (Arc::<AtomicBool>::default(), oneshot::channel());

@@ -15,7 +15,7 @@ use ring::HostId;
 use schema::RowKey;
 use types::Consistency;
 
-use super::execute::Verdict;
+use super::execute::SerialOutcome;
 use super::group::Group;
 use super::message::{Failure, Forwarded, ForwardedAction, encode};
 use super::queue::{Action, Statement};
@@ -44,13 +44,13 @@ impl Serial {
         self: &Arc<Self>,
         plan: Arc<ConditionalPlan>,
         encoded: Bytes,
-    ) -> Result<Verdict, SerialError> {
+    ) -> Result<SerialOutcome, SerialError> {
         let (key, origin) = (plan.partition().row(&[]), self.cluster.me());
         let statement =
             Statement { key, action: Action::Write(plan), origin, deadline: self.step_deadline() };
         let outcome = self.route(statement, &encoded).await;
         count(match &outcome {
-            Ok(Verdict::Applied { .. }) | Err(SerialError::LevelNotMet { .. }) => {
+            Ok(SerialOutcome::Applied { .. }) | Err(SerialError::LevelNotMet { .. }) => {
                 &self.counters.applied
             }
             Ok(_) => &self.counters.not_applied,
@@ -102,7 +102,7 @@ impl Serial {
         if !self.pool.can_send(&body) {
             // Only the rows of a statement that has not written can be this large.
             let error = SerialError::Invalid(Failure::TooLarge.to_string());
-            body = Body::from_iter([encode(&Err::<Verdict, _>(error))]);
+            body = Body::from_iter([encode(&Err::<SerialOutcome, _>(error))]);
         }
         Ok(body)
     }
@@ -122,7 +122,7 @@ impl Serial {
         self: &Arc<Self>,
         statement: Statement,
         encoded: &Bytes,
-    ) -> Result<Verdict, SerialError> {
+    ) -> Result<SerialOutcome, SerialError> {
         let cluster = &self.cluster;
         let mut refusal = SerialError::Declined(Failure::NotReady);
         for _ in 0..ROUNDS_MAX {
@@ -176,7 +176,7 @@ impl Serial {
         host: HostId,
         statement: &Statement,
         encoded: &Bytes,
-    ) -> Result<Verdict, SerialError> {
+    ) -> Result<SerialOutcome, SerialError> {
         let (key, sent_us) = (statement.key.as_bytes().clone(), self.clock.wall_us());
         let action = match &statement.action {
             Action::Write(_) => ForwardedAction::Write(encoded.clone()),

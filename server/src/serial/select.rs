@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use types::Consistency;
 
-use super::execute::Verdict;
+use super::execute::SerialOutcome;
 use super::message::Failure;
 use super::queue::{Action, Statement};
 use super::{PartitionView, Serial, SerialError};
@@ -72,7 +72,7 @@ impl Serial {
         &self,
         table: &Arc<Table>,
         statement: &Statement,
-    ) -> Result<Option<Verdict>, SerialError> {
+    ) -> Result<Option<SerialOutcome>, SerialError> {
         let Action::Read(Selection::Ranges { ranges, rows_max, is_reverse }) = &statement.action
         else {
             return Ok(None);
@@ -99,7 +99,7 @@ impl Serial {
                     rows.push((key.clone(), row));
                     if left == 0 || bytes >= VIEW_BYTES_MAX {
                         let resume_after = (!is_last || rest.len() > 0).then_some(key);
-                        return Ok(Some(Verdict::Read { rows, resume_after }));
+                        return Ok(Some(SerialOutcome::Read { rows, resume_after }));
                     }
                 }
                 range = match (page.resume_after, order) {
@@ -109,7 +109,7 @@ impl Serial {
                 };
             }
         }
-        Ok(Some(Verdict::Read { rows, resume_after: None }))
+        Ok(Some(SerialOutcome::Read { rows, resume_after: None }))
     }
 
     /// Reads a page of a statement's CQL partition from a quorum, and repairs that quorum. It is current
@@ -141,7 +141,8 @@ impl Serial {
         let (key, origin) = (partition.row(&[]), self.cluster.me());
         let statement = Statement { key, action: Action::Read(selection), origin, deadline };
         let damaged = || SerialError::Declined(Failure::Damaged);
-        let Verdict::Read { rows, resume_after } = self.route(statement, &Bytes::new()).await?
+        let SerialOutcome::Read { rows, resume_after } =
+            self.route(statement, &Bytes::new()).await?
         else {
             return Err(damaged());
         };

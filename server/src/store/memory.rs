@@ -56,7 +56,7 @@ struct State {
     synced: Rows,
     log: Log,
     files: BTreeMap<String, Bytes>,
-    faults: Faults,
+    faults: EngineFaults,
     is_damaged: bool,
     stats: EngineStats,
     reads: ReadCounters,
@@ -75,7 +75,7 @@ struct Log {
 
 #[derive(Default)]
 #[expect(clippy::struct_excessive_bools, reason = "the faults are independent")]
-struct Faults {
+struct EngineFaults {
     room: Room,
     reads_fail: bool,
     syncs_fail: bool,

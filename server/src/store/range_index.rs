@@ -27,7 +27,7 @@ use schema::{KeyRange, Order};
 use super::engine::{Batch, Durability, Engine, EngineError, Family, RowSnapshot, Tier};
 use crate::faults::Faults;
 use partition::IndexedPartition;
-pub use partition::SharedRanges;
+pub use partition::RangeTombstones;
 pub use spans::SPAN_ROWS_MAX;
 
 /// Stored range tombstones of fewer bytes are cheap enough to decode for each read.
@@ -81,15 +81,15 @@ pub struct IndexedSnapshot<'a> {
     /// The rows.
     pub rows: Box<dyn RowSnapshot + 'a>,
     /// The indexed partitions, in key order.
-    pub partitions: Vec<PartitionView<'a>>,
+    pub partitions: Vec<PartitionRanges<'a>>,
 }
 
 /// An indexed partition at the time of a snapshot.
-pub struct PartitionView<'a> {
+pub struct PartitionRanges<'a> {
     /// The partition's prefix.
     pub prefix: Bytes,
     /// Its range tombstones.
-    pub ranges: SharedRanges,
+    pub ranges: RangeTombstones,
     index: &'a RangeIndex,
     /// The sequence number of the snapshot.
     sequence: u64,
@@ -210,7 +210,7 @@ impl RangeIndex {
 
     /// Returns the partitions that overlap `range`, or `None` if the index is ahead of or behind
     /// the snapshot with this sequence number.
-    fn views(&self, range: &KeyRange, sequence: u64) -> Option<Vec<PartitionView<'_>>> {
+    fn views(&self, range: &KeyRange, sequence: u64) -> Option<Vec<PartitionRanges<'_>>> {
         let mut state = self.state();
         let is_current = sequence >= state.applied_sequence && !state.is_behind(sequence);
         let first = state.prefix_of(range.start()).unwrap_or_else(|| range.start().clone());
@@ -225,7 +225,7 @@ impl RangeIndex {
                 return None;
             }
             partition.used = used;
-            views.push(PartitionView {
+            views.push(PartitionRanges {
                 prefix: prefix.clone(),
                 ranges: partition.ranges.clone(),
                 index: self,
@@ -298,7 +298,7 @@ impl RangeIndex {
     }
 }
 
-impl PartitionView<'_> {
+impl PartitionRanges<'_> {
     /// Returns the shadowed span that contains `key`, or else the next one in `order`.
     pub fn next_span(&self, key: &[u8], order: Order) -> Option<KeyRange> {
         self.index.state().partitions.get(&self.prefix)?.spans.next(key, order, self.sequence)

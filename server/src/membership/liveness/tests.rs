@@ -26,7 +26,7 @@ impl Scene {
     fn up() -> Self {
         let mut scene = Self::new();
         scene.hear();
-        assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
+        assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
         scene
     }
 
@@ -40,11 +40,11 @@ impl Scene {
     }
 
     /// Probes the node with the given result.
-    fn asked(&mut self, outcome: Outcome) -> Option<Verdict> {
+    fn asked(&mut self, outcome: Outcome) -> Option<LivenessChange> {
         self.asked_for(outcome, QUICK)
     }
 
-    fn asked_for(&mut self, outcome: Outcome, took: Duration) -> Option<Verdict> {
+    fn asked_for(&mut self, outcome: Outcome, took: Duration) -> Option<LivenessChange> {
         assert_eq!(self.liveness.ask(self.now), [host(1)]);
         self.now += took;
         self.liveness.on_asked(host(1), outcome, took, self.now)
@@ -57,7 +57,9 @@ impl Scene {
     /// Marks the node down, resumes its heartbeats and returns its hold-down time.
     fn flap(&mut self) -> Duration {
         self.miss();
-        let Some(Verdict::Down { hold }) = self.asked(Outcome::Gone) else { panic!("it is gone") };
+        let Some(LivenessChange::Down { hold }) = self.asked(Outcome::Gone) else {
+            panic!("it is gone")
+        };
         self.hear();
         hold
     }
@@ -70,7 +72,7 @@ fn a_node_is_marked_up_by_a_probe_and_not_by_heartbeats() {
     assert!(!scene.is_alive());
     assert_eq!(scene.asked(Outcome::Silent), None);
     assert!(!scene.is_alive());
-    assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
+    assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
     assert!(scene.is_alive() && scene.liveness.is_heard(host(1)));
     assert!(scene.liveness.ask(scene.now).is_empty(), "no probe is due");
 }
@@ -106,7 +108,7 @@ fn two_failed_probes_mark_a_suspect_node_down() {
     scene.miss();
     assert_eq!(scene.asked(Outcome::Silent), None);
     assert!(scene.is_alive());
-    assert_eq!(scene.asked(Outcome::Silent), Some(Verdict::Down { hold: Duration::ZERO }));
+    assert_eq!(scene.asked(Outcome::Silent), Some(LivenessChange::Down { hold: Duration::ZERO }));
     assert!(!scene.is_alive());
 }
 
@@ -121,18 +123,18 @@ fn repeated_failed_probes_mark_a_node_down_despite_heartbeats() {
         assert_eq!(scene.asked(Outcome::Gone), None);
         scene.hear();
     }
-    assert_eq!(scene.asked(Outcome::Silent), Some(Verdict::Down { hold: Duration::ZERO }));
+    assert_eq!(scene.asked(Outcome::Silent), Some(LivenessChange::Down { hold: Duration::ZERO }));
     scene.hear();
     assert_eq!(scene.asked(Outcome::Silent), None);
     assert!(!scene.is_alive(), "heartbeats alone do not mark it up");
-    assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
+    assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
 }
 
 #[test]
 fn a_refused_connection_marks_a_suspect_node_down_immediately() {
     let mut scene = Scene::up();
     scene.miss();
-    assert_eq!(scene.asked(Outcome::Gone), Some(Verdict::Down { hold: Duration::ZERO }));
+    assert_eq!(scene.asked(Outcome::Gone), Some(LivenessChange::Down { hold: Duration::ZERO }));
 }
 
 #[test]
@@ -159,14 +161,14 @@ fn a_flapping_node_is_held_down_longer_each_time() {
     let mut scene = Scene::up();
     for _ in 0..DEATHS_FREE {
         assert_eq!(scene.flap(), Duration::ZERO);
-        assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
+        assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
     }
     for seconds in [1, 2, 4, 8] {
         assert_eq!(scene.flap(), Duration::from_secs(seconds));
         assert!(scene.liveness.ask(scene.now).is_empty(), "it is not probed during the hold-down");
         scene.now += Duration::from_secs(seconds);
         scene.hear();
-        assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
+        assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
     }
 }
 
@@ -178,7 +180,7 @@ fn the_hold_down_is_capped_and_old_down_events_expire() {
         assert!(hold <= HOLD_MAX, "{hold:?}");
         scene.now += hold;
         scene.hear();
-        assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
+        assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
     }
     scene.now += MEMORY;
     assert_eq!(scene.flap(), Duration::ZERO);
@@ -190,9 +192,9 @@ fn a_restart_clears_the_flapping_history() {
     for _ in 0..20 {
         scene.miss();
         let dead = scene.asked(Outcome::Gone);
-        assert_eq!(dead, Some(Verdict::Down { hold: Duration::ZERO }));
+        assert_eq!(dead, Some(LivenessChange::Down { hold: Duration::ZERO }));
         scene.generation += 1;
         scene.hear();
-        assert_eq!(scene.asked(Outcome::Answers), Some(Verdict::Up));
+        assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
     }
 }

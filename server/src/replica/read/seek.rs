@@ -18,7 +18,7 @@ use schema::{Conflict, CopyError, KeyRange, Order, RowCopy, RowKey};
 use super::page::{PAGE_BYTES_MAX, PageBuilder};
 use crate::replica::{EncodedPage, FetchFailure, Reader};
 use crate::store::engine::{Engine, EngineError, Tier};
-use crate::store::range_index::{IndexedSnapshot, PartitionView, RangeIndex};
+use crate::store::range_index::{IndexedSnapshot, PartitionRanges, RangeIndex};
 use partition::PartitionScan;
 
 /// A page ends after it has scanned this many shadowed rows, with the last of them as a tombstone.
@@ -266,7 +266,7 @@ impl<'a> PageScan<'a> {
         self.page.finish()
     }
 
-    fn view_of(&self, prefix: &Bytes) -> Option<&'a PartitionView<'a>> {
+    fn view_of(&self, prefix: &Bytes) -> Option<&'a PartitionRanges<'a>> {
         self.snapshot.partitions.iter().find(|view| view.prefix == prefix)
     }
 }

@@ -24,7 +24,7 @@ const LOG_BYTES_MAX: usize = 256 << 10;
 /// A change must copy the part that it affects if a reader shares it. While there are readers,
 /// changes therefore go to a small part, which is merged into the large one only occasionally.
 #[derive(Debug, Clone, Default)]
-pub struct SharedRanges {
+pub struct RangeTombstones {
     older: Arc<Ranges>,
     recent: Arc<Ranges>,
 }
@@ -32,7 +32,7 @@ pub struct SharedRanges {
 /// What the index knows about a CQL partition.
 #[derive(Default)]
 pub(super) struct IndexedPartition {
-    pub(super) ranges: SharedRanges,
+    pub(super) ranges: RangeTombstones,
     pub(super) spans: Spans,
     /// The engine's sequence number after the stored tombstones were read, or `None` until then.
     pub(super) loaded_at: Option<u64>,
@@ -47,7 +47,7 @@ pub(super) struct IndexedPartition {
     log_bytes: usize,
 }
 
-impl SharedRanges {
+impl RangeTombstones {
     /// Returns the deletion timestamp for the row with this clustering key, if any.
     pub fn at(&self, clustering: &[u8]) -> Option<i64> {
         self.older.at(clustering).max(self.recent.at(clustering))
@@ -69,7 +69,7 @@ impl SharedRanges {
     }
 }
 
-impl From<Ranges> for SharedRanges {
+impl From<Ranges> for RangeTombstones {
     fn from(ranges: Ranges) -> Self {
         Self { older: Arc::new(ranges), recent: Arc::default() }
     }

@@ -29,7 +29,7 @@ fn inserted(timestamp: i64) -> Vec<u8> {
 }
 
 /// Returns the view of the partition `p`, without holding its snapshot.
-fn view(engine: &RowCache) -> PartitionView<'_> {
+fn view(engine: &RowCache) -> PartitionRanges<'_> {
     RangeIndex::snapshot(engine, Tier::Disk, &KeyRange::prefix("p")).unwrap().partitions.remove(0)
 }
 

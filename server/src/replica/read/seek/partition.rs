@@ -5,7 +5,7 @@ use bytes::Bytes;
 use repair::cells::{Ranges, Row};
 use schema::{KeyRange, Order};
 
-use crate::store::range_index::{PartitionView, SPAN_ROWS_MAX, SharedRanges};
+use crate::store::range_index::{PartitionRanges, RangeTombstones, SPAN_ROWS_MAX};
 
 /// A shorter run of shadowed rows is cheap enough to scan again.
 pub(super) const RUN_ROWS_MIN: usize = 64;
@@ -13,8 +13,8 @@ pub(super) const RUN_ROWS_MIN: usize = 64;
 /// The state of a scan within one partition.
 pub(super) struct PartitionScan<'a> {
     prefix: Bytes,
-    ranges: SharedRanges,
-    view: Option<&'a PartitionView<'a>>,
+    ranges: RangeTombstones,
+    view: Option<&'a PartitionRanges<'a>>,
     order: Order,
     run: Run,
     next_span: NextSpan,
@@ -38,7 +38,7 @@ enum NextSpan {
 }
 
 impl<'a> PartitionScan<'a> {
-    pub(super) fn indexed(view: &'a PartitionView<'a>, order: Order) -> Self {
+    pub(super) fn indexed(view: &'a PartitionRanges<'a>, order: Order) -> Self {
         let (prefix, ranges, run) = (view.prefix.clone(), view.ranges.clone(), Run::default());
         Self { prefix, ranges, view: Some(view), order, run, next_span: NextSpan::Unknown }
     }
