@@ -158,7 +158,7 @@ prove-soak: deps build
 # CONSOLE_NODES, CONSOLE_TABLES and CONSOLE_S change the size and the duration.
 prove-console: deps build
 	$(PROCESSES) --profile prove \
-	    --run-ignored only --no-capture -E 'test(/^page::scale::/)'
+	    --run-ignored only --no-capture -E 'test(/^console::scale::/)'
 
 # docs/scaling.md has the results.
 prove-scale: deps

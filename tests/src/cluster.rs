@@ -27,7 +27,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
 
-use crate::doors::{BEHIND_PROXIES, BehindProxies};
+use crate::address_map::{BEHIND_PROXIES, BehindProxies};
 use crate::place::{self, INTERNODE_PORT, Network};
 use crate::proxy::{Links, ProxyAddresses};
 use crate::{Client, TestRng, TestSecret, admin, log, wait};
@@ -167,9 +167,9 @@ impl Builder {
         let binary = self.program.clone().map_or_else(place::binary, Ok)?;
         let behind = if self.is_behind_proxies { usize::from(BEHIND_PROXIES) } else { 0 };
         let address = |index: usize| network.address(index + behind);
-        let door = |index| ProxyAddresses { front: network.address(index), node: address(index) };
-        let doors = || (0..self.nodes).map(door).collect();
-        let links = self.is_behind_proxies.then(|| Links::start(doors())).transpose()?;
+        let proxy = |index| ProxyAddresses { front: network.address(index), node: address(index) };
+        let proxies = || (0..self.nodes).map(proxy).collect();
+        let links = self.is_behind_proxies.then(|| Links::start(proxies())).transpose()?;
         let mut nodes: Vec<Node> = (0..self.nodes)
             .map(|index| {
                 let own = self.settings_of.get(&index).into_iter().flatten();

@@ -16,16 +16,16 @@
 //! Invariants: every wait is bounded, and no process outlives its [`Cluster`]. A test fails if a
 //! node logs a warning or an error that the test does not list.
 
+pub mod address_map;
 pub mod admin;
 pub mod browser;
 pub mod cells;
-pub mod chance;
+pub mod checkers;
 pub mod cluster;
 pub mod commands;
 pub mod compose;
 pub mod cql;
 pub mod damage;
-pub mod doors;
 pub mod guarantees;
 pub mod help;
 pub mod history;
@@ -33,25 +33,25 @@ pub mod ledger;
 pub mod log;
 pub mod machines;
 pub mod manual;
-pub mod meddler;
 pub mod place;
 pub mod power;
-pub mod promise;
 pub mod prompt;
 pub mod proxy;
 pub mod python;
+pub mod random;
 pub mod recorder;
+pub mod reorder;
 pub mod secret;
 pub mod terminal;
 pub mod trace;
 pub mod trend;
 pub mod wait;
 
-pub use chance::TestRng;
 pub use cluster::{Cluster, Node};
 pub use cql::{Client, Refusal, Reply, Rows};
 pub use history::History;
 pub use power::{PowerDisk, Tear};
+pub use random::TestRng;
 pub use secret::TestSecret;
 pub use terminal::Terminal;
 pub use types::Consistency;

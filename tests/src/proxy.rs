@@ -63,7 +63,7 @@ pub struct Links {
 
 #[derive(Debug)]
 struct Net {
-    doors: Vec<ProxyAddresses>,
+    proxies: Vec<ProxyAddresses>,
     /// Indexed by sender, then by receiver. The last index stands for all non-nodes.
     links: Vec<Vec<watch::Sender<State>>>,
     flips: Arc<AtomicU64>,
@@ -71,15 +71,15 @@ struct Net {
 
 impl Links {
     /// Starts a proxy for every node.
-    pub fn start(doors: Vec<ProxyAddresses>) -> Result<Self> {
-        let parties = doors.len() + 1;
+    pub fn start(proxies: Vec<ProxyAddresses>) -> Result<Self> {
+        let parties = proxies.len() + 1;
         let row = || (0..parties).map(|_| watch::Sender::default()).collect();
         let links = (0..parties).map(|_| row()).collect();
-        let net = Arc::new(Net { doors, links, flips: Arc::default() });
+        let net = Arc::new(Net { proxies, links, flips: Arc::default() });
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).thread_name("links").enable_all().build()?;
-        for (index, door) in net.doors.iter().enumerate() {
-            let front = SocketAddr::new(door.front, INTERNODE_PORT);
+        for (index, proxy) in net.proxies.iter().enumerate() {
+            let front = SocketAddr::new(proxy.front, INTERNODE_PORT);
             let listener = runtime.block_on(TcpListener::bind(front));
             let listener = listener.with_context(|| format!("cannot listen on {front}"))?;
             runtime.spawn(accept(listener, index, Arc::clone(&net)));
@@ -89,7 +89,7 @@ impl Links {
 
     /// How many nodes there are.
     fn count(&self) -> usize {
-        self.net.doors.len()
+        self.net.proxies.len()
     }
 
     /// Sets the condition of the link from one node to another.
@@ -145,8 +145,8 @@ impl Links {
 impl Net {
     /// Returns the index of the node with this source address, or the node count for any other.
     fn dialler(&self, address: IpAddr) -> usize {
-        let known = self.doors.iter().position(|door| door.node == address);
-        known.unwrap_or(self.doors.len())
+        let known = self.proxies.iter().position(|proxy| proxy.node == address);
+        known.unwrap_or(self.proxies.len())
     }
 
     fn watch(&self, from: usize, to: usize) -> watch::Receiver<State> {
@@ -169,7 +169,7 @@ async fn accept(listener: TcpListener, to: usize, net: Arc<Net>) {
 /// Proxies one connection that `from` opened.
 async fn connect(mut dialler: TcpStream, from: usize, to: usize, net: &Net) -> std::io::Result<()> {
     let (there, back) = (net.watch(from, to), net.watch(to, from));
-    let ended = match dial(&dialler, net.doors[to].node, there.clone()).await {
+    let ended = match dial(&dialler, net.proxies[to].node, there.clone()).await {
         Some(mut node) => {
             for socket in [&dialler, &node] {
                 socket.set_nodelay(true)?;

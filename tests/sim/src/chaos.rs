@@ -8,12 +8,12 @@ use server::store::memory::MemoryDisk;
 use turmoil::Sim;
 
 use crate::fabric::Fabric;
+use crate::faults::{Disruption, SLOW_DISK, SLOWEST_DISK, World};
 use crate::host::{Host, NODES, SEEDS};
 use crate::ledger::Ledger;
 use crate::members::Members;
 use crate::plan::Plan;
 use crate::record::Tracer;
-use crate::trouble::{Disruption, SLOW_DISK, SLOWEST_DISK, World};
 
 /// Maximum pause between two faults.
 const PAUSE_MAX: Duration = Duration::from_millis(900);
@@ -59,7 +59,7 @@ pub(crate) struct Chaos {
     world: World,
     random: Random,
     next_at: Duration,
-    troubles: Vec<(Duration, Disruption)>,
+    disruptions: Vec<(Duration, Disruption)>,
     losses: u32,
     members: Members,
     /// A snapshot of a node's disk, to which the disk will be rolled back.
@@ -86,7 +86,7 @@ impl Chaos {
             world,
             random,
             next_at: Duration::ZERO,
-            troubles: Vec::new(),
+            disruptions: Vec::new(),
             losses: 0,
             members: Members::new(seed),
             earlier: None,
@@ -114,14 +114,14 @@ impl Chaos {
         }
         let now = sim.elapsed();
         let (due, rest): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.troubles).into_iter().partition(|(until, _)| *until <= now);
-        self.troubles = rest;
-        for (_, trouble) in due {
-            if let Disruption::Dying(node) = trouble {
+            std::mem::take(&mut self.disruptions).into_iter().partition(|(until, _)| *until <= now);
+        self.disruptions = rest;
+        for (_, disruption) in due {
+            if let Disruption::Dying(node) = disruption {
                 let lasts = self.random.up_to(DEAD_MAX);
-                self.troubles.push((now + lasts, self.world.cut_power(sim, node)));
+                self.disruptions.push((now + lasts, self.world.cut_power(sim, node)));
             }
-            self.world.heal(sim, trouble);
+            self.world.heal(sim, disruption);
         }
         if now < self.next_at {
             return;
@@ -132,7 +132,7 @@ impl Chaos {
             return;
         }
         self.next_at = now + self.random.up_to(PAUSE_MAX);
-        if self.troubles.len() < TROUBLES_MAX {
+        if self.disruptions.len() < TROUBLES_MAX {
             self.begin(sim);
         }
     }
@@ -145,8 +145,8 @@ impl Chaos {
 
     /// Heals all faults.
     pub(crate) fn end(&mut self, sim: &mut Sim<'_>) {
-        for (_, trouble) in std::mem::take(&mut self.troubles) {
-            self.world.heal(sim, trouble);
+        for (_, disruption) in std::mem::take(&mut self.disruptions) {
+            self.world.heal(sim, disruption);
         }
     }
 
@@ -168,7 +168,7 @@ impl Chaos {
             }
             _ => {}
         }
-        let (trouble, most_ms) = match self.random.below(24) {
+        let (disruption, most_ms) = match self.random.below(24) {
             0 | 1 => (self.world.split(now), self.plan.cut_ms_max()),
             2 => (self.world.cut_one_way(one, other, now), self.plan.cut_ms_max()),
             3..6 => (self.if_up(one, |world| world.kill(sim, one)), 3_000),
@@ -186,19 +186,19 @@ impl Chaos {
             20 | 21 => return self.lose_row(usize::from(one), now),
             22.. => return self.let_die(now),
         };
-        let Some(trouble) = trouble else { return };
+        let Some(disruption) = disruption else { return };
         self.count += 1;
         let lasts = LASTS_MIN + self.random.up_to(Duration::from_millis(most_ms));
-        self.troubles.push((now + lasts, trouble));
+        self.disruptions.push((now + lasts, disruption));
     }
 
     /// Makes a random membership or replication change, which moves ring partitions.
     fn change_members(&mut self, sim: &mut Sim<'_>) {
-        let (has_changed, trouble) = self.members.change(&self.world, sim, !self.was_log_cut);
+        let (has_changed, disruption) = self.members.change(&self.world, sim, !self.was_log_cut);
         self.count += u32::from(has_changed);
-        if let Some(trouble) = trouble {
+        if let Some(disruption) = disruption {
             let lasts = LASTS_MIN + self.random.up_to(PAUSE_MAX);
-            self.troubles.push((sim.elapsed() + lasts, trouble));
+            self.disruptions.push((sim.elapsed() + lasts, disruption));
         }
     }
 
@@ -212,22 +212,23 @@ impl Chaos {
 
     /// Applies a fault to a node, unless the node is down.
     fn if_up(&self, node: u8, act: impl FnOnce(&World) -> Disruption) -> Option<Disruption> {
-        let is_down = |(_, trouble): &(Duration, Disruption)| trouble.is_down(node);
-        (!self.troubles.iter().any(is_down)).then(|| act(&self.world))
+        let is_down = |(_, disruption): &(Duration, Disruption)| disruption.is_down(node);
+        (!self.disruptions.iter().any(is_down)).then(|| act(&self.world))
     }
 
     /// Isolates a node if no other fault is active. Its disk stays slow after the network heals, so
     /// the node delivers hints while it is still writing new ones.
     fn isolate(&mut self, now: Duration) {
-        if !self.troubles.is_empty() {
+        if !self.disruptions.is_empty() {
             return;
         }
         let node = self.plan.coordinator(&self.random);
         let until = now + ALONE + self.random.up_to(ALONE);
         if let Some(parted) = self.world.part(&[node], now) {
             self.count += 2;
-            self.troubles.push((until, parted));
-            self.troubles.push((until + SLOW_AFTER, self.world.slow_disk(node, SLOWEST_DISK, now)));
+            self.disruptions.push((until, parted));
+            self.disruptions
+                .push((until + SLOW_AFTER, self.world.slow_disk(node, SLOWEST_DISK, now)));
         }
     }
 
@@ -239,7 +240,7 @@ impl Chaos {
     fn crash_in_commit(&mut self, node: u8, now: Duration) {
         if let Some(dying) = self.if_up(node, |world| world.let_die(node, now)) {
             self.count += 1;
-            self.troubles.push((now + LASTS_MIN + self.random.up_to(DYING_MAX), dying));
+            self.disruptions.push((now + LASTS_MIN + self.random.up_to(DYING_MAX), dying));
         }
     }
 
@@ -248,7 +249,7 @@ impl Chaos {
     fn disturb_replica(&mut self, sim: &mut Sim<'_>, other: u8) {
         let now = sim.elapsed();
         let Some(node) = self.world.contended_replica() else { return };
-        let trouble = match self.random.below(10) {
+        let disruption = match self.random.below(10) {
             0..3 => return self.crash_in_commit(node, now),
             3 => self.if_up(node, |world| world.kill(sim, node)),
             4 | 5 => self.world.part(&[node], now),
@@ -256,14 +257,14 @@ impl Chaos {
             7 => self.world.cut_half(node, self.random.below(2) == 0, now),
             _ => (node != other).then(|| self.world.cut_one_way(node, other, now)).flatten(),
         };
-        let Some(trouble) = trouble else { return };
+        let Some(disruption) = disruption else { return };
         self.count += 1;
-        self.troubles.push((now + LASTS_MIN + self.random.up_to(DISTURBED_MAX), trouble));
+        self.disruptions.push((now + LASTS_MIN + self.random.up_to(DISTURBED_MAX), disruption));
     }
 
     /// Isolates two seed nodes from the rest, if no other fault is active.
     fn part_seeds(&mut self, now: Duration) {
-        if !self.troubles.is_empty() {
+        if !self.disruptions.is_empty() {
             return;
         }
         let stays = self.random.below(usize::from(SEEDS));
@@ -276,9 +277,9 @@ impl Chaos {
     /// Isolates two nodes from the rest. Later, one loses the end of its WAL while the other is
     /// down.
     fn part_two(&mut self, down: u8, cut: u8, now: Duration) {
-        if let Some(trouble) = self.world.part(&[down, cut], now) {
+        if let Some(disruption) = self.world.part(&[down, cut], now) {
             self.count += 1;
-            self.troubles.push((now + PARTED_MAX, trouble));
+            self.disruptions.push((now + PARTED_MAX, disruption));
             let earlier = DiskSnapshot::of(&self.world, cut);
             let defined = self.world.ledger.defined();
             self.parting = Some(IsolatedPair { down, cut, earlier, since: now, defined });
@@ -291,7 +292,7 @@ impl Chaos {
     fn go_on_parting(&mut self, sim: &mut Sim<'_>, parting: IsolatedPair) {
         let now = sim.elapsed();
         let IsolatedPair { down, cut, earlier, since, defined } = &parting;
-        if self.troubles.is_empty() {
+        if self.disruptions.is_empty() {
             self.was_log_cut = true;
             return;
         }
@@ -308,9 +309,9 @@ impl Chaos {
         self.end(sim);
         self.count += 2;
         let was_cut = self.world.cut_log(sim, *cut, &earlier.disk);
-        self.troubles.push((now + LASTS_MIN, was_cut));
+        self.disruptions.push((now + LASTS_MIN, was_cut));
         let lasts = if self.plan == Plan::LastCopies { LAST_DOWN } else { DOWN_AFTER };
-        self.troubles.push((now + lasts, self.world.cut_power(sim, *down)));
+        self.disruptions.push((now + lasts, self.world.cut_power(sim, *down)));
         self.was_log_cut = true;
     }
 
@@ -318,16 +319,16 @@ impl Chaos {
     fn slow_down(&mut self, sim: &mut Sim<'_>, one: u8, other: u8) {
         self.count += 1;
         let until = sim.elapsed() + LASTS_MIN;
-        self.troubles.push((until, self.world.slow_link(sim, one, other)));
+        self.disruptions.push((until, self.world.slow_link(sim, one, other)));
     }
 
     /// Cuts the power of the whole cluster. Each node restarts after its own random delay.
     fn cut_all_power(&mut self, sim: &mut Sim<'_>) {
         self.count += 1;
         for node in 0..NODES {
-            if let Some(trouble) = self.if_up(node, |world| world.cut_power(sim, node)) {
+            if let Some(disruption) = self.if_up(node, |world| world.cut_power(sim, node)) {
                 let lasts = self.random.up_to(Duration::from_secs(2));
-                self.troubles.push((sim.elapsed() + lasts, trouble));
+                self.disruptions.push((sim.elapsed() + lasts, disruption));
             }
         }
     }
@@ -335,16 +336,16 @@ impl Chaos {
     /// Briefly delays or blocks messages between nodes, or slows a disk.
     fn keep_apart(&mut self, sim: &mut Sim<'_>, one: u8, other: u8) {
         let now = sim.elapsed();
-        let trouble = match self.random.below(8) {
+        let disruption = match self.random.below(8) {
             0 => Some(self.world.slow_disk(one, SLOW_DISK, now)),
             1..3 => self.world.cut_one_way(one, other, now),
             3..7 => self.world.cut_off(one, [other, self.two().0], now),
             _ => Some(self.world.slow_link(sim, one, other)),
         };
-        let Some(trouble) = trouble else { return };
+        let Some(disruption) = disruption else { return };
         self.count += 1;
         let lasts = LASTS_MIN + self.random.up_to(APART_MAX);
-        self.troubles.push((now + lasts, trouble));
+        self.disruptions.push((now + lasts, disruption));
     }
 
     fn lose_row(&mut self, node: usize, now: Duration) {
@@ -367,11 +368,11 @@ impl Chaos {
         };
         let may_cut =
             earlier.is_of(&self.world, node) && self.world.may_lose_since(node, &earlier.disk);
-        let trouble =
+        let disruption =
             may_cut.then(|| self.if_up(node, |world| world.cut_log(sim, node, &earlier.disk)));
-        let trouble = trouble.flatten();
-        self.was_log_cut = trouble.is_some();
-        trouble
+        let disruption = disruption.flatten();
+        self.was_log_cut = disruption.is_some();
+        disruption
     }
 }
 

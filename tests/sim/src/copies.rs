@@ -8,8 +8,8 @@ use ring::HostId;
 use schema::{ClusterMetadata, Conflict, RowCopy, RowKey, Snapshot, TableId};
 use server::store::engine::Family;
 use server::store::memory::MemoryDisk;
-use tests::promise::WriteOutcome;
-use tests::promise::replicas::{Copy, Difference, differences};
+use tests::checkers::WriteOutcome;
+use tests::checkers::replicas::{Copy, Difference, differences};
 
 use crate::host::{Host, NODES, address};
 use crate::ledger::{Ledger, RowId};

@@ -5,7 +5,7 @@
 //! heals, as after a retransmission. If the cut lasts [`PEER_SILENCE_MAX`], both ends lose the
 //! connection.
 //!
-//! Messages between nodes can also be duplicated and reordered; see [`tests::meddler`].
+//! Messages between nodes can also be duplicated and reordered; see [`tests::reorder`].
 //!
 //! Invariant: the network's behaviour depends only on the seed and on earlier sends and cuts.
 
@@ -24,7 +24,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use server::clock::Random;
 use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose};
-use tests::meddler::FrameAction;
+use tests::reorder::FrameAction;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use turmoil::net::{TcpListener, TcpStream};

@@ -7,11 +7,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use ring::PartitionId;
-use tests::promise::WriteOutcome;
-use tests::promise::echoes::EchoRow;
-use tests::promise::latest::LatestRow;
-use tests::promise::merged::MergedRow;
-use tests::promise::siblings::SiblingRow;
+use tests::checkers::WriteOutcome;
+use tests::checkers::echoes::EchoRow;
+use tests::checkers::latest::LatestRow;
+use tests::checkers::merged::MergedRow;
+use tests::checkers::siblings::SiblingRow;
 use tokio::time::sleep;
 
 use crate::record::Tracer;

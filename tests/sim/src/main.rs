@@ -13,12 +13,12 @@
 //!      │          form      : regular or static columns
 //!      │          plan      : the focus of a seed
 //!      │          chaos     : the fault schedule
-//!      │          trouble   : how each fault is injected and healed
+//!      │          faults    : how each fault is injected and healed
 //!      │          members   : membership and replication changes
 //!      │          scenarios : scripted fault sequences that random faults rarely produce
 //!      │          staleness : an experiment that checks the staleness views
 //!      │          copies    : inspection of the disks
-//!      │          ledger    : the clients' history, checked by tests::promise
+//!      │          ledger    : the clients' history, checked by tests::checkers
 //!      └ scale ─> experiments on large clusters
 //! ```
 //!
@@ -34,6 +34,7 @@ mod conditional;
 mod copies;
 mod entropy;
 mod fabric;
+mod faults;
 mod figures;
 mod form;
 mod host;
@@ -50,7 +51,6 @@ mod session;
 mod staleness;
 mod tables;
 mod tls;
-mod trouble;
 mod writer;
 
 use std::io::Write as _;

@@ -11,10 +11,10 @@ use server::store::memory::MemoryDisk;
 use turmoil::Sim;
 
 use crate::copies;
+use crate::faults::{Disruption, World};
 use crate::host::{NODES, Removal, address};
 use crate::plan::{MoveCause, Plan};
 use crate::tables::KEYSPACE;
-use crate::trouble::{Disruption, World};
 
 /// The operator's retry interval.
 const ASK_EVERY: Duration = Duration::from_secs(1);

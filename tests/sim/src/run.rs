@@ -17,6 +17,7 @@ use crate::chaos::Chaos;
 use crate::conditional;
 use crate::copies;
 use crate::fabric::Fabric;
+use crate::faults::LATENCY_MAX;
 use crate::figures::RunStats;
 use crate::host::{Host, NODES, address};
 use crate::indexed;
@@ -25,7 +26,6 @@ use crate::plan::Plan;
 use crate::record::Tracer;
 use crate::scenarios::Testbed;
 use crate::staleness;
-use crate::trouble::LATENCY_MAX;
 use crate::writer::{self, WRITERS, Writer};
 
 /// The time slice of each host. A message takes one or more ticks.

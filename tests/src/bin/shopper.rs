@@ -18,7 +18,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use driver::resolve::{self, CausalSet};
 use driver::{CausalSession, DeserializeRow, SerializeRow, Session, TableError, Versions, scylla};
-use starling_tests::doors::BehindProxies;
+use starling_tests::address_map::BehindProxies;
 use starling_tests::{Consistency, TestRng};
 use tokio::io::AsyncReadExt as _;
 

@@ -21,12 +21,12 @@ struct Pair {
 impl Pair {
     fn start() -> Self {
         let network: &'static Network = Box::leak(Box::new(Network::take().unwrap()));
-        let door = |index| ProxyAddresses {
+        let proxy = |index| ProxyAddresses {
             front: network.address(index),
             node: network.address(100 + index),
         };
-        echo(door(1).node);
-        let links = Links::start(vec![door(0), door(1)]).unwrap();
+        echo(proxy(1).node);
+        let links = Links::start(vec![proxy(0), proxy(1)]).unwrap();
         Self { links, network }
     }
 
@@ -222,11 +222,11 @@ fn connections_from_non_nodes_pass_through() {
 #[test]
 fn a_partition_cuts_what_is_not_in_one_group() {
     let network = Network::take().unwrap();
-    let door = |index| ProxyAddresses {
+    let proxy = |index| ProxyAddresses {
         front: network.address(index),
         node: network.address(100 + index),
     };
-    let links = Links::start((0..4).map(door).collect()).unwrap();
+    let links = Links::start((0..4).map(proxy).collect()).unwrap();
     links.part(&[&[0, 1], &[2]]);
     let is_cut =
         |from: usize, to: usize| links.net.links[from][to].borrow().condition == Condition::cut();

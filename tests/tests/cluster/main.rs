@@ -12,7 +12,7 @@ mod consistency;
 mod estimates;
 mod events;
 mod formation;
-mod handover;
+mod handoff;
 mod indexes;
 mod lww;
 mod merge;

@@ -4,9 +4,9 @@
 //!
 //! `CART_S` overrides the duration of 25 seconds. `CART_SEED` replays an earlier seed.
 
+mod faults;
 mod ledger;
 mod shoppers;
-mod weather;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use driver::resolve::{self, CausalSet};
 use driver::{DeserializeRow, SerializeRow, Session, Versions, scylla};
-use starling_tests::doors::BehindProxies;
+use starling_tests::address_map::BehindProxies;
 use starling_tests::{Cluster, Consistency, TestRng, log, wait};
 use tokio::runtime::Runtime;
 
@@ -47,7 +47,7 @@ fn no_item_is_lost_or_resurrected_while_nodes_are_killed_and_partitioned() -> Re
     cluster.define(DEFINITIONS)?;
 
     let shoppers = Shoppers::start(SHOPPERS, &cluster.addresses(), &mut chance)?;
-    weather::rage(&mut cluster, &mut chance, time)?;
+    faults::rage(&mut cluster, &mut chance, time)?;
     let mut ledger = Ledger::default();
     for line in shoppers.stop()? {
         ledger.note(&line)?;

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use driver::Session;
-use starling_tests::doors::BehindProxies;
+use starling_tests::address_map::BehindProxies;
 use starling_tests::guarantees::{Guarantee, GuaranteeViolation};
 use starling_tests::{Cluster, Consistency, TestRng, log, wait};
 use tokio::runtime::Runtime;

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use tests::meddler::FrameShuffler;
+use tests::reorder::FrameShuffler;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
@@ -21,7 +21,7 @@ const READ_BYTES: usize = 8 << 10;
 /// A reader that yields whole frames, some of them duplicated or out of order.
 pub(super) struct MeddlingReader {
     inner: TracedReader,
-    meddler: FrameShuffler,
+    shuffler: FrameShuffler,
     /// Bytes that are released but not yet read.
     ready: Vec<u8>,
     /// Timer that releases the held frames if no other frame arrives.
@@ -32,8 +32,8 @@ pub(super) struct MeddlingReader {
 
 impl MeddlingReader {
     pub(super) fn new(inner: TracedReader) -> Self {
-        let (meddler, ready) = (FrameShuffler::default(), Vec::new());
-        Self { inner, meddler, ready, release_at: None, is_tls: None }
+        let (shuffler, ready) = (FrameShuffler::default(), Vec::new());
+        Self { inner, shuffler, ready, release_at: None, is_tls: None }
     }
 
     /// Reads until bytes are ready. Returns `false` at the end of the stream.
@@ -48,7 +48,7 @@ impl MeddlingReader {
                     let Some(release_at) = &mut self.release_at else { return Poll::Pending };
                     ready!(release_at.as_mut().poll(context));
                     self.release_at = None;
-                    self.ready = self.meddler.release();
+                    self.ready = self.shuffler.release();
                 }
             }
         }
@@ -62,8 +62,8 @@ impl MeddlingReader {
         }
         let end = &self.inner.end;
         let (from, to) = (end.remote, end.local);
-        self.ready = self.meddler.pass(bytes, || end.fabric.meddling(from, to));
-        if !self.meddler.is_holding() {
+        self.ready = self.shuffler.pass(bytes, || end.fabric.meddling(from, to));
+        if !self.shuffler.is_holding() {
             self.release_at = None;
         } else if self.release_at.is_none() {
             self.release_at = Some(Box::pin(sleep(HELD_MAX)));

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use server::clock::Random;
+use tests::checkers::WriteOutcome;
 use tests::cql::Ask;
-use tests::promise::WriteOutcome;
 use tests::{Consistency, Refusal, Reply};
 use tokio::time::sleep;
 

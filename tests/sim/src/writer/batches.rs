@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
+use tests::checkers::{WriteOutcome, refusals};
 use tests::cql::blob_literal;
-use tests::promise::{WriteOutcome, refusals};
 use tests::{Consistency, Reply};
 
 use super::{AHEAD_MAX, Writer, elapsed, insert};

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use tests::Reply;
+use tests::checkers::WriteOutcome;
+use tests::checkers::merged::{Effect, WriteId};
+use tests::checkers::refusals::{self, RequestKind};
 use tests::cql::blob_literal;
-use tests::promise::WriteOutcome;
-use tests::promise::merged::{Effect, WriteId};
-use tests::promise::refusals::{self, RequestKind};
 use tokio::time::sleep;
 
 use super::Writer;

@@ -4,7 +4,7 @@
 //! later deleted, overwritten by a value that expires at once, or left alone.
 
 use anyhow::{Result, bail};
-use tests::promise::WriteOutcome;
+use tests::checkers::WriteOutcome;
 use tests::{Consistency, Reply};
 
 use super::Writer;

@@ -1,10 +1,10 @@
 //! The workload of merge tables: values, nulls, TTLs, collection elements, deletes and batches.
 //!
 //! Clients send no contexts. Every statement writes its own unique name as each of its values, and
-//! [`tests::promise::merged`] checks every read.
+//! [`tests::checkers::merged`] checks every read.
 
 use anyhow::{Context as _, Result, bail};
-use tests::promise::merged::{Change, Effect, Found, MergedRow, increments_of};
+use tests::checkers::merged::{Change, Effect, Found, MergedRow, increments_of};
 use tests::{Consistency, Reply, Rows};
 use types::Value;
 

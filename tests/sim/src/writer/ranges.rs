@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, bail};
-use tests::promise::latest::LatestRow;
-use tests::promise::{WriteOutcome, refusals};
+use tests::checkers::latest::LatestRow;
+use tests::checkers::{WriteOutcome, refusals};
 use tests::{Consistency, Reply};
 
 use super::{AHEAD_MAX, Writer, elapsed};

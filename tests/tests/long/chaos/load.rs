@@ -8,11 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
+use starling_tests::checkers::latest::LatestRow;
+use starling_tests::checkers::refusals::fate;
+use starling_tests::checkers::siblings::SiblingRow;
+use starling_tests::checkers::{Violation, WriteOutcome};
 use starling_tests::cql::blob_literal;
-use starling_tests::promise::latest::LatestRow;
-use starling_tests::promise::refusals::fate;
-use starling_tests::promise::siblings::SiblingRow;
-use starling_tests::promise::{Violation, WriteOutcome};
 use starling_tests::{Client, Reply, Rows, TestRng, wait};
 
 /// The keyspace and the tables.

@@ -4,7 +4,7 @@
 mod schema;
 
 use anyhow::{Context as _, Result, ensure};
-use starling_tests::chance::TestRng;
+use starling_tests::random::TestRng;
 use starling_tests::{Client, cql};
 
 use super::Place;

@@ -1,6 +1,6 @@
 //! Generates tables of any shape and type, and the statements that fill them.
 
-use starling_tests::chance::TestRng;
+use starling_tests::random::TestRng;
 
 /// Each native type that has an order, with extreme and ordinary constants.
 const NATIVES: &[(&str, &[&str])] = &[

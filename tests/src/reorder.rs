@@ -98,11 +98,11 @@ mod tests {
 
     /// Returns the output after the handshake when these actions apply to frames 1, 2, ….
     fn passed(meddlings: &[FrameAction]) -> Vec<u8> {
-        let mut meddler = FrameShuffler::default();
-        assert_eq!(meddler.pass(&frames(&[0]), || Hold), frames(&[0]), "a greeting passes");
+        let mut shuffler = FrameShuffler::default();
+        assert_eq!(shuffler.pass(&frames(&[0]), || Hold), frames(&[0]), "a greeting passes");
         let mut next = meddlings.iter().copied();
         let all: Vec<u8> = (1..).take(meddlings.len()).collect();
-        meddler.pass(&frames(&all), || next.next().unwrap())
+        shuffler.pass(&frames(&all), || next.next().unwrap())
     }
 
     #[test]
@@ -123,21 +123,21 @@ mod tests {
 
     #[test]
     fn held_frames_are_forwarded_when_no_more_arrive() {
-        let mut meddler = FrameShuffler::default();
-        meddler.pass(&frames(&[0]), || Pass);
-        assert_eq!(meddler.pass(&frames(&[1]), || Hold), [0; 0]);
-        assert!(meddler.is_holding());
-        assert_eq!(meddler.release(), frames(&[1]));
-        assert!(!meddler.is_holding());
+        let mut shuffler = FrameShuffler::default();
+        shuffler.pass(&frames(&[0]), || Pass);
+        assert_eq!(shuffler.pass(&frames(&[1]), || Hold), [0; 0]);
+        assert!(shuffler.is_holding());
+        assert_eq!(shuffler.release(), frames(&[1]));
+        assert!(!shuffler.is_holding());
     }
 
     #[test]
     fn a_frame_that_comes_in_pieces_is_one() {
-        let mut meddler = FrameShuffler::default();
+        let mut shuffler = FrameShuffler::default();
         let whole = frames(&[1, 2]);
         let mut out = Vec::new();
         for byte in &whole {
-            out.extend(meddler.pass(&[*byte], || Pass));
+            out.extend(shuffler.pass(&[*byte], || Pass));
         }
         assert_eq!(out, whole);
     }

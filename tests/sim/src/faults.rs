@@ -272,9 +272,9 @@ impl World {
         Disruption::Down(node)
     }
 
-    pub(crate) fn heal(&self, sim: &mut Sim<'_>, trouble: Disruption) {
+    pub(crate) fn heal(&self, sim: &mut Sim<'_>, disruption: Disruption) {
         let now = sim.elapsed();
-        match trouble {
+        match disruption {
             Disruption::Cut(ways) => {
                 for (from, to) in &ways {
                     self.fabric.heal(*from, *to, now);

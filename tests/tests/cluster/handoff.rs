@@ -9,8 +9,7 @@ mod stand_ins;
 use std::net::IpAddr;
 use std::thread;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
-use starling_tests::cluster::settle;
+use anyhow::{Context as _, Result, anyhow};
 use starling_tests::{Client, Cluster, Consistency, admin, log};
 
 /// Returns the log phrases that these tests expect.

@@ -1,7 +1,7 @@
 //! Small histories that the checker must accept or reject.
 
 use super::*;
-use crate::promise::WriteOutcome::{Acknowledged, Open, Refused};
+use crate::checkers::WriteOutcome::{Acknowledged, Open, Refused};
 
 fn set(cell: &str, value: &str) -> Change {
     (cell.to_owned(), Effect::Value(value.to_owned()))
