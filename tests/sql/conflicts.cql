@@ -51,3 +51,35 @@ SELECT tags FROM sets WHERE k = 1;
 
 UPDATE t USING TIMESTAMP 5 SET v = 'x' WHERE k = 1;
 --! 2200 TIMESTAMP
+
+-- RETURNING and context() return one row, also if no version is live.
+DELETE FROM t WHERE k = 1 RETURNING *;
+--> 1 | null
+DELETE FROM t WHERE k = 1 RETURNING context();
+--@ gone
+INSERT INTO t (k, v) VALUES (1, 'b') USING CONTEXT $gone;
+UPDATE t SET v = 'c' WHERE k = 1 RETURNING *;
+--> 1 | c
+--> 1 | b
+
+-- An UPDATE with a context replaces its base, and keeps the other columns.
+CREATE TABLE wide (k int PRIMARY KEY, a text, b text);
+INSERT INTO wide (k, a, b) VALUES (1, 'a1', 'b1') RETURNING context();
+--@ old
+UPDATE wide USING CONTEXT $old SET b = 'b2' WHERE k = 1;
+-- If that base has been replaced, the newest version is the base, and stays as a sibling.
+UPDATE wide USING CONTEXT $old SET a = 'a3' WHERE k = 1 RETURNING *;
+--> 1 | a3 | b2
+--> 1 | a1 | b2
+-- Columns on which the bases differ must be set. The others are kept.
+SELECT context() FROM wide WHERE k = 1;
+--@ two
+UPDATE wide USING CONTEXT $two SET b = 'b4' WHERE k = 1;
+--! 2200 differ in a:
+DELETE a FROM wide USING CONTEXT $two WHERE k = 1 RETURNING *;
+--> 1 | null | b2
+-- An UPDATE without a context is a sibling of its base.
+UPDATE wide SET a = 'a1' WHERE k = 2;
+UPDATE wide SET b = 'b2' WHERE k = 2 RETURNING *;
+--> 2 | a1 | b2
+--> 2 | a1 | null

@@ -4,8 +4,6 @@
 
 mod batches;
 mod blind;
-mod collections;
-mod deletes;
 mod large_rows;
 mod stamps;
 mod ttl;

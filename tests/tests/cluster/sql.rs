@@ -1,10 +1,12 @@
 //! CQL tests, as [scripts](script) of statements with their expected results.
 //!
-//! `sql/*.cql` and the [`PAGES`] choose their own kind of table. `sql/language/*.cql` is a tour
-//! of CQL, and `sql/schemas/*.cql` are typical application schemas. These two groups run on all
-//! kinds of tables. Their results match Cassandra's, except as `DIFFERENCES.md` describes. After a
-//! change, or for a new script, `SQL_ANSWERS=write` writes the current results into them for
-//! review.
+//! `sql/*.cql`, the [`PAGES`] and `sql/replicated/*.cql` choose their own kind of table, and the
+//! last group runs on three nodes.
+//!
+//! `sql/language/*.cql` is a tour of CQL, and `sql/schemas/*.cql` are typical application schemas.
+//! These two groups run on all kinds of tables. Their results match Cassandra's, except as
+//! `DIFFERENCES.md` describes. After a change, or for a new script, `SQL_ANSWERS=write` writes the
+//! current results into them for review.
 
 mod script;
 
@@ -14,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cql::blob_literal;
-use starling_tests::{Client, Cluster, Reply, place};
+use starling_tests::{Client, Cluster, Node, Reply, place};
 
 use self::script::{Answer, Answers, Kind, Step, read, with_answers};
 
@@ -76,23 +78,37 @@ fn script_in(path: &Path) -> Result<String> {
 
 #[test]
 fn scripts_return_their_expected_results() -> Result<()> {
-    let cluster = Cluster::builder("sql").nodes(1).seeds(0).start()?;
-    let mut wrong = Vec::new();
     let mut scripts = scripts_in(&folder())?;
     scripts.extend(PAGES.map(|page| place::repository().join(page)));
+    check_scripts(Cluster::builder("sql").nodes(1).seeds(0).start()?, &scripts)
+}
+
+#[test]
+fn replicated_scripts_pass_through_changing_coordinators() -> Result<()> {
+    let scripts = scripts_in(&folder().join("replicated"))?;
+    check_scripts(Cluster::builder("sql-replicated").start()?, &scripts)
+}
+
+/// Runs each script in a keyspace with a replica on every node. The nodes coordinate in turn.
+fn check_scripts(cluster: Cluster, scripts: &[PathBuf]) -> Result<()> {
+    let (mut wrong, factor) = (Vec::new(), cluster.nodes().len());
+    ensure!(!scripts.is_empty(), "there are no scripts");
     for script in scripts {
-        let name = &keyspace_of(&script)?;
+        let name = &keyspace_of(script)?;
         cluster.define(&[&format!(
             "CREATE KEYSPACE {name} WITH replication = \
-             {{'class': 'SimpleStrategy', 'replication_factor': 1}}"
+             {{'class': 'SimpleStrategy', 'replication_factor': {factor}}}"
         )])?;
-        let mut client = cluster.nodes()[0].client()?;
-        client.run(&format!("USE {name}"))?;
+        let mut clients = cluster.running().map(Node::client).collect::<Result<Vec<_>>>()?;
+        clients.iter_mut().try_for_each(|client| client.run(&format!("USE {name}")))?;
         let mut names = BTreeMap::new();
-        for step in read(&script_in(&script)?)? {
-            let reply = execute(&mut client, &step, &mut names)?;
+        for (turn, step) in read(&script_in(script)?)?.iter().enumerate() {
+            let reply = execute(&mut clients[turn % factor], step, &mut names)?;
             if let Err(error) = step.answer.check(&reply) {
                 wrong.push(format!("{name}:{}: {}\n  {error:#}", step.line, step.statement));
+            }
+            if step.statement.starts_with("CREATE") {
+                cluster.wait_schema()?;
             }
         }
     }

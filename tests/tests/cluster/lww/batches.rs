@@ -6,7 +6,7 @@ use std::thread;
 use anyhow::{Result, ensure};
 use starling_tests::Cluster;
 
-use super::{assert_shown, shown};
+use super::shown;
 
 const LINES: &str =
     "CREATE TABLE app.lines (p int, c int, v text, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
@@ -47,22 +47,5 @@ fn readers_of_one_copy_see_all_of_a_batch_or_nothing_of_it() -> Result<()> {
         }
         Ok::<_, anyhow::Error>(())
     })?;
-    cluster.finish()
-}
-
-#[test]
-fn the_later_statement_of_a_batch_wins() -> Result<()> {
-    let cluster = Cluster::builder("order").start_app(&[LINES])?;
-    let mut clients = cluster.clients::<3>()?;
-    for n in 0..50 {
-        clients[n % 3].run(&format!(
-            "BEGIN BATCH USING TIMESTAMP {} \
-             UPDATE app.lines SET v = 'zzz' WHERE p = 1 AND c = 1; \
-             UPDATE app.lines SET v = 'a {n}' WHERE p = 1 AND c = 1; APPLY BATCH",
-            1_000 + n
-        ))?;
-        let wanted = format!("a {n}");
-        assert_shown(&mut clients, "SELECT v FROM app.lines WHERE p = 1", &[wanted.as_str()])?;
-    }
     cluster.finish()
 }

@@ -14,26 +14,6 @@ use super::{assert_shown, shown};
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w int) WITH conflict = 'lww'";
 
 #[test]
-fn each_cell_has_the_write_of_the_latest_timestamp_in_whatever_order_they_come() -> Result<()> {
-    let cluster = Cluster::builder("stamps").start_app(&[TABLE])?;
-    let mut clients = cluster.clients::<3>()?;
-    let writes = [
-        "INSERT INTO app.t (k, v, w) VALUES (1, 'old', 1) USING TIMESTAMP 10",
-        "UPDATE app.t USING TIMESTAMP 30 SET v = 'new' WHERE k = 1",
-        "UPDATE app.t USING TIMESTAMP 20 SET v = 'mid', w = 2 WHERE k = 1",
-    ];
-    for (order, key) in [([0, 1, 2], 1), ([2, 1, 0], 2), ([1, 0, 2], 3), ([1, 2, 0], 4)] {
-        for (client, write) in clients.iter_mut().zip(order) {
-            let text = writes[write].replace("(1,", &format!("({key},"));
-            client.run(&text.replace("k = 1", &format!("k = {key}")))?;
-        }
-        let select = format!("SELECT v, w, writetime(v), writetime(w) FROM app.t WHERE k = {key}");
-        assert_shown(&mut clients, &select, &["new | 2 | 30 | 20"])?;
-    }
-    cluster.finish()
-}
-
-#[test]
 fn a_write_without_a_timestamp_is_later_than_what_its_writer_saw() -> Result<()> {
     let cluster = Cluster::builder("clock").start_app(&[TABLE])?;
     let mut clients = cluster.clients::<3>()?;
@@ -82,26 +62,6 @@ fn all_cells_of_one_statement_win_or_lose_together_under_equal_timestamps() -> R
     cluster.finish()
 }
 
-#[test]
-fn a_tombstone_wins_against_values_of_its_own_timestamp() -> Result<()> {
-    let cluster = Cluster::builder("ties").start_app(&[TABLE])?;
-    let mut clients = cluster.clients::<3>()?;
-    let insert = "INSERT INTO app.t (k, v) VALUES (K, 'x') USING TIMESTAMP 5";
-    let delete = "DELETE FROM app.t USING TIMESTAMP 5 WHERE k = K";
-    let later = "UPDATE app.t USING TIMESTAMP 6 SET w = 1 WHERE k = K";
-    for (key, order) in [[insert, delete, later], [delete, later, insert], [later, insert, delete]]
-        .into_iter()
-        .enumerate()
-    {
-        for (client, statement) in clients.iter_mut().zip(order) {
-            client.run(&statement.replace('K', &key.to_string()))?;
-        }
-        let select = format!("SELECT v, w FROM app.t WHERE k = {key}");
-        assert_shown(&mut clients, &select, &["null | 1"])?;
-    }
-    cluster.finish()
-}
-
 #[expect(clippy::disallowed_methods, reason = "the client uses its own clock")]
 fn now_us() -> Result<i64> {
     Ok(i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?)
@@ -139,19 +99,5 @@ fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> R
     ensure!(insert_at(&mut client, 3, -7)? == Reply::Void);
     let select = "SELECT v, writetime(v) FROM app.t WHERE k = 3";
     assert_eq!(shown(&mut client, select)?, ["x | -7"]);
-    cluster.finish()
-}
-
-#[test]
-fn using_context_and_returning_are_refused_on_lww_tables() -> Result<()> {
-    let cluster = Cluster::builder("refused").start_app(&[TABLE])?;
-    let [mut client, ..] = cluster.clients::<3>()?;
-    for statement in [
-        "INSERT INTO app.t (k) VALUES (1) USING CONTEXT 0x00",
-        "DELETE FROM app.t WHERE k = 1 RETURNING *",
-    ] {
-        let refusal = client.refusal(statement)?;
-        ensure!(refusal.code == INVALID && refusal.message.contains("lww"), "{refusal:?}");
-    }
     cluster.finish()
 }

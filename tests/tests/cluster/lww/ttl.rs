@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use starling_tests::cql::code::INVALID;
 use starling_tests::{Client, Cluster, Consistency, wait};
 
 use super::{assert_shown, shown};
@@ -60,20 +59,5 @@ fn only_the_cells_of_an_update_with_a_ttl_expire() -> Result<()> {
         Ok((rows == ["null | w"]).then_some(()))
     })?;
     assert_shown(&mut clients, "SELECT v, w FROM app.t WHERE k = 1", &["null | w"])?;
-    cluster.finish()
-}
-
-#[test]
-fn a_ttl_lies_between_none_and_twenty_years() -> Result<()> {
-    let cluster = Cluster::builder("ttl-bounds").start_app(&[TABLE])?;
-    let [mut client, ..] = cluster.clients::<3>()?;
-    client.run("INSERT INTO app.t (k, v) VALUES (1, 'x') USING TTL 0")?;
-    client.run("INSERT INTO app.t (k, v) VALUES (2, 'x') USING TTL 630720000")?;
-    let rows = client.rows("SELECT ttl(v) FROM app.t WHERE k = 1")?;
-    ensure!(rows.cells[0][0].is_none(), "0 must mean no TTL: {rows:?}");
-    for ttl in ["-1", "630720001", "2147483647"] {
-        let text = format!("INSERT INTO app.t (k, v) VALUES (3, 'x') USING TTL {ttl}");
-        assert_eq!(client.refusal(&text)?.code, INVALID, "{ttl}");
-    }
     cluster.finish()
 }

@@ -57,16 +57,6 @@ fn versions_of_one_row_are_never_split_between_two_pages() -> Result<()> {
 }
 
 #[test]
-fn a_limit_counts_versions() -> Result<()> {
-    let (cluster, [mut client, ..]) = lines("limit")?;
-    for limit in [1, 3, 5, 60, 100] {
-        let rows = client.rows(&format!("SELECT c FROM app.lines WHERE p = 1 LIMIT {limit}"))?;
-        assert_eq!(rows.count(), limit.min(60));
-    }
-    cluster.finish()
-}
-
-#[test]
 fn a_paging_state_that_was_changed_is_refused() -> Result<()> {
     let (cluster, [mut client, ..]) = lines("paging-state")?;
     let statement = "SELECT c FROM app.lines WHERE p = 1";

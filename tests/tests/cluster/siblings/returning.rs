@@ -1,9 +1,8 @@
 //! RETURNING returns the row's versions after the write.
 
-use anyhow::{Context as _, Result, ensure};
-use starling_tests::cluster::settle;
+use anyhow::{Context as _, Result};
 use starling_tests::cql::blob_literal;
-use starling_tests::{Client, Cluster, Consistency};
+use starling_tests::{Client, Cluster};
 
 use super::{TABLE, column, look, set};
 
@@ -13,25 +12,6 @@ fn context(client: &mut Client, statement: &str, versions: usize) -> Result<Stri
     assert_eq!(rows.count(), versions, "{statement}");
     let first = column(&rows, 0)?.into_iter().next().flatten();
     Ok(blob_literal(&first.context("the context is null")?))
-}
-
-#[test]
-fn a_write_can_answer_with_the_row_as_it_left_it() -> Result<()> {
-    let cluster = Cluster::builder("returning").start_app(TABLE)?;
-    let [mut alice, mut bob, _] = cluster.clients()?;
-    let rows = alice.rows("INSERT INTO app.t (k, v) VALUES (1, 'a') RETURNING *")?;
-    assert_eq!((rows.int(0, "k")?, rows.texts("v")?), (1, vec!["a".to_owned()]));
-
-    // The result is the row of Bob's node, which may not have been in the first write's quorum.
-    settle("the write to reach the second node", || {
-        ensure!(bob.rows_at("SELECT v FROM app.t WHERE k = 1", Consistency::One)?.count() == 1);
-        Ok(())
-    })?;
-    let rows = bob.rows("INSERT INTO app.t (k, v) VALUES (1, 'b') RETURNING *")?;
-    assert_eq!(rows.texts("v")?, ["b", "a"], "newest first");
-    let rows = bob.rows("UPDATE app.t SET v = 'c' WHERE k = 1 RETURNING *")?;
-    assert_eq!(rows.texts("v")?, ["c", "b", "a"]);
-    cluster.finish()
 }
 
 #[test]
@@ -51,18 +31,10 @@ fn a_chain_of_returned_contexts_needs_no_reads() -> Result<()> {
 }
 
 #[test]
-fn a_row_without_live_versions_still_returns_one_row() -> Result<()> {
-    let cluster = Cluster::builder("nothing-left").start_app(TABLE)?;
-    let [mut client, ..] = cluster.clients::<3>()?;
-    client.run("INSERT INTO app.t (k, v) VALUES (1, 'a')")?;
-    let rows = client.rows("DELETE FROM app.t WHERE k = 1 RETURNING *")?;
-    assert_eq!((rows.count(), rows.int(0, "k")?, rows.cell(0, "v")?), (1, 1, None));
-
-    let seen = context(&mut client, "DELETE FROM app.t WHERE k = 1 RETURNING context()", 1)?;
-    client.run(&format!("INSERT INTO app.t (k, v) VALUES (1, 'b') USING CONTEXT {seen}"))?;
-    assert_eq!(look(&mut client, 1)?.values, set(["b"]));
-
-    let rows = client.rows("SELECT context(), sibling_count(), k, v FROM app.t WHERE k = 99")?;
+fn the_context_of_a_row_that_was_never_written_is_one_row() -> Result<()> {
+    let cluster = Cluster::builder("never-written").start_app(TABLE)?;
+    let select = "SELECT context(), sibling_count(), k, v FROM app.t WHERE k = 99";
+    let rows = cluster.nodes()[0].client()?.rows(select)?;
     assert_eq!((rows.count(), rows.integer_at(0, 1)?, rows.int(0, "k")?), (1, 0, 99));
     assert_eq!(rows.cell(0, "v")?, None);
     cluster.finish()
