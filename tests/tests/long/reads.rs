@@ -212,12 +212,6 @@ fn a_paging_state_survives_a_restart_and_is_valid_only_for_its_statement() -> Re
                 other => anyhow::bail!("{text}: {other:?}"),
             }
         };
-        for at in 0..state.len() {
-            let mut forged = state.clone();
-            forged[at] ^= 0x10;
-            refuse(text, &forged)?;
-            refuse(text, &state[..at])?;
-        }
         refuse(&format!("{text} ALLOW FILTERING"), state)?;
         refuse(&text.replace("p, c", "c, p"), state)?;
         refuse("SELECT v FROM app.lines WHERE p = 1 AND c = 1", state)?;

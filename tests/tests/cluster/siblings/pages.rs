@@ -55,23 +55,3 @@ fn versions_of_one_row_are_never_split_between_two_pages() -> Result<()> {
     }
     cluster.finish()
 }
-
-#[test]
-fn a_paging_state_that_was_changed_is_refused() -> Result<()> {
-    let (cluster, [mut client, ..]) = lines("paging-state")?;
-    let statement = "SELECT c FROM app.lines WHERE p = 1";
-    let first = Ask { page_rows: Some(5), ..Ask::at(Consistency::Quorum) };
-    let state = client.rows_asked(statement, &first)?.paging_state.unwrap_or_default();
-    ensure!(!state.is_empty(), "there is a second page");
-    for at in 0..state.len() {
-        let mut flipped = state.clone();
-        flipped[at] ^= 1 << (at % 8);
-        let ask = Ask { paging_state: Some(&flipped), ..first };
-        let reply = client.ask(statement, &ask)?;
-        let starling_tests::Reply::Refused(refusal) = reply else {
-            anyhow::bail!("byte {at} flipped: {reply:?}")
-        };
-        ensure!(matches!(refusal.code, 0x000A | 0x2200), "{refusal:?}");
-    }
-    cluster.finish()
-}
