@@ -52,22 +52,9 @@ impl History {
         self.acknowledged.insert(element.to_owned());
     }
 
-    /// Merges in another client's history.
-    pub fn absorb(&mut self, other: Self) {
-        for element in &other.tried {
-            self.try_write(element);
-        }
-        self.acknowledged.extend(other.acknowledged);
-    }
-
     /// How many elements were acknowledged.
     pub fn acknowledged_count(&self) -> usize {
         self.acknowledged.len()
-    }
-
-    /// How many writes have an unknown outcome.
-    pub fn unknown_count(&self) -> usize {
-        self.tried.len() - self.acknowledged.len()
     }
 
     /// The acknowledged elements, in order.
@@ -127,17 +114,6 @@ mod tests {
     #[test]
     fn an_unwritten_element_is_a_phantom() {
         assert_eq!(history().check(["a", "x"]).phantoms, ["x"]);
-    }
-
-    #[test]
-    fn an_absorbed_history_is_checked_too() {
-        let mut other = History::default();
-        other.try_write("b");
-        other.acknowledge("b");
-        let mut both = history();
-        both.absorb(other);
-        assert_eq!(both.check(["a"]).lost, ["b"]);
-        assert_eq!((both.acknowledged_count(), both.unknown_count()), (2, 1));
     }
 
     #[test]

@@ -19,7 +19,6 @@
 pub mod address_map;
 pub mod admin;
 pub mod browser;
-pub mod cells;
 pub mod checkers;
 pub mod cluster;
 pub mod commands;

@@ -1,4 +1,4 @@
-//! Checks a row of a last-write-wins table whose writes all have distinct timestamps.
+//! Checks a row or a cell of a last-write-wins table. Of equal timestamps, any may win.
 //!
 //! ```text
 //! found: the acknowledged write with the greatest timestamp, or a later one     ok
@@ -16,7 +16,7 @@ use super::{Violation, WriteOutcome};
 /// The writes of one row, by timestamp. A value of `None` is a DELETE.
 #[derive(Debug, Default, Clone)]
 pub struct LatestRow {
-    writes: BTreeMap<i64, (Option<String>, WriteOutcome)>,
+    writes: BTreeMap<i64, Vec<(Option<String>, WriteOutcome)>>,
     /// The newest timestamp that a monotonic read returned. No later read may return an older one.
     shown: Option<i64>,
 }
@@ -25,20 +25,25 @@ impl LatestRow {
     /// Records the start of a write. Returns `false` if another write has this timestamp.
     pub fn begin(&mut self, time: i64, value: Option<String>) -> bool {
         let is_new = !self.writes.contains_key(&time);
-        self.writes.entry(time).or_insert((value, WriteOutcome::Open));
+        self.writes.entry(time).or_insert(vec![(value, WriteOutcome::Open)]);
         is_new
     }
 
     /// Records the outcome of a write.
     pub fn end(&mut self, time: i64, fate: WriteOutcome) {
-        self.writes.get_mut(&time).expect("begin was called for this write").1 = fate;
+        self.writes.get_mut(&time).expect("begin was called for this write")[0].1 = fate;
+    }
+
+    /// Records a write that has ended, and that may share its timestamp with others.
+    pub fn record(&mut self, time: i64, value: Option<String>, fate: WriteOutcome) {
+        self.writes.entry(time).or_default().push((value, fate));
     }
 
     /// Returns the timestamp of the write that a read starting now must reflect.
     pub fn owed(&self) -> Option<i64> {
         let acknowledged =
             |(_, fate): &(Option<String>, WriteOutcome)| *fate == WriteOutcome::Acknowledged;
-        let latest = self.writes.iter().rfind(|(_, write)| acknowledged(write));
+        let latest = self.writes.iter().rfind(|(_, writes)| writes.iter().any(acknowledged));
         latest.map(|(time, _)| *time).max(self.shown)
     }
 
@@ -75,7 +80,7 @@ impl LatestRow {
         };
         let summary = format!("{:?} at {owed:?}, for {found:?}", owed.map(|time| self.value(time)));
         Some(match found {
-            Some(found) if !self.writes.values().any(was_written) => {
+            Some(found) if !self.writes.values().flatten().any(was_written) => {
                 Violation::Phantom(found.to_owned())
             }
             _ => missing(summary),
@@ -84,15 +89,15 @@ impl LatestRow {
 
     /// Returns the oldest write at or after `owed` that would produce `found`.
     fn explanation(&self, owed: Option<i64>, found: Option<&str>) -> Option<i64> {
-        let explains = |(_, (value, fate)): &(&i64, &(Option<String>, WriteOutcome))| {
+        let explains = |(value, fate): &(Option<String>, WriteOutcome)| {
             value.as_deref() == found && *fate != WriteOutcome::Refused
         };
-        let since = self.writes.range(owed.unwrap_or(i64::MIN)..);
-        since.into_iter().find(explains).map(|(time, _)| *time)
+        let mut since = self.writes.range(owed.unwrap_or(i64::MIN)..);
+        since.find(|(_, writes)| writes.iter().any(explains)).map(|(time, _)| *time)
     }
 
     fn value(&self, time: i64) -> Option<&str> {
-        self.writes.get(&time).and_then(|(value, _)| value.as_deref())
+        self.writes.get(&time).and_then(|writes| writes[0].0.as_deref())
     }
 }
 
@@ -136,6 +141,16 @@ mod tests {
         assert!(is_right(&removed, None) && !is_right(&removed, Some("old")));
         let refused = [(1, Some("old"), Acknowledged), (2, None, Refused)];
         assert!(!is_right(&refused, None) && is_right(&refused, Some("old")));
+    }
+
+    #[test]
+    fn any_write_of_the_latest_timestamp_may_win() {
+        let mut row = row(&[(1, Some("old"), Acknowledged), (2, Some("x"), Open)]);
+        row.record(2, Some("y".to_owned()), Acknowledged);
+        assert_eq!(
+            ["x", "y", "old"].map(|it| row.check_settled(Some(it)).is_none()),
+            [true, true, false]
+        );
     }
 
     #[test]

@@ -51,7 +51,6 @@ fn nothing_acknowledged_is_lost_and_all_replicas_are_equal_after_chaos() -> Resu
         ensure!(rounds > 0, "there were no faults");
         Ok(())
     })?;
-    eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while there were faults: {wrong:#?}");
     nemesis.heal(&mut cluster)?;
     let healed_at = wait::now();

@@ -217,7 +217,6 @@ fn find_all(compose: &Compose, load: &Load) -> Result<()> {
         (0..rows.count()).map(|row| rows.integer_at(row, 0)).collect::<Result<_>>()?;
     let lost: Vec<i64> = load.acknowledged().difference(&found).copied().collect();
     ensure!(lost.is_empty(), "lost: {lost:?}");
-    eprintln!("{}", load.summary());
     Ok(())
 }
 

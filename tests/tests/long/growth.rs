@@ -12,9 +12,9 @@ mod kills;
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use starling_tests::cluster::{MOVED_WITHIN, wait_settled_at};
-use starling_tests::{Client, Cluster, Consistency, Node, Reply, TestRng, admin, log, wait};
+use starling_tests::{Client, Cluster, Consistency, Reply, TestRng, admin, log, wait};
 
 use super::chaos::load::{DEFINITIONS, Load};
 use super::chaos::settle;
@@ -69,7 +69,6 @@ fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> 
         }
         Ok(())
     })?;
-    eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while nodes came and went: {wrong:#?}");
     cluster.wait_equal()?;
     settle::check(&cluster, &load)?;
@@ -150,7 +149,6 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
         ensure!(cluster.node(3).wait_end(MOVED_WITHIN)?.success());
         cluster.wait_settled(3)
     })?;
-    eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a node came and went: {wrong:#?}");
     cluster.node(2).stop()?;
     let output = cluster.node(2).log()?;
@@ -199,7 +197,6 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
         cluster.node(3).start()?;
         cluster.wait_settled(3)
     })?;
-    eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a node left and another one was down: {wrong:#?}");
     cluster.wait_equal()?;
     settle::check(&cluster, &load)?;
@@ -268,7 +265,6 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
         cluster.node(3).start()?;
         cluster.wait_settled(4)
     })?;
-    eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a live node was removed: {wrong:#?}");
     cluster.wait_equal()?;
     settle::check(&cluster, &load)?;
@@ -302,7 +298,6 @@ fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result
         eprintln!("all copies are back {:.1?} after `starling remove`", begun.elapsed());
         Ok(())
     })?;
-    eprintln!("{}", load.summary());
     ensure!(wrong.is_empty(), "while a node was replaced: {wrong:#?}");
     cluster.wait_equal()?;
     settle::check(&cluster, &load)?;

@@ -28,6 +28,7 @@ mod logged;
 mod memory_limits;
 mod monitoring;
 mod operations;
+#[cfg(test)]
 mod power_disk;
 mod readme;
 mod reads;
@@ -37,3 +38,4 @@ mod soak;
 mod staleness;
 mod timeouts;
 mod upgrade;
+mod writers;

@@ -1,12 +1,10 @@
 //! Checks after healing: the replicas converge unaided and contain every acknowledged write.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use anyhow::{Result, ensure};
+use starling_tests::Cluster;
 
-use anyhow::{Context as _, Result, ensure};
-use starling_tests::{Cluster, admin, wait};
-
-use super::load::{Load, lock, siblings};
+use super::load::{Load, siblings};
+use crate::writers::lock;
 
 /// Reads all rows at QUORUM through every node, and checks them against the history.
 pub(crate) fn check(cluster: &Cluster, load: &Load) -> Result<()> {

@@ -1,12 +1,16 @@
 //! Writers of a last-write-wins table: few rows, many clients and colliding timestamps.
+//!
+//! On a tie, a DELETE wins, or else the database picks one statement and takes all its cells.
 
 use std::collections::BTreeMap;
+use std::sync::Mutex;
 
 use anyhow::Result;
-use starling_tests::cells::{Act, CellHistory, Found, Row, Write};
-use starling_tests::{Client, Reply, Rows, TestRng, wait};
+use starling_tests::checkers::latest::LatestRow;
+use starling_tests::{Client, TestRng, wait};
 
-use super::writers::read_back;
+use super::load::read_back;
+use crate::writers::{Writer, lock};
 
 /// The table that they write to.
 pub(crate) const TABLE: &str = "CREATE TABLE app.cells \
@@ -16,90 +20,79 @@ pub(crate) const TABLE: &str = "CREATE TABLE app.cells \
 const PARTITIONS: usize = 8;
 
 /// Number of consecutive statements that a writer sends to one row.
-const STATEMENTS_A_ROW: i32 = 4;
+const STATEMENTS_A_ROW: usize = 4;
 
-/// The mix of actions, with an occasional DELETE.
-const ACTS: [Act; 10] = [
-    Act::SetBoth,
-    Act::SetBoth,
-    Act::SetBoth,
-    Act::SetBoth,
-    Act::SetA,
-    Act::SetA,
-    Act::SetB,
-    Act::SetB,
-    Act::SetB,
-    Act::Delete,
-];
+/// The columns that a statement sets. One that sets none deletes the row.
+const COLUMNS: [&str; 10] = ["ab", "ab", "ab", "ab", "a", "a", "b", "b", "b", ""];
 
-/// One client of the table.
-pub(crate) struct CellWriter {
-    writer: usize,
+/// The writes of the cells `a` and `b` of each row. A value is `COLUMNS:WRITER@TIMESTAMP`.
+pub(crate) struct CellLoad {
     begun_us: i64,
-    chance: TestRng,
+    chance: Mutex<TestRng>,
+    rows: Mutex<BTreeMap<(usize, usize), [LatestRow; 2]>>,
 }
 
-impl CellWriter {
-    pub(crate) fn new(writer: usize) -> Self {
-        // Writers started in the same second share a base, so that their timestamps collide.
-        let begun_us = wait::wall_us() / 1_000_000 * 1_000_000;
-        Self { writer, begun_us, chance: TestRng::of(writer as u64) }
+impl CellLoad {
+    pub(crate) fn new() -> Self {
+        let chance = Mutex::new(TestRng::of(1));
+        Self { begun_us: wait::wall_us(), chance, rows: Mutex::default() }
     }
 
-    /// Executes the `n`-th statement and records its outcome.
-    pub(crate) fn write(
-        &mut self,
-        client: &mut Client,
-        n: i32,
-        history: &mut CellHistory,
-    ) -> Result<Reply> {
-        let row = (i32::try_from(self.writer / 2 % PARTITIONS)?, n / STATEMENTS_A_ROW);
-        let mut write = Write {
-            name: format!("{}/{n}", self.writer),
-            act: *self.chance.of_these(&ACTS),
-            timestamp: self.begun_us + i64::from(n),
-            is_acknowledged: false,
-        };
-        let answer = client.query(&statement(row, &write));
-        write.is_acknowledged = matches!(answer, Ok(Reply::Void));
-        history.note(row, write);
-        answer
-    }
-}
-
-fn statement((k, c): Row, write: &Write) -> String {
-    let Write { name, act, timestamp, .. } = write;
-    let set = match act {
-        Act::SetBoth => format!("a = '{name}', b = '{name}'"),
-        Act::SetA => format!("a = '{name}'"),
-        Act::SetB => format!("b = '{name}'"),
-        Act::Delete => {
-            return format!(
-                "DELETE FROM app.cells USING TIMESTAMP {timestamp} WHERE k = {k} AND c = {c}"
-            );
+    /// Executes a writer's next statement and records its outcome.
+    pub(crate) fn write(&self, writer: &mut Writer<'_>) {
+        let (k, c) = (writer.number / 2 % PARTITIONS, writer.step / STATEMENTS_A_ROW);
+        let time = self.begun_us + i64::try_from(writer.step).expect("a run is short");
+        let columns = *lock(&self.chance).of_these(&COLUMNS);
+        let value = format!("{columns}:{}@{time}", writer.number);
+        let set: Vec<_> = columns.chars().map(|column| format!("{column} = '{value}'")).collect();
+        let (table, row) =
+            (format!("app.cells USING TIMESTAMP {time}"), format!("k = {k} AND c = {c}"));
+        let outcome = writer.write(&if set.is_empty() {
+            format!("DELETE FROM {table} WHERE {row}")
+        } else {
+            format!("UPDATE {table} SET {} WHERE {row}", set.join(", "))
+        });
+        let mut rows = lock(&self.rows);
+        for (cell, column) in rows.entry((k, c)).or_default().iter_mut().zip(['a', 'b']) {
+            if set.is_empty() {
+                cell.record(2 * time + 1, None, outcome);
+            } else if columns.contains(column) {
+                cell.record(2 * time, Some(value.clone()), outcome);
+            }
         }
-    };
-    format!("UPDATE app.cells USING TIMESTAMP {timestamp} SET {set} WHERE k = {k} AND c = {c}")
-}
-
-/// All rows of the table, as a client reads them at QUORUM.
-pub(crate) fn found(client: &mut Client) -> Result<BTreeMap<Row, [Found; 2]>> {
-    let mut found = BTreeMap::new();
-    for k in 0..i32::try_from(PARTITIONS)? {
-        let select =
-            format!("SELECT c, a, writetime(a), b, writetime(b) FROM app.cells WHERE k = {k}");
-        read_back(client, &select, |rows, row| {
-            let cells = [cell(rows, row, 1)?, cell(rows, row, 3)?];
-            found.insert((k, rows.int(row, "c")?), cells);
-            Ok(())
-        })?;
     }
-    Ok(found)
-}
 
-/// Returns the value in `column`, with the timestamp from the next column.
-fn cell(rows: &Rows, row: usize, column: usize) -> Result<Found> {
-    let Some(value) = &rows.cells[row][column] else { return Ok(None) };
-    let name = String::from_utf8(value.clone())?;
-    Ok(Some((name, rows.integer_at(row, column + 1)?)))
+    /// Reads the table at QUORUM, and returns the violations.
+    pub(crate) fn check(&self, client: &mut Client) -> Result<Vec<String>> {
+        let (mut found, mut wrong) = (BTreeMap::new(), Vec::new());
+        for k in 0..PARTITIONS {
+            let select =
+                format!("SELECT c, a, b, writetime(a), writetime(b) FROM app.cells WHERE k = {k}");
+            read_back(client, &select, |rows, row| {
+                let key = (k, usize::try_from(rows.int(row, "c")?)?);
+                let cells = ["a", "b"].map(|column| rows.text(row, column).ok().map(str::to_owned));
+                let times = [3, 4].map(|column| rows.integer_at(row, column).ok());
+                let is_of_both =
+                    |cell: &Option<String>| cell.as_ref().is_some_and(|it| it.starts_with("ab"));
+                let is_torn =
+                    times[0] == times[1] && cells[0] != cells[1] && cells.iter().all(is_of_both);
+                let stated =
+                    cells.each_ref().map(|it| it.as_ref()?.split_once('@')?.1.parse().ok());
+                if is_torn || times != stated {
+                    wrong.push(format!("{key:?}: {cells:?} written at {times:?}"));
+                }
+                found.insert(key, cells);
+                Ok(())
+            })?;
+        }
+        for (key, history) in &*lock(&self.rows) {
+            for (cell, value) in history.iter().zip(found.remove(key).unwrap_or_default()) {
+                wrong.extend(
+                    cell.check_settled(value.as_deref()).map(|it| format!("{key:?}: {it}")),
+                );
+            }
+        }
+        wrong.extend(found.keys().map(|key| format!("{key:?}: a phantom row")));
+        Ok(wrong)
+    }
 }

@@ -14,7 +14,7 @@ use starling_tests::damage::{self, AppliedDamage, KINDS, Kind};
 use starling_tests::ledger::Ledger;
 use starling_tests::{Client, Cluster, Consistency, Node, Reply, Tear, TestRng, admin, log, wait};
 
-use super::writers::read_back_at;
+use super::load::read_back_at;
 
 /// How often `make test-long` damages a file.
 const CORRUPTIONS: usize = 10;

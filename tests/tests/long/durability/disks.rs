@@ -10,7 +10,7 @@ use starling_tests::cql::code::OVERLOADED;
 use starling_tests::power::Mounted;
 use starling_tests::{Client, Cluster, History, Reply, Tear, admin, wait};
 
-use super::writers::{define, verify, write_while};
+use super::load::{define, verify, write_while};
 
 /// Size of the disk that is filled.
 const DISK_BYTES: u64 = 64 << 20;

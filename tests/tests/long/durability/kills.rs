@@ -3,7 +3,7 @@
 use anyhow::Result;
 use starling_tests::{Cluster, TestRng, log};
 
-use super::writers::{define, verify, write_while};
+use super::load::{define, verify, write_while};
 
 /// How often a single node is killed.
 const KILLS: usize = 20;

@@ -7,7 +7,8 @@ use anyhow::{Result, ensure};
 use starling_tests::ledger::Ledger;
 use starling_tests::{Cluster, Tear, TestRng, log, wait};
 
-use super::writers::{Writers, define, verify, write_while, wrong};
+use super::load::{define, verify, write_while, wrong};
+use crate::writers::Writers;
 
 /// Number of power cuts of a single node.
 const CUTS_OF_ONE: usize = 13;
@@ -37,7 +38,7 @@ fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> 
         })?;
         verify(&cluster, &promises)?;
         cluster.finish()?;
-        Ok(promises.acknowledged_count())
+        Ok(promises.acknowledged)
     })
 }
 
@@ -62,7 +63,7 @@ fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
         })?;
         verify(&cluster, &promises)?;
         cluster.finish()?;
-        Ok(promises.acknowledged_count())
+        Ok(promises.acknowledged)
     })
 }
 
@@ -99,7 +100,7 @@ fn in_clusters(name: &str, cuts: usize, mut run: impl FnMut(usize) -> Result<usi
     Ok(())
 }
 
-fn wait_some(writers: &Writers<'_>, chance: &mut TestRng) -> Result<()> {
+fn wait_some(writers: &Writers, chance: &mut TestRng) -> Result<()> {
     writers.wait_acknowledged(1 + chance.below(WRITES_MAX))
 }
 

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use starling_tests::cql::{Ask, frame_bytes, opcode, query_body};
 use starling_tests::{Cluster, Consistency, log};
 
-use super::writers::define;
+use super::load::define;
 
 /// Number of pipelined rows. They are large enough to queue behind each other.
 const ROWS: i16 = 400;

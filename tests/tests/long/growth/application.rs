@@ -24,7 +24,7 @@ use starling_tests::place::CQL_PORT;
 use starling_tests::wait;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::chaos::load::lock;
+use crate::writers::lock;
 
 /// The keyspace and the tables.
 pub(crate) const DEFINITIONS: &[&str] = &[
