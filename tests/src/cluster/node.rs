@@ -257,7 +257,7 @@ impl Node {
         for seed in &plan.seeds {
             command.arg("--seed").arg(seed);
         }
-        // Earlier releases have these sizes by default, and reject `store.background_jobs`.
+        // The first two releases have these sizes by default, and reject `store.background_jobs`.
         if place::binary().is_ok_and(|current| current == plan.binary) {
             command.args(place::STORE_SIZES.split(' '));
         }

@@ -30,6 +30,7 @@ const READ_TIMEOUT: &str = "1 of 2 replicas answered in time";
 /// The releases, by commit.
 const FIRST: &str = "72afc4c";
 const SECOND: &str = "372c66b";
+const THIRD: &str = "3c78638";
 
 /// The path of a file in the directory of the releases.
 fn release_file(name: &str) -> Result<PathBuf> {
@@ -62,6 +63,11 @@ fn a_cluster_of_the_second_release_is_upgraded_under_load() -> Result<()> {
 }
 
 #[test]
+fn a_cluster_of_the_third_release_is_upgraded_under_load() -> Result<()> {
+    upgrade_under_load_then_grow_and_shrink(THIRD)
+}
+
+#[test]
 fn nodes_of_the_first_release_serve_together_with_new_ones() -> Result<()> {
     serve_together(FIRST)
 }
@@ -69,6 +75,11 @@ fn nodes_of_the_first_release_serve_together_with_new_ones() -> Result<()> {
 #[test]
 fn nodes_of_the_second_release_serve_together_with_new_ones() -> Result<()> {
     serve_together(SECOND)
+}
+
+#[test]
+fn nodes_of_the_third_release_serve_together_with_new_ones() -> Result<()> {
+    serve_together(THIRD)
 }
 
 #[test]
@@ -205,6 +216,15 @@ fn serve_together(release: &str) -> Result<()> {
         "CREATE TABLE app.last (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
         "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'",
     ])?;
+    if release == THIRD {
+        cluster.wait_alive()?;
+        cluster.define(&[
+            "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)",
+            "CREATE TABLE app.turns (k int PRIMARY KEY, v int) WITH conflict = 'merge'",
+            "CREATE INDEX ON app.turns (v)",
+        ])?;
+        cluster.node(0).client()?.run("INSERT INTO app.turns (k, v) VALUES (0, 0)")?;
+    }
     let mut rows = 0;
     for upgraded in 0..3 {
         cluster.node(upgraded).stop()?;
@@ -217,11 +237,30 @@ fn serve_together(release: &str) -> Result<()> {
             node.client()?.run(&commented(&format!("t{upgraded}_{number}"), 1_000))?;
         }
         cluster.wait_schema()?;
-        name_the_outdated(&cluster, upgraded + 1)?;
+        if release == THIRD {
+            take_turns(&cluster, 3 * upgraded)?;
+        } else {
+            name_the_outdated(&cluster, upgraded + 1)?;
+        }
     }
     // A schema change needs a quorum of the upgraded nodes.
     cluster.define(&["ALTER TABLE app.kept ADD w int"])?;
     cluster.finish()
+}
+
+/// Uses a counter, a condition and an index through each node, after `turns` earlier turns.
+fn take_turns(cluster: &Cluster, turns: usize) -> Result<()> {
+    cluster.wait_alive()?;
+    for (turn, node) in (turns + 1..).zip(cluster.nodes()) {
+        let mut client = node.client()?;
+        client.run("UPDATE app.hits SET n = n + 1 WHERE k = 0")?;
+        assert_eq!(client.rows("SELECT n FROM app.hits")?.shown()?, [turn.to_string()]);
+        let update = format!("UPDATE app.turns SET v = {turn} WHERE k = 0 IF v = {}", turn - 1);
+        assert_eq!(client.rows(&update)?.shown()?, ["true"]);
+        let search = format!("SELECT k FROM app.turns WHERE v = {turn}");
+        assert_eq!(client.rows(&search)?.shown()?, ["0"]);
+    }
+    Ok(())
 }
 
 /// Checks that cluster-wide views name the nodes after the first `upgraded` ones as missing, and

@@ -1,48 +1,67 @@
 //! Data directories and backups that earlier releases wrote.
 //!
-//! Each release has an archive with the directories `n1` to `n3`, and `expected.json`: queries with
+//! Each archive in `tests/data` has the directories `n1` to `n3`, and `expected.json`: queries with
 //! the rows that the release itself returned. From the second release on it also has a `backup`.
+//!
+//! The archive of a secured cluster has its `secret`, and its backup is a tar archive. Its queries
+//! may name a `role`, whose password is "password of ROLE", and a phrase of an expected `error`.
 
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use starling_tests::cluster::settle;
+use starling_tests::commands::{LIMIT, command_on};
 use starling_tests::{Cluster, Consistency, log, place, wait};
 use tempfile::TempDir;
 
-const FIRST: &str = "72afc4c";
-const SECOND: &str = "372c66b";
-
 #[test]
 fn data_of_the_first_release_opens_whole() -> Result<()> {
-    open_data(FIRST)
+    open_data("72afc4c")
 }
 
 #[test]
 fn data_of_the_second_release_opens_whole() -> Result<()> {
-    open_data(SECOND)
+    open_data("372c66b")
+}
+
+#[test]
+fn data_of_the_third_release_opens_whole() -> Result<()> {
+    open_data("3c78638")
+}
+
+#[test]
+fn data_of_a_secured_cluster_opens_whole() -> Result<()> {
+    open_data("3c78638-secured")
 }
 
 #[test]
 fn a_backup_of_the_second_release_is_restored_whole() -> Result<()> {
-    let archive = unpack(SECOND)?;
-    let cluster = Cluster::builder("released-backup").start()?;
-    let backup = archive.path().join("backup");
-    cluster.command(0, &["restore", backup.to_str().context("the path is not UTF-8")?])?;
-    cluster.wait_schema()?;
-    check_rows(&cluster, &archive)?;
-    cluster.finish()
+    restore("372c66b")
 }
 
-fn open_data(release: &str) -> Result<()> {
-    let archive = unpack(release)?;
+#[test]
+fn a_backup_of_the_third_release_is_restored_whole() -> Result<()> {
+    restore("3c78638")
+}
+
+#[test]
+fn a_backup_of_a_secured_cluster_is_restored_whole() -> Result<()> {
+    restore("3c78638-secured")
+}
+
+fn open_data(name: &str) -> Result<()> {
+    let archive = unpack(name)?;
+    let secret = archive.path().join("secret");
     // The nodes have new addresses, and look for each other at the old ones first.
-    let mut cluster = Cluster::builder("released-data").listed(log::PEER_LOSS).build()?;
+    let builder = Cluster::builder("released-data").listed(log::PEER_LOSS);
+    let mut cluster = if secret.exists() { builder.secured() } else { builder }.build()?;
     for (node, name) in cluster.nodes().iter().zip(["n1", "n2", "n3"]) {
         fs::rename(archive.path().join(name), node.data_dir())?;
+    }
+    if secret.exists() {
+        fs::copy(&secret, cluster.secret_file())?;
     }
     cluster.start_all()?;
     cluster.wait_ready()?;
@@ -50,35 +69,58 @@ fn open_data(release: &str) -> Result<()> {
     for node in cluster.nodes() {
         settle("all replicas", || node.client()?.rows_at(count, Consistency::All))?;
     }
-    check_rows(&cluster, &archive)?;
+    for query in queries(&archive)? {
+        check(&cluster, secret.exists(), &query)?;
+    }
     cluster.finish()
 }
 
-fn unpack(release: &str) -> Result<TempDir> {
+/// Restores a backup into a new cluster. That restores no roles.
+fn restore(name: &str) -> Result<()> {
+    let archive = unpack(name)?;
+    let cluster = Cluster::builder("released-backup").start()?;
+    let directory = archive.path().to_str().context("the path is not UTF-8")?;
+    cluster.command(0, &["restore", &format!("{directory}/backup"), "--work-dir", directory])?;
+    cluster.wait_schema()?;
+    for query in queries(&archive)?.iter().filter(|query| query["role"].is_null()) {
+        check(&cluster, false, query)?;
+    }
+    cluster.finish()
+}
+
+fn unpack(name: &str) -> Result<TempDir> {
     let directory = place::scratch("released")?;
     let mut tar = Command::new("tar");
     tar.args(["--zstd", "--no-same-owner", "-xf"])
-        .arg(place::repository().join(format!("tests/data/{release}.tar.zst")));
+        .arg(place::repository().join(format!("tests/data/{name}.tar.zst")));
     let status = tar.arg("-C").arg(directory.path()).status()?;
     ensure!(status.success(), "{tar:?}: {status}");
     Ok(directory)
 }
 
-/// Runs each query of `expected.json` and compares the rows, in their order.
-fn check_rows(cluster: &Cluster, archive: &TempDir) -> Result<()> {
+fn queries(archive: &TempDir) -> Result<Vec<Value>> {
     let queries: Vec<Value> =
         serde_json::from_slice(&fs::read(archive.path().join("expected.json"))?)?;
     ensure!(!queries.is_empty(), "expected.json has no queries");
-    let host = cluster.addresses()[0].to_string();
-    for query in queries {
-        let cql = query["cql"].as_str().context("a query has no text")?;
-        let expected = query["rows"].as_array().context("a query has no rows")?;
-        let expected: Vec<_> = expected.iter().filter_map(Value::as_str).collect();
-        let mut shell = Command::new(place::binary()?);
-        shell.args(["shell", &host, "--format", "json", "-e", cql]).env("HOME", archive.path());
-        let outcome = wait::run(&mut shell, Duration::from_mins(1))?;
-        ensure!(outcome.status.success(), "{cql}: {}", outcome.stderr);
-        assert_eq!(outcome.stdout.lines().collect::<Vec<_>>(), expected, "{cql}");
+    Ok(queries)
+}
+
+/// Runs a query and compares the rows, in their order.
+fn check(cluster: &Cluster, is_secured: bool, query: &Value) -> Result<()> {
+    let cql = query["cql"].as_str().context("a query has no text")?;
+    let expected = query["rows"].as_array().context("a query has no rows")?;
+    let expected: Vec<_> = expected.iter().filter_map(Value::as_str).collect();
+    let mut shell = command_on(cluster.addresses()[0], &["shell", "--format", "json", "-e", cql])?;
+    if is_secured {
+        shell.arg("--secret-file").arg(cluster.secret_file());
     }
+    if let Some(role) = query["role"].as_str() {
+        shell.args(["--user", role]).env("STARLING_PASSWORD", format!("password of {role}"));
+    }
+    let outcome = wait::run(&mut shell, LIMIT)?;
+    let is_refused = |error| !outcome.status.success() && outcome.stderr.contains(error);
+    let is_right = query["error"].as_str().map_or(outcome.status.success(), is_refused);
+    ensure!(is_right, "{query}: {outcome:?}");
+    assert_eq!(outcome.stdout.lines().collect::<Vec<_>>(), expected, "{cql}");
     Ok(())
 }
