@@ -2,6 +2,14 @@
 //! Every read is checked, and disk, memory, p99 and the sizes of contexts and rows must be flat in
 //! the second half. So must the numbers of actors, of deleted rows and of receipts.
 //!
+//! The nodes have `gc.age = "20s"` and small caches. In each of 24 intervals, one of two nodes is
+//! restarted. The third keeps running, so that a memory leak shows. Nodes are killed only in the
+//! first half, because each crash adds an actor to the contexts of the rows that are written next.
+//!
+//! The first half is warm-up. The median of the next four intervals is compared with the lowest of
+//! the last four, which ignores compaction's sawtooth. `soak/report.rs` has the tolerances, and
+//! slower growth is not detected.
+//!
 //! `SOAK_S` overrides the duration. A short run ends before the caches are full, so it may report
 //! growth.
 
