@@ -19,6 +19,8 @@ SHIPPED := $(TARGET)/shipped/starling
 WITHOUT_FAULTS := --release --locked --workspace --exclude starling-sim --bin starling
 QUICK := --config .cargo/quick.toml --release --locked --workspace
 EDIT := --config .cargo/edit.toml --release --locked --workspace
+# Runs a benchmark that starts the shipped program, and only sends requests itself.
+BENCH := cargo bench --config .cargo/quick.toml --profile release --locked --workspace --bench
 # Runs tests on real processes.
 PROCESSES := cargo nextest run $(QUICK) --test cluster --test long
 
@@ -65,7 +67,7 @@ unit: test-deps
 
 sim: test-deps
 ifdef SEED
-	cargo build $(QUICK) --bin sim --example counter
+	cargo build $(QUICK) --bin sim --test version
 	$(TARGET)/release/sim --seed $(SEED) --log $(LOG) --trace $(TARGET)/sim-$(SEED).trace
 else
 	SIM_SEEDS=$(SEEDS) cargo nextest run $(QUICK) --test sim --success-output immediate
@@ -81,7 +83,7 @@ NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(
     $(PROVED)/merge.txt $(PROVED)/counters.txt $(PROVED)/conditional.txt
 
 prove: deps
-	cargo build $(QUICK) --bins --example counter
+	cargo build $(QUICK) --bins --test version
 	@mkdir -p $(PROVED)
 	@outcome=0; $(MAKE) --no-print-directory --keep-going proofs || outcome=$$?; \
 	    for proof in $(SIM_PROOFS); do \
@@ -162,7 +164,7 @@ prove-console: deps build
 
 # docs/scaling.md has the results.
 prove-scale: deps
-	cargo build $(QUICK) --bin sim --example counter
+	cargo build $(QUICK) --bin sim --test version
 	$(TARGET)/release/sim --balance 100
 	$(TARGET)/release/sim --balance 500
 	$(TARGET)/release/sim --cluster 100
@@ -179,13 +181,13 @@ prove-power: deps build
 	    -E 'test(/^durability::.*(over_power_cuts|damaged_file)/)'
 	@cd $(PROVED) && grep -H . power-cuts-* corruptions
 
-# BASELINE=PROGRAM adds another build of Starling to the comparison.
+# BASELINE=PROGRAM compares with another build of Starling instead.
 # CASSANDRA=127.0.9.1 CASSANDRA_PIDS=1,2,3 adds a running Cassandra, which is warmed up first.
 bench: shipped
-	STARLING=$(abspath $(SHIPPED)) cargo bench --profile release --locked --workspace --bench beside
+	STARLING=$(abspath $(SHIPPED)) $(BENCH) beside
 
 bench-indexes: shipped
-	cargo bench --profile release --locked --workspace --bench indexes
+	$(BENCH) indexes
 
 bench-parts: build-deps
 	cargo bench --profile release --locked --workspace --bench parts
@@ -233,10 +235,10 @@ deny:
 	    { echo 'cargo-deny is missing: cargo install --locked cargo-deny'; exit 1; }
 	cargo deny --locked check
 
-# With an example, cargo also enables the features that the tests' dependencies need. Otherwise the
+# With any test, cargo also enables the features that the tests' dependencies need. Otherwise the
 # tests would compile the server again.
 build: build-deps
-	cargo build $(QUICK) --bin starling --example counter
+	cargo build $(QUICK) --bin starling --test version
 
 # The program for packages and images. PGO=1 adds profile-guided optimization.
 shipped: build-deps

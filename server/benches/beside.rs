@@ -13,7 +13,8 @@
 //!
 //! Environment variables: `STARLING` is the path of the binary. `CASSANDRA` is the address of a
 //! node of a running Cassandra cluster, and `CASSANDRA_PIDS` lists the process ids of all its
-//! nodes, separated by commas.
+//! nodes, separated by commas. With `BASELINE`, the path of another build, only the comparison in
+//! `beside/baseline.rs` runs.
 
 #![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 #![allow(
@@ -21,6 +22,8 @@
     reason = "a standalone benchmark uses the real clock and network"
 )]
 
+#[path = "beside/baseline.rs"]
+mod baseline;
 #[path = "beside/cassandra.rs"]
 mod cassandra;
 #[path = "beside/nodes.rs"]
@@ -33,10 +36,9 @@ mod uncached;
 use std::collections::BTreeMap;
 use std::env;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::Duration;
+use std::process::Command;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use rocksdb::{DB, Options, WriteBatch, WriteOptions};
 use serde_json::Value;
 use starling_server::clock::{Stopwatch, cpu_time};
@@ -44,9 +46,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use self::cassandra::Cassandra;
+use self::nodes::Nodes;
 
-const ROUNDS: usize = 5;
-const SECONDS: u32 = 4;
+const ROUNDS: usize = 3;
+const SECONDS: u32 = 20;
 const KEYS: u32 = 30_000;
 const IN_FLIGHT: u32 = 256;
 
@@ -64,15 +67,6 @@ const WORKLOADS: &[&str] = &[
     "increment",
     "hot-increment",
     "cas",
-];
-/// The names under which the first workloads are recorded for the program in `BASELINE`. It skips
-/// the others, because it may not have merge tables.
-const BASELINE_WORKLOADS: &[&str] = &[
-    "baseline write",
-    "baseline read",
-    "baseline siblings",
-    "baseline partition",
-    "baseline scan",
 ];
 
 /// How many rows are written with one fsync.
@@ -114,37 +108,29 @@ fn main() -> Result<()> {
     let starling =
         env::var("STARLING").context("set STARLING to the path of the starling binary")?;
     let home = tempfile::tempdir()?;
+    if let Ok(other) = env::var("BASELINE") {
+        return baseline::compare(&starling, &other, home.path());
+    }
     let mut costs = Costs::default();
     let database = Database::open(&home.path().join("raw"))?;
-    let baseline = env::var("BASELINE").ok();
-    let mut programs = vec![(starling.as_str(), WORKLOADS)];
-    programs.extend(baseline.as_deref().map(|program| (program, BASELINE_WORKLOADS)));
     let cassandra = Cassandra::from_environment();
     if let Some(cassandra) = &cassandra {
         cassandra.warm_up(&starling)?;
     }
-    let mut running = None;
+    let nodes = Nodes::start(&starling, home.path(), 5, &[])?;
     for round in 1..=ROUNDS {
         eprintln!("round {round} of {ROUNDS}");
         costs.note("echo", echo()?);
         costs.note("put", database.write()?);
         costs.note("get", database.read()?);
-        for (program, names) in &programs {
-            // Two programs need the same addresses, so each is started for its turn.
-            if running.is_none() || baseline.is_some() {
-                drop(running.take());
-                running = Some(Playground::start(program, &home.path().join(names[0]))?);
-            }
-            for (name, workload) in names.iter().zip(WORKLOADS) {
-                costs.note(name, bench(&starling, "127.0.0.1", workload, &[])?);
-            }
+        for workload in WORKLOADS {
+            costs.note(workload, bench(&starling, "127.0.5.1", workload, &[])?);
         }
-        programs.reverse();
         if let Some(cassandra) = &cassandra {
             cassandra.measure(&starling, &mut costs)?;
         }
     }
-    drop(running);
+    drop(nodes);
     uncached::measure(&starling, &home.path().join("uncached"), &mut costs)?;
     secured::measure(&starling, &home.path().join("secured"), &mut costs)?;
     show(&costs);
@@ -170,11 +156,6 @@ fn show(costs: &Costs) {
         ("increment", "an increment", Some(("write", "LWW writes"))),
         ("hot-increment", "an increment of one hot counter", Some(("write", "LWW writes"))),
         ("cas", "a conditional write", Some(("write", "LWW writes"))),
-        ("baseline write", "a write, baseline", Some(("write", "this build's"))),
-        ("baseline read", "a read, baseline", Some(("read", "this build's"))),
-        ("baseline siblings", "a read and a write, baseline", Some(("siblings", "this build's"))),
-        ("baseline partition", "ten rows, baseline", Some(("partition", "this build's"))),
-        ("baseline scan", "a scanned page, baseline", Some(("scan", "this build's"))),
         ("cassandra write", "a write, Cassandra", Some(("write", "Starling's"))),
         ("cassandra read", "a read, Cassandra", Some(("read", "Starling's"))),
         ("cassandra partition", "ten rows, Cassandra", Some(("partition", "Starling's"))),
@@ -192,36 +173,6 @@ fn show(costs: &Costs) {
         let beside = beside.and_then(|(other, text)| Some((costs.ratio(name, other)?, text)));
         let beside = beside.map_or_else(String::new, |(ratio, text)| format!("{ratio:.3} {text}"));
         println!("| {text} | {cpu_us:.2} µs | {per_second:.0} | {beside} |");
-    }
-}
-
-/// Starts three nodes, which run until their standard input is closed.
-struct Playground(Child);
-
-impl Playground {
-    fn start(starling: &str, dir: &Path) -> Result<Self> {
-        let mut command = Command::new(starling);
-        command.args(["playground", "--dir"]).arg(dir).stdin(Stdio::piped()).stdout(Stdio::null());
-        let nodes = Self(command.stderr(Stdio::null()).spawn().context("the playground")?);
-        for _ in 0..120 {
-            let status = Command::new(starling)
-                .arg("status")
-                .stdout(Stdio::null())
-                .stderr(Stdio::null())
-                .status()?;
-            if status.success() {
-                return Ok(nodes);
-            }
-            std::thread::sleep(Duration::from_millis(250));
-        }
-        bail!("the playground is not ready after 30 s")
-    }
-}
-
-impl Drop for Playground {
-    fn drop(&mut self) {
-        // `wait` closes the standard input, which stops the nodes.
-        let _ = self.0.wait();
     }
 }
 

@@ -6,12 +6,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
-/// The store sizes of the playground's nodes. Later options override them.
-const STORE_SIZES: [&str; 3] = [
-    "--set=store.cache_bytes=256MiB",
-    "--set=store.memtable_bytes=64MiB",
-    "--set=store.background_jobs=2",
-];
+/// The sizes of the playground's nodes on two cores. Later options override them.
+const STORE_SIZES: [&str; 3] =
+    ["--set=store.cache_bytes=256MiB", "--set=store.memtable_bytes=64MiB", "--set=node.threads=1"];
 
 /// Three nodes on `127.0.network.1` to `.3`.
 pub(super) struct Nodes(Vec<Child>);

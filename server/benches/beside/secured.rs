@@ -39,7 +39,7 @@ const SILENT_MAX: u32 = 10_000;
 const FLOOD_MS_MAX: u32 = 60_000;
 
 /// The load of both clusters. Two cores sustain it twice.
-const EQUAL_RATE: [&str; 4] = ["--rate", "4000", "--seconds", "10"];
+const EQUAL_RATE: [&str; 2] = ["--rate", "4000"];
 
 const AUTH_SUCCESS: u8 = 0x10;
 
