@@ -53,8 +53,13 @@ pub fn api(node: IpAddr, path: &str) -> Result<Value> {
 
 /// Sends `POST /api/…` and returns the JSON response.
 pub fn change(node: IpAddr, path: &str, body: &Value) -> Result<Value> {
+    post(node, path, body.to_string().as_bytes())
+}
+
+/// Like [`change`], with any bytes as the body.
+pub fn post(node: IpAddr, path: &str, body: &[u8]) -> Result<Value> {
     let url = format!("http://{node}:{ADMIN_PORT}/api/{path}");
-    let mut answer = agent().post(url).send_json(body)?;
+    let mut answer = agent().post(url).content_type("application/json").send(body)?;
     let (status, text) = (answer.status().as_u16(), answer.body_mut().read_to_string()?);
     ensure!(status == 200, "{node} answered /api/{path} with {status}: {text}");
     serde_json::from_str(&text)

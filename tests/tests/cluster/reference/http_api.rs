@@ -37,7 +37,7 @@ pub(super) fn check(node: &Node) -> Result<()> {
 
 /// Returns the method and the path of each route. axum cannot list them, so this reads the calls
 /// `.route("/path", get(…).post(…))` in the code.
-fn routes() -> Result<BTreeSet<String>> {
+pub(crate) fn routes() -> Result<BTreeSet<String>> {
     let mut routes = BTreeSet::new();
     for call in code_in("server/src/admin")?.split(".route(").skip(1) {
         let literal = call.trim_start().strip_prefix('"').and_then(|it| it.split_once('"'));
