@@ -12,14 +12,17 @@
 //! replicas   after healing, all replicas are equal, byte for byte
 //! ```
 //!
-//! Every check reports violations as [`Violation`]. A read must reflect the writes acknowledged before
-//! it began, so a client captures what is [owed](siblings::SiblingRow::owed) before it reads. The
-//! checkers are pure: no I/O, no clock.
+//! [`linearizable`] checks conditional statements.
+//!
+//! Every other check reports violations as [`Violation`]. A read must reflect the writes that were
+//! acknowledged before it began, so a client captures what is [owed](siblings::SiblingRow::owed)
+//! before it reads. The checkers are pure: no I/O, no clock.
 
 use std::fmt;
 
 pub mod echoes;
 pub mod latest;
+pub mod linearizable;
 pub mod merged;
 pub mod refusals;
 pub mod replicas;

@@ -2,7 +2,7 @@
 //!
 //! A run has a siblings table, a last-write-wins table and a merge table, with two keys each. All
 //! keys are in one ring partition, so that faults can aim at its replicas. The clients record every
-//! operation, and [`starling_sim::history`] checks the history of each key at the end.
+//! operation, and [`tests::checkers::linearizable`] checks the history of each key at the end.
 //!
 //! ```text
 //! seed mod 9 = 0, 1   Replication factor 3, without moves.
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use futures::future::{join_all, try_join_all};
-use starling_sim::history::{self, WriteId};
+use tests::checkers::linearizable::{self, WriteId};
 
 use self::key::Key;
 use self::layout::Layout;
@@ -149,9 +149,9 @@ async fn create_tables(plan: Plan, testbed: &Testbed) -> Result<Workload> {
 fn check_history(key: &Key, testbed: &Testbed) {
     let operations = key.history.borrow();
     let verdict = if testbed.ledger.is_weakened(key.row) {
-        history::check_origins(&operations)
+        linearizable::check_origins(&operations)
     } else {
-        history::check(&operations)
+        linearizable::check(&operations)
     };
     if let Err(violation) = verdict {
         testbed.ledger.wrong(key.row, format_args!("({:?}) {violation}", key.layout));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use server::clock::Random;
-use starling_sim::history::{Event, Observed, Operation, Outcome, ReadKind, Write};
+use tests::checkers::linearizable::{Event, Observed, Operation, Outcome, ReadKind, Write};
 use tests::{Consistency, Reply, Rows};
 use tokio::time::sleep;
 

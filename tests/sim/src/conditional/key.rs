@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use server::clock::Random;
-use starling_sim::history::{
+use tests::checkers::linearizable::{
     Change, Condition, Event, Operation, Outcome, ReadKind, Write, WriteId,
 };
 

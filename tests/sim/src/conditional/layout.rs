@@ -5,8 +5,8 @@
 
 use anyhow::{Context as _, Result, bail, ensure};
 use server::clock::Random;
-use starling_sim::history::{Change, Condition, Observed, Write, WriteId};
 use tests::Rows;
+use tests::checkers::linearizable::{Change, Condition, Observed, Write, WriteId};
 
 use crate::ledger::RowId;
 use crate::tables::{KEYSPACE, Table};

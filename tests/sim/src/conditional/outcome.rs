@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use starling_sim::history::Outcome;
 use tests::Refusal;
+use tests::checkers::linearizable::Outcome;
 
 use crate::host::{CONDITIONAL_SKEW_MAX, WRITE_TIMEOUT};
 

@@ -9,7 +9,7 @@
 //! - A write with an unknown outcome occurs at most once, and a refused write does not occur.
 //!
 //! Most writes name their predecessor, so they form one chain. But all deletes leave the same
-//! value, and some appends name no predecessor. `history/search.rs` therefore searches for the
+//! value, and some appends name no predecessor. `search` therefore searches for the
 //! order.
 
 mod search;
