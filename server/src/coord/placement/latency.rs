@@ -67,6 +67,14 @@ pub enum Kind {
     Search,
 }
 
+impl Kind {
+    /// Whether an outstanding request counts as the peer's silence. A search takes long even on a
+    /// healthy peer, and would move point reads away from it.
+    pub(in crate::coord) fn affects_ranking(self) -> bool {
+        self != Self::Search
+    }
+}
+
 /// The read latencies of all peers, and the budget for speculative retries.
 #[derive(Debug)]
 pub struct Latencies {
@@ -140,7 +148,9 @@ impl Latencies {
     /// Records that a request got its response, or failed, after `took`.
     pub fn note(&self, host: HostId, kind: Kind, took: Duration, now: Instant) {
         self.with(host, now, |peer| {
-            peer.answer(now);
+            if kind.affects_ranking() {
+                peer.answer(now);
+            }
             peer.of(kind).note(took, now);
         });
     }

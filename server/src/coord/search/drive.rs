@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::stream::{self, FuturesUnordered};
 use futures::{StreamExt, future};
 use ring::HostId;
-use schema::{ColumnKind, IndexSearch, RangeRead, Snapshot};
+use schema::{ColumnKind, IndexSearch, RangeRead, Snapshot, SpeculativeRetry};
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
@@ -146,7 +146,9 @@ impl Coordinator {
             placed.pieces.iter().map(|(_, plan)| (self.nearest(plan), plan.tally().clone()));
         let (mut op, mut requests) = SearchOp::begin(replicas);
         let first: Hosts = requests.keys().copied().filter(|it| *it != self.cluster.me()).collect();
-        let retry = read.table.speculative_retry;
+        let mut retries = placed.pieces.iter().map(|(_, plan)| self.retry_of(plan, &read.table));
+        let never = retries.find(|retry| *retry == SpeculativeRetry::Never);
+        let retry = never.unwrap_or(read.table.speculative_retry);
         let mut wait = ReplicaWait::new(self.speculation(retry, &first, Kind::Search, deadline));
         let slow_at = wait.speculation.at_last();
         let ask = async |(host, pieces): (HostId, Vec<usize>)| {

@@ -96,7 +96,9 @@ impl Coordinator {
         deadline: Instant,
     ) -> TimedCall {
         let begun = self.clock.now();
-        self.latencies.note_asked(host, begun.into_std());
+        if kind.affects_ranking() {
+            self.latencies.note_asked(host, begun.into_std());
+        }
         TimedCall { call: Some(call), timing: self.timing(host, kind, begun, deadline) }
     }
 
@@ -149,6 +151,7 @@ impl Speculation {
     pub(in crate::coord) fn on_repairs(&mut self, now: Instant) {
         self.at = slow_at(now, self.repair_delay, self.deadline);
         self.at_last = self.at;
+        self.asked = None;
     }
 
     /// Records that a speculative request was sent to `host`.
@@ -204,7 +207,10 @@ impl Timing {
         let took = match outcome {
             // The latency of a refusal does not predict that of a read.
             Ok(reply) if matches!(reply.answer, PeerAnswer::Refused(_)) => {
-                return self.latencies.note_refused(self.host, now.into_std());
+                if self.kind.affects_ranking() {
+                    self.latencies.note_refused(self.host, now.into_std());
+                }
+                return;
             }
             Ok(_) => took,
             Err(_) => took.max(self.given_up),
