@@ -125,7 +125,7 @@ impl KeyspacePlacements {
             let placement = known.iter().find(|(others, _)| *others == strategies);
             let placement = placement.map(|(_, placement)| Arc::clone(placement));
             let placement = placement.unwrap_or_else(|| {
-                let placement = Arc::new(placing.place(value, &strategies));
+                let placement = Arc::new(placing.state(value, &strategies));
                 known.push((strategies, Arc::clone(&placement)));
                 placing.distinct.push(Arc::clone(&placement));
                 placement
@@ -135,14 +135,14 @@ impl KeyspacePlacements {
         Ok(placing)
     }
 
-    fn place(&self, value: &ClusterMetadata, strategies: &[&Strategy]) -> Placement {
+    fn state(&self, value: &ClusterMetadata, strategies: &[&Strategy]) -> Placement {
         let lists = self.rings.iter().zip(strategies);
         let lists = lists.map(|(ring, strategy)| ReplicaLists::new(ring, (*strategy).clone()));
         let lists: Vec<_> = lists.map(Arc::new).collect();
         let held_by = value
             .partition_states
             .iter()
-            .map(|place| ActiveLists { old: place.layout, new: place.joint });
+            .map(|state| ActiveLists { old: state.layout, new: state.joint });
         Placement::of_moving(lists, self.rings[0].partitions().iter().zip(held_by))
     }
 }

@@ -425,7 +425,7 @@ pub(super) fn ready(next: &mut ClusterMetadata, store: StoreId, partitions: &[u1
             || (newcomers.is_empty() && is_in_new(&placing, partition, host));
         let state = &mut next.partition_states[partition.index()];
         if state.joint.is_none() && state.layout != goal && has_part {
-            tell(state, store);
+            note_report(state, store);
         }
     }
     advance_moves(next);
@@ -441,7 +441,7 @@ pub(super) fn complete(next: &mut ClusterMetadata, store: StoreId, partitions: &
         let state = &mut next.partition_states[partition.index()];
         let is_of_this = state.joint.is_some() && state.since == *since;
         if is_of_this && is_in_new(&placing, partition, host) {
-            tell(state, store);
+            note_report(state, store);
         }
     }
     advance_moves(next);
@@ -497,7 +497,7 @@ fn is_in_new(placing: &KeyspacePlacements, partition: PartitionId, host: HostId)
     placing.distinct.iter().any(|placement| placement.next(partition).contains(&host))
 }
 
-fn tell(state: &mut PartitionState, store: StoreId) {
+fn note_report(state: &mut PartitionState, store: StoreId) {
     if !state.reported_by.contains(&store) {
         state.reported_by.push(store);
     }

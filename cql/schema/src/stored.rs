@@ -103,7 +103,7 @@ impl ClusterMetadata {
         };
         let [owners] = &owners[..] else { return None };
         let has_moved =
-            self.partition_states.iter().any(|place| *place != PartitionState::default());
+            self.partition_states.iter().any(|state| *state != PartitionState::default());
         (!has_moved).then(|| owners.hosts.clone())
     }
 
@@ -216,7 +216,7 @@ impl ClusterMetadata {
         let are_owned = owners.all(|owners| owners.hosts.len() == partitions);
         let is_there = |layout: u8| usize::from(layout) < self.layouts.len();
         let is_held =
-            |place: &PartitionState| is_there(place.layout) && place.joint.is_none_or(is_there);
+            |state: &PartitionState| is_there(state.layout) && state.joint.is_none_or(is_there);
         let are_held =
             self.partition_states.len() == partitions && self.partition_states.iter().all(is_held);
         !self.layouts.is_empty() && are_owned && are_held

@@ -167,7 +167,7 @@ impl ClusterMetadata {
     /// Returns whether any replica set has changed since the metadata epoch `epoch`. If so, a
     /// former replica may have deleted its rows.
     pub fn has_moved_since(&self, epoch: u64) -> bool {
-        self.partition_states.iter().any(|place| place.since > epoch)
+        self.partition_states.iter().any(|state| state.since > epoch)
     }
 
     /// Returns how many members own ring partitions.

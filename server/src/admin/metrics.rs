@@ -170,7 +170,7 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     gauge(registry, "moves_waiting", "Ring partitions left to stream to this node", waiting);
     let snapshot = state.cluster.snapshot();
     let partition_states = snapshot.iter().flat_map(|snapshot| &snapshot.value.partition_states);
-    let joint = partition_states.filter(|place| place.joint.is_some()).count() as u64;
+    let joint = partition_states.filter(|placed| placed.joint.is_some()).count() as u64;
     gauge(registry, "moves_joint", "Ring partitions with both an old and a new replica set", joint);
     let batches = state.replica.batch_log().waiting().all as u64;
     gauge(

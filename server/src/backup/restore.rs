@@ -5,7 +5,7 @@
 //! merge   a piece ──> grouped by ring partition ──> merged by all replicas, durable on a quorum
 //! ```
 //!
-//! Invariant: restored rows take the normal replication path, through `coord` and `replica::apply`,
+//! Invariant: restored rows take the normal replication path, through `coord` and `replica::write::apply`,
 //! with hints for replicas that miss them. The node keeps no state about a piece. A piece that is
 //! sent again is merged again, and an acknowledged piece need not be resent. Merging one piece at a
 //! time bounds memory use, and waiting for a quorum's fsync limits the rate.

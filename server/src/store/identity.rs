@@ -3,7 +3,7 @@
 //! A node keeps its host id permanently. Its store id names one incarnation of its data directory.
 //! A new store id is generated whenever another node could remember a dot of this store that the
 //! store has lost: the directory is new, restored or damaged, or a peer has seen an epoch that was
-//! never issued. The mechanism follows Riak's vnode ids with leased counters. `replica::stamp`
+//! never issued. The mechanism follows Riak's vnode ids with leased counters. `replica::write::stamp`
 //! decides when a row needs a fresh epoch.
 //!
 //! Invariant: no epoch is issued twice under one store id. Epochs are leased in blocks. A lease is

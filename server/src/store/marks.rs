@@ -17,7 +17,7 @@
 //! The sequence number is read after the commit and not predicted, because deleting the rows of
 //! dropped tables also raises it, outside the commit loop. Marks are kept only in memory, because
 //! every digest is recomputed from disk after a restart. They use 512 bytes for each 1/256 of the
-//! ring in which an existing table was written. `replica::digests` reads them.
+//! ring in which an existing table was written. `replica::repair::digests` reads them.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

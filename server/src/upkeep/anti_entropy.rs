@@ -1,7 +1,7 @@
 //! Anti-entropy: replicas continuously compare Merkle trees and merge the rows that differ.
 //!
 //! The protocol is in [`repair::exchange`], and the trees come from
-//! [`replica::digests`](crate::replica::Digests). Of each pair of nodes, the one with the lower
+//! [`replica::repair::digests`](crate::replica::Digests). Of each pair of nodes, the one with the lower
 //! host id starts the session, so that the work is not done twice. Either node may start an urgent
 //! repair.
 //!

@@ -15,7 +15,7 @@
 //! Invariant: a hint's value is read before its row, and both are removed by compare-and-delete. A
 //! crash or a concurrent write therefore costs at most a second delivery.
 //!
-//! Source: Dynamo §4.6. See [`repair::hint`] for the rule and `replica::hints` for the storage.
+//! Source: Dynamo §4.6. See [`repair::hint`] for the rule and `replica::repair::hints` for the storage.
 
 mod batch;
 mod log;

@@ -88,10 +88,10 @@ fn moving(metadata: &Snapshot) -> Option<String> {
     }
     let placement = &metadata.keyspaces.get(KEYSPACE)?.placement;
     let mut partition_states = metadata.ring.partitions().iter().zip(&value.partition_states);
-    let moving = partition_states.find(|(_, place)| place.layout != value.goal());
-    let moving = moving.map(|(partition, place)| {
+    let moving = partition_states.find(|(_, state)| state.layout != value.goal());
+    let moving = moving.map(|(partition, state)| {
         let [old, next] = [placement.old(partition), placement.next(partition)];
-        format!("{partition} from {old:?} to {next:?}, {place:?}")
+        format!("{partition} from {old:?} to {next:?}, {state:?}")
     });
     let going = &value.leaving;
     Some(format!("moves in progress: {moving:?}, leaving: {going:?}"))

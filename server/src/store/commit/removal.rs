@@ -2,7 +2,7 @@
 //!
 //! This is a compare-and-delete for a whole range. It compares the newest mark of the range's
 //! slices, which only the commit loop raises. It writes one WAL record, whatever the number of
-//! rows. `replica::cleanup` uses it.
+//! rows. `replica::reclaim::cleanup` uses it.
 
 use std::ops::RangeInclusive;
 

@@ -145,9 +145,9 @@ impl AntiEntropy {
     /// ring partition or giving it up.
     fn is_moving(&self, asked: RepairRequestHeader, partition: u16) -> bool {
         let snapshot = self.cluster.snapshot();
-        let place =
+        let state =
             snapshot.as_ref().and_then(|it| it.value.partition_states.get(usize::from(partition)));
-        place.is_some_and(|place| place.joint.is_some()) || !self.is_replica(asked, partition)
+        state.is_some_and(|state| state.joint.is_some()) || !self.is_replica(asked, partition)
     }
 
     /// Returns whether the requester is a replica of a ring partition.
@@ -175,9 +175,9 @@ impl AntiEntropy {
         let me = self.cluster.me();
         let mut tokens = BTreeMap::new();
         for partition in partitions {
-            if let Entry::Vacant(place) = tokens.entry(partition) {
+            if let Entry::Vacant(state) = tokens.entry(partition) {
                 let found = tokens_of(&snapshot, asked.table_epoch, partition, me);
-                place.insert(found.ok_or(Refusal::NotReplica { epoch })?);
+                state.insert(found.ok_or(Refusal::NotReplica { epoch })?);
             }
         }
         Ok(tokens)

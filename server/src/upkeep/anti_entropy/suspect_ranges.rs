@@ -6,7 +6,7 @@
 //! row was written and now has no trace of the row, then the row was purged.
 //!
 //! A row is kept if the other owners are not sure. Rows held as a stand-in are also kept, because
-//! no owner can tell. See [`Recall`] for the rule and `replica::suspect_ranges` for the storage.
+//! no owner can tell. See [`Recall`] for the rule and `replica::repair::suspect_ranges` for the storage.
 
 use std::collections::BTreeMap;
 

@@ -161,14 +161,14 @@ impl AntiEntropy {
 fn placement_epochs(snapshot: &Snapshot, me: HostId) -> BTreeMap<HostId, u64> {
     let mut epochs: BTreeMap<HostId, u64> = BTreeMap::new();
     for keyspace in snapshot.keyspaces.values().filter(|it| !it.tables.is_empty()) {
-        for (partition, place) in
+        for (partition, placed) in
             snapshot.ring.partitions().iter().zip(&snapshot.value.partition_states)
         {
             let replicas = keyspace.placement.replicas(partition);
             if replicas.contains(&me) {
                 for peer in replicas.iter().filter(|host| **host != me) {
                     let epoch = epochs.entry(*peer).or_default();
-                    *epoch = place.since.max(*epoch);
+                    *epoch = placed.since.max(*epoch);
                 }
             }
         }

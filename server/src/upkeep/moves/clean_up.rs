@@ -2,7 +2,7 @@
 //! them.
 //!
 //! Invariant: rows are deleted only after all live owners have them, and only if this node still
-//! does not own the ring partition. `replica::cleanup` implements the deletion.
+//! does not own the ring partition. `replica::reclaim::cleanup` implements the deletion.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

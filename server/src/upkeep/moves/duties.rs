@@ -52,12 +52,12 @@ impl<'a> View<'a> {
                 || (placement.next(partition).contains(&self.me)
                     && !placement.is_covered(partition, |_| false))
         };
-        let open = self.partitions().filter(|(partition, place)| {
-            place.joint.is_some()
-                && !place.reported_by.contains(&self.store)
+        let open = self.partitions().filter(|(partition, state)| {
+            state.joint.is_some()
+                && !state.reported_by.contains(&self.store)
                 && self.placements().any(|(_, placement)| has_part(*partition, placement))
         });
-        open.map(|(partition, place)| (partition, place.since)).collect()
+        open.map(|(partition, state)| (partition, state.since)).collect()
     }
 
     /// Returns the sources that this node must pull from to complete a ring partition. These are
@@ -124,9 +124,9 @@ impl<'a> View<'a> {
                     || (!has_newcomers && placement.next(partition).first() == Some(&self.me))
             })
         };
-        let open = self.partitions().filter(|(partition, place)| {
-            let waits = place.joint.is_none() && place.layout != goal;
-            waits && !place.reported_by.contains(&self.store) && has_part(*partition)
+        let open = self.partitions().filter(|(partition, state)| {
+            let waits = state.joint.is_none() && state.layout != goal;
+            waits && !state.reported_by.contains(&self.store) && has_part(*partition)
         });
         let mut open: Vec<PartitionId> = open.map(|(partition, _)| partition).collect();
         open.sort_by_key(|partition| {
@@ -162,15 +162,15 @@ impl<'a> View<'a> {
     /// Returns the joint ring partitions that are stuck because a participant is down, and that
     /// this node must withdraw as the first live member of the old replica set.
     pub(super) fn to_withdraw(self, is_dead: impl Fn(HostId) -> bool) -> Vec<(u16, u64)> {
-        let stuck = self.partitions().filter(|(partition, place)| {
+        let stuck = self.partitions().filter(|(partition, state)| {
             let mut old = self.placements().flat_map(|(_, placement)| placement.old(*partition));
-            place.joint.is_some()
+            state.joint.is_some()
                 && old.find(|host| self.alive.contains(host)) == Some(&self.me)
                 && self.placements().any(|(_, placement)| {
                     !self.can_move(placement, *partition, |host| !is_dead(host))
                 })
         });
-        stuck.map(|(partition, place)| (partition.number(), place.since)).collect()
+        stuck.map(|(partition, state)| (partition.number(), state.since)).collect()
     }
 
     /// Returns each keyspace's ring partitions that this node neither owns nor is about to own.
@@ -241,9 +241,9 @@ impl<'a> View<'a> {
     /// or its vote.
     pub(super) fn waits_for_dead(self, is_dead: impl Fn(HostId) -> bool) -> bool {
         let value = &self.snapshot.value;
-        let is_stuck = |partition: PartitionId, place: &PartitionState| {
-            place.joint.is_none()
-                && place.layout != value.goal()
+        let is_stuck = |partition: PartitionId, state: &PartitionState| {
+            state.joint.is_none()
+                && state.layout != value.goal()
                 && self
                     .placements()
                     .any(|(_, placement)| !self.can_move(placement, partition, |it| !is_dead(it)))
@@ -258,8 +258,8 @@ impl<'a> View<'a> {
         let mut held = self.partitions().filter(|(partition, _)| is_held(*partition));
         let mut all = self.partitions();
         (!keeps_vote || !has_heir)
-            && held.all(|(partition, place)| is_stuck(partition, place))
-            && (keeps_vote || all.any(|(partition, place)| is_stuck(partition, place)))
+            && held.all(|(partition, state)| is_stuck(partition, state))
+            && (keeps_vote || all.any(|(partition, state)| is_stuck(partition, state)))
     }
 
     /// Returns whether the live nodes form a majority without this node, both among the acceptors

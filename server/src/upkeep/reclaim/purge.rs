@@ -13,7 +13,7 @@
 //! ordinary write to all replicas, so that they stay deleted when the range tombstone is purged.
 //! The null cells of live rows take the same steps (`cells`).
 //!
-//! See [`repair::tombstone`] for the rule and `replica::purge` for the storage.
+//! See [`repair::tombstone`] for the rule and `replica::reclaim::purge` for the storage.
 //!
 //! Source: ScyllaDB's purge after repair and Riak's compare-and-delete. This module adds the second
 //! confirmation and accounts for hints and unresponsive members.

@@ -1,7 +1,7 @@
 //! Stamps the rows of a logged batch on the coordinator, before the batch is logged.
 //!
 //! Rows of last-write-wins tables need no stamp. Each other row is read, and the batch's
-//! changes are applied to it with dots from `coord/batch_dots`. As after any other stamp,
+//! changes are applied to it with dots from `coord/batch/batch_dots`. As after any other stamp,
 //! the whole resulting row is logged and sent. Nothing is on disk yet, so a failure here has no
 //! effect.
 

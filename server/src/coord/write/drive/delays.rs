@@ -1,4 +1,4 @@
-//! Measures the replication delays of one successful write (see `coord/staleness`).
+//! Measures the replication delays of one successful write (see `coord/write/staleness`).
 //!
 //! The node that sends the write to the replicas measures it. For a forwarded write that is the
 //! stamping node, whose answer precedes the client's. The clock is read once at the answer, and
