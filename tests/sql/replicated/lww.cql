@@ -106,6 +106,8 @@ SELECT l FROM bags WHERE k = 4;
 CREATE TABLE lines (p int, c int, v text, w text, PRIMARY KEY (p, c)) WITH conflict = 'lww';
 DELETE FROM lines USING TIMESTAMP 20 WHERE p = 1 AND c >= 2 AND c < 5;
 UPDATE lines USING TIMESTAMP 10 SET v = 'early' WHERE p IN (1, 2) AND c IN (1, 2, 3, 4, 5);
+INSERT INTO lines (p, c) VALUES (1, 2) USING TIMESTAMP 10;
+INSERT INTO lines (p, c) VALUES (2, 2) USING TIMESTAMP 10;
 UPDATE lines USING TIMESTAMP 30 SET v = 'late' WHERE p IN (1, 2) AND c = 3;
 DELETE FROM lines USING TIMESTAMP 20 WHERE p = 2 AND c >= 2 AND c < 5;
 SELECT c, v FROM lines WHERE p IN (1, 2);

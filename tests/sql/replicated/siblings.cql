@@ -36,7 +36,7 @@ SELECT context() FROM t WHERE k = 1;
 INSERT INTO t (k, v) VALUES (1, 'second life');
 DELETE FROM t USING CONTEXT $seen WHERE k = 1;
 DELETE FROM t USING CONTEXT $removed WHERE k = 1;
-INSERT INTO t (k, v) VALUES (1, 'from the first') USING CONTEXT $removed;
+INSERT INTO t (k, v) VALUES (1, 'from the first') USING CONTEXT $seen;
 SELECT v FROM t WHERE k = 1;
 --> from the first
 --> second life

@@ -22,7 +22,10 @@ use load::Load;
 /// Target time from nothing to five healthy nodes. A busy machine gets three times that.
 const UP: Duration = Duration::from_secs(30);
 
-const IMAGE_BYTES_MAX: u64 = 60_000_000;
+/// The limit for the shipped image, which `make prove-image` names in `CONTAINER_IMAGE`, and for
+/// that of the program under test, whose 16 codegen units have more code and symbols.
+const SHIPPED_BYTES_MAX: u64 = 60_000_000;
+const TESTED_BYTES_MAX: u64 = 72_000_000;
 
 /// Environment variable with the number of starts, set by `make docker-test`.
 const STARTS: &str = "CONTAINER_STARTS";
@@ -70,7 +73,11 @@ fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Resul
     require_engine()?;
     let compose = Compose::new("image")?;
     let bytes = Compose::image_bytes()?;
-    ensure!(bytes < IMAGE_BYTES_MAX, "the image has {bytes} bytes");
+    let is_shipped = std::env::var_os("CONTAINER_IMAGE").is_some();
+    ensure!(
+        bytes < if is_shipped { SHIPPED_BYTES_MAX } else { TESTED_BYTES_MAX },
+        "the image has {bytes} bytes"
+    );
     compose.up()?;
     let locked = compose.inspect("north2", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}")?;
     assert_eq!(locked, "10001:10001 true");

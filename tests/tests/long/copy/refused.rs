@@ -7,7 +7,9 @@ use super::{COLUMNS, Place, counted, create};
 
 #[test]
 fn rows_that_fail_are_kept_with_their_reason_and_can_be_tried_again() -> Result<()> {
-    let cluster = Cluster::builder("copy-errors").set("siblings.max=2").set("siblings.warn=2");
+    // Several nodes could each stamp a version before they see the others, and exceed the limit.
+    let cluster = Cluster::builder("copy-errors").nodes(1);
+    let cluster = cluster.set("siblings.max=2").set("siblings.warn=2");
     let place = Place::of(cluster.start()?, "copy-errors", &[&create("t", "siblings")])?;
     let good = "1,1,a,1,x\n";
     let crowd = "2,1,a,1,x\n2,1,a,1,y\n2,1,a,1,z\n";

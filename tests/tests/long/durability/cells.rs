@@ -72,13 +72,7 @@ impl CellLoad {
                 let key = (k, usize::try_from(rows.int(row, "c")?)?);
                 let cells = ["a", "b"].map(|column| rows.text(row, column).ok().map(str::to_owned));
                 let times = [3, 4].map(|column| rows.integer_at(row, column).ok());
-                let is_of_both =
-                    |cell: &Option<String>| cell.as_ref().is_some_and(|it| it.starts_with("ab"));
-                let is_torn =
-                    times[0] == times[1] && cells[0] != cells[1] && cells.iter().all(is_of_both);
-                let stated =
-                    cells.each_ref().map(|it| it.as_ref()?.split_once('@')?.1.parse().ok());
-                if is_torn || times != stated {
+                if !is_consistent(&cells, times) {
                     wrong.push(format!("{key:?}: {cells:?} written at {times:?}"));
                 }
                 found.insert(key, cells);
@@ -95,4 +89,19 @@ impl CellLoad {
         wrong.extend(found.keys().map(|key| format!("{key:?}: a phantom row")));
         Ok(wrong)
     }
+}
+
+/// Whether each cell has the write time of its statement, and the row does not mix two statements
+/// that each set both cells at one time.
+fn is_consistent(cells: &[Option<String>; 2], times: [Option<i64>; 2]) -> bool {
+    let is_of_both = |cell: &Option<String>| cell.as_ref().is_some_and(|it| it.starts_with("ab"));
+    let is_torn = times[0] == times[1] && cells[0] != cells[1] && cells.iter().all(is_of_both);
+    !is_torn && times == cells.each_ref().map(|it| it.as_ref()?.split_once('@')?.1.parse().ok())
+}
+
+#[test]
+fn torn_rows_and_wrong_write_times_are_found() {
+    let passes = |cells: [&str; 2]| is_consistent(&cells.map(|it| Some(it.into())), [Some(5); 2]);
+    assert!(passes(["ab:1@5", "ab:1@5"]) && passes(["a:1@5", "ab:3@5"]));
+    assert!(!passes(["ab:1@5", "ab:3@5"]) && !passes(["a:1@5", "b:1@6"]));
 }
