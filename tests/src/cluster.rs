@@ -20,7 +20,6 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,18 +27,16 @@ use anyhow::{Context as _, Result, ensure};
 use tempfile::TempDir;
 
 use crate::address_map::{BEHIND_PROXIES, BehindProxies};
+use crate::commands::succeed_on;
 use crate::place::{self, INTERNODE_PORT, Network};
 use crate::proxy::{Links, ProxyAddresses};
-use crate::{Client, TestRng, TestSecret, admin, log, wait};
+use crate::{Client, TestRng, TestSecret, admin, log};
 
 pub use converge::{MOVED_WITHIN, settle, wait_settled_at};
 pub use node::Node;
 
 /// Startup timeout, sized for a heavily loaded machine.
 pub const READY_LIMIT: Duration = Duration::from_mins(1);
-
-/// Timeout of an admin command.
-const COMMAND_LIMIT: Duration = Duration::from_secs(30);
 
 /// How many lines of each log a failing test prints.
 const TAIL_LINES: usize = 40;
@@ -344,12 +341,7 @@ impl Cluster {
 
     /// Runs `starling WORDS --host NODE`, which must succeed, and returns what it printed.
     pub fn command(&self, node: usize, words: &[&str]) -> Result<String> {
-        let mut command = Command::new(place::binary()?);
-        command.args(words).arg("--host").arg(self.nodes[node].address().to_string());
-        let outcome = wait::run(&mut command, COMMAND_LIMIT)?;
-        let (status, stderr) = (outcome.status, &outcome.stderr);
-        ensure!(status.success(), "{command:?} failed with {status}: {stderr}");
-        Ok(outcome.stdout)
+        Ok(succeed_on(self.nodes[node].address(), words)?.stdout)
     }
 
     /// Ends the test: stops all nodes and checks their logs.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use server::network::{Connection, Network};
+use tests::cql::code::WRITE_TIMEOUT;
 use tests::cql::{self, Ask, Frame, HEADER_BYTES, Reply, opcode};
 use tests::place::CQL_PORT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -16,9 +17,6 @@ const ANSWER_MAX: Duration = Duration::from_secs(6);
 
 /// Connect timeout.
 const CONNECT_MAX: Duration = Duration::from_millis(400);
-
-/// The error code of a write timeout.
-const WRITE_TIMEOUT: i32 = 0x1100;
 
 /// A reply with the rest of its frame.
 #[derive(Debug)]

@@ -14,14 +14,10 @@
 use types::Consistency;
 
 use super::WriteOutcome;
+use crate::cql::code::{
+    BOOTSTRAPPING, INVALID, OVERLOADED, READ_TIMEOUT, UNAVAILABLE, WRITE_TIMEOUT,
+};
 use crate::cql::{Refusal, Reply};
-
-const UNAVAILABLE: i32 = 0x1000;
-const OVERLOADED: i32 = 0x1001;
-const BOOTSTRAPPING: i32 = 0x1002;
-const WRITE_TIMEOUT: i32 = 0x1100;
-const READ_TIMEOUT: i32 = 0x1200;
-const INVALID: i32 = 0x2200;
 
 /// The promise in the error of a logged batch that no node has logged.
 const NOTHING_WRITTEN: &str = "nothing was written";

@@ -21,9 +21,7 @@ fn listed() -> Vec<&'static str> {
 fn cluster(name: &str, nodes: usize, settings: &[&str], tables: &[&str]) -> Result<Cluster> {
     let builder = Cluster::builder(name).nodes(nodes).listed(&listed());
     let cluster = settings.iter().fold(builder, |builder, it| builder.set(it)).start()?;
-    let keyspace = "CREATE KEYSPACE app WITH replication = \
-                    {'class': 'SimpleStrategy', 'replication_factor': 3}";
-    cluster.define(&[&[keyspace], tables].concat())?;
+    cluster.define_app(3, tables)?;
     Ok(cluster)
 }
 

@@ -9,9 +9,6 @@ use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::{Client, Cluster, admin};
 
-const KEYSPACE: &str =
-    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
-
 const UNREPLICATED: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}";
 

@@ -85,8 +85,7 @@ async fn the_scylla_driver_sees_the_current_columns_after_schema_changes() -> Re
 #[test]
 fn the_python_driver_sees_the_current_columns_after_schema_changes() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
-    let cluster = Cluster::builder("prepared-python").start()?;
-    cluster.define(&[KEYSPACE])?;
+    let cluster = Cluster::builder("prepared-python").start_app(&[])?;
     let nodes: Vec<_> = cluster.addresses().iter().map(ToString::to_string).collect();
     let mut arguments = vec![nodes.join(",")];
     arguments.extend(CHANGES.iter().map(|(change, _)| (*change).to_owned()));

@@ -17,8 +17,8 @@ fn commented(table: &str, bytes: usize) -> String {
 #[test]
 fn definitions_that_are_too_large_are_refused_and_others_send_only_their_difference() -> Result<()>
 {
-    let cluster = Cluster::builder("schema-size").start()?;
-    cluster.define(&[KEYSPACE, &commented("long", 500_000), "CREATE TYPE app.u0 (a int)"])?;
+    let cluster = Cluster::builder("schema-size")
+        .start_app(&[&commented("long", 500_000), "CREATE TYPE app.u0 (a int)"])?;
     let nested = |level: usize| {
         let fields = (0..10).map(|field| format!("f{field} frozen<u{}>", level - 1));
         format!("CREATE TYPE app.u{level} ({})", fields.collect::<Vec<_>>().join(", "))

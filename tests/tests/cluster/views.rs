@@ -10,9 +10,6 @@ use starling_tests::Terminal;
 use starling_tests::commands::command_on;
 use starling_tests::terminal::plain;
 
-const KEYSPACE: &str =
-    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
-
 /// Runs a command on a terminal of 100 columns. Returns its output up to the text `last`.
 fn on_terminal(node: IpAddr, words: &[&str], last: &str) -> Result<String> {
     let mut terminal = Terminal::start(&command_on(node, words)?)?;

@@ -8,13 +8,14 @@ mod schema;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::settle;
+use starling_tests::commands::command_on;
 use starling_tests::power::Mounted;
 use starling_tests::wait::Outcome;
 use starling_tests::{Client, Cluster, Node, admin, place, wait};
@@ -68,15 +69,9 @@ fn shown(node: &Node, statements: &[&str]) -> Result<Vec<Cells>> {
     statements.iter().map(|statement| Ok(client.rows(statement)?.cells)).collect()
 }
 
-fn starling(node: &Node, words: &[&str]) -> Result<Command> {
-    let mut command = Command::new(place::binary()?);
-    command.args(words).arg("--host").arg(node.address().to_string());
-    Ok(command)
-}
-
 fn run(node: &Node, words: &[&str]) -> Result<Outcome> {
     let begun = wait::now();
-    let outcome = wait::run(&mut starling(node, words)?, LIMIT)?;
+    let outcome = wait::run(&mut command_on(node.address(), words)?, LIMIT)?;
     eprintln!("starling {} took {:?}\n{}", words[0], begun.elapsed(), outcome.stderr);
     Ok(outcome)
 }
@@ -132,7 +127,7 @@ fn writing<T>(
 fn interrupt(node: &Node, folder: &Path) -> Result<()> {
     let words = ["restore", folder.to_str().context("the path is not UTF-8")?];
     let mut restore =
-        starling(node, &words)?.stderr(Stdio::null()).stdout(Stdio::null()).spawn()?;
+        command_on(node.address(), &words)?.stderr(Stdio::null()).stdout(Stdio::null()).spawn()?;
     let note = folder.join("restored-all.json");
     let noted = wait::until("a restore to have begun", LIMIT, || {
         ensure!(restore.try_wait()?.is_none(), "the restore exited before it could be killed");

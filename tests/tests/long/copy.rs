@@ -44,12 +44,7 @@ impl Place {
     }
 
     fn of(cluster: Cluster, name: &str, tables: &[&str]) -> Result<Self> {
-        let keyspace = format!(
-            "CREATE KEYSPACE app WITH replication = \
-             {{'class': 'SimpleStrategy', 'replication_factor': {}}}",
-            cluster.nodes().len()
-        );
-        cluster.define(&[&[&*keyspace], tables].concat())?;
+        cluster.define_app(cluster.nodes().len(), tables)?;
         Ok(Self { cluster, directory: place::scratch(&format!("{name}-files"))? })
     }
 

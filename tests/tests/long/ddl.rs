@@ -16,9 +16,6 @@ const PHASE: Duration = Duration::from_secs(3);
 /// Tables that all clients create at the same time.
 const SHARED: usize = 20;
 
-const KEYSPACE: &str =
-    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
-
 /// One client's history of the tables that only it creates and drops.
 #[derive(Debug, Default)]
 struct Ledger {
@@ -32,8 +29,7 @@ struct Ledger {
 
 #[test]
 fn eight_clients_change_one_schema_while_each_seed_dies_in_turn() -> Result<()> {
-    let mut cluster = Cluster::builder("ddl").listed(log::PEER_LOSS).start()?;
-    cluster.define(&[KEYSPACE])?;
+    let mut cluster = Cluster::builder("ddl").listed(log::PEER_LOSS).start_app(&[])?;
     let nodes = cluster.addresses();
     let stop = AtomicBool::new(false);
     let ledgers = thread::scope(|scope| {
@@ -163,8 +159,9 @@ fn assert_one_schema(cluster: &Cluster, ledgers: &[Ledger]) -> Result<()> {
 
 #[test]
 fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> Result<()> {
-    let mut cluster = Cluster::builder("minority").listed(log::PEER_LOSS).start()?;
-    cluster.define(&[KEYSPACE, "CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
+    let mut cluster = Cluster::builder("minority")
+        .listed(log::PEER_LOSS)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;
     let down = cluster.addresses().split_off(1);
@@ -194,8 +191,7 @@ fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> 
 /// Eight clients race to create each table. One succeeds, and the others get "already exists".
 #[test]
 fn a_table_is_created_once_however_many_ask_for_it() -> Result<()> {
-    let cluster = Cluster::builder("race").start()?;
-    cluster.define(&[KEYSPACE])?;
+    let cluster = Cluster::builder("race").start_app(&[])?;
     let nodes = cluster.addresses();
     let mut clients = (0..CLIENTS)
         .map(|client| Client::connect(nodes[client % nodes.len()]))

@@ -114,8 +114,7 @@ fn either_release_takes_and_reads_the_backup_of_a_mixed_cluster() -> Result<()> 
 fn a_schema_that_the_second_release_let_grow_too_large_can_shrink() -> Result<()> {
     let (released, _directory) = released(SECOND)?;
     let builder = Cluster::builder("upgrade-large").program(&released);
-    let mut cluster = builder.listed(log::PEER_LOSS).set("timeouts.metadata=4s").start()?;
-    cluster.define_app(3, &[])?;
+    let mut cluster = builder.listed(log::PEER_LOSS).set("timeouts.metadata=4s").start_app(&[])?;
     // The seeds accept this value, whether or not the release then finds it chosen in time.
     cluster.node(0).client()?.query(&commented("large", 9 << 20))?;
     cluster.kill_all()?;

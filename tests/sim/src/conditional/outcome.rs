@@ -5,17 +5,9 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use tests::Refusal;
 use tests::checkers::linearizable::Outcome;
+use tests::cql::code;
 
 use crate::host::{CONDITIONAL_SKEW_MAX, WRITE_TIMEOUT};
-
-/// Error codes of the native protocol.
-mod code {
-    pub(super) const UNAVAILABLE: i32 = 0x1000;
-    pub(super) const OVERLOADED: i32 = 0x1001;
-    pub(super) const BOOTSTRAPPING: i32 = 0x1002;
-    pub(super) const WRITE_TIMEOUT: i32 = 0x1100;
-    pub(super) const READ_TIMEOUT: i32 = 0x1200;
-}
 
 /// A proposer drops a forwarded statement that is this much older than the write timeout.
 const FORWARDING_GRACE: Duration = Duration::from_secs(10);

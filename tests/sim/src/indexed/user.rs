@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, bail};
 use server::clock::Random;
 use tests::checkers::WriteOutcome;
 use tests::cql::Ask;
+use tests::cql::code::{INVALID, READ_TIMEOUT, UNAVAILABLE};
 use tests::{Consistency, Refusal, Reply};
 use tokio::time::sleep;
 
@@ -28,11 +29,6 @@ const OWN: i32 = 2;
 
 /// The number of queries with which each client checks the final state.
 const FINAL_QUERIES: usize = 3;
-
-/// Error codes of the native protocol.
-const UNAVAILABLE: i32 = 0x1000;
-const READ_TIMEOUT: i32 = 0x1200;
-const INVALID: i32 = 0x2200;
 
 /// One client.
 pub(super) struct User {

@@ -22,6 +22,7 @@ use server::peer::{
     Body, Class, Handshake, Hello, PROTOCOL, PeerRequest, Pool, PoolOptions, Target,
 };
 use tests::Reply;
+use tests::cql::code::UNAUTHORIZED;
 use tests::place::INTERNODE_PORT;
 use tokio::time::sleep;
 use types::Consistency;
@@ -35,8 +36,6 @@ use crate::writer::{self, Writer};
 
 /// A node notices a changed secret file within a second, and then dials its peers again.
 const RELOADED_AFTER: Duration = Duration::from_millis(1_500);
-
-const UNAUTHORIZED: i32 = 0x2100;
 
 const ALL: [u8; NODES as usize] = [0, 1, 2, 3, 4];
 

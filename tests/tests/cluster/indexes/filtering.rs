@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use starling_tests::cql::Ask;
 use starling_tests::{Client, Cluster, Consistency, TestRng, log};
 
-use super::{KEYSPACE, searches, wait_built};
+use super::{searches, wait_built};
 
 const MODES: [&str; 3] = ["siblings", "lww", "merge"];
 
@@ -55,7 +55,7 @@ fn indexed_queries_return_what_filtering_returns() -> Result<()> {
     let builder = builder.set("testing.forget_hints=true").listed(&["testing.forget_hints"]);
     let mut cluster = builder.set("repair.interval=1h").set("cluster.partitions=16").start()?;
     let mut rng = TestRng::new("indexed queries");
-    cluster.define(&[KEYSPACE])?;
+    cluster.define_app(3, &[])?;
     for table in MODES.iter().flat_map(|mode| tables(mode).map(|name| (name, mode))) {
         let options = format!("conflict = '{}' AND sloppy_quorum = false", table.1);
         cluster.define(&[&format!("CREATE TABLE {} ({COLUMNS}) WITH {options}", table.0)])?;

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::{Client, Cluster, Consistency, admin, damage, log, place};
 
-use super::{KEYSPACE, UNREPLICATED, searches, wait_built, wait_entries};
+use super::{searches, wait_built, wait_entries};
 
 const TABLE: &str =
     "CREATE TABLE app.t (p int, c int, v int, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
@@ -18,8 +18,7 @@ const SIDE: i32 = 200;
 #[test]
 fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     let builder = Cluster::builder("index-lifecycle").nodes(3).listed(log::PEER_LOSS);
-    let mut cluster = builder.start()?;
-    cluster.define(&[KEYSPACE, TABLE])?;
+    let mut cluster = builder.start_app(&[TABLE])?;
     cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;
     fill(&mut client, 0)?;
@@ -79,8 +78,9 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
 #[test]
 fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
     let builder = Cluster::builder("index-salvage").nodes(3).set("store.memtable_bytes=1MiB");
-    let mut cluster = builder.listed(&[log::PEER_LOSS, log::DAMAGE].concat()).start()?;
-    cluster.define(&[KEYSPACE, TABLE, "CREATE INDEX ON app.t (v)"])?;
+    let mut cluster = builder
+        .listed(&[log::PEER_LOSS, log::DAMAGE].concat())
+        .start_app(&[TABLE, "CREATE INDEX ON app.t (v)"])?;
     cluster.wait_alive()?;
     fill(&mut cluster.node(0).client()?, 0)?;
     cluster.node(2).stop()?;
@@ -109,7 +109,7 @@ fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
 fn the_entries_of_expired_values_are_deleted_without_a_search() -> Result<()> {
     let cluster = Cluster::builder("index-expiry").nodes(1).set("gc.age=4s").start()?;
     let table = format!("{TABLE} AND default_time_to_live = 2");
-    cluster.define(&[UNREPLICATED, &table, "CREATE INDEX ON app.t (v)"])?;
+    cluster.define_app(1, &[&table, "CREATE INDEX ON app.t (v)"])?;
     wait_built(&cluster, 1)?;
     let mut client = cluster.nodes()[0].client()?;
     for c in 0..SIDE {

@@ -4,15 +4,13 @@ use anyhow::{Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::{Client, Cluster, Consistency};
 
-use super::{KEYSPACE, UNREPLICATED, wait_built, wait_entries};
+use super::{wait_built, wait_entries};
 
 const ROWS: i32 = 3_000;
 
 #[test]
 fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()> {
-    let cluster = Cluster::builder("index-vectors").nodes(3).start()?;
-    cluster.define(&[
-        KEYSPACE,
+    let cluster = Cluster::builder("index-vectors").nodes(3).start_app(&[
         "CREATE TABLE app.t (p int, k int, rare boolean, e vector<float, 2>, PRIMARY KEY (p, k)) \
          WITH conflict = 'lww'",
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
@@ -52,9 +50,7 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
 fn only_the_index_that_exceeds_the_memory_limit_is_unloaded_and_it_still_answers() -> Result<()> {
     let builder = Cluster::builder("index-memory").nodes(1).set("indexes.vector_bytes_max=100KiB");
     let cluster = builder.listed(&["exceed indexes.vector_bytes_max"]).start()?;
-    cluster.define(&[
-        UNREPLICATED,
-        "CREATE TABLE app.t (k int PRIMARY KEY, e vector<float, 2>, few vector<float, 2>)",
+    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, e vector<float, 2>, few vector<float, 2>)",
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
         "CREATE INDEX ON app.t (few) USING 'sai'",
     ])?;
@@ -77,9 +73,7 @@ fn only_the_index_that_exceeds_the_memory_limit_is_unloaded_and_it_still_answers
 #[test]
 fn distant_vectors_on_different_nodes_are_ranked_exactly() -> Result<()> {
     let cluster = Cluster::builder("index-distant").nodes(2).start()?;
-    cluster.define(&[
-        UNREPLICATED,
-        "CREATE TABLE app.t (p int, k int, ok boolean, e vector<float, 2>, PRIMARY KEY (p, k))",
+    cluster.define_app(1, &["CREATE TABLE app.t (p int, k int, ok boolean, e vector<float, 2>, PRIMARY KEY (p, k))",
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
     ])?;
     cluster.wait_alive()?;

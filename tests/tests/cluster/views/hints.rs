@@ -8,7 +8,7 @@ use starling_tests::cluster::settle;
 use starling_tests::commands::succeed_on;
 use starling_tests::{Client, Cluster, Consistency, admin, log, place};
 
-use super::{KEYSPACE, on_terminal};
+use super::on_terminal;
 
 const ROWS: u64 = 60;
 const UP_TO_DATE: &str = "all nodes are up to date";
@@ -16,8 +16,10 @@ const UP_TO_DATE: &str = "all nodes are up to date";
 #[test]
 fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down() -> Result<()> {
     let builder = Cluster::builder("cluster-views").nodes(5).set("cluster.partitions=16");
-    let mut cluster = builder.set("cluster.nodes_min=5").listed(log::PEER_LOSS).start()?;
-    cluster.define(&[KEYSPACE, "CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
+    let mut cluster = builder
+        .set("cluster.nodes_min=5")
+        .listed(log::PEER_LOSS)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
     let nodes = cluster.addresses();
     let (live, down) = nodes.split_at(3);
     settle("all nodes to respond", || says_up_to_date(live[0]))?;

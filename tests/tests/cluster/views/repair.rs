@@ -10,7 +10,7 @@ use starling_tests::cluster::settle;
 use starling_tests::commands::{run_on, succeed_on};
 use starling_tests::{Client, Cluster, Consistency, Node, admin, log};
 
-use super::{KEYSPACE, on_terminal};
+use super::on_terminal;
 
 const ROWS: usize = 3;
 const SHOW: [&str; 3] = ["shell", "-e", "SHOW REPAIR app.t"];
@@ -20,12 +20,11 @@ fn a_difference_is_shown_until_a_repair_has_removed_it() -> Result<()> {
     // Only a requested repair restores the rows that a node misses.
     let builder = Cluster::builder("show-repair").set("repair.interval=1day");
     let builder = builder.set("testing.forget_hints=true").set("cluster.partitions=16");
-    let mut cluster = builder.listed(log::PEER_LOSS).listed(&["testing.forget_hints"]).start()?;
-    cluster.define(&[
-        KEYSPACE,
-        "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'",
-        "CREATE TABLE app.other (k int PRIMARY KEY)",
-    ])?;
+    let mut cluster =
+        builder.listed(log::PEER_LOSS).listed(&["testing.forget_hints"]).start_app(&[
+            "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'",
+            "CREATE TABLE app.other (k int PRIMARY KEY)",
+        ])?;
     let nodes = cluster.addresses();
     cluster.node(2).stop()?;
     let mut client = Client::connect(nodes[0])?;

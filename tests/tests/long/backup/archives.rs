@@ -8,9 +8,10 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use starling_tests::cluster::settle;
+use starling_tests::commands::command_on;
 use starling_tests::{Cluster, Node, log, wait};
 
-use super::{DEFINITIONS, LIMIT, count_of, done, refusal, starling};
+use super::{DEFINITIONS, LIMIT, count_of, done, refusal};
 
 /// The number of rows. Each node gets more than one chunk of them.
 const ROWS: usize = 24;
@@ -46,14 +47,14 @@ fn filled(name: &str) -> Result<Cluster> {
 }
 
 fn archive_of(node: &Node) -> Result<Vec<u8>> {
-    let output = starling(node, &["backup", "-"])?.output()?;
+    let output = command_on(node.address(), &["backup", "-"])?.output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(output.stdout)
 }
 
 /// Starts a backup and returns when it has begun to write. It then blocks on its pipe.
 fn blocked_backup(node: &Node) -> Result<Child> {
-    let mut backup = starling(node, &["backup", "-"])?;
+    let mut backup = command_on(node.address(), &["backup", "-"])?;
     let mut backup = backup.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     backup.stdout.as_mut().context("a pipe")?.read_exact(&mut [0])?;
     Ok(backup)
@@ -61,7 +62,7 @@ fn blocked_backup(node: &Node) -> Result<Child> {
 
 /// Starts a restore in the node's data directory, which blocks on its pipe.
 fn blocked_restore(node: &Node, archive: &[u8]) -> Result<Child> {
-    let mut restore = starling(node, &["restore", "-"])?;
+    let mut restore = command_on(node.address(), &["restore", "-"])?;
     let mut restore = restore.current_dir(node.data_dir()).stdin(Stdio::piped()).spawn()?;
     restore.stdin.as_mut().context("a pipe")?.write_all(&archive[..archive.len() / 2])?;
     assert_eq!(temporary(&node.data_dir())?.len(), 1);

@@ -1,6 +1,6 @@
 //! Limits how many logged batches of one coordinator write the same siblings row at a time.
 //!
-//! Each such batch needs its own actor in the row's version vector (`coord/batch/batch_dots`), so this
+//! Each such batch needs its own actor in the row's version vector (`batch_dots`), so this
 //! limit bounds the vector. Rows share a fixed number of semaphores by hash. A batch acquires them
 //! in ascending order, so batches cannot deadlock.
 
