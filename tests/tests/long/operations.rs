@@ -163,7 +163,9 @@ impl Operator {
         self.run(5, &self.manual.command("starling leave --host")?)?;
         self.wait_state(5, "role", "leaving")?;
         self.run(1, &self.manual.command("starling stay")?)?;
-        self.serve(3, "")?;
+        self.run(1, "starling --version")?;
+        self.run(1, "starling hints --local --host 10.0.0.1")?;
+        self.serve(3, "--log info")?;
         self.wait_members(5)?;
         self.expect_rows("some.carts")?;
         self.cql("DROP KEYSPACE lone; DROP KEYSPACE some").map(drop)
