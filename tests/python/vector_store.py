@@ -9,7 +9,8 @@ import json
 import math
 import sys
 
-from cassandra.cluster import Cluster
+from cassandra import ConsistencyLevel
+from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
 from langchain_community.vectorstores import Cassandra
 from langchain_core.embeddings import Embeddings
 
@@ -27,7 +28,9 @@ class Angles(Embeddings):
 
 
 def main(node: str, keyspace: str) -> None:
-    cluster = Cluster([node], connect_timeout=30)
+    # At the driver's default level, a search may miss the write just before it.
+    profiles = {EXEC_PROFILE_DEFAULT: ExecutionProfile(consistency_level=ConsistencyLevel.QUORUM)}
+    cluster = Cluster([node], connect_timeout=30, execution_profiles=profiles)
     try:
         session = cluster.connect()
         store = Cassandra(Angles(), session=session, keyspace=keyspace, table_name="texts")
