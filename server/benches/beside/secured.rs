@@ -74,7 +74,8 @@ pub(super) fn measure(starling: &str, home: &Path, costs: &mut Costs) -> Result<
             })?;
         }
         costs.note("check", check_permissions()?);
-        let read = || bench(starling, SECURED, "read", &role);
+        let options = [&role[..], &["--seconds", "5"]].concat();
+        let read = || bench(starling, SECURED, "read", &options);
         costs.note("calm read", read()?);
         costs.note("flood read", during_flood(round, read)?);
     }
