@@ -39,7 +39,7 @@ playground:
 	    echo '==> Rebuilding what has changed, if anything.'; \
 	else \
 	    echo '==> Installing missing build tools, then compiling Starling and RocksDB.'; \
-	    echo '    This first build takes about 20 minutes on 2 cores, and less on more.'; \
+	    echo '    This first build takes about 15 minutes on 2 cores, and less on more.'; \
 	fi
 	@$(MAKE) --no-print-directory build
 	@echo '==> Starting three nodes and a shell.'
