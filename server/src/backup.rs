@@ -36,9 +36,9 @@
 //!
 //! **No dot is minted twice.** Restored rows keep the dots of the stores that stamped them. In
 //! another cluster, no store mints dots as those actors. In the same cluster, the rows arrive at
-//! `replica::write::apply` like rows from any peer. If a store finds one of its own version vector entries
-//! that its copy lacks, it takes a fresh actor epoch for the row in the same batch. An actor epoch
-//! is never issued twice, not even for different tables.
+//! `replica::write::apply` like rows from any peer. If a store finds one of its own version vector
+//! entries that its copy lacks, it takes a fresh actor epoch for the row in the same batch. An
+//! actor epoch is never issued twice, not even for different tables.
 
 mod catalog;
 mod error;
