@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-image prove-kubernetes bench bench-indexes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-size prove-image prove-kubernetes bench bench-indexes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -170,6 +170,16 @@ prove-scale: deps
 	$(TARGET)/release/sim --cluster 100
 	cargo nextest run $(EDIT) --lib --profile prove \
 	    --run-ignored only --no-capture -E 'test(/^membership::gossip::tests::scale::/)'
+
+# docs/scaling.md has the results. The larger size needs 25 GB of disk.
+prove-size: deps build
+	PURGED_ROWS=1000000 cargo nextest run $(EDIT) --lib --profile prove \
+	    -E 'test(/^upkeep::reclaim::schedule::tests::all_dead_rows/)'
+	$(PROCESSES) --profile prove --run-ignored only --no-capture -E 'test(/^size::the_disk/)'
+	for rows in $(or $(SIZE_ROWS),2000000 20000000); do \
+	    SIZE_ROWS=$$rows $(PROCESSES) --profile prove \
+	        --run-ignored only --no-capture -E 'test(/^size::repair/)'; \
+	done
 
 # Results that are older than the program are discarded.
 prove-power: deps build

@@ -55,6 +55,19 @@ groups:
         for: 1h
         annotations:
           summary: "{{ $labels.instance }} has not repaired some rows for more than a day"
+      - alert: RepairBehind
+        expr: starling_repair_behind_seconds > 21600
+        annotations:
+          summary: "anti-entropy of {{ $labels.instance }} with a live replica has been incomplete for six hours"
+      - alert: RepairFails
+        expr: increase(starling_repair_failures_total[10m]) > 0
+        for: 1h
+        annotations:
+          summary: "repair sessions of {{ $labels.instance }} keep failing: starling status says why"
+      - alert: PurgeBehind
+        expr: starling_purge_overdue_seconds > 21600 and delta(starling_purge_backlog[6h]) > 0
+        annotations:
+          summary: "the backlog of dead rows on {{ $labels.instance }} has grown for six hours"
       - alert: PurgeBlocked
         expr: starling_purge_blocked > 0
         for: 2d

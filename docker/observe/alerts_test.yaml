@@ -177,3 +177,28 @@ tests:
         eval_time: 49h
         exp_samples:
           - {labels: '{alertname="PurgeBlocked", instance="a"}', value: 1}
+  - name: background work is reported when it stays behind, and not while it catches up
+    interval: 1m
+    input_series:
+      - series: 'starling_repair_behind_seconds{instance="a"}'
+        values: 0+60x400
+      - series: 'starling_repair_failures_total{instance="a"}'
+        values: 0+6x400
+      - series: 'starling_purge_overdue_seconds{instance="a"}'
+        values: 0+60x400
+      - series: 'starling_purge_backlog{instance="a"}'
+        values: 0+1000x400
+      - series: 'starling_purge_overdue_seconds{instance="b"}'
+        values: 0+60x400
+      - series: 'starling_purge_backlog{instance="b"}'
+        values: 400000-1000x400
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples: []
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 390m
+        exp_samples:
+          - {labels: '{alertname="RepairBehind", instance="a"}', value: 1}
+          - {labels: '{alertname="RepairFails", instance="a"}', value: 1}
+          - {labels: '{alertname="PurgeBehind", instance="a"}', value: 1}

@@ -1,8 +1,7 @@
 //! Bounds on the writes that a replica may lack, derived from complete rounds of anti-entropy.
 //!
-//! After a complete round, each of the two nodes has every write that the other had when the round
-//! began. Only the node that started the round knows that it was complete, so it keeps the times
-//! for both directions. All times are in microseconds since the Unix epoch.
+//! After a complete round, the peer has every write that the node had when the round began. Either
+//! of the two may know the time of a direction. All times are in microseconds since the Unix epoch.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The anti-entropy protocol: two replicas compare Merkle trees and merge the rows that differ.
+//! The anti-entropy protocol of earlier releases: two replicas compare the Merkle trees of whole
+//! ring partitions. It is used only with such peers; [`compare`](crate::compare) is the current one.
 //!
 //! [`ExchangeOp`] is the initiator's state machine for one peer and some ring partitions of one
 //! table epoch. The peer is stateless and responds to each [`ExchangeRequest`] from its stored rows.

@@ -3,14 +3,15 @@
 //! An expired value must keep covering older values until it is purged, but its bytes are not
 //! needed for that. An LWW cell becomes a null cell with the same stamp. A version of a siblings
 //! row is removed, and its dot stays in the version vector. So is a cell of a merge table, once all
-//! concurrent values of its column or element have expired.
+//! concurrent values of its column or element have expired. The cells of a dropped column count as
+//! expired.
 //!
 //! Invariant: the result is above the original row in the order of the merge. Replicas that drop a
 //! value at different times end with the same bytes, and a merge with a replica that still has the
 //! value does not bring it back. The result is in the ordinary row format, so all releases merge it
 //! correctly.
 //!
-//! In the server, `upkeep/reclaim/expiry` applies this rule.
+//! In the server, `upkeep/reclaim/visit` applies this rule.
 
 use bytes::Bytes;
 
@@ -21,18 +22,34 @@ use crate::version::{CellContent, Expiry, Siblings, Version};
 /// qualifies, because only null elements can be purged from a live row.
 const WORTH_BYTES: usize = 64;
 
+/// What the rules need to know about a table.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ExpiryRules {
+    /// The ids of its dropped columns.
+    pub dropped: Vec<u32>,
+    /// Whether it has an index. Every expired value is then dropped, because its entry goes with it.
+    pub is_indexed: bool,
+}
+
 /// Returns the time from which [`drop_expired`] is worthwhile for a stored value, in microseconds
 /// since the Unix epoch. Returns `None` if it never is, or if the value is unreadable.
-pub fn worth_dropping_at(value: &Bytes) -> Option<i64> {
+pub fn worth_dropping_at(value: &Bytes, rules: &ExpiryRules) -> Option<i64> {
     let mut expiring: Vec<(i64, usize)> = match kind_of(value)? {
         Kind::Row => {
             let weigh = |(at, value, is_element): (i64, &Bytes, bool)| {
                 (at, if is_element { WORTH_BYTES } else { value.len() })
             };
-            Row::decode(value).ok()?.expiring().map(weigh).collect()
+            let row = Row::decode(value).ok()?;
+            if row.has_value_in(&rules.dropped) {
+                return Some(i64::MIN);
+            }
+            row.expiring().map(weigh).collect()
         }
         Kind::Siblings => {
             let row = Siblings::decode(value).ok()?;
+            if row.cells().any(|(_, cell)| rules.dropped.contains(&cell.column)) {
+                return Some(i64::MIN);
+            }
             if row.has_cells() {
                 row.expiring_cells().into_iter().map(|(at, it)| (at, weight_of_cell(it))).collect()
             } else {
@@ -46,21 +63,21 @@ pub fn worth_dropping_at(value: &Bytes) -> Option<i64> {
     let mut bytes = 0;
     expiring.into_iter().find_map(|(at, len)| {
         bytes += len;
-        (bytes >= WORTH_BYTES).then_some(at)
+        (rules.is_indexed || bytes >= WORTH_BYTES).then_some(at)
     })
 }
 
-/// Returns a stored value without the data that has expired at `now`. Returns `None` if there is no
-/// such data, or if the value is unreadable.
-pub fn drop_expired(value: &Bytes, now: i64) -> Option<Vec<u8>> {
+/// Returns a stored value without the data that has expired at `now`, and without the cells of the
+/// `dropped` columns. Returns `None` if there is no such data, or if the value is unreadable.
+pub fn drop_expired(value: &Bytes, now: i64, dropped: &[u32]) -> Option<Vec<u8>> {
     match kind_of(value)? {
         Kind::Row => {
             let mut row = Row::decode(value).ok()?;
-            row.drop_expired(now).then(|| row.encode())
+            row.drop_expired(now, dropped).then(|| row.encode())
         }
         Kind::Siblings => {
             let mut row = Siblings::decode(value).ok()?;
-            row.drop_expired(now).then(|| row.encode())
+            row.drop_expired(now, dropped).then(|| row.encode())
         }
         Kind::Ranges | Kind::Poisoned => None,
     }
@@ -89,8 +106,12 @@ mod tests {
     use crate::cells::{WriteStamp, merge_encoded, samples as cell_samples};
     use crate::version::samples as version_samples;
 
+    fn worth_dropping_at(value: &Bytes) -> Option<i64> {
+        super::worth_dropping_at(value, &ExpiryRules::default())
+    }
+
     fn dropped(value: &Bytes, now: i64) -> Bytes {
-        drop_expired(value, now).map_or_else(|| value.clone(), Bytes::from)
+        drop_expired(value, now, &[]).map_or_else(|| value.clone(), Bytes::from)
     }
 
     fn cell(timestamp: i64, expiry: Expiry, len: usize) -> Bytes {
@@ -100,9 +121,20 @@ mod tests {
     }
 
     #[test]
+    fn small_values_are_dropped_if_they_are_indexed_or_their_column_is_gone() {
+        let rules = |dropped, is_indexed| ExpiryRules { dropped, is_indexed };
+        let small = cell(5, Expiry::At(100), 1);
+        assert_eq!(super::worth_dropping_at(&small, &rules(vec![2], true)), Some(100));
+        assert_eq!(super::worth_dropping_at(&small, &rules(vec![1], false)), Some(i64::MIN));
+        let marker = drop_expired(&small, 0, &[1]).unwrap();
+        assert_eq!(merge_encoded(Some(&marker), [&small[..]]), marker);
+        assert_eq!(super::worth_dropping_at(&marker.into(), &rules(vec![1], true)), None);
+    }
+
+    #[test]
     fn a_dropped_value_leaves_a_small_marker_that_covers_older_values() {
         let value = cell(5, Expiry::At(100), 100_000);
-        assert_eq!((worth_dropping_at(&value), drop_expired(&value, 99)), (Some(100), None));
+        assert_eq!((worth_dropping_at(&value), drop_expired(&value, 99, &[])), (Some(100), None));
         let marker = dropped(&value, 100);
         assert!(marker.len() < 32, "{}", marker.len());
         assert_eq!(merge_encoded(Some(&marker), [&cell(4, Expiry::Never, 1)[..]]), marker);

@@ -8,14 +8,16 @@ mod renumber;
 
 pub mod bucket;
 pub mod cells;
+pub mod compare;
 pub mod completeness;
 pub mod exchange;
 pub mod expiry;
+pub mod forecast;
 pub mod hint;
+pub mod journal;
 pub mod logged;
 pub mod merkle;
 pub mod pieces;
-pub mod summary;
 pub mod tombstone;
 pub mod version;
 

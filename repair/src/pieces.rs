@@ -16,8 +16,8 @@ use crate::version::Siblings;
 /// in one piece. Otherwise a piece has at most a quarter of that size, unless it is a single cell
 /// or the versions of a single actor.
 ///
-/// Range tombstones and corrupt values cannot be split and stay whole. Cost: a few copies of the
-/// row if it is split, and none otherwise.
+/// A corrupt value cannot be split and stays whole. Cost: a few copies of the row if it is split,
+/// and none otherwise.
 pub fn pieces(row: &Bytes, whole_max: usize) -> Vec<Bytes> {
     if row.len() <= whole_max {
         return vec![row.clone()];
@@ -30,7 +30,10 @@ pub fn pieces(row: &Bytes, whole_max: usize) -> Vec<Bytes> {
         Some(Kind::Row) => cells::Row::decode(row)
             .ok()
             .map(|row| row.cut(bytes_max).iter().map(|piece| piece.encode().into()).collect()),
-        Some(Kind::Ranges | Kind::Poisoned) | None => None,
+        Some(Kind::Ranges) => cells::Ranges::decode(row)
+            .ok()
+            .map(|row| row.cut(bytes_max).iter().map(|piece| piece.encode().into()).collect()),
+        Some(Kind::Poisoned) | None => None,
     };
     pieces.unwrap_or_else(|| vec![row.clone()])
 }
@@ -111,7 +114,5 @@ mod tests {
     fn an_unsplittable_value_stays_whole() {
         let damaged = Bytes::from_static(&[0x10, 1, 2]);
         assert_eq!(pieces(&damaged, 1), [damaged]);
-        let ranges = Bytes::from(cells::Ranges::default().encode());
-        assert_eq!(pieces(&ranges, 1), [ranges]);
     }
 }

@@ -18,15 +18,16 @@
 //! repair that was sent before T reached all replicas may arrive afterwards.
 //!
 //! The null cells of a live LWW row follow the same rule, with those cells as T. The rest of the
-//! row may change between the confirmations.
+//! row may change between the confirmations. So do range tombstones, for which a confirmation must
+//! find that no replica stores anything that they cover.
 //!
-//! In the server, `upkeep/reclaim/purge` applies these rules.
+//! In the server, `upkeep/reclaim/visit` applies these rules.
 
 use bytes::Bytes;
 
 use crate::cells::{self, Kind, Ranges, kind_of};
 use crate::merkle::{DIGEST_LEN, Digest};
-use crate::version::Siblings;
+use crate::version::{Expiry, Siblings};
 
 /// The first byte of a stored confirmation of a row.
 const FORMAT: u8 = 1;
@@ -43,6 +44,64 @@ pub fn is_removed(value: &Bytes, now: i64) -> bool {
         Some(Kind::Row) => cells::Row::decode(value).is_ok_and(|row| !row.is_living(now)),
         Some(Kind::Ranges) => Ranges::decode(value).is_ok(),
         Some(Kind::Poisoned) | None => false,
+    }
+}
+
+/// Returns the time from which a stored row has no live data, if all its data expires.
+pub fn removed_from(value: &Bytes) -> Option<i64> {
+    let last = match kind_of(value)? {
+        Kind::Siblings => Siblings::decode(value).ok()?.expiries().max(),
+        Kind::Row => cells::Row::decode(value).ok()?.expiries().max(),
+        Kind::Ranges | Kind::Poisoned => None,
+    };
+    match last? {
+        Expiry::At(at) => Some(at),
+        Expiry::Never => None,
+    }
+}
+
+/// The part of a stored value that two confirmations allow to be purged.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum ConfirmedPart {
+    /// The null cells of a live LWW row.
+    Cells(cells::Row),
+    /// Range tombstones of a CQL partition.
+    Ranges(Ranges),
+}
+
+impl ConfirmedPart {
+    /// Decodes a part. Returns `None` if `bytes` is neither a row nor range tombstones.
+    pub fn decode(bytes: &Bytes) -> Option<Self> {
+        match kind_of(bytes)? {
+            Kind::Row => cells::Row::decode(bytes).ok().map(Self::Cells),
+            Kind::Ranges => Ranges::decode(bytes).ok().map(Self::Ranges),
+            Kind::Siblings | Kind::Poisoned => None,
+        }
+    }
+
+    /// The approximate size in memory, in bytes.
+    pub fn bytes(&self) -> usize {
+        match self {
+            Self::Cells(row) => row.bytes(),
+            Self::Ranges(ranges) => ranges.bytes(),
+        }
+    }
+
+    /// Removes the part from a stored value. Returns the number of cells or ranges that are gone,
+    /// and what remains, if anything. Returns `None` if the value does not change.
+    pub fn purge_from(&self, value: &Bytes) -> Option<(usize, Option<Vec<u8>>)> {
+        match self {
+            Self::Cells(confirmed) => {
+                let mut row = cells::Row::decode(value).ok()?;
+                let count = row.purge_cells(confirmed);
+                (count > 0).then(|| (count, (!row.is_unwritten()).then(|| row.encode())))
+            }
+            Self::Ranges(confirmed) => {
+                let mut ranges = Ranges::decode(value).ok()?;
+                let count = ranges.purge(confirmed);
+                (count > 0).then(|| (count, (!ranges.is_empty()).then(|| ranges.encode())))
+            }
+        }
     }
 }
 
@@ -169,10 +228,10 @@ impl PurgeConfirmation {
     }
 }
 
-/// A record that all replicas held some null cells of a live row, and when that was confirmed.
+/// The first confirmation of some null cells of a live row, or of some range tombstones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CellConfirmation {
-    /// The null cells, encoded as a row.
+    /// The encoding of a [`ConfirmedPart`].
     pub cells: Bytes,
     /// The time of the first confirmation, in microseconds since the Unix epoch.
     pub since: i64,

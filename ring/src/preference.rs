@@ -168,6 +168,11 @@ impl Placement {
         lists.replicas(partition)
     }
 
+    /// Whether a node keeps the rows of `partition`, because it is a replica or is to become one.
+    pub fn is_kept_by(&self, partition: PartitionId, host: HostId) -> bool {
+        self.replicas(partition).contains(&host) || self.goal(partition).contains(&host)
+    }
+
     /// Whether both an old and a new list are in effect for the partition.
     pub fn is_moving(&self, partition: PartitionId) -> bool {
         self.held_by(partition).new.is_some()

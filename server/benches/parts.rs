@@ -270,7 +270,7 @@ fn commits() {
             let table_epoch = TableEpoch { table: 1, epoch: 1 };
             let token = Token::new(number.cast_signed());
             let key = RowKey::new(table_epoch, token, &number.to_be_bytes(), &[]).into();
-            let rows = vec![IncomingRow::Cells { key, operand: operand.clone() }];
+            let rows = vec![IncomingRow::Cells { key, operand: operand.clone(), garbage: None }];
             let (missed, counters) = (Missed::new(), Arc::clone(&counters));
             Job::new(Apply { rows, missed, rule: SafeRule, counters }).0
         });

@@ -25,6 +25,11 @@ pub trait Clock: Send + Sync + fmt::Debug + 'static {
 
     /// The monotonic clock, for deadlines.
     fn now(&self) -> Instant;
+
+    /// The CPU time of the calling thread, which paces background work. Simulated work takes none.
+    fn thread_cpu_time(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// The operating system's clocks.
@@ -41,6 +46,11 @@ impl Clock for SystemClock {
     #[expect(clippy::disallowed_methods, reason = "this is the one reader of the monotonic clock")]
     fn now(&self) -> Instant {
         Instant::now()
+    }
+
+    fn thread_cpu_time(&self) -> Duration {
+        let taken = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
+        Duration::try_from(taken).unwrap_or_default()
     }
 }
 

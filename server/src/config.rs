@@ -582,9 +582,12 @@ pub struct RepairConfig {
     pub concurrency: u32,
     /// The rate limit for repair, in bytes of rows sent plus received.
     pub bytes_per_second: ByteSize,
-    /// Every row is read from disk this often, to find damage that cached digests hide.
+    /// Every row is read from disk and compared this often.
     #[serde(with = "units::duration")]
     pub scrub_interval: Duration,
+    /// The memory for the keys of recent writes. `None` means an eighth of the store's cache.
+    #[serde(with = "units::size_or_auto")]
+    pub journal_bytes: Option<ByteSize>,
 }
 
 impl Default for RepairConfig {
@@ -594,6 +597,7 @@ impl Default for RepairConfig {
             concurrency: 2,
             bytes_per_second: ByteSize::mib(16),
             scrub_interval: Duration::from_hours(24),
+            journal_bytes: None,
         }
     }
 }

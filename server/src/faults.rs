@@ -59,8 +59,6 @@ planted_bugs! {
     KeepStalePage = "keep_stale_page",
     /// A tombstone is purged although some replica may not have it.
     PurgeEarly = "purge_early",
-    /// A slice's dirty mark is cleared after digesting, which hides concurrent writes.
-    ClearMarkEarly = "clear_mark_early",
     /// A seed whose store has lost its promises still votes on the metadata.
     LetBlankSeedVote = "let_blank_seed_vote",
     /// Writes do not update the row cache.
@@ -125,10 +123,20 @@ planted_bugs! {
     SkipSpareRow = "skip_spare_row",
     /// A substitute target of a range repair counts without being sent the rows.
     SkipSparePage = "skip_spare_page",
-    /// Cached digests survive the removal of their ring partition.
-    KeepDigestsOfDropped = "keep_digests_of_dropped",
-    /// The digest of a whole table is built from cached roots without checking write marks.
-    KeepTableDigest = "keep_table_digest",
+    /// The journal's hashes leave out the value, so an earlier write of a row verifies a later one.
+    JournalKeysOnly = "journal_keys_only",
+    /// Cells that are merged without a read, whether written or hinted, are not in the journal.
+    OperandsUnjournaled = "operands_unjournaled",
+    /// A node trusts its peers after a crash, although its journal is lost.
+    TrustAfterCrash = "trust_after_crash",
+    /// A full journal drops unverified changes and keeps its trust.
+    DropOverflow = "drop_overflow",
+    /// A replica reports that a joining node has its rows, without passing them to the relay.
+    RelayUnverified = "relay_unverified",
+    /// A sorted file lacks the first row that was sent for it.
+    IngestShortFile = "ingest_short_file",
+    /// Range tombstones are purged although rows that they cover are still stored.
+    PurgeCoveringRanges = "purge_covering_ranges",
     /// A read that continues after its first round assumes that the digest matched.
     IgnoreDigestMismatch = "ignore_digest_mismatch",
     /// A forwarded INSERT stores null for its unset values.

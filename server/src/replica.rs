@@ -18,7 +18,7 @@
 //! Invariant: an unreadable row is an error, never a missing row.
 //!
 //! Repair, hinted handoff and streaming have no write path of their own. Their rows are merged by
-//! [`Apply`], like any replicated write.
+//! [`Apply`], like any replicated write, unless they fill an empty key range as a sorted file.
 
 mod batch_log;
 mod bulk;
@@ -39,20 +39,23 @@ pub(crate) use bulk::yield_between_rows;
 pub use index::{
     CANDIDATE_BYTES_MAX, Candidates, IndexError, IndexState, LocalSearch, SearchQuery, Sweep,
 };
-pub(crate) use occupied::occupied_partitions;
+pub(crate) use occupied::{occupied_partitions, occupied_tables};
 pub use read::disk_pool::DiskPool;
 pub use read::fetch::FetchFailure;
 pub use read::page::{EncodedPage, ReplicaPage};
 pub use read::partition_cache::PageQuery;
 pub use read::reader::Reader;
 pub use reclaim::cleanup::UnownedRows;
-pub use reclaim::expiry::ExpiredRows;
+pub use reclaim::expiry::expiry_rules;
 pub use reclaim::garbage::{Garbage, GarbageRegion};
-pub use reclaim::purge::PurgeCandidates;
+pub use reclaim::purge::{CoveredRow, CoveredRows};
+pub use reclaim::survey::{Findings, Survey};
 pub use repair::digests::{DigestOptions, Digests, FoundRows, PartitionTree, RowDigests};
 pub use repair::fence::Fence;
 pub use repair::hints::{DeliveredHint, Missed};
+pub use repair::load::FILE_BYTES_MIN;
 pub use repair::missed_unhinted::MissedUnhinted;
+pub use repair::piece::{Piece, PieceSize};
 pub use repair::repair_rows::RepairRows;
 pub use repair::suspect_ranges::OldRow;
 pub use votes::{GroupId, GroupState, ProposedRows, Vote, VoteFailure};
@@ -66,7 +69,7 @@ use tokio::sync::{Semaphore, watch};
 
 use self::read::partition_cache::PartitionCache;
 use self::reclaim::dead_cells::RecentPurges;
-use self::reclaim::expiry::ExpiringTables;
+use self::repair::piece::UnreadableRows;
 use self::votes::GroupCache;
 use crate::faults::Faults;
 use crate::store::commit::CommitHandle;
@@ -82,8 +85,8 @@ pub struct Replica {
     missed_unhinted: MissedUnhinted,
     fence: Option<Arc<Fence>>,
     batch_log: BatchLog,
-    garbage: Garbage,
-    expiring: ExpiringTables,
+    garbage: Arc<Garbage>,
+    unreadable: UnreadableRows,
     recent_purges: RecentPurges,
     group_cache: GroupCache,
     /// The rows per commit of bulk work. If `None`, the number is derived from the fsync latency.
@@ -156,8 +159,8 @@ impl Replica {
             missed_unhinted: MissedUnhinted::default(),
             fence: None,
             batch_log,
-            garbage: Garbage::default(),
-            expiring: ExpiringTables::default(),
+            garbage: Arc::default(),
+            unreadable: UnreadableRows::default(),
             recent_purges: RecentPurges::default(),
             group_cache: GroupCache::default(),
             piece_rows: None,
@@ -184,7 +187,7 @@ impl Replica {
     }
 
     /// What purges and expiry have removed, and compaction has not reclaimed yet.
-    pub fn garbage(&self) -> &Garbage {
+    pub fn garbage(&self) -> &Arc<Garbage> {
         &self.garbage
     }
 
@@ -238,6 +241,11 @@ impl Replica {
     /// The new id cannot be stored.
     pub async fn renew_store(&self, fresh: ring::StoreId) -> Result<(), WriteFailure> {
         Ok(self.commits.renew(fresh).await.map(drop)?)
+    }
+
+    /// The commit loop.
+    pub fn commits(&self) -> &CommitHandle {
+        &self.commits
     }
 
     /// The storage engine.

@@ -11,6 +11,12 @@ pub struct RowList {
 }
 
 impl RowList {
+    /// Returns the span from the first to the last key of a body. `None` if it is empty or malformed.
+    pub fn span(body: &[u8]) -> Option<repair::compare::Span> {
+        let (first, last) = (Self::entries(body).next()??.0, Self::entries(body).last()??.0);
+        Some(Bytes::copy_from_slice(first)..[last, &[0]].concat().into())
+    }
+
     /// Creates an empty list with room for `bytes`.
     pub fn with_capacity(bytes: usize) -> Self {
         Self { bytes: BytesMut::with_capacity(bytes) }
@@ -63,6 +69,35 @@ impl RowList {
                 (key, row)
             }))
         })
+    }
+}
+
+/// Splits the items of a request into as many requests as their number and their size need. A chunk
+/// has at most `count_max` items and `bytes_max` bytes, unless it has only one item.
+pub(crate) fn chunked<T>(
+    items: impl IntoIterator<Item = T>,
+    (count_max, bytes_max): (usize, usize),
+    len: impl Fn(&T) -> usize,
+) -> Vec<Vec<T>> {
+    let (mut chunks, mut bytes) = (Vec::<Vec<T>>::new(), 0);
+    for item in items {
+        bytes += len(&item);
+        match chunks.last_mut() {
+            Some(chunk) if chunk.len() < count_max && bytes <= bytes_max => chunk.push(item),
+            _ => {
+                bytes = len(&item);
+                chunks.push(vec![item]);
+            }
+        }
+    }
+    chunks
+}
+
+impl<K: AsRef<[u8]>, V: AsRef<[u8]>> FromIterator<(K, V)> for RowList {
+    fn from_iter<I: IntoIterator<Item = (K, V)>>(rows: I) -> Self {
+        let mut list = Self::default();
+        rows.into_iter().for_each(|(key, row)| list.push(key.as_ref(), row.as_ref()));
+        list
     }
 }
 

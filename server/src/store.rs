@@ -10,12 +10,14 @@
 //!          identity    host id, store id, lease of actor epochs
 //!          rows/       RocksDB: rows, marks, hints, register, local
 //!              WATERMARK   the WAL was synced at least up to this point
+//!              ingest/     sorted files that are about to be ingested
 //!              DAMAGED     corruption was found: the next start salvages the readable rows
 //!          rows.damaged-3/ the most recent damaged store, kept for inspection
 //! ```
 //!
 //! This module does not read the clock, and takes randomness as an argument.
 
+pub mod backlog;
 pub mod clock_bound;
 pub mod commit;
 pub mod directory;
@@ -30,10 +32,12 @@ mod merge;
 pub mod page_cache;
 pub mod peer_epochs;
 pub mod range_index;
+pub mod recent;
 pub mod recovered;
 pub mod rocks;
 pub mod row_cache;
 mod salvage;
+pub mod saved;
 #[cfg(test)]
 mod suite;
 pub mod suspect_ranges;
@@ -56,6 +60,8 @@ pub struct OpenStore {
     pub engine: Arc<dyn Engine>,
     /// The store's identity. The commit loop takes ownership of it.
     pub identity: Identity,
+    /// The engine's sequence number before this run's first commit.
+    pub first_sequence: u64,
 }
 
 /// Why a data directory cannot be opened.
@@ -99,8 +105,9 @@ pub fn open(
     identity::refuse_newer_format(&directory)?;
     let salvage = Salvage::of(directory.path(), directory.rows_path(), options);
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);
+    let first_sequence = engine.sequence();
     let identity = Identity::boot(engine.as_ref(), Box::new(directory), fresh)?;
-    Ok(OpenStore { engine, identity })
+    Ok(OpenStore { engine, identity, first_sequence })
 }
 
 /// Opens the store on a simulated disk, for tests of whole nodes.
@@ -110,8 +117,9 @@ pub fn open_in_memory(
 ) -> Result<OpenStore, OpenError> {
     identity::refuse_newer_format(disk)?;
     let engine: Arc<dyn Engine> = Arc::new(disk.open());
+    let first_sequence = engine.sequence();
     let identity = Identity::boot(engine.as_ref(), Box::new(disk.clone()), fresh)?;
-    Ok(OpenStore { engine, identity })
+    Ok(OpenStore { engine, identity, first_sequence })
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ mod duty_cycle;
 pub mod handoff;
 pub mod index;
 pub mod moves;
+pub mod pass;
 pub mod reclaim;
 pub mod scrub;
 mod steady_time;

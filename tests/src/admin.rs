@@ -74,6 +74,20 @@ pub fn counter(node: IpAddr, name: &str) -> Result<u64> {
     sum(&metrics(node)?, name)?.with_context(|| format!("{node} has no counter {name}"))
 }
 
+/// Returns the values of all series of a metric that need not be whole numbers.
+pub fn values(node: IpAddr, name: &str) -> Result<Vec<f64>> {
+    let metrics = metrics(node)?;
+    let series = metrics.lines().filter(|it| it.split(['{', ' ']).next() == Some(name));
+    let values: Vec<_> = series.filter_map(|it| it.rsplit(' ').next()?.parse().ok()).collect();
+    ensure!(!values.is_empty(), "{node} has no metric {name}");
+    Ok(values)
+}
+
+/// Returns the CPU time of a node's process, in seconds.
+pub fn cpu_seconds(node: IpAddr) -> Result<f64> {
+    Ok(values(node, "starling_process_cpu_seconds_total")?[0])
+}
+
 /// Returns the text of `/metrics`.
 pub fn metrics(node: IpAddr) -> Result<String> {
     let (status, body) = get(node, "/metrics")?;

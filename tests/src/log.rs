@@ -1,7 +1,8 @@
 //! Checks node logs: a test must list every warning and error that it expects.
 
 /// Phrases that live nodes log when a peer goes down or comes back.
-pub const PEER_LOSS: &[&str] = &["is down", "unreachable", "connection", "cannot connect"];
+pub const PEER_LOSS: &[&str] =
+    &["is down", "unreachable", "connection", "cannot connect", "is behind"];
 
 /// Phrases that a node logs when it detects corruption.
 pub const DAMAGE: &[&str] =

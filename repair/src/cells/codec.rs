@@ -165,7 +165,7 @@ impl Row {
     }
 
     /// Returns the stamps of the marker and of all cells and resets.
-    fn stamps(&self) -> impl Iterator<Item = WriteStamp> {
+    pub(super) fn stamps(&self) -> impl Iterator<Item = WriteStamp> {
         let of_columns = self.columns.values().flat_map(|column| {
             let cells = column.cell.iter().chain(column.elements.values());
             column.reset.into_iter().chain(cells.map(|cell| cell.stamp))

@@ -29,30 +29,56 @@ impl Row {
         })
     }
 
-    /// Replaces the values that have expired at `now` by null cells. Returns whether there were
-    /// any.
-    pub(crate) fn drop_expired(&mut self, now: i64) -> bool {
-        let columns = self.columns.iter_mut().map(|(_, column)| column);
-        let cells = columns.flat_map(|it| it.cell.iter_mut().chain(it.elements.values_mut()));
+    /// Returns when the marker and each value expire.
+    pub(crate) fn expiries(&self) -> impl Iterator<Item = Expiry> {
+        let cells = self.columns.values().flat_map(Column::all_cells);
+        let values = cells.filter(|cell| cell.value.is_some()).map(|cell| cell.expiry);
+        values.chain(self.marker.map(|marker| marker.expiry))
+    }
+
+    /// Whether one of these columns has a value.
+    pub(crate) fn has_value_in(&self, columns: &[u32]) -> bool {
+        let columns = columns.iter().filter_map(|id| self.columns.get(id));
+        columns.flat_map(Column::all_cells).any(|cell| cell.value.is_some())
+    }
+
+    /// Replaces the values that have expired at `now`, and those of the `dropped` columns, by null
+    /// cells. Returns whether there were any.
+    pub(crate) fn drop_expired(&mut self, now: i64, dropped: &[u32]) -> bool {
         let mut has_dropped = false;
-        for cell in cells.filter(|cell| cell.expiry.is_over(now)) {
-            (cell.value, cell.expiry, has_dropped) = (None, Expiry::Never, true);
+        for (id, column) in self.columns.iter_mut() {
+            let is_over = |cell: &&mut Cell| {
+                cell.value.is_some() && (cell.expiry.is_over(now) || dropped.contains(id))
+            };
+            for cell in column.cell.iter_mut().chain(column.elements.values_mut()).filter(is_over) {
+                (cell.value, cell.expiry, has_dropped) = (None, Expiry::Never, true);
+            }
         }
         has_dropped
+    }
+
+    /// Whether a collection has a removed element.
+    pub(crate) fn has_null_element(&self) -> bool {
+        self.columns.values().flat_map(|it| it.elements.values()).any(|cell| cell.value.is_none())
+    }
+
+    /// Returns the lowest timestamp of the marker, the cells and the resets. A deletion from that
+    /// timestamp on would remove something.
+    pub fn oldest_timestamp(&self) -> Option<i64> {
+        self.stamps().map(|stamp| stamp.timestamp).min()
     }
 
     /// Returns a row of only the null cells, if a collection element is among them. Other null
     /// cells alone are not worth a purge, because the schema bounds their number.
     pub fn null_cells(&self) -> Option<Self> {
         let is_null = |cell: &Cell| cell.value.is_none();
-        self.columns.values().flat_map(|it| it.elements.values()).find(|it| is_null(it))?;
         let columns = self.columns.iter().filter(|(_, it)| it.all_cells().any(is_null));
         let columns = columns.map(|(id, column)| {
             let elements = column.elements.iter().filter(|(_, cell)| is_null(cell));
             let elements = elements.map(|(path, cell)| (path.clone(), cell.clone())).collect();
             (*id, Column { cell: column.cell.clone().filter(is_null), reset: None, elements })
         });
-        Some(Self { columns: columns.collect(), ..Self::default() })
+        self.has_null_element().then(|| Self { columns: columns.collect(), ..Self::default() })
     }
 
     /// Removes the null cells that `confirmed` has too, with the same stamps. Returns their number.

@@ -78,12 +78,37 @@ impl Ranges {
             *self = self.combine(other, Ord::max);
             return;
         }
-        let mut steps = other.steps().peekable();
-        while let Some((start, deletion)) = steps.next() {
-            if let Some(timestamp) = deletion {
-                self.cover(start.clone(), steps.peek().map(|(end, _)| (*end).clone()), *timestamp);
+        for (start, end, timestamp) in other.ranges() {
+            self.cover(start.clone(), end.cloned(), timestamp);
+        }
+    }
+
+    /// Returns the start, the end and the timestamp of each deleted range, in order.
+    pub fn ranges(&self) -> impl Iterator<Item = (&Bytes, Option<&Bytes>, i64)> {
+        let ends = self.steps.keys().skip(1).map(Some).chain([None]);
+        self.steps().zip(ends).filter_map(|((start, at), end)| Some((start, end, (*at)?)))
+    }
+
+    /// Removes the tombstones that `confirmed` has too, with the same timestamps. Returns the number
+    /// of its ranges that are affected.
+    pub fn purge(&mut self, confirmed: &Self) -> usize {
+        let same = self.combine(confirmed, |mine, theirs| mine.filter(|_| mine == theirs));
+        *self = self.newer_than(&same);
+        same.ranges().count()
+    }
+
+    /// Splits the tombstones into parts of about `bytes_max` bytes of memory.
+    pub(crate) fn cut(&self, bytes_max: usize) -> Vec<Self> {
+        let mut parts = vec![Self::default()];
+        for (start, end, timestamp) in self.ranges() {
+            let part = parts.last_mut().expect("`parts` is never empty");
+            part.cover(start.clone(), end.cloned(), timestamp);
+            if part.bytes() >= bytes_max {
+                parts.push(Self::default());
             }
         }
+        parts.retain(|part| !part.is_empty());
+        parts
     }
 
     /// Returns the tombstones from `start` (inclusive) to `end` (exclusive), cut at those bounds.
@@ -295,6 +320,13 @@ mod tests {
             prop_assert_eq!(large.within(&key(start), end.map(key).as_ref()), cut);
             let newer = tabulated(|at| newest(&many, at).filter(|it| Some(*it) > newest(&few, at)));
             prop_assert_eq!(large.newer_than(&small), newer);
+            let mut purged = large.clone();
+            purged.purge(&small);
+            let other = tabulated(|at| newest(&many, at).filter(|it| Some(*it) != newest(&few, at)));
+            prop_assert_eq!(purged, other);
+            let mut joined = Ranges::default();
+            large.cut(start.into()).iter().for_each(|part| joined.merge(part));
+            prop_assert_eq!(joined, large);
         }
 
         #[test]

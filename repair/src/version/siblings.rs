@@ -159,18 +159,26 @@ impl Siblings {
         Merged { changed, duplicate_dots }
     }
 
-    /// Removes the versions that have expired entirely at `now`. Returns whether there were any.
+    /// Returns when each marker and each column expires.
+    pub(crate) fn expiries(&self) -> impl Iterator<Item = Expiry> {
+        self.versions.iter().flat_map(|it| it.columns.iter().map(|it| it.expiry).chain(it.marker))
+    }
+
+    /// Removes the versions that have expired entirely at `now`, and the cells of the `dropped`
+    /// columns. Returns whether there were any.
     ///
     /// The vector still covers their dots, so they count as deleted. A version that is partly live
     /// stays whole, because the content of a dot never changes. A merge table keeps its nulls and
     /// resets, and the expired cells that hide live ones.
-    pub(crate) fn drop_expired(&mut self, now: i64) -> bool {
+    pub(crate) fn drop_expired(&mut self, now: i64, dropped: &[u32]) -> bool {
         let of_cells = self.has_cells().then(|| {
             let expired = self.expiring_cells().into_iter().filter(|(at, _)| *at <= now);
             expired.map(|(_, version)| version.dot).collect::<BTreeSet<_>>()
         });
         let expired = self.versions.extract_if(.., |version| {
-            !version.is_living(now) && of_cells.as_ref().is_none_or(|it| it.contains(&version.dot))
+            let may_go = of_cells.as_ref().is_none_or(|it| it.contains(&version.dot));
+            (may_go && !version.is_living(now))
+                || version.cell().is_some_and(|cell| dropped.contains(&cell.column))
         });
         let Some(written) = expired.map(|version| version.write_time).max() else { return false };
         self.remove_at(written);

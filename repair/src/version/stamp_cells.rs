@@ -22,7 +22,7 @@ use super::{
 };
 use crate::cells::{self, Row, WriteStamp, list_path};
 
-/// The maximum number of cells in a row. Every write handles all of them inside the commit loop.
+/// The maximum number of unexpired cells in a row. Every write handles all cells in the commit loop.
 pub const CELLS_MAX: usize = 70_000;
 
 /// The stored size of a cell in addition to its column, in bytes.
@@ -85,7 +85,7 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     let new = statement.new_versions(&replaced, first.actor, time)?;
     kept.retain(|version| !statement.replaces_shard(version, first.actor));
     if !cells.is_removal() {
-        check_size(before, &kept, &new, write.limits.bytes_max)?;
+        check_size(before, &kept, &new, write)?;
     }
 
     let mut vector = before.vector().clone();
@@ -348,23 +348,34 @@ fn check_range(column: u32, before: i128, delta: i128) -> Result<(), StampError>
 }
 
 /// Refuses a write that grows the row beyond its limits. Replicas send whole rows.
+///
+/// Expired values are about to be dropped, so a row may have as many of them again.
 fn check_size(
     before: &Siblings,
     kept: &[&Version],
     new: &[NewVersion],
-    bytes_max: usize,
+    write: &Write,
 ) -> Result<(), StampError> {
+    let size = |columns: &Columns| CELL_BYTES + columns.as_bytes().len();
+    let is_expired = |cell: MergeCell<'_>| cell.value().is_some() && cell.expiry.is_over(write.now);
+    let expired = || kept.iter().filter(|version| version.cell().is_some_and(is_expired));
     let cells = kept.len() + new.len();
     if cells > CELLS_MAX && cells > before.versions().len() {
-        return Err(StampError::TooManyCells { cells });
+        let cells = cells - expired().count().min(CELLS_MAX);
+        if cells > CELLS_MAX {
+            return Err(StampError::TooManyCells { cells });
+        }
     }
-    let size = |columns: &Columns| CELL_BYTES + columns.as_bytes().len();
+    let bytes_max = write.limits.bytes_max;
     let after = kept.iter().map(|it| &it.columns).chain(new.iter().map(|(_, columns)| columns));
     let bytes: usize = after.map(size).sum();
     if bytes > bytes_max
         && bytes > before.versions().iter().map(|version| size(&version.columns)).sum()
     {
-        return Err(StampError::TooLong { bytes });
+        let bytes = bytes - expired().map(|it| size(&it.columns)).sum::<usize>().min(bytes_max);
+        if bytes > bytes_max {
+            return Err(StampError::TooLong { bytes });
+        }
     }
     Ok(())
 }

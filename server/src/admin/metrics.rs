@@ -157,11 +157,16 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     counter(registry, "index_searches_declined", declined, &replica.index_searches_declined);
     let expired = &state.replica.counters().expired_bytes;
     counter(registry, "expired_bytes", "Bytes of expired values dropped", expired);
-    counter(registry, "purge_rounds", "Rounds of tombstone purging", &state.purged.rounds);
-    let waiting = state.purged.waiting.load(Ordering::Relaxed);
+    let purged = state.reclaimer.counters();
+    counter(registry, "purge_rounds", "Rounds of tombstone purging", &purged.rounds);
+    let waiting = purged.waiting.load(Ordering::Relaxed);
     gauge(registry, "purge_waiting", "Tombstones that await confirmation", waiting);
-    let blocked = state.purged.blocked.load(Ordering::Relaxed);
+    let blocked = purged.blocked.load(Ordering::Relaxed);
     gauge(registry, "purge_blocked", "Ring partitions whose purge waits for a node", blocked);
+    let backlog = purged.backlog.load(Ordering::Relaxed);
+    gauge(registry, "purge_backlog", "Estimated dead rows that await a visit", backlog);
+    let overdue = purged.overdue_s.load(Ordering::Relaxed);
+    gauge(registry, "purge_overdue_seconds", "Longest time that dead rows have been due", overdue);
     let given = &state.replica.counters().cleaned_up_rows;
     counter(registry, "moved_rows_given", "Rows removed by cleanup after streaming", given);
     let copied = "Bytes streamed to this node for moving ring partitions";
@@ -225,12 +230,12 @@ fn repair(registry: &mut Registry, state: &AdminState) {
     let never = exchanges.iter().filter(|it| it.oldest_s.is_none()).count() as u64;
     let help = "Pairs of table and peer without a complete repair since startup";
     gauge(registry, "repair_never_complete", help, never);
-    gauge(
-        registry,
-        "repair_hurried",
-        "Ring partitions queued for urgent repair",
-        all.urgent().waiting() as u64,
-    );
+    let lag = all.lag();
+    let help = "Ring partitions whose stored rows await a comparison, counted once per peer";
+    gauge(registry, "repair_hurried", help, lag.partitions as u64);
+    gauge(registry, "repair_uncompared_bytes", "The size of those rows on disk", lag.bytes);
+    let help = "Longest time for which the rounds with a live peer have been incomplete";
+    gauge(registry, "repair_behind_seconds", help, lag.behind.as_secs());
     gauge(registry, "unreadable_rows", "Stored rows known to be unreadable", all.unreadable());
     gauge(registry, "fenced", "1 while lost rows are recovered", u64::from(all.fence().is_up()));
 }

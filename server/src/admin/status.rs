@@ -26,7 +26,7 @@ use crate::store::engine::Engine;
 use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::handoff::HandOffProgress;
 use crate::upkeep::moves::MoveProgress;
-use crate::upkeep::reclaim::purge::PurgeCounters;
+use crate::upkeep::reclaim::schedule::Reclaimer;
 
 /// The node components that the admin handlers use.
 #[derive(Clone)]
@@ -55,8 +55,8 @@ pub struct AdminState {
     pub coordination: Arc<CoordCounters>,
     /// The progress of hinted handoff.
     pub handoff: Arc<HandOffProgress>,
-    /// Tombstone purge counters.
-    pub purged: Arc<PurgeCounters>,
+    /// Purges tombstones.
+    pub reclaimer: Arc<Reclaimer>,
     /// The progress of streaming ring partitions to this node.
     pub moves: Arc<MoveProgress>,
     /// The anti-entropy service.
@@ -246,7 +246,10 @@ impl AdminState {
         let settings = MembershipWarnings::of(&self.cluster, &snapshot.value).on_settings();
         let remarks = self.remarks(snapshot).into_iter().chain(settings);
         let metadata = self.proposals.stall().into_iter().chain(oversized_schema(snapshot));
-        outage.into_iter().chain(remarks).chain(metadata).chain(self.late_batches()).collect()
+        let behind =
+            self.anti_entropy.problems(snapshot).into_iter().chain(self.reclaimer.problem());
+        let behind = self.late_batches().into_iter().chain(behind);
+        outage.into_iter().chain(remarks).chain(metadata).chain(behind).collect()
     }
 
     /// Reports logged batches that are overdue because replicas have not acknowledged them.

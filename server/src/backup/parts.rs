@@ -26,8 +26,15 @@ use super::manifest::{Manifest, NodeName, PartError, ROWS, parts_in};
 use crate::store::engine::{EngineError, Family};
 use crate::store::rocks::CheckpointReader;
 
-/// The approximate number of bytes read from each part at a time.
-const PAGE_BYTES: usize = 1 << 20;
+/// The bounds of the bytes that are read from each part at a time. A piece becomes a file on each of
+/// its replicas, so the pieces of a large table are large.
+const PAGE_BYTES: (usize, usize) = (1 << 20, 16 << 20);
+
+/// The limit of the pages of all parts together, within those bounds.
+const PAGES_BYTES_MAX: usize = 48 << 20;
+
+/// Within those bounds, a table has about this many pieces, so that its progress is visible.
+const PIECES_MIN: u64 = 32;
 
 /// The length of the key prefix with the table id and table epoch, which a restore replaces.
 const TABLE_BYTES: usize = 8;
@@ -218,14 +225,18 @@ impl Parts {
         let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));
+        let stored = self.opened.iter().map(|part| part.rows.bytes_of(&all)).max().unwrap_or(0);
+        let page_bytes = usize::try_from(stored / PIECES_MIN).unwrap_or(usize::MAX);
+        let page_bytes =
+            page_bytes.min(PAGES_BYTES_MAX / self.opened.len()).clamp(PAGE_BYTES.0, PAGE_BYTES.1);
         let mut pages = Vec::new();
         for (at, part) in self.opened.iter().enumerate() {
-            let page = part.rows.page(Family::Rows, &range, PAGE_BYTES);
+            let page = part.rows.page(Family::Rows, &range, page_bytes);
             let failed = |source| PartsError::Store { part: part.folder.clone(), source };
             pages.push((at, page.map_err(failed)?));
         }
         // Logged rows were verified when the parts were opened, so no error names their index.
-        pages.push((0, self.logged.page(&range, PAGE_BYTES)));
+        pages.push((0, self.logged.page(&range, page_bytes)));
         // The copies of each key, each with the index of its part.
         let mut copies: BTreeMap<Bytes, Vec<(usize, Bytes)>> = BTreeMap::new();
         let mut horizon: Option<Bytes> = None;

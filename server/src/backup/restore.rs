@@ -2,11 +2,12 @@
 //!
 //! ```text
 //! begin   creates the missing tables and checks that the existing ones are compatible
-//! merge   a piece ──> grouped by ring partition ──> merged by all replicas, durable on a quorum
+//! merge   a piece ──> grouped by replicas ──> a sorted file on each of them
+//!                     small, or a replica is down ──> merged by all replicas, durable on a quorum
 //! ```
 //!
-//! Invariant: restored rows take the normal replication path, through `coord` and `replica::write::apply`,
-//! with hints for replicas that miss them. The node keeps no state about a piece. A piece that is
+//! Invariant: restored rows reach all their replicas, or take the normal replication path, with hints
+//! for the replicas that miss them. The node keeps no state about a piece. A piece that is
 //! sent again is merged again, and an acknowledged piece need not be resent. Merging one piece at a
 //! time bounds memory use, and waiting for a quorum's fsync limits the rate.
 
@@ -32,6 +33,7 @@ use crate::cluster::Cluster;
 use crate::coord::{Coordinator, WriteError};
 use crate::peer::RowList;
 use crate::register::{Proposals, ProposeFailure};
+use crate::replica::FILE_BYTES_MIN;
 
 /// The timeout of a schema change.
 const CHANGE_MAX: Duration = Duration::from_secs(10);
@@ -272,6 +274,7 @@ impl Restore {
         taken_us.map_or(Ok(()), |taken_us| self.refuse_old(table, taken_us))?;
         let rows = read(table, piece).ok_or(RestoreError::Damaged)?;
         let count = rows.len();
+        let rows = self.load(&snapshot, table, rows).await;
         let groups = groups(&snapshot, rows).into_iter().map(async |(token, rows)| {
             let deadline = self.parts.clock.now() + MERGE_MAX;
             self.parts.coordinator.restore_rows(table, token, rows, deadline).await
@@ -282,6 +285,42 @@ impl Restore {
             error => RestoreError::Write(error),
         })?;
         Ok(count)
+    }
+
+    /// Sends large runs of rows with the same replicas as they are. Returns the other rows.
+    async fn load(
+        &self,
+        snapshot: &Snapshot,
+        table: &Table,
+        rows: Vec<(RowKey, Bytes)>,
+    ) -> Vec<(RowKey, Bytes)> {
+        let Some(entry) = snapshot.keyspaces.get(&table.keyspace) else { return rows };
+        let partition = |(key, _): &(RowKey, Bytes)| snapshot.ring.partition_of(key.token());
+        let replicas = |row| entry.placement.replicas(partition(row));
+        let is_same_run = |one, next| {
+            let [these, those] = [one, next].map(replicas);
+            let step = partition(next).index().wrapping_sub(partition(one).index());
+            step == 0
+                || (step == 1
+                    && these.len() == those.len()
+                    && these.iter().all(|it| those.contains(it)))
+        };
+        let (mut rest, mut start) = (Vec::new(), 0);
+        for end in 1..=rows.len() {
+            if end < rows.len() && is_same_run(&rows[end - 1], &rows[end]) {
+                continue;
+            }
+            let run = &rows[std::mem::replace(&mut start, end)..end];
+            let list = run.iter().map(|(key, row)| (key, row)).collect::<RowList>().into_body();
+            let (coordinator, deadline) =
+                (&self.parts.coordinator, self.parts.clock.now() + MERGE_MAX);
+            if list.len() < FILE_BYTES_MIN
+                || !coordinator.load_rows(snapshot, replicas(&run[0]), list, deadline).await
+            {
+                rest.extend_from_slice(run);
+            }
+        }
+        rest
     }
 }
 

@@ -30,8 +30,6 @@ pub enum Feature {
     MetadataDelta,
     /// Pages that omit the rows which range tombstones shadow.
     SeekRange,
-    /// Comparing all tables with one request.
-    TableSummary,
     /// A forwarded INSERT whose unset values keep their columns.
     Upsert,
     /// Prepared statement ids that ignore the session's keyspace if all names are qualified.
@@ -48,6 +46,8 @@ pub enum Feature {
     Conditions,
     /// Metadata format 7, with secondary indexes.
     Indexes,
+    /// Anti-entropy by journals and pieces, and the purges and bulk loads that came with it.
+    Journal,
 }
 
 /// The features of one node.
@@ -74,7 +74,6 @@ impl Feature {
         Self::DeadCells,
         Self::MetadataDelta,
         Self::SeekRange,
-        Self::TableSummary,
         Self::Upsert,
         Self::QualifiedIds,
         Self::BackupFiles,
@@ -83,10 +82,11 @@ impl Feature {
         Self::MergeTables,
         Self::Conditions,
         Self::Indexes,
+        Self::Journal,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
-    /// never change.
+    /// never change. The key `summary` was used by a release, and must not be announced again.
     pub fn gossip_entry(self) -> (&'static str, &'static str) {
         match self {
             Self::MetadataV4 => ("format", "4"),
@@ -95,7 +95,6 @@ impl Feature {
             Self::DeadCells => ("cells", "purged"),
             Self::MetadataDelta => ("delta", "zstd"),
             Self::SeekRange => ("ranges", "seek"),
-            Self::TableSummary => ("summary", "1"),
             Self::Upsert => ("upsert", "1"),
             Self::QualifiedIds => ("ids", "qualified"),
             Self::BackupFiles => ("backup_files", "1"),
@@ -104,6 +103,7 @@ impl Feature {
             Self::MergeTables => ("merge", "1"),
             Self::Conditions => ("paxos", "1"),
             Self::Indexes => ("indexes", "1"),
+            Self::Journal => ("journal", "1"),
         }
     }
 
@@ -116,7 +116,6 @@ impl Feature {
             Self::DeadCells => "purging cells",
             Self::MetadataDelta => "sending only the changed part of the metadata",
             Self::SeekRange => "seeking past deleted ranges",
-            Self::TableSummary => "comparing all tables at once",
             Self::Upsert => "an INSERT with unset values",
             Self::QualifiedIds => "statement ids that do not depend on USE",
             Self::BackupFiles => "listing, deleting or exporting a backup",
@@ -125,6 +124,7 @@ impl Feature {
             Self::MergeTables => "a merge table or a counter",
             Self::Conditions => "a conditional statement",
             Self::Indexes => "an index",
+            Self::Journal => "comparing only recent writes",
         }
     }
 }

@@ -226,13 +226,16 @@ impl PeerHandler {
                 let table_epoch = TableEpoch { table, epoch: table_epoch };
                 let asked =
                     RepairRequestHeader { from: from.host, table_epoch, is_fenced, created_us };
-                let answer = self.anti_entropy.answer(asked, &received.body).await;
-                let (is_fenced, reply) = answer?;
-                Ok((PeerAnswer::Exchanged { is_fenced }, Body::from_iter([Bytes::from(reply)])))
+                let answer = self.anti_entropy.answer_legacy(asked, &received.body);
+                answer.await.map(exchanged)
             }
-            PeerRequest::CompareTables { is_fenced, created_us } => {
-                self.compare_tables(from.host, is_fenced, created_us, &received.body).await
+            PeerRequest::CompareTables { .. } => Err(Refusal::NotReady),
+            PeerRequest::Compare { created_us } => {
+                self.anti_entropy.answer(from.host, created_us, &received.body).await.map(exchanged)
             }
+            PeerRequest::LoadRows { created_us } => self.load_rows(received.body, created_us).await,
+            PeerRequest::HoldingRows => self.holding_rows(received.body).await,
+            PeerRequest::CoveredRows => self.covered_rows(&received.body),
             PeerRequest::HasHints { table, table_epoch, partition } => {
                 self.has_hints(TableEpoch { table, epoch: table_epoch }, partition)
             }
@@ -313,6 +316,10 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Hint { .. }
         | PeerRequest::Exchange { .. }
         | PeerRequest::CompareTables { .. }
+        | PeerRequest::Compare { .. }
+        | PeerRequest::LoadRows { .. }
+        | PeerRequest::HoldingRows
+        | PeerRequest::CoveredRows
         | PeerRequest::RepairRows { .. }
         | PeerRequest::HasHints { .. }
         | PeerRequest::Holding { .. }
@@ -389,6 +396,10 @@ fn refusal(failure: &WriteFailure) -> Refusal {
         WriteFailure::NoSpace => Refusal::NoSpace,
         WriteFailure::Store | WriteFailure::NoSpaceAfterSending => Refusal::StoreFailed,
     }
+}
+
+fn exchanged((is_fenced, reply): (bool, Vec<u8>)) -> (PeerAnswer, Body) {
+    (PeerAnswer::Exchanged { is_fenced }, Body::from_iter([Bytes::from(reply)]))
 }
 
 /// Wraps the response to a step of a backup. It is `None` if the request was unreadable.

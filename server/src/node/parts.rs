@@ -20,7 +20,7 @@ use crate::admin::{AdminState, AllowedHosts, Views};
 use crate::backup::{BackupParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::{Cluster, Phase, Skews};
-use crate::config::{Config, Machine};
+use crate::config::{ByteSize, Config, Machine};
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
@@ -41,7 +41,8 @@ use crate::upkeep::anti_entropy::{AntiEntropy, AntiEntropyOptions, AntiEntropyPa
 use crate::upkeep::handoff::{HandOff, HandOffProgress};
 use crate::upkeep::index::IndexWorker;
 use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
-use crate::upkeep::reclaim::purge::{PurgeCounters, PurgeWorker};
+use crate::upkeep::pass::Pass;
+use crate::upkeep::reclaim::schedule::{Reclaimer, ReclaimerParts};
 use crate::upkeep::scrub::Scrub;
 
 /// The interval of an internode connection's liveness check. The connection is closed after ten
@@ -78,7 +79,7 @@ pub(super) struct Parts {
     pub(super) proposals: Arc<Proposals>,
     pub(super) phase: Arc<ArcSwap<Phase>>,
     pub(super) handoff: Arc<HandOffProgress>,
-    pub(super) purged: Arc<PurgeCounters>,
+    pub(super) reclaimer: Arc<Reclaimer>,
     pub(super) traces: Arc<Traces>,
     pub(super) moves: Arc<MoveProgress>,
     pub(super) reports: Arc<Reports>,
@@ -145,7 +146,7 @@ impl Parts {
             digests: digests(&config, &engine, &commits, &pool, &clock),
             fence,
             serial: Some(Arc::clone(&serial)),
-            scrub: scrub(&config, &engine, &clock, &threads),
+            scrub: scrub(&engine, &clock, &threads),
             clock: Arc::clone(&clock),
             random: random.clone(),
             options: exchanges(&config),
@@ -162,6 +163,7 @@ impl Parts {
         let votes_blank = |_: &_| faults.on(Fault::LetBlankSeedVote);
         let voter = commits.store_identity().retired().filter(votes_blank);
         let parts = Self {
+            reclaimer: reclaimer(&config, &coordinator),
             reports: Arc::new(Reports::new(cluster.clone(), pool.clone(), clock.clone())),
             clock,
             write_clock,
@@ -182,7 +184,6 @@ impl Parts {
             proposals: Arc::new(proposals.voting_as(voter)),
             phase: Arc::new(ArcSwap::from_pointee(Phase::Seeds { silent: Vec::new() })),
             handoff: Arc::default(),
-            purged: Arc::default(),
             moves: Arc::default(),
             gone: Arc::default(),
             traces: Arc::new(Traces::new(trace_limits(&config))),
@@ -321,16 +322,15 @@ impl Parts {
         }
     }
 
-    pub(super) fn purge(&self) -> PurgeWorker {
-        PurgeWorker {
+    pub(super) fn pass(&self) -> Pass {
+        Pass {
             cluster: Arc::clone(&self.cluster),
-            pool: Arc::clone(&self.pool),
             replica: Arc::clone(&self.replica),
+            anti_entropy: Arc::clone(&self.anti_entropy),
+            reclaimer: Arc::clone(&self.reclaimer),
+            scrub: scrub(&self.engine, &self.clock, &self.threads),
             clock: Arc::clone(&self.clock),
-            random: self.random.clone(),
-            age: self.config.gc.age,
-            counters: Arc::clone(&self.purged),
-            faults: self.config.faults(),
+            interval: self.config.repair.scrub_interval,
         }
     }
 
@@ -339,7 +339,6 @@ impl Parts {
             cluster: Arc::clone(&self.cluster),
             replica: Arc::clone(&self.replica),
             clock: Arc::clone(&self.clock),
-            sweep_interval: self.config.repair.scrub_interval,
             vector_bytes_max: self.config.indexes.vector_bytes_max.as_len(),
         }
     }
@@ -419,7 +418,7 @@ impl Parts {
             skews: self.introduction.skews.clone(),
             coordination: Arc::clone(&self.coordinator.counters),
             handoff: Arc::clone(&self.handoff),
-            purged: Arc::clone(&self.purged),
+            reclaimer: Arc::clone(&self.reclaimer),
             moves: Arc::clone(&self.moves),
             anti_entropy: Arc::clone(&self.anti_entropy),
             names: Arc::new(AllowedHosts::of_this_machine(&self.config)),
@@ -494,7 +493,6 @@ fn digests(
         trusted_for: config.repair.scrub_interval,
         host: commits.store_identity().host,
         row_bytes_max: pool.row_bytes_max(),
-        faults: config.faults(),
     };
     let marks = Arc::clone(commits.marks());
     Arc::new(Digests::new(Arc::clone(engine), marks, Arc::clone(clock), options))
@@ -529,8 +527,11 @@ fn view_of_cluster(config: &Config, opened: &OpenStore) -> Arc<Cluster> {
 
 /// The anti-entropy options.
 fn exchanges(config: &Config) -> AntiEntropyOptions {
+    let journal_bytes = (cache_bytes(config) / 8).clamp(4 << 20, 256 << 20);
     AntiEntropyOptions {
         interval: config.repair.interval,
+        settle: config.timeouts.write.min(config.repair.interval / 2),
+        journal_bytes: config.repair.journal_bytes.map_or(journal_bytes, ByteSize::as_len),
         concurrency: config.repair.concurrency as usize,
         bytes_per_second: config.repair.bytes_per_second.bytes(),
         moves_bytes_per_second: config.moves.bytes_per_second.bytes(),
@@ -540,15 +541,21 @@ fn exchanges(config: &Config) -> AntiEntropyOptions {
     }
 }
 
-fn scrub(
-    config: &Config,
-    engine: &Arc<dyn Engine>,
-    clock: &Arc<dyn Clock>,
-    threads: &Threads,
-) -> Arc<Scrub> {
+fn reclaimer(config: &Config, coordinator: &Coordinator) -> Arc<Reclaimer> {
+    Arc::new(Reclaimer::new(ReclaimerParts {
+        cluster: Arc::clone(&coordinator.cluster),
+        pool: Arc::clone(&coordinator.pool),
+        replica: Arc::clone(&coordinator.replica),
+        clock: Arc::clone(&coordinator.clock),
+        random: coordinator.random.clone(),
+        age: config.gc.age,
+        faults: config.faults(),
+    }))
+}
+
+fn scrub(engine: &Arc<dyn Engine>, clock: &Arc<dyn Clock>, threads: &Threads) -> Arc<Scrub> {
     let has_threads = matches!(threads, Threads::Own { .. });
-    let interval = config.repair.scrub_interval;
-    Scrub::new(Arc::clone(engine), Arc::clone(clock), interval, has_threads)
+    Scrub::new(Arc::clone(engine), Arc::clone(clock), has_threads)
 }
 
 /// The limits on stored request traces.

@@ -28,7 +28,6 @@ use crate::store::rocks::RocksOptions;
 use crate::store::{self, OpenStore};
 use crate::upkeep::moves::Clients;
 use crate::upkeep::reclaim::dropped_rows::DroppedRows;
-use crate::upkeep::reclaim::expiry::ExpiryWorker;
 use crate::{admin, upkeep};
 
 /// How long a stopping node waits for its in-flight requests.
@@ -122,7 +121,7 @@ async fn serve(
     leave: impl Future<Output = ()>,
 ) -> anyhow::Result<Ended> {
     let listeners = Listeners::bind(&config, &environment).await?;
-    let threads = environment.threads.clone();
+    let (threads, first_sequence) = (environment.threads.clone(), opened.first_sequence);
     let (parts, queued, commit_loop) = Parts::new(config, version, opened, environment)?;
     let mut committing = CommitLoopHandle::start(commit_loop, threads)?;
     parts.metadata_cache.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
@@ -136,6 +135,7 @@ async fn serve(
         host = %store_identity.host, store = %store_identity.store, origin = ?store_identity.origin,
         epoch = parts.cluster.epoch(), version, "started"
     );
+    parts.anti_entropy.resume(first_sequence);
     let front = parts.front();
     let mut jobs = parts.start(&front, queued, listeners)?;
     let departure = parts.departure();
@@ -162,6 +162,7 @@ async fn serve(
         parts.replica.drain_prefetches().await;
         parts.commits.stop().await;
         committing.ended().await;
+        parts.anti_entropy.save_journal();
     };
     if tokio::time::timeout(STORE_STOP_MAX, stop_store).await.is_err() {
         tracing::warn!("the store did not stop in time: exiting without waiting for it");
@@ -281,7 +282,8 @@ impl Parts {
         let (commits, cluster) = (self.commits.clone(), Arc::clone(&self.cluster));
         jobs.start("clock bound", upkeep::clock_bound::keep(write_clock, commits, cluster));
         let (cluster, engine) = (Arc::clone(&self.cluster), Arc::clone(&self.engine));
-        let dropped_rows = DroppedRows { cluster, engine };
+        let dropped_rows =
+            DroppedRows { cluster, engine, garbage: Arc::clone(self.replica.garbage()) };
         jobs.start("dropped rows", async move { dropped_rows.run().await });
         let handoff = self.handoff();
         jobs.start("handoff", async move { handoff.run().await });
@@ -289,9 +291,9 @@ impl Parts {
         let age_max = self.config.gc.age / 2;
         jobs.start("logged batches", async move { coordinator.replay_batches(age_max).await });
         jobs.start("paxos", Arc::clone(&self.serial).run());
-        let purge = self.purge();
-        jobs.start_on(&bulk, "purge", async move { purge.run().await });
-        jobs.start_on(&bulk, "expiry", ExpiryWorker::new(self.purge()).run());
+        let reclaimer = Arc::clone(&self.reclaimer);
+        jobs.start_on(&bulk, "purge", async move { reclaimer.run().await });
+        jobs.start_on(&bulk, "daily pass", self.pass().run());
         let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
         let receipt_age = self.config.counters.receipt_age;
         jobs.start_on(

@@ -124,7 +124,7 @@ pub enum PeerRequest {
         /// The replicas that have missed the rows.
         missed: Vec<HostId>,
     },
-    /// An anti-entropy request. Body: the request.
+    /// An anti-entropy request of an earlier release, or to one. Body: the request.
     Exchange {
         /// The table id.
         table: u32,
@@ -144,7 +144,7 @@ pub enum PeerRequest {
         /// The number of the ring partition.
         partition: u16,
     },
-    /// Asks which of a set of rows the node holds. Body: the rows' digests.
+    /// An earlier release asks which of a set of rows the node holds. Body: the rows' digests.
     Holding {
         /// The table id.
         table: u32,
@@ -196,7 +196,8 @@ pub enum PeerRequest {
         /// refused if the receiver's wall clock has not reached it.
         expired_us: i64,
     },
-    /// Purges null cells from live rows. Body: a [`RowList`] of keys and rows with those cells.
+    /// Purges null cells from live rows. Body: a [`RowList`] of keys and rows with those cells. With
+    /// `Feature::Journal`, it may also list range tombstones.
     PurgeCells {
         /// When all replicas confirmed the cells, by the sender's wall clock, in microseconds.
         created_us: i64,
@@ -220,8 +221,7 @@ pub enum PeerRequest {
         /// Whether the response may be [`PeerAnswer::AbridgedRows`].
         may_abridge: bool,
     },
-    /// Compares the digests of groups of tables, see [`repair::summary`]. Body: the request. The
-    /// response is [`PeerAnswer::Exchanged`].
+    /// An earlier release compares all tables at once. It is refused, and then compares each table.
     CompareTables {
         /// Whether the sender is fenced.
         is_fenced: bool,
@@ -251,6 +251,22 @@ pub enum PeerRequest {
     /// Like [`PeerRequest::ReadRange`], for several ranges. Body: a [`RowList`] with the start and
     /// the end of each. The end is empty if the range contains only its start.
     ReadSelected(RangeRequest),
+    /// An anti-entropy request, see [`repair::compare`]. Needs `Feature::Journal`, like the next
+    /// three. Body: its header and the request. The response is [`PeerAnswer::Exchanged`].
+    Compare {
+        /// When the request was sent, by the sender's wall clock, in microseconds.
+        created_us: i64,
+    },
+    /// Asks which rows the node holds with the given digests. Body: a [`RowList`] of keys and digests.
+    HoldingRows,
+    /// Asks for the rows that have data which range tombstones cover. Body: ascending spans, each
+    /// with the timestamp of its deletion.
+    CoveredRows,
+    /// Merges rows of one table that are in key order. Body: a [`RowList`].
+    LoadRows {
+        /// When the sender read the rows, by its wall clock, in microseconds.
+        created_us: i64,
+    },
 }
 
 /// The parameters of a request for a page of rows.
@@ -316,13 +332,13 @@ pub enum PeerAnswer {
     Digest([u8; 16]),
     /// Whether there are hints.
     Hints(bool),
-    /// Body: the digests of the rows that the node holds.
+    /// Body: the digests of the rows that the node holds, or the covered rows.
     Holding,
     /// Body: one byte per row, in request order. See [`Recall`](repair::tombstone::Recall).
     Recall,
     /// Body: the anti-entropy response.
     Exchanged {
-        /// Whether the responding node is fenced.
+        /// Whether the responding node is fenced, or cannot read some of the rows.
         is_fenced: bool,
     },
     /// Body: the trace, or nothing if it is not stored.

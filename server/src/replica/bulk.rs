@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use super::Replica;
 use crate::clock::Stopwatch;
+use crate::store::commit::{CommitError, Mutation, View};
 
 /// The approximate time that the commit loop needs to merge one row from another replica.
 pub(super) const MERGE_COST: Duration = Duration::from_micros(3);
@@ -48,6 +49,42 @@ impl Replica {
         let sync = || self.engine.sync_times()?.counted().quantile(0.5);
         self.piece_rows.unwrap_or_else(|| rows_in(sync().unwrap_or(PIECE_MAX), cost))
     }
+
+    /// Runs work that is too long to block its caller. Returns `None` if the node is stopping.
+    pub(super) async fn run_long<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        match &self.disk_pool {
+            Some(pool) => pool.run_long(work).await,
+            None => Some(work()),
+        }
+    }
+
+    /// Waits until the mutations that are queued now have been committed.
+    ///
+    /// # Errors
+    /// The store has failed, or its queue is full.
+    pub async fn wait_for_commits(&self) -> Result<(), CommitError> {
+        self.commits.commit(Barrier).await
+    }
+}
+
+/// A mutation that changes nothing.
+struct Barrier;
+
+impl Mutation for Barrier {
+    type Answer = ();
+
+    fn size(&self) -> usize {
+        0
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        true
+    }
+
+    fn run(self, _: &mut View<'_>) {}
 }
 
 /// Sizes a piece to take as long as one fsync. Shorter pieces would waste disk time on fsyncs, and

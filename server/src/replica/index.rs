@@ -137,10 +137,7 @@ impl Replica {
             replica.search_now(&search)
         };
         // A search can take many milliseconds, so it does not run on a thread that serves requests.
-        let found = match &self.disk_pool {
-            Some(pool) => pool.run_long(run).await.ok_or(FetchFailure)?,
-            None => run(),
-        }?;
+        let found = self.run_long(run).await.ok_or(FetchFailure)??;
         ReplicaCounters::count(&self.counters.index_searches, 1);
         ReplicaCounters::count(&self.counters.index_searches_declined, found.is_none().into());
         Ok(found)

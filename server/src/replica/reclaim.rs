@@ -6,3 +6,4 @@ pub(super) mod expiry;
 pub(super) mod garbage;
 pub(super) mod purge;
 pub(super) mod rewrite;
+pub(super) mod survey;

@@ -21,6 +21,7 @@
 //! clock.
 
 mod index;
+mod ingest;
 mod job;
 mod queue;
 mod removal;
@@ -30,20 +31,25 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use repair::bucket::Slice;
+use repair::forecast::Garbage;
+use repair::journal::{Changes, hash_of};
 use ring::StoreId;
 use schema::TableEpoch;
 
 pub use index::{BuildIndex, CleanIndex, CreateIndex, DropIndex};
+pub use ingest::{IngestEntries, IngestRows};
 pub use job::{Job, Listener};
 pub use queue::{CommitHandle, CommitLoop, Pending, QueueLimits, queue};
 pub use removal::Removal;
 
 use super::OpenStore;
+use super::backlog::{Backlog, WrittenGarbage};
 use super::engine::{Batch, Durability, Engine, EngineError, Family, StoreOp};
 use super::identity::{EpochError, Identity, RenewalReason, StoreIdentity};
 use super::index::Indexes;
 use super::marks::Marks;
 use super::peer_epochs::PeerEpochs;
+use super::recent::RecentChanges;
 use crate::faults::{Fault, Faults};
 
 /// An atomic change to the store.
@@ -77,8 +83,19 @@ pub struct View<'a> {
     counters: &'a CommitCounters,
     marks: &'a Marks,
     indexes: &'a Indexes,
-    emptied: &'a mut Vec<(TableEpoch, Slice)>,
+    recent: &'a RecentChanges,
+    effects: &'a mut Effects,
     sequence: u64,
+}
+
+/// What background work learns about the pending group once that is committed.
+#[derive(Default)]
+struct Effects {
+    /// The slices that its range deletions cover.
+    emptied: Vec<(TableEpoch, Slice)>,
+    /// Its changes to single rows. [`View`] records them, so no mutation can omit one.
+    changes: Changes,
+    garbage: Vec<WrittenGarbage>,
 }
 
 impl View<'_> {
@@ -105,12 +122,17 @@ impl View<'_> {
 
     /// Sets the value of `key`.
     pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
+        let (key, value) = (key.into(), value.into());
+        self.record(family, &key, &value);
         self.batch.put(family, key, value);
     }
 
     /// Merges `operand` into the value of `key` without reading the disk.
     pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
-        let key = key.into();
+        let (key, operand) = (key.into(), operand.into());
+        if !self.faults.on(Fault::OperandsUnjournaled) {
+            self.record(family, &key, &operand);
+        }
         if let Some(known) = self.engine.known(family, &key)
             && self.batch.get(family, &key).is_none()
         {
@@ -124,6 +146,8 @@ impl View<'_> {
 
     /// Deletes `key` unconditionally. Use [`View::delete_if`] if other writers may change it.
     pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
+        let key = key.into();
+        self.record(family, &key, &[]);
         self.batch.delete(family, key);
     }
 
@@ -137,9 +161,21 @@ impl View<'_> {
         let key = key.into();
         let is_as_seen = self.get(family, &key)?.is_some_and(|value| value == seen);
         if is_as_seen {
-            self.batch.delete(family, key);
+            self.delete(family, key);
         }
         Ok(is_as_seen)
+    }
+
+    /// Reports the garbage in a written row of `len` bytes, so that a scan for it is scheduled.
+    pub fn note_garbage(&mut self, key: &[u8], len: usize, garbage: Option<Garbage>) {
+        self.effects.garbage.extend(WrittenGarbage::new(key, len, garbage));
+    }
+
+    fn record(&mut self, family: Family, key: &[u8], value: &[u8]) {
+        if family == Family::Rows {
+            let value = if self.faults.on(Fault::JournalKeysOnly) { &[] } else { value };
+            self.effects.changes.push(key, hash_of(key, value));
+        }
     }
 
     /// The store id under which dots are minted.
@@ -296,8 +332,9 @@ pub struct Committer {
     counters: Arc<CommitCounters>,
     marks: Arc<Marks>,
     indexes: Arc<Indexes>,
-    /// The slices covered by the range deletions of the pending group.
-    emptied: Vec<(TableEpoch, Slice)>,
+    recent: Arc<RecentChanges>,
+    backlog: Arc<Backlog>,
+    effects: Effects,
     faults: Faults,
     failure: Option<EngineError>,
 }
@@ -305,9 +342,9 @@ pub struct Committer {
 impl Committer {
     /// Creates a committer for a store that was just opened.
     pub fn new(opened: OpenStore, faults: Faults) -> Result<Self, EngineError> {
-        let OpenStore { engine, identity } = opened;
+        let OpenStore { engine, identity, .. } = opened;
         let peers = PeerEpochs::load(engine.as_ref())?;
-        let (counters, marks, emptied) = (Arc::default(), Arc::default(), Vec::new());
+        let (counters, marks, recent, backlog, effects) = Default::default();
         let indexes = Arc::new(Indexes::load(engine.as_ref())?);
         Ok(Self {
             engine,
@@ -316,7 +353,9 @@ impl Committer {
             counters,
             marks,
             indexes,
-            emptied,
+            recent,
+            backlog,
+            effects,
             faults,
             failure: None,
         })
@@ -451,7 +490,8 @@ impl Committer {
             counters: &self.counters,
             marks: &self.marks,
             indexes: &self.indexes,
-            emptied: &mut self.emptied,
+            recent: &self.recent,
+            effects: &mut self.effects,
             batch,
         }
     }
@@ -474,8 +514,15 @@ impl Committer {
         let committed = self.engine.commit(batch, durability);
         // Raise the marks after a failed commit too, because the batch may have been applied.
         let sequence = self.engine.sequence();
-        self.marks.raise(batch, self.emptied.drain(..), sequence);
+        self.marks.raise(batch, self.effects.emptied.drain(..), sequence);
         self.indexes.committed(batch);
+        if committed.is_ok() {
+            self.recent.publish(&mut self.effects.changes);
+            self.backlog.add(&self.effects.garbage);
+            self.effects.garbage.clear();
+        } else {
+            self.effects = Effects::default();
+        }
         committed?;
         self.indexes.forget_dropped(batch);
         self.peers.committed();

@@ -13,6 +13,7 @@
 //! [`Engine::remove_range`]. All calls block, but none waits for another reader.
 
 mod batch;
+mod sorted_file;
 
 use std::io;
 use std::ops::ControlFlow;
@@ -24,6 +25,7 @@ use schema::{KeyRange, Order};
 use tokio::sync::watch;
 
 pub use batch::{Batch, StoreOp};
+pub use sorted_file::{SortedFile, SortedRows};
 
 use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
@@ -322,12 +324,39 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// Scrubs the store: reads all rows from disk, bypassing every cache, and reports corruption
-    /// like any other read. This is slow, so it calls `rest` periodically.
+    /// like any other read. This is slow, so it calls `rest` periodically with its position. It
+    /// starts at the position `from`, which is empty for the beginning.
     ///
     /// # Errors
     /// A disk error or corruption.
-    fn reread(&self, _rest: &mut dyn FnMut()) -> Result<(), EngineError> {
+    fn reread(&self, _from: &[u8], _rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    /// Prepares rows for [`Engine::ingest`]. There must be at least one, and all are in `range`. This
+    /// is slow, and any thread may do it.
+    ///
+    /// # Errors
+    /// A disk error, or [`EngineError::NoSpace`] if only the reserve is left.
+    fn write_sorted(
+        &self,
+        family: Family,
+        range: KeyRange,
+        rows: &mut SortedRows<'_>,
+    ) -> Result<SortedFile, EngineError> {
+        let mut batch = Batch::default();
+        for (key, value) in rows {
+            batch.put(family, Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+        }
+        Ok(SortedFile { family, range, path: None, batch })
+    }
+
+    /// Puts all rows of a file, atomically and durably.
+    ///
+    /// # Errors
+    /// See [`Engine::commit`].
+    fn ingest(&self, file: &SortedFile) -> Result<(), EngineError> {
+        self.commit(&file.batch, Durability::Synced)
     }
 
     /// Applies all changes in `batch` atomically.
@@ -371,6 +400,15 @@ pub trait Engine: Send + Sync + 'static {
     /// Compacts the rows of a range, which frees the space of overwritten and deleted values and
     /// removes their keys from scans. This is slow.
     fn compact(&self, _range: &KeyRange) {}
+
+    /// Frees the rest of the space of a range whose keys were all or mostly deleted, including that
+    /// in the WAL. Does nothing if that gains too little. This is slow.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn compact_emptied(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
+        Ok(())
+    }
 
     /// Writes a point-in-time copy of all committed data into a new directory on the store's file
     /// system; see [`super::rocks::CheckpointReader`]. Commits continue meanwhile.

@@ -64,8 +64,8 @@ pub struct LocalIndex {
     pub indexer: Indexer,
     /// The estimated numbers of entries.
     pub counts: EntryCounts,
-    /// Whether a batch has left the entries of some rows to the next sweep.
-    pub has_deferred_entries: AtomicBool,
+    /// Whether the next sweep must check all entries, as when a batch has left some to it.
+    pub needs_full_sweep: AtomicBool,
     /// The vectors of a vector index. Such an index has no entries.
     pub vectors: ArcSwapOption<VectorCache>,
     progress: Mutex<Progress>,
@@ -91,6 +91,11 @@ impl Indexes {
     /// Looks up an index of a table epoch.
     pub fn get(&self, table_epoch: TableEpoch, id: IndexId) -> Option<Arc<LocalIndex>> {
         self.0.load().get(&(table_epoch, id)).cloned()
+    }
+
+    /// Whether a table epoch has any index.
+    pub fn has_table(&self, table: TableEpoch) -> bool {
+        self.0.load().range((table, IndexId(0))..=(table, IndexId(u32::MAX))).next().is_some()
     }
 
     /// Returns all indexes.
@@ -138,7 +143,7 @@ impl Indexes {
             if needed > 1 && bytes > BATCH_ENTRY_BYTES_MAX {
                 entries.truncate(before);
                 entries.push(entry::key(index.id(), None, key));
-                index.has_deferred_entries.store(true, Ordering::Relaxed);
+                index.needs_full_sweep.store(true, Ordering::Relaxed);
             }
             bytes += entries[before..].iter().map(Bytes::len).sum::<usize>();
             index.counts.add_written((entries.len() - before) as u64);
@@ -195,7 +200,7 @@ impl LocalIndex {
             indexer: Indexer::new(&definition.table, &definition.index)?,
             definition,
             counts: EntryCounts::new(progress.entries),
-            has_deferred_entries: AtomicBool::new(false),
+            needs_full_sweep: AtomicBool::new(false),
             vectors: ArcSwapOption::empty(),
             progress: Mutex::new(progress),
             suspects: Mutex::default(),
@@ -211,6 +216,12 @@ impl LocalIndex {
     /// The table epoch whose rows are indexed.
     pub fn table_epoch(&self) -> TableEpoch {
         TableEpoch { table: self.definition.table.id.0, epoch: self.definition.table.epoch }
+    }
+
+    /// Makes a sweep due that checks all entries.
+    pub fn request_full_sweep(&self) {
+        self.needs_full_sweep.store(true, Ordering::Relaxed);
+        self.counts.request_sweep();
     }
 
     /// Ends the searches of the index. The node drops it when it next follows the schema.

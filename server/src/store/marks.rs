@@ -38,16 +38,8 @@ pub struct Marks {
     tables: Mutex<Tables>,
 }
 
-type Tables = BTreeMap<TableEpoch, TableMarks>;
-
-/// The marks of one table epoch.
-#[derive(Debug, Default)]
-struct TableMarks {
-    /// The highest mark.
-    newest: u64,
-    /// The marks by block number.
-    blocks: BTreeMap<u16, Box<[u64; BLOCK]>>,
-}
+/// The marks of each table epoch, by block number.
+type Tables = BTreeMap<TableEpoch, BTreeMap<u16, Box<[u64; BLOCK]>>>;
 
 impl Marks {
     /// Raises the marks of all rows that `batch` changes, and of the slices that it has `emptied`,
@@ -66,8 +58,7 @@ impl Marks {
         for (table_epoch, slice) in std::iter::once(first).chain(changed) {
             let (block, at) = place_of(slice);
             let table = tables.entry(table_epoch).or_default();
-            table.newest = table.newest.max(sequence);
-            let block = table.blocks.entry(block).or_insert_with(|| Box::new([0; BLOCK]));
+            let block = table.entry(block).or_insert_with(|| Box::new([0; BLOCK]));
             block[at] = block[at].max(sequence);
         }
     }
@@ -90,24 +81,9 @@ impl Marks {
         marks.copied().max().unwrap_or(0)
     }
 
-    /// Returns the highest mark of a table epoch. It rises whenever one of its rows is written.
-    pub fn newest_of_table(&self, table_epoch: TableEpoch) -> u64 {
-        self.tables().get(&table_epoch).map_or(0, |table| table.newest)
-    }
-
     /// Drops the marks of tables for which `is_kept` returns false.
     pub fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
         self.tables().retain(|table_epoch, _| is_kept(*table_epoch));
-    }
-
-    /// Fault injection: clears a mark, which loses track of writes. Tests use this to show that
-    /// they detect the bug.
-    pub fn clear(&self, table_epoch: TableEpoch, slice: Slice) {
-        let (block, at) = place_of(slice);
-        let mut tables = self.tables();
-        if let Some(block) = tables.get_mut(&table_epoch).and_then(|it| it.blocks.get_mut(&block)) {
-            block[at] = 0;
-        }
     }
 
     fn tables(&self) -> MutexGuard<'_, Tables> {
@@ -124,8 +100,7 @@ fn mark_ranges<'a>(
 ) -> impl Iterator<Item = (usize, &'a [u64])> {
     let [start, end] = [*tokens.start(), *tokens.end()].map(Slice::of);
     let [first, last] = [start, end].map(|slice| usize::from(slice.number()));
-    let blocks =
-        tables.get(&table_epoch).map(|it| it.blocks.range(place_of(start).0..=place_of(end).0));
+    let blocks = tables.get(&table_epoch).map(|it| it.range(place_of(start).0..=place_of(end).0));
     blocks.into_iter().flatten().map(move |(number, block)| {
         let start = usize::from(*number) * BLOCK;
         let (from, to) = (start.max(first), (start + BLOCK).min(last + 1));

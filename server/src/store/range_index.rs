@@ -24,7 +24,7 @@ use bytes::Bytes;
 use repair::cells::Ranges;
 use schema::{KeyRange, Order};
 
-use super::engine::{Batch, Durability, Engine, EngineError, Family, RowSnapshot, Tier};
+use super::engine::{Batch, Engine, EngineError, Family, RowSnapshot, Tier};
 use crate::faults::Faults;
 use partition::IndexedPartition;
 pub use partition::RangeTombstones;
@@ -106,20 +106,20 @@ impl RangeIndex {
         Self { state, applied, writer, is_used, bytes_max, faults }
     }
 
-    /// Commits a batch to `engine`, and applies it to the index.
+    /// Runs `commit`, which applies `batch` to `engine`, and applies the batch to the index.
     ///
     /// # Errors
-    /// See [`Engine::commit`].
+    /// Those of `commit`.
     pub fn commit(
         &self,
         engine: &dyn Engine,
         batch: &Batch,
-        durability: Durability,
+        commit: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
         let before = engine.sequence();
         self.state().committing_after = Some(before);
-        let committed = engine.commit(batch, durability);
+        let committed = commit();
         let after = engine.sequence();
         let mut state = self.state();
         match committed {

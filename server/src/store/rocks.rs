@@ -18,6 +18,7 @@
 mod chains;
 mod checkpoint;
 mod headers;
+mod ingest;
 mod leave_out;
 mod log_padding;
 mod open;
@@ -29,6 +30,7 @@ mod snapshot;
 mod uncached;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -40,7 +42,7 @@ use tokio::sync::watch;
 
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, Seek, Space, StoreOp, Tier, Visitor,
+    RowSnapshot, Seek, SortedFile, SortedRows, Space, StoreOp, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use super::salvage;
@@ -107,6 +109,8 @@ pub struct RocksEngine {
     merges: Arc<MergeCounters>,
     damage: watch::Sender<Option<String>>,
     salvages: u64,
+    /// The number of sorted files so far, which names the next one.
+    files_written: AtomicU64,
 }
 
 /// The write-side state, which one commit at a time may access.
@@ -129,6 +133,7 @@ impl RocksEngine {
         std::fs::create_dir_all(path)
             .map_err(|error| EngineError::io(&error, &format!("create {}", path.display())))?;
         headers::repair(path)?;
+        ingest::remove_leftovers(path);
         let is_new = !path.join("CURRENT").exists();
         if is_new && leave_out::holds_tables(path)? {
             return Err(EngineError::Corrupt { reason: "the file CURRENT is missing".to_owned() });
@@ -187,6 +192,7 @@ impl RocksEngine {
             merges,
             damage: watch::Sender::default(),
             salvages: salvage::count(path),
+            files_written: AtomicU64::new(0),
         }
     }
 
@@ -421,8 +427,21 @@ impl Engine for RocksEngine {
         self.show(family, range, order, options, visit)
     }
 
-    fn reread(&self, rest: &mut dyn FnMut()) -> Result<(), EngineError> {
-        self.read_tables(rest)
+    fn reread(&self, from: &[u8], rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
+        self.read_tables(from, rest)
+    }
+
+    fn write_sorted(
+        &self,
+        family: Family,
+        range: KeyRange,
+        rows: &mut SortedRows<'_>,
+    ) -> Result<SortedFile, EngineError> {
+        self.write_table(family, range, rows)
+    }
+
+    fn ingest(&self, file: &SortedFile) -> Result<(), EngineError> {
+        self.ingest_table(file)
     }
 
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
@@ -461,7 +480,11 @@ impl Engine for RocksEngine {
     }
 
     fn compact(&self, range: &KeyRange) {
-        self.compact_rows(range);
+        self.compact_range(Family::Rows, range);
+    }
+
+    fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+        self.flush_and_compact(family, range)
     }
 
     fn copy_to(&self, folder: &Path) -> Result<(), EngineError> {

@@ -27,7 +27,7 @@ use tokio::sync::watch;
 
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, Seek,
-    Space, StoreOp, Tier, Visitor,
+    SortedFile, SortedRows, Space, StoreOp, Tier, Visitor,
 };
 use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
@@ -187,6 +187,24 @@ impl RowCache {
         self.shards[(hash >> 32) as usize % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Runs `commit`, which changes the engine, and updates the caches as `batch` requires.
+    fn change(
+        &self,
+        batch: &Batch,
+        commit: impl FnOnce() -> Result<(), EngineError>,
+    ) -> Result<(), EngineError> {
+        let hashes = self.mark(batch);
+        let commit = || self.range_index.commit(self.engine.as_ref(), batch, commit);
+        let committed = self.write_tracker.commit(batch, commit);
+        for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
+            for shard in &self.shards {
+                shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);
+            }
+        }
+        self.unmark(batch, &hashes, committed.is_ok());
+        committed
+    }
+
     /// Marks the rows of a batch, so that reads bypass the cache until the commit is done. Returns
     /// their hashes in key order.
     fn mark(&self, batch: &Batch) -> Vec<u64> {
@@ -328,21 +346,32 @@ impl Engine for RowCache {
         self.engine.scan_once(family, range, order, visit)
     }
 
-    fn reread(&self, rest: &mut dyn FnMut()) -> Result<(), EngineError> {
-        self.engine.reread(rest)
+    fn reread(&self, from: &[u8], rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
+        self.engine.reread(from, rest)
     }
 
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
-        let hashes = self.mark(batch);
-        let commit = || self.range_index.commit(self.engine.as_ref(), batch, durability);
-        let committed = self.write_tracker.commit(batch, commit);
-        for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
-            for shard in &self.shards {
-                shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);
-            }
-        }
-        self.unmark(batch, &hashes, committed.is_ok());
-        committed
+        self.change(batch, || self.engine.commit(batch, durability))
+    }
+
+    fn write_sorted(
+        &self,
+        family: Family,
+        range: KeyRange,
+        rows: &mut SortedRows<'_>,
+    ) -> Result<SortedFile, EngineError> {
+        self.engine.write_sorted(family, range, rows)
+    }
+
+    fn ingest(&self, file: &SortedFile) -> Result<(), EngineError> {
+        // The caches forget the range, as they do after its deletion.
+        let mut outdated = Batch::default();
+        outdated.remove_range(file.family, file.range.clone());
+        self.change(&outdated, || self.engine.ingest(file))
+    }
+
+    fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+        self.engine.compact_emptied(family, range)
     }
 
     fn reclaim_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {

@@ -22,8 +22,8 @@
 
 use std::cmp::Ordering;
 use std::fs::{File, OpenOptions};
-use std::os::unix::fs::FileExt;
-use std::path::Path;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
 
 use bytes::{Buf as _, BufMut as _};
 
@@ -45,6 +45,7 @@ const CHUNK: usize = 4096;
 /// Records how far the WAL was synced.
 #[derive(Debug)]
 pub(super) struct Watermark {
+    directory: PathBuf,
     file: File,
     synced: u64,
     manifest: ManifestMark,
@@ -78,7 +79,7 @@ impl Watermark {
             .write(true)
             .open(directory.join(NAME))
             .map_err(|error| EngineError::io(&error, "open the watermark"))?;
-        Ok(Self { file, synced, manifest, watched: None })
+        Ok(Self { directory: directory.to_owned(), file, synced, manifest, watched: None })
     }
 
     /// Rejects a manifest that is older than the recorded one, or that does not start with the
@@ -114,7 +115,17 @@ impl Watermark {
 
     fn note_manifest(&mut self) -> Result<(), EngineError> {
         let Some(manifest) = &self.watched else { return Ok(()) };
-        let len = manifest.metadata().map_err(|error| manifest_failed(&error))?.len();
+        let metadata = manifest.metadata().map_err(|error| manifest_failed(&error))?;
+        // RocksDB deletes a manifest only after its successor and `CURRENT` are durable.
+        if metadata.nlink() == 0
+            && let Some((file, number)) = current_manifest(&self.directory)?
+            && number > self.manifest.number
+        {
+            self.watched = Some(file);
+            self.manifest = ManifestMark { number, ..ManifestMark::default() };
+            return self.note_manifest();
+        }
+        let len = metadata.len();
         if len > self.manifest.len {
             // Sync first. Otherwise a power cut could lose the manifest's tail but keep the
             // watermark.

@@ -1,19 +1,17 @@
-//! Anti-entropy: replicas continuously compare Merkle trees and merge the rows that differ.
-//!
-//! The protocol is in [`repair::exchange`], and the trees come from
-//! [`replica::repair::digests`](crate::replica::Digests). Of each pair of nodes, the one with the lower
-//! host id starts the session, so that the work is not done twice. Either node may start an urgent
-//! repair.
+//! Anti-entropy: replicas find the rows in which they differ, and merge them.
 //!
 //! ```text
-//! every interval   compare all tables with each live peer, and repair those that differ;
-//!                  only every ten minutes while ring partitions are moving
-//! urgent           repair the given ring partitions with the given host first
-//! on request       `starling repair`: compare everything, read from disk on both sides
-//! fenced           pull everything, send nothing
+//! every interval    verify the recent changes with each live peer, by hashes   peers, recent, trust
+//! after a crash     compare stored rows with Merkle trees, in paced pieces     peers, pieces
+//! daily pass        the same for all rows                                      pieces
+//! starling repair   the same, at once and without pauses                       round
+//! move              stream sorted files, then verify the changes since         moved, stream
+//! fenced            pull everything, send nothing                              fenced
 //! ```
 //!
-//! Invariant: only replicas of a ring partition take part in its repair, and only for the current
+//! The rules are in [`repair::journal`] and [`repair::compare`].
+//!
+//! Invariant: only the nodes that keep a ring partition receive its rows, and only for the current
 //! table epoch. Rows are always merged, as [`Replica::apply`] does for any write.
 //!
 //! Client requests never wait for anti-entropy. It runs on its own threads, and row transfers are
@@ -23,14 +21,20 @@ mod answer;
 mod budget;
 mod fenced;
 mod history;
+mod lag;
+mod legacy;
 mod moved;
+mod peers;
+mod pieces;
+mod recent;
 mod roots;
 mod round;
 mod session;
 mod shared_ranges;
-mod summary;
+mod spans;
+mod stream;
 mod suspect_ranges;
-mod urgent;
+mod trust;
 mod verified;
 
 use std::collections::BTreeMap;
@@ -38,48 +42,42 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use futures::StreamExt;
-use futures::stream;
-use repair::exchange::Mode;
 use ring::HostId;
-use schema::{EpochState, Snapshot, TableId};
+use schema::{EpochState, TableId};
+use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use self::budget::Budget;
 use self::fenced::RecoveryProgress;
 use self::history::RepairHistory;
-use self::moved::STREAMING_AGE_MAX;
+use self::lag::Lags;
+use self::legacy::STREAMING_AGE_MAX;
+use self::moved::Origins;
+use self::recent::PeerLanes;
 use self::round::Rounds;
-use self::session::{SessionFailure, SessionOutcome};
-use self::shared_ranges::{SharedRanges, held, shares, shares_with};
-use self::summary::Scope;
+use self::session::SessionOutcome;
+use self::shared_ranges::{SharedRanges, held, shares};
+use self::trust::Trust;
 use self::verified::VerifiedRounds;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::Faults;
-use crate::peer::{Pool, Refusal};
+use crate::peer::Pool;
 use crate::register::MetadataCache;
 use crate::replica::{Digests, Fence, Replica};
 use crate::serial::Serial;
+use crate::upkeep::duty_cycle::DutyCycle;
 use crate::upkeep::scrub::Scrub;
 
-pub use answer::RepairRequestHeader;
 pub use history::PeerRepairStatus;
+pub use lag::RepairLag;
+pub use legacy::RepairRequestHeader;
 pub use moved::CopyOutcome;
 pub use roots::{PeerHistory, TableRoots};
 pub use round::{PeerRound, Round, RoundRefusal, RoundRequest};
-pub use urgent::UrgentRepairs;
+pub use spans::span_of;
 
-/// The maximum number of ring partitions in one repair session.
-const PARTITIONS_TOGETHER: usize = 64;
-
-/// After a round, the node sleeps for this multiple of the time that it spent reading, up to
-/// `REST_MAX`.
-const RESTS: u32 = 50;
-const REST_MAX: Duration = Duration::from_mins(10);
-
-/// The delay between a fenced node's recovery attempts, and between checks of whether ring
-/// partitions are still moving.
+/// The delay between a fenced node's recovery attempts.
 const FETCH_PAUSE: Duration = Duration::from_millis(250);
 
 /// Anti-entropy settings.
@@ -87,15 +85,19 @@ const FETCH_PAUSE: Duration = Duration::from_millis(250);
 pub struct AntiEntropyOptions {
     /// The time between two rounds.
     pub interval: Duration,
-    /// The maximum number of concurrent sessions that this node starts.
+    /// How long a round lets writes in flight arrive before it asks for them.
+    pub settle: Duration,
+    /// The maximum number of peers with which this node compares stored rows at a time.
     pub concurrency: usize,
+    /// The memory of the journal.
+    pub journal_bytes: usize,
     /// The rate limit for repaired rows, both directions combined.
     pub bytes_per_second: u64,
     /// The rate limit for streaming ring partitions to or from this node.
     pub moves_bytes_per_second: u64,
     /// Requests older than this are rejected.
     pub age_max: Duration,
-    /// The timeout of one request. The peer may have to scan several ring partitions first.
+    /// The timeout of one request.
     pub answer_wait: Duration,
     /// Injected faults.
     pub faults: Faults,
@@ -111,7 +113,7 @@ pub struct AntiEntropyParts {
     pub pool: Arc<Pool>,
     /// The local replica.
     pub replica: Arc<Replica>,
-    /// The Merkle trees of the local replica.
+    /// The Merkle trees of whole ring partitions.
     pub digests: Arc<Digests>,
     /// Raised while the local replica may lack acknowledged writes.
     pub fence: Arc<Fence>,
@@ -144,12 +146,18 @@ pub struct AntiEntropy {
     budget: Budget,
     /// The rate limiter for streaming and for the recovery of a fenced store.
     moves_budget: Budget,
-    urgent: UrgentRepairs,
+    /// The pacing of the background comparisons of stored rows, and their permits.
+    comparing: DutyCycle,
+    comparisons: Semaphore,
+    trust: Trust,
+    peer_lanes: PeerLanes,
+    origins: Origins,
+    lags: Lags,
     history: RepairHistory,
     verified: VerifiedRounds,
     rounds: Rounds,
     counters: AntiEntropyCounters,
-    /// Held for the duration of a round, so that background and requested rounds never overlap.
+    /// Held for a requested round, and for a round with peers of earlier releases.
     lane: tokio::sync::Mutex<()>,
 }
 
@@ -202,6 +210,9 @@ impl AntiEntropy {
             RepairHistory::load(replica.engine().as_ref(), replica.store_identity().store);
         Self {
             history,
+            comparing: DutyCycle::one_in(peers::COMPARING_PART),
+            comparisons: Semaphore::new(options.concurrency.max(1)),
+            trust: Trust::new(&options, random.next_u64()),
             cluster,
             metadata_cache,
             pool,
@@ -216,17 +227,14 @@ impl AntiEntropy {
             options,
             budget,
             moves_budget,
-            urgent: UrgentRepairs::default(),
+            peer_lanes: PeerLanes::default(),
+            origins: Origins::default(),
+            lags: Lags::default(),
             verified: VerifiedRounds::default(),
             rounds: Rounds::default(),
             counters: AntiEntropyCounters::default(),
             lane: tokio::sync::Mutex::default(),
         }
-    }
-
-    /// Returns the queue of ring partitions to repair first.
-    pub fn urgent(&self) -> &UrgentRepairs {
-        &self.urgent
     }
 
     /// Returns this node's fence.
@@ -241,7 +249,7 @@ impl AntiEntropy {
 
     /// Returns the number of local rows that are known to be unreadable.
     pub fn unreadable(&self) -> u64 {
-        self.digests.unreadable()
+        self.replica.unreadable_rows().len() as u64
     }
 
     /// Returns the repair status for each table and peer, without the time of each ring partition.
@@ -258,7 +266,20 @@ impl AntiEntropy {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
         let (store, shares) =
             (self.replica.store_identity().store, shares(&snapshot, self.cluster.me()));
-        self.history.show(store, &shares, self.clock.wall_us(), by_partition)
+        self.show(store, &shares, by_partition)
+    }
+
+    fn show(
+        &self,
+        store: ring::StoreId,
+        shares: &[SharedRanges],
+        by_partition: bool,
+    ) -> Vec<PeerRepairStatus> {
+        let mut shown = self.history.show(store, shares, self.clock.wall_us(), by_partition);
+        for (status, share) in shown.iter_mut().zip(shares) {
+            status.failure = status.failure.take().or_else(|| self.lags.failure_of(share.peer));
+        }
+        shown
     }
 
     /// Returns the Merkle root of each local ring partition, by table and partition number.
@@ -279,15 +300,16 @@ impl AntiEntropy {
 
     /// Runs until the task is dropped.
     pub async fn run(&self) {
-        tokio::join!(self.run_background(), self.run_rounds());
+        let (background, rounds) = (self.run_background(), self.run_rounds());
+        tokio::join!(self.keep_collecting(), self.keep_verifying(), background, rounds);
     }
 
+    /// Recovers a fenced store, keeps the history, and repairs with peers of earlier releases.
     async fn run_background(&self) {
         let mut fetched = RecoveryProgress::default();
         let mut liveness = self.cluster.watch_liveness();
         let mut store_identity = self.replica.watch_store_identity();
-        let mut last_round = self.clock.now();
-        let mut next_round = last_round + self.pause();
+        let mut next_round = self.clock.now() + self.pause();
         loop {
             if !self.fence.is_exchanged() {
                 if !self.fetch(&mut fetched).await {
@@ -299,44 +321,26 @@ impl AntiEntropy {
                 biased;
                 // The store id may have changed, so check the fence again.
                 Ok(()) = store_identity.changed() => continue,
-                () = self.urgent.is_wanted() => {}
                 Ok(()) = liveness.changed() => {
-                    if !self.replica.missed_unhinted().is_any_of(&self.cluster.alive()) {
+                    if !self.replica.missed_unhinted().is_any_of(&self.legacy_peers()) {
                         continue;
                     }
                 }
-                () = tokio::time::sleep_until(next_round) => {
-                    let now = self.clock.now();
-                    if now < last_round + REST_MAX && self.should_yield_to_streaming() {
-                        next_round = now + FETCH_PAUSE;
-                        continue;
-                    }
-                }
+                () = tokio::time::sleep_until(next_round) => {}
             }
             self.forget_ended();
-            let _lane = self.lane.lock().await;
-            let before = self.digests.worked();
+            let mut rest = Duration::ZERO;
             if !self.fence.is_up() {
-                self.round().await;
+                rest = self.legacy_round().await;
+                self.keep_times().await;
+                self.count_round(None);
             }
-            // On a busy table, every round sees in-flight writes and rescans their buckets.
-            let rest = (self.digests.worked().saturating_sub(before) * RESTS).min(REST_MAX);
-            last_round = self.clock.now();
-            next_round = last_round + self.pause().max(rest);
+            next_round = self.clock.now() + self.pause().max(rest);
         }
     }
 
-    /// Returns whether to postpone a round in favor of streaming, which uses the same disks. That
-    /// is the case if ring partitions are moving, all members are live, and no node is known to
-    /// have missed writes.
-    fn should_yield_to_streaming(&self) -> bool {
-        let (Some(snapshot), alive) = (self.cluster.snapshot(), self.cluster.alive()) else {
-            return false;
-        };
-        snapshot.value.layouts.len() > 1
-            && snapshot.value.members.iter().all(|member| alive.contains(&member.host))
-            && self.urgent.waiting() == 0
-            && !self.replica.missed_unhinted().is_any_of(&alive)
+    fn uptime(&self) -> Duration {
+        self.clock.now().saturating_duration_since(self.begun)
     }
 
     /// Returns 0.5 to 1.5 times the interval, so that nodes do not run in lockstep.
@@ -350,76 +354,11 @@ impl AntiEntropy {
         let _ = tokio::time::timeout(FETCH_PAUSE, epochs.changed()).await;
     }
 
-    /// Runs the urgent repairs, then all sessions that this node is responsible for starting.
-    async fn round(&self) {
-        let start = self.begin_verifying();
+    /// Persists the last repair times if they have advanced far enough.
+    async fn keep_times(&self) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
-        let (me, alive) = (self.cluster.me(), self.cluster.alive());
-        for host in self.replica.missed_unhinted().take(&alive) {
-            self.urgent.want(host, snapshot.ring.partitions().iter());
-        }
-        for (peer, wanted) in self.urgent.take(&alive) {
-            let Some(shares) = self.shares_to_repair(&snapshot, peer).await else {
-                self.urgent.put_back(peer, &Vec::from_iter(wanted));
-                continue;
-            };
-            for share in shares {
-                let numbers = share.partitions.iter().copied();
-                let share = share.of(numbers.filter(|number| wanted.contains(number)).collect());
-                for part in share.parts(PARTITIONS_TOGETHER) {
-                    if !self.exchange(&part).await {
-                        self.urgent.put_back(part.peer, &part.partitions);
-                    }
-                }
-            }
-        }
-        let peers: Vec<_> = alive.iter().copied().filter(|peer| me < *peer).collect();
-        let differing =
-            stream::iter(peers.clone()).map(|peer| self.shares_to_repair(&snapshot, peer));
-        let differing: Vec<_> = differing.buffered(self.options.concurrency.max(1)).collect().await;
-        let mut differing: Vec<_> = differing.into_iter().flatten().flatten().collect();
-        // The sessions of one table run side by side, so that they share the scans of its rows.
-        differing.sort_by_key(|share| share.table_epoch);
-        let parts: Vec<_> = differing.iter().flat_map(|it| it.parts(PARTITIONS_TOGETHER)).collect();
-        let exchanges = stream::iter(parts).map(async |part| self.exchange(&part).await);
-        exchanges
-            .buffer_unordered(self.options.concurrency.max(1))
-            .for_each(|_| std::future::ready(()))
-            .await;
-        self.finish_verifying(start, &snapshot, &peers);
-        self.keep_times(&shares(&snapshot, me)).await;
-        self.counters.rounds.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-    }
-
-    /// Compares all tables with `peer` at once, and records the equal ones as repaired. Returns the
-    /// others, or `None` if the peer is fenced and would refuse every session.
-    async fn shares_to_repair(
-        &self,
-        snapshot: &Snapshot,
-        peer: HostId,
-    ) -> Option<Vec<SharedRanges>> {
-        let shares = shares_with(snapshot, self.cluster.me(), peer);
-        let begun_us = self.clock.wall_us();
-        let equal = match self.equal_tables(snapshot, peer, &Scope::Shared, &shares).await {
-            Ok(equal) => equal,
-            Err(failure @ SessionFailure::Refused(Refusal::Fenced)) => {
-                for share in &shares {
-                    self.history.note(share, begun_us, 0, Some(failure.to_string()));
-                }
-                self.verified.note_failed(peer);
-                return None;
-            }
-            Err(_) => return Some(shares),
-        };
-        let (equal, differing): (Vec<_>, Vec<_>) =
-            shares.into_iter().partition(|share| equal.contains(&share.table_epoch.table));
-        self.history.note_equal_tables(&equal, begun_us);
-        Some(differing)
-    }
-
-    /// Persists the last repair times of `shares` if they have advanced far enough.
-    async fn keep_times(&self, shares: &[SharedRanges]) {
         let store = self.replica.store_identity().store;
+        let shares = &shares(&snapshot, self.cluster.me());
         let news = self.history.news(store, shares, self.age_max_us() / 16);
         if news.is_empty() {
             return;
@@ -430,43 +369,34 @@ impl AntiEntropy {
         }
     }
 
-    /// Runs one repair session and returns whether it completed.
-    async fn exchange(&self, share: &SharedRanges) -> bool {
-        let outcome = self.run_session(share, Mode::Repair, Duration::MAX).await;
-        self.note(share, &outcome);
-        outcome.failure.is_none()
+    /// Logs the outcome of a session that has compared `share`, and records it in the history.
+    fn note(&self, share: &SharedRanges, outcome: &SessionOutcome) {
+        self.log(share.peer, outcome);
+        self.verified.note_session(share.peer, outcome);
+        let failure = outcome.failure.as_ref().map(ToString::to_string);
+        self.history.note(share, self.clock.wall_us(), failure);
     }
 
-    /// Logs the outcome of a session and records it in the history.
-    fn note(&self, share: &SharedRanges, outcome: &SessionOutcome) {
-        let failure = outcome.failure.as_ref();
-        let (table, peer) = (&share.table, share.peer);
-        match failure {
+    fn log(&self, peer: HostId, outcome: &SessionOutcome) {
+        let name =
+            || self.cluster.snapshot().map_or_else(|| peer.to_string(), |it| it.node_name(peer));
+        match &outcome.failure {
             Some(failure) if !failure.is_expected() => {
-                tracing::warn!(
-                    %table, %peer, %failure,
-                    "repair with a peer is incomplete, will retry"
-                );
+                tracing::warn!(peer = name(), %failure, "repair with a peer is incomplete, will retry");
             }
             Some(failure) => {
-                tracing::debug!(
-                    %table, %peer, %failure,
-                    "repair with a peer is incomplete, will retry"
-                );
+                tracing::debug!(peer = name(), %failure, "repair with a peer is incomplete, will retry");
             }
             None if outcome.found.differences > 0 => {
                 let found = outcome.found;
                 tracing::info!(
-                    %table, %peer, ?found,
+                    peer = name(),
+                    ?found,
                     "repaired rows that differed between two replicas"
                 );
             }
             None => {}
         }
-        self.verified.note_session(peer, outcome);
-        let failure = failure.map(ToString::to_string);
-        self.history.note(share, self.clock.wall_us(), outcome.found.differences, failure);
-        self.history.note_repaired(share, outcome.found.pulled + outcome.found.pushed);
     }
 
     /// Drops the digests and history of table epochs that have ended.

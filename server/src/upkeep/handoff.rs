@@ -161,8 +161,10 @@ impl HandOff {
         let (mut rest, mut bytes) = (KeyRange::all(), 0);
         loop {
             let hints = engine.rows(Family::Hints, &rest, Order::Forward, BATCH_ROWS)?;
-            let Some((last, _)) = hints.last() else { return Ok(bytes) };
-            rest = rest.after(last);
+            let Some(last) = hints.last() else { return Ok(bytes) };
+            // Most hints are for a node's own rows, and there can be a billion of them.
+            rest =
+                batch::after_owned(snapshot, me, last).map_or(rest.after(&last.0), KeyRange::from);
             bytes += batch::held_bytes(engine.as_ref(), snapshot, me, &hints)?;
         }
     }
@@ -217,7 +219,12 @@ impl HandOff {
                 join_all(sends).await.into_iter().flatten().collect()
             };
         let is_stuck = !batch.receivers().all(|to| reached.contains(to));
-        let delivered: Vec<DeliveredHint> = batch.delivered_to(&reached);
+        let mut delivered: Vec<DeliveredHint> = batch.delivered_to(&reached);
+        if let Some(now) = self.cluster.snapshot().filter(|now| now.epoch() != snapshot.epoch()) {
+            for hint in &mut delivered {
+                hint.held.take_if(|_| batch::is_kept_by(&now, &hint.row, self.cluster.me()));
+            }
+        }
         let count = delivered.len();
         if count > 0
             && let Err(error) = self.replica.forget(delivered).await

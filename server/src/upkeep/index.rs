@@ -43,16 +43,8 @@ pub struct IndexWorker {
     pub replica: Arc<Replica>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
-    /// Every entry is checked at least this often.
-    pub sweep_interval: Duration,
     /// The memory limit of all vector caches together.
     pub vector_bytes_max: usize,
-}
-
-/// What the cleanup loop remembers of an index.
-struct Cleanup {
-    sweep: Option<Sweep>,
-    thorough_at: Instant,
 }
 
 /// What the vector loop remembers of an index.
@@ -98,21 +90,20 @@ impl IndexWorker {
 
     /// The indexes take turns, so that the sweep of a large one does not hold up the others.
     async fn keep_cleaning(&self) {
-        let (mut cycle, mut cleanups) = (DutyCycle::one_in(CLEANUP_PART), BTreeMap::new());
+        let (cycle, mut sweeps) = (DutyCycle::one_in(CLEANUP_PART), BTreeMap::new());
         loop {
             let (begun, was_urgent) = (self.clock.now(), self.is_sweep_urgent());
-            let (mut earlier, mut cleaned) = (std::mem::take(&mut cleanups), Ok(()));
+            let (mut earlier, mut cleaned) = (std::mem::take(&mut sweeps), Ok(()));
             for index in self.indexes_with_entries() {
-                let new = Cleanup { sweep: None, thorough_at: begun + self.sweep_interval };
-                let mut cleanup = earlier.remove(&index.id()).unwrap_or(new);
-                cleaned = self.clean(&index, &mut cleanup).await.and(cleaned);
-                cleanups.insert(index.id(), cleanup);
+                let mut sweep = earlier.remove(&index.id());
+                cleaned = self.clean(&index, &mut sweep).await.and(cleaned);
+                sweeps.extend(sweep.map(|sweep| (index.id(), sweep)));
             }
             // Urgent work is not made up for, or the next sweep would start behind the writes.
             if !was_urgent {
                 cycle.rest_unless(begun, self.clock.now(), || self.is_sweep_urgent()).await;
             }
-            let has_work = self.is_sweep_urgent() || cleanups.values().any(|it| it.sweep.is_some());
+            let has_work = self.is_sweep_urgent() || !sweeps.is_empty();
             pause_after("delete stale index entries", cleaned.map(|()| has_work)).await;
         }
     }
@@ -130,20 +121,16 @@ impl IndexWorker {
     async fn clean(
         &self,
         index: &Arc<LocalIndex>,
-        cleanup: &mut Cleanup,
+        sweep: &mut Option<Sweep>,
     ) -> Result<(), IndexError> {
         self.replica.clean_entries(index, index.take_suspects()).await?;
-        let is_thorough = self.clock.now() >= cleanup.thorough_at;
-        if cleanup.sweep.is_none() && (is_thorough || index.counts.is_sweep_due()) {
-            cleanup.sweep = Some(Sweep::new(Arc::clone(index), is_thorough));
-            if is_thorough {
-                cleanup.thorough_at = self.clock.now() + self.sweep_interval;
-            }
+        if sweep.is_none() && index.counts.is_sweep_due() {
+            *sweep = Some(Sweep::new(Arc::clone(index), false));
         }
-        if let Some(sweep) = &mut cleanup.sweep
-            && !self.replica.sweep_piece(sweep).await?
+        if let Some(running) = sweep
+            && !self.replica.sweep_piece(running).await?
         {
-            cleanup.sweep = None;
+            *sweep = None;
         }
         Ok(())
     }

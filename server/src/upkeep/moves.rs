@@ -1,8 +1,8 @@
 //! Streaming: moves ring partitions to their new owners while clients keep reading and writing.
 //!
 //! ```text
-//! copy       pre-copy incoming ring partitions from one live replica, in repeated passes
-//!            until few new writes remain                                           ──> Ready
+//! copy       stream incoming ring partitions from one live replica, then fetch the writes
+//!            that it has got meanwhile, until few remain                           ──> Ready
 //! complete   both replica sets are now active (joint): pull all acknowledged writes from every
 //!            leaving replica and half of the old set in each data center, then
 //!            establish a Paxos term under both sets: see `serial/settle`           ──> Complete
@@ -15,7 +15,7 @@
 //! made with the joint metadata counts, because the source installs that metadata before it
 //! responds.
 //!
-//! Rows are transferred and merged by ordinary repair sessions. Each node drives its own part, so
+//! Rows are transferred by `anti_entropy/moved`. Each node drives its own part, so
 //! there is no coordinator whose crash could stop a move. The rules are in [`schema`].
 
 mod clean_up;
@@ -216,8 +216,9 @@ impl Moves {
         if wanted.is_empty() {
             return true;
         }
-        // Wait for a running cleanup, so that it cannot delete rows after they are compared.
-        drop(self.removing.lock().await);
+        if !self.wait_for_deletions().await {
+            return false;
+        }
         let (mut asked, mut open) = (Sources::default(), BTreeMap::new());
         for (partition, since) in wanted {
             if let Some(sources) = view.sources(partition, !self.replica.is_fenced()) {
@@ -239,7 +240,11 @@ impl Moves {
         .await;
         *lacking = found_lacking;
         let copied = open.keys().filter_map(|number| snapshot.ring.partitions().numbered(*number));
-        let unsettled = self.serial.settle_moves(snapshot, &copied.collect::<Vec<_>>()).await;
+        let copied: Vec<_> = copied.collect();
+        if !self.has_move_fault() {
+            self.anti_entropy.introduce(snapshot, &copied).await;
+        }
+        let unsettled = self.serial.settle_moves(snapshot, &copied).await;
         open.retain(|number, _| !unsettled.contains(number));
         if open.is_empty() {
             return false;
@@ -254,6 +259,13 @@ impl Moves {
         }
         let partitions = open.into_iter().collect();
         self.propose(MetadataChange::Complete { store, partitions }).await
+    }
+
+    /// Waits for the deletions of cleanup and hinted handoff that are under way, so that no row is
+    /// deleted after it was compared. Returns `false` if the store has failed.
+    async fn wait_for_deletions(&self) -> bool {
+        drop(self.removing.lock().await);
+        self.replica.wait_for_commits().await.is_ok()
     }
 
     /// Withdraws the moves that have a participant down.
@@ -307,6 +319,9 @@ impl Moves {
 
     /// Pre-copies incoming ring partitions and reports them as ready.
     async fn copy(&self, snapshot: &Snapshot, work: Vec<PartitionId>) -> bool {
+        if !self.wait_for_deletions().await {
+            return false;
+        }
         let mut ready = Vec::new();
         let mut logged_at = self.clock.now();
         for partitions in work.chunks(TOGETHER) {
@@ -315,7 +330,7 @@ impl Moves {
                 let begun = self.clock.now();
                 let copied = self.copy_once(snapshot, partitions).await;
                 let took = self.clock.now().saturating_duration_since(begun);
-                // If clients write all over these ring partitions, passes do not get shorter.
+                // If clients write as fast as the rows are copied, passes do not get shorter.
                 let has_gained = took + took / 2 < std::mem::replace(&mut took_before, took);
                 if took <= LAST_PASS_MAX || !has_gained || pass == PASSES_MAX {
                     ready.extend(copied);

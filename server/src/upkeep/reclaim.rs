@@ -3,6 +3,7 @@
 pub mod compaction;
 pub mod disk_room;
 pub mod dropped_rows;
-pub mod expiry;
 pub mod purge;
 pub mod receipts;
+pub mod schedule;
+pub(super) mod visit;

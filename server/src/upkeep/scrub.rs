@@ -1,7 +1,7 @@
 //! Scrubbing: reads all table files from disk, bypassing caches, to find corruption early.
 //!
 //! ```text
-//! every interval             slowly, in the background
+//! in the daily pass          slowly
 //! before a requested repair  immediately, on the repairing node and on its peers
 //! ```
 //!
@@ -11,15 +11,14 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 use crate::clock::Clock;
 use crate::store::engine::{Engine, EngineError};
 
-/// A background scrub sleeps for this multiple of its reading time. A requested scrub uses
-/// `RESTS_HURRIED`.
-const RESTS: u32 = 20;
+/// A requested scrub sleeps for this multiple of its reading time.
 const RESTS_HURRIED: u32 = 1;
 
 /// The upper limit of one sleep, because a busy machine inflates the measured reading time.
@@ -29,7 +28,6 @@ const REST_MAX: Duration = Duration::from_secs(1);
 pub struct Scrub {
     engine: Arc<dyn Engine>,
     clock: Arc<dyn Clock>,
-    interval: Duration,
     /// Whether to read on a blocking thread. `false` in the simulation, where reads take no time.
     has_threads: bool,
     /// The latest request: a scrub must start at or after this time.
@@ -42,15 +40,10 @@ pub struct Scrub {
 
 impl Scrub {
     /// Creates a scrubber that has not run yet.
-    pub fn new(
-        engine: Arc<dyn Engine>,
-        clock: Arc<dyn Clock>,
-        interval: Duration,
-        has_threads: bool,
-    ) -> Arc<Self> {
+    pub fn new(engine: Arc<dyn Engine>, clock: Arc<dyn Clock>, has_threads: bool) -> Arc<Self> {
         let (asked, done) = (watch::Sender::default(), watch::Sender::default());
         let result = Mutex::new(Ok(()));
-        Arc::new(Self { engine, clock, interval, has_threads, asked, done, result })
+        Arc::new(Self { engine, clock, has_threads, asked, done, result })
     }
 
     /// Requests a scrub, unless one that started at or after `since` has already finished.
@@ -75,48 +68,47 @@ impl Scrub {
         self.result.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Runs until the task is dropped.
+    /// Runs the requested scrubs until the task is dropped.
     pub async fn run(self: &Arc<Self>) {
         let mut asked = self.asked.subscribe();
-        let mut next = self.clock.now() + self.interval;
-        loop {
-            let is_open = |since: &Option<Instant>| *since > *self.done.borrow();
-            tokio::select! {
-                biased;
-                Ok(_) = asked.wait_for(is_open) => {}
-                () = sleep_until(next) => {}
-            }
+        while asked.wait_for(|since| *since > *self.done.borrow()).await.is_ok() {
             let begun = self.clock.now();
-            let result = self.read(begun).await;
-            match &result {
-                Ok(()) => tracing::debug!("scrub finished: all table files are readable"),
-                Err(error) => tracing::warn!(
-                    %error,
-                    "scrub stopped: not all table files could be read"
-                ),
-            }
+            let result = self.read(Bytes::new(), RESTS_HURRIED, |_| {}).await;
             *self.result.lock().unwrap_or_else(PoisonError::into_inner) = result;
             self.done.send_replace(Some(begun));
-            next = self.clock.now() + self.interval;
         }
     }
 
-    async fn read(self: &Arc<Self>, begun: Instant) -> Result<(), EngineError> {
-        if !self.has_threads {
-            return self.engine.reread(&mut || {});
-        }
+    /// Reads the files from a position on, and reports each later position. It sleeps `rests` times as
+    /// long as it reads.
+    pub(super) async fn read(
+        self: &Arc<Self>,
+        from: Bytes,
+        rests: u32,
+        mut note: impl FnMut(&[u8]) + Send + 'static,
+    ) -> Result<(), EngineError> {
         let all = Arc::clone(self);
-        let reading = tokio::task::spawn_blocking(move || {
-            let mut since = begun;
-            all.engine.reread(&mut || {
+        let mut read = move || {
+            let mut since = all.clock.now();
+            all.engine.reread(&from, &mut |position| {
+                note(position);
                 let worked = all.clock.now().saturating_duration_since(since);
-                let is_hurried = *all.asked.borrow() > *all.done.borrow();
-                let rests = if is_hurried { RESTS_HURRIED } else { RESTS };
                 std::thread::sleep((worked * rests).min(REST_MAX));
                 since = all.clock.now();
             })
-        });
-        reading.await.unwrap_or(Err(EngineError::Closed))
+        };
+        let result = if self.has_threads {
+            tokio::task::spawn_blocking(read).await.unwrap_or(Err(EngineError::Closed))
+        } else {
+            read()
+        };
+        match &result {
+            Ok(()) => tracing::debug!("scrub finished: all table files are readable"),
+            Err(error) => {
+                tracing::warn!(%error, "scrub stopped: not all table files could be read");
+            }
+        }
+        result
     }
 }
 
@@ -132,7 +124,7 @@ mod tests {
         let (home, clock) = (tempfile::tempdir().unwrap(), Arc::new(SystemClock));
         let engine = Arc::new(RocksEngine::open(home.path(), RocksOptions::default()).unwrap());
         std::fs::remove_file(home.path().join("CURRENT")).unwrap();
-        let scrub = Scrub::new(engine, clock.clone(), Duration::from_hours(24), false);
+        let scrub = Scrub::new(engine, clock.clone(), false);
         tokio::select! {
             biased;
             () = scrub.run() => panic!("the task never returns"),
@@ -143,9 +135,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_scrub_runs_on_request_and_once_per_interval() {
+    async fn a_scrub_runs_once_for_the_requests_before_its_start() {
         let (engine, clock) = (Arc::new(MemoryDisk::new().open()), Arc::new(SystemClock));
-        let scrub = Scrub::new(engine, clock.clone(), Duration::from_hours(24), false);
+        let scrub = Scrub::new(engine, clock.clone(), false);
         let mut done = scrub.done.subscribe();
         let asking = async {
             let now = clock.now();
@@ -153,8 +145,6 @@ mod tests {
             assert!(*done.borrow_and_update() >= Some(now));
             scrub.read_since(now).await.unwrap();
             assert!(!done.has_changed().unwrap(), "a recent scrub satisfies the request");
-            done.changed().await.unwrap();
-            assert!(clock.now() >= now + Duration::from_hours(24));
         };
         tokio::select! {
             biased;

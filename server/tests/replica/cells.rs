@@ -83,7 +83,7 @@ fn a_thousand_blind_writes_read_nothing() {
         let changes = rows.iter().map(|row| cell(row, timestamp, "x")).collect();
         assert_eq!(store.stamp_all(changes, SafeRule), Ok(Vec::new()));
         let (key, operand) = (rows[0].as_bytes().clone(), row(timestamp, None).encode().into());
-        apply(&mut store, vec![IncomingRow::Cells { key, operand }]).unwrap();
+        apply(&mut store, vec![IncomingRow::Cells { key, operand, garbage: None }]).unwrap();
     }
     let after = store.engine.stats();
     assert_eq!((after.reads, after.rows_read), (before.reads, before.rows_read));
@@ -330,6 +330,7 @@ fn replicated_deletes_are_accepted_when_only_the_disk_reserve_is_left() {
     let cells = |row: cells::Row| IncomingRow::Cells {
         key: row_key.as_bytes().clone(),
         operand: row.encode().into(),
+        garbage: None,
     };
     store.disk.set_room(Room::ReserveOnly);
     let refused = apply(&mut store, vec![cells(row(1, None)), cells(row(2, Some("y")))]);

@@ -92,9 +92,9 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          equal again, and neither needs an operator.\n\
          Read repair: if the replicas that respond to a read disagree, the coordinator merges \
          their rows and sends the result to the stale ones.\n\
-         Anti-entropy: every repair.interval, each pair of replicas compares Merkle trees, which \
-         are trees of hashes over their rows. Equal roots mean equal data. Otherwise the replicas \
-         find the ranges that differ, and exchange only the rows that differ. The command \
+         Anti-entropy: every repair.interval, replicas exchange hashes of their recent writes, and \
+         repair the rows of those that one has missed. After a crash, and once a day, they compare \
+         Merkle trees, which are trees of hashes over all their rows. The command \
          `starling repair` starts a comparison at once.",
     ),
     topic(

@@ -12,11 +12,12 @@
 //!                  exceed the clock skew, and no cut outlasts the lifetime of a context.
 //! seed mod 8 = 5   Two nodes stamp a few rows and repeatedly lose power during commits. They
 //!                  restart before their peers can send those writes back.
-//! seed mod 8 = 6   Replicas keep no hints, so convergence depends on anti-entropy. Digests are
-//!                  trusted for the whole run, so no row is dropped from a disk.
+//! seed mod 8 = 6   Replicas keep no hints, so convergence depends on anti-entropy. There is no
+//!                  daily pass, so no row is dropped from a disk.
 //! seed mod 8 = 7   Ring partitions move constantly over slow and cut links, so some nodes miss
 //!                  writes and others have outdated replica sets. Of four such seeds, two change
 //!                  weights, one changes the replication factor, and one makes all these changes.
+//! seed mod 5 = 1          The journal of recent changes is so small that it overflows.
 //! seed mod 11 = 7         Reads miss the caches and wait for the disk, except in scenarios.
 //! seed mod 32 = 17        Logged batches also write some of the rows.
 //! seed mod 16 = 4         Clients also add, delete and expire the elements of maps.
@@ -28,6 +29,7 @@
 //! seed mod 128 = 97, 99   The scenario in which read repair fails, for partition and row reads.
 //! seed mod 128 = 98       The scenario in which a node regains a ring partition after cleanup.
 //! seed mod 128 = 118      The scenario in which a replica misses writes to idle tables.
+//! seed mod 128 = 54       The scenario in which a new replica streams from a stale one.
 //! seed mod 128 = 65       The scenario in which the cluster is secured and rights are revoked.
 //! ```
 //!
@@ -114,6 +116,7 @@ impl Plan {
             _ if seed % 128 == 91 => Self::Scenario(Scenario::StaleActor),
             _ if seed % 64 == 36 => Self::Scenario(Scenario::DeadCells),
             _ if seed % 128 == 118 => Self::Scenario(Scenario::IdleTables),
+            _ if seed % 128 == 54 => Self::Scenario(Scenario::StaleRelay),
             _ if seed % 128 == 65 => Self::Scenario(Scenario::Securing),
             _ if seed % 128 == 16 => Self::Rows,
             _ if seed % 128 == 80 => Self::Scenario(Scenario::numbered(seed / 128)),
@@ -268,7 +271,8 @@ impl Plan {
     /// ring partitions have moved.
     pub(crate) fn repair_interval(self) -> Duration {
         Duration::from_secs(match self {
-            Self::Scenario(scenario) if scenario != Scenario::IdleTables => 20,
+            Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => 3,
+            Self::Scenario(_) => 20,
             Self::Moves | Self::Conditional(Focus::Scenario(_)) => 12,
             _ => 3,
         })
@@ -283,12 +287,14 @@ impl Plan {
         }
     }
 
-    /// Returns how long a cached digest is trusted. It is short in runs that drop rows from disks,
-    /// so that the loss is detected soon.
+    /// Returns the interval of the daily pass. It is short in runs that drop rows from disks, so that
+    /// the loss is detected soon.
     pub(crate) fn scrub_interval(self) -> Duration {
         match self {
-            Self::Unhinted | Self::Scenario(Scenario::IdleTables) => Duration::from_hours(1),
-            _ => Duration::from_secs(5),
+            Self::Unhinted | Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => {
+                Duration::from_hours(1)
+            }
+            _ => self.repair_interval().max(Duration::from_secs(5)),
         }
     }
 

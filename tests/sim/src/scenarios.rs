@@ -25,6 +25,7 @@ mod securing;
 mod shown_once;
 mod spare_repair;
 mod stale_actor;
+mod stale_relay;
 mod two_sides;
 mod unseen_writes;
 
@@ -96,6 +97,8 @@ pub(crate) enum Scenario {
     StaleActor,
     /// A replica misses writes to tables that anti-entropy has found equal.
     IdleTables,
+    /// A new replica streams from a replica that has missed writes.
+    StaleRelay,
     /// The cluster is secured, rights are revoked, and the secret is rotated.
     Securing,
     /// The response to a forwarded increment is lost.
@@ -170,6 +173,7 @@ impl Testbed {
             Scenario::Purged => purged::run(self, clients).await,
             Scenario::LeftFirst => left_first::run(self, clients).await,
             Scenario::SpareRepair => spare_repair::run(self, clients).await,
+            Scenario::StaleRelay => stale_relay::run(self, clients).await,
             Scenario::IdleTables => idle_tables::run(self, clients).await,
             Scenario::DroppedAndBack => dropped_and_back::run(self, clients).await,
             Scenario::Securing => securing::run(self, clients).await,

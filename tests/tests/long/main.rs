@@ -34,6 +34,7 @@ mod readme;
 mod reads;
 mod scans;
 mod security_manual;
+mod size;
 mod soak;
 mod staleness;
 mod timeouts;

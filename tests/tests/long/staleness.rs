@@ -44,7 +44,7 @@ fn staleness_is_measured_added_up_and_shown() -> Result<()> {
         let metrics = admin::metrics(*node)?;
         ages += metrics.lines().filter(|it| it.starts_with("starling_replica_unverified")).count();
     }
-    assert_eq!(ages, 3 + 3, "one series for each node and for each pair");
+    assert_eq!(ages, 3 * 3, "each node has one series for each node");
 
     // A replica that is down misses writes, and is named as missing from the result.
     let down = addresses[2];

@@ -3,7 +3,7 @@
 use super::super::samples::minter;
 use super::super::{Change, SiblingLimits, VersionVector, stamp, stamp_after};
 use super::*;
-use crate::expiry::{drop_expired, worth_dropping_at};
+use crate::expiry::{ExpiryRules, drop_expired, worth_dropping_at};
 use crate::pieces::pieces;
 use crate::tombstone::is_removed;
 
@@ -205,9 +205,9 @@ fn expiry_keeps_nulls_resets_and_winners_that_hide_a_live_value() {
         joined(after(&row, 1, 30, until(100, set(&long))), &first(2, 5, until(200, set("b"))));
     assert_eq!(text(&row.fold(), NAME, 150), "", "the expired winner hides the other value");
     let stored = Bytes::from(row.encode());
-    assert_eq!(worth_dropping_at(&stored), Some(100));
+    assert_eq!(worth_dropping_at(&stored, &ExpiryRules::default()), Some(100));
     let columns = |now| {
-        let row = Siblings::decode(&drop_expired(&stored, now)?.into()).unwrap();
+        let row = Siblings::decode(&drop_expired(&stored, now, &[])?.into()).unwrap();
         Some(row.cells().map(|(_, cell)| cell.column).collect::<Vec<_>>())
     };
     assert_eq!(columns(99), None);
@@ -239,6 +239,29 @@ fn a_row_with_the_most_cells_can_be_changed_but_not_grow() {
     let refused = stamp(Some(&row), &write(update([push("b")]), 3), &mut minter(1));
     assert_eq!(refused, Err(StampError::TooManyCells { cells: CELLS_MAX + 1 }));
     assert_eq!(shown(&after(&row, 2, 3, set("b")), NAME), "b");
+}
+
+#[test]
+fn expired_elements_do_not_count_towards_the_limit_of_cells() {
+    let full = update(std::iter::repeat_n(push("a"), CELLS_MAX));
+    let row = first(1, 1, CellWrite { expiry: Expiry::At(100), ..full });
+    let pushed = |now| {
+        let write = Write { now, ..write(update([push("b")]), 3) };
+        stamp(Some(&row), &write, &mut minter(1)).map(|it| it.changed)
+    };
+    assert_eq!(pushed(99), Err(StampError::TooManyCells { cells: CELLS_MAX + 1 }));
+    assert_eq!(pushed(100), Ok(true));
+}
+
+#[test]
+fn the_cells_of_a_dropped_column_go_like_expired_ones() {
+    let row = after(&first(1, 1, add(5)), 1, 2, set("kept"));
+    let (stored, dropped) = (Bytes::from(row.encode()), vec![HITS]);
+    let rest = Siblings::decode(&drop_expired(&stored, 0, &dropped).unwrap().into()).unwrap();
+    let rules = ExpiryRules { dropped, is_indexed: false };
+    assert_eq!(worth_dropping_at(&stored, &rules), Some(i64::MIN));
+    assert_eq!(rest.cells().map(|(_, cell)| cell.column).collect::<Vec<_>>(), [NAME]);
+    assert_eq!(joined(row, &rest), rest);
 }
 
 #[test]

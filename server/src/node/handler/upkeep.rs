@@ -4,15 +4,17 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use repair::compare::Span;
 use repair::merkle::Digest;
 use ring::{HostId, Token};
-use schema::TableEpoch;
+use schema::{RowKey, TableEpoch};
 
 use super::rows::{still_current, table_epochs};
 use super::{Outcome, PeerHandler, refusal};
 use crate::peer::{Body, PeerAnswer, Refusal, RowList};
-use crate::replica::GroupId;
-use crate::upkeep::reclaim::purge::{digests_body, read_cells, read_digests};
+use crate::replica::{GroupId, expiry_rules};
+use crate::upkeep::anti_entropy::span_of;
+use crate::upkeep::reclaim::purge::{digests_body, read_digests, read_parts};
 
 impl PeerHandler {
     /// Stores hints for rows that this node already has.
@@ -25,16 +27,14 @@ impl PeerHandler {
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
-    /// Reports which groups of tables have the same digests on this node as on the sender.
-    pub(super) async fn compare_tables(
-        &self,
-        from: HostId,
-        is_fenced: bool,
-        created_us: i64,
-        body: &[u8],
-    ) -> Outcome {
-        let equal = self.anti_entropy.compare_tables(from, is_fenced, created_us, body).await?;
-        Ok((PeerAnswer::Exchanged { is_fenced: false }, Body::from_iter([Bytes::from(equal)])))
+    /// Merges sorted rows of a restore.
+    pub(super) async fn load_rows(&self, body: Bytes, created_us: i64) -> Outcome {
+        self.refuse_old(created_us)?;
+        let span = RowList::span(&body).ok_or(Refusal::Damaged)?;
+        let table_epoch = self.check_replica(&span)?;
+        self.replica.load(&span, vec![body]).await.map_err(|failure| refusal(&failure))?;
+        still_current(&self.cluster, &[table_epoch])?;
+        Ok((PeerAnswer::Applied, Body::new()))
     }
 
     /// Merges rows that anti-entropy has found to differ.
@@ -64,7 +64,7 @@ impl PeerHandler {
         Ok((PeerAnswer::Hints(keeps.map_err(|_| Refusal::StoreFailed)?), Body::new()))
     }
 
-    /// Reports which of the requested row digests this replica holds in a ring partition.
+    /// Tells an earlier release which of the requested row digests this replica holds.
     pub(super) async fn holding(
         &self,
         table_epoch: TableEpoch,
@@ -77,22 +77,37 @@ impl PeerHandler {
         let tokens = self.tokens_of(partition)?;
         self.table(table_epoch, &tokens, false)?;
         let wanted = read_digests(body).ok_or(Refusal::Damaged)?;
-        let held = self.replica.holding(table_epoch, &tokens, &wanted).await;
+        let held = self.replica.holding(span_of(table_epoch, &tokens), &wanted).await;
         let held = held.map_err(|_| Refusal::StoreFailed)?;
         Ok((PeerAnswer::Holding, Body::from_iter([digests_body(&held)])))
+    }
+
+    /// Reports which of the requested rows this replica holds with the same digest.
+    pub(super) async fn holding_rows(&self, body: Bytes) -> Outcome {
+        if self.replica.is_fenced() {
+            return Err(Refusal::Fenced);
+        }
+        let held = self.replica.holding_rows(&self.digested_rows(body)?).await;
+        let held = held.map_err(|_| Refusal::StoreFailed)?;
+        Ok((PeerAnswer::Holding, Body::from_iter([digests_body(&held)])))
+    }
+
+    /// Reports the first rows with data that the requested deletions cover.
+    pub(super) fn covered_rows(&self, body: &[u8]) -> Outcome {
+        if self.replica.is_fenced() {
+            return Err(Refusal::Fenced);
+        }
+        let spans: Vec<(Span, i64)> = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
+        spans.iter().try_for_each(|(span, _)| self.check_replica(span).map(drop))?;
+        let found = self.replica.covered_rows(&spans).ok().flatten().ok_or(Refusal::StoreFailed)?;
+        let found = postcard::to_stdvec(&found).expect("memory accepts any value");
+        Ok((PeerAnswer::Holding, Body::from_iter([Bytes::from(found)])))
     }
 
     /// Purges rows that all replicas have confirmed, if the local digests still match.
     pub(super) async fn purge(&self, body: Bytes, created_us: i64) -> Outcome {
         self.refuse_old(created_us)?;
-        let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
-        let read = |(key, digest): (Bytes, Bytes)| {
-            self.row(key.clone(), false)?;
-            let digest = digest.as_ref().try_into().map_err(|_| Refusal::Damaged)?;
-            Ok((key, Digest::from_bytes(digest)))
-        };
-        let rows = rows.into_iter().map(read).collect::<Result<Vec<_>, _>>()?;
-        self.replica.purge(rows).await.map_err(|_| Refusal::StoreFailed)?;
+        self.replica.purge(self.digested_rows(body)?).await.map_err(|_| Refusal::StoreFailed)?;
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
@@ -101,20 +116,45 @@ impl PeerHandler {
         if expired_us > self.clock.wall_us() {
             return Err(Refusal::NotReady);
         }
-        let rows = RowList::read(body).ok_or(Refusal::Damaged)?.into_iter();
-        let keys = rows.map(|(key, _)| self.row(key.clone(), false).map(|_| key));
-        let dropped = self.replica.drop_expired(keys.collect::<Result<_, _>>()?, expired_us);
-        dropped.await.map_err(|_| Refusal::StoreFailed)?;
+        let keys: Vec<_> =
+            RowList::read(body).ok_or(Refusal::Damaged)?.into_iter().map(|it| it.0).collect();
+        for keys in keys.chunk_by(|one, next| TableEpoch::of_key(one) == TableEpoch::of_key(next)) {
+            keys.iter().try_for_each(|key| self.row(key.clone(), false).map(drop))?;
+            let rules = expiry_rules(&self.row(keys[0].clone(), false)?.1);
+            let dropped = self.replica.drop_expired(keys.to_vec(), expired_us, &rules.dropped);
+            dropped.await.map_err(|_| Refusal::StoreFailed)?;
+        }
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
-    /// Purges null cells that all replicas have confirmed.
+    /// Purges null cells and range tombstones that all replicas have confirmed.
     pub(super) async fn purge_cells(&self, body: Bytes, created_us: i64) -> Outcome {
         self.refuse_old(created_us)?;
-        let rows = read_cells(body).ok_or(Refusal::Damaged)?;
+        let rows = read_parts(body).ok_or(Refusal::Damaged)?;
         rows.iter().try_for_each(|(key, _)| self.row(key.clone(), false).map(drop))?;
         self.replica.purge_cells(rows).await.map_err(|_| Refusal::StoreFailed)?;
         Ok((PeerAnswer::Applied, Body::new()))
+    }
+
+    /// Decodes keys of this replica's rows, each with a digest.
+    fn digested_rows(&self, body: Bytes) -> Result<Vec<(Bytes, Digest)>, Refusal> {
+        let read = |(key, digest): (Bytes, Bytes)| {
+            self.row(key.clone(), false)?;
+            let digest = digest.as_ref().try_into().map_err(|_| Refusal::Damaged)?;
+            Ok((key, Digest::from_bytes(digest)))
+        };
+        RowList::read(body).ok_or(Refusal::Damaged)?.into_iter().map(read).collect()
+    }
+
+    /// Returns the table epoch of a span whose bounds are in rows of this replica, like all between.
+    fn check_replica(&self, span: &Span) -> Result<TableEpoch, Refusal> {
+        let place = |key: &[u8]| TableEpoch::of_key(key).zip(RowKey::token_of(key));
+        match place(&span.start).zip(place(&span.end)) {
+            Some(((table_epoch, first), (same, last))) if table_epoch == same && first <= last => {
+                self.table(table_epoch, &(first..=last), false).map(|_| table_epoch)
+            }
+            _ => Err(Refusal::Damaged),
+        }
     }
 
     fn tokens_of(&self, partition: u16) -> Result<RangeInclusive<Token>, Refusal> {

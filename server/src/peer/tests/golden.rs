@@ -92,6 +92,10 @@ fn requests_keep_their_bytes() {
         (R::PaxosGroups, ""),
         (R::Search, ""),
         (R::ReadSelected(range), "01 02 01 06 04 05 01 00 00"),
+        (R::Compare { created_us }, "08"),
+        (R::HoldingRows, ""),
+        (R::CoveredRows, ""),
+        (R::LoadRows { created_us }, "08"),
     ]);
 }
 
@@ -137,6 +141,45 @@ fn responses_keep_their_bytes() {
         (Refusal::NoStandIn, ""),
         (Refusal::Fenced, ""),
         (Refusal::TooLarge { bytes: 5 }, "05"),
+    ]);
+}
+
+#[test]
+fn anti_entropy_messages_keep_their_bytes() {
+    use repair::compare::{Differences, Header, Reply, Request};
+    let (key, span) =
+        (Bytes::from_static(b"a"), Bytes::from_static(b"a")..Bytes::from_static(b"b"));
+    let (digest, digest_bytes) = (repair::merkle::Digest::from_bytes([7; 16]), "07 ".repeat(16));
+    let (spans, position) = (vec![span.clone()], postcard::from_bytes(&[5]).expect("a number"));
+    let header = Header { from: StoreId(1), to: StoreId(2), is_fenced: true, only_gives: false };
+    assert_eq!(postcard::to_stdvec(&header), Ok(vec![1, 2, 1, 0]));
+    assert_variants(&[
+        (Request::Hashes(key.clone()), "01 61"),
+        (Request::Digests(spans.clone()), "01 01 61 01 62"),
+        (
+            Request::Differences { spans: spans.clone(), digests: vec![digest] },
+            &format!("01 01 61 01 62 01 {digest_bytes}"),
+        ),
+        (Request::Fetch(vec![key.clone()]), "01 01 61"),
+        (Request::Scan(span), "01 61 01 62"),
+        (Request::Merge(key.clone()), "01 61"),
+        (Request::Acknowledge(spans.clone(), position), "01 01 61 01 62 05"),
+        (
+            Request::Verify { to: (HostId(ID), StoreId(2)), spans: spans.clone(), via: None },
+            "ID 02 01 01 61 01 62 00",
+        ),
+        (Request::Complete { at_us: 4, epoch: 3 }, "08 03"),
+        (Request::Scrub(9), "09"),
+    ]);
+    let differences =
+        Differences { unlisted: vec![(key.clone(), digest)], missing: vec![3], rest: None };
+    assert_variants(&[
+        (Reply::Done, ""),
+        (Reply::Unknown(vec![3]), "01 03"),
+        (Reply::Digests(vec![Some((digest, 3)), None]), &format!("02 01 {digest_bytes} 03 00")),
+        (Reply::Differences(differences), &format!("01 01 61 {digest_bytes} 01 03 00")),
+        (Reply::Rows { rows: key.clone(), rest: Some(key) }, "01 61 01 01 61"),
+        (Reply::Untrusted(spans), "01 01 61 01 62"),
     ]);
 }
 

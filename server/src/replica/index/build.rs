@@ -12,16 +12,15 @@ use bytes::Bytes;
 use schema::{Index, IndexId, KeyRange, Order, Snapshot, Table};
 
 use crate::faults::Fault;
-use crate::replica::{Replica, yield_between_rows};
-use crate::store::commit::{BuildIndex, CommitError, CreateIndex, DropIndex};
-use crate::store::engine::{EngineError, Family};
+use crate::replica::{FILE_BYTES_MIN, Replica, yield_between_rows};
+use crate::store::commit::{BuildIndex, CommitError, CreateIndex, DropIndex, IngestEntries};
+use crate::store::engine::{Engine, EngineError, Family, SortedFile};
 use crate::store::index::{Definition, GraphError, LocalIndex, Progress, entry, stored_ids};
 
-/// The approximate time that the commit loop needs to store one entry.
-const ENTRY_COST: Duration = Duration::from_micros(1);
-
-/// A piece of a build ends when its rows and entries have this size.
-const PIECE_BYTES_MAX: usize = 1 << 20;
+/// A piece of a build ends when its entries, or its rows, have these sizes. It becomes one file, so
+/// the entries are sorted once in memory instead of one by one in the memtable.
+const PIECE_ENTRY_BYTES: usize = 16 << 20;
+const PIECE_ROW_BYTES: usize = 128 << 20;
 
 /// Why a step of an index's upkeep failed. It can be tried again.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +62,7 @@ impl Replica {
         for id in obsolete {
             self.commits.commit(DropIndex(id)).await?;
             self.engine.reclaim_range(Family::Marks, &entry::range(id))?;
+            self.garbage.add_emptied(Family::Marks, entry::range(id));
         }
         for (table, index) in missing.into_values() {
             self.create_index(table, index).await?;
@@ -73,7 +73,7 @@ impl Replica {
     /// Indexes the next rows. Returns `false` if the index was already built.
     pub async fn build_piece(&self, index: &Arc<LocalIndex>) -> Result<bool, IndexError> {
         let Some(rest) = index.unbuilt().filter(|_| !index.is_retired()) else { return Ok(false) };
-        self.store_piece(self.read_piece(index, &rest)?).await?;
+        self.store_piece(self.index_piece(index, rest).await?).await?;
         Ok(true)
     }
 
@@ -86,7 +86,10 @@ impl Replica {
             return Ok(());
         };
         let early = index.unbuilt().filter(|_| self.faults.on(Fault::BuildFirst));
-        let early = early.map(|rest| self.read_piece(&index, &rest)).transpose()?;
+        let early = match early {
+            Some(rest) => Some(self.index_piece(&index, rest).await?),
+            None => None,
+        };
         if early.is_some() {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
@@ -102,41 +105,70 @@ impl Replica {
         }
     }
 
-    fn read_piece(
+    async fn index_piece(
         &self,
         index: &Arc<LocalIndex>,
+        rest: KeyRange,
+    ) -> Result<IndexPiece, EngineError> {
+        let (engine, index, rows_max) =
+            (Arc::clone(&self.engine), Arc::clone(index), self.piece_rows);
+        let read = move || IndexPiece::read(engine.as_ref(), index, &rest, rows_max);
+        self.run_long(read).await.unwrap_or(Err(EngineError::Closed))
+    }
+
+    async fn store_piece(&self, piece: IndexPiece) -> Result<(), IndexError> {
+        let IndexPiece { build, file, count } = piece;
+        let (index, progress) = (Arc::clone(&build.index), build.progress.clone());
+        if let Some(file) = file {
+            self.commits.commit(IngestEntries(Arc::clone(&index), file)).await??;
+        }
+        self.commits.commit(build).await?;
+        index.counts.add_written(count);
+        index.set_progress(progress);
+        Ok(())
+    }
+}
+
+/// The entries of some rows. They are in the file, if there is one.
+struct IndexPiece {
+    build: BuildIndex,
+    file: Option<SortedFile>,
+    count: u64,
+}
+
+impl IndexPiece {
+    /// Indexes the first rows of `rest`. The simulation limits their number, and always uses a file.
+    fn read(
+        engine: &dyn Engine,
+        index: Arc<LocalIndex>,
         rest: &KeyRange,
-    ) -> Result<BuildIndex, EngineError> {
-        let (mut left, mut bytes) = (self.piece_rows(ENTRY_COST).max(1), 0);
+        rows_max: Option<usize>,
+    ) -> Result<Self, EngineError> {
+        let (mut left, mut entry_bytes, mut row_bytes) = (rows_max.unwrap_or(usize::MAX), 0, 0);
         let (mut entries, mut cursor) = (Vec::new(), None);
-        self.engine.scan_once(Family::Rows, rest, Order::Forward, &mut |key, value| {
+        engine.scan_once(Family::Rows, rest, Order::Forward, &mut |key, value| {
             let key = Bytes::copy_from_slice(key);
-            if left == 0 || bytes >= PIECE_BYTES_MAX {
+            if left == 0 || entry_bytes >= PIECE_ENTRY_BYTES || row_bytes >= PIECE_ROW_BYTES {
                 cursor = Some(key);
                 return ControlFlow::Break(());
             }
             let before = entries.len();
             // A damaged row gets the entry that every search finds.
             _ = index.add_entries(&key, &Bytes::copy_from_slice(value), &mut entries);
-            left = left.saturating_sub((entries.len() - before).max(1));
-            bytes += value.len() + entries[before..].iter().map(Bytes::len).sum::<usize>();
+            entry_bytes += entries[before..].iter().map(Bytes::len).sum::<usize>();
+            (left, row_bytes) = (left - 1, row_bytes + key.len() + value.len());
             yield_between_rows();
             ControlFlow::Continue(())
         })?;
-        let count = index.counts.entries() + entries.len() as u64;
-        Ok(BuildIndex {
-            index: Arc::clone(index),
-            entries,
-            progress: Progress { cursor, entries: count },
-        })
-    }
-
-    async fn store_piece(&self, piece: BuildIndex) -> Result<(), IndexError> {
-        let (index, progress) = (Arc::clone(&piece.index), piece.progress.clone());
-        let count = piece.entries.len() as u64;
-        self.commits.commit(piece).await?;
-        index.counts.add_written(count);
-        index.set_progress(progress);
-        Ok(())
+        entries.sort_unstable();
+        entries.dedup();
+        let (count, mut file) = (entries.len() as u64, None);
+        if entry_bytes >= rows_max.map_or(FILE_BYTES_MIN, |_| 1) {
+            let entries = std::mem::take(&mut entries);
+            let mut rows = entries.iter().map(|entry| (entry.as_ref(), &[][..]));
+            file = Some(engine.write_sorted(Family::Marks, entry::range(index.id()), &mut rows)?);
+        }
+        let progress = Progress { cursor, entries: index.counts.entries() + count };
+        Ok(Self { build: BuildIndex { index, entries, progress }, file, count })
     }
 }

@@ -24,6 +24,9 @@ use crate::store::index::{LocalIndex, Progress, RowCheck, SweepStart};
 /// A sample has one entry in this many. The number is prime, because terms often alternate.
 const SAMPLE_STRIDE: u64 = 31;
 
+/// The sample of a large index has about this many entries.
+const SAMPLE_MAX: u64 = 100_000;
+
 /// A smaller index is not sampled.
 const SAMPLED_MIN: u64 = 10_000;
 
@@ -73,9 +76,10 @@ impl Sweep {
     /// Starts a sweep. If `is_thorough`, it checks all entries in any case.
     pub fn new(index: Arc<LocalIndex>, is_thorough: bool) -> Self {
         let start = index.counts.start_sweep();
-        let is_thorough = index.has_deferred_entries.swap(false, Ordering::Relaxed) || is_thorough;
+        let is_thorough = index.needs_full_sweep.swap(false, Ordering::Relaxed) || is_thorough;
         let is_small = index.counts.entries() < SAMPLED_MIN;
-        let stride = if is_thorough || is_small { 1 } else { SAMPLE_STRIDE };
+        let sample_stride = SAMPLE_STRIDE.max((index.counts.entries() / SAMPLE_MAX) | 1);
+        let stride = if is_thorough || is_small { 1 } else { sample_stride };
         Self { rest: entry::range(index.id()), index, stride, start, seen: 0, stale: 0 }
     }
 }
@@ -126,6 +130,10 @@ impl Replica {
             return Ok(true);
         }
         index.counts.end_sweep(sweep.start);
+        if sweep.stale * STALE_PART > sweep.seen {
+            // Searches would have to step over the deleted entries.
+            self.garbage.add_emptied(Family::Marks, entry::range(index.id()));
+        }
         let name = &index.definition.index.name;
         tracing::debug!(index = name, sweep.seen, sweep.stale, is_hurried, "swept the index");
         let progress = Progress { cursor: None, entries: index.counts.entries() };

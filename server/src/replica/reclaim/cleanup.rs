@@ -13,11 +13,12 @@
 use std::ops::{ControlFlow, RangeInclusive};
 
 use bytes::Bytes;
+use repair::compare::Span;
 use repair::merkle::Digest;
 use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 
-use super::purge::{PIECE, TOGETHER_BYTES_MAX, TOGETHER_MAX};
+use super::purge::PIECE;
 use crate::replica::bulk::yield_between_rows;
 use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Removal};
@@ -30,10 +31,32 @@ const AT_ONCE_MIN: u64 = 1_000;
 /// The threshold in the simulation, which has few rows and must exercise both paths.
 const AT_ONCE_MIN_SIMULATED: u64 = 2;
 
+/// The rows that are handed over at a time, if they are deleted one by one, and the size of their keys.
+const TOGETHER_MAX: usize = 16_384;
+const TOGETHER_BYTES_MAX: usize = 4 << 20;
+
 /// Keys and digests of rows that other nodes own now.
 pub type UnownedRows = Vec<(Bytes, Digest)>;
 
 impl Replica {
+    /// Counts the rows of a span. Returns `None` if some are unreadable.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub async fn count_rows(&self, span: Span) -> Result<Option<u64>, EngineError> {
+        let (mut rest, mut count) = (Some(span), 0);
+        while let Some(span) = rest {
+            let piece = self.read_piece(&span, self.piece_size())?;
+            if piece.has_unreadable {
+                return Ok(None);
+            }
+            count += piece.len() as u64;
+            rest = piece.rest;
+            tokio::task::yield_now().await;
+        }
+        Ok(Some(count))
+    }
+
     /// Prepares a range deletion of the `count` rows in `tokens`, to be committed once `owners`
     /// have them. Returns `None` if the rows must be deleted one by one.
     ///

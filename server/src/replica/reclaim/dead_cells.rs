@@ -1,4 +1,4 @@
-//! Purges confirmed null cells from live LWW rows.
+//! Purges confirmed null cells from live LWW rows, and confirmed range tombstones.
 //!
 //! The replicas of a row do not purge at the same instant. A read in between would find a mismatch,
 //! and its read repair would restore the cells. A row that is read constantly would then never
@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
-use repair::cells::Row;
+use repair::tombstone::ConfirmedPart;
 
 use super::rewrite::Shrunk;
 use crate::replica::{Replica, ReplicaCounters};
@@ -29,7 +29,7 @@ pub(in crate::replica) struct RecentPurges {
 
 #[derive(Default)]
 struct Generation {
-    rows: BTreeMap<Bytes, Vec<Arc<Row>>>,
+    rows: BTreeMap<Bytes, Vec<Arc<ConfirmedPart>>>,
     bytes: usize,
 }
 
@@ -40,21 +40,22 @@ impl RecentPurges {
             return;
         }
         rows.retain_mut(|(key, value)| {
-            let purged = self.of(key);
-            let row = (!purged.is_empty()).then(|| Row::decode(value).ok());
-            let Some(mut row) = row.flatten() else { return true };
-            if purged.iter().map(|cells| row.purge_cells(cells)).sum::<usize>() > 0 {
-                *value = row.encode().into();
+            for part in self.of(key) {
+                match part.purge_from(value) {
+                    Some((_, Some(rest))) => *value = rest.into(),
+                    Some((_, None)) => return false,
+                    None => {}
+                }
             }
-            !row.is_unwritten()
+            true
         });
     }
 
-    fn of(&self, key: &[u8]) -> Vec<Arc<Row>> {
+    fn of(&self, key: &[u8]) -> Vec<Arc<ConfirmedPart>> {
         self.generations().iter().filter_map(|it| it.rows.get(key)).flatten().cloned().collect()
     }
 
-    fn add(&self, key: &[u8], cells: Arc<Row>) {
+    fn add(&self, key: &[u8], cells: Arc<ConfirmedPart>) {
         let mut generations = self.generations();
         if generations[0].bytes >= GENERATION_BYTES_MAX {
             generations[1] = std::mem::take(&mut generations[0]);
@@ -70,24 +71,24 @@ impl RecentPurges {
 }
 
 impl Replica {
-    /// Removes from each row the null cells that all replicas have confirmed twice. Cells that have
-    /// been written since then stay.
+    /// Removes from each row the part that all replicas have confirmed twice. Cells and range
+    /// tombstones that have been written since then stay.
     ///
     /// # Errors
     /// The store failed. Some cells may have been purged anyway.
-    pub async fn purge_cells(&self, rows: Vec<(Bytes, Row)>) -> Result<(), CommitError> {
+    pub async fn purge_cells(&self, rows: Vec<(Bytes, ConfirmedPart)>) -> Result<(), CommitError> {
         let rows: Vec<_> = rows.into_iter().map(|(key, cells)| (key, Arc::new(cells))).collect();
         for (key, cells) in &rows {
             self.recent_purges.add(key, Arc::clone(cells));
         }
-        let without = |_: &[u8], value: &Bytes, cells: &Arc<Row>| {
-            let mut row = Row::decode(value).ok()?;
-            let count = row.purge_cells(cells);
-            (count > 0)
-                .then(|| Shrunk { value: (!row.is_unwritten()).then(|| row.encode()), count })
+        let without = |_: &[u8], value: &Bytes, part: &Arc<ConfirmedPart>| {
+            part.purge_from(value).map(|(count, value)| Shrunk { value, count })
         };
-        let purged = self.rewrite(&rows, without, true).await?;
-        ReplicaCounters::count(&self.counters.purged_cells, purged);
+        let (cells, ranges): (Vec<_>, Vec<_>) =
+            rows.into_iter().partition(|(_, part)| matches!(**part, ConfirmedPart::Cells(_)));
+        let ReplicaCounters { purged_cells, purged_rows, .. } = self.counters.as_ref();
+        ReplicaCounters::count(purged_cells, self.rewrite(&cells, without, true).await?);
+        ReplicaCounters::count(purged_rows, self.rewrite(&ranges, without, true).await?);
         Ok(())
     }
 

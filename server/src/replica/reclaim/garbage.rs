@@ -10,6 +10,8 @@ use bytes::Bytes;
 use schema::KeyRange;
 use tokio::sync::Notify;
 
+use crate::store::engine::Family;
+
 /// The keys of a region share their table id, their table epoch and the first byte of their token.
 const PREFIX_LEN: usize = 9;
 
@@ -21,6 +23,8 @@ const REGIONS_MAX: usize = 16_384;
 #[derive(Default)]
 pub struct Garbage {
     regions: Mutex<BTreeMap<[u8; PREFIX_LEN], GarbageRegion>>,
+    /// Ranges that have lost most of their keys.
+    emptied: Mutex<Vec<(Family, KeyRange)>>,
     added: Notify,
 }
 
@@ -69,6 +73,21 @@ impl Garbage {
         let (last, bytes) = (first.clone(), bytes as u64);
         self.put_back(GarbageRegion { first, last, bytes, deleted_keys, gain: None });
         self.added.notify_one();
+    }
+
+    /// Records that a range has lost most of its keys, so that it is compacted in any case.
+    pub fn add_emptied(&self, family: Family, range: KeyRange) {
+        let (mut emptied, new) =
+            (self.emptied.lock().unwrap_or_else(PoisonError::into_inner), (family, range));
+        if emptied.len() < REGIONS_MAX && !emptied.contains(&new) {
+            emptied.push(new);
+        }
+        self.added.notify_one();
+    }
+
+    /// Removes and returns the emptied ranges.
+    pub fn take_emptied(&self) -> Vec<(Family, KeyRange)> {
+        std::mem::take(&mut self.emptied.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Waits until garbage has been added since the last call.

@@ -19,6 +19,10 @@ use crate::store::engine::Family;
 /// timer tick, about a millisecond.
 const REST: Duration = Duration::from_micros(1);
 
+/// A thousand rows take at most this many commits. Each waits for a group of client writes, which
+/// can leave hundreds of dead rows.
+const COMMITS_MAX: usize = 4;
+
 /// A change to a stored row.
 pub(in crate::replica) struct Shrunk {
     /// The new value. `None` deletes the row.
@@ -87,10 +91,20 @@ impl Replica {
         serves_clients: bool,
     ) -> Result<usize, CommitError> {
         let mut total = 0;
-        let piece_rows = if serves_clients { self.piece_rows(REMOVE_COST) } else { PIECE };
+        let piece_rows = match (serves_clients, self.piece_rows) {
+            (false, _) => PIECE,
+            (true, Some(rows)) => rows,
+            (true, None) => self.piece_rows(REMOVE_COST).max(rows.len().min(PIECE) / COMMITS_MAX),
+        };
         for (number, piece) in rows.chunks(piece_rows).enumerate() {
             if serves_clients && number > 0 {
                 tokio::time::sleep(REST).await;
+            }
+            if self.disk_pool.is_some() {
+                // The commit loop then finds the rows in a cache, and does not wait for the disk.
+                for (key, _) in piece {
+                    _ = self.readable_row(key);
+                }
             }
             let (rows, counters) = (piece.to_vec(), Arc::clone(&self.counters));
             for row in self.commits.commit(Rewrite { rows, rule, counters }).await? {

@@ -1,5 +1,5 @@
-//! The cache of Merkle trees for anti-entropy: one tree per table and ring partition, with one
-//! digest per bucket.
+//! The cache of Merkle trees of whole ring partitions, with one digest per bucket. They are computed
+//! on demand: for `SHOW REPAIR`, and for anti-entropy with peers of earlier releases.
 //!
 //! Digests are always computed from disk. An unreadable row is left out of its bucket's digest, so
 //! the bucket differs from that of a replica that can read the row. A bucket whose scan fails gets
@@ -12,8 +12,6 @@
 //!
 //! Only one digest scan runs at a time. It reads in short pieces and yields to other threads, so
 //! that foreground work does not wait for it.
-
-mod tables;
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -30,9 +28,7 @@ use ring::{HostId, Token};
 use schema::{KeyRange, Order, RowKey, TableEpoch};
 use tokio::time::Instant;
 
-use self::tables::Occupancies;
 use crate::clock::Clock;
-use crate::faults::{Fault, Faults};
 use crate::replica::bulk::yield_between_rows;
 use crate::store::engine::{Engine, EngineError, Family};
 use crate::store::marks::Marks;
@@ -56,8 +52,6 @@ pub struct DigestOptions {
     pub host: HostId,
     /// For rows longer than this, only the key is returned.
     pub row_bytes_max: usize,
-    /// Injected faults.
-    pub faults: Faults,
 }
 
 /// A summary of this replica's rows in one ring partition. Clones share the tree.
@@ -87,7 +81,6 @@ pub struct Digests {
     clock: Arc<dyn Clock>,
     options: DigestOptions,
     known: Mutex<BTreeMap<(TableEpoch, u16), CachedPartition>>,
-    occupancies: Occupancies,
     /// Held by the running digest scan.
     lane: tokio::sync::Mutex<()>,
     /// The number of urgent callers that wait for `lane`.
@@ -195,8 +188,8 @@ impl Digests {
         clock: Arc<dyn Clock>,
         options: DigestOptions,
     ) -> Self {
-        let (known, occupancies, lane, hurried, worked_us) = Default::default();
-        Self { engine, marks, clock, options, known, occupancies, lane, hurried, worked_us }
+        let (known, lane, hurried, worked_us) = Default::default();
+        Self { engine, marks, clock, options, known, lane, hurried, worked_us }
     }
 
     /// Returns the Merkle tree and row count of a table epoch in the ring partition with this
@@ -253,10 +246,6 @@ impl Digests {
         mut gap: Option<Gap>,
         age_max: Duration,
     ) -> Vec<CachedLeaf> {
-        if self.options.faults.on(Fault::ClearMarkEarly) {
-            let digested = slices_of(tokens).zip(&held).filter(|(_, (_, age))| age.is_some());
-            digested.for_each(|(slice, _)| self.marks.clear(table_epoch, slice));
-        }
         let trusted = self.are_trusted(table_epoch, tokens, &held, age_max);
         // Throttle routine rescans: under constant writes the digests are outdated again at once. A
         // first scan is not throttled, because its caller would time out.
@@ -297,11 +286,6 @@ impl Digests {
         Duration::from_micros(self.worked_us.load(Ordering::Relaxed))
     }
 
-    /// The number of rows that are known to be unreadable.
-    pub fn unreadable(&self) -> u64 {
-        self.known().values().map(|known| known.unreadable).sum()
-    }
-
     /// Whether these ring partitions have no row that is known to be unreadable.
     pub fn are_readable(&self, table_epoch: TableEpoch, partitions: &[u16]) -> bool {
         let held = self.known();
@@ -319,7 +303,6 @@ impl Digests {
             last.take_if(|(last, _)| last != table_epoch);
             last.get_or_insert_with(|| (*table_epoch, is_kept(*table_epoch))).1
         });
-        self.occupancies.retain(&is_kept);
         self.marks.retain(is_kept);
     }
 

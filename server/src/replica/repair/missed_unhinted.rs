@@ -1,8 +1,8 @@
 //! Tracks replicas that have missed writes without a hint, so that anti-entropy repairs them first.
 //!
 //! The coordinator adds a replica that has been down for longer than the hint window. Anti-entropy
-//! removes it as soon as it is live again. The set is not persisted, because every bucket is
-//! compared after a start anyway.
+//! removes it as soon as it is live again. The set is not persisted, because it only makes a round
+//! start sooner.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -106,10 +106,11 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
         let Self { apply: Apply { rows, missed, rule, counters } } = self;
         let (mut merged, mut values) = (Vec::new(), BTreeMap::<Bytes, Bytes>::new());
         for incoming in rows {
-            let IncomingRow::Cells { key, operand } = incoming else {
+            let IncomingRow::Cells { key, operand, garbage } = incoming else {
                 merged.push(incoming);
                 continue;
             };
+            view.note_garbage(&key, operand.len(), garbage);
             match values.entry(key) {
                 // A long row arrives in pieces.
                 Entry::Occupied(mut value) => {
@@ -119,7 +120,11 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
                 {
                     Some(value) => drop(place.insert(value)),
                     None if view.faults.on(Fault::OverwriteCells) => drop(place.insert(operand)),
-                    None => merged.push(IncomingRow::Cells { key: place.into_key(), operand }),
+                    None => merged.push(IncomingRow::Cells {
+                        key: place.into_key(),
+                        operand,
+                        garbage: None,
+                    }),
                 },
             }
         }
@@ -179,14 +184,22 @@ impl Replica {
         self.repair_decoded_rows(rows.collect::<Result<_, _>>()?).await
     }
 
-    /// Like [`Replica::repair_rows`], for rows that are already decoded.
+    /// Like [`Replica::repair_rows`], but skips the rows that cannot be decoded.
     ///
     /// # Errors
     /// As [`Replica::repair_rows`].
-    pub async fn repair_decoded_rows(
+    pub async fn repair_readable_rows(
         &self,
-        mut rows: Vec<IncomingRow>,
+        rows: Vec<(Bytes, Bytes)>,
     ) -> Result<(), WriteFailure> {
+        let rows = rows.into_iter().filter_map(|(key, value)| {
+            yield_between_rows();
+            IncomingRow::read(key, value).ok()
+        });
+        self.repair_decoded_rows(rows.collect()).await
+    }
+
+    async fn repair_decoded_rows(&self, mut rows: Vec<IncomingRow>) -> Result<(), WriteFailure> {
         let piece_rows = self.piece_rows(MERGE_COST);
         if self.faults.on(Fault::SkipLastPiece) {
             rows.truncate(rows.len() - rows.len() % piece_rows);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::{self, Kind, kind_of};
+use repair::forecast::Garbage;
 use repair::version::{ActorRule, Minter, SafeRule, Siblings, apply};
 use ring::HostId;
 use schema::{RowKey, removes_only};
@@ -36,6 +37,8 @@ pub enum IncomingRow {
         key: Bytes,
         /// The value in its stored encoding.
         operand: Bytes,
+        /// The garbage in the value.
+        garbage: Option<Garbage>,
     },
 }
 
@@ -74,7 +77,9 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         let mut operands = Vec::new();
         for incoming in rows {
             match incoming {
-                IncomingRow::Cells { key, operand } => operands.push((key, operand)),
+                IncomingRow::Cells { key, operand, garbage } => {
+                    operands.push((key, operand, garbage));
+                }
                 IncomingRow::Siblings { key, row } => {
                     let local = match merged.get(&key) {
                         Some(row) => Local { row: Some(row.clone()), is_damaged: false },
@@ -98,7 +103,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         for (key, row) in &merged {
             put_row(view, key, row, &counters);
         }
-        for (key, operand) in operands {
+        for (key, operand, garbage) in operands {
+            view.note_garbage(&key, operand.len(), garbage);
             view.merge(Family::Rows, key, operand);
         }
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
@@ -143,13 +149,22 @@ impl IncomingRow {
                 let row = Siblings::decode(&value).map_err(|_| damaged)?;
                 Ok(Self::Siblings { key, row })
             }
-            Some(Kind::Row) if cells::Row::decode(&value).is_ok() => {
-                Ok(Self::Cells { key, operand: value })
+            Some(Kind::Row) => {
+                let garbage = Garbage::of_row(&cells::Row::decode(&value).map_err(|_| damaged)?);
+                Ok(Self::Cells { key, operand: value, garbage })
             }
             Some(Kind::Ranges) if cells::Ranges::decode(&value).is_ok() => {
-                Ok(Self::Cells { key, operand: value })
+                Ok(Self::Cells { key, operand: value, garbage: Some(Garbage::OF_RANGES) })
             }
             _ => Err(damaged),
+        }
+    }
+
+    /// The garbage in the value.
+    pub(in crate::replica) fn garbage(&self) -> Option<Garbage> {
+        match self {
+            Self::Siblings { row, .. } => Garbage::of_siblings(row),
+            Self::Cells { garbage, .. } => *garbage,
         }
     }
 
@@ -170,7 +185,7 @@ impl IncomingRow {
 
     fn size(&self) -> usize {
         match self {
-            Self::Cells { key, operand } => key.len() + operand.len(),
+            Self::Cells { key, operand, .. } => key.len() + operand.len(),
             Self::Siblings { key, row } => {
                 let versions = row.versions().iter();
                 let columns: usize = versions.map(|version| version.columns.as_bytes().len()).sum();

@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::forecast::Garbage;
 use repair::version::{
     ActorRule, Dot, EpochSource, Minter, RewrittenBytes, SafeRule, Siblings, Stamped, Write,
     stamp_after,
@@ -17,7 +18,7 @@ use super::receipts::Receipt;
 use crate::faults::Fault;
 use crate::replica::faults::{Rule, with_stamp_bugs, without_found_cells};
 use crate::replica::repair::hints::{Missed, put_hints};
-use crate::replica::{FetchFailure, Replica, ReplicaCounters, WriteFailure};
+use crate::replica::{FetchFailure, IncomingRow, Replica, ReplicaCounters, WriteFailure};
 use crate::store::commit::{CommitError, Listener, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
@@ -113,6 +114,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
             rows.push((key.as_bytes().clone(), stored));
         }
         for (key, operand) in operands {
+            let read = IncomingRow::read(key.clone(), operand.clone());
+            view.note_garbage(&key, operand.len(), read.ok().and_then(|it| it.garbage()));
             view.merge(Family::Rows, key.clone(), operand.clone());
             rows.push((key, operand));
         }
@@ -308,6 +311,7 @@ pub(super) fn put_row(
         ReplicaCounters::count(&counters.long_vectors, 1);
     }
     let stored = Bytes::from(row.encode());
+    view.note_garbage(key.as_ref(), stored.len(), Garbage::of_siblings(row));
     view.put(Family::Rows, key.as_bytes().clone(), stored.clone());
     stored
 }

@@ -24,10 +24,12 @@ use super::{
 };
 use crate::faults::Faults;
 use crate::store::OpenStore;
+use crate::store::backlog::Backlog;
 use crate::store::engine::EngineError;
 use crate::store::identity::StoreIdentity;
 use crate::store::index::Indexes;
 use crate::store::marks::Marks;
+use crate::store::recent::RecentChanges;
 
 /// Limits on the queue and on each group.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -106,6 +108,8 @@ pub struct CommitHandle {
     counters: Arc<CommitCounters>,
     marks: Arc<Marks>,
     indexes: Arc<Indexes>,
+    recent: Arc<RecentChanges>,
+    backlog: Arc<Backlog>,
     store_identity: watch::Receiver<StoreIdentity>,
 }
 
@@ -215,6 +219,16 @@ impl CommitHandle {
         &self.indexes
     }
 
+    /// The committed changes that anti-entropy has not taken yet.
+    pub fn recent(&self) -> &RecentChanges {
+        &self.recent
+    }
+
+    /// The garbage that the commits have left.
+    pub fn backlog(&self) -> &Backlog {
+        &self.backlog
+    }
+
     /// The number of queued mutations.
     pub fn queued(&self) -> usize {
         self.requests.max_capacity() - self.requests.capacity()
@@ -263,6 +277,8 @@ pub fn queue(
         counters: Arc::clone(committer.counters()),
         marks: Arc::clone(committer.marks()),
         indexes: Arc::clone(&committer.indexes),
+        recent: Arc::clone(&committer.recent),
+        backlog: Arc::clone(&committer.backlog),
         store_identity,
     };
     let commit_loop =

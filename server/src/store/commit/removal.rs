@@ -11,7 +11,6 @@ use ring::Token;
 use schema::TableEpoch;
 
 use super::{Mutation, View};
-use crate::faults::Fault;
 use crate::store::engine::Family;
 
 /// A conditional deletion of a table's rows in a token range.
@@ -47,9 +46,7 @@ impl Mutation for Removal {
             return false;
         }
         view.batch.remove_range(Family::Rows, range);
-        if !view.faults.on(Fault::KeepDigestsOfDropped) {
-            view.emptied.extend(slices_of(&tokens).map(|slice| (table_epoch, slice)));
-        }
+        view.effects.emptied.extend(slices_of(&tokens).map(|slice| (table_epoch, slice)));
         true
     }
 }

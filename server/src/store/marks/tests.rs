@@ -72,24 +72,22 @@ struct World {
     committer: Committer,
     writes: u64,
     slices: [Digesting; 2],
-    /// Injects the bug of clearing marks after a scan.
-    clears: bool,
 }
 
 impl World {
-    fn new(opened: OpenStore, clears: bool) -> Self {
+    fn new(opened: OpenStore) -> Self {
         let engine = Arc::clone(&opened.engine);
         let committer = Committer::new(opened, Faults::NONE).unwrap();
-        Self { engine, committer, writes: 0, slices: Default::default(), clears }
+        Self { engine, committer, writes: 0, slices: Default::default() }
     }
 
-    fn in_memory(clears: bool) -> Self {
-        Self::new(open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap(), clears)
+    fn in_memory() -> Self {
+        Self::new(open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap())
     }
 
-    fn on_disk(home: &Path, clears: bool) -> Self {
+    fn on_disk(home: &Path) -> Self {
         let options = RocksOptions { floor_bytes: 0, reserve_bytes: 0, ..RocksOptions::default() };
-        Self::new(open(home, &options, &mut || 1).unwrap(), clears)
+        Self::new(open(home, &options, &mut || 1).unwrap())
     }
 
     fn write(&mut self, table_epoch: TableEpoch, slice: usize) {
@@ -129,10 +127,6 @@ impl World {
                 let digesting = &mut self.slices[slice];
                 let Some(content) = digesting.content.take() else { return };
                 digesting.kept = Some((digesting.sequence.take().unwrap(), content));
-                if self.clears {
-                    let slice = Slice::of(key(TABLE_EPOCH, slice).token());
-                    self.committer.marks().clear(TABLE_EPOCH, slice);
-                }
             }
         }
     }
@@ -162,14 +156,10 @@ fn happenings() -> impl Strategy<Value = Vec<Event>> {
     )
 }
 
-/// A write between the scan of a digest and its caching.
-const RACE: [Event; 5] =
-    [Event::Write(0), Event::Begin(0), Event::Scan(0), Event::Write(0), Event::Keep(0)];
-
 proptest! {
     #[test]
     fn a_current_digest_includes_every_write(happenings in happenings()) {
-        let mut world = World::in_memory(false);
+        let mut world = World::in_memory();
         for happening in happenings {
             world.happen(happening);
             prop_assert!(world.holds());
@@ -183,7 +173,7 @@ proptest! {
     #[test]
     fn a_current_digest_includes_every_write_on_rocksdb(happenings in happenings()) {
         let home = tempfile::tempdir().unwrap();
-        let mut world = World::on_disk(home.path(), false);
+        let mut world = World::on_disk(home.path());
         for happening in happenings {
             world.happen(happening);
             prop_assert!(world.holds());
@@ -194,7 +184,7 @@ proptest! {
 #[test]
 fn a_digest_of_an_unchanged_slice_is_current() {
     let home = tempfile::tempdir().unwrap();
-    for mut world in [World::in_memory(false), World::on_disk(home.path(), false)] {
+    for mut world in [World::in_memory(), World::on_disk(home.path())] {
         for happening in [Event::Write(0), Event::Begin(0), Event::Scan(0)] {
             world.happen(happening);
         }
@@ -208,25 +198,9 @@ fn a_digest_of_an_unchanged_slice_is_current() {
 }
 
 #[test]
-fn clearing_marks_after_the_scan_is_detected() {
-    let home = tempfile::tempdir().unwrap();
-    for mut world in [World::in_memory(true), World::on_disk(home.path(), true)] {
-        for happening in RACE {
-            world.happen(happening);
-        }
-        assert!(!world.holds(), "the checker can fail");
-    }
-    let mut world = World::in_memory(false);
-    for happening in RACE {
-        world.happen(happening);
-    }
-    assert!(world.holds());
-}
-
-#[test]
 fn a_mark_is_raised_before_the_result_even_if_the_commit_fails() {
     let disk = MemoryDisk::new();
-    let mut world = World::new(open_in_memory(&disk, &mut || 1).unwrap(), false);
+    let mut world = World::new(open_in_memory(&disk, &mut || 1).unwrap());
     let sequence = world.engine.sequence();
     disk.set_room(Room::ReserveOnly);
     assert!(world.committer.run(Write { key: key(TABLE_EPOCH, 0), number: 1 }).is_err());
@@ -264,7 +238,6 @@ fn every_slice_has_its_own_mark() {
         assert_eq!(Some(&newest), all[from..=to].iter().max());
     }
     assert_eq!(of(ENDED, 0, 16_383), vec![0; 16_384]);
-    assert_eq!([TABLE_EPOCH, ENDED].map(|it| marks.newest_of_table(it)), [50, 0]);
     marks.retain(|table_epoch| table_epoch != TABLE_EPOCH);
     assert_eq!(of(TABLE_EPOCH, 0, 16_383), vec![0; 16_384]);
 }

@@ -3,6 +3,7 @@
 use repair::cells::{Expiry, Row, WriteStamp};
 
 use super::*;
+use crate::store::engine::Durability;
 use crate::store::memory::MemoryDisk;
 use crate::store::row_cache::RowCache;
 

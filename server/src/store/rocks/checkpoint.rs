@@ -86,6 +86,13 @@ impl CheckpointReader {
         Ok(identity::store_in(record.as_deref()))
     }
 
+    /// The approximate size on disk of the rows in a range that has an end.
+    pub fn bytes_of(&self, range: &KeyRange) -> u64 {
+        let family = self.db.cf_handle(Family::Rows.name()).expect("a required family is opened");
+        let range = range.end().map(|end| rocksdb::Range::new(range.start(), end));
+        self.db.get_approximate_sizes_cf(family, range.as_slice()).iter().sum()
+    }
+
     /// Returns about `bytes_max` bytes of rows from the start of a range, and at least one row
     /// unless the range is empty. The family must be a required one.
     ///

@@ -6,24 +6,35 @@
 //! `SSTable` from a donor database with the same families. That `SSTable` holds only a tombstone
 //! for an unused key.
 //!
+//! An ingested `SSTable` does not name its family, so the repair would discard it. A donor rewrites
+//! each of them first.
+//!
 //! [`crate::store::salvage`] calls this, and the store gets a new id whatever the result.
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rocksdb::{DB, Options};
+use rocksdb::{BottommostLevelCompaction, CompactOptions, DB, IteratorMode, Options};
 
 use super::open::{ReplayMode, open_db, set_db_options, set_merge};
 use super::{RocksEngine, RocksOptions, headers, read_error};
 use crate::store::engine::{EngineError, Family};
+use crate::store::index::entry;
 
 /// The subdirectory of the donor database.
 const DONOR: &str = "donor";
 
 /// The magic number at the end of every `SSTable`.
 const TABLE_END: [u8; 8] = 0x88e2_41b7_85f4_cff7_u64.to_le_bytes();
+
+/// A part of the name of a property that only ingested `SSTables` have.
+const INGESTED: &[u8] = b"xternal_sst_file.";
+
+/// The properties of an `SSTable` are within this many bytes of its end.
+const PROPERTIES_BYTES_MAX: u64 = 16 << 10;
 
 /// A key that no family uses.
 const NO_KEY: &[u8] = b"";
@@ -34,6 +45,9 @@ impl RocksEngine {
         headers::repair(rows)?;
         let options = RocksOptions::default();
         let donor = rows.join(DONOR);
+        for table in list(rows)?.iter().filter(|path| is_table(path)) {
+            adopt_if_ingested(table, &donor, &options)?;
+        }
         clear(&donor)?;
         for (number, table) in (next_number(rows)?..).zip(make_tables(&donor, &options)?) {
             let place = rows.join(format!("{number:06}.sst"));
@@ -72,6 +86,51 @@ fn is_whole(table: &Path) -> Result<bool, EngineError> {
 pub(super) fn holds_tables(rows: &Path) -> Result<bool, EngineError> {
     let names = list(rows)?;
     Ok(names.iter().any(|path| number_of(path).is_some() || is_manifest(path)))
+}
+
+/// Replaces an ingested `SSTable` of rows by ordinary ones. They have the sequence number 0, so all
+/// other changes apply on top of them. Any other file stays as it is, and so does a damaged one.
+fn adopt_if_ingested(
+    table: &Path,
+    donor: &Path,
+    options: &RocksOptions,
+) -> Result<(), EngineError> {
+    if !is_ingested(table)? {
+        return Ok(());
+    }
+    clear(donor)?;
+    let db = open_db(donor, options, &Arc::default(), ReplayMode::Strict).map_err(read_error)?;
+    let family = db.cf_handle(Family::Rows.name()).expect("it was opened with the database");
+    let is_row = |(key, _): (Box<[u8]>, _)| !entry::is_entry(&key);
+    let has_rows = db.ingest_external_file_cf(family, vec![table]).is_ok()
+        && db
+            .iterator_cf(family, IteratorMode::Start)
+            .next()
+            .is_some_and(|it| it.is_ok_and(is_row));
+    if !has_rows {
+        return Ok(());
+    }
+    let mut how = CompactOptions::default();
+    how.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
+    db.compact_range_cf_opt(family, None::<&[u8]>, None::<&[u8]>, &how);
+    let rows = table.parent().expect("it was listed in a directory");
+    for (number, file) in (next_number(rows)?..).zip(db.live_files().map_err(read_error)?) {
+        let place = rows.join(format!("{number:06}.sst"));
+        let made = donor.join(file.name.trim_start_matches('/'));
+        fs::copy(made, &place).map_err(|error| failed(&error, &place))?;
+    }
+    fs::remove_file(table).map_err(|error| failed(&error, table))
+}
+
+/// Whether the properties at the end of an `SSTable` say that it was written for an ingestion.
+fn is_ingested(table: &Path) -> Result<bool, EngineError> {
+    let read_tail = || {
+        let (mut file, mut tail) = (fs::File::open(table)?, Vec::new());
+        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(PROPERTIES_BYTES_MAX)))?;
+        file.read_to_end(&mut tail).map(|_| tail)
+    };
+    let tail = read_tail().map_err(|error| failed(&error, table))?;
+    Ok(tail.windows(INGESTED.len()).any(|window| window == INGESTED))
 }
 
 /// Creates one `SSTable` for each family.

@@ -161,6 +161,7 @@ pub(super) fn set_db_options(whole: &mut Options, options: &RocksOptions) {
     // Otherwise the last reader of a compacted SSTable deletes the file while a client waits.
     whole.set_avoid_unnecessary_blocking_io(true);
     whole.set_bytes_per_sync(1 << 20);
+    whole.set_max_manifest_file_size(MANIFEST_BYTES);
     whole.set_stats_dump_period_sec(0);
     whole.set_stats_persist_period_sec(0);
     whole.set_info_logger(InfoLogger::new_callback_logger(LogLevel::Warn, log_line));
@@ -171,6 +172,8 @@ pub(super) fn set_db_options(whole: &mut Options, options: &RocksOptions) {
 fn log_line(level: LogLevel, line: &str) {
     match level {
         LogLevel::Error | LogLevel::Fatal => tracing::error!(target: "rocksdb", "{line}"),
+        // RocksDB writes this line for every ingested file.
+        LogLevel::Warn if line.contains("Tail prefetch size") => {}
         LogLevel::Warn => tracing::info!(target: "rocksdb", "{line}"),
         LogLevel::Debug | LogLevel::Info | LogLevel::Header => {}
     }
@@ -179,7 +182,7 @@ fn log_line(level: LogLevel, line: &str) {
 fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    blocks.set_bloom_filter(10.0, false);
+    blocks.set_bloom_filter(BLOOM_BITS, false);
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let own = Options::default().get_options_from_string(REMOVED_RANGES_MAX);
@@ -205,6 +208,12 @@ fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Opti
 /// Each range deletion in a memtable makes the next read sort all of them. This limit forces a
 /// flush, which ends that cost and lets their disk space be reclaimed.
 const REMOVED_RANGES_MAX: &str = "memtable_max_range_deletions=256";
+
+/// The size of the Bloom filters, in bits per key.
+pub(super) const BLOOM_BITS: f64 = 10.0;
+
+/// RocksDB starts a new manifest at this size, or at a few times the size of a fresh one.
+const MANIFEST_BYTES: usize = 1 << 20;
 
 /// The number of level 0 `SSTables` that triggers a compaction into level 1.
 const NEW_TABLES: i32 = 4;

@@ -42,6 +42,9 @@ type Ends = (Vec<u8>, Vec<u8>);
 /// The number of bytes that must be written before another manual compaction is worthwhile.
 const WORTH_BYTES: u64 = 1 << 20;
 
+/// An emptied range with less than this in `SSTables` is left to RocksDB's own compactions.
+const EMPTIED_BYTES_MIN: u64 = 32 << 10;
+
 impl RocksEngine {
     /// The most that the next compactions of rows and of index entries may write before they delete
     /// their input: all of level 0 and level 1. Compactions of lower levels involve fewer `SSTables`.
@@ -89,13 +92,31 @@ impl RocksEngine {
     }
 
     /// See [`Engine::compact`].
-    pub(super) fn compact_rows(&self, range: &KeyRange) {
+    pub(super) fn compact_range(&self, family: Family, range: &KeyRange) {
         let mut how = CompactOptions::default();
         how.set_exclusive_manual_compaction(false);
         // A file that is merely moved to the lowest level would keep its deletion markers.
         how.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
-        let rows = self.family(Family::Rows);
-        self.db.compact_range_cf_opt(rows, Some(range.start()), range.end(), &how);
+        self.db.compact_range_cf_opt(self.family(family), Some(range.start()), range.end(), &how);
+    }
+
+    /// See [`Engine::compact_emptied`].
+    pub(super) fn flush_and_compact(
+        &self,
+        family: Family,
+        range: &KeyRange,
+    ) -> Result<(), EngineError> {
+        let in_memory = properties::CUR_SIZE_ALL_MEM_TABLES;
+        let in_memory = self.db.property_int_value_cf(self.family(family), in_memory);
+        if in_memory.map_err(read_error)? >= Some(WORTH_BYTES) {
+            // A WAL file is deleted only when no family needs it.
+            self.flush()?;
+        }
+        let bytes = self.bytes_of(family, range);
+        if bytes >= EMPTIED_BYTES_MIN && free_bytes(&self.path)? / 2 > bytes {
+            self.compact_range(family, range);
+        }
+        Ok(())
     }
 
     /// Deletes the `SSTables` that are entirely inside a deleted range.

@@ -19,16 +19,19 @@ const PIECE_BYTES: usize = 4 << 20;
 /// The size of each disk read.
 const READAHEAD_BYTES: usize = 1 << 20;
 
-/// The position of the scrub: a family index and a key.
-type Place = (usize, Vec<u8>);
-
 impl RocksEngine {
     /// See [`Engine::reread`](crate::store::engine::Engine::reread).
-    pub(super) fn read_tables(&self, rest: &mut dyn FnMut()) -> Result<(), EngineError> {
+    ///
+    /// A position is the index of a family, followed by a key.
+    pub(super) fn read_tables(
+        &self,
+        from: &[u8],
+        rest: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), EngineError> {
         // Flush first, because opening the second instance replays the WAL.
         self.flush()?;
         headers::repair_open(&self.path, || self.log())?;
-        let (mut place, mut tries) = (Place::default(), 0);
+        let (mut place, mut tries) = (from.to_vec(), 0);
         loop {
             let before = place.clone();
             let gone = match self.open_beside() {
@@ -71,26 +74,30 @@ fn is_of_damaged_table(error: &rocksdb::Error) -> bool {
 }
 
 /// Reads from `place` to the end, and updates `place` along the way.
-fn read_on(db: &DB, place: &mut Place, rest: &mut dyn FnMut()) -> Result<(), rocksdb::Error> {
-    while let Some(family) = Family::ALL.get(place.0) {
+fn read_on(
+    db: &DB,
+    place: &mut Vec<u8>,
+    rest: &mut dyn FnMut(&[u8]),
+) -> Result<(), rocksdb::Error> {
+    for (index, family) in (0..).zip(Family::ALL).skip(place.first().map_or(0, |it| (*it).into())) {
         let family = db.cf_handle(family.name()).expect("it was opened with the database");
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         options.set_readahead_size(READAHEAD_BYTES);
         let mut rows = db.raw_iterator_cf_opt(family, options);
-        rows.seek(&place.1);
+        rows.seek(place.get(1..).unwrap_or_default());
         let mut bytes = 0;
         while let Some((key, value)) = rows.item() {
             bytes += key.len() + value.len();
             if bytes >= PIECE_BYTES {
                 bytes = 0;
-                place.1 = key.to_vec();
-                rest();
+                *place = [&[index], key].concat();
+                rest(place);
             }
             rows.next();
         }
         rows.status()?;
-        *place = (place.0 + 1, Vec::new());
+        *place = vec![index + 1];
     }
     Ok(())
 }

@@ -538,7 +538,7 @@ fn assert_scrub_finds_damage(place: impl Fn(usize) -> usize) {
     let lab = lab_with_tables();
     join_tables(&lab);
     let rows = lab.rows(Family::Rows);
-    lab.engine().reread(&mut || {}).unwrap();
+    lab.engine().reread(&[], &mut |_| {}).unwrap();
     let tables = files(lab.home.path(), "sst").into_iter();
     let largest = tables.max_by_key(|path| fs::metadata(path).unwrap().len()).unwrap();
     let mut table = fs::read(&largest).unwrap();
@@ -547,7 +547,7 @@ fn assert_scrub_finds_damage(place: impl Fn(usize) -> usize) {
     fs::write(&largest, table).unwrap();
     assert_eq!(lab.rows(Family::Rows), rows, "a cache has them");
     let damage = lab.engine().watch_damage();
-    let found = lab.engine().reread(&mut || {});
+    let found = lab.engine().reread(&[], &mut |_| {});
     assert!(matches!(found, Err(EngineError::Corrupt { .. })), "{found:?}");
     assert!(damage.borrow().is_some());
 }

@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_scrub_reads_the_device_and_leaves_the_page_cache_alone() {
         let (_home, engine) = cached_store();
-        let scrub = || engine.reread(&mut || {}).unwrap();
+        let scrub = || engine.reread(&[], &mut |_| {}).unwrap();
         let fetched = device_bytes_of(scrub);
         assert!(fetched >= BYTES, "{fetched} bytes came from the device");
         let evicted = device_bytes_of(|| read_table_files(&engine));

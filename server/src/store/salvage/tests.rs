@@ -209,6 +209,24 @@ fn a_missing_manifest_loses_no_row() {
 }
 
 #[test]
+fn a_missing_manifest_loses_no_ingested_row_and_no_later_deletion() {
+    let home = Home::filled();
+    let engine = home.open();
+    let added: Vec<_> = (ROWS..2 * ROWS).map(|number| (key(number), value(number))).collect();
+    let mut sorted = added.iter().map(|(key, value)| (key.as_slice(), value.as_slice()));
+    let file = engine.write_sorted(Family::Rows, KeyRange::from(key(ROWS)), &mut sorted).unwrap();
+    engine.ingest(&file).unwrap();
+    let mut batch = Batch::default();
+    batch.delete(Family::Rows, key(ROWS + 7));
+    engine.commit(&batch, Durability::Synced).unwrap();
+    drop(engine);
+    fs::remove_file(home.manifest()).unwrap();
+    let engine = home.open();
+    assert_eq!(engine.recovery(), Recovery::Salvaged);
+    assert!(rows(&engine).into_keys().eq((0..2 * ROWS).filter(|number| *number != ROWS + 7)));
+}
+
+#[test]
 fn a_missing_manifest_loses_no_row_of_a_store_without_sstables() {
     let directory = tempfile::tempdir().unwrap();
     let options = RocksOptions { reserve_bytes: 0, floor_bytes: 0, ..RocksOptions::default() };

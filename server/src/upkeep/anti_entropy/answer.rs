@@ -1,64 +1,69 @@
-//! The responder side of a repair session. It answers from local data and keeps no session state.
+//! The responder side of a repair session. It keeps no state of the session, and its work for one
+//! request is bounded, except when it is asked to verify its own journal.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
-use std::time::Duration;
-
-use repair::exchange::{ExchangeReply, ExchangeRequest};
+use bytes::Bytes;
+use repair::compare::{Differences, Header, Reply, Request, Span, span_of_key};
+use repair::exchange::Mode;
+use repair::journal::hash_of;
 use repair::merkle::Digest;
-use ring::HostId;
-use schema::{EpochState, TableEpoch, TableId};
+use ring::{HostId, PartitionId, Placement};
+use schema::{EpochState, Snapshot, TableEpoch, TableId};
 
 use super::AntiEntropy;
-use super::moved::STREAMING_AGE_MAX;
-use super::session::ranges;
-use super::shared_ranges::tokens_of;
-use crate::peer::Refusal;
+use super::spans::parts_where;
+use crate::peer::{Refusal, RowList};
+use crate::replica::{PieceSize, WriteFailure};
+use crate::store::engine::EngineError;
 
-/// The header of an anti-entropy request.
-#[derive(Debug, Clone, Copy)]
-pub struct RepairRequestHeader {
-    /// The requesting node.
-    pub from: HostId,
-    /// The table and its table epoch.
-    pub table_epoch: TableEpoch,
-    /// Whether the requester is fenced.
-    pub is_fenced: bool,
-    /// The requester's wall clock time when it made the request, in microseconds.
-    pub created_us: i64,
+/// The other tasks of the thread get a turn after this many separate reads.
+const READS_PER_TURN: usize = 64;
+
+/// What a response needs for a row in addition to its key.
+const LISTED_ROW_BYTES: usize = 24;
+
+/// The state of one request.
+struct Responder<'a> {
+    all: &'a AntiEntropy,
+    snapshot: &'a Snapshot,
+    from: HostId,
+    header: Header,
+    /// Whether some of the rows in question may be lost.
+    is_lacking: bool,
 }
 
 impl AntiEntropy {
-    /// Handles an encoded request about ring partitions that this node is a replica of.
-    ///
-    /// Returns a flag and the encoded response. The flag is set if this node may have lost rows,
-    /// because it is fenced or has unreadable rows in these ring partitions.
+    /// Handles an encoded request. Returns a flag and the encoded response. The flag is set if this
+    /// node may have lost rows, because it is fenced or cannot read some of those in question.
     ///
     /// # Errors
     /// A [`Refusal`]. In particular, a fenced node serves only other fenced nodes.
     pub async fn answer(
         &self,
-        asked: RepairRequestHeader,
-        question: &[u8],
+        from: HostId,
+        created_us: i64,
+        body: &[u8],
     ) -> Result<(bool, Vec<u8>), Refusal> {
-        self.check_request(asked.created_us)?;
-        let is_fenced = self.fence.is_up();
-        let question = postcard::from_bytes(question).map_err(|_| Refusal::Damaged)?;
-        let is_greeting =
-            matches!(&question, ExchangeRequest::Roots { roots, .. } if roots.is_empty());
-        if is_fenced && !asked.is_fenced && !is_greeting {
+        self.check_request(created_us)?;
+        let (header, request): (Header, _) =
+            postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
+        let snapshot = self.follow().ok_or(Refusal::NotReady)?;
+        if snapshot.member(from).is_none_or(|member| member.store != header.from)
+            || self.replica.store_identity().store != header.to
+        {
+            return Err(Refusal::NotReady);
+        }
+        let is_lacking = self.fence.is_up();
+        // An empty request asks only for the flag.
+        let reads_nothing = matches!(&request, Request::Digests(spans) if spans.is_empty())
+            || matches!(request, Request::Merge(_));
+        if is_lacking && !header.is_fenced && !reads_nothing {
             return Err(Refusal::Fenced);
         }
-        let asked_about: Vec<u16> = match &question {
-            ExchangeRequest::Roots { roots, .. } => {
-                roots.iter().map(|(partition, _)| *partition).collect()
-            }
-            _ => Vec::new(),
-        };
-        let reply = self.reply(asked, question).await?;
-        let reply = postcard::to_stdvec(&reply).expect("serializing to memory cannot fail");
-        let are_readable = self.digests.are_readable(asked.table_epoch, &asked_about);
-        Ok((is_fenced || !are_readable, reply))
+        let position = self.seal();
+        let mut responder = Responder { all: self, snapshot: &snapshot, from, header, is_lacking };
+        let reply = responder.reply(request).await?;
+        let reply = postcard::to_stdvec(&(position, reply)).expect("memory accepts any value");
+        Ok((responder.is_lacking || self.fence.is_up(), reply))
     }
 
     /// Refuses a request that is too old, or that arrives before this node knows whether its store
@@ -70,116 +75,182 @@ impl AntiEntropy {
         }
         if self.fence.is_unasked() { Err(Refusal::NotReady) } else { Ok(()) }
     }
+}
 
-    async fn reply(
-        &self,
-        asked: RepairRequestHeader,
-        question: ExchangeRequest,
-    ) -> Result<ExchangeReply, Refusal> {
-        let table_epoch = asked.table_epoch;
-        Ok(match question {
-            ExchangeRequest::Roots { age_max_ms, roots } => {
-                let age_max = Duration::from_millis(age_max_ms);
-                if age_max_ms < u64::MAX
-                    && let Some(since) = self.clock.now().checked_sub(age_max)
-                {
-                    self.scrub.ask(since);
+impl Responder<'_> {
+    async fn reply(&mut self, request: Request) -> Result<Reply, Refusal> {
+        let all = self.all;
+        match request {
+            Request::Hashes(hashes) => return Ok(Reply::Unknown(all.unknown_of(&hashes))),
+            Request::Digests(spans) => return self.digests(&spans).await,
+            Request::Differences { spans, digests } => {
+                return self.differences(&spans, &digests).await;
+            }
+            Request::Fetch(keys) => return self.fetch(keys).await,
+            Request::Scan(span) => return self.scan(&span).await,
+            Request::Verify { to, spans, via } => {
+                spans.iter().try_for_each(|span| self.check_held(span))?;
+                let unreadable = all.replica.unreadable_rows();
+                self.is_lacking |= unreadable.iter().any(|it| spans.iter().any(|s| s.contains(it)));
+                let untrusted = all.verify_with(to, spans, via).await.map_err(|failure| {
+                    tracing::debug!(%failure, "could not verify recent writes for a peer");
+                    Refusal::NotReady
+                });
+                return untrusted.map(Reply::Untrusted);
+            }
+            Request::Merge(rows) => self.merge(rows).await?,
+            Request::Acknowledge(spans, since) => {
+                all.note_acknowledged(self.from, self.header.from, &spans, since);
+            }
+            Request::Complete { at_us, epoch } => {
+                all.note_received(self.snapshot, self.from, at_us, epoch);
+            }
+            Request::Scrub(age_max_ms) => {
+                let (now, age_max) =
+                    (all.clock.now(), std::time::Duration::from_millis(age_max_ms));
+                all.scrub.ask(now.checked_sub(age_max).unwrap_or(now));
+            }
+        }
+        Ok(Reply::Done)
+    }
+
+    /// Returns the digests of the first spans. It reads twice as much as the sender's piece has.
+    async fn digests(&mut self, spans: &[Span]) -> Result<Reply, Refusal> {
+        let (mut left, mut digests) = (self.reading_max(), Vec::new());
+        for span in spans {
+            self.check_held(span)?;
+            let piece = self.all.replica.read_piece(span, left).map_err(unreadable)?;
+            self.is_lacking |= piece.has_unreadable;
+            let count = u32::try_from(piece.len()).ok().filter(|_| piece.rest.is_none());
+            digests.push(count.map(|count| (piece.digest(&(0..piece.len())), count)));
+            let Some(rest) = left.without(&piece) else { break };
+            left = rest;
+            take_turns(digests.len()).await;
+        }
+        Ok(Reply::Digests(digests))
+    }
+
+    async fn differences(&mut self, spans: &[Span], listed: &[Digest]) -> Result<Reply, Refusal> {
+        let (mut left, mut bytes) = (Some(self.reading_max()), 0);
+        let (mut rows, mut rest) = (Vec::new(), None);
+        'spans: for (number, span) in (1..).zip(spans) {
+            self.check_held(span)?;
+            let Some(size) = left else {
+                rest = Some(span.start.clone());
+                break;
+            };
+            let piece = self.all.replica.read_piece(span, size).map_err(unreadable)?;
+            self.is_lacking |= piece.has_unreadable;
+            for (key, digest) in piece.digests(0..piece.len()) {
+                if bytes >= self.all.page_bytes() {
+                    rest = Some(key);
+                    break 'spans;
                 }
-                ExchangeReply::Leaves(self.differing(asked, age_max, &roots).await?)
+                bytes += key.len() + LISTED_ROW_BYTES;
+                rows.push((key, digest));
             }
-            ExchangeRequest::Buckets(buckets) => {
-                let tokens = self.tokens(asked, buckets.iter().map(|bucket| bucket.partition))?;
-                let is_move = tokens.keys().any(|partition| self.is_moving(asked, *partition));
-                let age_max = if is_move { STREAMING_AGE_MAX } else { Duration::MAX };
-                let digests = self.bucket_digests(table_epoch, &tokens, &buckets, age_max).await;
-                ExchangeReply::Digests(digests.ok_or(Refusal::Damaged)?)
+            if let Some(unread) = piece.rest {
+                rest = Some(unread.start);
+                break;
             }
-            ExchangeRequest::Page(bucket_range) => {
-                let partitions = bucket_range.buckets.iter().map(|bucket| bucket.partition);
-                let tokens = self.tokens(asked, partitions)?;
-                let ranges = ranges(table_epoch, &tokens, &bucket_range).ok_or(Refusal::Damaged)?;
-                let page = self.digests.rows(&ranges).await;
-                let digests = page.rows.into_iter().map(|(_, digest)| digest).collect();
-                ExchangeReply::Page { digests, until: page.until }
+            left = size.without(&piece);
+            take_turns(number).await;
+        }
+        Ok(Reply::Differences(Differences::between(listed, rows, rest)))
+    }
+
+    async fn fetch(&mut self, keys: Vec<Bytes>) -> Result<Reply, Refusal> {
+        let (mut list, mut rest, mut hashes) = (RowList::default(), None, Vec::new());
+        for (number, key) in (1..).zip(keys) {
+            self.check_held(&span_of_key(&key))?;
+            if list.len() >= self.all.page_bytes() {
+                rest = Some(key);
+                break;
             }
-            ExchangeRequest::Pull { bucket_range, wanted, keys_only } => {
-                let partitions = bucket_range.buckets.iter().map(|bucket| bucket.partition);
-                let tokens = self.tokens(asked, partitions)?;
-                let ranges = ranges(table_epoch, &tokens, &bucket_range).ok_or(Refusal::Damaged)?;
-                let found = self.digests.find(&ranges, &wanted, keys_only).await;
-                if !found.long.is_empty() {
-                    let sent = self.send_long(table_epoch, asked.from, found.long).await;
-                    sent.map_err(|error| {
-                        tracing::warn!(%error, "could not send a large row to a peer");
-                        Refusal::NotReady
-                    })?;
+            match self.all.replica.readable_row(&key).map_err(unreadable)? {
+                Some(row) if list.len() + row.len() > self.all.pool.row_bytes_max() => {
+                    self.push_long((key, row)).await?;
                 }
-                ExchangeReply::Rows { rows: found.rows, until: found.until }
+                Some(row) => {
+                    hashes.push(hash_of(&key, &row));
+                    list.push(&key, &row);
+                }
+                None => {}
             }
+            take_turns(number).await;
+        }
+        self.all.note_sent(hashes.into_iter());
+        Ok(Reply::Rows { rows: list.into_body(), rest })
+    }
+
+    async fn scan(&mut self, span: &Span) -> Result<Reply, Refusal> {
+        self.check_held(span)?;
+        let size = PieceSize { bytes: self.all.page_bytes(), ..self.reading_max() };
+        let piece = self.all.replica.read_piece(span, size).map_err(unreadable)?;
+        self.is_lacking |= piece.has_unreadable;
+        let mut count = piece.len();
+        if piece.bytes() > self.all.pool.row_bytes_max() {
+            count -= 1;
+            self.push_long(piece.row(count)).await?;
+        }
+        let rows = piece.list(&(0..count));
+        self.all.note_sent([hash_of(&[], &rows)].into_iter());
+        Ok(Reply::Rows { rows, rest: piece.rest.map(|rest| rest.start) })
+    }
+
+    /// Sends a row that is too large for a response, in requests of its own.
+    async fn push_long(&self, row: (Bytes, Bytes)) -> Result<(), Refusal> {
+        let pushed = async { self.all.session(self.from, Mode::Give)?.push(vec![row]).await };
+        pushed.await.map_err(|error| {
+            tracing::warn!(%error, "could not send a large row to a peer");
+            Refusal::NotReady
         })
     }
 
-    /// Returns the leaves of each ring partition whose local root differs from the one in `roots`.
-    async fn differing(
-        &self,
-        asked: RepairRequestHeader,
-        age_max: Duration,
-        roots: &[(u16, Digest)],
-    ) -> Result<Vec<(u16, Vec<Digest>)>, Refusal> {
-        let tokens = self.tokens(asked, roots.iter().map(|(partition, _)| *partition))?;
-        let mut differing = Vec::new();
-        for (partition, theirs) in roots {
-            let held =
-                self.digests.of(asked.table_epoch, *partition, &tokens[partition], age_max).await;
-            if held.tree.root() != *theirs {
-                differing.push((*partition, held.tree.leaves()));
-            } else if !asked.is_fenced && self.is_replica(asked, *partition) {
-                let now_us = self.clock.wall_us();
-                self.history.note_equal(asked.table_epoch, asked.from, *partition, now_us);
-            }
-        }
-        Ok(differing)
+    async fn merge(&self, list: Bytes) -> Result<(), Refusal> {
+        let rows = RowList::read(list).ok_or(Refusal::Damaged)?;
+        rows.iter().try_for_each(|(key, _)| self.check_held(&span_of_key(key)))?;
+        self.all.replica.repair_readable_rows(rows).await.map_err(|failure| match failure {
+            WriteFailure::NoSpace => Refusal::NoSpace,
+            WriteFailure::Overloaded => Refusal::Overloaded,
+            WriteFailure::Epoch(_) => Refusal::NotReady,
+            _ => Refusal::StoreFailed,
+        })
     }
 
-    /// Returns whether streaming waits for the response, because the requester is receiving the
-    /// ring partition or giving it up.
-    fn is_moving(&self, asked: RepairRequestHeader, partition: u16) -> bool {
-        let snapshot = self.cluster.snapshot();
-        let state =
-            snapshot.as_ref().and_then(|it| it.value.partition_states.get(usize::from(partition)));
-        state.is_some_and(|state| state.joint.is_some()) || !self.is_replica(asked, partition)
+    fn reading_max(&self) -> PieceSize {
+        let PieceSize { rows, bytes } = self.all.replica.piece_size();
+        PieceSize { rows: 2 * rows, bytes: 2 * bytes }
     }
 
-    /// Returns whether the requester is a replica of a ring partition.
-    fn is_replica(&self, asked: RepairRequestHeader, partition: u16) -> bool {
-        let snapshot = self.cluster.snapshot();
-        snapshot
-            .is_some_and(|it| tokens_of(&it, asked.table_epoch, partition, asked.from).is_some())
+    /// Fails unless this node is a replica of all of `span`. A future replica may be given rows.
+    fn check_held(&self, span: &Span) -> Result<(), Refusal> {
+        let (me, only_gives) = (self.all.cluster.me(), self.header.only_gives);
+        let is_held = |placement: &Placement, partition: PartitionId| {
+            placement.replicas(partition).contains(&me)
+                || (only_gives && placement.is_kept_by(partition, me))
+        };
+        if parts_where(self.snapshot, span, is_held) == std::slice::from_ref(span) {
+            return Ok(());
+        }
+        let TableEpoch { table, epoch } =
+            TableEpoch::of_key(&span.start).ok_or(Refusal::Damaged)?;
+        Err(match self.snapshot.epoch_state(TableId(table), epoch) {
+            EpochState::Current => Refusal::NotReplica { epoch: self.snapshot.epoch() },
+            EpochState::Ended => Refusal::TableEnded { epoch: self.snapshot.epoch() },
+            EpochState::Future => Refusal::UnknownTable { table },
+        })
     }
+}
 
-    /// Returns the token ranges of `partitions`. Fails unless this node is a replica of all of
-    /// them.
-    fn tokens(
-        &self,
-        asked: RepairRequestHeader,
-        partitions: impl Iterator<Item = u16>,
-    ) -> Result<BTreeMap<u16, std::ops::RangeInclusive<ring::Token>>, Refusal> {
-        let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
-        let epoch = snapshot.epoch();
-        let TableEpoch { table, epoch: table_epoch } = asked.table_epoch;
-        match snapshot.epoch_state(TableId(table), table_epoch) {
-            EpochState::Current => {}
-            EpochState::Ended => return Err(Refusal::TableEnded { epoch }),
-            EpochState::Future => return Err(Refusal::UnknownTable { table }),
-        }
-        let me = self.cluster.me();
-        let mut tokens = BTreeMap::new();
-        for partition in partitions {
-            if let Entry::Vacant(state) = tokens.entry(partition) {
-                let found = tokens_of(&snapshot, asked.table_epoch, partition, me);
-                state.insert(found.ok_or(Refusal::NotReplica { epoch })?);
-            }
-        }
-        Ok(tokens)
+async fn take_turns(reads: usize) {
+    if reads.is_multiple_of(READS_PER_TURN) {
+        tokio::task::yield_now().await;
     }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for `map_err`")]
+fn unreadable(error: EngineError) -> Refusal {
+    tracing::error!(%error, "a range of rows cannot be read completely");
+    Refusal::StoreFailed
 }

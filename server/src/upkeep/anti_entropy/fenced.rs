@@ -137,6 +137,12 @@ impl AntiEntropy {
             tracing::debug!("could not recover the state of conditional statements yet");
             return false;
         }
+        // The journal may know hashes of rows that were lost or removed.
+        self.seal();
+        self.journal(|journal| {
+            journal.reset();
+            journal.forget_hashes();
+        });
         let is_lowered = self.lower_fence(store_identity.store).await;
         if is_lowered {
             tracing::info!(store = %store_identity.store, "recovered all rows from the other replicas");
@@ -155,8 +161,7 @@ impl AntiEntropy {
     /// rest down. A member that is about to be discovered may have the only copy of a row.
     fn has_heard_of_all(&self, snapshot: &Snapshot) -> bool {
         let alive = self.cluster.alive();
-        let listened = self.clock.now().saturating_duration_since(self.begun);
-        listened >= LISTEN_MAX
+        self.uptime() >= LISTEN_MAX
             || snapshot.value.members.iter().all(|member| alive.contains(&member.host))
     }
 

@@ -1,7 +1,7 @@
 //! The repair history: when each ring partition was last repaired with each peer.
 //!
-//! The full history is kept in memory. A table that was found equal as a whole has one time per
-//! peer. Any other table has one per peer and ring partition.
+//! The full history is kept in memory. A complete round gives a table one time per peer. A session
+//! for some ring partitions gives it one for each of them.
 //!
 //! The disk holds one time per table and peer, by which all their ring partitions had been
 //! repaired. That time may lag behind. After a restart it applies until a newer repair completes.
@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use repair::exchange::ExchangeStats;
 use ring::{HostId, StoreId};
 use schema::TableEpoch;
 use serde::Serialize;
@@ -27,7 +28,7 @@ pub(super) struct RepairHistory {
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// The ascending ring partitions in which the table was last found equal as a whole, and when.
+    /// The ascending ring partitions of the last complete round, and its time.
     equal: Option<(Vec<u16>, i64)>,
     /// When single ring partitions were last fully repaired. These times take precedence over
     /// `equal`. All times are in wall clock microseconds.
@@ -44,7 +45,7 @@ impl Entries {
         self.complete_us.get(&partition).copied().or(equal.map(|(_, at)| *at))
     }
 
-    /// Returns the time of `partitions` if they were last found equal together.
+    /// Returns the time of `partitions` if it is that of the last complete round.
     fn common_time(&self, partitions: &[u16]) -> Option<i64> {
         let (all, at) = self.equal.as_ref()?;
         (self.complete_us.is_empty() && all == partitions).then_some(*at)
@@ -85,25 +86,21 @@ impl RepairHistory {
     }
 
     /// Records the outcome of a session.
-    pub(super) fn note(
-        &self,
-        share: &SharedRanges,
-        now_us: i64,
-        differences: u64,
-        failure: Option<String>,
-    ) {
+    pub(super) fn note(&self, share: &SharedRanges, now_us: i64, failure: Option<String>) {
         let mut entries = self.entries();
         let entry = entries.entry((share.table_epoch, share.peer)).or_default();
         if failure.is_none() {
             entry.complete_us.extend(share.partitions.iter().map(|number| (*number, now_us)));
         }
-        entry.differences += differences;
         entry.failure = failure;
     }
 
-    /// Counts the rows that a session has sent and received.
-    pub(super) fn note_repaired(&self, share: &SharedRanges, rows: u64) {
-        self.entries().entry((share.table_epoch, share.peer)).or_default().rows_repaired += rows;
+    /// Counts the rows that a session has found to differ, sent and received.
+    pub(super) fn count(&self, table_epoch: TableEpoch, peer: HostId, found: ExchangeStats) {
+        let mut entries = self.entries();
+        let entry = entries.entry((table_epoch, peer)).or_default();
+        entry.differences += found.differences;
+        entry.rows_repaired += found.pulled + found.pushed;
     }
 
     /// Records that a peer had the same Merkle root for a ring partition as this node.
@@ -118,9 +115,9 @@ impl RepairHistory {
         entries.entry((table_epoch, peer)).or_default().complete_us.insert(partition, now_us);
     }
 
-    /// Records that each table of `shares` was equal on its peer in all the shared ring partitions.
+    /// Records that this node has everything that the peer of each of `shares` had in it at `at_us`.
     /// The times of ring partitions that are no longer shared are dropped.
-    pub(super) fn note_equal_tables(&self, shares: &[SharedRanges], at_us: i64) {
+    pub(super) fn note_complete(&self, shares: &[SharedRanges], at_us: i64) {
         let mut entries = self.entries();
         for share in shares {
             let entry = entries.entry((share.table_epoch, share.peer)).or_default();
@@ -282,12 +279,17 @@ mod tests {
     #[test]
     fn the_oldest_repair_time_is_known_once_every_partition_is_repaired() {
         let (all, history) = (all(), history());
-        history.note(&all.of(vec![1]), 1_000_000, 3, None);
-        history.note(&all.of(vec![2]), 2_000_000, 0, Some("silent".to_owned()));
+        history.note(&all.of(vec![1]), 1_000_000, None);
+        history.count(
+            all.table_epoch,
+            all.peer,
+            ExchangeStats { differences: 3, pulled: 0, pushed: 0 },
+        );
+        history.note(&all.of(vec![2]), 2_000_000, Some("silent".to_owned()));
         let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000, false)[0];
         assert_eq!((shown.partitions, shown.complete, shown.oldest_s), (2, 1, None));
         assert_eq!((shown.differences, shown.failure.as_deref()), (3, Some("silent")));
-        history.note(&all.of(vec![2]), 4_000_000, 0, None);
+        history.note(&all.of(vec![2]), 4_000_000, None);
         let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000, false)[0];
         assert_eq!((shown.complete, shown.oldest_s, &shown.failure), (2, Some(8), &None));
         history.note_equal(all.table_epoch, all.peer, 1, 6_000_000);
@@ -297,15 +299,15 @@ mod tests {
     }
 
     #[test]
-    fn an_equal_table_has_a_time_only_in_the_compared_partitions() {
+    fn a_complete_round_gives_a_time_only_in_the_compared_partitions() {
         let (all, history) = (all(), history());
         let times = || [1, 2].map(|it| history.complete_us(STORE, all.table_epoch, all.peer, it));
-        history.note_equal_tables(&[all.of(vec![1])], 5);
+        history.note_complete(&[all.of(vec![1])], 5);
         assert_eq!((times(), history.progress_of(STORE, &all)), ([Some(5), None], (1, None)));
-        history.note(&all.of(vec![2]), 6, 0, None);
-        history.note_equal_tables(std::slice::from_ref(&all), 7);
+        history.note(&all.of(vec![2]), 6, None);
+        history.note_complete(std::slice::from_ref(&all), 7);
         assert_eq!((times(), history.progress_of(STORE, &all)), ([Some(7); 2], (2, Some(7))));
-        history.note(&all.of(vec![2]), 8, 0, None);
+        history.note(&all.of(vec![2]), 8, None);
         assert_eq!((times(), history.progress_of(STORE, &all)), ([Some(7), Some(8)], (2, Some(7))));
         history.forget();
         assert_eq!(times(), [None; 2]);

@@ -1,24 +1,25 @@
 //! Streaming of ring partitions between nodes, implemented as one-way repair sessions.
+//!
+//! The first replica that a node copies a ring partition from is its *origin*. That copy reads all
+//! rows. Every later one asks a replica to verify its journal, with the origin as the relay, and
+//! compares only what remains.
 
-use std::ops::RangeInclusive;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use futures::future::join_all;
+use repair::compare::Span;
 use repair::exchange::Mode;
-use ring::{HostId, Token};
+use repair::journal::Journal;
+use ring::{HostId, PartitionId, StoreId};
 use schema::{Snapshot, Table};
 
 use super::AntiEntropy;
-use super::session::SessionOutcome;
-use super::shared_ranges::{SharedRanges, keyspace_shares, table_epoch_of};
-use super::summary::Scope;
+use super::legacy::STREAMING_AGE_MAX;
+use super::session::{SessionFailure, SessionOutcome};
+use super::shared_ranges::{SharedRanges, keyspace_shares};
+use super::spans::spans_of;
 use crate::store::commit::CommitError;
-
-/// The maximum number of ring partitions per request. The peer may have to scan all of them first.
-const PARTITIONS_TOGETHER: usize = 64;
-
-/// A special `age_max`: digests of any age are accepted, but missing ones are computed faster than
-/// in background repair, because a move is waiting for them.
-pub(super) const STREAMING_AGE_MAX: Duration = Duration::from_millis(u64::MAX);
 
 /// The result of pulling ring partitions from a peer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -31,31 +32,79 @@ pub struct CopyOutcome {
     pub bytes: u64,
 }
 
+/// What this node remembers of the ring partitions that have moved.
+#[derive(Debug, Default)]
+pub(super) struct Origins(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// By keyspace and ring partition: the origin, and the local store that has copied from it.
+    origins: BTreeMap<(String, u16), (HostId, StoreId)>,
+    /// Whether rows were cleaned up whose hashes the journal may still know.
+    has_removed: bool,
+}
+
 impl AntiEntropy {
     /// Pulls the rows that this node lacks from a peer, for some ring partitions of a keyspace.
     pub async fn copy(&self, keyspace: &str, peer: HostId, partitions: &[u16]) -> CopyOutcome {
-        let mut copied = CopyOutcome { is_complete: true, is_whole: true, bytes: 0 };
         let Some(snapshot) = self.cluster.snapshot() else { return CopyOutcome::default() };
-        for share in self.differing_tables(&snapshot, keyspace, peer, partitions).await {
-            let outcome = self.exchange_moved(&share, Mode::Pull).await;
-            copied.bytes += outcome.received;
-            copied.is_complete &= outcome.failure.is_none();
-            copied.is_whole &= copied.is_complete && !outcome.is_peer_lacking;
-            if !copied.is_complete {
+        if std::mem::take(&mut self.origins.state().has_removed) {
+            self.seal();
+            self.journal(Journal::forget_hashes);
+        }
+        let (store, mut all) = (self.replica.store_identity().store, SessionOutcome::default());
+        for (origin, partitions) in self.by_origin(keyspace, partitions) {
+            let shares = keyspace_shares(&snapshot, keyspace, peer, &partitions);
+            all.add(match origin.filter(|_| !self.is_legacy(peer) && !self.fence.is_up()) {
+                Some(origin) => self.catch_up(&snapshot, peer, &shares, origin).await,
+                None => self.transfer(&shares, Mode::Pull).await,
+            });
+            if let Some(failure) = &all.failure {
+                tracing::debug!(%peer, %failure, "rows could not be moved, will retry");
                 break;
             }
+            if origin.is_none() {
+                let noted = partitions.iter().map(|it| ((keyspace.to_owned(), *it), (peer, store)));
+                self.origins.state().origins.extend(noted);
+            }
         }
-        copied
+        let is_complete = all.failure.is_none();
+        let is_whole = is_complete && !all.is_peer_lacking;
+        CopyOutcome { is_complete, is_whole, bytes: all.received }
     }
 
-    /// Sends a peer the rows that it lacks, for some ring partitions of a table. Returns whether
-    /// the peer now has all of them.
-    pub async fn give(&self, table: &Table, peer: HostId, partitions: &[u16]) -> bool {
-        let share = SharedRanges::new(table, peer, partitions);
-        self.exchange_moved(&share, Mode::Give).await.failure.is_none()
+    /// Makes this node and the other replicas of newly copied ring partitions trust each other,
+    /// through the origins. Where that fails, their stored rows are compared later.
+    pub async fn introduce(&self, snapshot: &Snapshot, partitions: &[PartitionId]) {
+        let me = (self.cluster.me(), self.replica.store_identity().store);
+        let mut pairs: BTreeMap<(HostId, HostId), Vec<Span>> = BTreeMap::new();
+        for (keyspace, entry) in &snapshot.keyspaces {
+            for partition in partitions {
+                let number = partition.number();
+                let Some(origin) = self.origin_of(keyspace, number) else { continue };
+                let staying = entry.placement.next(*partition).iter();
+                for peer in staying.filter(|it| **it != origin && self.has_rounds_with(**it)) {
+                    let shares = keyspace_shares(snapshot, keyspace, *peer, &[number]);
+                    pairs.entry((*peer, origin)).or_default().extend(spans_of(snapshot, &shares));
+                }
+            }
+        }
+        let patience = self.patience(pairs.values().flatten());
+        let introductions = pairs.into_iter().map(async |((peer, origin), spans)| {
+            let mut session = self.session(peer, Mode::Pull)?;
+            session.ask_to_verify(me, spans.clone(), Some(origin)).await?;
+            self.verify_with((peer, session.store), spans, Some(origin)).await
+        });
+        _ = tokio::time::timeout(patience, join_all(introductions)).await;
     }
 
-    /// Like [`Self::give`], but for all tables of a keyspace.
+    /// Sends a peer the rows that it lacks, for a ring partition of a table. Returns whether the
+    /// peer now has all of them.
+    pub async fn give(&self, table: &Table, peer: HostId, partition: PartitionId) -> bool {
+        self.give_shares(peer, &[SharedRanges::new(table, peer, &[partition.number()])]).await
+    }
+
+    /// Like [`Self::give`], but for ascending ring partitions of all tables of a keyspace.
     pub async fn give_keyspace(
         &self,
         snapshot: &Snapshot,
@@ -63,56 +112,19 @@ impl AntiEntropy {
         peer: HostId,
         partitions: &[u16],
     ) -> bool {
-        for share in self.differing_tables(snapshot, keyspace, peer, partitions).await {
-            if self.exchange_moved(&share, Mode::Give).await.failure.is_some() {
-                return false;
-            }
-        }
-        true
+        self.give_shares(peer, &keyspace_shares(snapshot, keyspace, peer, partitions)).await
     }
 
-    /// Counts the local rows of a table in a ring partition. Returns `None` if some are unreadable.
-    /// The digests computed here are cached, so [`Self::give`] need not scan the rows again.
-    pub async fn count_rows(
-        &self,
-        table: &Table,
-        partition: u16,
-        tokens: &RangeInclusive<Token>,
-    ) -> Option<u64> {
-        let table_epoch = table_epoch_of(table);
-        let held = self.digests.of(table_epoch, partition, tokens, STREAMING_AGE_MAX).await;
-        self.digests.are_readable(table_epoch, &[partition]).then_some(held.rows)
+    /// Records that cleanup is about to delete rows of a ring partition.
+    pub fn note_removal(&self, keyspace: &str, partition: PartitionId) {
+        let mut state = self.origins.state();
+        state.origins.remove(&(keyspace.to_owned(), partition.number()));
+        state.has_removed = true;
     }
 
-    /// Returns the tables of a keyspace that may differ on `peer` in these ring partitions.
-    async fn differing_tables(
-        &self,
-        snapshot: &Snapshot,
-        keyspace: &str,
-        peer: HostId,
-        partitions: &[u16],
-    ) -> Vec<SharedRanges> {
-        let mut partitions = partitions.to_vec();
-        partitions.sort_unstable();
-        let mut shares = keyspace_shares(snapshot, keyspace, peer, &partitions);
-        let scope = Scope::Keyspace { name: keyspace.to_owned(), partitions };
-        // After a failure, the session of the first table finds out whether the peer can serve.
-        let equal = self.equal_tables(snapshot, peer, &scope, &shares).await.unwrap_or_default();
-        shares.retain(|share| !equal.contains(&share.table_epoch.table));
-        shares
-    }
-
-    async fn exchange_moved(&self, share: &SharedRanges, mode: Mode) -> SessionOutcome {
-        let mut all = SessionOutcome::default();
-        for part in share.parts(PARTITIONS_TOGETHER) {
-            all.add(self.run_session(&part, mode, STREAMING_AGE_MAX).await);
-            if let Some(failure) = &all.failure {
-                let (table, peer) = (&part.table, part.peer);
-                tracing::debug!(%table, %peer, %failure, "rows could not be moved, will retry");
-                break;
-            }
-        }
-        all
+    /// Stops verifying the changes in a span, of which cleanup has deleted the rows.
+    pub fn note_removed(&self, span: &Span) {
+        self.journal(|journal| journal.distrust(None, span));
     }
 
     /// Clears the repair history, because this node's ring partitions have changed.
@@ -128,5 +140,78 @@ impl AntiEntropy {
             return Ok(());
         }
         self.replica.note_exchange_times(kept).await
+    }
+
+    /// Pulls what the peer's journal does not prove to be here already.
+    async fn catch_up(
+        &self,
+        snapshot: &Snapshot,
+        peer: HostId,
+        shares: &[SharedRanges],
+        origin: HostId,
+    ) -> SessionOutcome {
+        let mut session = match self.session(peer, Mode::Pull) {
+            Ok(session) => session,
+            Err(failure) => return SessionOutcome::failed(failure),
+        };
+        let me = (self.cluster.me(), self.replica.store_identity().store);
+        let (spans, via) = (spans_of(snapshot, shares), (origin != peer).then_some(origin));
+        let result = match session.ask_to_verify(me, spans, via).await {
+            Ok(untrusted) => session.compare_spans(untrusted).await,
+            Err(failure) => Err(failure),
+        };
+        session.end(result)
+    }
+
+    async fn give_shares(&self, peer: HostId, shares: &[SharedRanges]) -> bool {
+        let given = async {
+            if self.is_legacy(peer) {
+                return self.transfer(shares, Mode::Give).await.failure.map_or(Ok(()), Err);
+            }
+            let (position, mut session) = (self.seal(), self.session(peer, Mode::Give)?);
+            let spans = spans_of(&session.snapshot, shares);
+            let untrusted = session.verify_recent(position, &spans).await?;
+            session.compare_spans(untrusted).await
+        };
+        let log = |failure: &SessionFailure| {
+            tracing::debug!(%peer, %failure, "rows could not be moved, will retry");
+        };
+        given.await.inspect_err(log).is_ok()
+    }
+
+    /// Compares all stored rows of `shares`, and stops at the first failure.
+    async fn transfer(&self, shares: &[SharedRanges], mode: Mode) -> SessionOutcome {
+        let mut all = SessionOutcome::default();
+        for share in shares {
+            all.add(self.run_session(share, mode, STREAMING_AGE_MAX).await);
+            if all.failure.is_some() {
+                break;
+            }
+        }
+        all
+    }
+
+    /// Groups ring partitions by their origin. Each group is ascending.
+    fn by_origin(&self, keyspace: &str, partitions: &[u16]) -> BTreeMap<Option<HostId>, Vec<u16>> {
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for partition in partitions {
+            groups.entry(self.origin_of(keyspace, *partition)).or_default().push(*partition);
+        }
+        for group in groups.values_mut() {
+            group.sort_unstable();
+        }
+        groups
+    }
+
+    fn origin_of(&self, keyspace: &str, partition: u16) -> Option<HostId> {
+        let (origin, store) =
+            *self.origins.state().origins.get(&(keyspace.to_owned(), partition))?;
+        (store == self.replica.store_identity().store).then_some(origin)
+    }
+}
+
+impl Origins {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

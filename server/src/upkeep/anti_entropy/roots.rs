@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::AntiEntropy;
-use super::moved::STREAMING_AGE_MAX;
+use super::legacy::STREAMING_AGE_MAX;
 use super::shared_ranges::{shares_of_table, tokens_of};
 
 /// The anti-entropy state of one table on one replica.
@@ -65,7 +65,7 @@ impl AntiEntropy {
                 roots.extend(held.map(|held| (number, held.tree.root())));
             }
             let shares = shares_of_table(&snapshot, me, table);
-            let statuses = self.history.show(store, &shares, self.clock.wall_us(), false);
+            let statuses = self.show(store, &shares, false);
             let peers = shares.iter().zip(statuses).map(|(share, status)| {
                 let (compared_s, rows_repaired) = (status.oldest_s, status.rows_repaired);
                 (share.peer, PeerHistory { compared_s, rows_repaired, failure: status.failure })

@@ -1,12 +1,12 @@
 //! Repair rounds requested by an operator (`starling repair`).
 //!
-//! Both sides read every bucket from disk. The node compares with every live replica, regardless of
-//! which of the two starts background sessions.
+//! The node compares all stored rows with every live replica, whatever its journal says.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use repair::compare::Request;
 use repair::exchange::Mode;
 use ring::HostId;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use super::AntiEntropy;
 use super::session::SessionOutcome;
 use super::shared_ranges::{SharedRanges, shares};
 
-/// The maximum number of ring partitions per request. The peer may have to scan all of them first.
+/// The number of ring partitions after which the progress is updated.
 const PARTITIONS_TOGETHER: usize = 16;
 
 /// The maximum number of extra passes that forward rows from one peer to the others.
@@ -205,7 +205,7 @@ impl AntiEntropy {
         loop {
             self.rounds.is_asked.notified().await;
             let request = self.last_round().map(|round| round.request).unwrap_or_default();
-            // Block background rounds, so that the reported result covers all repairs made.
+            // The record of a round's gaps is shared with the rounds with earlier releases.
             let _lane = self.lane.lock().await;
             let started = self.clock.now();
             self.run_round(request, started).await;
@@ -236,6 +236,13 @@ impl AntiEntropy {
             shares.into_iter().partition(|share| alive.contains(&share.peer));
         for share in &dead {
             self.rounds.update(|round| round.fail(share, &"the node is down"));
+        }
+        for peer in shares.chunk_by(|one, next| one.peer == next.peer).map(|it| it[0].peer) {
+            if let Ok(mut session) = self.session(peer, Mode::Preview) {
+                let age_ms = (self.clock.now() - started).as_millis().try_into().unwrap_or(0);
+                // The sessions report a peer that does not respond.
+                _ = session.tell(Request::Scrub(age_ms)).await;
+            }
         }
         let mode = if request.preview { Mode::Preview } else { Mode::Repair };
         let mut sources = self.compare(&shares, mode, Some(started)).await;
@@ -285,8 +292,16 @@ impl AntiEntropy {
     /// Offers the rows received from `sources` to the peers that were compared before they arrived.
     async fn spread(&self, shares: &[SharedRanges], sources: &[HostId]) -> Vec<HostId> {
         let is_only_source = |peer: HostId| sources.iter().all(|source| *source == peer);
-        let others: Vec<_> =
-            shares.iter().filter(|share| !is_only_source(share.peer)).cloned().collect();
-        self.compare(&others, Mode::Repair, None).await
+        let others = shares.iter().filter(|share| !is_only_source(share.peer)).cloned();
+        let (legacy, others): (Vec<_>, Vec<_>) = others.partition(|it| self.is_legacy(it.peer));
+        let mut sources = self.compare(&legacy, Mode::Repair, None).await;
+        for share in others.chunk_by(|one, next| one.peer == next.peer).map(|it| &it[0]) {
+            let Ok(mut session) = self.session(share.peer, Mode::Repair) else { continue };
+            let result = session.verify_recent(self.seal(), &[]).await;
+            let outcome = session.end(result.map(drop));
+            sources.extend((outcome.found.pulled > 0).then_some(share.peer));
+            self.rounds.update(|round| round.add(share, &outcome));
+        }
+        sources
     }
 }

@@ -1,33 +1,30 @@
-//! A repair session with one peer: executes the steps of an [`ExchangeOp`].
+//! A repair session: a sequence of requests to one peer, and what they have achieved.
+//!
+//! `pieces`, `stream` and `recent` add the operations of a session.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
-use repair::bucket::{Bucket, buckets_of};
-use repair::exchange::{
-    BucketRange, ExchangeOp, ExchangeReply, ExchangeRequest, ExchangeStats, Mode, Step,
-};
-use repair::merkle::Digest;
-use repair::pieces::pieces;
-use ring::{HostId, Token};
-use schema::{KeyRange, RowKey, Snapshot, TableEpoch};
+use repair::compare::{Header, Reply, Request};
+use repair::exchange::{ExchangeStats, Mode};
+use repair::journal::Position;
+use ring::{HostId, StoreId};
+use schema::{Snapshot, TableEpoch};
+use tokio::time::Instant;
 
 use super::AntiEntropy;
 use super::budget::Budget;
-use super::moved::STREAMING_AGE_MAX;
-use super::shared_ranges::{SharedRanges, tokens_of};
-use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Refusal, RowList, Target};
-use crate::replica::{IncomingRow, WriteFailure, yield_between_rows};
+use super::shared_ranges::SharedRanges;
+use super::spans::spans_of;
+use crate::cluster::Feature;
+use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Refusal, Target};
+use crate::replica::WriteFailure;
+use crate::store::engine::EngineError;
 
-/// The delay that lets in-flight writes arrive before a mismatch is examined.
-const SETTLE: Duration = Duration::from_millis(200);
-
-/// A message is sent once it holds this many bytes of rows. The last row may exceed the limit.
-const PUSH_BYTES_MAX: usize = 512 << 10;
+/// The size at which a message of rows or keys ends, unless the frames are small.
+const PAGE_BYTES_MAX: usize = 1 << 20;
 
 /// The result of a repair session.
 #[derive(Debug, Clone, Default)]
@@ -48,56 +45,52 @@ pub(super) struct SessionOutcome {
 }
 
 /// Why a repair session failed. Rows merged before the failure stay merged.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub(super) enum SessionFailure {
     /// The table or the ownership of the ring partitions has changed in the metadata.
     #[error("the partitions or the table have changed")]
     Outdated,
+    /// Gossip has not told which protocol the peer speaks.
+    #[error("the peer's release is not known yet")]
+    UnknownRelease,
     /// The peer did not respond.
     #[error("the peer does not answer: {0}")]
     Silent(#[from] CallError),
+    /// The peer's rows arrived so late that they may have been purged meanwhile.
+    #[error("the peer's rows arrived too late")]
+    Late,
     /// The peer rejected a request.
     #[error("the peer refused: {0}")]
     Refused(Refusal),
     /// The peer sent an invalid response.
     #[error("the peer sent an unexpected answer")]
     Unfit,
+    /// The local rows could not be read.
+    #[error("rows could not be read: {0}")]
+    Read(#[from] EngineError),
     /// The peer's rows could not be merged locally.
     #[error("rows could not be merged: {0:?}")]
     Merge(WriteFailure),
 }
 
-impl SessionFailure {
-    /// Returns whether the failure is routine, so that a later round can succeed without
-    /// intervention.
-    pub(super) fn is_expected(&self) -> bool {
-        match self {
-            Self::Outdated | Self::Silent(_) => true,
-            Self::Refused(refusal) => !matches!(refusal, Refusal::Damaged | Refusal::StoreFailed),
-            Self::Merge(failure) => !matches!(failure, WriteFailure::Damaged | WriteFailure::Store),
-            Self::Unfit => false,
-        }
-    }
-}
-
 /// A running repair session.
-struct RepairSession<'a> {
-    all: &'a AntiEntropy,
-    snapshot: Arc<Snapshot>,
-    table_epoch: TableEpoch,
-    peer: HostId,
-    tokens: BTreeMap<u16, RangeInclusive<Token>>,
-    budget: &'a Budget,
-    /// Cached local digests older than this are recomputed.
-    age_max: Duration,
-    outcome: SessionOutcome,
+pub(super) struct Session<'a> {
+    pub(super) all: &'a AntiEntropy,
+    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) peer: HostId,
+    /// The peer's store. Another store refuses the requests.
+    pub(super) store: StoreId,
+    pub(super) mode: Mode,
+    pub(super) outcome: SessionOutcome,
 }
 
 impl SessionOutcome {
+    pub(super) fn failed(failure: SessionFailure) -> Self {
+        Self { failure: Some(failure), ..Self::default() }
+    }
+
     pub(super) fn add(&mut self, other: Self) {
-        self.found.differences += other.found.differences;
-        self.found.pulled += other.found.pulled;
-        self.found.pushed += other.found.pushed;
+        self.add_found(other.found);
         self.rows += other.rows;
         self.sent += other.sent;
         self.received += other.received;
@@ -105,98 +98,123 @@ impl SessionOutcome {
         self.has_skipped_rows |= other.has_skipped_rows;
         self.failure = other.failure;
     }
+
+    fn add_found(&mut self, found: ExchangeStats) {
+        self.found.differences += found.differences;
+        self.found.pulled += found.pulled;
+        self.found.pushed += found.pushed;
+    }
+}
+
+impl SessionFailure {
+    /// Returns whether the failure is routine, so that a later round can succeed without
+    /// intervention.
+    pub(super) fn is_expected(&self) -> bool {
+        match self {
+            Self::Outdated | Self::UnknownRelease | Self::Silent(_) | Self::Late => true,
+            Self::Refused(refusal) => !matches!(refusal, Refusal::Damaged | Refusal::StoreFailed),
+            Self::Merge(failure) => !matches!(failure, WriteFailure::Damaged | WriteFailure::Store),
+            Self::Unfit | Self::Read(_) => false,
+        }
+    }
+}
+
+impl Session<'_> {
+    /// Sends a request. Returns the response, and the peer's journal position from before its reads.
+    pub(super) async fn ask(
+        &mut self,
+        request: Request,
+    ) -> Result<(Reply, Position), SessionFailure> {
+        let header = Header {
+            from: self.all.replica.store_identity().store,
+            to: self.store,
+            is_fenced: self.all.fence.is_up(),
+            only_gives: self.mode == Mode::Give,
+        };
+        let body = postcard::to_stdvec(&(header, request)).expect("memory accepts any value");
+        let (sent, created_us) = (body.len() as u64, self.all.clock.wall_us());
+        let request = PeerRequest::Compare { created_us };
+        let (answer, body) = self.all.call(&self.snapshot, self.peer, request, body.into()).await?;
+        self.all.count_bytes(sent, body.len() as u64);
+        self.outcome.sent += sent;
+        self.outcome.received += body.len() as u64;
+        let PeerAnswer::Exchanged { is_fenced } = answer else { return Err(SessionFailure::Unfit) };
+        self.outcome.is_peer_lacking |= is_fenced;
+        let (position, reply) = postcard::from_bytes(&body).map_err(|_| SessionFailure::Unfit)?;
+        Ok((reply, position))
+    }
+
+    /// Sends a request whose response has no content.
+    pub(super) async fn tell(&mut self, request: Request) -> Result<(), SessionFailure> {
+        let (reply, _) = self.ask(request).await?;
+        if reply == Reply::Done { Ok(()) } else { Err(SessionFailure::Unfit) }
+    }
+
+    /// Waits until the transfer of `bytes` of rows is within the rate limit.
+    pub(super) async fn spend(&self, bytes: usize) {
+        self.all.budget_of(self.mode).spend(bytes as u64).await;
+    }
+
+    /// Fails if rows that were requested at `asked_at` are too old to be merged.
+    pub(super) fn check_age(&self, asked_at: Instant) -> Result<(), SessionFailure> {
+        let age = self.all.clock.now().saturating_duration_since(asked_at);
+        if age > self.all.options.age_max { Err(SessionFailure::Late) } else { Ok(()) }
+    }
+
+    /// Counts rows of the table that `key` belongs to.
+    pub(super) fn count(&mut self, key: &[u8], found: ExchangeStats) {
+        self.outcome.add_found(found);
+        if let Some(table_epoch) = TableEpoch::of_key(key) {
+            self.all.count_rows_of(table_epoch, self.peer, self.mode, found);
+        }
+    }
+
+    /// Ends the session.
+    pub(super) fn end(self, result: Result<(), SessionFailure>) -> SessionOutcome {
+        self.all.count_session(result.is_err());
+        SessionOutcome { failure: result.err(), ..self.outcome }
+    }
 }
 
 impl AntiEntropy {
-    /// Runs a session for `share`. Both sides recompute digests older than `age_max`. If the peer
-    /// has too much to scan and times out, the session is retried in two halves.
+    /// Starts a session with a peer of the current release.
+    pub(super) fn session(&self, peer: HostId, mode: Mode) -> Result<Session<'_>, SessionFailure> {
+        if self.cluster.supports(peer, Feature::Journal) != Some(true) {
+            return Err(SessionFailure::UnknownRelease);
+        }
+        let snapshot = self.follow().ok_or(SessionFailure::Outdated)?;
+        let store = snapshot.member(peer).ok_or(SessionFailure::Outdated)?.store;
+        Ok(Session { all: self, snapshot, peer, store, mode, outcome: SessionOutcome::default() })
+    }
+
+    /// Compares all stored rows of `share`. A peer of an earlier release may use digests up to
+    /// `age_max` old.
     pub(super) async fn run_session(
         &self,
         share: &SharedRanges,
         mode: Mode,
         age_max: Duration,
     ) -> SessionOutcome {
-        let begun = self.clock.now();
-        let mut all = self.run_session_once(share, mode, age_max).await;
-        let took = self.clock.now().saturating_duration_since(begun);
-        let is_late = matches!(all.failure, Some(SessionFailure::Silent(CallError::Lost)))
-            && took >= self.options.answer_wait;
-        if !is_late || share.partitions.len() < 2 {
-            return all;
+        if self.is_legacy(share.peer) {
+            return self.run_legacy_session(share, mode, age_max).await;
         }
-        // Digests computed during the failed attempt are still fresh enough.
-        let age_max = age_max.saturating_add(took);
-        (all.rows, all.found.differences) = (0, 0);
-        for half in share.parts(share.partitions.len().div_ceil(2)) {
-            all.add(Box::pin(self.run_session(&half, mode, age_max)).await);
-            if all.failure.is_some() {
-                break;
-            }
-        }
-        all
-    }
-
-    async fn run_session_once(
-        &self,
-        share: &SharedRanges,
-        mode: Mode,
-        age_max: Duration,
-    ) -> SessionOutcome {
-        let failed =
-            |failure| SessionOutcome { failure: Some(failure), ..SessionOutcome::default() };
-        let Some(snapshot) = self.cluster.snapshot() else {
-            return failed(SessionFailure::Outdated);
+        let mut session = match self.session(share.peer, mode) {
+            Ok(session) => session,
+            Err(failure) => return SessionOutcome::failed(failure),
         };
-        let tokens = share.partitions.iter().map(|number| {
-            Some((*number, tokens_of(&snapshot, share.table_epoch, *number, share.peer)?))
-        });
-        let Some(tokens) = tokens.collect() else { return failed(SessionFailure::Outdated) };
-        let (table_epoch, peer, outcome) =
-            (share.table_epoch, share.peer, SessionOutcome::default());
-        let budget = match mode {
-            Mode::Repair | Mode::Preview => &self.budget,
-            Mode::Pull | Mode::Give => &self.moves_budget,
-        };
-        let all = self;
-        let mut session =
-            RepairSession { all, snapshot, table_epoch, peer, tokens, budget, age_max, outcome };
-        let failure = session.run(mode, age_max).await.err();
-        let outcome = SessionOutcome { failure, ..session.outcome };
-        self.count(&outcome);
-        outcome
+        let spans = spans_of(&session.snapshot, std::slice::from_ref(share));
+        let result = session.compare_spans(spans).await;
+        session.end(result)
     }
 
-    /// Sends a peer the rows that are too large for the response to its request.
-    pub(super) async fn send_long(
-        &self,
-        table_epoch: TableEpoch,
-        peer: HostId,
-        keys: Vec<Bytes>,
-    ) -> Result<(), SessionFailure> {
-        let mut session = self.empty_session(table_epoch, peer).ok_or(SessionFailure::Outdated)?;
-        session.push(keys, &BTreeSet::new()).await.map(|_| ())
-    }
-
-    /// Creates a session without ring partitions, for single requests.
-    fn empty_session(&self, table_epoch: TableEpoch, peer: HostId) -> Option<RepairSession<'_>> {
-        let (tokens, outcome) = (BTreeMap::new(), SessionOutcome::default());
-        Some(RepairSession {
-            all: self,
-            snapshot: self.cluster.snapshot()?,
-            table_epoch,
-            peer,
-            tokens,
-            budget: &self.budget,
-            age_max: Duration::MAX,
-            outcome,
-        })
-    }
-
-    /// Asks the peer whether it is fenced. Returns `None` if the request fails.
+    /// Asks the peer of `share` whether it is fenced. Returns `None` if the request fails.
     pub(super) async fn is_fenced(&self, share: &SharedRanges) -> Option<bool> {
-        let mut session = self.empty_session(share.table_epoch, share.peer)?;
-        let nothing = ExchangeRequest::Roots { age_max_ms: u64::MAX, roots: Vec::new() };
-        session.ask(&nothing).await.ok().map(|(_, is_fenced)| is_fenced)
+        if self.is_legacy(share.peer) {
+            return self.is_legacy_fenced(share).await;
+        }
+        let mut session = self.session(share.peer, Mode::Pull).ok()?;
+        session.ask(Request::Digests(Vec::new())).await.ok()?;
+        Some(session.outcome.is_peer_lacking)
     }
 
     /// Sends a request to `peer`. If it is refused because of newer metadata, fetches that
@@ -226,202 +244,40 @@ impl AntiEntropy {
         Err(SessionFailure::Refused(refusal))
     }
 
-    /// Adds a finished session to the counters.
-    pub(super) fn count(&self, outcome: &SessionOutcome) {
-        let counters = &self.counters;
-        let by = |counter: &std::sync::atomic::AtomicU64, by| {
-            counter.fetch_add(by, Ordering::Relaxed);
-        };
-        by(&counters.exchanges, 1);
-        by(&counters.failures, u64::from(outcome.failure.is_some()));
-        by(&counters.differences, outcome.found.differences);
-        by(&counters.rows_received, outcome.found.pulled);
-        by(&counters.rows_sent, outcome.found.pushed);
-        by(&counters.bytes_sent, outcome.sent);
-        by(&counters.bytes_received, outcome.received);
+    /// The size at which a message of rows or keys ends.
+    pub(super) fn page_bytes(&self) -> usize {
+        PAGE_BYTES_MAX.min(self.pool.row_bytes_max() / 4)
     }
-}
 
-impl RepairSession<'_> {
-    async fn run(&mut self, mode: Mode, age_max: Duration) -> Result<(), SessionFailure> {
-        let mut trees = BTreeMap::new();
-        for (partition, tokens) in &self.tokens {
-            let held = self.all.digests.of(self.table_epoch, *partition, tokens, age_max).await;
-            self.outcome.rows += held.rows;
-            trees.insert(*partition, held.tree);
-        }
-        let age_max_ms = u64::try_from(age_max.as_millis()).unwrap_or(u64::MAX);
-        let (mut op, mut step) = ExchangeOp::compare(mode, trees, age_max_ms);
-        loop {
-            step = match step {
-                Step::Ask(question) => {
-                    let (reply, is_lacking) = self.ask(&question).await?;
-                    self.outcome.is_peer_lacking |= is_lacking;
-                    op.on_reply(reply).map_err(|_| SessionFailure::Unfit)?
-                }
-                Step::Digest { buckets, settles } => {
-                    if settles {
-                        tokio::time::sleep(SETTLE).await;
-                    }
-                    let all = self.all;
-                    // Only the first pass needs fresh digests. Streaming stays at full speed.
-                    let is_hurried = self.age_max == STREAMING_AGE_MAX;
-                    let later = if is_hurried { STREAMING_AGE_MAX } else { Duration::MAX };
-                    let digests =
-                        all.bucket_digests(self.table_epoch, &self.tokens, &buckets, later).await;
-                    op.on_digests(&digests.ok_or(SessionFailure::Unfit)?)
-                }
-                Step::Read(bucket_range) => {
-                    let ranges = ranges(self.table_epoch, &self.tokens, &bucket_range);
-                    let page = self.all.digests.rows(&ranges.ok_or(SessionFailure::Unfit)?).await;
-                    op.on_rows(page.rows, page.until)
-                }
-                Step::Merge(rows) => {
-                    self.merge(rows).await?;
-                    op.on_merged()
-                }
-                Step::Push { keys, known } => {
-                    // The store may have been found to be rolled back, and fenced, meanwhile.
-                    if self.all.fence.is_up() {
-                        return Err(SessionFailure::Refused(Refusal::Fenced));
-                    }
-                    let pushed = self.push(keys, &known).await?;
-                    op.on_pushed(pushed)
-                }
-                Step::End => return Ok(()),
-            };
-            // Update after every step, so that a failed session still reports its progress.
-            self.outcome.found = op.found();
-            self.outcome.has_skipped_rows = op.has_skipped_rows();
+    pub(super) fn budget_of(&self, mode: Mode) -> &Budget {
+        match mode {
+            Mode::Repair | Mode::Preview => &self.budget,
+            Mode::Pull | Mode::Give => &self.moves_budget,
         }
     }
 
-    async fn ask(
-        &mut self,
-        question: &ExchangeRequest,
-    ) -> Result<(ExchangeReply, bool), SessionFailure> {
-        let body = postcard::to_stdvec(question).expect("serializing to memory cannot fail");
-        let request = PeerRequest::Exchange {
-            table: self.table_epoch.table,
-            table_epoch: self.table_epoch.epoch,
-            is_fenced: self.all.fence.is_up(),
-            created_us: self.all.clock.wall_us(),
-        };
-        let (answer, body) = self.call(request, body.into()).await?;
-        self.outcome.received += body.len() as u64;
-        let PeerAnswer::Exchanged { is_fenced } = answer else { return Err(SessionFailure::Unfit) };
-        let reply: ExchangeReply =
-            postcard::from_bytes(&body).map_err(|_| SessionFailure::Unfit)?;
-        if matches!(reply, ExchangeReply::Rows { .. }) {
-            self.budget.spend(body.len() as u64).await;
-        }
-        Ok((reply, is_fenced))
+    pub(super) fn count_session(&self, has_failed: bool) {
+        self.counters.exchanges.fetch_add(1, Relaxed);
+        self.counters.failures.fetch_add(has_failed.into(), Relaxed);
     }
 
-    async fn call(
-        &mut self,
-        request: PeerRequest,
-        body: Bytes,
-    ) -> Result<(PeerAnswer, Bytes), SessionFailure> {
-        self.outcome.sent += body.len() as u64;
-        self.all.call(&self.snapshot, self.peer, request, body).await
+    pub(super) fn count_bytes(&self, sent: u64, received: u64) {
+        self.counters.bytes_sent.fetch_add(sent, Relaxed);
+        self.counters.bytes_received.fetch_add(received, Relaxed);
     }
 
-    /// Merges the peer's rows. Skips those that are unreadable or outside this session's ranges.
-    async fn merge(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), SessionFailure> {
-        let ours = rows.into_iter().filter(|(key, _)| self.is_ours(key));
-        let readable = ours.filter_map(|(key, value)| {
-            yield_between_rows();
-            IncomingRow::read(key, value).ok()
-        });
-        self.all
-            .replica
-            .repair_decoded_rows(readable.collect())
-            .await
-            .map_err(SessionFailure::Merge)
-    }
-
-    fn is_ours(&self, key: &Bytes) -> bool {
-        let Ok(key) = RowKey::read(key.clone()) else { return false };
-        let number = self.snapshot.ring.partition_of(key.token()).number();
-        key.table_epoch() == self.table_epoch && self.tokens.contains_key(&number)
-    }
-
-    /// Sends the current state of the rows at `keys`, except those whose digest is in `known`.
-    async fn push(
-        &mut self,
-        keys: Vec<Bytes>,
-        known: &BTreeSet<Digest>,
-    ) -> Result<u64, SessionFailure> {
-        let (mut list, mut pushed) = (RowList::default(), 0);
-        for key in keys {
-            let row = self.all.digests.row(&key);
-            let row = row.filter(|row| !known.contains(&Digest::of_row(&key, row)));
-            let Some(row) = row else { continue };
-            pushed += 1;
-            for piece in pieces(&row, self.all.pool.row_bytes_max()) {
-                list.push(&key, &piece);
-                if list.len() >= PUSH_BYTES_MAX {
-                    self.send(std::mem::take(&mut list)).await?;
-                }
-            }
-        }
-        if !list.is_empty() {
-            self.send(list).await?;
-        }
-        Ok(pushed)
-    }
-
-    async fn send(&mut self, list: RowList) -> Result<(), SessionFailure> {
-        let bytes = list.len() as u64;
-        let request = PeerRequest::RepairRows { created_us: self.all.clock.wall_us() };
-        let (answer, _) = self.call(request, list.into_body()).await?;
-        self.budget.spend(bytes).await;
-        if answer == PeerAnswer::Applied { Ok(()) } else { Err(SessionFailure::Unfit) }
-    }
-}
-
-impl AntiEntropy {
-    /// Returns the current digests of `buckets`, in order, or `None` if a bucket is invalid.
-    pub(super) async fn bucket_digests(
+    pub(super) fn count_rows_of(
         &self,
         table_epoch: TableEpoch,
-        tokens: &BTreeMap<u16, RangeInclusive<Token>>,
-        buckets: &[Bucket],
-        age_max: Duration,
-    ) -> Option<Vec<Digest>> {
-        let mut trees = BTreeMap::new();
-        let mut digests = Vec::with_capacity(buckets.len());
-        for Bucket { partition, index } in buckets {
-            if !trees.contains_key(partition) {
-                let tokens = tokens.get(partition)?;
-                let held = self.digests.of(table_epoch, *partition, tokens, age_max).await;
-                trees.insert(*partition, held.tree);
-            }
-            digests.push(trees[partition].leaf(usize::from(*index))?);
+        peer: HostId,
+        mode: Mode,
+        found: ExchangeStats,
+    ) {
+        self.counters.differences.fetch_add(found.differences, Relaxed);
+        self.counters.rows_received.fetch_add(found.pulled, Relaxed);
+        self.counters.rows_sent.fetch_add(found.pushed, Relaxed);
+        if mode == Mode::Repair || self.fence.is_up() {
+            self.history.count(table_epoch, peer, found);
         }
-        Some(digests)
     }
-}
-
-/// Converts a bucket range to non-empty key ranges. Returns `None` if a bucket is invalid.
-pub(super) fn ranges(
-    table_epoch: TableEpoch,
-    tokens: &BTreeMap<u16, RangeInclusive<Token>>,
-    bucket_range: &BucketRange,
-) -> Option<Vec<KeyRange>> {
-    let mut ranges = Vec::with_capacity(bucket_range.buckets.len());
-    for Bucket { partition, index } in &bucket_range.buckets {
-        let bucket = buckets_of(tokens.get(partition)?).nth(usize::from(*index))?;
-        let mut range = table_epoch.range_of_tokens(&bucket);
-        if let Some(after) = &bucket_range.after {
-            range = range.after(after);
-        }
-        if let Some(until) = &bucket_range.until {
-            range = range.before(&[until, &[0][..]].concat());
-        }
-        ranges.push(range);
-    }
-    ranges.retain(|range| !range.is_empty());
-    Some(ranges)
 }

@@ -1,7 +1,7 @@
 //! Anti-entropy tests with in-process nodes, in-memory stores and real connections.
 
 mod cleanup;
-mod summary;
+mod journal;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use repair::cells::{Expiry, Row, WriteStamp};
-use repair::exchange::ExchangeRequest;
-use repair::merkle::Digest;
+use repair::compare::{Header, Request};
+use repair::exchange::{ExchangeRequest, Mode};
 use repair::version::{Change as RowChange, Columns, SiblingLimits, VersionVector, Write};
 use ring::register::ChangeId;
 use ring::{HostId, StoreId, Strategy, Token};
@@ -20,8 +20,10 @@ use schema::{
     TableEpoch,
 };
 
+use super::session::SessionFailure;
 use super::*;
 use crate::clock::SystemClock;
+use crate::cluster::Feature;
 use crate::network::TcpNetwork;
 use crate::peer::{
     Body, Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PeerRequest,
@@ -30,12 +32,13 @@ use crate::peer::{
 use crate::replica::{DigestOptions, Missed, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Engine, Family};
-use crate::store::exchanged::exchange_times;
 use crate::store::memory::MemoryDisk;
 use crate::store::{open_in_memory, suspect_ranges};
 
 /// A timeout that is long enough for every request here, even on a busy machine.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
+
+const JOURNAL_BYTES: usize = 256 << 10;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 
@@ -77,7 +80,7 @@ impl TestHandler {
         {
             tokio::time::sleep(2 * ANSWER_WAIT).await;
         }
-        let (is_fenced, reply) = self.all.answer(asked, question).await?;
+        let (is_fenced, reply) = self.all.answer_legacy(asked, question).await?;
         Ok((PeerAnswer::Exchanged { is_fenced }, Body::from_iter([Bytes::from(reply)])))
     }
 }
@@ -95,11 +98,11 @@ impl Handler for TestHandler {
                     RepairRequestHeader { from: from.host, table_epoch, is_fenced, created_us };
                 self.answer(asked, &received.body).await
             }
-            PeerRequest::CompareTables { is_fenced, created_us } => {
-                let equal =
-                    self.all.compare_tables(from.host, is_fenced, created_us, &received.body);
-                let answer = PeerAnswer::Exchanged { is_fenced: false };
-                equal.await.map(|it| (answer, Body::from_iter([Bytes::from(it)])))
+            PeerRequest::Compare { created_us } => {
+                let answer = self.all.answer(from.host, created_us, &received.body).await;
+                answer.map(|(is_fenced, it)| {
+                    (PeerAnswer::Exchanged { is_fenced }, Body::from_iter([it.into()]))
+                })
             }
             PeerRequest::Recall => {
                 let recalls = self.all.recall(from.host, received.body).await;
@@ -190,6 +193,9 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
     let cluster = Arc::new(Cluster::new(store_identity.host));
     cluster.install(Snapshot::new(value.clone()).unwrap());
     cluster.set_alive(value.members.iter().map(|member| member.host).collect());
+    for member in &value.members {
+        cluster.note_features(member.host, [Feature::Journal].into_iter().collect());
+    }
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let pool_options = PoolOptions {
         connect_timeout: Duration::from_secs(20),
@@ -218,7 +224,6 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
             trusted_for: Duration::from_hours(1),
             host: store_identity.host,
             row_bytes_max: pool.row_bytes_max(),
-            faults: Faults::NONE,
         },
     ));
     let all = Arc::new(AntiEntropy::new(AntiEntropyParts {
@@ -229,12 +234,14 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
         replica: Arc::new(replica),
         digests,
         fence,
-        scrub: Scrub::new(Arc::clone(&engine), Arc::clone(&clock), Duration::from_hours(1), false),
+        scrub: Scrub::new(Arc::clone(&engine), Arc::clone(&clock), false),
         clock,
         random: Random::seeded(1),
         options: AntiEntropyOptions {
             interval: Duration::from_hours(1),
+            settle: Duration::ZERO,
             concurrency: 2,
+            journal_bytes: JOURNAL_BYTES,
             bytes_per_second: 1 << 30,
             moves_bytes_per_second: 1 << 30,
             age_max: Duration::from_mins(1),
@@ -267,6 +274,15 @@ async fn cluster(count: u128, conflict: Conflict) -> Vec<Node> {
     let nodes = fenced(count, conflict).await;
     for node in &nodes {
         node.free().await;
+    }
+    nodes
+}
+
+/// Like [`cluster`], with nodes that take each other for an earlier release.
+async fn legacy_cluster(count: u128) -> Vec<Node> {
+    let nodes = cluster(count, Conflict::Lww).await;
+    for (node, peer) in nodes.iter().flat_map(|node| nodes.iter().map(move |peer| (node, peer))) {
+        node.all.cluster.note_features(peer.host, std::iter::empty().collect());
     }
     nodes
 }
@@ -332,6 +348,15 @@ impl Node {
         self.all.run_session(&self.share(peer), mode, Duration::MAX).await
     }
 
+    /// Runs background rounds with each peer, until one is complete or has failed.
+    async fn round(&self) {
+        let until = self.all.clock.now() + Duration::from_mins(1);
+        for peer in self.all.cluster.alive().iter().filter(|it| **it != self.host) {
+            let settle = Duration::ZERO;
+            while self.all.round_with(*peer, settle, until).await {}
+        }
+    }
+
     /// Requests a round and waits until it finishes.
     async fn asked_round(&self, preview: bool) -> Round {
         let id = self.all.ask_round(RoundRequest { table: None, preview }).unwrap();
@@ -354,21 +379,25 @@ impl Node {
 
 #[tokio::test]
 async fn two_replicas_converge_in_one_session_and_the_next_finds_no_differences() {
-    let nodes = cluster(2, Conflict::Lww).await;
-    nodes[0].write(0..300, 1).await;
-    nodes[1].write(0..300, 1).await;
-    nodes[0].write([3, 400], 2).await;
-    nodes[1].write([5, 500, 501], 2).await;
-    let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
-    assert_eq!(outcome.failure, None);
-    let found = outcome.found;
-    assert_eq!((found.differences, found.pulled, found.pushed), (5, 4, 2));
-    assert_eq!(nodes[0].rows(), nodes[1].rows());
-    assert_eq!(nodes[0].rows().len(), 303);
-    assert_eq!(nodes[0].all.roots().await, nodes[1].all.roots().await);
-    let again = nodes[1].run_session(&nodes[0], Mode::Repair).await;
-    assert_eq!((again.failure, again.found), (None, repair::exchange::ExchangeStats::default()));
-    assert!(again.sent + again.received < 1_000, "{} {}", again.sent, again.received);
+    for nodes in [cluster(2, Conflict::Lww).await, legacy_cluster(2).await] {
+        nodes[0].write(0..300, 1).await;
+        nodes[1].write(0..300, 1).await;
+        nodes[0].write([3, 400], 2).await;
+        nodes[1].write([5, 500, 501], 2).await;
+        let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
+        assert_eq!(outcome.failure, None);
+        let found = outcome.found;
+        assert_eq!((found.differences, found.pulled, found.pushed), (5, 4, 2));
+        assert_eq!(nodes[0].rows(), nodes[1].rows());
+        assert_eq!(nodes[0].rows().len(), 303);
+        assert_eq!(nodes[0].all.roots().await, nodes[1].all.roots().await);
+        let again = nodes[1].run_session(&nodes[0], Mode::Repair).await;
+        assert_eq!(
+            (again.failure, again.found),
+            (None, repair::exchange::ExchangeStats::default())
+        );
+        assert!(again.sent + again.received < 1_000, "{} {}", again.sent, again.received);
+    }
 }
 
 #[tokio::test]
@@ -377,12 +406,10 @@ async fn rows_that_vanish_without_a_write_are_found_by_a_round_that_reads_the_di
     for node in &nodes {
         node.write(0..2_000, 1).await;
     }
-    for peer in &nodes[1..] {
-        assert_eq!(nodes[0].run_session(peer, Mode::Repair).await.found.differences, 0);
-    }
+    nodes[0].round().await;
     nodes[1].behind_its_back((0..2_000).step_by(20), None);
-    let trusted = nodes[0].run_session(&nodes[1], Mode::Repair).await;
-    assert_eq!((trusted.failure, trusted.found.differences), (None, 0), "digests are trusted");
+    nodes[0].round().await;
+    assert_eq!(nodes[1].rows().len(), 1_900, "the peer is trusted");
     let preview = nodes[0].asked_round(true).await;
     assert_eq!((preview.differences, preview.mended_there), (100, 0), "{preview:?}");
     let round = nodes[0].asked_round(false).await;
@@ -397,8 +424,8 @@ async fn rows_that_vanish_without_a_write_are_found_by_a_round_that_reads_the_di
 }
 
 #[tokio::test]
-async fn a_session_that_times_out_is_retried_with_fewer_partitions() {
-    let nodes = cluster(2, Conflict::Lww).await;
+async fn a_session_with_an_earlier_release_that_times_out_is_retried_with_fewer_partitions() {
+    let nodes = legacy_cluster(2).await;
     nodes[0].write(0..50, 1).await;
     nodes[1].write(50..100, 1).await;
     nodes[1].in_time_max.store(4, Ordering::Relaxed);
@@ -420,20 +447,28 @@ async fn rows_larger_than_a_frame_are_repaired_in_both_directions() {
         row.set(column, stamp, Expiry::Never, Some(vec![7; 10 << 20].into()));
         Bytes::from(row.encode())
     };
-    let nodes = cluster(2, Conflict::Lww).await;
-    for node in &nodes {
-        node.write(0..10, 1).await;
-    }
-    for (number, node) in (5..).zip(&nodes) {
-        for column in 1..=2 {
-            let row = (key(number).into(), long(column));
-            node.all.replica.apply(vec![row], &Missed::new()).await.unwrap();
+    for nodes in [cluster(2, Conflict::Lww).await, legacy_cluster(2).await] {
+        for node in &nodes {
+            node.write(0..10, 1).await;
         }
+        for (number, node) in (5..).zip(&nodes) {
+            for column in 1..=2 {
+                let row = (key(number).into(), long(column));
+                node.all.replica.apply(vec![row], &Missed::new()).await.unwrap();
+            }
+        }
+        let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
+        assert_eq!(outcome.failure, None);
+        assert!(nodes[0].rows() == nodes[1].rows(), "both rows are at both nodes");
+        assert_eq!(nodes[1].run_session(&nodes[0], Mode::Repair).await.found.differences, 0);
+        nodes[1].behind_its_back(0..10, None);
+        let share = nodes[1].share(&nodes[0]);
+        assert_eq!(
+            nodes[1].all.run_session(&share, Mode::Pull, Duration::ZERO).await.failure,
+            None
+        );
+        assert!(nodes[0].rows() == nodes[1].rows(), "they are streamed too");
     }
-    let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
-    assert_eq!(outcome.failure, None);
-    assert!(nodes[0].rows() == nodes[1].rows(), "both rows are at both nodes");
-    assert_eq!(nodes[1].run_session(&nodes[0], Mode::Repair).await.found.differences, 0);
 }
 
 #[tokio::test]
@@ -482,18 +517,20 @@ async fn unreadable_rows_are_counted_and_repaired() {
 }
 
 #[tokio::test]
-async fn the_lower_host_id_starts_sessions_unless_a_repair_is_urgent() {
-    let nodes = cluster(2, Conflict::Lww).await;
+async fn with_an_earlier_release_the_lower_host_id_starts_unless_writes_were_missed() {
+    let nodes = legacy_cluster(2).await;
     nodes[1].write(0..10, 1).await;
-    nodes[1].all.round().await;
+    nodes[1].all.legacy_round().await;
     assert_eq!(nodes[0].rows(), [], "the lower host id starts the session");
-    let partitions = nodes[1].all.cluster.snapshot().unwrap().ring.partitions();
-    nodes[1].all.urgent().want(nodes[0].host, partitions.iter());
-    assert_eq!(nodes[1].all.urgent().waiting(), 8);
-    nodes[1].all.round().await;
-    assert_eq!((nodes[0].rows().len(), nodes[1].all.urgent().waiting()), (10, 0));
+    nodes[1].all.replica.missed_unhinted().note(nodes[0].host);
+    nodes[1].all.cluster.set_alive(BTreeSet::new());
+    nodes[1].all.legacy_round().await;
+    assert_eq!(nodes[0].rows(), [], "the peer is down");
+    nodes[1].all.cluster.set_alive([nodes[0].host].into());
+    nodes[1].all.legacy_round().await;
+    assert_eq!(nodes[0].rows().len(), 10);
     nodes[1].write(10..20, 1).await;
-    nodes[0].all.round().await;
+    nodes[0].all.legacy_round().await;
     assert_eq!(nodes[0].rows(), nodes[1].rows());
     let exchanges = &nodes[0].all.exchanges()[0];
     assert_eq!((exchanges.partitions, exchanges.complete, exchanges.differences), (8, 8, 10));
@@ -501,42 +538,24 @@ async fn the_lower_host_id_starts_sessions_unless_a_repair_is_urgent() {
 }
 
 #[tokio::test]
-async fn an_urgent_repair_waits_until_its_host_is_live() {
+async fn stale_or_malformed_requests_other_stores_and_unknown_table_epochs_are_rejected() {
     let nodes = cluster(2, Conflict::Lww).await;
-    nodes[1].write(0..10, 1).await;
-    nodes[1].all.cluster.set_alive(BTreeSet::new());
-    let partitions = nodes[1].all.cluster.snapshot().unwrap().ring.partitions();
-    nodes[1].all.urgent().want(nodes[0].host, partitions.iter());
-    nodes[1].all.round().await;
-    assert_eq!((nodes[0].rows().len(), nodes[1].all.urgent().waiting()), (0, 8));
-    nodes[1].all.cluster.set_alive([nodes[0].host].into());
-    nodes[1].all.round().await;
-    assert_eq!((nodes[0].rows().len(), nodes[1].all.urgent().waiting()), (10, 0));
-}
-
-#[tokio::test]
-async fn stale_or_malformed_requests_and_unknown_table_epochs_are_rejected() {
-    let nodes = cluster(2, Conflict::Lww).await;
-    let all = &nodes[0].all;
-    let question = ExchangeRequest::Roots { age_max_ms: 0, roots: vec![(0, Digest::ZERO)] };
-    let question = postcard::to_stdvec(&question).unwrap();
-    let created_us = all.clock.wall_us();
-    let asked = RepairRequestHeader {
-        from: nodes[1].host,
-        table_epoch: TABLE_EPOCH,
-        is_fenced: false,
-        created_us,
+    let [to, from] = [&nodes[0], &nodes[1]].map(|node| node.commits.store_identity().store);
+    let (all, header) = (&nodes[0].all, Header { from, to, is_fenced: false, only_gives: false });
+    let ask = async |header: Header, table_epoch, age_us: i64| {
+        let request = Request::Digests(vec![span_of(table_epoch, &(Token::MIN..=Token::MAX))]);
+        let body = postcard::to_stdvec(&(header, request)).unwrap();
+        all.answer(nodes[1].host, all.clock.wall_us() - age_us, &body).await.map(drop)
     };
-    assert!(all.answer(asked, &question).await.is_ok());
-    let newcomer = RepairRequestHeader { from: HostId(uuid::Uuid::from_u128(99)), ..asked };
-    assert!(all.answer(newcomer, &question).await.is_ok(), "a future replica may copy rows");
-    let late = RepairRequestHeader { created_us: created_us - 61_000_000, ..asked };
-    let refused = all.answer(late, &question).await;
-    assert!(matches!(refused, Err(Refusal::Stale { .. })), "{refused:?}");
-    let unborn = RepairRequestHeader { table_epoch: TableEpoch { table: 0, epoch: 1 }, ..asked };
-    let refused = all.answer(unborn, &question).await;
-    assert_eq!(refused, Err(Refusal::UnknownTable { table: 0 }));
-    assert_eq!(all.answer(asked, b"\xff").await, Err(Refusal::Damaged));
+    assert_eq!(ask(header, TABLE_EPOCH, 0).await, Ok(()));
+    assert!(matches!(ask(header, TABLE_EPOCH, 61_000_000).await, Err(Refusal::Stale { .. })));
+    for other in [Header { to: from, ..header }, Header { from: to, ..header }] {
+        assert_eq!(ask(other, TABLE_EPOCH, 0).await, Err(Refusal::NotReady));
+    }
+    let unborn = TableEpoch { table: 0, epoch: 1 };
+    assert_eq!(ask(header, unborn, 0).await, Err(Refusal::UnknownTable { table: 0 }));
+    let malformed = all.answer(nodes[1].host, all.clock.wall_us(), b"\xff").await;
+    assert_eq!(malformed, Err(Refusal::Damaged));
 }
 
 #[tokio::test]
@@ -564,8 +583,8 @@ async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
     assert_eq!(new.rows().len(), 151);
     assert_eq!((old[0].rows().len(), old[1].rows().len()), (100, 100), "it sent no rows");
     assert!(new.all.replica.reader().fetch(Conflict::Lww, &key(1_000)).unwrap().is_some());
-    new.all.round().await;
-    old[0].all.round().await;
+    new.round().await;
+    old[0].round().await;
     assert!(new.rows() == old[0].rows() && new.rows() == old[1].rows());
 }
 
@@ -660,7 +679,7 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
         nodes[0].stamp(number, 1).await;
     }
     for node in nodes.iter().chain(&nodes) {
-        node.all.round().await;
+        node.round().await;
     }
     assert!(nodes[0].rows() == nodes[1].rows() && nodes[1].rows() == nodes[2].rows());
     // The last node was rolled back. It has rows that the others have purged, and one recent row

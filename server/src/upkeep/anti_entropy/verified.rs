@@ -17,15 +17,17 @@ use schema::Snapshot;
 
 use super::AntiEntropy;
 use super::session::SessionOutcome;
+use super::shared_ranges::shares_with;
 
-/// The complete rounds with each peer, and the gaps in the current round.
+/// The complete rounds with each peer, and the gaps in the current round of sessions. Such a round
+/// is a requested one, or one with peers of earlier releases.
 #[derive(Debug, Default)]
 pub(super) struct VerifiedRounds(Mutex<State>);
 
 /// The start of a comparison. It must be taken before the comparison's metadata snapshot.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RoundStart {
-    wall_us: i64,
+    pub(super) wall_us: i64,
     store: StoreId,
 }
 
@@ -57,7 +59,7 @@ impl VerifiedRounds {
     }
 
     /// Records that the current round proves nothing about `peer`.
-    pub(super) fn note_failed(&self, peer: HostId) {
+    fn note_failed(&self, peer: HostId) {
         let mut state = self.state();
         state.unsent.insert(peer);
         state.unreceived.insert(peer);
@@ -68,9 +70,8 @@ impl VerifiedRounds {
         self.state().unreceived.insert(peer);
     }
 
-    /// Records that a peer's request had the digests that this node computed after `start`. The
-    /// peer computed its digests at an unknown earlier time, so this proves only one direction.
-    pub(super) fn note_equal(&self, start: RoundStart, snapshot: &Snapshot, peer: HostId) {
+    /// Records that `peer` has everything that this node had at `start`.
+    pub(super) fn note_sent(&self, start: RoundStart, snapshot: &Snapshot, peer: HostId) {
         let mut state = self.state();
         state.sent.extend(VerifiedRound::of(start, snapshot, peer).map(|round| (peer, round)));
         state.sent.retain(|host, _| snapshot.member(*host).is_some());
@@ -110,16 +111,30 @@ impl AntiEntropy {
     /// Returns the seconds for which each peer may have lacked writes of this node. They are counted
     /// from this node's start if no round is known to be complete.
     ///
-    /// Only the peers with which this node starts the rounds are included. The other side of a
-    /// round cannot tell that it was complete, unless no row differed.
+    /// A peer of an earlier release is included only if this node starts the rounds with it.
     pub fn unverified_seconds(&self) -> BTreeMap<HostId, f64> {
         let (me, now_us) = (self.cluster.me(), self.clock.wall_us());
-        let uptime = self.clock.now().saturating_duration_since(self.begun);
+        let uptime = self.uptime();
         let since = |at_us: i64| {
             std::time::Duration::from_micros(now_us.saturating_sub(at_us).max(0).unsigned_abs())
         };
-        let peers = self.completeness().into_iter().filter(|(peer, _)| me < *peer);
+        let peers =
+            self.completeness().into_iter().filter(|(it, _)| me < *it || !self.is_legacy(*it));
         peers.map(|(peer, it)| (peer, it.sent_us.map_or(uptime, since).as_secs_f64())).collect()
+    }
+
+    /// Records a peer's report that this node has everything that the peer had at `at_us`, in the
+    /// ring partitions that they shared in a metadata epoch.
+    pub(super) fn note_received(&self, snapshot: &Snapshot, peer: HostId, at_us: i64, epoch: u64) {
+        let (me, now) = (self.cluster.me(), self.round_start());
+        if placement_epochs(snapshot, me).get(&peer).is_none_or(|placed| *placed > epoch) {
+            return;
+        }
+        let start = RoundStart { wall_us: now.wall_us.min(at_us), ..now };
+        self.history.note_complete(&shares_with(snapshot, me, peer), start.wall_us);
+        let received = &mut self.verified.state().received;
+        received.extend(VerifiedRound::of(start, snapshot, peer).map(|round| (peer, round)));
+        received.retain(|host, _| snapshot.member(*host).is_some());
     }
 
     /// Returns the current time and store.

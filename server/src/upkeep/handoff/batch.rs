@@ -6,7 +6,7 @@ use bytes::Bytes;
 use repair::hint::Hint;
 use repair::pieces::pieces;
 use ring::HostId;
-use schema::{EpochState, RowKey, Snapshot, TableId};
+use schema::{EpochState, RowKey, Snapshot, TableEpoch, TableId};
 
 use crate::peer::RowList;
 use crate::replica::DeliveredHint;
@@ -77,12 +77,12 @@ impl Batch {
                 Some(_) => engine.get(Family::Rows, &row)?,
                 None => None,
             };
-            let is_owner = owners.as_ref().is_some_and(|owners| owners.contains(&me));
+            let is_kept = is_kept_by(snapshot, &row, me);
             let delivered = DeliveredHint {
                 hint: key.clone(),
                 hint_value: value.clone(),
                 row,
-                held: stored.clone().filter(|_| !is_owner),
+                held: stored.clone().filter(|_| !is_kept),
             };
             let row = stored.zip(owners).map(|(row, owners)| {
                 batch.bytes += delivered.row.len() + row.len();
@@ -168,6 +168,26 @@ fn is_future_table(snapshot: &Snapshot, row: &Bytes) -> bool {
     table_epoch.is_ok_and(|table_epoch| {
         snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch) == EpochState::Future
     })
+}
+
+/// Returns whether `host` owns a row or is to own it. Its peers then rely on it keeping the row.
+pub(super) fn is_kept_by(snapshot: &Snapshot, row: &[u8], host: HostId) -> bool {
+    let is_kept = || {
+        let table = snapshot.table_by_id(TableId(TableEpoch::of_key(row)?.table))?;
+        let placement = &snapshot.keyspaces.get(&table.keyspace)?.placement;
+        Some(placement.is_kept_by(snapshot.ring.partition_of(RowKey::token_of(row)?), host))
+    };
+    is_kept() == Some(true)
+}
+
+/// Returns the key after all hints for the same host and ring partition, if `me` owns the hint's row.
+pub(super) fn after_owned(snapshot: &Snapshot, me: HostId, hint: &(Bytes, Bytes)) -> Option<Bytes> {
+    let Hint { host, row, .. } = Hint::read(&hint.0, &hint.1).ok()?;
+    owners(snapshot, &hint.0.slice_ref(row)).filter(|owners| owners.contains(&me))?;
+    let partition = snapshot.ring.partition_of(RowKey::token_of(row)?);
+    let rows =
+        TableEpoch::of_key(row)?.range_of_tokens(&snapshot.ring.partitions().tokens_of(partition));
+    Some([&Hint::prefix(host)[..], rows.end()?].concat().into())
 }
 
 /// Returns the current owners of a row, or `None` if its table epoch has ended.

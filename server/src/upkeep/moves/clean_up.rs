@@ -5,7 +5,6 @@
 //! does not own the ring partition. `replica::reclaim::cleanup` implements the deletion.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
@@ -13,23 +12,15 @@ use futures::{StreamExt, stream};
 use ring::{HostId, PartitionId};
 use schema::{KeyRange, Snapshot, Table, TableEpoch};
 use tokio::sync::MutexGuard;
-use tokio::time::sleep;
 
 use super::Moves;
 use crate::replica::occupied_partitions;
 use crate::store::engine::Family;
+use crate::upkeep::anti_entropy::span_of;
 
 /// The number of ring partitions cleaned up concurrently once no client needs this node's rows.
 /// Until then they are cleaned up one at a time.
 const GIVEN_TOGETHER: usize = 8;
-
-/// After a range deletion, a node that serves clients sleeps for this multiple of the time spent.
-/// The owners must rescan everything written since their last comparison, and all nodes that are
-/// cleaning up query them at the same time.
-const RESTS: u32 = 7;
-
-/// The upper limit of that sleep.
-const REST_MAX: Duration = Duration::from_secs(1);
 
 /// A table's ring partition that only other nodes own.
 #[derive(Clone, Copy)]
@@ -98,27 +89,22 @@ impl Moves {
         if !self.replica.has_rows(table_epoch, &tokens)? {
             return Ok(());
         }
-        let begun = self.clock.now();
-        if let Some(count) = self.anti_entropy.count_rows(table, partition.number(), &tokens).await
+        let span = span_of(table_epoch, &tokens);
+        let mut rest = Some(table_epoch.range_of_tokens(&tokens));
+        if let Some(count) = self.replica.count_rows(span.clone()).await?
             && let Some(removal) =
                 self.replica.prepare_range_cleanup(table_epoch, &tokens, count, owners)?
         {
-            let removing = self.hand_over(foreign).await?;
-            let are_gone = self.replica.delete_unowned_range(removal, count).await?;
-            drop(removing);
-            if are_gone {
+            let _removing = self.hand_over(foreign).await?;
+            if self.replica.delete_unowned_range(removal, count).await? {
                 tracing::debug!(count, "cleanup removed unowned rows");
-                if self.serves_clients(snapshot) {
-                    let took = self.clock.now().saturating_duration_since(begun);
-                    sleep((took * RESTS).min(REST_MAX)).await;
-                }
-                return Ok(());
+                rest = None;
             }
         }
-        let mut rest = Some(table_epoch.range_of_tokens(&tokens));
         while let Some(range) = rest {
             rest = self.give_some(snapshot, foreign, &range).await?;
         }
+        self.anti_entropy.note_removed(&span);
         Ok(())
     }
 
@@ -147,7 +133,7 @@ impl Moves {
         let living: Vec<HostId> = owners.iter().copied().filter(|it| alive.contains(it)).collect();
         ensure!(!living.is_empty(), "no owner of the rows is live");
         let given = living.iter().map(async |peer| {
-            let is_given = self.anti_entropy.give(table, *peer, &[partition.number()]).await;
+            let is_given = self.anti_entropy.give(table, *peer, partition).await;
             is_given.then_some(()).with_context(|| format!("could not send the rows to {peer}"))
         });
         try_join_all(given).await?;
@@ -156,6 +142,7 @@ impl Moves {
         let now = self.snapshot().context("this node is no longer a member")?;
         let is_foreign = self.view(&now, &alive).is_foreign(&table.keyspace, partition);
         ensure!(is_foreign, "the partition is moving back to this node");
+        self.anti_entropy.note_removal(&table.keyspace, partition);
         Ok(removing)
     }
 }

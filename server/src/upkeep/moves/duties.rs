@@ -150,7 +150,12 @@ impl<'a> View<'a> {
             let has_copies = !old.iter().all(|host| self.snapshot.value.is_given_up(*host));
             if is_newcomer(placement, partition, self.me) && has_copies {
                 let living = old.iter().filter(|host| self.alive.contains(host));
-                let living: Vec<&HostId> = living.collect();
+                let mut living: Vec<&HostId> = living.collect();
+                // A replica that leaves can later delete its rows without another comparison.
+                let leaves = |host: &&HostId| !placement.next(partition).contains(host);
+                if living.iter().any(leaves) {
+                    living.retain(leaves);
+                }
                 // Spread neighboring ring partitions over different sources.
                 let peer = **living.get(partition.index() % living.len().max(1))?;
                 sources.push(Source { keyspace: name.clone(), peer });

@@ -15,6 +15,17 @@ use crate::faults::Fault;
 pub struct PastReports(Mutex<BTreeSet<u16>>);
 
 impl Moves {
+    /// Whether a fault skips sources. Their rows must then not arrive in another way.
+    pub(super) fn has_move_fault(&self) -> bool {
+        use Fault::{
+            AskHalfOfFewer, AskNewcomersOnly, CompleteFromOne, KeepReports, MoveAtOnce,
+            TrustEarlyCopy,
+        };
+        [CompleteFromOne, MoveAtOnce, TrustEarlyCopy, KeepReports, AskNewcomersOnly, AskHalfOfFewer]
+            .into_iter()
+            .any(|fault| self.faults.on(fault))
+    }
+
     /// Removes the sources that a fault skips before the node reports a ring partition complete.
     pub(super) fn inject_into_sources(
         &self,

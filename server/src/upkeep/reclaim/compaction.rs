@@ -8,7 +8,7 @@
 //!                          no: wait for more                     too small: wait for more
 //! ```
 //!
-//! The job uses at most a tenth of a core.
+//! Dropped tables and swept indexes are compacted in any case. The job uses at most a tenth of a core.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -44,10 +44,18 @@ const JOINED_BYTES_MAX: u64 = 256 << 20;
 
 /// Runs until the task is dropped.
 pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>) {
-    let (garbage, mut cycle) = (replica.garbage(), DutyCycle::one_in(10));
+    let (garbage, cycle) = (replica.garbage(), DutyCycle::one_in(10));
     loop {
         garbage.added().await;
         tokio::time::sleep(GATHER).await;
+        for (family, range) in garbage.take_emptied() {
+            let (engine, begun) = (Arc::clone(replica.engine()), clock.now());
+            let step = tokio::task::spawn_blocking(move || engine.compact_emptied(family, &range));
+            if let Ok(Err(error)) = step.await {
+                tracing::debug!(%error, "could not compact an emptied range");
+            }
+            cycle.rest(begun, clock.now()).await;
+        }
         let mut regions = garbage.take();
         while !regions.is_empty() {
             let (engine, begun) = (Arc::clone(replica.engine()), clock.now());

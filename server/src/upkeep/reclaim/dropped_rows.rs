@@ -10,9 +10,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use schema::{EpochState, KeyRange, Order, Snapshot, TableEpoch, TableId};
+use schema::{EpochState, Order, Snapshot, TableEpoch, TableId};
 
 use crate::cluster::Cluster;
+use crate::replica::{Garbage, occupied_tables};
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// The interval between rounds while the metadata does not change.
@@ -24,6 +25,8 @@ pub struct DroppedRows {
     pub cluster: Arc<Cluster>,
     /// The storage engine.
     pub engine: Arc<dyn Engine>,
+    /// Learns which ranges to compact.
+    pub garbage: Arc<Garbage>,
 }
 
 impl DroppedRows {
@@ -36,6 +39,10 @@ impl DroppedRows {
                 match sweep(self.engine.as_ref(), &snapshot) {
                     Ok(table_epochs) if table_epochs.is_empty() => {}
                     Ok(table_epochs) => {
+                        for range in table_epochs.iter().map(|it| it.range()) {
+                            self.garbage.add_emptied(Family::Rows, range.clone());
+                            self.garbage.add_emptied(Family::Marks, range);
+                        }
                         tracing::info!(
                             ?table_epochs,
                             "removed data of dropped or truncated tables"
@@ -59,27 +66,17 @@ impl DroppedRows {
 /// # Errors
 /// An engine error. The table epochs found before the error stay removed.
 fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, EngineError> {
-    let mut removed = Vec::new();
-    let mut rest = KeyRange::all();
-    while let Some((key, _)) = engine.rows(Family::Rows, &rest, Order::Forward, 1)?.first() {
-        // The key has no table epoch to look up in the metadata, so keep it.
-        let Some(table_epoch) = TableEpoch::of_key(key) else {
-            rest = rest.after(key);
-            continue;
-        };
-        let range = table_epoch.range();
-        if snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch) == EpochState::Ended
-        {
-            engine.remove_range(Family::Rows, &range)?;
-            engine.reclaim_range(Family::Rows, &range)?;
-            removed.push(table_epoch);
+    let mut ended = Vec::from_iter(occupied_tables(engine)?);
+    ended.retain(|it| snapshot.epoch_state(TableId(it.table), it.epoch) == EpochState::Ended);
+    for range in ended.iter().map(|table_epoch| table_epoch.range()) {
+        // The confirmations of its tombstones go first, because only rows bring a later round here.
+        if !engine.rows(Family::Marks, &range, Order::Forward, 1)?.is_empty() {
+            engine.remove_range(Family::Marks, &range)?;
         }
-        match range.end() {
-            Some(end) => rest = KeyRange::from(end.clone()),
-            None => break,
-        }
+        engine.remove_range(Family::Rows, &range)?;
+        engine.reclaim_range(Family::Rows, &range)?;
     }
-    Ok(removed)
+    Ok(ended)
 }
 
 #[cfg(test)]
@@ -87,7 +84,7 @@ mod tests {
     use ring::Strategy;
     use ring::register::ChangeId;
     use schema::testing::{after, create_table, drop_table, formed, keyspace};
-    use schema::{ClusterMetadata, MetadataChange};
+    use schema::{ClusterMetadata, KeyRange, MetadataChange};
 
     use super::*;
     use crate::store::engine::{Batch, Durability};
@@ -163,7 +160,11 @@ mod tests {
         let cluster = Arc::new(Cluster::new(ring::HostId(uuid::Uuid::from_u128(1))));
         let value = value();
         cluster.install(Snapshot::new(value.clone()).unwrap());
-        let worker = DroppedRows { cluster: Arc::clone(&cluster), engine: Arc::clone(&engine) };
+        let worker = DroppedRows {
+            cluster: Arc::clone(&cluster),
+            engine: Arc::clone(&engine),
+            garbage: Arc::default(),
+        };
         let news = async {
             tokio::task::yield_now().await;
             assert_eq!(

@@ -1,103 +1,88 @@
-//! Tombstone purging: removes deleted rows from disk once no late copy can resurrect them.
+//! Tombstone purging: removes deleted data from disk once no late copy can resurrect it.
 //!
 //! ```text
-//! for each table and ring partition whose first replica is this node
-//!   local tombstones ──> do all replicas hold identical bytes? ─────────── no ───> wait
+//! on the first replica, for the tombstones of each piece
 //!   does any member keep hints or unowned rows in the ring partition? ──── yes ──> wait
+//!   do all replicas hold identical bytes? ──────────────────────────────── no ───> wait
 //!   first confirmation ── after `gc.age`, the same checks again ──> purge on every replica
 //! ```
 //!
-//! Rows that are only waiting for `gc.age` cause no requests and do not hold up later rows. Every
-//! member must respond: a member that is down blocks purging, because it may hold data that a
-//! tombstone still has to cover. Rows under a range tombstone first get their own deletion, by an
-//! ordinary write to all replicas, so that they stay deleted when the range tombstone is purged.
-//! The null cells of live rows take the same steps (`cells`).
+//! Rows that are only waiting for `gc.age` cause no requests. Every member must respond: a member
+//! that is down blocks purging, because it may hold data that a tombstone still has to cover.
+//!
+//! Null cells and range tombstones are *parts* of values that may change constantly, so replicas
+//! rarely hold the same bytes. Their confirmation writes the part to all replicas instead. For range
+//! tombstones it also gives each covered row, on any replica, a deletion of its own. The second
+//! confirmation must find no such row.
 //!
 //! See [`repair::tombstone`] for the rule and `replica::reclaim::purge` for the storage.
 //!
 //! Source: ScyllaDB's purge after repair and Riak's compare-and-delete. This module adds the second
 //! confirmation and accounts for hints and unresponsive members.
 
-mod cells;
-
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use futures::future::join_all;
-use repair::cells::Row;
+use futures::future::{join, join_all, try_join_all};
+use repair::cells::{Ranges, Row};
+use repair::compare::Span;
+use repair::forecast::Garbage;
 use repair::merkle::{DIGEST_LEN, Digest};
-use repair::tombstone::PurgeConfirmation;
+use repair::pieces::pieces;
+use repair::tombstone::{CellConfirmation, ConfirmedPart, PurgeConfirmation};
 use ring::{HostId, PartitionId};
-use schema::{Snapshot, TableEpoch};
+use schema::{KeyRange, Snapshot, TableEpoch};
 
-use crate::clock::{Clock, Random};
-use crate::cluster::{Cluster, Feature};
-use crate::faults::{Fault, Faults};
-use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, RowList, Target};
-use crate::replica::{GroupId, PurgeCandidates, Replica, occupied_partitions};
+use super::schedule::ReclaimerParts;
+use super::visit::Place;
+use crate::faults::Fault;
+use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, RowList, Target};
+use crate::replica::{CoveredRow, CoveredRows, Findings, GroupId, Survey};
+use crate::row_list::chunked;
 use crate::store::commit::CommitError;
-use crate::store::engine::{EngineError, Family};
+use crate::store::engine::EngineError;
 
-/// The timeout of a request. The peer may have to scan a ring partition.
+/// The timeout of a request.
 const ANSWER_MAX: Duration = Duration::from_secs(30);
 
-/// The maximum number of rows changed in one request. Client writes queue behind them.
-const TOGETHER: usize = 1_000;
+/// The limits of one request: its rows, and their size unless it has only one.
+const REQUEST_MAX: (usize, usize) = (1_000, 1 << 20);
 
-/// The size at which a request is split, unless it has only one row.
-const REQUEST_BYTES_MAX: usize = 1 << 20;
-
-/// The task that purges tombstones.
-pub struct PurgeWorker {
-    /// Liveness and ring ownership.
-    pub cluster: Arc<Cluster>,
-    /// Connections to other nodes.
-    pub pool: Arc<Pool>,
-    /// The local replica.
-    pub replica: Arc<Replica>,
-    /// The clock for the age of confirmations.
-    pub clock: Arc<dyn Clock>,
-    /// The source of jitter.
-    pub random: Random,
-    /// The minimum time between the two confirmations.
-    pub age: Duration,
-    /// Purge statistics.
-    pub counters: Arc<PurgeCounters>,
-    /// Injected faults.
-    pub faults: Faults,
-}
-
-/// Purge counters, for metrics.
-#[derive(Debug, Default)]
-pub struct PurgeCounters {
-    /// Rounds completed.
-    pub rounds: AtomicU64,
-    /// Tombstones waiting for their second confirmation, as of the last round.
-    pub waiting: AtomicU64,
-    /// Ring partitions that could not be confirmed in the last round, for example because a member
-    /// did not respond or keeps hints for them.
-    pub blocked: AtomicU64,
-}
-
-/// A table's ring partition whose first replica is this node.
-struct PurgeTask<'a> {
-    snapshot: &'a Snapshot,
-    table_epoch: TableEpoch,
-    partition: PartitionId,
+/// The purging of a table's ring partition whose first replica is this node.
+pub(super) struct PurgeTask<'a> {
+    pub(super) parts: &'a ReclaimerParts,
+    pub(super) snapshot: &'a Snapshot,
+    pub(super) place: Place,
     /// The other replicas.
-    others: Vec<HostId>,
+    pub(super) others: &'a [HostId],
 }
 
-/// Why a ring partition is postponed to the next round.
+/// Why garbage stays until a later visit.
 #[derive(Debug)]
 pub(super) enum Blocked {
     /// This host did not respond, keeps hints or unowned rows, or rejected a request.
     By(HostId),
+    /// The ring partition is moving, or another node visits it now.
+    Moved,
+    /// No other node has confirmed the time of an expiry.
+    Unwitnessed,
     /// The local replica cannot be read or written.
     Here(String),
+}
+
+impl Blocked {
+    pub(super) fn log(&self, partition: PartitionId) {
+        match self {
+            Self::By(host) => tracing::debug!(%partition, %host, "purging is waiting for a node"),
+            Self::Moved | Self::Unwitnessed => {
+                tracing::debug!(%partition, ?self, "purging is waiting");
+            }
+            Self::Here(error) => {
+                tracing::warn!(%partition, error, "could not purge tombstones of a partition, will retry");
+            }
+        }
+    }
 }
 
 impl From<EngineError> for Blocked {
@@ -112,254 +97,229 @@ impl From<CommitError> for Blocked {
     }
 }
 
-impl PurgeWorker {
-    /// Runs until the task is dropped.
-    pub async fn run(&self) {
-        loop {
-            tokio::time::sleep(self.pause()).await;
-            if self.faults.on(Fault::LoseJob) {
-                return;
-            }
-            let Some(snapshot) = self.cluster.snapshot() else { continue };
-            if !self.replica.is_fenced() {
-                self.round(&snapshot).await;
-            }
+impl PurgeTask<'_> {
+    /// Confirms the new tombstones of a piece, and purges the ripe ones. Records in `survey` what
+    /// remains.
+    pub(super) async fn execute(
+        &self,
+        found: Findings,
+        survey: &mut Survey,
+    ) -> Result<(), Blocked> {
+        let Findings { new, ripe, new_parts, ripe_parts, mut covered, .. } = found;
+        let faults = self.parts.faults;
+        if faults.on(Fault::PurgeEarly) {
+            return self.purge(new).await;
         }
-    }
-
-    /// The mean time between rounds: a tenth of the age, and at most an hour.
-    pub(in crate::upkeep) fn interval(&self) -> Duration {
-        (self.age / 10).clamp(Duration::from_millis(100), Duration::from_hours(1))
-    }
-
-    /// Returns the interval with jitter, so that nodes do not run in lockstep.
-    fn pause(&self) -> Duration {
-        self.interval() / 2 + self.random.up_to(self.interval())
-    }
-
-    /// Whether these nodes can drop expired values and purge cells.
-    pub(super) fn all_support(&self, hosts: &[HostId]) -> bool {
-        hosts.iter().all(|host| self.cluster.supports(*host, Feature::DeadCells) == Some(true))
-    }
-
-    async fn round(&self, snapshot: &Arc<Snapshot>) {
-        let (mut waiting, mut blocked) = (0, 0);
-        for duty in self.duties(snapshot).await {
-            match self.execute(&duty).await {
-                Ok(count) => waiting += count,
-                Err(Blocked::By(host)) => {
-                    tracing::debug!(
-                        partition = %duty.partition, %host,
-                        "purging tombstones is waiting for a node"
-                    );
-                    blocked += 1;
-                }
-                Err(Blocked::Here(error)) => {
-                    tracing::warn!(
-                        partition = %duty.partition, error,
-                        "could not purge tombstones of a partition, will retry"
-                    );
-                    blocked += 1;
-                }
-            }
+        if faults.on(Fault::PurgeCellsEarly) {
+            return self.purge_parts(&new_parts).await;
         }
-        self.counters.waiting.store(waiting as u64, Ordering::Relaxed);
-        self.counters.blocked.store(blocked, Ordering::Relaxed);
-        self.counters.rounds.fetch_add(1, Ordering::Relaxed);
-    }
+        if faults.on(Fault::PurgeCoveringRanges) {
+            covered.clear();
+        }
+        self.check_no_hints().await?;
+        self.write_to_all(in_pieces(new_parts.iter().chain(&ripe_parts))).await?;
+        // The second confirmation comes before any folding, which would hide the rows that fail it.
+        let spent: Vec<_> = ripe_parts.iter().map(|(key, _)| (key.clone(), None)).collect();
+        self.parts.replica.note_confirmed(spent).await?;
+        let late = self.fold_everywhere(&ripe_parts, survey).await?;
+        let confirmed = ripe_parts.into_iter().filter(|(key, _)| !late.contains(key));
+        self.purge_parts(&confirmed.collect::<Vec<_>>()).await?;
+        self.fold(covered, survey).await?;
+        self.fold_everywhere(&new_parts, survey).await?;
 
-    /// Lists this node's ring partitions that have rows or confirmations, for each table.
-    async fn duties<'a>(&self, snapshot: &'a Snapshot) -> Vec<PurgeTask<'a>> {
-        let (me, ring) = (self.cluster.me(), snapshot.ring.partitions());
-        let engine = self.replica.engine().as_ref();
-        let mut duties = Vec::new();
-        for entry in snapshot.keyspaces.values() {
-            let placement = &entry.placement;
-            // Concurrent streaming could resurrect the rows purged in a moving ring partition.
-            let is_mine = |partition: &PartitionId| {
-                placement.replicas(*partition).first() == Some(&me)
-                    && !placement.is_moving(*partition)
-            };
-            let mine: Vec<_> = ring.iter().filter(is_mine).collect();
-            for table in entry.tables.values() {
-                let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
-                let occupied: BTreeSet<_> = [Family::Rows, Family::Marks]
-                    .into_iter()
-                    .flat_map(|it| occupied_partitions(engine, it, table_epoch, ring, &mine))
-                    .collect();
-                duties.extend(occupied.into_iter().map(|partition| {
-                    let others = placement.replicas(partition)[1..].to_vec();
-                    PurgeTask { snapshot, table_epoch, partition, others }
-                }));
-                tokio::task::yield_now().await;
-            }
-        }
-        duties
-    }
-
-    /// Purges the eligible tombstones of a ring partition. Returns the number of rows that wait for
-    /// a second confirmation.
-    async fn execute(&self, duty: &PurgeTask<'_>) -> Result<usize, Blocked> {
-        let tokens = duty.snapshot.ring.partitions().tokens_of(duty.partition);
-        let age = i64::try_from(self.age.as_micros()).unwrap_or(i64::MAX);
-        let (now, with_cells) = (self.clock.wall_us(), self.all_support(&duty.others));
-        let removed = self.replica.removed(duty.table_epoch, &tokens, now, age, with_cells).await?;
-        let PurgeCandidates { new, ripe, covered, new_cells, ripe_cells, stale, waiting } = removed;
-        if self.faults.on(Fault::PurgeEarly) {
-            return self.purge(duty, new).await.map(|()| 0);
-        }
-        self.forget(stale).await?;
-        let waiting = waiting + self.purge_cells(duty, new_cells, ripe_cells).await?;
-        if new.is_empty() && ripe.is_empty() && covered.is_empty() {
-            return Ok(waiting);
-        }
-        self.check_no_hints(duty).await?;
-        self.fold(duty, &covered).await?;
-        let asked = new.iter().chain(&ripe).map(|(_, digest)| *digest).collect();
-        let held = self.held_by_all(duty, asked).await?;
+        let mut rows = [new.as_slice(), &ripe].concat();
+        rows.sort_unstable();
+        let held = self.held_by_all(&rows).await?;
         let is_held = |(_, digest): &(Bytes, Digest)| held.contains(digest);
+        survey.forecast.add(Garbage::Deleted, (rows.len() - held.len()) as u64);
         // These confirmations are spent, whether the row is purged now or a replica differs.
-        let used = ripe.iter().map(|(key, _)| key.clone()).collect();
-        self.purge(duty, ripe.into_iter().filter(is_held).collect()).await?;
-        self.forget(used).await?;
-        let noted = self.note(new.into_iter().filter(is_held)).await?;
-        Ok(waiting + noted)
-    }
+        let mut notes: Vec<_> = ripe.iter().map(|(key, _)| (key.clone(), None)).collect();
+        let ripe: Vec<_> = ripe.into_iter().filter(is_held).collect();
+        survey.forecast.rows = survey.forecast.rows.saturating_sub(ripe.len() as u64);
+        self.purge(ripe).await?;
 
-    /// Records that all replicas now hold these rows, and returns their number.
-    async fn note(&self, rows: impl Iterator<Item = (Bytes, Digest)>) -> Result<usize, Blocked> {
-        let since = self.clock.wall_us();
-        let note = |digest| Some(PurgeConfirmation { digest, since }.encode().into());
-        let notes: Vec<_> = rows.map(|(key, digest)| (key, note(digest))).collect();
-        let count = notes.len();
-        self.replica.note_confirmed(notes).await?;
-        Ok(count)
-    }
-
-    /// Deletes the confirmations of `keys`.
-    async fn forget(&self, keys: Vec<Bytes>) -> Result<(), Blocked> {
-        let notes = keys.into_iter().map(|key| (key, None)).collect();
-        Ok(self.replica.note_confirmed(notes).await?)
+        let (since, spent) = (self.parts.clock.wall_us(), notes.len());
+        let of_row =
+            |(key, digest)| (key, Some(PurgeConfirmation { digest, since }.encode().into()));
+        let of_part = |(key, cells)| (key, Some(CellConfirmation { cells, since }.encode().into()));
+        notes.extend(new.into_iter().filter(is_held).map(of_row));
+        notes.extend(new_parts.into_iter().map(of_part));
+        let waiting = notes.len() - spent;
+        self.parts.replica.note_confirmed(notes).await?;
+        survey.wait(since, waiting);
+        Ok(())
     }
 
     /// Checks that no member has hints for the ring partition, and hence no stand-in copies. Old
     /// proposals of conditional statements count as hints.
-    async fn check_no_hints(&self, duty: &PurgeTask<'_>) -> Result<(), Blocked> {
-        let tokens = duty.snapshot.ring.partitions().tokens_of(duty.partition);
-        let me = self.cluster.me();
-        let group = GroupId::new(duty.table_epoch, duty.partition.number());
-        if self.replica.has_hints(duty.table_epoch, &tokens)?
-            || self.replica.has_old_proposal(group, self.clock.wall_us())
+    pub(super) async fn check_no_hints(&self) -> Result<(), Blocked> {
+        let ReclaimerParts { cluster, replica, clock, faults, .. } = self.parts;
+        let (me, (table_epoch, partition)) = (cluster.me(), self.place);
+        let group = GroupId::new(table_epoch, partition.number());
+        if replica.has_hints(table_epoch, &self.snapshot.ring.partitions().tokens_of(partition))?
+            || replica.has_old_proposal(group, clock.wall_us())
         {
             return Err(Blocked::By(me));
         }
-        let TableEpoch { table, epoch } = duty.table_epoch;
-        let (partition, table_epoch) = (duty.partition.number(), epoch);
-        let owners_only = self.faults.on(Fault::PurgeByOwners);
-        let members = duty.snapshot.value.members.iter().map(|member| member.host);
-        let members = members.filter(|host| !owners_only || duty.others.contains(host));
-        let asked = members.filter(|host| *host != me).map(async |host| {
+        let (TableEpoch { table, epoch: table_epoch }, partition) =
+            (table_epoch, partition.number());
+        let owners_only = faults.on(Fault::PurgeByOwners);
+        let members = self.snapshot.value.members.iter().map(|member| member.host);
+        let members = members.filter(|host| !owners_only || self.others.contains(host));
+        let asked = members.filter(|host| *host != me).map(|host| {
             let request = PeerRequest::HasHints { table, table_epoch, partition };
-            match self.ask(duty.snapshot, host, request, Bytes::new()).await {
-                Some(PeerReply { answer: PeerAnswer::Hints(false), .. }) => Ok(()),
-                _ => Err(Blocked::By(host)),
-            }
+            self.expect(host, request, Bytes::new(), PeerAnswer::Hints(false))
         });
-        join_all(asked).await.into_iter().collect()
+        try_join_all(asked).await.map(drop)
     }
 
-    /// Returns those of the digests in `held` whose rows all other replicas also hold.
-    async fn held_by_all(
+    /// Returns the digests of those of the ascending `rows` that all other replicas also hold.
+    async fn held_by_all(&self, rows: &[(Bytes, Digest)]) -> Result<BTreeSet<Digest>, Blocked> {
+        let mut all = BTreeSet::new();
+        for rows in chunked(rows.to_vec(), REQUEST_MAX, |(key, _)| key.len()) {
+            let body = digested_body(&rows);
+            let asked = self.others.iter().map(async |host| {
+                let request = PeerRequest::HoldingRows;
+                let body = self.expect(*host, request, body.clone(), PeerAnswer::Holding).await?;
+                read_digests(body).ok_or(Blocked::By(*host))
+            });
+            let theirs = try_join_all(asked).await?;
+            let digests = rows.into_iter().map(|(_, digest)| digest);
+            all.extend(digests.filter(|digest| theirs.iter().all(|it| it.contains(digest))));
+        }
+        Ok(all)
+    }
+
+    /// Folds the range tombstones among `parts` into the rows that they cover on any replica. Returns
+    /// the keys of those that have covered a row.
+    async fn fold_everywhere(
         &self,
-        duty: &PurgeTask<'_>,
-        mut held: BTreeSet<Digest>,
-    ) -> Result<BTreeSet<Digest>, Blocked> {
-        if held.is_empty() {
-            return Ok(held);
+        parts: &[(Bytes, Bytes)],
+        survey: &mut Survey,
+    ) -> Result<BTreeSet<Bytes>, Blocked> {
+        let mut covering = BTreeSet::new();
+        if self.parts.faults.on(Fault::PurgeCoveringRanges) {
+            return Ok(covering);
         }
-        let TableEpoch { table, epoch: table_epoch } = duty.table_epoch;
-        let partition = duty.partition.number();
-        let body = digests_body(&held);
-        let asked = duty.others.iter().map(async |host| {
-            let request = PeerRequest::Holding { table, table_epoch, partition };
-            match self.ask(duty.snapshot, *host, request, body.clone()).await {
-                Some(PeerReply { answer: PeerAnswer::Holding, body, .. }) => {
-                    read_digests(body).ok_or(Blocked::By(*host))
+        let len = |(span, _): &(Span, i64)| span.start.len() + span.end.len();
+        for spans in chunked(parts.iter().flat_map(deleted_spans), REQUEST_MAX, len) {
+            for host in [self.parts.cluster.me()].iter().chain(self.others) {
+                let mut spans = spans.clone();
+                while let Some(start) = spans.first().map(|(span, _)| span.start.clone()) {
+                    let CoveredRows { rows, rest } = self.covered_on(*host, &spans).await?;
+                    for (key, _) in &rows {
+                        let before = &parts[..parts.partition_point(|(prefix, _)| prefix < key)];
+                        covering.extend(before.last().map(|(prefix, _)| prefix.clone()));
+                    }
+                    self.fold(rows, survey).await?;
+                    let Some(rest) = rest else { break };
+                    if rest <= start {
+                        return Err(Blocked::By(*host));
+                    }
+                    spans.retain(|(span, _)| span.end > rest);
+                    spans
+                        .iter_mut()
+                        .take(1)
+                        .for_each(|(it, _)| it.start = it.start.clone().max(rest.clone()));
                 }
-                _ => Err(Blocked::By(*host)),
             }
-        });
-        for theirs in join_all(asked).await {
-            let theirs = theirs?;
-            held.retain(|digest| theirs.contains(digest));
         }
-        Ok(held)
+        Ok(covering)
+    }
+
+    async fn covered_on(
+        &self,
+        host: HostId,
+        spans: &[(Span, i64)],
+    ) -> Result<CoveredRows, Blocked> {
+        if host == self.parts.cluster.me() {
+            tokio::task::yield_now().await;
+            return self.parts.replica.covered_rows(spans)?.ok_or(Blocked::By(host));
+        }
+        let body = postcard::to_stdvec(spans).expect("memory accepts any value").into();
+        let body = self.expect(host, PeerRequest::CoveredRows, body, PeerAnswer::Holding).await?;
+        postcard::from_bytes(&body).map_err(|_| Blocked::By(host))
     }
 
     /// Writes the deletion of the covering range tombstone into each row, on all replicas.
-    async fn fold(&self, duty: &PurgeTask<'_>, covered: &[(Bytes, i64)]) -> Result<(), Blocked> {
-        let operand = |(key, deletion): &(Bytes, i64)| {
+    async fn fold(&self, covered: Vec<CoveredRow>, survey: &mut Survey) -> Result<(), Blocked> {
+        survey.forecast.add(Garbage::Deleted, covered.len() as u64);
+        let operand = |(key, deletion)| {
             let mut row = Row::default();
-            row.delete(*deletion);
-            (key.clone(), Bytes::from(row.encode()))
+            row.delete(deletion);
+            (key, Bytes::from(row.encode()))
         };
-        self.write_to_all(duty, covered.iter().map(operand).collect()).await
+        self.write_to_all(covered.into_iter().map(operand).collect()).await
     }
 
     /// Merges tombstones into the rows of all replicas.
-    async fn write_to_all(
-        &self,
-        duty: &PurgeTask<'_>,
-        rows: Vec<(Bytes, Bytes)>,
-    ) -> Result<(), Blocked> {
+    async fn write_to_all(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Blocked> {
         for body in row_lists(rows) {
-            let created_us = self.clock.wall_us();
-            let applied = self.replica.apply(RowList::read(body.clone()).unwrap_or_default(), &[]);
-            applied.await.map_err(|failure| Blocked::Here(format!("{failure:?}")))?;
-            let sends = duty.others.iter().map(async |host| {
+            let created_us = self.parts.clock.wall_us();
+            let sends = self.others.iter().map(|host| {
                 let request =
                     PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false };
-                let reply = self.ask(duty.snapshot, *host, request, body.clone()).await;
-                let is_applied = reply.is_some_and(|reply| reply.answer == PeerAnswer::Applied);
-                is_applied.then_some(()).ok_or(Blocked::By(*host))
+                self.expect(*host, request, body.clone(), PeerAnswer::Applied)
             });
-            join_all(sends).await.into_iter().collect::<Result<(), _>>()?;
+            let here =
+                self.parts.replica.apply(RowList::read(body.clone()).unwrap_or_default(), &[]);
+            let (there, here) = join(try_join_all(sends), here).await;
+            here.map_err(|failure| Blocked::Here(format!("{failure:?}")))?;
+            there?;
         }
         Ok(())
     }
 
     /// Purges rows on all replicas. If a replica misses the request, anti-entropy restores its
     /// tombstones to the others and the process starts over.
-    async fn purge(&self, duty: &PurgeTask<'_>, rows: Vec<(Bytes, Digest)>) -> Result<(), Blocked> {
-        let created_us = self.clock.wall_us();
-        for piece in rows.chunks(TOGETHER) {
-            let mut list = RowList::default();
-            for (key, digest) in piece {
-                list.push(key, digest.as_bytes());
-            }
-            let body = list.into_body();
-            let sends = duty.others.iter().map(async |host| {
-                self.ask(duty.snapshot, *host, PeerRequest::Purge { created_us }, body.clone())
-                    .await
-            });
-            join_all(sends).await;
-            self.replica.purge(piece.to_vec()).await?;
+    async fn purge(&self, rows: Vec<(Bytes, Digest)>) -> Result<(), Blocked> {
+        let request = PeerRequest::Purge { created_us: self.parts.clock.wall_us() };
+        for rows in chunked(rows, REQUEST_MAX, |(key, _)| key.len()) {
+            let body = digested_body(&rows);
+            join(self.tell_others(&request, &body), self.parts.replica.purge(rows)).await.1?;
         }
         Ok(())
     }
 
+    /// Like [`Self::purge`], for null cells and range tombstones.
+    async fn purge_parts(&self, parts: &[(Bytes, Bytes)]) -> Result<(), Blocked> {
+        let request = PeerRequest::PurgeCells { created_us: self.parts.clock.wall_us() };
+        for body in row_lists(in_pieces(parts)) {
+            let here = self.parts.replica.purge_cells(read_parts(body.clone()).unwrap_or_default());
+            join(self.tell_others(&request, &body), here).await.1?;
+        }
+        Ok(())
+    }
+
+    async fn tell_others(&self, request: &PeerRequest, body: &Bytes) {
+        let ask =
+            |host: &HostId| self.parts.ask(self.snapshot, *host, request.clone(), body.clone());
+        join_all(self.others.iter().map(ask)).await;
+    }
+
+    /// Sends a request, and returns the body of the response if that is the `expected` one.
+    async fn expect(
+        &self,
+        host: HostId,
+        request: PeerRequest,
+        body: Bytes,
+        expected: PeerAnswer,
+    ) -> Result<Bytes, Blocked> {
+        let reply = self.parts.ask(self.snapshot, host, request, body).await;
+        reply.filter(|reply| reply.answer == expected).map(|it| it.body).ok_or(Blocked::By(host))
+    }
+}
+
+impl ReclaimerParts {
     /// Sends a request to a live member. Returns `None` if no response arrives.
-    pub(in crate::upkeep) async fn ask(
+    pub(super) async fn ask(
         &self,
         snapshot: &Snapshot,
         host: HostId,
         request: PeerRequest,
         body: Bytes,
     ) -> Option<PeerReply> {
-        let member = snapshot.member(host)?;
-        if !self.cluster.alive().contains(&host) {
-            return None;
-        }
+        let member = snapshot.member(host).filter(|_| self.cluster.alive().contains(&host))?;
         let target = Target { address: member.internode, host: Some(host) };
         let (epoch, deadline) = (snapshot.epoch(), self.clock.now() + ANSWER_MAX);
         let body = Body::from_iter([body]);
@@ -367,25 +327,40 @@ impl PurgeWorker {
     }
 }
 
-/// Encodes rows as the bodies of as many requests as their number and size need.
-pub(super) fn row_lists(rows: impl IntoIterator<Item = (Bytes, Bytes)>) -> Vec<Bytes> {
-    let (mut bodies, mut list, mut count) = (Vec::new(), RowList::default(), 0);
-    for (key, row) in rows {
-        if count == TOGETHER || count > 0 && list.len() + row.len() > REQUEST_BYTES_MAX {
-            bodies.push(std::mem::take(&mut list).into_body());
-            count = 0;
-        }
-        list.push(&key, &row);
-        count += 1;
-    }
-    bodies.extend((count > 0).then(|| list.into_body()));
-    bodies
+/// Returns the spans of keys that a part deletes, each with its timestamp. Null cells have none.
+fn deleted_spans((prefix, part): &(Bytes, Bytes)) -> Vec<(Span, i64)> {
+    let Ok(ranges) = Ranges::decode(part) else { return Vec::new() };
+    let key = |clustering: &Bytes| Bytes::from([&prefix[..], clustering].concat());
+    let whole = KeyRange::prefix(prefix.clone());
+    let spans = ranges.ranges().filter_map(|(start, end, timestamp)| {
+        Some((key(start)..end.map(key).or_else(|| whole.end().cloned())?, timestamp))
+    });
+    spans.collect()
 }
 
-/// Decodes the keys and null cells of a [`PeerRequest::PurgeCells`].
-pub fn read_cells(body: Bytes) -> Option<Vec<(Bytes, Row)>> {
+/// Splits each part into pieces that fit in a request.
+fn in_pieces<'a>(parts: impl IntoIterator<Item = &'a (Bytes, Bytes)>) -> Vec<(Bytes, Bytes)> {
+    let split = |(key, part): &(Bytes, Bytes)| {
+        let pieces = pieces(part, REQUEST_MAX.1).into_iter();
+        pieces.map(|piece| (key.clone(), piece)).collect::<Vec<_>>()
+    };
+    parts.into_iter().flat_map(split).collect()
+}
+
+/// Encodes rows as the bodies of as many requests as their number and size need.
+pub(super) fn row_lists(rows: impl IntoIterator<Item = (Bytes, Bytes)>) -> Vec<Bytes> {
+    let chunks = chunked(rows, REQUEST_MAX, |(key, row)| key.len() + row.len());
+    chunks.into_iter().map(|rows| RowList::from_iter(rows).into_body()).collect()
+}
+
+fn digested_body(rows: &[(Bytes, Digest)]) -> Bytes {
+    rows.iter().map(|(key, digest)| (key, digest.as_bytes())).collect::<RowList>().into_body()
+}
+
+/// Decodes the keys and parts of a [`PeerRequest::PurgeCells`].
+pub fn read_parts(body: Bytes) -> Option<Vec<(Bytes, ConfirmedPart)>> {
     let rows = RowList::read(body)?.into_iter();
-    rows.map(|(key, cells)| Some((key, Row::decode(&cells).ok()?))).collect()
+    rows.map(|(key, part)| Some((key, ConfirmedPart::decode(&part)?))).collect()
 }
 
 /// Encodes digests for the wire by concatenating them.
@@ -407,6 +382,3 @@ pub fn read_digests(mut body: Bytes) -> Option<BTreeSet<Digest>> {
     }
     Some(digests)
 }
-
-#[cfg(test)]
-mod tests;

@@ -1,8 +1,8 @@
 //! A node drops a whole ring partition and becomes its replica again a moment later.
 //!
 //! ```text
-//! 1. A B C become A B. C digests its rows to stream them, then drops them as one range.
-//! 2. A B become A B C. C must not trust its cached digests, because the rows are gone.
+//! 1. A B C become A B. C hands its rows over, then drops them as one range.
+//! 2. A B become A B C. No journal may still trust C, because its rows are gone.
 //! ```
 
 use super::roles::lists;

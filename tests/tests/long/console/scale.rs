@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use starling_tests::browser::Browser;
 use starling_tests::{Cluster, admin, log, wait};
 
@@ -75,19 +75,16 @@ fn fill(cluster: &Cluster, tables: usize) -> Result<()> {
 
 /// Waits for `phase`, and returns the CPU usage of all nodes meanwhile, in percent of one core.
 fn core_percent(nodes: &[IpAddr], phase: Duration) -> Result<f64> {
-    let read =
-        || nodes.iter().map(|it| Ok((cpu_seconds(*it)?, wait::now()))).collect::<Result<Vec<_>>>();
+    let read = || {
+        nodes
+            .iter()
+            .map(|it| Ok((admin::cpu_seconds(*it)?, wait::now())))
+            .collect::<Result<Vec<_>>>()
+    };
     let before = read()?;
     thread::sleep(phase);
     let shares = before.into_iter().zip(read()?).map(|((cpu_before, start), (cpu_after, end))| {
         (cpu_after - cpu_before) / (end - start).as_secs_f64()
     });
     Ok(100.0 * shares.sum::<f64>())
-}
-
-fn cpu_seconds(node: IpAddr) -> Result<f64> {
-    let metrics = admin::metrics(node)?;
-    let value =
-        metrics.lines().find_map(|it| it.strip_prefix("starling_process_cpu_seconds_total "));
-    Ok(value.context("no CPU time in the metrics")?.parse()?)
 }

@@ -140,8 +140,6 @@ fn a_fourth_node_takes_its_share_while_clients_are_timed() -> Result<()> {
         Ok(())
     };
     load.during("while the rows are compacted", pause)?;
-    // Anti-entropy reads new rows once. The cluster is idle only after that.
-    nodes[..3].iter().try_for_each(|node| admin::api(*node, "digests").map(drop))?;
     let at_rest = load.during("at rest", pause)?;
     let joining = load.during(&format!("{rows} rows go from three nodes to four"), || {
         cluster.node(3).start()?;

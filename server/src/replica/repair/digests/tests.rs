@@ -10,6 +10,7 @@ use schema::{Conflict, RowCopy};
 
 use super::*;
 use crate::clock::SystemClock;
+use crate::faults::Faults;
 use crate::store::commit::{Committer, Mutation, View};
 use crate::store::engine::{Batch, Durability};
 use crate::store::memory::MemoryDisk;
@@ -101,7 +102,6 @@ fn digests_of(engine: &Arc<dyn Engine>, committer: &Committer) -> Digests {
         trusted_for: Duration::from_hours(1),
         host: HostId(uuid::Uuid::nil()),
         row_bytes_max: 1 << 20,
-        faults: Faults::NONE,
     };
     Digests::new(Arc::clone(engine), Arc::clone(committer.marks()), Arc::new(SystemClock), options)
 }
@@ -128,38 +128,11 @@ proptest! {
             }
             for age_max in [age_max, Duration::MAX] {
                 let held = runtime.block_on(digests.of(TABLE_EPOCH, 7, &tokens, age_max));
-                let found = (held.tree.leaves(), held.rows, digests.unreadable());
-                prop_assert_eq!(found, expected(&rows));
+                let found = (held.tree.leaves(), held.rows, digests.are_readable(TABLE_EPOCH, &[7]));
+                let (leaves, count, unreadable) = expected(&rows);
+                prop_assert_eq!(found, (leaves, count, unreadable == 0));
             }
             before = rows;
         }
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_table_digest_follows_writes_at_once_and_losses_when_it_expires() {
-    let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
-    let engine = Arc::clone(&opened.engine);
-    let mut committer = Committer::new(opened, Faults::NONE).unwrap();
-    let digests = digests_of(&engine, &committer);
-    let (ring, token) = (Partitions::new(256).unwrap(), tokens().start().value());
-    let of = async |scan_max: Duration| {
-        let deadline = SystemClock.now() + scan_max;
-        digests.of_table(TABLE_EPOCH, ring, &[7], Duration::MAX, deadline).await
-    };
-    let long = Duration::from_hours(1);
-    let empty = of(long).await.unwrap();
-    committer.run(Change(vec![(token, Some(true))])).unwrap();
-    assert_eq!(of(Duration::ZERO).await, None, "there is no time to scan the new row");
-    let written = of(long).await.unwrap();
-    assert_ne!(written, empty);
-    assert_eq!(digests.known().len(), 1, "empty ring partitions take no memory");
-    committer.run(Change(vec![(token - 1, Some(true))])).unwrap();
-    assert_eq!(of(long).await, Some(written), "that row is in another ring partition");
-    committer.run(Change(vec![(token - 2, Some(true))])).unwrap();
-    assert_eq!(of(long).await, None, "the table is being written constantly");
-    engine.commit(&Change(vec![(token, None)]).batch(), Durability::Synced).unwrap();
-    assert_eq!(of(Duration::ZERO).await, Some(written), "the digest is cached");
-    tokio::time::advance(long).await;
-    assert_eq!(of(long).await, Some(empty));
 }

@@ -6,11 +6,10 @@ use super::*;
 async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
     let node = &cluster(1, Conflict::Lww).await[0];
     let snapshot = node.all.cluster.snapshot().unwrap();
-    let table = snapshot.keyspaces["app"].tables.values().next().unwrap();
     let count = async |number| {
         let partition = snapshot.ring.partition_of(key(number).token());
         let tokens = snapshot.ring.partitions().tokens_of(partition);
-        node.all.count_rows(table, partition.number(), &tokens).await
+        node.all.replica.count_rows(span_of(TABLE_EPOCH, &tokens)).await.unwrap()
     };
     node.write([1], 1).await;
     node.behind_its_back([2], Some(&Bytes::from_static(b"\x01 no row")));

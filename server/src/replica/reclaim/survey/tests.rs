@@ -1,0 +1,190 @@
+//! Tests of how tombstones are classified, and of when range tombstones are confirmed.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use repair::cells::{Expiry, WriteStamp};
+use ring::{StoreId, Token};
+use schema::{RowKey, TableEpoch};
+
+use super::*;
+use crate::faults::Faults;
+use crate::replica::{Fence, StandInQuota};
+use crate::store::commit::{QueueLimits, queue};
+use crate::store::engine::{Batch, Durability};
+use crate::store::memory::MemoryDisk;
+use crate::store::open_in_memory;
+use crate::upkeep::anti_entropy::span_of;
+
+const TABLE_EPOCH: TableEpoch = TableEpoch { table: 3, epoch: 0 };
+const ALL: RangeInclusive<Token> = Token::MIN..=Token::MAX;
+const AGE: i64 = 1_000;
+
+/// A replica with its own in-memory store.
+#[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
+fn replica() -> Replica {
+    let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
+    let engine = Arc::clone(&opened.engine);
+    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+    tokio::spawn(commit_loop.run());
+    Replica::new(engine, handle, StandInQuota::up_to(1 << 20))
+}
+
+/// The key of the row with this clustering key in the test's only CQL partition.
+fn key(clustering: &[u8]) -> Bytes {
+    RowKey::new(TABLE_EPOCH, Token::new(7), b"partition", clustering).into()
+}
+
+fn numbered(number: usize) -> Bytes {
+    key(&u32::try_from(number).unwrap().to_be_bytes())
+}
+
+fn deleted(timestamp: i64) -> Bytes {
+    let mut row = Row::default();
+    row.delete(timestamp);
+    row.encode().into()
+}
+
+fn living(timestamp: i64) -> Bytes {
+    let mut row = Row::default();
+    let stamp = WriteStamp { timestamp, operation: 1 };
+    row.set(1, stamp, Expiry::Never, Some(Bytes::from_static(b"value")));
+    row.encode().into()
+}
+
+/// A range tombstone that covers a whole CQL partition.
+fn covering(timestamp: i64) -> Bytes {
+    let mut ranges = Ranges::default();
+    ranges.cover(Bytes::new(), None, timestamp);
+    ranges.encode().into()
+}
+
+impl Replica {
+    fn put(&self, rows: impl IntoIterator<Item = (Bytes, Bytes)>) {
+        let mut batch = Batch::default();
+        rows.into_iter().for_each(|(key, value)| batch.put(Family::Rows, key, value));
+        self.engine().commit(&batch, Durability::Unsynced).unwrap();
+    }
+
+    fn take_away(&self, key: Bytes) {
+        let mut batch = Batch::default();
+        batch.delete(Family::Rows, key);
+        self.engine().commit(&batch, Durability::Unsynced).unwrap();
+    }
+
+    /// Surveys all rows. Returns the findings of all pieces, and the number of waiting confirmations.
+    fn found_at(&self, now: i64) -> (Findings, u64) {
+        let mut survey = Survey { now, expired_us: now, ..Survey::new(AGE) };
+        let (mut all, mut rest) = (Findings::default(), Some(span_of(TABLE_EPOCH, &ALL)));
+        while let Some(span) = rest {
+            let (piece, found) = self.survey(&span, &mut survey).unwrap();
+            all.new.extend(found.new);
+            all.ripe.extend(found.ripe);
+            all.new_parts.extend(found.new_parts);
+            all.covered.extend(found.covered);
+            all.stale.extend(found.stale);
+            rest = piece.rest;
+        }
+        (all, survey.waiting)
+    }
+
+    /// Stores confirmations that all replicas hold these rows.
+    async fn confirm(&self, rows: &[(Bytes, Digest)], since: i64) {
+        let note = |(key, digest): &(Bytes, Digest)| {
+            (key.clone(), Some(PurgeConfirmation { digest: *digest, since }.encode().into()))
+        };
+        self.note_confirmed(rows.iter().map(note).collect()).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn confirmations_of_missing_or_changed_rows_are_stale() {
+    let replica = replica();
+    replica.put((0..6).map(|number| (numbered(number), deleted(1))));
+    replica.confirm(&replica.found_at(0).0.new, 0).await;
+    assert_eq!(replica.found_at(AGE - 1), (Findings::default(), 6));
+    replica.take_away(numbered(0));
+    replica.put([(numbered(2), living(2)), (numbered(3), deleted(2))]);
+    replica.take_away(numbered(5));
+    let (removed, _) = replica.found_at(AGE);
+    assert_eq!(removed.stale, [0, 2, 3, 5].map(numbered));
+    let keys = |rows: &[(Bytes, Digest)]| rows.iter().map(|(key, _)| key.clone()).collect();
+    let (new, ripe): (Vec<_>, Vec<_>) = (keys(&removed.new), keys(&removed.ripe));
+    assert_eq!((new, ripe), (vec![numbered(3)], [1, 4].map(numbered).to_vec()));
+}
+
+#[tokio::test]
+async fn a_scan_handles_unequal_numbers_of_rows_and_confirmations() {
+    let replica = replica().in_pieces_of(Some(1));
+    replica.put((0..300).map(|number| (numbered(number), deleted(1))));
+    replica.confirm(&replica.found_at(0).0.new, 0).await;
+    let others = || (0..300).filter(|number| number % 100 != 0).map(numbered);
+    others().for_each(|key| replica.take_away(key));
+    let (found, waiting) = replica.found_at(0);
+    assert_eq!((waiting, &found.stale), (3, &others().collect()));
+    replica.note_confirmed(others().map(|key| (key, None)).collect()).await.unwrap();
+    replica.put(others().map(|key| (key, living(2))));
+    assert_eq!(replica.found_at(0), (Findings::default(), 3));
+}
+
+#[tokio::test]
+async fn dense_and_sparse_rows_are_held_only_with_their_digests() {
+    let replica = replica();
+    replica.put((0..5_000).map(|number| (numbered(number), deleted(1))));
+    for step in [1, 7, 400] {
+        let row = |number| {
+            (
+                numbered(number),
+                Digest::of_row(&numbered(number), &deleted(1 + i64::from(number % 3 == 0))),
+            )
+        };
+        let wanted: Vec<_> = (0..6_000).step_by(step).map(row).collect();
+        let held = (0..5_000).step_by(step).filter(|it| it % 3 != 0).map(|it| row(it).1);
+        assert_eq!(replica.holding_rows(&wanted).await, Ok(held.collect()));
+    }
+}
+
+#[tokio::test]
+async fn only_data_that_a_range_tombstone_covers_is_folded_and_ends_its_confirmation() {
+    let (replica, (head, ranges)) = (replica(), (key(b""), covering(5)));
+    replica.put([(head.clone(), ranges.clone()), (key(b"b"), deleted(5)), (key(b"c"), living(9))]);
+    // This CQL partition's tombstone does not cover a row of the next one.
+    replica.put([(RowKey::new(TABLE_EPOCH, Token::new(8), b"next", b"a").into(), living(3))]);
+    let (found, _) = replica.found_at(0);
+    assert_eq!((found.new_parts, found.covered), (vec![(head.clone(), ranges.clone())], vec![]));
+    let note = CellConfirmation { cells: ranges, since: 0 }.encode();
+    replica.note_confirmed(vec![(head.clone(), Some(note.into()))]).await.unwrap();
+    replica.put([(key(b"a"), living(5))]);
+    let (found, _) = replica.found_at(0);
+    assert_eq!((found.stale, &found.covered), (vec![head.clone()], &vec![(key(b"a"), 5)]));
+    let covered = replica.covered_rows(&[(head..key(b"z"), 5)]).unwrap().unwrap();
+    assert_eq!((covered.rows, covered.rest), (found.covered, None));
+}
+
+#[tokio::test]
+async fn an_earlier_release_gets_a_range_tombstone_confirmed_only_if_all_rows_carry_its_deletion() {
+    let (replica, tombstone) = (replica(), (key(b""), covering(5)));
+    let other = Digest::of_row(&key(b"b"), &deleted(5));
+    let wanted = BTreeSet::from([Digest::of_row(&tombstone.0, &tombstone.1), other]);
+    replica.put([tombstone, (key(b"b"), deleted(5))]);
+    replica.put([(RowKey::new(TABLE_EPOCH, Token::new(8), b"next", b"a").into(), living(3))]);
+    let holding = async || replica.holding(span_of(TABLE_EPOCH, &ALL), &wanted).await.unwrap();
+    assert_eq!(holding().await, wanted);
+    for covered in [living(3), living(9)] {
+        replica.put([(key(b"a"), covered)]);
+        assert_eq!(holding().await, BTreeSet::from([other]));
+    }
+}
+
+#[tokio::test]
+async fn a_fenced_node_reports_that_it_may_have_hints() {
+    let replica = replica();
+    assert!(!replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
+    replica.commits.renew(StoreId(2)).await.unwrap();
+    let fence = Arc::new(Fence::load(replica.engine().as_ref(), replica.commits.clone()).unwrap());
+    let replica = replica.behind(Arc::clone(&fence));
+    assert!(replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
+    fence.lower(replica.store_identity().store).await.unwrap();
+    assert!(!replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
+}

@@ -1,0 +1,219 @@
+//! Reads stored rows in pieces of a bounded size, for comparisons, streaming and purging.
+//!
+//! A piece is read from disk without filling the caches. Unreadable rows are left out, so that they
+//! show up as a difference to another replica.
+
+use std::collections::BTreeSet;
+use std::ops::{ControlFlow, Range};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use bytes::Bytes;
+use repair::compare::Span;
+use repair::is_sound;
+use repair::merkle::Digest;
+use schema::{KeyRange, Order};
+
+use crate::replica::Replica;
+use crate::replica::bulk::yield_between_rows;
+use crate::row_list::RowList;
+use crate::store::engine::{EngineError, Family};
+
+/// The limits of a piece. A scan of one takes about ten milliseconds.
+const PIECE_ROWS: usize = 8_192;
+const PIECE_BYTES: usize = 2 << 20;
+
+/// The same in the simulation, which has few rows.
+const PIECE_ROWS_SIMULATED: usize = 8;
+
+/// The number of unreadable rows that a node keeps track of.
+const UNREADABLE_MAX: usize = 1_024;
+
+/// The size at which a piece ends. The last row may exceed the number of bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct PieceSize {
+    /// The number of rows.
+    pub rows: usize,
+    /// The size of the keys and values.
+    pub bytes: usize,
+}
+
+/// The readable rows of a span, at one point in time.
+#[derive(Debug)]
+pub struct Piece {
+    /// The keys that the piece covers.
+    pub span: Span,
+    /// The rest of the span that was asked for, if there are more rows.
+    pub rest: Option<Span>,
+    /// Whether the span has unreadable rows too.
+    pub has_unreadable: bool,
+    /// The rows, as a [`RowList`].
+    body: Bytes,
+    /// Where each row starts in `body`, and where the last one ends.
+    offsets: Vec<usize>,
+}
+
+/// The keys of the rows that scans could not read.
+#[derive(Default)]
+pub(in crate::replica) struct UnreadableRows(Mutex<BTreeSet<Bytes>>);
+
+impl PieceSize {
+    /// Returns what is left of this size after `piece`, if anything.
+    pub fn without(self, piece: &Piece) -> Option<Self> {
+        let rows = self.rows.saturating_sub(piece.len());
+        let bytes = self.bytes.saturating_sub(piece.bytes());
+        (rows > 0 && bytes > 0 && piece.rest.is_none()).then_some(Self { rows, bytes })
+    }
+}
+
+impl Piece {
+    /// The number of rows.
+    pub fn len(&self) -> usize {
+        self.offsets.len() - 1
+    }
+
+    /// Whether there are no rows.
+    pub fn is_empty(&self) -> bool {
+        self.body.is_empty()
+    }
+
+    /// The size of the rows.
+    pub fn bytes(&self) -> usize {
+        self.body.len()
+    }
+
+    /// Returns the key and the value of a row. They keep the whole piece in memory.
+    pub fn row(&self, index: usize) -> (Bytes, Bytes) {
+        let entry = RowList::entries(&self.body[self.offsets[index]..]).next().flatten();
+        let (key, value) = entry.expect("a row starts at each offset");
+        (self.body.slice_ref(key), self.body.slice_ref(value))
+    }
+
+    /// Returns all rows.
+    pub fn rows(&self) -> impl Iterator<Item = (Bytes, Bytes)> {
+        (0..self.len()).map(|index| self.row(index))
+    }
+
+    /// Returns the number of rows before a key.
+    pub fn count_before(&self, key: &[u8]) -> usize {
+        let is_before = |offset: &usize| {
+            RowList::entries(&self.body[*offset..]).next().flatten().is_some_and(|it| it.0 < key)
+        };
+        self.offsets.partition_point(is_before)
+    }
+
+    /// Returns some rows as a [`RowList`].
+    pub fn list(&self, rows: &Range<usize>) -> Bytes {
+        self.body.slice(self.offsets[rows.start]..self.offsets[rows.end])
+    }
+
+    /// Returns the digest of some rows together.
+    pub fn digest(&self, rows: &Range<usize>) -> Digest {
+        Digest::of_row(&[], &self.list(rows))
+    }
+
+    /// Returns the key and the digest of each of some rows.
+    pub fn digests(&self, rows: Range<usize>) -> impl Iterator<Item = (Bytes, Digest)> {
+        rows.map(|index| self.row(index)).map(|(key, value)| {
+            let digest = Digest::of_row(&key, &value);
+            (key, digest)
+        })
+    }
+
+    /// Returns the span of some rows. The spans of adjacent rows leave no gap.
+    pub fn span_of(&self, rows: &Range<usize>) -> Span {
+        // A copy, because a span may be kept for long.
+        let key = |index| Bytes::copy_from_slice(&self.row(index).0);
+        let start = if rows.start == 0 { self.span.start.clone() } else { key(rows.start) };
+        start..if rows.end == self.len() { self.span.end.clone() } else { key(rows.end) }
+    }
+}
+
+impl Replica {
+    /// Returns the usual size of a piece.
+    pub fn piece_size(&self) -> PieceSize {
+        let rows = self.piece_rows.map_or(PIECE_ROWS, |_| PIECE_ROWS_SIMULATED);
+        PieceSize { rows, bytes: PIECE_BYTES }
+    }
+
+    /// Reads the first rows of `span`.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub fn read_piece(&self, span: &Span, size: PieceSize) -> Result<Piece, EngineError> {
+        let (mut list, mut offsets) = (RowList::default(), vec![0]);
+        let (mut unreadable, mut next) = (Vec::new(), None);
+        let mut visit = |key: &[u8], value: &[u8]| {
+            if offsets.len() + unreadable.len() > size.rows || list.len() >= size.bytes {
+                next = Some(Bytes::copy_from_slice(key));
+                return ControlFlow::Break(());
+            }
+            if is_sound(value) {
+                list.push(key, value);
+                offsets.push(list.len());
+            } else {
+                unreadable.push(Bytes::copy_from_slice(key));
+            }
+            yield_between_rows();
+            ControlFlow::Continue(())
+        };
+        let range = KeyRange::between(span.start.clone(), span.end.clone());
+        if range.is_single_key() {
+            // A point read uses the Bloom filters.
+            let value = self.engine.get_stored(Family::Rows, &span.start)?;
+            _ = value.map(|value| visit(&span.start, &value));
+        } else {
+            self.engine.scan_once(Family::Rows, &range, Order::Forward, &mut visit)?;
+        }
+        let has_unreadable = !unreadable.is_empty();
+        if has_unreadable {
+            self.unreadable.add(unreadable);
+        }
+        Ok(Piece {
+            span: span.start.clone()..next.clone().unwrap_or_else(|| span.end.clone()),
+            rest: next.map(|next| next..span.end.clone()),
+            has_unreadable,
+            body: list.into_body(),
+            offsets,
+        })
+    }
+
+    /// Returns the stored value of a row, or `None` if it is missing or unreadable.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub fn readable_row(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        yield_between_rows();
+        Ok(self.engine.get_stored(Family::Rows, key)?.filter(|value| is_sound(value)))
+    }
+
+    /// Returns the keys of the rows that scans could not read, and that are still unreadable.
+    pub fn unreadable_rows(&self) -> Vec<Bytes> {
+        let is_unreadable = |key: &Bytes| match self.engine.get_stored(Family::Rows, key) {
+            Ok(value) => value.is_some_and(|value| !is_sound(&value)),
+            Err(_) => true,
+        };
+        let mut keys = self.unreadable.keys();
+        keys.retain(is_unreadable);
+        keys.iter().cloned().collect()
+    }
+}
+
+impl UnreadableRows {
+    fn add(&self, found: Vec<Bytes>) {
+        let mut keys = self.keys();
+        let before = keys.len();
+        for key in found {
+            if keys.len() < UNREADABLE_MAX {
+                keys.insert(key);
+            }
+        }
+        let count = keys.len() - before;
+        if count > 0 {
+            tracing::error!(count, "rows cannot be read: repair will replace them");
+        }
+    }
+
+    fn keys(&self) -> MutexGuard<'_, BTreeSet<Bytes>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

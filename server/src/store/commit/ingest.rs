@@ -1,0 +1,78 @@
+//! The mutations that add sorted files to the store. A file is durable before its group's fsync.
+//!
+//! Invariant: a file never replaces a row. It is refused if its range has any row, stored or pending,
+//! and the caller then merges the rows one by one.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use repair::bucket::slices_of;
+use repair::journal::Changes;
+use ring::{StoreId, Token};
+use schema::{Order, TableEpoch};
+
+use super::{Mutation, View};
+use crate::store::engine::{Batch, EngineError, Family, SortedFile};
+use crate::store::index::LocalIndex;
+
+/// Adds rows of one table to a key range that has none.
+#[derive(Debug)]
+pub struct IngestRows {
+    /// The rows.
+    pub file: SortedFile,
+    /// Their table.
+    pub table_epoch: TableEpoch,
+    /// Their tokens.
+    pub tokens: RangeInclusive<Token>,
+    /// The highest actor epoch of each store in their version vectors.
+    pub epochs: BTreeMap<StoreId, u64>,
+    /// What the journal learns about them.
+    pub changes: Changes,
+}
+
+/// Adds entries to an index.
+#[derive(Debug)]
+pub struct IngestEntries(pub Arc<LocalIndex>, pub SortedFile);
+
+impl Mutation for IngestRows {
+    /// Whether the rows were added.
+    type Answer = Result<bool, EngineError>;
+
+    fn size(&self) -> usize {
+        size_of::<Self>()
+    }
+
+    fn run(self, view: &mut View<'_>) -> Self::Answer {
+        let Self { file, table_epoch, tokens, epochs, mut changes } = self;
+        let has_rows = view.batch.keys(Family::Rows).any(|key| file.range.contains(key))
+            || !view.engine.rows(Family::Rows, &file.range, Order::Forward, 1)?.is_empty();
+        // Only a merge gives the rows their index entries, or a fresh actor epoch of this store.
+        let needs_merge = view.indexes.has_table(table_epoch) || epochs.contains_key(&view.store());
+        let is_removing = view.batch.removed().next().is_some();
+        if has_rows || needs_merge || is_removing || !view.is_open() {
+            return Ok(false);
+        }
+        view.engine.ingest(&file)?;
+        let slices = slices_of(&tokens).map(|slice| (table_epoch, slice));
+        view.marks.raise(&Batch::default(), slices, view.engine.sequence() + 1);
+        view.recent.publish(&mut changes);
+        for (store, epoch) in epochs {
+            view.note_epoch(store, epoch);
+        }
+        Ok(true)
+    }
+}
+
+impl Mutation for IngestEntries {
+    type Answer = Result<(), EngineError>;
+
+    fn size(&self) -> usize {
+        size_of::<Self>()
+    }
+
+    fn run(self, view: &mut View<'_>) -> Self::Answer {
+        let Self(index, file) = self;
+        if index.is_retired() { Ok(()) } else { view.engine.ingest(&file) }
+    }
+}

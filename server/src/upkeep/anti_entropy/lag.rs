@@ -1,0 +1,158 @@
+//! Tracks the live peers with which no round has been complete for a while, and reports them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use repair::compare::Span;
+use ring::HostId;
+use schema::{KeyRange, Snapshot};
+use tokio::time::Instant;
+
+use super::AntiEntropy;
+use super::session::SessionFailure;
+use super::spans::partitions_of;
+use crate::store::engine::Family;
+
+/// Anti-entropy is behind if its rounds have been incomplete for this time.
+const BEHIND: Duration = Duration::from_secs(30);
+
+/// The time between two log lines about the same peer.
+const LOG_PAUSE: Duration = Duration::from_mins(5);
+
+/// The peers whose last round was incomplete.
+#[derive(Debug, Default)]
+pub(super) struct Lags(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    peers: BTreeMap<HostId, Lag>,
+    /// The peers that have had a round since the rounds were last counted.
+    counted: BTreeSet<HostId>,
+}
+
+#[derive(Debug)]
+struct Lag {
+    since: Instant,
+    /// The size on disk of the rows that await a comparison, and their ring partitions.
+    bytes: u64,
+    partitions: usize,
+    failure: Option<String>,
+    logged_at: Option<Instant>,
+}
+
+/// How far anti-entropy is behind, over all live peers.
+#[derive(Debug, Default)]
+pub struct RepairLag {
+    /// The longest time for which the rounds with a peer have been incomplete.
+    pub behind: Duration,
+    /// The size on disk of the rows that await a comparison, counted once per peer.
+    pub bytes: u64,
+    /// Their ring partitions, counted once per peer.
+    pub partitions: usize,
+}
+
+impl Lags {
+    pub(super) fn forget(&self, peer: HostId) {
+        self.state().peers.remove(&peer);
+    }
+
+    /// Why the last round with a peer failed.
+    pub(super) fn failure_of(&self, peer: HostId) -> Option<String> {
+        self.state().peers.get(&peer)?.failure.clone()
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Lag {
+    fn describe(&self, name: &str, now: Instant) -> String {
+        let seconds = Duration::from_secs(now.saturating_duration_since(self.since).as_secs());
+        let (time, mib) = (humantime::format_duration(seconds), self.bytes.div_ceil(1 << 20));
+        let left = (self.partitions > 0).then(|| {
+            format!("{mib} MiB in {} ring partitions remain to be compared", self.partitions)
+        });
+        let failure = self.failure.as_ref().map(|it| format!("the last round failed: {it}"));
+        let why: Vec<_> = left.into_iter().chain(failure).collect();
+        format!("anti-entropy with {name} has been incomplete for {time}: {}", why.join("; "))
+    }
+}
+
+impl AntiEntropy {
+    /// Returns how far anti-entropy is behind.
+    pub fn lag(&self) -> RepairLag {
+        let (now, mut all) = (self.clock.now(), RepairLag::default());
+        for lag in self.lags.state().peers.values() {
+            all.behind = all.behind.max(now.saturating_duration_since(lag.since));
+            all.bytes += lag.bytes;
+            all.partitions += lag.partitions;
+        }
+        all
+    }
+
+    /// Describes each live peer with which anti-entropy is behind, for an operator.
+    pub fn problems(&self, snapshot: &Snapshot) -> Vec<String> {
+        let (now, alive, state) = (self.clock.now(), self.cluster.alive(), self.lags.state());
+        let behind = state
+            .peers
+            .iter()
+            .filter(|(peer, lag)| alive.contains(peer) && now >= lag.since + BEHIND);
+        behind.map(|(peer, lag)| lag.describe(&snapshot.node_name(*peer), now)).collect()
+    }
+
+    /// Records the end of a round. `behind` has the start and the untrusted spans of a round that has
+    /// failed or has left some.
+    pub(super) fn note_lag(
+        &self,
+        snapshot: &Snapshot,
+        peer: HostId,
+        behind: Option<(Instant, &[Span])>,
+        failure: Option<&SessionFailure>,
+    ) {
+        let before = self.lags.state().peers.get(&peer).map(|lag| (lag.since, lag.logged_at));
+        let (now, name) = (self.clock.now(), snapshot.node_name(peer));
+        let Some((begun, spans)) = behind else {
+            if before.is_some_and(|(_, logged_at)| logged_at.is_some()) {
+                tracing::info!(peer = name, "anti-entropy has caught up");
+            }
+            return self.lags.forget(peer);
+        };
+        let (since, logged_at) = before.unwrap_or((begun, None));
+        let partitions = spans.iter().flat_map(|span| partitions_of(snapshot, span));
+        let mut lag = Lag {
+            since,
+            bytes: self.bytes_of(spans),
+            partitions: partitions.collect::<BTreeSet<_>>().len(),
+            failure: failure.map(ToString::to_string),
+            logged_at,
+        };
+        if now >= logged_at.map_or(since + BEHIND, |at| at + LOG_PAUSE) {
+            tracing::warn!(problem = lag.describe(&name, now), "anti-entropy is behind");
+            lag.logged_at = Some(now);
+        }
+        self.lags.state().peers.insert(peer, lag);
+    }
+
+    /// The approximate size on disk of the local rows in `spans`.
+    pub(super) fn bytes_of<'a>(&self, spans: impl IntoIterator<Item = &'a Span>) -> u64 {
+        let ranges =
+            spans.into_iter().map(|it| KeyRange::between(it.start.clone(), it.end.clone()));
+        ranges.map(|range| self.replica.engine().bytes_of(Family::Rows, &range)).sum()
+    }
+
+    /// Counts a round once every live peer has had one. `None` stands for the peers of earlier
+    /// releases, and for a node without peers.
+    pub(super) fn count_round(&self, peer: Option<HostId>) {
+        let alive = self.cluster.alive();
+        let mut awaited = alive.iter().filter(|it| self.has_rounds_with(**it));
+        let counted = &mut self.lags.state().counted;
+        counted.extend(peer);
+        if awaited.all(|it| counted.contains(it)) {
+            counted.clear();
+            self.counters.rounds.fetch_add(1, Ordering::Relaxed);
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! The background rounds. Each peer has a loop of its own, so a slow peer delays no other.
+//!
+//! ```text
+//! note the journal's position ─> let writes in flight arrive ─> verify the changes before it
+//!   every shared span is trusted ──> the peer is complete as of the start of the round
+//!   otherwise ──> compare stored rows until the next round, with a fifth of a core
+//! ```
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use repair::compare::{Request, Span};
+use repair::exchange::Mode;
+use ring::{HostId, PartitionId, Placement};
+use schema::Snapshot;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::AntiEntropy;
+use super::session::{Session, SessionFailure};
+use super::shared_ranges::shares_with;
+use super::spans::{parts_where, spans_of};
+use crate::cluster::Feature;
+
+/// All comparisons of stored rows together take one part in this many of a core.
+pub(super) const COMPARING_PART: u32 = 5;
+
+/// They also read no more than this per second.
+const BYTES_PER_SECOND: u32 = 256 << 20;
+
+/// A node leaves a comparison to its peer if the peer has advanced it within this time.
+const YIELD_TIME: Duration = Duration::from_secs(2);
+
+/// A round that starts early waits for writes in flight only this part of the usual time.
+const HURRIED_PART: u32 = 8;
+
+/// When the next round should start.
+enum NextRound {
+    /// After the usual pause.
+    Later,
+    /// The next round can be complete, or must empty the journal.
+    Now,
+}
+
+impl AntiEntropy {
+    /// Runs a loop for each other member, until the task is dropped.
+    pub(super) async fn keep_verifying(&self) {
+        let (me, mut epochs) = (self.cluster.me(), self.cluster.watch_epoch());
+        let (mut running, mut loops) = (BTreeSet::from([me]), FuturesUnordered::new());
+        loop {
+            for member in self.cluster.snapshot().iter().flat_map(|it| &it.value.members) {
+                if running.insert(member.host) {
+                    loops.push(self.keep_verifying_with(member.host));
+                }
+            }
+            tokio::select! {
+                biased;
+                Some(peer) = loops.next() => drop(running.remove(&peer)),
+                changed = epochs.changed() => changed.expect("the cluster outlives its jobs"),
+            }
+        }
+    }
+
+    /// Runs one round with a peer. Stored rows are compared only until `until`. Returns whether the
+    /// next round should follow at once.
+    pub(super) async fn round_with(&self, peer: HostId, settle: Duration, until: Instant) -> bool {
+        let (begun, start, position) = (self.clock.now(), self.round_start(), self.seal());
+        let Ok(mut session) = self.session(peer, Mode::Repair) else { return false };
+        let snapshot = session.snapshot.clone();
+        let spans = spans_of(&snapshot, &shares_with(&snapshot, self.cluster.me(), peer));
+        if spans.is_empty() && !self.journal(|journal| journal.has_trust(peer)) {
+            self.forget_peer(peer);
+            self.count_round(Some(peer));
+            return false;
+        }
+        let round = async {
+            let compared = session.compare_untrusted(&spans, begun + settle).await;
+            sleep_until(begun + settle).await;
+            let untrusted = session.verify_recent(position, &spans).await?;
+            compared?;
+            if !untrusted.is_empty() {
+                return session.compare_untrusted(&spans, until).await;
+            }
+            if !spans.is_empty() && !self.fence.is_up() {
+                let epoch = snapshot.epoch();
+                session.tell(Request::Complete { at_us: start.wall_us, epoch }).await?;
+                self.verified.note_sent(start, &snapshot, peer);
+            }
+            Ok(NextRound::Later)
+        };
+        let result = round.await;
+        let goes_on = matches!(result, Ok(NextRound::Now));
+        let outcome = session.end(result.map(drop));
+        self.log(peer, &outcome);
+        let open = self.to_compare(&snapshot, peer, &spans);
+        let behind = (outcome.failure.is_some() || !open.is_empty()).then_some((begun, &*open));
+        self.note_lag(&snapshot, peer, behind, outcome.failure.as_ref());
+        if !goes_on {
+            self.count_round(Some(peer));
+        }
+        goes_on
+    }
+
+    /// Whether the rounds with a peer can run now.
+    pub(super) fn has_rounds_with(&self, peer: HostId) -> bool {
+        peer != self.cluster.me()
+            && self.cluster.alive().contains(&peer)
+            && self.cluster.supports(peer, Feature::Journal) == Some(true)
+    }
+
+    /// Returns the untrusted parts of `spans`, except those of a new replica. Streaming brings its
+    /// rows, and the trust in it.
+    fn to_compare(&self, snapshot: &Snapshot, peer: HostId, spans: &[Span]) -> Vec<Span> {
+        let pair = [self.cluster.me(), peer];
+        let is_settled = |placement: &Placement, partition: PartitionId| {
+            pair.iter().all(|host| placement.old(partition).contains(host))
+        };
+        let open = self.journal(|journal| journal.untrusted(peer, spans));
+        open.iter().flat_map(|span| parts_where(snapshot, span, is_settled)).collect()
+    }
+
+    /// Returns the peer when it is no longer a member.
+    async fn keep_verifying_with(&self, peer: HostId) -> HostId {
+        let mut next = self.clock.now() + self.pause();
+        while self.cluster.snapshot().is_some_and(|it| it.member(peer).is_some()) {
+            let is_hurried = self.wait_for_round(peer, next).await;
+            next = self.clock.now() + self.pause();
+            if self.fence.is_up() || !self.has_rounds_with(peer) {
+                self.forget_peer(peer);
+                continue;
+            }
+            let settle = self.options.settle / if is_hurried { HURRIED_PART } else { 1 };
+            if self.round_with(peer, settle, next).await {
+                next = self.clock.now();
+            }
+        }
+        self.forget_peer(peer);
+        peer
+    }
+
+    /// Waits until `next`. Returns `true` earlier if the journal fills up, or if the peer returns and
+    /// has missed writes that have no hints.
+    async fn wait_for_round(&self, peer: HostId, next: Instant) -> bool {
+        let (mut liveness, mut grown) =
+            (self.cluster.watch_liveness(), self.trust.grown.subscribe());
+        loop {
+            let is_hurried = tokio::select! {
+                biased;
+                () = sleep_until(next) => return false,
+                Ok(()) = liveness.changed() => {
+                    let missed = self.replica.missed_unhinted();
+                    self.has_rounds_with(peer) && !missed.take(&[peer].into()).is_empty()
+                }
+                Ok(()) = grown.changed() => {
+                    self.has_rounds_with(peer) && self.journal(|journal| journal.is_pressing(peer))
+                }
+            };
+            if is_hurried {
+                return true;
+            }
+        }
+    }
+
+    /// Drops what is kept only for the rounds with a peer.
+    fn forget_peer(&self, peer: HostId) {
+        self.lags.forget(peer);
+        let is_legacy = self.is_legacy(peer);
+        self.journal(|journal| {
+            if is_legacy || !journal.has_trust(peer) {
+                journal.untrack(peer);
+            }
+        });
+    }
+}
+
+impl Session<'_> {
+    /// Compares the stored rows in the untrusted parts of `spans`, until about `until`.
+    async fn compare_untrusted(
+        &mut self,
+        spans: &[Span],
+        until: Instant,
+    ) -> Result<NextRound, SessionFailure> {
+        let (all, peer, mut next) = (self.all, self.peer, NextRound::Later);
+        for mut span in all.to_compare(&self.snapshot, peer, spans) {
+            while !span.is_empty() {
+                let turn = async {
+                    all.comparing.wait(all.clock.now()).await;
+                    all.comparisons.acquire().await
+                };
+                let Ok(_turn) = timeout_at(until, turn).await else { return Ok(NextRound::Later) };
+                let now = all.clock.now();
+                let is_taken = all.cluster.me() > peer
+                    && all.acknowledged_at(peer).is_some_and(|at| now < at + YIELD_TIME);
+                if is_taken || now >= until {
+                    return Ok(NextRound::Later);
+                }
+                if all.journal(|journal| journal.is_pressing(peer)) {
+                    return Ok(NextRound::Now);
+                }
+                let open = all.journal(|it| it.untrusted(peer, std::slice::from_ref(&span)));
+                let Some(first) = open.first() else { break };
+                let (position, cpu) = (all.seal(), all.clock.thread_cpu_time());
+                let piece = all.replica.read_piece(first, all.replica.piece_size())?;
+                let bytes = u32::try_from(piece.bytes()).unwrap_or(u32::MAX);
+                let reading = Duration::from_secs(1) * bytes / BYTES_PER_SECOND / COMPARING_PART;
+                all.comparing
+                    .charge(all.clock.thread_cpu_time().saturating_sub(cpu).max(reading), now);
+                span.start = self.compare_and_record(&piece, position).await?;
+                next = NextRound::Now;
+            }
+        }
+        Ok(next)
+    }
+}

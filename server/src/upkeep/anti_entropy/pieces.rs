@@ -1,0 +1,321 @@
+//! Compares stored rows with a peer, one piece at a time, and merges those that differ.
+//!
+//! [`repair::compare`] describes the protocol. A finished piece is recorded in the journals of both
+//! nodes, so a failed session loses the work of one piece.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+use repair::compare::{LEAF_ROWS, Reply, Request, Span, children, span_of_key};
+use repair::exchange::{ExchangeStats, Mode};
+use repair::journal::{Position, hash_of};
+use repair::merkle::Digest;
+use repair::pieces::pieces;
+use ring::HostId;
+
+use super::AntiEntropy;
+use super::session::{Session, SessionFailure};
+use crate::peer::{Refusal, RowList};
+use crate::replica::Piece;
+use crate::row_list::chunked;
+
+/// The maximum number of rows that one request names. The peer reads each of them separately.
+const KEYS_TOGETHER: usize = 512;
+
+/// How often the rows that were sent are compared again. A replica that finds lost writes of its
+/// own in a row adds an entry to that row.
+const RECHECKS_MAX: usize = 2;
+
+/// Keys whose rows differ, each with the peer's digest if the peer has the row.
+type Differing = BTreeMap<Bytes, Option<Digest>>;
+
+/// The result of comparing one piece.
+struct Compared {
+    /// The keys before this one are compared.
+    end: Bytes,
+    /// The peer's journal position from before the comparison.
+    position: Position,
+}
+
+impl Session<'_> {
+    /// Compares all rows in `spans`, without pauses.
+    pub(super) async fn compare_spans(&mut self, spans: Vec<Span>) -> Result<(), SessionFailure> {
+        for mut span in spans {
+            while !span.is_empty() {
+                let position = self.all.seal();
+                let piece = self.all.replica.read_piece(&span, self.all.replica.piece_size())?;
+                span.start = self.compare_and_record(&piece, position).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares the start of a piece that was read after `position`, and records the result in both
+    /// journals. Returns the first key that is not compared.
+    pub(super) async fn compare_and_record(
+        &mut self,
+        piece: &Piece,
+        position: Position,
+    ) -> Result<Bytes, SessionFailure> {
+        let Some(compared) = self.compare_piece(piece).await? else {
+            return self.stream(piece.span.clone()).await.map(|()| piece.span.end.clone());
+        };
+        let span = piece.span.start.clone()..compared.end.clone();
+        if matches!(self.mode, Mode::Repair | Mode::Give) {
+            self.all.trust(self.peer, self.store, std::slice::from_ref(&span), position);
+        }
+        if matches!(self.mode, Mode::Repair | Mode::Pull) {
+            self.acknowledge(span, compared.position).await?;
+        }
+        Ok(compared.end)
+    }
+
+    /// Tells the peer that this node has everything that the peer had in a span at `position`.
+    pub(super) async fn acknowledge(
+        &mut self,
+        span: Span,
+        position: Position,
+    ) -> Result<(), SessionFailure> {
+        // A move must not rely on a peer that has lost rows, not even through the peer's journal.
+        if self.outcome.is_peer_lacking {
+            return Ok(());
+        }
+        self.tell(Request::Acknowledge(vec![span], position)).await
+    }
+
+    /// Compares the rows with these keys, which are ascending.
+    pub(super) async fn compare_keys(&mut self, keys: Vec<Bytes>) -> Result<(), SessionFailure> {
+        for keys in self.chunks(keys) {
+            let differing = self.differing_keys(&keys).await?;
+            self.resolve(differing, true).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends rows to the peer, each in as many parts as its size needs.
+    pub(super) async fn push(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), SessionFailure> {
+        self.all.note_sent(rows.iter().map(|(key, row)| hash_of(key, row)));
+        let row_bytes_max = self.all.pool.row_bytes_max();
+        let parts = rows.into_iter().flat_map(|(key, row)| {
+            pieces(&row, row_bytes_max).into_iter().map(move |part| (key.clone(), part))
+        });
+        let len = |(key, row): &(Bytes, Bytes)| key.len() + row.len();
+        let (read_at, mut bytes) = (self.all.clock.now(), 0);
+        for rows in chunked(parts, (KEYS_TOGETHER, self.all.page_bytes()), len) {
+            self.check_age(read_at)?;
+            let list = RowList::from_iter(rows).into_body();
+            bytes += list.len();
+            self.tell(Request::Merge(list)).await?;
+        }
+        self.spend(bytes).await;
+        Ok(())
+    }
+
+    /// Descends the Merkle tree of a piece, and merges the rows that differ. Returns `None`, without
+    /// comparing, if the peer's rows should be streamed instead.
+    async fn compare_piece(&mut self, piece: &Piece) -> Result<Option<Compared>, SessionFailure> {
+        if self.mode == Mode::Pull && piece.is_empty() {
+            return Ok(None);
+        }
+        let (mut level, mut leaves) = (Vec::from_iter(Some(0..piece.len())), Vec::new());
+        let mut first_position = None;
+        while !level.is_empty() {
+            let spans = level.iter().map(|rows| piece.span_of(rows)).collect();
+            let (Reply::Digests(theirs), position) = self.ask(Request::Digests(spans)).await?
+            else {
+                return Err(SessionFailure::Unfit);
+            };
+            let has_far_more = |it: &Option<(Digest, u32)>| {
+                it.is_none_or(|(_, count)| count as usize > 2 * piece.len())
+            };
+            if first_position.is_none()
+                && self.mode == Mode::Pull
+                && theirs.iter().any(has_far_more)
+            {
+                return Ok(None);
+            }
+            first_position.get_or_insert(position);
+            let theirs = theirs.into_iter().chain(std::iter::repeat(None));
+            for (rows, theirs) in std::mem::take(&mut level).into_iter().zip(theirs) {
+                match theirs {
+                    Some((digest, _)) if digest == piece.digest(&rows) => {}
+                    Some((_, count)) if rows.len().min(count as usize) > LEAF_ROWS => {
+                        level.extend(children(&rows));
+                    }
+                    _ => leaves.push(rows),
+                }
+            }
+        }
+        leaves.sort_by_key(|rows| rows.start);
+        let rest = self.compare_leaves(piece, leaves).await?;
+        let end = rest.unwrap_or_else(|| piece.span.end.clone());
+        self.outcome.rows += piece.count_before(&end) as u64;
+        Ok(first_position.map(|position| Compared { end, position }))
+    }
+
+    /// Compares some rows of a piece one by one. Returns the key at which the peer stopped, if it has
+    /// too many rows there.
+    async fn compare_leaves(
+        &mut self,
+        piece: &Piece,
+        leaves: Vec<Range<usize>>,
+    ) -> Result<Option<Bytes>, SessionFailure> {
+        if leaves.is_empty() {
+            return Ok(None);
+        }
+        let spans = leaves.iter().map(|rows| piece.span_of(rows)).collect();
+        let listed: Vec<_> = leaves.into_iter().flat_map(|rows| piece.digests(rows)).collect();
+        let (mut differing, rest) = self.differences(spans, &listed).await?;
+        while !differing.is_empty() {
+            let later = differing.keys().nth(KEYS_TOGETHER).cloned();
+            let later = later.map(|key| differing.split_off(&key)).unwrap_or_default();
+            let mut sent = self.resolve(std::mem::replace(&mut differing, later), true).await?;
+            for _ in 0..if self.mode == Mode::Repair { RECHECKS_MAX } else { 0 } {
+                let differing = self.differing_keys(&sent).await?;
+                sent = self.resolve(differing, false).await?;
+            }
+        }
+        Ok(rest)
+    }
+
+    /// Returns those of the ascending `keys` whose rows differ.
+    async fn differing_keys(&mut self, keys: &[Bytes]) -> Result<Differing, SessionFailure> {
+        let (mut spans, mut listed) = (Vec::new(), Vec::new());
+        for key in keys {
+            let row = self.all.replica.readable_row(key)?;
+            if row.is_some() || self.mode != Mode::Give {
+                spans.push(span_of_key(key));
+                listed.extend(row.map(|row| (key.clone(), Digest::of_row(key, &row))));
+            }
+        }
+        let mut all = Differing::new();
+        while !spans.is_empty() {
+            let (mut differing, rest) = self.differences(spans.clone(), &listed).await?;
+            all.append(&mut differing);
+            spans.retain(|span| rest.as_ref().is_some_and(|rest| span.start >= *rest));
+            listed.retain(|(key, _)| rest.as_ref().is_some_and(|rest| key >= rest));
+        }
+        Ok(all)
+    }
+
+    /// Asks how the peer's rows in `spans` differ from `listed`. Also returns where the peer stopped.
+    async fn differences(
+        &mut self,
+        spans: Vec<Span>,
+        listed: &[(Bytes, Digest)],
+    ) -> Result<(Differing, Option<Bytes>), SessionFailure> {
+        let digests = listed.iter().map(|(_, digest)| *digest).collect();
+        let request = Request::Differences { spans: spans.clone(), digests };
+        let (Reply::Differences(found), _) = self.ask(request).await? else {
+            return Err(SessionFailure::Unfit);
+        };
+        let is_inside = |key: &Bytes| {
+            let index = spans.partition_point(|span| span.end <= *key);
+            spans.get(index).is_some_and(|span| span.contains(key))
+        };
+        let rest = found.rest.clone();
+        let is_fit = found.unlisted.iter().all(|(key, _)| is_inside(key))
+            && rest.as_ref().is_none_or(|rest| is_inside(rest) && *rest > spans[0].start);
+        Ok((found.keys(listed).filter(|_| is_fit).ok_or(SessionFailure::Unfit)?, rest))
+    }
+
+    /// Pulls and pushes rows, as the mode allows. Returns the keys of those that were pushed.
+    async fn resolve(
+        &mut self,
+        differing: Differing,
+        are_new: bool,
+    ) -> Result<Vec<Bytes>, SessionFailure> {
+        let mut open = Differing::new();
+        for (key, theirs) in differing {
+            // A write that was in flight may have arrived.
+            let mine = self.all.replica.readable_row(&key)?.map(|row| Digest::of_row(&key, &row));
+            if mine != theirs {
+                self.count(
+                    &key,
+                    ExchangeStats { differences: are_new.into(), ..Default::default() },
+                );
+                open.insert(key, theirs);
+            }
+        }
+        if matches!(self.mode, Mode::Repair | Mode::Pull) {
+            let wanted = open.iter().filter(|(_, theirs)| theirs.is_some());
+            for keys in self.chunks(wanted.map(|(key, _)| key.clone()).collect()) {
+                self.fetch(keys, &mut open).await?;
+            }
+        }
+        if matches!(self.mode, Mode::Pull | Mode::Preview) {
+            return Ok(Vec::new());
+        }
+        let (mut rows, mut bytes, mut sent) = (Vec::new(), 0, Vec::new());
+        let mut open = open.into_iter().peekable();
+        while let Some((key, theirs)) = open.next() {
+            let row = self.all.replica.readable_row(&key)?;
+            if let Some(row) = row.filter(|row| theirs != Some(Digest::of_row(&key, row))) {
+                self.count(&key, ExchangeStats { pushed: 1, ..Default::default() });
+                bytes += key.len() + row.len();
+                sent.push(key.clone());
+                rows.push((key, row));
+            }
+            if !rows.is_empty() && (bytes >= self.all.page_bytes() || open.peek().is_none()) {
+                // The store may have been found to be rolled back, and fenced, meanwhile.
+                if self.all.fence.is_up() {
+                    return Err(SessionFailure::Refused(Refusal::Fenced));
+                }
+                self.push(std::mem::take(&mut rows)).await?;
+                bytes = 0;
+            }
+        }
+        Ok(sent)
+    }
+
+    /// Fetches and merges the rows with these ascending keys, and updates their digests in `open`.
+    async fn fetch(
+        &mut self,
+        mut keys: Vec<Bytes>,
+        open: &mut Differing,
+    ) -> Result<(), SessionFailure> {
+        while let Some(first) = keys.first().cloned() {
+            let asked_at = self.all.clock.now();
+            let (Reply::Rows { rows, rest }, _) = self.ask(Request::Fetch(keys.clone())).await?
+            else {
+                return Err(SessionFailure::Unfit);
+            };
+            let (bytes, rows) = (rows.len(), RowList::read(rows).ok_or(SessionFailure::Unfit)?);
+            let is_fit = rows.iter().all(|(key, _)| keys.binary_search(key).is_ok());
+            if !is_fit || rest.as_ref().is_some_and(|rest| *rest <= first) {
+                return Err(SessionFailure::Unfit);
+            }
+            for (key, row) in &rows {
+                self.count(key, ExchangeStats { pulled: 1, ..Default::default() });
+                open.insert(Bytes::copy_from_slice(key), Some(Digest::of_row(key, row)));
+            }
+            self.check_age(asked_at)?;
+            self.all.replica.repair_readable_rows(rows).await.map_err(SessionFailure::Merge)?;
+            self.spend(bytes).await;
+            keys.retain(|key| rest.as_ref().is_some_and(|rest| key >= rest));
+        }
+        Ok(())
+    }
+
+    fn chunks(&self, keys: Vec<Bytes>) -> Vec<Vec<Bytes>> {
+        chunked(keys, (KEYS_TOGETHER, self.all.page_bytes() / 2), Bytes::len)
+    }
+}
+
+impl AntiEntropy {
+    /// Compares a piece that the caller has read with each of `peers`, for the daily pass.
+    pub async fn check_piece(&self, piece: &Piece, peers: &[HostId]) {
+        for peer in peers {
+            let Ok(mut session) = self.session(*peer, Mode::Repair) else { continue };
+            let result = match session.compare_piece(piece).await {
+                Ok(compared) => {
+                    let rest = compared.map(|it| it.end..piece.span.end.clone());
+                    session.compare_spans(Vec::from_iter(rest)).await
+                }
+                Err(failure) => Err(failure),
+            };
+            self.log(*peer, &session.end(result));
+        }
+    }
+}

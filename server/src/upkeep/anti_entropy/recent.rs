@@ -1,0 +1,197 @@
+//! Verifies this node's recent changes with a peer. Only the rows of unknown changes are read.
+//!
+//! A node that joins gets its rows from one replica, the *relay*. Any other replica can then verify
+//! it without a comparison: the relay has all its rows, and the new node has all rows of the relay.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use repair::compare::{Reply, Request, Span, without};
+use repair::exchange::Mode;
+use repair::journal::{Position, Unverified};
+use ring::{HostId, PartitionId, Placement, StoreId};
+use schema::{RowKey, Snapshot, TableEpoch};
+use tokio::time::timeout;
+
+use super::AntiEntropy;
+use super::session::{Session, SessionFailure};
+use super::spans::placement_of;
+use crate::faults::Fault;
+
+/// The number of hashes in one request.
+const HASHES_TOGETHER: usize = 32_768;
+
+/// The shortest wait for a relay, and the speed of a comparison, which lengthens it.
+const PATIENCE_MIN: Duration = Duration::from_millis(400);
+const COMPARED_BYTES_PER_MS: u64 = 20_000;
+
+/// A lock for each peer, because the journal allows only one batch at a time.
+#[derive(Default)]
+pub(super) struct PeerLanes(Mutex<BTreeMap<HostId, Arc<tokio::sync::Mutex<()>>>>);
+
+/// What a hash stands for.
+enum Change<'a> {
+    Row(&'a [u8]),
+    Load(&'a Span),
+}
+
+/// Finds the placement of row keys. Consecutive changes are mostly of the same table.
+struct Locator<'a> {
+    snapshot: &'a Snapshot,
+    last: Option<(TableEpoch, Option<&'a Placement>)>,
+}
+
+impl Session<'_> {
+    /// Verifies the changes before `until`. Returns the parts of `spans` in which the peer is not
+    /// trusted. In the others, the peer now has everything that this node had at `until`.
+    pub(super) async fn verify_recent(
+        &mut self,
+        until: Position,
+        spans: &[Span],
+    ) -> Result<Vec<Span>, SessionFailure> {
+        let (all, peer) = (self.all, self.peer);
+        let lane = all.peer_lanes.of(peer);
+        let _turn = lane.lock().await;
+        loop {
+            all.follow();
+            let next = all.journal(|journal| {
+                journal.next_batch(peer, until).ok_or_else(|| journal.untrusted(peer, spans))
+            });
+            let batch = match next {
+                Ok(batch) => batch,
+                Err(untrusted) => return Ok(untrusted),
+            };
+            // The metadata must know every table of the batch.
+            self.snapshot = all.follow().ok_or(SessionFailure::Outdated)?;
+            if self.snapshot.member(peer).is_none_or(|member| member.store != self.store) {
+                return Err(SessionFailure::Outdated);
+            }
+            if all.journal(|journal| journal.has_trust(peer)) {
+                self.verify_batch(&batch).await?;
+            }
+            all.journal(|journal| journal.advance(peer, &batch));
+        }
+    }
+
+    async fn verify_batch(&mut self, batch: &Unverified) -> Result<(), SessionFailure> {
+        let (all, peer, snapshot) = (self.all, self.peer, Arc::clone(&self.snapshot));
+        let (mut locator, mut changes) = (Locator { snapshot: &snapshot, last: None }, Vec::new());
+        for segment in &batch.segments {
+            let kept = segment.rows().filter(|(_, key)| {
+                locator.find(key).is_some_and(|(it, partition)| it.is_kept_by(partition, peer))
+            });
+            changes.extend(kept.map(|(hash, key)| (hash, Change::Row(key))));
+            changes.extend(segment.loads().iter().map(|(hash, span)| (*hash, Change::Load(span))));
+        }
+        let mut keys = BTreeSet::new();
+        for changes in changes.chunks(HASHES_TOGETHER) {
+            let hashes: Vec<_> = changes.iter().map(|(hash, _)| hash.to_be_bytes()).collect();
+            let request = Request::Hashes(hashes.into_flattened().into());
+            let (Reply::Unknown(unknown), _) = self.ask(request).await? else {
+                return Err(SessionFailure::Unfit);
+            };
+            for index in unknown {
+                match changes.get(index as usize).ok_or(SessionFailure::Unfit)?.1 {
+                    Change::Row(key) => drop(keys.insert(Bytes::copy_from_slice(key))),
+                    Change::Load(span) => all.journal(|it| it.distrust(Some(peer), span)),
+                }
+            }
+        }
+        all.journal(|journal| keys.retain(|key| journal.trusts(peer, key)));
+        let pair = [all.cluster.me(), peer];
+        let (shared, given) = keys.into_iter().partition(|key| {
+            let replicas = locator.find(key).map(|(it, partition)| it.replicas(partition));
+            replicas.is_some_and(|replicas| pair.iter().all(|host| replicas.contains(host)))
+        });
+        let mode = self.mode;
+        self.compare_keys(shared).await?;
+        self.mode = Mode::Give;
+        let result = self.compare_keys(given).await;
+        self.mode = mode;
+        result
+    }
+
+    /// Has the peer verify its recent changes with the node `to`. Returns the parts of `spans` in
+    /// which that node may lack rows of the peer.
+    pub(super) async fn ask_to_verify(
+        &mut self,
+        to: (HostId, StoreId),
+        spans: Vec<Span>,
+        via: Option<HostId>,
+    ) -> Result<Vec<Span>, SessionFailure> {
+        match self.ask(Request::Verify { to, spans, via }).await? {
+            (Reply::Untrusted(spans), _) => Ok(spans),
+            _ => Err(SessionFailure::Unfit),
+        }
+    }
+}
+
+impl AntiEntropy {
+    /// Gives a node what this one has now in `spans`, as far as that needs no comparison of stored
+    /// rows. Returns the parts that do need one. `via` is the relay.
+    pub(super) async fn verify_with(
+        &self,
+        to: (HostId, StoreId),
+        spans: Vec<Span>,
+        via: Option<HostId>,
+    ) -> Result<Vec<Span>, SessionFailure> {
+        if self.fence.is_up() {
+            return Ok(spans);
+        }
+        let (position, mut session) = (self.seal(), self.session(to.0, Mode::Give)?);
+        if session.store != to.1 {
+            return Err(SessionFailure::Outdated);
+        }
+        let open = session.verify_recent(position, &spans).await?;
+        let Some(via) = via.filter(|_| !open.is_empty()) else { return Ok(open) };
+        let relayed = timeout(self.patience(&open), self.relay(via, to, &open, position)).await;
+        match relayed.unwrap_or(Err(SessionFailure::Late)) {
+            Ok(passed) => self.trust(to.0, to.1, &passed, position),
+            Err(failure) => tracing::debug!(%via, %failure, "could not verify through a relay"),
+        }
+        session.verify_recent(position, &spans).await
+    }
+
+    /// Returns how long to wait for a relay: about as long as comparing `spans` would take instead.
+    pub(super) fn patience<'a>(&self, spans: impl IntoIterator<Item = &'a Span>) -> Duration {
+        let millis = self.bytes_of(spans) / COMPARED_BYTES_PER_MS;
+        (PATIENCE_MIN + Duration::from_millis(millis)).min(self.options.answer_wait / 2)
+    }
+
+    /// Returns the parts of `spans` in which `to` has got, through `via`, everything that this node
+    /// had at `position`.
+    async fn relay(
+        &self,
+        via: HostId,
+        to: (HostId, StoreId),
+        spans: &[Span],
+        position: Position,
+    ) -> Result<Vec<Span>, SessionFailure> {
+        let (mut session, mut passed) = (self.session(via, Mode::Give)?, spans.to_vec());
+        if !self.options.faults.on(Fault::RelayUnverified) {
+            passed = without(spans, &session.verify_recent(position, spans).await?);
+        }
+        let open = session.ask_to_verify(to, passed.clone(), None).await?;
+        Ok(if session.outcome.is_peer_lacking { Vec::new() } else { without(&passed, &open) })
+    }
+}
+
+impl PeerLanes {
+    fn of(&self, peer: HostId) -> Arc<tokio::sync::Mutex<()>> {
+        let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
+        Arc::clone(lanes.entry(peer).or_default())
+    }
+}
+
+impl<'a> Locator<'a> {
+    fn find(&mut self, key: &[u8]) -> Option<(&'a Placement, PartitionId)> {
+        let (table_epoch, snapshot) = (TableEpoch::of_key(key)?, self.snapshot);
+        self.last.take_if(|(last, _)| *last != table_epoch);
+        let (_, placement) =
+            self.last.get_or_insert_with(|| (table_epoch, placement_of(snapshot, table_epoch)));
+        Some(((*placement)?, snapshot.ring.partition_of(RowKey::token_of(key)?)))
+    }
+}

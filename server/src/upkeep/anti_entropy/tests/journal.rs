@@ -1,0 +1,135 @@
+//! Tests of the rounds that verify recent changes, and of what ends the trust in a peer.
+
+use super::*;
+
+/// Two nodes with the same 20 000 rows, which trust each other.
+async fn trusting() -> Vec<Node> {
+    let nodes = cluster(2, Conflict::Lww).await;
+    for node in &nodes {
+        node.write(0..20_000, 1).await;
+    }
+    for node in &nodes {
+        node.round().await;
+    }
+    nodes
+}
+
+/// Runs a round of each node. Returns the rows that they have read, and checks that they are equal.
+async fn rows_read_by_a_round(nodes: &[Node]) -> u64 {
+    let read =
+        || nodes.iter().map(|it| it.engine.stats()).map(|it| it.reads + it.rows_read).sum::<u64>();
+    let before = read();
+    for node in nodes {
+        node.round().await;
+    }
+    let count = read() - before;
+    assert!(nodes[0].rows() == nodes[1].rows(), "the replicas differ");
+    count
+}
+
+#[tokio::test]
+async fn a_round_reads_only_the_rows_of_writes_that_a_peer_has_missed() {
+    let nodes = trusting().await;
+    for node in &nodes {
+        node.write(0..1_000, 2).await;
+    }
+    let before_us = nodes[0].all.clock.wall_us();
+    assert_eq!(rows_read_by_a_round(&nodes).await, 0);
+    let known = nodes[0].all.completeness()[&nodes[1].host];
+    assert!(known.sent_us.min(known.received_us) >= Some(before_us), "{known:?}");
+    nodes[0].write([7], 3).await;
+    nodes[1].write([8, 30_000], 3).await;
+    assert!((3..50).contains(&rows_read_by_a_round(&nodes).await));
+}
+
+#[tokio::test]
+async fn a_table_that_had_no_rows_at_the_start_is_never_compared() {
+    let nodes = cluster(2, Conflict::Lww).await;
+    for node in &nodes {
+        node.all.resume(0);
+        node.write(0..1_000, 1).await;
+    }
+    assert_eq!(rows_read_by_a_round(&nodes).await, 0);
+    assert!(nodes[0].all.completeness()[&nodes[1].host].sent_us.is_some());
+}
+
+#[tokio::test]
+async fn writes_that_overflow_the_journal_are_found_by_comparing_stored_rows() {
+    let nodes = trusting().await;
+    nodes[0].write(0..(JOURNAL_BYTES / 20) as u64, 2).await;
+    assert!(rows_read_by_a_round(&nodes).await >= 40_000);
+    assert_eq!(nodes[0].all.lag().partitions, 0);
+}
+
+#[tokio::test]
+async fn a_saved_journal_keeps_its_trust_and_its_changes_unless_a_later_run_has_committed() {
+    for has_run_since in [false, true] {
+        let nodes = trusting().await;
+        nodes[0].write([7], 2).await;
+        nodes[0].all.save_journal();
+        if has_run_since {
+            nodes[0].behind_its_back([8], Some(&cells(2, "later")));
+        }
+        nodes[0]
+            .all
+            .journal(|it| *it = repair::journal::Journal::new(JOURNAL_BYTES, ANSWER_WAIT, 9));
+        nodes[0].all.resume(nodes[0].engine.sequence());
+        assert_eq!(rows_read_by_a_round(&nodes).await > 20_000, has_run_since);
+    }
+}
+
+#[tokio::test]
+async fn an_incomplete_round_shows_what_remains_and_why() {
+    let nodes = cluster(2, Conflict::Lww).await;
+    nodes[1].commits.renew(StoreId(4_711)).await.unwrap();
+    register(&nodes, &nodes[1]);
+    nodes[0].round().await;
+    assert_eq!(nodes[0].all.lag().partitions, 8);
+    let failure = nodes[0].all.exchanges().remove(0).failure;
+    assert_eq!(failure, Some(SessionFailure::Refused(Refusal::Fenced).to_string()));
+    let snapshot = nodes[0].all.cluster.snapshot().unwrap();
+    assert_eq!(nodes[0].all.problems(&snapshot), Vec::<String>::new(), "it may be brief");
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(90)).await;
+    let problem = nodes[0].all.problems(&snapshot).concat();
+    assert!(
+        problem.contains("for 1m 3") && problem.contains("8 ring partitions remain"),
+        "{problem}"
+    );
+}
+
+#[tokio::test]
+async fn sorted_rows_become_a_file_only_where_they_replace_no_row() {
+    let node = &cluster(1, Conflict::Lww).await[0];
+    let rows: BTreeSet<_> =
+        (0..10_000).map(|it| (Bytes::from(key(it)), cells(1, "value"))).collect();
+    let (page, span) =
+        (rows.into_iter().collect::<RowList>(), span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX)));
+    let page = page.into_body();
+    assert_eq!(node.all.replica.load(&span, vec![page.clone()]).await, Ok(true));
+    node.write([7], 2).await;
+    let before = node.rows();
+    assert_eq!(node.all.replica.load(&span, vec![page]).await, Ok(false));
+    assert!(before.len() == 10_000 && node.rows() == before);
+}
+
+#[tokio::test]
+async fn a_copy_reads_each_row_once_and_the_next_copy_only_what_has_changed() {
+    let nodes = cluster(3, Conflict::Lww).await;
+    let (new, origin, other) = (&nodes[0], &nodes[1], &nodes[2]);
+    for node in [origin, other] {
+        node.write(0..20_000, 1).await;
+    }
+    other.all.run_session(&other.share(origin), Mode::Repair, Duration::MAX).await;
+    let read = |node: &Node| node.engine.stats().rows_read;
+    let (before, partitions) = ([origin, other].map(read), [0, 1, 2, 3, 4, 5, 6, 7]);
+    assert!(new.all.copy("app", origin.host, &partitions).await.is_whole);
+    origin.write([1], 2).await;
+    other.write([2], 2).await;
+    assert!(new.all.copy("app", other.host, &partitions).await.is_whole);
+    let after = [origin, other].map(read);
+    assert!(after[0] - before[0] < 20_100 && after[1] - before[1] < 100, "{before:?} {after:?}");
+    assert!(
+        new.rows() == origin.rows() && new.rows().contains(&(key(2).into(), cells(2, "value")))
+    );
+}

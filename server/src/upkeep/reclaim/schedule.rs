@@ -1,0 +1,266 @@
+//! Decides which ring partitions are visited for their garbage, and reports the backlog.
+//!
+//! ```text
+//! every few seconds   where an eighth of the rows has expired, or has a ripe confirmation
+//! every round         where tombstones count towards that eighth too
+//! once                after a start, a move or a change of the table, to learn what is there
+//! ```
+//!
+//! A table without deletes and TTLs is otherwise read only by the daily pass. The visits take a tenth
+//! of a core. They do not pause where half of the rows are dead, so they keep up with any clients.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use repair::expiry::ExpiryRules;
+use ring::PartitionId;
+use schema::{Snapshot, TableEpoch};
+use tokio::time::sleep_until;
+
+use super::visit::Place;
+use crate::clock::{Clock, Random};
+use crate::cluster::Cluster;
+use crate::faults::{Fault, Faults};
+use crate::peer::Pool;
+use crate::replica::{Replica, expiry_rules, occupied_partitions};
+use crate::store::engine::Family;
+use crate::upkeep::duty_cycle::DutyCycle;
+use crate::upkeep::steady_time::SteadyTime;
+
+/// A value is dropped this long after its expiry at the earliest, to allow for clock skew.
+pub(super) const GRACE_US: i64 = 2_000_000;
+
+/// The longest time between two looks at the forecasts.
+const TICK_MAX: Duration = Duration::from_secs(5);
+
+/// The number of concurrent visits. Each waits for commits and for peers most of the time.
+const VISITS_MAX: usize = 4;
+
+/// The visits work for one part in this many of the time.
+const VISITING_PART: u32 = 10;
+
+/// Purging is behind if a ring partition has been due for two rounds, and for at least this time.
+const BEHIND_MIN: Duration = Duration::from_mins(1);
+
+/// The dependencies and settings of [`Reclaimer`].
+pub struct ReclaimerParts {
+    /// Liveness and ring ownership.
+    pub cluster: Arc<Cluster>,
+    /// Connections to other nodes.
+    pub pool: Arc<Pool>,
+    /// The local replica.
+    pub replica: Arc<Replica>,
+    /// The clock for expiry and for the age of confirmations.
+    pub clock: Arc<dyn Clock>,
+    /// The source of jitter.
+    pub random: Random,
+    /// The minimum time between the two confirmations.
+    pub age: Duration,
+    /// Injected faults.
+    pub faults: Faults,
+}
+
+/// Purges tombstones, and drops expired values.
+pub struct Reclaimer {
+    pub(super) parts: ReclaimerParts,
+    pub(super) time: Mutex<SteadyTime>,
+    counters: PurgeCounters,
+}
+
+/// Purge counters, for metrics. They cover the ring partitions that this node visits.
+#[derive(Debug, Default)]
+pub struct PurgeCounters {
+    /// Rounds started.
+    pub rounds: AtomicU64,
+    /// Tombstones waiting for their second confirmation, as of the last visits.
+    pub waiting: AtomicU64,
+    /// Ring partitions that could not be confirmed in their last visit, for example because a member
+    /// did not respond or keeps hints for them.
+    pub blocked: AtomicU64,
+    /// The estimated dead rows that wait for a visit.
+    pub backlog: AtomicU64,
+    /// The longest time for which a ring partition has been due, in seconds.
+    pub overdue_s: AtomicU64,
+}
+
+/// The rules of each table, and the ring partitions whose first replica is this node.
+#[derive(Default)]
+struct Followed {
+    epoch: Option<u64>,
+    tables: BTreeMap<TableEpoch, (ExpiryRules, Vec<PartitionId>)>,
+}
+
+impl Reclaimer {
+    /// Creates the service. [`Self::run`] starts the work.
+    pub fn new(parts: ReclaimerParts) -> Self {
+        let time = Mutex::new(SteadyTime::new(parts.clock.wall_us(), parts.clock.now()));
+        Self { parts, time, counters: PurgeCounters::default() }
+    }
+
+    /// Returns the counters.
+    pub fn counters(&self) -> &PurgeCounters {
+        &self.counters
+    }
+
+    /// Describes the backlog for an operator, if purging is behind.
+    pub fn problem(&self) -> Option<String> {
+        let PurgeCounters { blocked, backlog, overdue_s, .. } = &self.counters;
+        let [blocked, backlog, overdue_s] =
+            [blocked, backlog, overdue_s].map(|it| it.load(Ordering::Relaxed));
+        let overdue = Duration::from_secs(overdue_s);
+        (overdue >= BEHIND_MIN.max(self.interval() * 2)).then(|| {
+            let time = humantime::format_duration(overdue);
+            let why = if blocked == 0 {
+                String::new()
+            } else {
+                format!(
+                    "; {blocked} ring partitions wait for a node that is down, has hints or runs an \
+                     earlier release"
+                )
+            };
+            format!("purging is behind: about {backlog} dead rows have waited for up to {time}{why}")
+        })
+    }
+
+    /// Runs until the task is dropped.
+    pub async fn run(&self) {
+        let ReclaimerParts { clock, random, replica, faults, .. } = &self.parts;
+        let jittered = |pause: Duration| clock.now() + pause / 2 + random.up_to(pause);
+        let (cycle, tick) = (DutyCycle::one_in(VISITING_PART), self.interval().min(TICK_MAX));
+        let (mut visits, mut followed, mut due) =
+            (FuturesUnordered::new(), Followed::default(), Vec::new());
+        let (mut next_tick, mut next_round) = (jittered(tick), jittered(self.interval()));
+        let mut aged_at = clock.now();
+        loop {
+            while visits.len() < VISITS_MAX
+                && let Some(place) = due.pop()
+            {
+                visits.push(self.visit(place, &cycle, None));
+            }
+            tokio::select! {
+                biased;
+                () = sleep_until(next_tick) => next_tick = jittered(tick),
+                Some(_) = visits.next() => continue,
+            }
+            if faults.on(Fault::LoseJob) {
+                return;
+            }
+            if clock.now() >= aged_at + tick.max(TICK_MAX / 10) {
+                aged_at = clock.now();
+                replica.age_recent_purges();
+            }
+            self.times();
+            let Some(snapshot) = self.follow(&mut followed).await else { continue };
+            let is_round = clock.now() >= next_round;
+            due = self.due(&snapshot, is_round);
+            if is_round {
+                next_round = jittered(self.interval());
+                self.counters.rounds.fetch_add(1, Ordering::Relaxed);
+                self.problem().inspect(|problem| tracing::warn!(problem, "purging is behind"));
+            }
+        }
+    }
+
+    /// The mean time between rounds: a tenth of the age, and at most an hour.
+    pub(super) fn interval(&self) -> Duration {
+        (self.parts.age / 10).clamp(Duration::from_millis(100), Duration::from_hours(1))
+    }
+
+    /// Returns the wall clock time, and the time at which values count as expired.
+    pub(super) fn times(&self) -> (i64, i64) {
+        let (wall_us, now) = (self.parts.clock.wall_us(), self.parts.clock.now());
+        let mut time = self.time.lock().unwrap_or_else(PoisonError::into_inner);
+        (wall_us, time.advance(wall_us, now) - GRACE_US)
+    }
+
+    /// Schedules a visit of the ring partitions whose garbage the commit loop has not counted.
+    async fn follow(&self, followed: &mut Followed) -> Option<Arc<Snapshot>> {
+        let ReclaimerParts { cluster, replica, clock, .. } = &self.parts;
+        let (backlog, ring) = (replica.commits().backlog(), cluster.snapshot()?.ring.partitions());
+        backlog.start(ring);
+        let snapshot = cluster.snapshot()?;
+        if followed.epoch == Some(snapshot.epoch()) {
+            return Some(snapshot);
+        }
+        let (is_first, mut before) =
+            (followed.epoch.is_none(), std::mem::take(&mut followed.tables));
+        for entry in snapshot.keyspaces.values() {
+            let is_led = |it: &PartitionId| entry.placement.old(*it).first() == Some(&cluster.me());
+            let led: Vec<_> = ring.iter().filter(is_led).collect();
+            for table in entry.tables.values() {
+                let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
+                let (rules, mut unknown) = (expiry_rules(table), led.clone());
+                let mut delay =
+                    if table.default_ttl > 0 { Duration::ZERO } else { self.interval() };
+                match before.remove(&table_epoch) {
+                    Some((known, _)) if known != rules => delay = Duration::ZERO,
+                    Some((_, known)) => unknown.retain(|it| known.binary_search(it).is_err()),
+                    None if is_first => {}
+                    None if rules.dropped.is_empty() => unknown.clear(),
+                    None => delay = Duration::ZERO,
+                }
+                let engine = replica.engine().as_ref();
+                let at_us = clock.wall_us().saturating_add(micros(delay));
+                for partition in
+                    occupied_partitions(engine, Family::Rows, table_epoch, ring, &unknown)
+                {
+                    let mut outlooks = backlog.outlooks();
+                    let outlook = outlooks.entry((table_epoch, partition)).or_default();
+                    (outlook.scan_at_us, outlook.is_blocked) = (Some(at_us), false);
+                }
+                followed.tables.insert(table_epoch, (rules, led.clone()));
+                tokio::task::yield_now().await;
+            }
+        }
+        backlog.outlooks().retain(|(table_epoch, _), _| !before.contains_key(table_epoch));
+        followed.epoch = Some(snapshot.epoch());
+        Some(snapshot)
+    }
+
+    /// Returns the places that are due, with the most urgent last, and updates the counters.
+    fn due(&self, snapshot: &Snapshot, is_round: bool) -> Vec<Place> {
+        let (now, age) = (self.parts.clock.wall_us(), micros(self.parts.age));
+        let backlog = self.parts.replica.commits().backlog();
+        let mut places: Vec<_> = backlog.outlooks().keys().copied().collect();
+        places.retain(|place| self.replicas_of(snapshot, *place).is_some());
+        let (mut due, mut sums, mut since) = (Vec::new(), [0; 3], now);
+        for place in places {
+            let mut outlooks = backlog.outlooks();
+            let Some(outlook) = outlooks.get_mut(&place) else { continue };
+            let (forecast, at) = (&outlook.forecast, now - GRACE_US);
+            let dead = forecast.dead(at, true);
+            if is_round && (forecast.is_due(at, age, true) || outlook.is_blocked) {
+                outlook.scan_at_us = Some(now);
+            }
+            // A clock that was set back must not postpone a visit.
+            let is_over = |at: i64| !(now + 1..=now + 2 * micros(self.interval())).contains(&at);
+            let is_due = outlook.scan_at_us.is_some_and(is_over) || forecast.is_due(at, age, false);
+            if is_due && !outlook.is_visited && is_over(outlook.retry_at_us) {
+                due.push((dead.saturating_mul(1_024) / forecast.rows.max(1), place));
+            }
+            if dead > 0 && (is_due || outlook.is_blocked) {
+                since = since.min(*outlook.due_since_us.get_or_insert(now));
+            }
+            let own = [outlook.waiting, outlook.is_blocked.into(), dead];
+            sums = std::array::from_fn(|index| sums[index] + own[index]);
+        }
+        let PurgeCounters { waiting, blocked, backlog, overdue_s, .. } = &self.counters;
+        for (counter, sum) in [waiting, blocked, backlog].into_iter().zip(sums) {
+            counter.store(sum, Ordering::Relaxed);
+        }
+        overdue_s.store(now.abs_diff(since) / 1_000_000, Ordering::Relaxed);
+        due.sort_unstable();
+        due.into_iter().map(|(_, place)| place).collect()
+    }
+}
+
+pub(super) fn micros(duration: Duration) -> i64 {
+    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
+}
+
+#[cfg(test)]
+mod tests;

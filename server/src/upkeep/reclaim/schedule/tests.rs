@@ -1,0 +1,251 @@
+//! Tests of visits and their schedule, on a single node with the default `gc.age` and a paused clock.
+
+use bytes::Bytes;
+use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use repair::tombstone::ConfirmedPart;
+use ring::{StoreId, Strategy, Token};
+use schema::testing::{after, create_table, founded, keyspace, member};
+use schema::{Alteration, KeyRange, MetadataChange, Order, RowKey};
+use tokio::time::Instant;
+
+use super::*;
+use crate::clock::SystemClock;
+use crate::network::TcpNetwork;
+use crate::peer::{Class, Handshake, Hello, PoolOptions};
+use crate::replica::StandInQuota;
+use crate::store::commit::{QueueLimits, queue};
+use crate::store::memory::MemoryDisk;
+use crate::store::open_in_memory;
+
+const AGE: Duration = Duration::from_hours(240);
+const TWO_ROUNDS: Duration = Duration::from_hours(2);
+
+/// The id of the table's only regular column.
+const COLUMN: u32 = 2;
+
+const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
+
+/// The identity of a node without peers.
+struct Alone;
+
+impl Handshake for Alone {
+    fn hello(&self, _: Class) -> Hello {
+        unreachable!("a single node has no peers")
+    }
+
+    fn met(&self, _: &Hello) {}
+}
+
+/// A wall clock that begins at 0, and follows the paused clock of the test.
+#[derive(Debug)]
+struct Paused(Instant);
+
+impl Clock for Paused {
+    fn wall_us(&self) -> i64 {
+        micros(self.now() - self.0)
+    }
+
+    fn now(&self) -> Instant {
+        SystemClock.now()
+    }
+}
+
+/// Starts the reclaimer of a single-node cluster.
+#[expect(clippy::disallowed_methods, reason = "the tasks of the test")]
+async fn started() -> Arc<Reclaimer> {
+    let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
+    let engine = Arc::clone(&opened.engine);
+    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+    tokio::spawn(commit_loop.run());
+    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 1 });
+    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+    let cluster = Arc::new(Cluster::new(member(1).host));
+    let value = after(founded(1), &[create, create_table(false)]);
+    cluster.install(Snapshot::new(value).unwrap());
+    let clock: Arc<dyn Clock> = Arc::new(Paused(SystemClock.now()));
+    let pool_options = PoolOptions {
+        connect_timeout: Duration::from_secs(1),
+        frame_bytes_max: 16 << 20,
+        queue_max: 1,
+        check_interval: Duration::from_secs(1),
+        clock: Arc::clone(&clock),
+        network: Arc::new(TcpNetwork::default()),
+    };
+    let reclaimer = Arc::new(Reclaimer::new(ReclaimerParts {
+        cluster,
+        pool: Arc::new(Pool::new(Arc::new(Alone), pool_options)),
+        replica: Arc::new(Replica::new(engine, handle, StandInQuota::up_to(1 << 20))),
+        clock,
+        random: Random::seeded(1),
+        age: AGE,
+        faults: Faults::NONE,
+    }));
+    let running = Arc::clone(&reclaimer);
+    tokio::spawn(async move { running.run().await });
+    tokio::time::sleep(TICK_MAX * 2).await;
+    reclaimer
+}
+
+/// The key of a row. All rows are in one ring partition.
+fn key(partition: &[u8], clustering: &[u8]) -> Bytes {
+    RowKey::new(TABLE_EPOCH, Token::new(7), partition, clustering).into()
+}
+
+/// Returns a row with one map element.
+fn element(path: u32, expiry: Expiry, value: Option<Vec<u8>>) -> Row {
+    let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: path.into(), operation: 1 });
+    let path = path.to_be_bytes().to_vec().into();
+    row.set_element(COLUMN, path, stamp, expiry, value.map(Bytes::from));
+    row
+}
+
+impl Reclaimer {
+    async fn write(&self, key: Bytes, value: Vec<u8>) {
+        self.parts.replica.apply(vec![(key, value.into())], &[]).await.unwrap();
+    }
+
+    fn stored(&self, key: &[u8]) -> Bytes {
+        self.parts.replica.engine().get(Family::Rows, key).unwrap().unwrap()
+    }
+
+    /// The numbers of rows and of confirmations.
+    fn counts(&self) -> [usize; 2] {
+        let (engine, all) = (self.parts.replica.engine(), KeyRange::all());
+        [Family::Rows, Family::Marks]
+            .map(|it| engine.rows(it, &all, Order::Forward, usize::MAX).unwrap().len())
+    }
+
+    fn install(&self, change: impl FnOnce(schema::ClusterMetadata) -> schema::ClusterMetadata) {
+        let value = change(self.parts.cluster.snapshot().unwrap().value.clone());
+        assert!(self.parts.cluster.install(Snapshot::new(value).unwrap()));
+    }
+}
+
+/// Lets `gc.age` pass at once.
+async fn age() {
+    tokio::time::advance(AGE).await;
+}
+
+/// `PURGED_ROWS` sets the number of rows.
+#[expect(clippy::disallowed_methods, reason = "the environment sets the test size")]
+#[tokio::test(start_paused = true)]
+async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their_time() {
+    let count: usize = std::env::var("PURGED_ROWS").map_or(30_000, |it| it.parse().unwrap());
+    let (reclaimer, mut deleted) = (started().await, Row::default());
+    deleted.delete(1);
+    let row = |number: usize| (key(&number.to_be_bytes(), b""), Bytes::from(deleted.encode()));
+    for first in (0..count).step_by(10_000) {
+        let rows = (first..count.min(first + 10_000)).map(row).collect();
+        reclaimer.parts.replica.apply(rows, &[]).await.unwrap();
+    }
+    let counters = || {
+        [&reclaimer.counters.backlog, &reclaimer.counters.waiting]
+            .map(|it| it.load(Ordering::Relaxed))
+    };
+    tokio::time::sleep(TICK_MAX * 2).await;
+    assert_eq!(counters(), [count as u64, 0]);
+    tokio::time::sleep(TWO_ROUNDS).await;
+    assert_eq!((reclaimer.counts(), counters()), ([count; 2], [0, count as u64]));
+    let read = || reclaimer.parts.replica.engine().stats().rows_read;
+    let before = read();
+    tokio::time::sleep(TWO_ROUNDS).await;
+    assert_eq!(read(), before, "waiting tombstones are not read");
+    age().await;
+    tokio::time::sleep(Duration::from_mins(1)).await;
+    assert_eq!((reclaimer.counts(), counters()), ([0; 2], [0; 2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn range_tombstones_are_purged_from_a_partition_that_keeps_getting_new_ones() {
+    let (reclaimer, head) = (started().await, key(b"queue", b""));
+    let deleted = |number: u8| {
+        let mut ranges = Ranges::default();
+        ranges.cover(vec![number].into(), Some(vec![number, 9].into()), 100);
+        ranges.encode()
+    };
+    for number in 0..3 {
+        let row = element(1, Expiry::Never, Some(vec![7])).encode();
+        reclaimer.write(key(b"queue", &[number]), row).await;
+        reclaimer.write(head.clone(), deleted(number)).await;
+        tokio::time::sleep(TWO_ROUNDS).await;
+        age().await;
+    }
+    reclaimer.write(head.clone(), deleted(3)).await;
+    tokio::time::sleep(TWO_ROUNDS).await;
+    assert_eq!(reclaimer.stored(&head), deleted(3));
+    age().await;
+    tokio::time::sleep(TWO_ROUNDS).await;
+    assert_eq!(reclaimer.counts(), [0; 2]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn expired_elements_lose_their_values_and_are_purged_from_a_row_that_keeps_changing() {
+    let (reclaimer, key) = (started().await, key(b"map", b""));
+    let mut live = element(0, Expiry::At(i64::MAX), Some(vec![7; 100]));
+    reclaimer.write(key.clone(), live.encode()).await;
+    for path in 1..=100 {
+        reclaimer
+            .write(key.clone(), element(path, Expiry::At(5), Some(vec![7; 10_000])).encode())
+            .await;
+    }
+    tokio::time::sleep(TICK_MAX * 2).await;
+    assert!(reclaimer.stored(&key).len() < 3_000);
+    let added = element(101, Expiry::Never, Some(vec![1]));
+    reclaimer.write(key.clone(), added.encode()).await;
+    live.merge(&added);
+    age().await;
+    tokio::time::sleep(TWO_ROUNDS).await;
+    assert_eq!(reclaimer.parts.replica.counters().purged_cells.load(Ordering::Relaxed), 100);
+    assert_eq!((reclaimer.stored(&key), reclaimer.counts()), (live.encode().into(), [1, 0]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_live_row_is_not_read_until_its_column_is_dropped() {
+    let (reclaimer, key) = (started().await, key(b"map", b""));
+    reclaimer.write(key.clone(), element(1, Expiry::Never, Some(vec![7; 10])).encode()).await;
+    tokio::time::sleep(TWO_ROUNDS).await;
+    assert_eq!(reclaimer.parts.replica.engine().stats().rows_read, 0);
+    let alteration = Alteration::Drop { columns: vec!["v".to_owned()], if_exists: false };
+    let (keyspace, name) = ("app".to_owned(), "t".to_owned());
+    reclaimer.install(|it| {
+        after(it, &[MetadataChange::AlterTable { keyspace, name, alteration, if_exists: false }])
+    });
+    tokio::time::sleep(TICK_MAX * 2).await;
+    assert_eq!(reclaimer.stored(&key), element(1, Expiry::Never, None).encode());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_repair_right_after_a_purge_does_not_restore_the_cells() {
+    let (reclaimer, key) = (started().await, key(b"map", b""));
+    let (live, removed) =
+        (element(0, Expiry::Never, Some(vec![7])), element(1, Expiry::Never, None));
+    let mut both = live.clone();
+    both.merge(&removed);
+    reclaimer.write(key.clone(), both.encode()).await;
+    let replica = &reclaimer.parts.replica;
+    replica.purge_cells(vec![(key.clone(), ConfirmedPart::Cells(removed))]).await.unwrap();
+    for expected in [&live, &live, &both] {
+        reclaimer.write(key.clone(), both.encode()).await;
+        assert_eq!(reclaimer.stored(&key), expected.encode());
+        replica.age_recent_purges();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn while_a_member_is_down_nothing_is_dropped_and_the_backlog_is_reported() {
+    let (reclaimer, key) = (started().await, key(b"map", b""));
+    let with = |members: Vec<_>| {
+        |it: schema::ClusterMetadata| schema::ClusterMetadata { epoch: it.epoch + 1, members, ..it }
+    };
+    reclaimer.install(with(vec![member(1), member(2)]));
+    let expired = element(1, Expiry::At(5), Some(vec![7; 100])).encode();
+    reclaimer.write(key.clone(), expired.clone()).await;
+    tokio::time::sleep(TWO_ROUNDS * 2).await;
+    assert_eq!(reclaimer.stored(&key), expired, "no other node has confirmed the time");
+    let problem = reclaimer.problem().unwrap();
+    assert!(problem.contains("1 ring partitions wait for a node"), "{problem}");
+    reclaimer.install(with(vec![member(1)]));
+    tokio::time::sleep(TWO_ROUNDS).await;
+    assert_eq!(reclaimer.stored(&key), element(1, Expiry::Never, None).encode());
+    assert_eq!(reclaimer.problem(), None);
+}

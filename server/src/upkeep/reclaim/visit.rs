@@ -1,0 +1,232 @@
+//! A visit: one scan of a table in a ring partition, by its first live replica, that removes garbage
+//! on all replicas.
+//!
+//! ```text
+//! for each piece   drop expired values ──> confirm or purge tombstones (`purge`) ──> rest
+//! ```
+//!
+//! All replicas drop values by the same time, so their rows stay equal. A replica that misses the
+//! request gets the result from anti-entropy. See [`repair::expiry`] for the rule.
+//!
+//! Invariant: one wrong clock destroys no data. A node refuses a time that its own clock has not
+//! reached, and the sender drops nothing until another node has accepted the time. A cluster of one
+//! node has no such witness, so the time also follows a jump of the wall clock only slowly.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use repair::forecast::Garbage;
+use ring::{HostId, PartitionId};
+use schema::{Snapshot, TableEpoch, TableId};
+
+use super::purge::{Blocked, PurgeTask, row_lists};
+use super::schedule::{GRACE_US, Reclaimer, ReclaimerParts, micros};
+use crate::cluster::Feature;
+use crate::peer::{PeerAnswer, PeerRequest};
+use crate::replica::{Findings, Survey, expiry_rules};
+use crate::upkeep::anti_entropy::{AntiEntropy, span_of};
+use crate::upkeep::duty_cycle::DutyCycle;
+
+/// A visit that has failed is repeated after a round, and after this time at the latest.
+const RETRY_MAX: Duration = Duration::from_mins(1);
+
+/// The rows of one table in one ring partition.
+pub(in crate::upkeep) type Place = (TableEpoch, PartitionId);
+
+impl Reclaimer {
+    /// Visits a place, if it is this node's turn. With `compared_by`, each piece is compared with the
+    /// other replicas too. Returns `false` if another visit of the place is running.
+    pub(in crate::upkeep) async fn visit(
+        &self,
+        place: Place,
+        cycle: &DutyCycle,
+        compared_by: Option<&AntiEntropy>,
+    ) -> bool {
+        let ReclaimerParts { clock, replica, age, .. } = &self.parts;
+        let (backlog, at) = (replica.commits().backlog(), clock.wall_us() - GRACE_US);
+        let before = {
+            let mut outlooks = backlog.outlooks();
+            let outlook = outlooks.entry(place).or_default();
+            if std::mem::replace(&mut outlook.is_visited, true) {
+                return false;
+            }
+            let before = outlook.clone();
+            outlook.forecast.clear();
+            outlook.scan_at_us = None;
+            before
+        };
+        let only_purges = compared_by.is_none() && !before.forecast.is_due(at, micros(*age), false);
+        let is_urgent = before.forecast.is_urgent(at) && !before.is_blocked;
+        let scanned = async {
+            if before.is_blocked && only_purges {
+                // While a node is down, the same tombstones are not read again and again.
+                let snapshot = self.parts.cluster.snapshot().ok_or(Blocked::Moved)?;
+                self.purge_task(&snapshot, place)?.check_no_hints().await?;
+            }
+            self.scan(place, (!is_urgent).then_some(cycle), compared_by).await
+        };
+        let scanned = scanned.await;
+        let mut outlooks = backlog.outlooks();
+        let Some(outlook) = outlooks.get_mut(&place) else { return true };
+        outlook.is_visited = false;
+        match scanned {
+            Ok((mut survey, blocked)) => {
+                survey.forecast.scanned_us = clock.wall_us() - GRACE_US;
+                outlook.forecast.absorb(survey.forecast);
+                (outlook.waiting, outlook.is_blocked) = (survey.waiting, blocked.is_some());
+                outlook.due_since_us.take_if(|_| blocked.is_none());
+                blocked.inspect(|blocked| blocked.log(place.1));
+                let is_idle =
+                    outlook.forecast.rows == 0 && outlook.forecast.dead(i64::MAX, true) == 0;
+                if is_idle && outlook.scan_at_us.is_none() {
+                    outlooks.remove(&place);
+                }
+            }
+            Err(blocked) => {
+                blocked.log(place.1);
+                outlook.forecast.absorb(before.forecast);
+                if !(before.is_blocked && only_purges) {
+                    outlook.scan_at_us = outlook.scan_at_us.or(before.scan_at_us);
+                    outlook.retry_at_us = clock.wall_us() + micros(self.interval().min(RETRY_MAX));
+                }
+            }
+        }
+        true
+    }
+
+    /// Returns the replicas of a place, if this node is the first live one. A ring partition that is
+    /// moving has no visits, because streaming could bring the purged rows back.
+    pub(in crate::upkeep) fn replicas_of<'a>(
+        &self,
+        snapshot: &'a Snapshot,
+        (table_epoch, partition): Place,
+    ) -> Option<&'a [HostId]> {
+        let table = snapshot.table_by_id(TableId(table_epoch.table))?;
+        let placement = &snapshot.keyspaces.get(&table.keyspace)?.placement;
+        let (me, alive) = (self.parts.cluster.me(), self.parts.cluster.alive());
+        let replicas = placement.replicas(partition);
+        let first = replicas.iter().find(|host| **host == me || alive.contains(host));
+        let is_current = table.epoch == table_epoch.epoch && !placement.is_moving(partition);
+        (is_current && first == Some(&me) && !self.parts.replica.is_fenced()).then_some(replicas)
+    }
+
+    /// Returns what the scan has found, and why it could not confirm all tombstones.
+    async fn scan(
+        &self,
+        place: Place,
+        cycle: Option<&DutyCycle>,
+        compared_by: Option<&AntiEntropy>,
+    ) -> Result<(Survey, Option<Blocked>), Blocked> {
+        let ReclaimerParts { cluster, clock, replica, age, .. } = &self.parts;
+        let tokens = cluster.snapshot().ok_or(Blocked::Moved)?.ring.partitions().tokens_of(place.1);
+        let mut survey = Survey::new(micros(*age));
+        let (mut rest, mut blocked) = (Some(span_of(place.0, &tokens)), None);
+        while let Some(span) = rest {
+            match cycle {
+                Some(cycle) => cycle.wait(clock.now()).await,
+                None => tokio::task::yield_now().await,
+            }
+            // A visit can take long, so each piece is handled under the newest metadata.
+            let snapshot = cluster.snapshot().ok_or(Blocked::Moved)?;
+            let mut others = self.replicas_of(&snapshot, place).ok_or(Blocked::Moved)?.to_vec();
+            others.retain(|host| *host != cluster.me() && cluster.alive().contains(host));
+            let table = snapshot.table_by_id(TableId(place.0.table)).ok_or(Blocked::Moved)?;
+            survey.rules = expiry_rules(table);
+            (survey.now, survey.expired_us) = self.times();
+            let (begun, cpu) = (clock.now(), clock.thread_cpu_time());
+            let (piece, mut found) = replica.survey(&span, &mut survey)?;
+            cycle.inspect(|it| it.charge(clock.thread_cpu_time().saturating_sub(cpu), begun));
+            if let Some(anti_entropy) = compared_by {
+                anti_entropy.check_piece(&piece, &others).await;
+            }
+            rest = piece.rest;
+            let expired = std::mem::take(&mut found.expired);
+            let count = expired.len() as u64;
+            if let Err(why) = self.drop_everywhere(&snapshot, expired, &others, &survey).await {
+                survey.forecast.add(Garbage::Deleted, count);
+                blocked = Some(why);
+            }
+            self.purge_piece(&snapshot, place, found, &mut survey, &mut blocked).await?;
+        }
+        Ok((survey, blocked))
+    }
+
+    /// Takes the next step for the tombstones of a piece, unless an earlier piece was `blocked`.
+    async fn purge_piece(
+        &self,
+        snapshot: &Snapshot,
+        place: Place,
+        mut found: Findings,
+        survey: &mut Survey,
+        blocked: &mut Option<Blocked>,
+    ) -> Result<(), Blocked> {
+        let stale = std::mem::take(&mut found.stale).into_iter().map(|key| (key, None));
+        self.parts.replica.note_confirmed(stale.collect()).await?;
+        let count = found.tombstones() as u64;
+        if count > 0 && blocked.is_none() {
+            let purged = async { self.purge_task(snapshot, place)?.execute(found, survey).await };
+            *blocked = purged.await.err();
+        }
+        if blocked.is_some() {
+            survey.forecast.add(Garbage::Deleted, count);
+        }
+        Ok(())
+    }
+
+    /// Fails unless this node is the first replica, and all others can confirm tombstones.
+    fn purge_task<'a>(
+        &'a self,
+        snapshot: &'a Snapshot,
+        place: Place,
+    ) -> Result<PurgeTask<'a>, Blocked> {
+        let (cluster, replicas) = (&self.parts.cluster, self.replicas_of(snapshot, place));
+        let (first, others) = replicas.and_then(<[_]>::split_first).ok_or(Blocked::Moved)?;
+        let is_unable = |host: &&HostId| cluster.supports(**host, Feature::Journal) != Some(true);
+        match others.iter().find(is_unable).or((*first != cluster.me()).then_some(first)) {
+            Some(host) => Err(Blocked::By(*host)),
+            None => Ok(PurgeTask { parts: &self.parts, snapshot, place, others }),
+        }
+    }
+
+    /// Drops the expired values of some rows here and on the `others`.
+    async fn drop_everywhere(
+        &self,
+        snapshot: &Snapshot,
+        keys: Vec<Bytes>,
+        others: &[HostId],
+        survey: &Survey,
+    ) -> Result<(), Blocked> {
+        let (parts, expired_us) = (&self.parts, survey.expired_us);
+        let is_able =
+            |host: &HostId| parts.cluster.supports(*host, Feature::DeadCells) == Some(true);
+        if keys.is_empty() {
+            return Ok(());
+        }
+        if let Some(host) = others.iter().find(|host| !is_able(host)) {
+            return Err(Blocked::By(*host));
+        }
+        let is_accepted = async |hosts: &[HostId], body: Bytes| {
+            let request = || PeerRequest::DropExpired { expired_us };
+            let asked =
+                hosts.iter().map(|host| parts.ask(snapshot, *host, request(), body.clone()));
+            join_all(asked).await.into_iter().flatten().any(|it| it.answer == PeerAnswer::Applied)
+        };
+        let mut is_confirmed = snapshot.value.members.len() == 1;
+        if others.is_empty() {
+            // Without another live replica, any member can confirm the time.
+            let members = snapshot.value.members.iter().map(|member| member.host);
+            for host in members.filter(|host| *host != parts.cluster.me() && is_able(host)) {
+                is_confirmed = is_confirmed || is_accepted(&[host], Bytes::new()).await;
+            }
+        } else {
+            for body in row_lists(keys.iter().map(|key| (key.clone(), Bytes::new()))) {
+                is_confirmed = is_accepted(others, body).await;
+            }
+        }
+        if !is_confirmed {
+            return Err(Blocked::Unwitnessed);
+        }
+        Ok(parts.replica.drop_expired(keys, expired_us, &survey.rules.dropped).await?)
+    }
+}
