@@ -36,7 +36,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use ring::register::ChangeId;
 use ring::{HostId, PartitionId, Placement, Strategy, Token};
-use schema::{MetadataChange, Snapshot};
+use schema::{Conflict, MetadataChange, RowCopy, Snapshot};
 use server::clock::Random;
 use tokio::time::sleep;
 
@@ -192,6 +192,21 @@ impl Testbed {
         self.join(&all, &all);
         clients.iter_mut().for_each(Writer::speak_to_all);
         self.act_at_random(clients).await;
+    }
+
+    /// Waits until no node stores a range tombstone.
+    pub(crate) async fn until_ranges_are_purged(&self) {
+        let rows = || self.hosts.iter().flat_map(|host| copies::rows(host).into_values());
+        let kinds = [Conflict::Lww, Conflict::Siblings];
+        let is_purged =
+            || rows().all(|row| kinds.iter().any(|it| RowCopy::decode(*it, &row).is_ok()));
+        let until = turmoil::elapsed() + PURGE_AGE * 10;
+        while !is_purged() {
+            if turmoil::elapsed() > until {
+                return self.ledger.is_wrong("range tombstones are not purged".to_owned());
+            }
+            sleep(PURGE_AGE / 8).await;
+        }
     }
 
     async fn act_at_random(&self, clients: &mut [Writer]) {

@@ -141,9 +141,9 @@ impl Writer {
             clients = try_join_all(clients.into_iter().map(|it| spawn_local(it.work()))).await?;
         }
         ledger.reach(Stage::Checking).await;
-        if let Some(age) = plan.purge_age().filter(|_| Plan::deletes_ranges(clients[0].seed)) {
-            // Deleted rows must stay deleted after their range tombstones are purged.
-            sleep(age * 3).await;
+        if plan.purge_age().is_some() && Plan::deletes_ranges(clients[0].seed) {
+            // Deleted rows must stay deleted without their range tombstones.
+            testbed.until_ranges_are_purged().await;
         }
         let with_ranges = clients.iter_mut().filter(|it| !it.range_rows.is_empty());
         try_join_all(with_ranges.map(Self::check_ranges)).await?;

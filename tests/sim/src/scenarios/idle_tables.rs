@@ -20,7 +20,7 @@ use crate::writer::Writer;
 const IDLE: Duration = Duration::from_secs(10);
 
 /// How often the other rows are written.
-const LATER_WRITES: usize = 10;
+const LATER_WRITES: usize = 30;
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
     let metadata = testbed.metadata()?;

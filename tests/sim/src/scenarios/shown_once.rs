@@ -2,9 +2,10 @@
 //!
 //! ```text
 //! 1. A B C are becoming A D E. The partition is joint. D and E have B's rows; E waits for C.
+//!    C has missed some of these rows.
 //! 2. A write reaches only A and B, because all other disks are full. It is not acknowledged.
 //! 3. A read finds it on A and B but not on D. It must not return until D has the write too.
-//! 4. The disks have space again, E reaches C, and only the new set counts.
+//! 4. E reaches C, and only the new set counts. The disks then have space again.
 //!    D must still have the rows that it streamed earlier.
 //! 5. A read goes to D and E.
 //! ```
@@ -12,6 +13,7 @@
 use ring::PartitionId;
 use schema::{MetadataChange, Snapshot};
 use server::store::memory::Room;
+use tokio::time::timeout;
 
 use super::roles::lists;
 use super::{FETCHED_AFTER, Testbed, read, write};
@@ -35,30 +37,40 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for client in &mut *clients {
         client.speak_to(leave[0]);
     }
+    testbed.host(leave[1]).set_room(Room::ReserveOnly);
     write(clients, &older).await;
+    testbed.pause(FETCHED_AFTER).await;
+    testbed.host(leave[1]).set_room(Room::Ample);
     let metadata = testbed.metadata()?;
     let had = testbed.count_at(&metadata, leave[0], &older);
     testbed.agree(stays, first).await?;
     testbed.order(stays, second);
     testbed.until_joint(partition).await?;
     testbed.part(&[come[1]], &[leave[1]]);
-    testbed.pause(FETCHED_AFTER).await;
+    // A node waits for a relay that it cannot reach before it compares the rows.
+    testbed.pause(FETCHED_AFTER * 3).await;
     let full = [leave[1], come[0], come[1]];
     for node in &full {
         testbed.host(*node).set_room(Room::ReserveOnly);
     }
     write(clients, &rows).await;
     read(clients, &rows).await;
-    for node in &full {
-        testbed.host(*node).set_room(Room::Ample);
-    }
     testbed.join(&[come[1]], &[leave[1]]);
-    testbed.until_held(partition, &[stays, come[0], come[1]]).await?;
-    if come.iter().any(|node| testbed.count_at(&metadata, *node, &older) < had) {
+    let make_room = || full.iter().for_each(|node| testbed.host(*node).set_room(Room::Ample));
+    let new_set = [stays, come[0], come[1]];
+    // With room, a relay could bring E the write. Without, E may be unable to complete.
+    if timeout(FETCHED_AFTER * 5, testbed.until_held(partition, &new_set)).await.is_err() {
+        make_room();
+    }
+    let is_held = testbed.until_held(partition, &new_set).await;
+    let is_lacking = |node: &u8| testbed.count_at(&metadata, *node, &older) < had;
+    if is_held.is_some() && come.iter().any(is_lacking) {
         testbed.ledger.is_wrong("a new replica lacks rows that it had to fetch".to_owned());
     }
-    testbed.until_known(&come).await?;
+    let is_known = testbed.until_known(&come).await;
     testbed.part(&come, &[stays, leave[0], leave[1]]);
+    make_room();
+    is_held.and(is_known)?;
     for client in &mut *clients {
         client.speak_to(come[0]);
     }
