@@ -25,7 +25,6 @@
 
 pub(super) mod ack_tracker;
 pub(super) mod drive;
-mod load;
 pub(super) mod staleness;
 
 use repair::version::{Siblings, StampError, Stamped};

@@ -19,6 +19,7 @@ pub(in crate::coord) mod forward;
 pub(in crate::coord) mod hints;
 mod idempotency;
 pub(in crate::coord) mod in_flight;
+mod load;
 mod read_first;
 pub(in crate::coord) mod stamp;
 

@@ -18,7 +18,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use repair::expiry::ExpiryRules;
 use ring::PartitionId;
-use schema::{Snapshot, TableEpoch};
+use schema::{EpochState, Snapshot, TableEpoch, TableId};
 use tokio::time::sleep_until;
 
 use super::visit::Place;
@@ -216,7 +216,9 @@ impl Reclaimer {
                 tokio::task::yield_now().await;
             }
         }
-        backlog.outlooks().retain(|(table_epoch, _), _| !before.contains_key(table_epoch));
+        backlog.outlooks().retain(|(table_epoch, _), _| {
+            snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch) != EpochState::Ended
+        });
         followed.epoch = Some(snapshot.epoch());
         Some(snapshot)
     }
