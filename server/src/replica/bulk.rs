@@ -8,7 +8,7 @@
 //! Invariant: bulk work never starves, because nodes are added when a cluster is busiest. Its
 //! threads therefore run at normal priority.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use super::Replica;
@@ -35,6 +35,7 @@ thread_local! {
     /// Kept per thread, like the kernel's scheduling state. One scan is too short to be fair over.
     static TURNS: RefCell<Turns> =
         RefCell::new(Turns { rows: 0, begun: Stopwatch::start(), paid_at: Duration::ZERO });
+    static IS_HURRIED: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Replica {
@@ -106,7 +107,7 @@ struct Turns {
 pub(crate) fn yield_between_rows() {
     TURNS.with_borrow_mut(|turns| {
         turns.rows = (turns.rows + 1) % ROWS_PER_TURN;
-        if turns.rows > 0 {
+        if turns.rows > 0 || IS_HURRIED.get() {
             return;
         }
         let now = turns.begun.elapsed();
@@ -116,6 +117,15 @@ pub(crate) fn yield_between_rows() {
             turns.paid_at = turns.paid_at.max(now) + away * 3 / 2;
         }
     });
+}
+
+/// Runs `work` without yielding. Removing garbage must keep its share of a saturated machine, or
+/// clients would create it faster.
+pub(super) fn without_yields<T>(work: impl FnOnce() -> T) -> T {
+    let before = IS_HURRIED.replace(true);
+    let result = work();
+    IS_HURRIED.set(before);
+    result
 }
 
 #[cfg(test)]

@@ -18,6 +18,7 @@ use schema::{KeyRange, Order, TableEpoch};
 use serde::{Deserialize, Serialize};
 
 use super::rewrite::Shrunk;
+use crate::replica::bulk::without_yields;
 use crate::replica::{PieceSize, Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{EngineError, Family};
@@ -83,7 +84,7 @@ impl Replica {
             let span = first.clone()..[last, &[0][..]].concat().into();
             let size =
                 PieceSize { rows: PIECE.min(wanted.len() * SCANNED_PART), ..self.piece_size() };
-            let piece = self.read_piece(&span, size)?;
+            let piece = without_yields(|| self.read_piece(&span, size))?;
             let (inside, rest) =
                 wanted.split_at(wanted.partition_point(|it| it.0 < piece.span.end));
             for (key, value) in piece.rows() {
@@ -98,7 +99,7 @@ impl Replica {
             }
         }
         for row in wanted {
-            self.readable_row(&row.0)?.inspect(|value| keep(row, value));
+            self.engine.get_stored(Family::Rows, &row.0)?.inspect(|value| keep(row, value));
         }
         Ok(found)
     }

@@ -103,7 +103,7 @@ impl Replica {
             if self.disk_pool.is_some() {
                 // The commit loop then finds the rows in a cache, and does not wait for the disk.
                 for (key, _) in piece {
-                    _ = self.readable_row(key);
+                    _ = self.engine.get_stored(Family::Rows, key);
                 }
             }
             let (rows, counters) = (piece.to_vec(), Arc::clone(&self.counters));

@@ -16,7 +16,8 @@ use repair::tombstone::{
 };
 use schema::{KeyRange, Order};
 
-use crate::replica::{Piece, Replica, yield_between_rows};
+use crate::replica::bulk::without_yields;
+use crate::replica::{Piece, Replica};
 use crate::store::engine::{EngineError, Family};
 
 /// The state of one scan. Times are in microseconds since the Unix epoch.
@@ -221,7 +222,7 @@ impl Replica {
         let (size, range) =
             (self.piece_size(), KeyRange::between(span.start.clone(), span.end.clone()));
         let (mut notes, mut bytes, mut end) = (Vec::new(), 0, span.end.clone());
-        let mut piece = self.read_piece(span, size)?;
+        let mut piece = without_yields(|| self.read_piece(span, size))?;
         self.engine.scan_once(
             Family::Marks,
             &range.before(&piece.span.end),
@@ -248,7 +249,6 @@ impl Replica {
             }
             let note = notes.next_if(|(noted, _)| *noted == key).map(|(_, note)| note);
             survey.take(key, value, note.as_ref(), &mut found);
-            yield_between_rows();
         }
         found.stale.extend(notes.map(|(gone, _)| gone));
         Ok((piece, found))

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A table without deletes and TTLs is otherwise read only by the daily pass. The visits take a tenth
-//! of a core. They do not pause where half of the rows are dead, so they keep up with any clients.
+//! of a core. They do not pause where half of the rows are dead.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
