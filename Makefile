@@ -175,11 +175,11 @@ prove-scale: deps
 prove-size: deps build
 	PURGED_ROWS=1000000 cargo nextest run $(EDIT) --lib --profile prove \
 	    -E 'test(/^upkeep::reclaim::schedule::tests::all_dead_rows/)'
-	$(PROCESSES) --profile prove --run-ignored only --no-capture -E 'test(/^size::the_disk/)'
 	for rows in $(or $(SIZE_ROWS),2000000 20000000); do \
 	    SIZE_ROWS=$$rows $(PROCESSES) --profile prove \
 	        --run-ignored only --no-capture -E 'test(/^size::repair/)'; \
 	done
+	$(PROCESSES) --profile prove --run-ignored only --no-capture -E 'test(/^size::the_disk/)'
 
 # Results that are older than the program are discarded.
 prove-power: deps build

@@ -73,7 +73,7 @@ pub enum Request {
     Verify {
         /// That node and its store.
         to: (HostId, StoreId),
-        /// The spans in question.
+        /// The spans to verify.
         spans: Vec<Span>,
         /// A replica that is to pass the peer's rows on.
         via: Option<HostId>,

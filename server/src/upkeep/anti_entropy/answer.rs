@@ -27,13 +27,13 @@ struct Responder<'a> {
     snapshot: &'a Snapshot,
     from: HostId,
     header: Header,
-    /// Whether some of the rows in question may be lost.
+    /// Whether some of the requested rows may be lost.
     is_lacking: bool,
 }
 
 impl AntiEntropy {
     /// Handles an encoded request. Returns a flag and the encoded response. The flag is set if this
-    /// node may have lost rows, because it is fenced or cannot read some of those in question.
+    /// node may have lost rows, because it is fenced or cannot read some of the requested rows.
     ///
     /// # Errors
     /// A [`Refusal`]. In particular, a fenced node serves only other fenced nodes.
@@ -198,7 +198,7 @@ impl Responder<'_> {
         Ok(Reply::Rows { rows, rest: piece.rest.map(|rest| rest.start) })
     }
 
-    /// Sends a row that is too large for a response, in requests of its own.
+    /// Sends a row that is too large for a response, in separate requests.
     async fn push_long(&self, row: (Bytes, Bytes)) -> Result<(), Refusal> {
         let pushed = async { self.all.session(self.from, Mode::Give)?.push(vec![row]).await };
         pushed.await.map_err(|error| {

@@ -50,7 +50,7 @@ pub(super) enum SessionFailure {
     /// The table or the ownership of the ring partitions has changed in the metadata.
     #[error("the partitions or the table have changed")]
     Outdated,
-    /// Gossip has not told which protocol the peer speaks.
+    /// The peer's features have not arrived by gossip yet.
     #[error("the peer's release is not known yet")]
     UnknownRelease,
     /// The peer did not respond.

@@ -49,7 +49,7 @@ struct State {
     followed: Option<Arc<Snapshot>>,
     /// The table epochs that may have had rows at a position. `None` if that is unknown.
     occupied: Option<(BTreeSet<TableEpoch>, Position)>,
-    /// When each peer last increased the trust in it, by a comparison of its own.
+    /// When a comparison that each peer started last made a span trusted.
     acknowledged: BTreeMap<HostId, Instant>,
 }
 
