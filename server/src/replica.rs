@@ -64,6 +64,7 @@ pub use write::failure::WriteFailure;
 pub use write::receipts::ReceiptError;
 pub use write::stamp::{Stamp, StampListener, StampedRows};
 pub use write::stand_in_quota::StandInQuota;
+pub use write::throttle::GarbageThrottle;
 
 use tokio::sync::{Semaphore, watch};
 
@@ -86,6 +87,7 @@ pub struct Replica {
     fence: Option<Arc<Fence>>,
     batch_log: BatchLog,
     garbage: Arc<Garbage>,
+    throttle: GarbageThrottle,
     unreadable: UnreadableRows,
     recent_purges: RecentPurges,
     group_cache: GroupCache,
@@ -160,6 +162,7 @@ impl Replica {
             fence: None,
             batch_log,
             garbage: Arc::default(),
+            throttle: GarbageThrottle::default(),
             unreadable: UnreadableRows::default(),
             recent_purges: RecentPurges::default(),
             group_cache: GroupCache::default(),
@@ -189,6 +192,11 @@ impl Replica {
     /// What purges and expiry have removed, and compaction has not reclaimed yet.
     pub fn garbage(&self) -> &Arc<Garbage> {
         &self.garbage
+    }
+
+    /// The limit on the writes that create garbage.
+    pub fn throttle(&self) -> &GarbageThrottle {
+        &self.throttle
     }
 
     /// Attaches a fence. While it is up, the replica rejects reads and does not stamp writes.

@@ -167,6 +167,8 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     gauge(registry, "purge_backlog", "Estimated dead rows that await a visit", backlog);
     let overdue = purged.overdue_s.load(Ordering::Relaxed);
     gauge(registry, "purge_overdue_seconds", "Longest time that dead rows have been due", overdue);
+    let help = "Writes that were delayed or refused because purging was behind";
+    counter(registry, "purge_throttled_writes", help, &state.replica.throttle().delayed);
     let given = &state.replica.counters().cleaned_up_rows;
     counter(registry, "moved_rows_given", "Rows removed by cleanup after streaming", given);
     let copied = "Bytes streamed to this node for moving ring partitions";

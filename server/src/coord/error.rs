@@ -58,6 +58,10 @@ pub enum WriteError {
     /// was written is gone with the old table, so the statement must be planned again.
     #[error("the table has changed since the statement was planned")]
     Outdated,
+    /// The table gets dead rows faster than purging removes them. Nothing was written. This error is
+    /// never sent to another node.
+    #[error("overloaded: rows of this table expire or are deleted faster than they can be purged")]
+    Throttled,
 }
 
 /// Why a statement cannot be applied to a row. This is [`StampError`] without the case that only

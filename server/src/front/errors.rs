@@ -72,6 +72,7 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
             return unavailable(level, required, alive);
         }
         WriteError::Overloaded
+        | WriteError::Throttled
         | WriteError::NoSpace
         | WriteError::NotReady
         | WriteError::Outdated => ErrorKind::Overloaded,

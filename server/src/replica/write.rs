@@ -6,4 +6,5 @@ pub(super) mod failure;
 pub(super) mod receipts;
 pub(super) mod stamp;
 pub(super) mod stand_in_quota;
+pub(super) mod throttle;
 pub(super) mod write_gate;

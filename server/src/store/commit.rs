@@ -120,6 +120,13 @@ impl View<'_> {
         }
     }
 
+    /// Whether a row is certain to be as it was after the commit numbered `finished`; see
+    /// [`super::write_tracker`].
+    pub fn is_unwritten_since(&self, key: &[u8], finished: u64) -> bool {
+        self.batch.get(Family::Rows, key).is_none()
+            && self.engine.write_tracker().is_some_and(|it| it.is_key_unwritten(key, finished))
+    }
+
     /// Sets the value of `key`.
     pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         let (key, value) = (key.into(), value.into());

@@ -80,6 +80,17 @@ impl WriteTracker {
         self.slots[point.slot].load(SeqCst).max(self.removed.load(SeqCst)) <= point.finished
     }
 
+    /// Returns the number of the last commit that has finished, for [`Self::is_key_unwritten`].
+    pub fn finished(&self) -> u64 {
+        self.finished.load(SeqCst)
+    }
+
+    /// Whether no commit after the one numbered `finished` may have changed a key.
+    pub fn is_key_unwritten(&self, key: &[u8], finished: u64) -> bool {
+        let point = key.first_chunk().map(|head| ReadPoint { slot: self.slot_of(head), finished });
+        point.is_some_and(|point| self.is_unwritten_since(point))
+    }
+
     fn slot_of(&self, head: &[u8; HEAD_BYTES]) -> usize {
         crc32fast::hash(head) as usize % self.slots.len()
     }

@@ -24,12 +24,13 @@ mod read_first;
 pub(in crate::coord) mod stamp;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ring::Token;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, Table};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 use types::Consistency;
 
 use self::in_flight::WriteInFlight;
@@ -41,6 +42,9 @@ use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of, no_
 use crate::coord::write::{WriteResult, WrittenRow};
 use crate::coord::{CoordCounters, Coordinator};
 use crate::replica::StampedRows;
+
+/// A write waits for at most one part in this many of its timeout before it begins.
+const WAITING_PART: u32 = 2;
 
 type WriteCallback = Box<dyn FnOnce(Result<WriteResult, WriteError>) + Send>;
 
@@ -77,8 +81,21 @@ impl Coordinator {
         write: PartitionWrite,
         callback: impl FnOnce(Result<WriteResult, WriteError>) + Send + 'static,
     ) {
-        let deadline = self.clock.now() + self.timeouts.write;
-        self.attempt(WriteRequest::new(write, WriteOrigin::Client, deadline, Box::new(callback)));
+        let now = self.clock.now();
+        let delay = self.replica.throttle().delay(&write, now, self.timeouts.write / WAITING_PART);
+        let deadline = now + self.timeouts.write;
+        let request = WriteRequest::new(write, WriteOrigin::Client, deadline, Box::new(callback));
+        match delay {
+            Some(Duration::ZERO) => self.attempt(request),
+            Some(delay) => {
+                let coordinator = self.clone();
+                self.spawn(async move {
+                    sleep_until(now + delay).await;
+                    coordinator.attempt(request);
+                });
+            }
+            None => self.respond(request, Err(WriteError::Throttled)),
+        }
     }
 
     /// [`Self::start_write`] as a future.

@@ -18,17 +18,13 @@ use schema::{KeyRange, Order, TableEpoch};
 use serde::{Deserialize, Serialize};
 
 use super::rewrite::Shrunk;
-use crate::replica::bulk::without_yields;
-use crate::replica::{PieceSize, Replica, ReplicaCounters};
+use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{EngineError, Family};
 
 /// The number of rows read between two yields, and the maximum number of confirmations or
 /// unthrottled deletions in one commit.
 pub(in crate::replica) const PIECE: usize = 1_000;
-
-/// Rows are found by a scan if they are at least one in this many of the rows between them.
-const SCANNED_PART: usize = 8;
 
 /// The key of a row with data that a range tombstone covers, and the timestamp of that deletion.
 pub type CoveredRow = (Bytes, i64);
@@ -73,34 +69,14 @@ impl Replica {
     /// The rows cannot be read.
     pub async fn holding_rows(
         &self,
-        mut wanted: &[(Bytes, Digest)],
+        wanted: &[(Bytes, Digest)],
     ) -> Result<BTreeSet<Digest>, EngineError> {
         let mut found = BTreeSet::new();
-        let mut keep = |(key, digest): &(Bytes, Digest), value: &[u8]| {
+        let keep = |index: usize, value: &Bytes| {
+            let (key, digest) = &wanted[index];
             found.extend((Digest::of_row(key, value) == *digest).then_some(*digest));
         };
-        // A scan costs much less per row than a lookup, so it goes on while it finds enough of them.
-        while let (Some((first, _)), Some((last, _))) = (wanted.first(), wanted.last()) {
-            let span = first.clone()..[last, &[0][..]].concat().into();
-            let size =
-                PieceSize { rows: PIECE.min(wanted.len() * SCANNED_PART), ..self.piece_size() };
-            let piece = without_yields(|| self.read_piece(&span, size))?;
-            let (inside, rest) =
-                wanted.split_at(wanted.partition_point(|it| it.0 < piece.span.end));
-            for (key, value) in piece.rows() {
-                if let Ok(index) = inside.binary_search_by(|(it, _)| it.cmp(&key)) {
-                    keep(&inside[index], &value);
-                }
-            }
-            wanted = rest;
-            tokio::task::yield_now().await;
-            if inside.is_empty() || inside.len() * SCANNED_PART < piece.len() {
-                break;
-            }
-        }
-        for row in wanted {
-            self.engine.get_stored(Family::Rows, &row.0)?.inspect(|value| keep(row, value));
-        }
+        self.visit_rows(wanted, keep).await?;
         Ok(found)
     }
 

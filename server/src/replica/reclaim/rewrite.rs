@@ -1,8 +1,8 @@
 //! Removes stored rows, or replaces them by smaller ones, inside the commit loop.
 //!
-//! Purging, cleanup and expiry use this. Each row is read and changed in one mutation, so a
-//! concurrent write is never lost. The new value is stored whole, not as a merge operand, so that
-//! reads no longer touch the old one.
+//! Purging, cleanup and expiry use this. The rows are read outside the commit loop, which reads one
+//! again only if it may have changed since. So a concurrent write is never lost. The new value is
+//! stored whole, not as a merge operand, so that reads no longer touch the old one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +14,7 @@ use crate::replica::bulk::REMOVE_COST;
 use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::Family;
+use crate::store::write_tracker::WriteTracker;
 
 /// The pause between two commits, which leaves the commit loop to clients. It lasts until the next
 /// timer tick, about a millisecond.
@@ -37,9 +38,15 @@ pub(in crate::replica) type Rule<A> = fn(&[u8], &Bytes, &A) -> Option<Shrunk>;
 /// A mutation that applies a rule to rows, each with its own argument.
 struct Rewrite<A> {
     rows: Vec<(Bytes, A)>,
+    /// The change of each row, by the value that it had after the commit numbered `finished`.
+    prepared: Vec<Option<Change>>,
+    finished: u64,
     rule: Rule<A>,
     counters: Arc<ReplicaCounters>,
 }
+
+/// A change, and the size of the value that it replaces.
+type Change = (Shrunk, usize);
 
 /// A row that was changed.
 struct Rewritten {
@@ -61,12 +68,15 @@ impl<A: Send + 'static> Mutation for Rewrite<A> {
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let Self { rows, rule, counters } = self;
-        let rewrite = |(key, argument): (Bytes, A)| {
-            let stored = view.get(Family::Rows, &key);
-            let stored = stored.map_err(|error| counters.damaged(&key, &error)).ok()??;
-            let Shrunk { value, count } = rule(&key, &stored, &argument)?;
-            let freed_bytes = stored.len().saturating_sub(value.as_ref().map_or(0, Vec::len));
+        let Self { rows, prepared, finished, rule, counters } = self;
+        let rewrite = |((key, argument), prepared): ((Bytes, A), Option<Change>)| {
+            let current = prepared.filter(|_| view.is_unwritten_since(&key, finished));
+            let (Shrunk { value, count }, stored_len) = current.or_else(|| {
+                let stored = view.get(Family::Rows, &key);
+                let stored = stored.map_err(|error| counters.damaged(&key, &error)).ok()??;
+                Some((rule(&key, &stored, &argument)?, stored.len()))
+            })?;
+            let freed_bytes = stored_len.saturating_sub(value.as_ref().map_or(0, Vec::len));
             let is_deleted = value.is_none();
             match value {
                 Some(value) => view.put(Family::Rows, key.clone(), value),
@@ -74,7 +84,7 @@ impl<A: Send + 'static> Mutation for Rewrite<A> {
             }
             Some(Rewritten { key, freed_bytes, is_deleted, count })
         };
-        rows.into_iter().filter_map(rewrite).collect()
+        rows.into_iter().zip(prepared).filter_map(rewrite).collect()
     }
 }
 
@@ -100,18 +110,77 @@ impl Replica {
             if serves_clients && number > 0 {
                 tokio::time::sleep(REST).await;
             }
-            if self.disk_pool.is_some() {
-                // The commit loop then finds the rows in a cache, and does not wait for the disk.
-                for (key, _) in piece {
-                    _ = self.engine.get_stored(Family::Rows, key);
-                }
-            }
+            let finished = self.engine.write_tracker().map_or(0, WriteTracker::finished);
+            let mut prepared: Vec<_> = piece.iter().map(|_| None).collect();
+            let prepare = |index: usize, value: &Bytes| {
+                let (key, argument) = &piece[index];
+                prepared[index] = rule(key, value, argument).map(|it| (it, value.len()));
+            };
+            // After an error the commit loop fails in the same way, and reports it.
+            _ = self.visit_rows(piece, prepare).await;
             let (rows, counters) = (piece.to_vec(), Arc::clone(&self.counters));
-            for row in self.commits.commit(Rewrite { rows, rule, counters }).await? {
+            let rewrite = Rewrite { rows, prepared, finished, rule, counters };
+            for row in self.commits.commit(rewrite).await? {
                 self.garbage.add(&row.key, row.freed_bytes, row.is_deleted);
                 total += row.count;
             }
         }
         Ok(total)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use repair::cells::{Expiry, Row, WriteStamp};
+    use repair::merkle::Digest;
+    use ring::Token;
+    use schema::{RowKey, TableEpoch};
+
+    use super::*;
+    use crate::clock::Random;
+    use crate::faults::Faults;
+    use crate::replica::StandInQuota;
+    use crate::store::commit::{QueueLimits, queue};
+    use crate::store::memory::MemoryDisk;
+    use crate::store::open_in_memory;
+    use crate::store::row_cache::RowCache;
+
+    #[tokio::test]
+    async fn a_row_that_is_written_after_it_was_read_is_not_purged() {
+        let key =
+            |token| RowKey::new(TableEpoch { table: 1, epoch: 0 }, Token::new(token), b"k", b"");
+        let (mut deleted, mut live) = (Row::default(), Row::default());
+        deleted.delete(1);
+        live.mark(WriteStamp { timestamp: 2, operation: 0 }, Expiry::Never);
+        let [deleted, live] = [deleted, live].map(|row| Bytes::from(row.encode()));
+        // The write is in the group of the purge, or in the one before.
+        for group_max in [1, 2] {
+            let random = Random::seeded(1);
+            let mut opened =
+                open_in_memory(&MemoryDisk::new(), &mut || random.next_u128()).unwrap();
+            opened.engine = Arc::new(RowCache::before(opened.engine, 1 << 20, Faults::NONE));
+            let (engine, limits) =
+                (Arc::clone(&opened.engine), QueueLimits { group_max, ..QueueLimits::default() });
+            let (commits, mut commit_loop) = queue(opened, limits, Faults::NONE).unwrap();
+            let replica = Replica::new(Arc::clone(&engine), commits, StandInQuota::up_to(0));
+            let write = |token, row: &Bytes| {
+                replica.apply_with_callback(vec![(key(token).into(), row.clone())], &[], drop);
+            };
+            (1..=3).for_each(|token| write(token, &deleted));
+            while commit_loop.step().unwrap() {}
+            write(2, &live);
+            let digested =
+                |token| (key(token).into(), Digest::of_row(key(token).as_ref(), &deleted));
+            let commit = async {
+                while replica.commits.queued() < 2 {
+                    tokio::task::yield_now().await;
+                }
+                while commit_loop.step().unwrap() {}
+            };
+            let (purged, ()) = tokio::join!(replica.purge((1..=3).map(digested).collect()), commit);
+            let is_stored =
+                |token| engine.get(Family::Rows, key(token).as_ref()).unwrap().is_some();
+            assert_eq!((purged, [1, 2, 3].map(is_stored)), (Ok(2), [false, true, false]));
+        }
     }
 }

@@ -14,7 +14,7 @@ use repair::merkle::Digest;
 use schema::{KeyRange, Order};
 
 use crate::replica::Replica;
-use crate::replica::bulk::yield_between_rows;
+use crate::replica::bulk::{without_yields, yield_between_rows};
 use crate::row_list::RowList;
 use crate::store::engine::{EngineError, Family};
 
@@ -24,6 +24,9 @@ const PIECE_BYTES: usize = 2 << 20;
 
 /// The same in the simulation, which has few rows.
 const PIECE_ROWS_SIMULATED: usize = 8;
+
+/// Rows are found by a scan if they are at least one in this many of the rows between them.
+const SCANNED_PART: usize = 8;
 
 /// The number of unreadable rows that a node keeps track of.
 const UNREADABLE_MAX: usize = 1_024;
@@ -175,6 +178,39 @@ impl Replica {
             body: list.into_body(),
             offsets,
         })
+    }
+
+    /// Visits the index and the stored value of those of the `wanted` rows that exist. Unreadable ones
+    /// may be left out.
+    ///
+    /// # Errors
+    /// The disk cannot be read.
+    pub(in crate::replica) async fn visit_rows<A>(
+        &self,
+        wanted: &[(Bytes, A)],
+        mut visit: impl FnMut(usize, &Bytes),
+    ) -> Result<(), EngineError> {
+        let (mut done, mut is_dense) = (0, wanted.is_sorted_by(|one, next| one.0 < next.0));
+        // A scan costs much less per row than a lookup, so it goes on while it finds enough of them.
+        while is_dense && let rest @ [(first, _), .., (last, _)] = &wanted[done..] {
+            let span = first.clone()..[last, &[0][..]].concat().into();
+            let rows = PIECE_ROWS.min(rest.len() * SCANNED_PART);
+            let size = PieceSize { rows, bytes: PIECE_BYTES };
+            let piece = without_yields(|| self.read_piece(&span, size))?;
+            let inside = &rest[..rest.partition_point(|it| it.0 < piece.span.end)];
+            for (key, value) in piece.rows() {
+                if let Ok(index) = inside.binary_search_by(|(it, _)| it.cmp(&key)) {
+                    visit(done + index, &value);
+                }
+            }
+            done += inside.len();
+            is_dense = !inside.is_empty() && inside.len() * SCANNED_PART >= piece.len();
+            tokio::task::yield_now().await;
+        }
+        for (index, (key, _)) in wanted.iter().enumerate().skip(done) {
+            self.engine.get_stored(Family::Rows, key)?.inspect(|value| visit(index, value));
+        }
+        Ok(())
     }
 
     /// Returns the stored value of a row, or `None` if it is missing or unreadable.

@@ -7,7 +7,8 @@
 //! ```
 //!
 //! A table without deletes and TTLs is otherwise read only by the daily pass. The visits take a tenth
-//! of a core. They do not pause where half of the rows are dead.
+//! of a core. They do not pause where half of the rows are dead. If that is so in a whole table, and
+//! they never catch up, the writes that create its garbage are slowed down.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -43,6 +44,13 @@ const VISITS_MAX: usize = 4;
 /// The visits work for one part in this many of the time.
 const VISITING_PART: u32 = 10;
 
+/// A smaller table is never throttled.
+const THROTTLED_ROWS_MIN: u64 = 20_000;
+
+/// Throttled writes may create this many dead rows for each thousand that visits handle. It is less
+/// than half, so that the backlog shrinks.
+const ADMITTED_PER_1000: u128 = 450;
+
 /// Purging is behind if a ring partition has been due for two rounds, and for at least this time.
 const BEHIND_MIN: Duration = Duration::from_mins(1);
 
@@ -69,6 +77,8 @@ pub struct Reclaimer {
     pub(super) parts: ReclaimerParts,
     pub(super) time: Mutex<SteadyTime>,
     counters: PurgeCounters,
+    /// The dead rows that visits have handled since the last tick. Each is handled twice.
+    pub(super) handled: AtomicU64,
 }
 
 /// Purge counters, for metrics. They cover the ring partitions that this node visits.
@@ -98,7 +108,7 @@ impl Reclaimer {
     /// Creates the service. [`Self::run`] starts the work.
     pub fn new(parts: ReclaimerParts) -> Self {
         let time = Mutex::new(SteadyTime::new(parts.clock.wall_us(), parts.clock.now()));
-        Self { parts, time, counters: PurgeCounters::default() }
+        Self { parts, time, counters: PurgeCounters::default(), handled: AtomicU64::new(0) }
     }
 
     /// Returns the counters.
@@ -134,13 +144,14 @@ impl Reclaimer {
         let (mut visits, mut followed, mut due) =
             (FuturesUnordered::new(), Followed::default(), Vec::new());
         let (mut next_tick, mut next_round) = (jittered(tick), jittered(self.interval()));
-        let mut aged_at = clock.now();
+        let (mut aged_at, mut busy_since) = (clock.now(), None);
         loop {
             while visits.len() < VISITS_MAX
                 && let Some(place) = due.pop()
             {
                 visits.push(self.visit(place, &cycle, None));
             }
+            busy_since.take_if(|_| visits.is_empty());
             tokio::select! {
                 biased;
                 () = sleep_until(next_tick) => next_tick = jittered(tick),
@@ -156,7 +167,10 @@ impl Reclaimer {
             self.times();
             let Some(snapshot) = self.follow(&mut followed).await else { continue };
             let is_round = clock.now() >= next_round;
-            due = self.due(&snapshot, is_round);
+            let urgent;
+            (due, urgent) = self.due(&snapshot, is_round);
+            let busy_for = busy_since.replace(clock.now()).map(|since| clock.now() - since);
+            self.throttle(urgent, busy_for);
             if is_round {
                 next_round = jittered(self.interval());
                 self.counters.rounds.fetch_add(1, Ordering::Relaxed);
@@ -223,13 +237,29 @@ impl Reclaimer {
         Some(snapshot)
     }
 
-    /// Returns the places that are due, with the most urgent last, and updates the counters.
-    fn due(&self, snapshot: &Snapshot, is_round: bool) -> Vec<Place> {
+    /// Limits the garbage of the `urgent` tables to what the visits have handled, if they have been
+    /// busy since the last tick.
+    fn throttle(&self, urgent: Vec<TableId>, busy_for: Option<Duration>) {
+        let handled = self.handled.swap(0, Ordering::Relaxed);
+        let throttle = self.parts.replica.throttle();
+        match busy_for.filter(|_| !urgent.is_empty()) {
+            Some(time) => {
+                let rate = u128::from(handled) * ADMITTED_PER_1000 / time.as_millis().max(1);
+                throttle.limit(urgent, u32::try_from(rate).unwrap_or(u32::MAX));
+            }
+            None => throttle.relax(),
+        }
+    }
+
+    /// Returns the places that are due, with the most urgent last, and the tables in which half of
+    /// the rows are dead and could be purged. Updates the counters.
+    fn due(&self, snapshot: &Snapshot, is_round: bool) -> (Vec<Place>, Vec<TableId>) {
         let (now, age) = (self.parts.clock.wall_us(), micros(self.parts.age));
         let backlog = self.parts.replica.commits().backlog();
         let mut places: Vec<_> = backlog.outlooks().keys().copied().collect();
         places.retain(|place| self.replicas_of(snapshot, *place).is_some());
         let (mut due, mut sums, mut since) = (Vec::new(), [0; 3], now);
+        let mut tables = BTreeMap::<_, (u64, u64)>::new();
         for place in places {
             let mut outlooks = backlog.outlooks();
             let Some(outlook) = outlooks.get_mut(&place) else { continue };
@@ -247,6 +277,9 @@ impl Reclaimer {
             if dead > 0 && (is_due || outlook.is_blocked) {
                 since = since.min(*outlook.due_since_us.get_or_insert(now));
             }
+            let (rows, purgeable) = tables.entry(TableId(place.0.table)).or_default();
+            *rows += forecast.rows;
+            *purgeable += if is_due && !outlook.is_blocked { dead } else { 0 };
             let own = [outlook.waiting, outlook.is_blocked.into(), dead];
             sums = std::array::from_fn(|index| sums[index] + own[index]);
         }
@@ -256,7 +289,8 @@ impl Reclaimer {
         }
         overdue_s.store(now.abs_diff(since) / 1_000_000, Ordering::Relaxed);
         due.sort_unstable();
-        due.into_iter().map(|(_, place)| place).collect()
+        tables.retain(|_, (rows, dead)| 2 * *dead >= THROTTLED_ROWS_MIN.max(*rows));
+        (due.into_iter().map(|(_, place)| place).collect(), tables.into_keys().collect())
     }
 }
 

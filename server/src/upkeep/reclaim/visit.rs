@@ -12,6 +12,7 @@
 //! reached, and the sender drops nothing until another node has accepted the time. A cluster of one
 //! node has no such witness, so the time also follows a jump of the wall clock only slowly.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -143,6 +144,7 @@ impl Reclaimer {
             rest = piece.rest;
             let expired = std::mem::take(&mut found.expired);
             let count = expired.len() as u64;
+            self.handled.fetch_add(count.max(found.tombstones() as u64), Ordering::Relaxed);
             if let Err(why) = self.drop_everywhere(&snapshot, expired, &others, &survey).await {
                 survey.forecast.add(Garbage::Deleted, count);
                 blocked = Some(why);

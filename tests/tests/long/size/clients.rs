@@ -84,7 +84,10 @@ impl Clients {
         let (stop, written, mut insert) =
             (AtomicBool::new(false), AtomicU32::new(0), self.insert.clone());
         insert.set_consistency(level);
-        insert.set_request_timeout(Some(Duration::from_millis(250)));
+        if level == Consistency::One {
+            // Otherwise all requests would soon wait for a paused node.
+            insert.set_request_timeout(Some(Duration::from_millis(250)));
+        }
         let write = async |count: u32| {
             let result = self.session.execute_unpaged(&insert, row(chosen(count), count)).await;
             written.fetch_add(result.is_ok().into(), Ordering::Relaxed);
