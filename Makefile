@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-size prove-image prove-kubernetes bench bench-indexes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -170,6 +170,13 @@ prove-scale: deps
 	$(TARGET)/release/sim --cluster 100
 	cargo nextest run $(EDIT) --lib --profile prove \
 	    --run-ignored only --no-capture -E 'test(/^membership::gossip::tests::scale::/)'
+
+# docs/concepts/overload.md has the results. It needs a container engine.
+prove-overload: deps build
+	for mib in $(or $(OVERLOAD_MIB),512 2048); do \
+	    OVERLOAD_MIB=$$mib $(PROCESSES) --profile prove --no-fail-fast \
+	        --run-ignored only --no-capture -E 'test(/^overload::/)'; \
+	done
 
 # docs/scaling.md has the results. The larger size needs 25 GB of disk.
 prove-size: deps build

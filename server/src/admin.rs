@@ -7,6 +7,7 @@
 //!      /api/hints?cluster=true /api/repair/pairs?table=k.t      gathered from all members
 //! POST /api/seed/replace {"old": store, "new": store}
 //!      /api/seed/reform  {"stores": [store, ..]}
+//!      /api/cancel       {"id": statement}
 //!      /api/repair       {"table": "k.t", "preview": bool}
 //!      /api/members/leave, remove, stay
 //!                        {"node": host id or address, "dry_run": bool, "accept_loss": bool}
@@ -20,6 +21,7 @@
 mod access;
 mod authorization;
 mod backup;
+mod cancel;
 mod console;
 mod guard;
 mod hints;

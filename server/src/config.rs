@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use self::security::{ClientTlsMode, SecurityConfig, is_certificate_name};
 pub use advertise::{Advertise, NotFound};
 pub use layers::{ConfigError, Layers};
-pub use sizes::{Machine, StoreSizes};
+pub use sizes::{Machine, MemorySizes, StoreSizes};
 pub use units::ByteSize;
 
 use crate::faults::Faults;
@@ -93,6 +93,14 @@ impl Config {
         #[cfg(not(feature = "faults"))]
         Faults::NONE
     }
+
+    /// The size above which rows and pages are large. Only tests change it.
+    pub fn large_bytes(&self) -> Option<usize> {
+        #[cfg(feature = "faults")]
+        return self.testing.large_bytes;
+        #[cfg(not(feature = "faults"))]
+        None
+    }
 }
 
 /// The durability of an acknowledged write.
@@ -160,6 +168,10 @@ pub struct NodeConfig {
     pub leave_on_stop: Duration,
     /// The number of request threads. 0 means one per CPU.
     pub threads: u16,
+    /// The memory from which all automatic sizes follow. `None` means the limit of the cgroup, or
+    /// else the machine's memory.
+    #[serde(with = "units::size_or_auto")]
+    pub memory_bytes: Option<ByteSize>,
     /// The node's share of the ring, relative to the other nodes of its data center.
     pub weight: u16,
 }
@@ -172,6 +184,7 @@ impl Default for NodeConfig {
             data_dir: PathBuf::from("data"),
             leave_on_stop: Duration::ZERO,
             threads: 0,
+            memory_bytes: None,
             weight: WEIGHT,
         }
     }
@@ -216,9 +229,10 @@ pub struct CqlConfig {
     pub in_flight_max: u32,
     /// The maximum number of cached prepared statements.
     pub prepared_max: u32,
-    /// The memory limit for the requests and responses of all clients together. Above it, large
-    /// requests are refused, and the client that reads its responses most slowly is disconnected.
-    pub memory_max: ByteSize,
+    /// The memory limit for the large requests and responses of all clients together. `None` means
+    /// that [`Config::memory_sizes`] chooses it.
+    #[serde(with = "units::size_or_auto")]
+    pub memory_max: Option<ByteSize>,
     /// The maximum number of connections that have not logged in yet, on a node with a secret.
     pub pending_max: u32,
     /// Whether clients on other machines must use TLS to log in.
@@ -239,7 +253,7 @@ impl Default for CqlConfig {
             connections_max: 10_000,
             in_flight_max: 1_024,
             prepared_max: 10_000,
-            memory_max: ByteSize::mib(256),
+            memory_max: None,
             pending_max: 1_024,
             tls: ClientTlsMode::Required,
             tls_cert: PathBuf::new(),
@@ -527,18 +541,14 @@ impl Default for StandInConfig {
 }
 
 /// Secondary indexes.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct IndexConfig {
     /// The memory for the graphs of all vector indexes, in addition to the cache. A search of an
-    /// index whose vectors do not fit scans the rows.
-    pub vector_bytes_max: ByteSize,
-}
-
-impl Default for IndexConfig {
-    fn default() -> Self {
-        Self { vector_bytes_max: ByteSize::mib(1024) }
-    }
+    /// index whose vectors do not fit scans the rows. `None` means that [`Config::memory_sizes`]
+    /// chooses it.
+    #[serde(with = "units::size_or_auto")]
+    pub vector_bytes_max: Option<ByteSize>,
 }
 
 /// Tombstone retention.

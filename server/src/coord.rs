@@ -41,7 +41,7 @@ mod write;
 
 pub use ack_count::{AckCount, StandInNames};
 pub use batch::batch_dots::BATCH_DOTS_MAX;
-pub use drive::{CoordCounters, Coordinator, CoordinatorParts};
+pub use drive::{ClientShare, CoordCounters, Coordinator, CoordinatorParts, RequestCoordinator};
 pub use error::{BatchError, ReadError, RowError, WriteError};
 pub use placement::availability::{ClusterView, Extent};
 pub use placement::drive::plan_cache::ReplicaPlanCache;
@@ -57,6 +57,6 @@ pub use timeouts::Timeouts;
 pub use write::ack_tracker::{KeepHint, SendTo, WriteTargets};
 pub use write::drive::hints::BACKGROUND_MAX;
 pub use write::staleness::{DelayHistogram, DelayTotals, ReplicationDelays};
-pub use write::{WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};
+pub use write::{RowState, WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};
 
 pub use crate::replica::{Candidates, SearchQuery};

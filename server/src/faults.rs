@@ -55,6 +55,10 @@ planted_bugs! {
     SkipReadRepair = "skip_read_repair",
     /// A delivered hint and its row are deleted even if a write arrived meanwhile.
     DeleteHintUncompared = "delete_hint_uncompared",
+    /// A row that exceeds the memory limit of its read counts as absent.
+    LargeMeansAbsent = "large_means_absent",
+    /// A merge into a large row loses the versions that it has left encoded.
+    DropSkipped = "drop_skipped",
     /// A write does not outdate the cached pages of its CQL partition.
     KeepStalePage = "keep_stale_page",
     /// A tombstone is purged although some replica may not have it.
@@ -232,6 +236,8 @@ pub struct TestingConfig {
     pub forget_hints: bool,
     /// [`Fault::LoseJob`].
     pub lose_job: bool,
+    /// Replaces [`crate::memory::LARGE_BYTES`] for rows and pages.
+    pub large_bytes: Option<usize>,
 }
 
 impl Faults {

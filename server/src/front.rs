@@ -31,6 +31,7 @@ mod reply;
 mod request;
 mod requests;
 mod roles;
+mod running;
 mod session;
 mod slow;
 mod staleness;
@@ -55,21 +56,23 @@ use wire::{ErrorKind, ErrorReply};
 pub use counters::FrontCounters;
 pub use replicas::RowReplicas;
 pub use requests::{Operation, RequestOutcome, Requests, Series};
+pub use running::Cancellation;
 pub use staleness::StalenessReport;
 pub use views::{Coverage, MissingNode, NodeViews, View, ViewFailure, ViewQuery, ViewRows};
 
 use crate::auth::{Audit, Clients, Logins, Security};
 use crate::clock::{Clock, HybridClock, Random};
 use crate::cluster::{Cluster, Phase};
-use crate::config::Config;
+use crate::config::{Config, MemorySizes};
 use crate::coord::Coordinator;
 use crate::register::Proposals;
 use crate::reports::Reports;
 use crate::serial::{Serial, SerialCounters};
 use crate::trace::Traces;
 use collectors::SiblingLog;
-use memory::Memory;
+use memory::ClientMemory;
 use replicas::RowLookups;
+use running::Running;
 use slow::SlowQueries;
 use statement::StatementCache;
 
@@ -78,6 +81,8 @@ use statement::StatementCache;
 pub struct FrontParts {
     /// The configuration.
     pub config: Config,
+    /// The limits of the parts of the memory budget.
+    pub sizes: MemorySizes,
     /// The latest metadata.
     pub cluster: Arc<Cluster>,
     /// Executes reads and writes of rows.
@@ -118,11 +123,12 @@ pub struct Front {
     parts: FrontParts,
     limits: Limits,
     statements: StatementCache,
-    memory: Arc<Memory>,
+    memory: Arc<ClientMemory>,
     counters: Arc<FrontCounters>,
     collectors: SiblingLog,
     row_lookups: Arc<RowLookups>,
     slow: SlowQueries,
+    running: Running,
     /// One permit per connection. On a node with a secret, a connection gets it when it is admitted.
     places: Arc<Semaphore>,
     /// Lets the roles that are no superusers change roles one at a time.
@@ -140,12 +146,13 @@ impl Front {
         let draining = CancellationToken::new();
         Self {
             limits: parts.config.limits(),
-            statements: StatementCache::new(parts.config.cql.prepared_max),
-            memory: Memory::up_to(parts.config.cql.memory_max.as_len(), Arc::clone(&parts.clock)),
+            statements: StatementCache::new(parts.config.cql.prepared_max, parts.sizes.prepared),
+            memory: ClientMemory::new(parts.coordinator.memory(), Arc::clone(&parts.clock)),
             counters: Arc::default(),
             collectors: SiblingLog::default(),
             row_lookups: RowLookups::register(&parts),
             slow: SlowQueries::default(),
+            running: Running::default(),
             places,
             role_changes: Semaphore::new(1),
             dismissed: ArcSwap::from_pointee(draining.child_token()),

@@ -20,4 +20,5 @@ mod serve;
 mod table_epoch;
 
 pub use environment::{Environment, Orders, Pace, Threads};
+pub use machine::memory_limit;
 pub use serve::{Ended, run, run_on};

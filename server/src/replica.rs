@@ -44,7 +44,7 @@ pub use read::disk_pool::DiskPool;
 pub use read::fetch::FetchFailure;
 pub use read::page::{EncodedPage, ReplicaPage};
 pub use read::partition_cache::PageQuery;
-pub use read::reader::Reader;
+pub use read::reader::{OverLimit, Reader};
 pub use reclaim::cleanup::UnownedRows;
 pub use reclaim::expiry::expiry_rules;
 pub use reclaim::garbage::{Garbage, GarbageRegion};
@@ -72,7 +72,9 @@ use self::read::partition_cache::PartitionCache;
 use self::reclaim::dead_cells::RecentPurges;
 use self::repair::piece::UnreadableRows;
 use self::votes::GroupCache;
+use self::write::large_tables::LargeTables;
 use crate::faults::Faults;
+use crate::memory::{Memory, MemoryUse};
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::store::identity::StoreIdentity;
@@ -88,6 +90,8 @@ pub struct Replica {
     batch_log: BatchLog,
     garbage: Arc<Garbage>,
     throttle: GarbageThrottle,
+    memory: Arc<Memory>,
+    large_tables: Arc<LargeTables>,
     unreadable: UnreadableRows,
     recent_purges: RecentPurges,
     group_cache: GroupCache,
@@ -163,6 +167,8 @@ impl Replica {
             batch_log,
             garbage: Arc::default(),
             throttle: GarbageThrottle::default(),
+            memory: Arc::default(),
+            large_tables: Arc::default(),
             unreadable: UnreadableRows::default(),
             recent_purges: RecentPurges::default(),
             group_cache: GroupCache::default(),
@@ -197,6 +203,26 @@ impl Replica {
     /// The limit on the writes that create garbage.
     pub fn throttle(&self) -> &GarbageThrottle {
         &self.throttle
+    }
+
+    /// The node's memory for requests.
+    pub fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
+    /// Replaces the memory for requests, which otherwise has the standard sizes.
+    #[must_use]
+    pub fn with_memory(self, memory: Arc<Memory>) -> Self {
+        Self { memory, ..self }
+    }
+
+    /// Returns the state of the caches of rows.
+    pub fn caches(&self) -> Vec<MemoryUse> {
+        self.engine
+            .memory()
+            .into_iter()
+            .chain(self.partitions.as_ref().map(PartitionCache::part))
+            .collect()
     }
 
     /// Attaches a fence. While it is up, the replica rejects reads and does not stamp writes.

@@ -1,4 +1,4 @@
-//! Reports: read-only requests that one node sends to all members, for cluster-wide views.
+//! Reports: requests that one node sends to all members, for cluster-wide views. They change no data.
 //!
 //! A kind of report is a type that implements [`Report`]. Each node registers a [`Reporter`] for
 //! it, and [`Reports::gather`] collects the reports of all members. All kinds share one internode

@@ -5,6 +5,7 @@
 
 mod agent;
 mod backup;
+mod cancel;
 mod cpu;
 mod hints;
 mod http;
@@ -30,6 +31,7 @@ pub(crate) use http::ADMIN_PORT;
 use http::AdminError;
 
 pub use backup::{BackupArgs, backup};
+pub use cancel::{CancelArgs, cancel};
 pub use hints::{HintsArgs, hints};
 pub use members::{LeaveArgs, RemoveArgs, StayArgs, leave, remove, stay};
 pub use repair::{RepairArgs, repair};

@@ -35,10 +35,10 @@ mod screen;
 mod secret;
 
 pub use admin::{
-    BackupArgs, HintsArgs, LeaveArgs, OpenBackup, RemoveArgs, RepairArgs, RestoreArgs, RingArgs,
-    SecureArgs, SeedArgs, StatusArgs, StayArgs, StoredPiece, StoredRows, ViewArgs, backup, hints,
-    leave, remove, remove_abandoned_restores, repair, restore, ring, secure, seed, status, stay,
-    view,
+    BackupArgs, CancelArgs, HintsArgs, LeaveArgs, OpenBackup, RemoveArgs, RepairArgs, RestoreArgs,
+    RingArgs, SecureArgs, SeedArgs, StatusArgs, StayArgs, StoredPiece, StoredRows, ViewArgs,
+    backup, cancel, hints, leave, remove, remove_abandoned_restores, repair, restore, ring, secure,
+    seed, status, stay, view,
 };
 pub use bench::{BenchArgs, bench};
 pub use exit::Exit;

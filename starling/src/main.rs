@@ -11,9 +11,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use shell::{
-    BackupArgs, BenchArgs, Exit, HintsArgs, LeaveArgs, LockArgs, PlaygroundArgs, RemoveArgs,
-    RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs, SeedArgs, ShellArgs, StatusArgs,
-    StayArgs, ViewArgs,
+    BackupArgs, BenchArgs, CancelArgs, Exit, HintsArgs, LeaveArgs, LockArgs, PlaygroundArgs,
+    RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs, SeedArgs, ShellArgs,
+    StatusArgs, StayArgs, ViewArgs,
 };
 
 use generate::{CompletionsArgs, ManArgs};
@@ -50,6 +50,8 @@ enum Command {
     Hints(HintsArgs),
     /// Show a table of `system_views`: requests, slow queries, disk usage, settings and more.
     View(ViewArgs),
+    /// Stop a running statement. The view `cluster_statements` lists them.
+    Cancel(CancelArgs),
     /// Run anti-entropy repair between a node and the other replicas now.
     Repair(RepairArgs),
     /// Back up all nodes into a directory or a tar archive. Also lists, fetches and deletes backups.
@@ -89,6 +91,7 @@ fn main() -> ExitCode {
         Command::Ring(args) => shell::ring(&args),
         Command::Hints(args) => shell::hints(&args),
         Command::View(args) => shell::view(&args),
+        Command::Cancel(args) => shell::cancel(&args),
         Command::Repair(args) => shell::repair(&args),
         Command::Backup(args) => shell::backup(&args),
         Command::Restore(args) => restore::restore(&args),
@@ -132,6 +135,7 @@ mod tests {
             "starling ring --json",
             "starling status --ready",
             "starling view",
+            "starling cancel 0a1b2c3d-19b6c --json",
             "starling view requests --host 127.0.0.2 --json",
             "starling repair --host ::1 --table k.t --preview --wait --json",
             "starling backup /var/lib/starling/monday --accept-missing --json",

@@ -118,6 +118,7 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
     if let Some(warning) = processor::warning() {
         tracing::warn!("{warning}");
     }
+    crate::allocator::trim_near(server::node::memory_limit(&config));
     let mut threads = Builder::new_multi_thread();
     threads.thread_stack_size(STACK_BYTES);
     if config.node.threads > 0 {
@@ -133,10 +134,14 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
         .enable_all()
         .build()
         .context("cannot start the background threads of the node")?;
-    let outcome = runtime.block_on(run_node(config, version, upkeep.handle().clone()));
+    let heavy = threads.thread_name("heavy").on_thread_start(server::heavy::lower_priority).build();
+    let heavy = heavy.context("cannot start the threads for expensive requests")?;
+    let runtimes = [&upkeep, &heavy].map(|runtime| runtime.handle().clone());
+    let outcome = runtime.block_on(run_node(config, version, runtimes));
     // Threads that use the store must exit before it closes. A pending DNS lookup is not waited
     // for.
     upkeep.shutdown_timeout(SHUTDOWN_MAX);
+    heavy.shutdown_timeout(SHUTDOWN_MAX);
     runtime.shutdown_timeout(SHUTDOWN_MAX);
     let next = outcome?;
     if next == Next::EndAsNew {
@@ -146,7 +151,7 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
     Ok(next)
 }
 
-async fn run_node(config: Config, version: &'static str, upkeep: Handle) -> Result<Next> {
+async fn run_node(config: Config, version: &'static str, runtimes: [Handle; 2]) -> Result<Next> {
     let signals = Signals::new().context("cannot listen for signals")?;
     let (listen, has_moved) = (config.listen.clone(), Cell::new(false));
     let comes_and_goes = !config.node.leave_on_stop.is_zero();
@@ -162,7 +167,7 @@ async fn run_node(config: Config, version: &'static str, upkeep: Handle) -> Resu
             std::future::pending::<()>().await; // No leave request will come.
         }
     };
-    Ok(match server::node::run(config, version, upkeep, stop, leave).await? {
+    Ok(match server::node::run(config, version, runtimes, stop, leave).await? {
         Ended::Damaged => Next::Restart,
         Ended::Stopped if has_moved.get() => Next::Restart,
         Ended::Left if comes_and_goes => Next::EndAsNew,

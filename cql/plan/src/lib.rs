@@ -97,8 +97,9 @@ pub use remove::{Removal, RemoveOp};
 pub use rows::LocalRows;
 pub use seal::SealError;
 pub use system::{
-    CQL_VERSION, ConflictsOp, ConflictsRound, ConnectedClient, HintStats, IndexStats, NodeQuery,
-    NodeRows, NodeTable, RELEASE_VERSION, Record, RepairPair, RepairStats, RequestStats,
-    SizeEstimate, SlowQuery, StalenessStats, TableSize, is_gathered, is_system, records, views,
+    CQL_VERSION, ConflictsOp, ConflictsRound, ConnectedClient, HintStats, IndexStats, MemoryUse,
+    NodeQuery, NodeRows, NodeTable, RELEASE_VERSION, Record, RepairPair, RepairStats, RequestStats,
+    RunningStatement, SizeEstimate, SlowQuery, StalenessStats, TableSize, is_gathered, is_system,
+    records, views,
 };
 pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};

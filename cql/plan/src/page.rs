@@ -335,6 +335,11 @@ impl PageOp {
             && (self.groups.is_some() || self.answer.is_filtered())
     }
 
+    /// Whether the page needs no more rounds.
+    pub fn is_complete(&self) -> bool {
+        self.state != State::Reading
+    }
+
     /// Returns the number of deleted or expired rows read.
     pub fn deleted(&self) -> usize {
         self.deleted

@@ -37,7 +37,9 @@ pub(super) use describe::{Described as DescribedTable, DescribedIndex, INDEX_CLA
 pub(super) use select::{SystemAnswer, SystemSelect};
 pub(super) use table::{SystemTable, is_virtual};
 
-pub use activity::{ConnectedClient, RequestStats, SlowQuery, TableSize};
+pub use activity::{
+    ConnectedClient, MemoryUse, RequestStats, RunningStatement, SlowQuery, TableSize,
+};
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use estimates::SizeEstimate;
@@ -53,7 +55,9 @@ pub use views::{HintStats, RepairStats};
 
 /// Converts the node's runtime state into system table rows.
 pub mod records {
-    pub use crate::system::activity::{clients, disk_usage, requests, settings, slow_queries};
+    pub use crate::system::activity::{
+        clients, disk_usage, memory, requests, settings, slow_queries, statements,
+    };
     pub use crate::system::estimates::{size_estimates, table_estimates};
     pub use crate::system::indexes::{built_indexes, indexes};
     pub use crate::system::repair_pairs::repair_pairs;

@@ -151,7 +151,7 @@ impl Version {
     }
 }
 
-fn decode(bytes: &[u8]) -> Option<CellContent<'_>> {
+pub(super) fn decode(bytes: &[u8]) -> Option<CellContent<'_>> {
     let (kind, rest) = bytes.split_first()?;
     let mut reader = Reader::new(rest);
     Some(match *kind {

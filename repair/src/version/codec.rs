@@ -84,15 +84,27 @@ pub enum DecodeError {
     ColumnsOutOfOrder,
 }
 
+/// A version whose columns have been neither copied nor checked.
+pub(super) struct StoredVersion<'a> {
+    pub(super) dot: Dot,
+    pub(super) write_time: i64,
+    pub(super) marker: Option<Expiry>,
+    pub(super) columns: &'a [u8],
+}
+
+/// What precedes the versions of a row.
+pub(super) struct Header {
+    pub(super) vector: VersionVector,
+    pub(super) removed_at: i64,
+    pub(super) count: u64,
+}
+
 impl Siblings {
     /// Encodes the row for storage and for the network. Equal rows have equal bytes.
     pub fn encode(&self) -> Vec<u8> {
         let columns: usize = self.versions().iter().map(|v| 48 + v.columns.as_bytes().len()).sum();
         let mut bytes = Vec::with_capacity(24 + 32 * self.vector().len() + columns);
-        bytes.push(FORMAT);
-        put_vector(&mut bytes, self.vector());
-        bytes.extend_from_slice(&self.removed_at().to_be_bytes());
-        put_number(&mut bytes, self.versions().len() as u64);
+        put_header(&mut bytes, self, self.versions().len());
         for version in self.versions() {
             put_version(&mut bytes, version, self.vector());
         }
@@ -106,19 +118,29 @@ impl Siblings {
     /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(unseal(bytes)?);
-        let format = reader.byte()?;
-        if format != FORMAT {
-            return Err(DecodeError::UnknownFormat { format });
-        }
-        let vector = reader.vector()?;
-        let removed_at = reader.instant()?;
-        let count = reader.number()?;
+        let Header { vector, removed_at, count } = reader.header()?;
         let mut versions = Vec::new();
         for _ in 0..count {
-            versions.push(reader.version(&vector, bytes)?);
+            versions.push(reader.version(&vector)?.decode(bytes)?);
         }
         reader.finish()?;
         Self::from_parts(vector, versions, removed_at)
+    }
+
+    /// Decodes only the version vector of a row.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if the checksum or the start of the row is wrong.
+    pub fn decode_vector(bytes: &[u8]) -> Result<VersionVector, DecodeError> {
+        Ok(Reader::new(unseal(bytes)?).header()?.vector)
+    }
+}
+
+impl StoredVersion<'_> {
+    /// Checks the columns, which are a part of `whole`.
+    pub(super) fn decode(self, whole: &Bytes) -> Result<Version, DecodeError> {
+        let Self { dot, write_time, marker, columns } = self;
+        Ok(Version { dot, write_time, marker, columns: Columns::decode(whole.slice_ref(columns))? })
     }
 }
 
@@ -167,6 +189,14 @@ impl From<Malformed> for DecodeError {
     }
 }
 
+/// Begins a row that has the vector and the removal time of `row`, and `count` versions.
+pub(super) fn put_header(bytes: &mut Vec<u8>, row: &Siblings, count: usize) {
+    bytes.push(FORMAT);
+    put_vector(bytes, row.vector());
+    bytes.extend_from_slice(&row.removed_at().to_be_bytes());
+    put_number(bytes, count as u64);
+}
+
 fn put_vector(bytes: &mut Vec<u8>, vector: &VersionVector) {
     put_number(bytes, vector.len() as u64);
     for Dot { actor, counter } in vector.dots() {
@@ -176,7 +206,7 @@ fn put_vector(bytes: &mut Vec<u8>, vector: &VersionVector) {
     }
 }
 
-fn put_version(bytes: &mut Vec<u8>, version: &Version, vector: &VersionVector) {
+pub(super) fn put_version(bytes: &mut Vec<u8>, version: &Version, vector: &VersionVector) {
     let actor = vector.place(version.dot.actor).expect("a row's vector covers its versions");
     put_number(bytes, actor as u64);
     put_number(bytes, version.dot.counter.get());
@@ -203,15 +233,26 @@ impl<'a> Reader<'a> {
         Ok(VersionColumn { id, value: self.take(length >> 1)?, expiry })
     }
 
-    fn version(&mut self, vector: &VersionVector, whole: &Bytes) -> Result<Version, DecodeError> {
+    pub(super) fn header(&mut self) -> Result<Header, DecodeError> {
+        let format = self.byte()?;
+        if format != FORMAT {
+            return Err(DecodeError::UnknownFormat { format });
+        }
+        Ok(Header { vector: self.vector()?, removed_at: self.instant()?, count: self.number()? })
+    }
+
+    #[inline]
+    pub(super) fn version(
+        &mut self,
+        vector: &VersionVector,
+    ) -> Result<StoredVersion<'a>, DecodeError> {
         let index = usize::try_from(self.number()?).map_err(|_| DecodeError::UncoveredDot)?;
         let actor = vector.at(index).ok_or(DecodeError::UncoveredDot)?.actor;
         let dot = Dot { actor, counter: self.counter()? };
         let write_time = self.instant()?;
         let marker = self.marker()?;
         let length = self.number()?;
-        let columns = Columns::decode(whole.slice_ref(self.take(length)?))?;
-        Ok(Version { dot, write_time, marker, columns })
+        Ok(StoredVersion { dot, write_time, marker, columns: self.take(length)? })
     }
 
     fn marker(&mut self) -> Result<Option<Expiry>, DecodeError> {

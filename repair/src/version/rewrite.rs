@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{Dot, StampError, Stamped, Version, Write};
+use super::{StampError, Stamped, Write};
 
 /// The limit, as a multiple of the size limit of one row.
 const ROWS_MAX: usize = 4;
@@ -22,9 +22,7 @@ impl RewrittenBytes {
     /// # Errors
     /// [`StampError::TooLong`] if the total exceeds the limit.
     pub fn count(&self, write: &Write, stamped: &Stamped) -> Result<(), StampError> {
-        let of_version = |it: &Version| size_of::<Version>() + it.columns.as_bytes().len();
-        let versions: usize = stamped.row.versions().iter().map(of_version).sum();
-        let row = versions + stamped.row.vector().dots().count() * size_of::<Dot>();
+        let row = stamped.row.memory();
         let bytes = self.0.fetch_add(row, Ordering::Relaxed) + row;
         if bytes > write.limits.bytes_max.saturating_mul(ROWS_MAX).max(BYTES_MIN) {
             return Err(StampError::TooLong { bytes });

@@ -106,6 +106,18 @@ impl Siblings {
         self.versions.iter().map(|version| version.write_time).fold(self.removed_at, i64::max)
     }
 
+    /// The approximate memory of the decoded row, in bytes.
+    pub fn memory(&self) -> usize {
+        let of_version = |it: &Version| size_of::<Version>() + it.columns.as_bytes().len();
+        self.versions.iter().map(of_version).sum::<usize>() + self.vector.len() * size_of::<Dot>()
+    }
+
+    /// Keeps only what a reader has seen of the row. The result must not be merged into a row.
+    #[must_use]
+    pub fn without_versions(self) -> Self {
+        Self { versions: Vec::new(), ..self }
+    }
+
     /// Whether the row was never written.
     pub fn is_unwritten(&self) -> bool {
         self.vector.is_empty()

@@ -39,6 +39,7 @@ pub(super) fn router(state: AdminState, console: Console) -> Router {
         .route("/api/ring", get(ring))
         .route("/api/epochs", get(epochs))
         .route("/api/hints", get(super::hints::serve))
+        .route("/api/cancel", post(super::cancel::serve))
         .route("/api/seed/replace", post(replace_seed))
         .route("/api/seed/reform", post(reform_seeds))
         .merge(super::repair::routes(&state))

@@ -4,6 +4,7 @@
 //! have separate metrics.
 
 mod conditional;
+mod memory;
 mod staleness;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -34,6 +35,7 @@ pub(super) async fn render(state: &AdminState) -> String {
     repair(&mut registry, state);
     staleness::register(&mut registry, state);
     clients(&mut registry, state);
+    memory::register(&mut registry, &state.front.memory_use());
     audit(&mut registry, state);
     let mut text = String::new();
     encode(&mut text, &registry).expect("writing to a string does not fail");

@@ -48,6 +48,8 @@ pub enum Feature {
     Indexes,
     /// Anti-entropy by journals and pieces, and the purges and bulk loads that came with it.
     Journal,
+    /// The connection for large rows, and reads with a memory limit.
+    LargeRows,
 }
 
 /// The features of one node.
@@ -67,7 +69,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -83,6 +85,7 @@ impl Feature {
         Self::Conditions,
         Self::Indexes,
         Self::Journal,
+        Self::LargeRows,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -104,6 +107,7 @@ impl Feature {
             Self::Conditions => ("paxos", "1"),
             Self::Indexes => ("indexes", "1"),
             Self::Journal => ("journal", "1"),
+            Self::LargeRows => ("large", "1"),
         }
     }
 
@@ -125,6 +129,7 @@ impl Feature {
             Self::Conditions => "a conditional statement",
             Self::Indexes => "an index",
             Self::Journal => "comparing only recent writes",
+            Self::LargeRows => "a read with a memory limit",
         }
     }
 }

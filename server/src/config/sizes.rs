@@ -1,8 +1,14 @@
-//! Chooses the store's cache, memtables, WAL limit and background jobs for a machine.
+//! Divides a machine's memory, and chooses the store's WAL limit and background jobs.
 //!
+//! ```text
+//! the cache        with the index of range deletes and the journal, which follow from it
+//! the rest, in 16ths   3 requests   3 vectors   2 coordinator   2 peer queues   1 replica
+//!                      1 in flight   1 prepared statements   3 for everything that is not counted
+//! ```
+//!//!
 //! A configured value always wins. The rule is pure: `node/machine` measures the machine.
 
-use super::{ByteSize, StoreConfig};
+use super::{ByteSize, Config, StoreConfig};
 
 /// The cache gets one part in this many of the memory. The rest is for requests, the index of range
 /// deletes and the page cache, which holds compressed SSTables.
@@ -34,6 +40,13 @@ const JOBS_MAX: u16 = 8;
 
 const CORES_PER_JOB: usize = 2;
 
+/// More memory for requests only lengthens queues, so a 16th counts as at most this much for each
+/// core, and for at least [`CORES_MIN`] cores.
+const PART_MIB_PER_CORE: u64 = 22;
+const CORES_MIN: usize = 4;
+
+const PREPARED_MAX_MIB: u64 = 256;
+
 /// The resources that a node may use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Machine {
@@ -61,6 +74,62 @@ pub struct StoreSizes {
     pub wal: ByteSize,
     /// The number of concurrent flushes and compactions.
     pub background_jobs: u16,
+}
+
+/// The limits of the parts of the memory budget beside the store's, in bytes. [`crate::memory`]
+/// describes most of them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemorySizes {
+    /// The large requests and responses of clients.
+    pub requests: usize,
+    /// All requests in flight.
+    pub in_flight: usize,
+    /// Large rows, as a coordinator.
+    pub coordinator: usize,
+    /// Large rows, as a replica.
+    pub replica: usize,
+    /// Large messages for other nodes.
+    pub peer_queues: usize,
+    /// The vectors of all indexes.
+    pub vectors: usize,
+    /// The cache of prepared statements.
+    pub prepared: usize,
+}
+
+impl Config {
+    /// Returns `machine` with the configured memory, if there is one.
+    pub fn limit(&self, machine: Machine) -> Machine {
+        let memory_bytes = self.node.memory_bytes.map_or(machine.memory_bytes, ByteSize::bytes);
+        Machine { memory_bytes, ..machine }
+    }
+
+    /// Returns the configured sizes, and divides what the store leaves of `machine` among the others.
+    pub fn memory_sizes(&self, machine: Machine) -> MemorySizes {
+        let machine = self.limit(machine);
+        let memory_mib = machine.memory_bytes >> 20;
+        // The index of range deletes takes a quarter of the cache on top, and the journal 3/16.
+        let store_mib = (self.store.sizes(machine).cache.bytes() >> 20) * 23 / 16;
+        let part_mib = (memory_mib.saturating_sub(store_mib).max(memory_mib / 4) / 16).max(1);
+        let busy_mib = part_mib.min(PART_MIB_PER_CORE * machine.cores.max(CORES_MIN) as u64);
+        let parts = |count| mib(count * busy_mib).as_len();
+        MemorySizes {
+            requests: self.cql.memory_max.map_or(parts(3), ByteSize::as_len),
+            in_flight: parts(1),
+            coordinator: parts(2),
+            replica: parts(1),
+            peer_queues: parts(2),
+            vectors: self.indexes.vector_bytes_max.unwrap_or(mib(3 * part_mib)).as_len(),
+            prepared: mib(part_mib.min(PREPARED_MAX_MIB)).as_len(),
+        }
+    }
+
+    /// Sets the memory sizes that have a setting, so that the node reports their effective values.
+    pub fn set_memory_sizes(&mut self, machine: Machine) {
+        let sizes = self.memory_sizes(machine);
+        self.node.memory_bytes.get_or_insert(mib(machine.memory_bytes >> 20));
+        self.cql.memory_max.get_or_insert(mib(sizes.requests as u64 >> 20));
+        self.indexes.vector_bytes_max.get_or_insert(mib(sizes.vectors as u64 >> 20));
+    }
 }
 
 impl StoreConfig {
@@ -127,6 +196,30 @@ mod tests {
         ] {
             assert_eq!(figures(&StoreConfig::default(), machine), expected, "{machine:?}");
         }
+    }
+
+    #[test]
+    fn all_parts_of_the_memory_fit_into_it_and_configured_ones_win() {
+        let mut config = Config::default();
+        let in_mib = |config: &Config, machine| {
+            let MemorySizes { requests, vectors, coordinator, peer_queues, .. } =
+                config.memory_sizes(machine);
+            [requests, vectors, coordinator, peer_queues].map(|bytes| bytes >> 20)
+        };
+        for memory_mib in [256, 512, 768, GIB, 2 * GIB, 24 * GIB, 512 * GIB] {
+            let machine = machine(memory_mib, 64, 100 * GIB);
+            let MemorySizes { in_flight, replica, prepared, .. } = config.memory_sizes(machine);
+            let store = config.store.sizes(machine).cache.as_len() * 23 / 16;
+            let sum = in_mib(&config, machine).iter().sum::<usize>()
+                + ((in_flight + replica + prepared + store) >> 20);
+            assert!(sum as u64 <= memory_mib * 91 / 100, "{sum} of {memory_mib} MiB");
+        }
+        let large = machine(24 * GIB, 2, 100 * GIB);
+        assert_eq!(in_mib(&config, large), [264, 2_952, 176, 176]);
+        config.node.memory_bytes = Some(mib(512));
+        assert_eq!(in_mib(&config, large), [48, 48, 32, 32]);
+        (config.cql.memory_max, config.indexes.vector_bytes_max) = (Some(mib(7)), Some(mib(GIB)));
+        assert_eq!(in_mib(&config, large), [7, 1_024, 32, 32]);
     }
 
     #[test]

@@ -3,10 +3,12 @@
 //!
 //! | files | purpose |
 //! | --- | --- |
+//! | `allowance` | the memory of a read |
 //! | `attempt` | the loops of all reads: waiting for replicas, and starting over |
 //! | `client`, `replica_error` | one interface to the local replica and to remote ones |
 //! | `tracing`, `counters` | trace events and metrics |
 
+pub(super) mod allowance;
 pub(super) mod attempt;
 pub(super) mod client;
 mod counters;
@@ -26,6 +28,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
+pub use self::allowance::{ClientShare, RequestCoordinator};
+use self::allowance::{Demand, ReadLimit};
 pub use self::counters::CoordCounters;
 use super::batch::batch_dots::BatchDots;
 use super::batch::drive::batch_turns::BatchTurns;
@@ -36,10 +40,10 @@ use super::read::drive::speculation::kind_of;
 use super::timeouts::Timeouts;
 use super::write::drive::deadlines::Deadlines;
 use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::faults::{Fault, Faults};
 use crate::peer::{
-    Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target,
+    Body, CallError, Class, OnReply, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target,
 };
 use crate::register::MetadataCache;
 use crate::replica::{Missed, Replica};
@@ -56,6 +60,10 @@ pub struct Coordinator {
     pub(super) started: Instant,
     /// The trace of the current request; see [`Coordinator::tracing`].
     pub(super) trace: Trace,
+    /// See [`Coordinator::for_request`].
+    demand: Option<Arc<Demand>>,
+    /// Set if the reads of this clone have a permit.
+    limit: Option<Arc<ReadLimit>>,
 }
 
 /// What logged batches need to mint their dots.
@@ -102,6 +110,8 @@ pub struct CoordinatorParts {
     pub latencies: Arc<Latencies>,
     /// Cached replica plans.
     pub plans: ReplicaPlanCache,
+    /// The runtime for expensive requests, if that is not the current one.
+    pub heavy: Option<Handle>,
     /// Injected faults.
     pub faults: Faults,
 }
@@ -117,6 +127,8 @@ impl Coordinator {
             batches: Arc::default(),
             runtime: Handle::current(),
             trace: Trace::default(),
+            demand: None,
+            limit: None,
         }
     }
 
@@ -130,6 +142,33 @@ impl Coordinator {
     /// Spawns work that continues after the client is answered, or whose caller must not block.
     pub(super) fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
         self.runtime.spawn(work);
+    }
+
+    /// Like [`Self::spawn`], for work on large rows.
+    pub(super) fn spawn_heavy(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.heavy.as_ref().unwrap_or(&self.runtime).spawn(work);
+    }
+
+    /// Returns the class of the connection to `to` for a message that `is_large` or not.
+    pub fn class_for(&self, to: HostId, is_large: bool) -> Class {
+        let is_large = is_large && self.cluster.supports(to, Feature::LargeRows) == Some(true);
+        if is_large { Class::LargeRows } else { Class::Rows }
+    }
+
+    /// Chooses the connection for a request, and adds the limit to a large read. A forwarded write
+    /// waits for other nodes, so it must not fill the connection that they need.
+    fn route(&self, to: HostId, request: PeerRequest, body: &Body) -> (Class, PeerRequest) {
+        if let Some(limit) = self.limit.as_ref().filter(|_| request.is_read()) {
+            let class @ Class::LargeRows = self.class_for(to, true) else {
+                return (Class::Rows, request);
+            };
+            let read = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
+            let (bytes_max, known) = (limit.bytes_max as u64, limit.known.clone());
+            return (class, PeerRequest::ReadLarge { bytes_max, known, read: read.into() });
+        }
+        let is_large = matches!(request, PeerRequest::Apply { .. } | PeerRequest::KeepBatch { .. })
+            && body.iter().map(Bytes::len).sum::<usize>() > self.memory().large_bytes;
+        (self.class_for(to, is_large), request)
     }
 
     /// Gives tests mutable access to the components, before the coordinator is cloned.
@@ -205,6 +244,8 @@ impl Coordinator {
         let target = Target { address: member.internode, host: Some(to) };
         let epoch = plan.snapshot.epoch();
         let kind = kind_of(&request);
+        let (class, request) = self.route(to, request, &body);
+        let target = (target, class);
         let call = if self.trace.is_on() {
             // The rare case is boxed. Otherwise it would enlarge the future of every request.
             Either::Left(Box::pin(self.call_traced(target, epoch, request, body, deadline)))
@@ -253,12 +294,13 @@ impl Coordinator {
         let member =
             plan.snapshot.member(to).expect("a plan's replicas are members of its snapshot");
         let (address, epoch) = (member.internode, plan.snapshot.epoch());
+        let (class, request) = self.route(to, request, &body);
         if self.trace.is_on() {
             let target = Target { address, host: Some(to) };
-            let call = self.call_traced(target, epoch, request, body, deadline);
+            let call = self.call_traced((target, class), epoch, request, body, deadline);
             self.spawn(async move { callback.on_reply(to, call.await) });
         } else {
-            self.pool.ask_for(callback, (to, address), epoch, request, body, deadline);
+            self.pool.ask_for(callback, (to, address, class), epoch, request, body, deadline);
         }
     }
 }

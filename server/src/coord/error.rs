@@ -355,4 +355,13 @@ pub enum ReadError {
         /// The size of the response that contains the row.
         bytes: u32,
     },
+    /// The memory for large rows was not free in time.
+    #[error("overloaded: too many reads of large rows or pages are waiting for memory")]
+    Overloaded,
+    /// The read needs more memory than was reserved. The coordinator then reads again.
+    #[error("the read needs at least {bytes} bytes of memory")]
+    OverLimit {
+        /// The size at which it has stopped.
+        bytes: usize,
+    },
 }

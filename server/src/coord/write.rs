@@ -4,6 +4,7 @@
 //! [read]  a DELETE without a context first reads at its level; the result becomes its context
 //!         so do most writes to a merge table; the result is merged before the stamp
 //! stamp   this node mints the dots and commits the merged rows atomically
+//!         if they are large, it waits for memory and stamps once more
 //! [learn] if it lacks versions that a context covers, it fetches the rows and stamps once more
 //! send    the rows go to every other live replica and stand-in, during the local fsync
 //! answer  when the level is met and the local fsync has ended, when the level can no longer be
@@ -27,6 +28,7 @@ pub(super) mod ack_tracker;
 pub(super) mod drive;
 pub(super) mod staleness;
 
+use bytes::Bytes;
 use repair::version::{Siblings, StampError, Stamped};
 use ring::HostId;
 use smallvec::{SmallVec, smallvec};
@@ -35,19 +37,28 @@ use self::ack_tracker::{AckTracker, KeepHint, SendTo, WriteOutcome, WriteTargets
 use super::ack_count::{AckCount, StandInNames};
 use super::error::{RowError, WriteError};
 use super::read::gather::Hosts;
-use crate::replica::WriteFailure;
+use crate::replica::{StampedRows, WriteFailure};
 
 /// The result of one change to a row of a siblings table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrittenRow {
     /// The row after the write.
-    pub row: Siblings,
+    pub row: RowState,
     /// How many versions the write replaced or removed.
     pub replaced: usize,
     /// Whether a sibling has the same content as the new version.
     pub has_equal_sibling: bool,
     /// Whether the row has so many siblings that the client gets a warning.
     pub is_crowded: bool,
+}
+
+/// A row that was written. Few callers need it, so a large one is not decoded.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RowState {
+    /// The row.
+    Decoded(Siblings),
+    /// Its stored encoding.
+    Stored(Bytes),
 }
 
 /// The result of a successful write.
@@ -69,10 +80,38 @@ impl WriteResult {
     }
 }
 
+impl RowState {
+    /// Returns the row, or `None` if another node has sent an unreadable one.
+    pub fn into_siblings(self) -> Option<Siblings> {
+        match self {
+            Self::Decoded(row) => Some(row),
+            Self::Stored(bytes) => Siblings::decode(&bytes).ok(),
+        }
+    }
+
+    fn encode(&self) -> Bytes {
+        match self {
+            Self::Decoded(row) => row.encode().into(),
+            Self::Stored(bytes) => bytes.clone(),
+        }
+    }
+}
+
+impl WrittenRow {
+    /// Returns the result of each change that a replica has stamped.
+    fn all_of(made: &StampedRows) -> Vec<Self> {
+        let mut written: Vec<_> = made.stamped.iter().cloned().map(Self::from).collect();
+        if let (true, [only], [(_, stored)]) = (made.is_partial, &mut written[..], &made.rows[..]) {
+            only.row = RowState::Stored(stored.clone());
+        }
+        written
+    }
+}
+
 impl From<Stamped> for WrittenRow {
     fn from(stamped: Stamped) -> Self {
         let Stamped { row, replaced, has_equal_sibling, is_crowded, .. } = stamped;
-        Self { row, replaced, has_equal_sibling, is_crowded }
+        Self { row: RowState::Decoded(row), replaced, has_equal_sibling, is_crowded }
     }
 }
 
@@ -167,7 +206,7 @@ impl WriteOp {
             },
             WriteFailure::Receipt(error) => WriteError::Invalid(RowError::Receipt(*error)),
             WriteFailure::Epoch(_) => WriteError::NotReady,
-            WriteFailure::Overloaded => WriteError::Overloaded,
+            WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => WriteError::Overloaded,
             WriteFailure::NoSpace => WriteError::NoSpace,
             // A timeout is how the protocol says that a write may have been applied.
             WriteFailure::NoSpaceAfterSending => return self.give_up(),

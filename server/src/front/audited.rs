@@ -46,7 +46,12 @@ impl Front {
 
     fn audit(&self, event: Event, request: &InFlightRequest, detail: &dyn fmt::Display) {
         if self.parts.cluster.snapshot().is_some_and(|it| it.value.access.stage != Stage::Open) {
-            self.parts.audit.record(event, &request.context.actor, request.context.client, detail);
+            self.parts.audit.record(
+                event,
+                &request.context.actor,
+                request.context.client.address,
+                detail,
+            );
         }
     }
 }

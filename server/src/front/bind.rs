@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use wire::{Batch, ErrorKind, ErrorReply, QueryParams, Values};
 
 use super::Front;
+use super::memory::ConnectionMemory;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use super::statement::{KnownStatement, SentColumns, parse, unprepared};
 use super::statement_id::{Ids, StatementId, UnpreparedIds};
@@ -32,16 +33,16 @@ impl Front {
         &self,
         request: &mut InFlightRequest,
         recent: &mut RecentStatements,
+        memory: &ConnectionMemory,
     ) -> Result<Plan, ErrorReply> {
-        request.plan_memory = None;
+        request.reserve(0, memory)?;
         let texts = Budget::of_plan();
         let plan = self.plan(request, recent, &texts).inspect_err(|error| {
             if let ErrorKind::Unprepared { id } = &error.kind {
                 recent.note_unprepared(id, self.parts.clock.now());
             }
         })?;
-        let (bytes, of_request) = (plan.bytes() + texts.spent(), request.context.memory.as_deref());
-        request.plan_memory = self.memory.share_for_plan(bytes, of_request)?;
+        request.reserve(plan.bytes() + texts.spent(), memory)?;
         Ok(plan)
     }
 

@@ -103,7 +103,7 @@ impl Front {
             answer.set_static_row(Some(take(&static_row)));
         }
         let memory = self.memory.share(row.bytes())?;
-        Ok(Done { memory, ..Outcome::Row { answer, key, row }.into() })
+        Ok(Done { _memory: memory, ..Outcome::Row { answer, key, row }.into() })
     }
 
     /// Feeds `page` with rows that were all read at one instant. If they do not complete it, the page

@@ -19,12 +19,14 @@ use wire::{ErrorKind, ErrorReply};
 
 use super::bind::RecentStatements;
 use super::execute::Work;
+use super::memory::{ConnectionMemory, overloaded};
 use super::point_read::PendingRead;
 use super::request::{ClientReply, Done, InFlightRequest, Outcome, StatementRequest};
 use super::requests::{Operation, RequestOutcome, Series};
 use super::traced::shown;
 use super::truncate::{ATTEMPTS_MAX, truncated_repeatedly};
 use super::{Front, errors};
+use crate::memory::LARGE_BYTES;
 use crate::outbox::Outbox;
 
 /// One attempt of a request, with its result.
@@ -54,13 +56,14 @@ impl Front {
         self: &Arc<Self>,
         mut request: Box<InFlightRequest>,
         recent: &mut RecentStatements,
+        memory: &ConnectionMemory,
         outbox: &Arc<Outbox<Dispatch>>,
     ) -> Dispatch {
         request.attempts += 1;
         if request.attempts == 1 {
             self.trace_request(&request);
         }
-        let plan = self.bind(&mut request, recent);
+        let plan = self.bind(&mut request, recent, memory);
         request.series = plan.as_ref().ok().and_then(series_of);
         let outcome = match plan {
             Err(error) => return Dispatch::Done((request, Err(error))),
@@ -79,7 +82,7 @@ impl Front {
             }
             Ok(Plan::Conditional(plan)) => return self.defer(request, Work::Conditional(plan)),
             Ok(Plan::ReadRow(plan)) => return self.start_read(request, plan, outbox),
-            Ok(Plan::Write(plan)) => return self.start_write(request, *plan, outbox),
+            Ok(Plan::Write(plan)) => return self.start_write(request, *plan, memory, outbox),
             Ok(Plan::ReadPartition(plan)) => return self.defer(request, Work::ReadPage(plan)),
             Ok(Plan::Schema(plan)) => return self.defer(request, Work::Schema(plan)),
             Ok(Plan::Role(plan)) => return self.defer(request, Work::Role(plan)),
@@ -94,15 +97,16 @@ impl Front {
     pub(super) fn defer(self: &Arc<Self>, request: Box<InFlightRequest>, work: Work) -> Dispatch {
         let front = Arc::clone(self);
         Dispatch::Async(Box::pin(async move {
-            let done = front.execute(work, &request).await;
+            let done = front.execute_watched(work, &request).await;
             (request, done)
         }))
     }
 
     /// Ends an attempt: updates the metrics and the logs, and encodes the reply.
-    pub(super) fn finish(&self, (request, mut done): Attempt) -> Finish {
+    pub(super) fn finish(&self, (mut request, mut done): Attempt) -> Finish {
         let is_outdated = !request.prepared.iter().all(|it| self.is_current(it));
         if is_outdated && !is_final(&request, &done) && !would_count_twice(&request.prepared) {
+            request.has_written |= is_write(&request) && has_several_tables(&request.prepared);
             if request.attempts < ATTEMPTS_MAX {
                 return Finish::Retry(request);
             }
@@ -114,27 +118,40 @@ impl Front {
         if let Err(error @ ErrorReply { kind: ErrorKind::Unavailable { .. }, .. }) = &mut done {
             self.name_down_nodes(error);
         }
-        let InFlightRequest { statement, context, series, .. } = &*request;
+        if request.has_written {
+            done = done.map_err(|error| errors::of_repeated_write(error, request.level()));
+        }
+        let InFlightRequest { context, series, .. } = &*request;
         let took = self.parts.clock.now().saturating_duration_since(context.begun);
         if let Some((operation, level)) = *series {
             let series = Series { operation, level, ending: RequestOutcome::of(&done) };
             self.counters.requests_for_rows.note(series, took);
         }
-        let level = series.map_or_else(|| statement.consistency(), |(_, level)| level);
-        self.note_slow(took, context, level, || self.describe(&request));
-        Finish::Reply(self.reply(done, context))
+        self.note_slow(took, &request);
+        let has_written = done.is_ok() && is_write(&request);
+        let mut reply = self.reply(done, context);
+        if has_written && reply.bytes.len() > LARGE_BYTES {
+            let has_counters = request.prepared.iter().any(|it| it.increments());
+            let error = errors::of_unread_write(&overloaded(), request.level(), has_counters);
+            reply.if_refused = Some(error);
+        }
+        Finish::Reply(reply)
     }
 
     fn start_write(
         self: &Arc<Self>,
-        request: Box<InFlightRequest>,
+        mut request: Box<InFlightRequest>,
         mut plan: WritePlan,
+        memory: &ConnectionMemory,
         outbox: &Arc<Outbox<Dispatch>>,
     ) -> Dispatch {
         if let Some(first) = plan.changes.next_read() {
             return self.defer(request, Work::ReadAndWrite(Box::new((first, plan))));
         }
         let mut writes = self.ready_writes(plan);
+        if let Err(error) = request.reserve(request.reserved() + writes.working_bytes(), memory) {
+            return Dispatch::Done((request, Err(error)));
+        }
         let Some(write) = writes.take_single() else {
             return self.defer(request, Work::Write(Box::new(writes)));
         };
@@ -190,8 +207,15 @@ fn is_final(request: &InFlightRequest, done: &Result<Done, ErrorReply>) -> bool 
 /// Whether a request has increments and several tables. If only one of them was truncated, another
 /// attempt would repeat the increments in the others.
 fn would_count_twice(statements: &[Arc<Prepared>]) -> bool {
-    let tables: BTreeSet<_> = statements.iter().flat_map(|it| it.table_epochs()).collect();
-    tables.len() > 1 && statements.iter().any(|it| it.increments())
+    has_several_tables(statements) && statements.iter().any(|it| it.increments())
+}
+
+fn has_several_tables(statements: &[Arc<Prepared>]) -> bool {
+    statements.iter().flat_map(|it| it.table_epochs()).collect::<BTreeSet<_>>().len() > 1
+}
+
+fn is_write(request: &InFlightRequest) -> bool {
+    matches!(request.series, Some((Operation::Write, _)))
 }
 
 fn series_of(plan: &Plan) -> Option<(Operation, types::Consistency)> {

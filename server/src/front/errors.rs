@@ -1,4 +1,7 @@
 //! Converts internal errors to CQL protocol errors: the error code, its counts, and a message.
+//!
+//! Invariant: drivers repeat any request after `Overloaded`, `Unavailable` and `IsBootstrapping`, and
+//! some do after `Server`. A write that may have been applied therefore gets none of these codes.
 
 use std::sync::Arc;
 
@@ -56,8 +59,7 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
             ErrorKind::WriteTimeout { consistency, received, required, write_type }
         }
         WriteError::Invalid(_) => ErrorKind::Invalid,
-        // Some drivers repeat a request after a server error, and an increment would count twice.
-        WriteError::Store if has_counters => {
+        WriteError::Store => {
             ErrorKind::WriteTimeout { consistency: level, received: 0, required: 1, write_type }
         }
         // The error codes below imply that nothing was written, but some partitions were.
@@ -76,7 +78,7 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
         | WriteError::NoSpace
         | WriteError::NotReady
         | WriteError::Outdated => ErrorKind::Overloaded,
-        WriteError::Damaged | WriteError::Store => ErrorKind::Server,
+        WriteError::Damaged => ErrorKind::Server,
     };
     let progress = match partitions {
         0 | 1 => String::new(),
@@ -101,13 +103,32 @@ pub(super) fn of_unfinished_delete(
     ErrorReply::new(kind, text)
 }
 
-/// Returns the reply to an increment that was applied, but whose RETURNING row could not be read.
-/// Drivers would repeat it after the error of a read.
-pub(super) fn of_unread_increment(cause: &ErrorReply, consistency: Consistency) -> ErrorReply {
-    let write_type = WriteType::Counter;
+/// Returns the reply to a write that was applied, but whose result could not be read or sent.
+pub(super) fn of_unread_write(
+    cause: &ErrorReply,
+    consistency: Consistency,
+    has_counters: bool,
+) -> ErrorReply {
+    let write_type = if has_counters { WriteType::Counter } else { WriteType::Simple };
     let text = format!("the write was applied, but RETURNING failed: {}", cause.message);
     let kind = ErrorKind::WriteTimeout { consistency, received: 0, required: 1, write_type };
     ErrorReply::new(kind, text)
+}
+
+/// Returns the cause for a written row that cannot be decoded.
+pub(super) fn of_unreadable_row() -> ErrorReply {
+    ErrorReply::new(ErrorKind::Server, "the row from the replica is damaged")
+}
+
+/// Returns the reply to a write of several tables that has failed after a TRUNCATE had caused another
+/// attempt. The first attempt may have changed the other tables.
+pub(super) fn of_repeated_write(error: ErrorReply, consistency: Consistency) -> ErrorReply {
+    if !matches!(error.kind, ErrorKind::Overloaded | ErrorKind::Unavailable { .. }) {
+        return error;
+    }
+    let write_type = WriteType::UnloggedBatch;
+    let kind = ErrorKind::WriteTimeout { consistency, received: 0, required: 1, write_type };
+    ErrorReply::new(kind, error.message)
 }
 
 /// Returns the reply to a failed logged batch at the requested `level`.
@@ -177,6 +198,7 @@ pub(super) fn of_conditional(error: &SerialError, table: &Table, version: Versio
         | SerialError::Declined(_)
         | SerialError::Timeout
         | SerialError::QueueFull
+        | SerialError::Overloaded
         | SerialError::Late(_)
         | SerialError::TableEnded => {
             return ErrorReply::new(ErrorKind::Overloaded, format!("{error}; nothing was written"));
@@ -195,6 +217,12 @@ pub(super) fn of_serial_read(error: &SerialError) -> ErrorReply {
         SerialError::Invalid(_) => ErrorReply::new(ErrorKind::Invalid, error.to_string()),
         _ => ErrorReply::new(ErrorKind::Overloaded, format!("cannot read at SERIAL: {error}")),
     }
+}
+
+/// Returns the reply to a read whose rounds were answered, but took too long together.
+pub(super) fn of_late_page(consistency: Consistency) -> ErrorReply {
+    let kind = ErrorKind::ReadTimeout { consistency, received: 0, required: 1, has_data: false };
+    ErrorReply::new(kind, "the page was not complete within timeouts.read")
 }
 
 /// Formats a [`RowError`] with column names instead of ids.
@@ -236,7 +264,9 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
             let reasons = Vec::new();
             ErrorKind::ReadFailure { consistency, received, required, failures, reasons, has_data }
         }
-        ReadError::Outdated => ErrorKind::Overloaded,
+        ReadError::Outdated | ReadError::Overloaded | ReadError::OverLimit { .. } => {
+            ErrorKind::Overloaded
+        }
         ReadError::TooLarge { .. } => ErrorKind::Invalid,
     };
     ErrorReply::new(kind, error.to_string())

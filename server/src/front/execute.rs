@@ -1,6 +1,9 @@
 //! Executes the plans that need a future: pages, metadata changes, and the reads and writes that
 //! callbacks cannot finish.
 
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
 use plan::{
     ChangesRead, ConditionalPlan, ConflictsOp, NodeQuery, ReadPartitionPlan, ReadRowPlan, RolePlan,
     SchemaPlan, TruncatePlan, WritePlan,
@@ -9,7 +12,6 @@ use schema::MetadataChange;
 use tokio::time::Instant;
 use wire::ErrorReply;
 
-use super::memory::MemoryPermit;
 use super::nearest::read_nearest;
 use super::point_read::FirstRound;
 use super::request::{Done, InFlightRequest, Outcome, RequestContext};
@@ -18,6 +20,8 @@ use super::{Front, FrontCounters, errors};
 use crate::auth::Event;
 use crate::coord::{Coordinator, ReadError};
 use crate::faults::Fault;
+use crate::heavy::TimeSlice;
+use crate::memory::Reservation;
 use crate::register::Proposed;
 
 /// The part of a bound request that a future executes.
@@ -43,9 +47,12 @@ impl Front {
         &self,
         work: Work,
         request: &InFlightRequest,
+        is_cancelled: &AtomicBool,
     ) -> Result<Done, ErrorReply> {
         let context = &request.context;
         let coordinator = self.coordinator(context.traced.as_deref());
+        let share = Arc::clone(&context.client.share);
+        let coordinator = &coordinator.for_request(Some(share), request.expected_bytes);
         let audited = |event, done| {
             self.audit_change(event, request, &done);
             done
@@ -53,7 +60,9 @@ impl Front {
         match work {
             Work::ReadRow(plan, first) => Box::pin(self.read_row(*plan, first, coordinator)).await,
             Work::ReadPage(plan) => Box::pin(self.read_partition(*plan, coordinator)).await,
-            Work::ReadAndWrite(it) => Box::pin(self.read_and_write(it.0, it.1, coordinator)).await,
+            Work::ReadAndWrite(it) => {
+                Box::pin(self.read_and_write(it.0, it.1, is_cancelled, coordinator)).await
+            }
             Work::Write(writes) => Box::pin(writes.execute(coordinator)).await,
             Work::Conditional(plan) => Box::pin(self.write_conditional(plan.into(), request)).await,
             Work::Schema(plan) => match Box::pin(self.change_schema(*plan, context)).await {
@@ -122,7 +131,7 @@ impl Front {
         FrontCounters::add(&self.counters.deleted_rows, page.deleted());
         let (memory, page) = (memory?, page.finish());
         let warnings = page.warnings().to_vec();
-        Ok(Done { warnings, memory, ..Outcome::Page(page).into() })
+        Ok(Done { warnings, _memory: memory, ..Outcome::Page(page).into() })
     }
 
     /// Reads rounds until the page is complete. Returns the memory permit for the page's rows.
@@ -130,13 +139,14 @@ impl Front {
         &self,
         plan: &mut ReadPartitionPlan,
         coordinator: &Coordinator,
-    ) -> Result<Option<MemoryPermit>, ErrorReply> {
+    ) -> Result<Option<Reservation>, ErrorReply> {
         let (mut memory, mut search) = (None, None);
         if let Some(nearest) = plan.nearest.take() {
             Box::pin(read_nearest(plan, &nearest, coordinator)).await?;
             memory = self.memory.share(plan.page.bytes())?;
         }
-        let mut deadline = coordinator.read_deadline();
+        let (clock, mut deadline) = (self.parts.clock.as_ref(), coordinator.read_deadline());
+        let mut slice = TimeSlice::new(clock.now());
         while let Some(round) = plan.page.next_round() {
             let may_search = !plan.searches.is_empty() && !round.is_static();
             let read = plan.range_read(round);
@@ -155,16 +165,25 @@ impl Front {
                     Ok(Some(merged)) => page.on_rows(merged.rows, merged.resume_after)?,
                     // The rest of the page is scanned.
                     Ok(None) => searches.clear(),
-                    Err(ReadError::Timeout { .. }) if page.on_late() => break,
+                    Err(ReadError::Timeout { .. } | ReadError::Overloaded) if page.on_late() => {
+                        break;
+                    }
                     Err(error) => return Err(errors::of_read(&error)),
                 }
             }
             drop(memory.take());
             memory = self.memory.share(page.bytes())?;
-            if page.is_searching() && coordinator.is_late(deadline) && page.on_late() {
+            if page.is_complete() {
                 break;
             }
-            if page.extends_deadline() {
+            slice.pause(clock).await;
+            let is_over = clock.now() >= deadline && !page.extends_deadline();
+            let is_late = is_over || (page.is_searching() && coordinator.is_late(deadline));
+            if is_late && page.on_late() {
+                break;
+            } else if is_over {
+                return Err(errors::of_late_page(plan.level));
+            } else if page.extends_deadline() {
                 deadline = coordinator.read_deadline();
             }
         }

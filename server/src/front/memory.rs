@@ -1,14 +1,14 @@
-//! Limits the total memory of all clients' large requests and replies (`cql.memory_max`).
+//! Counts the large requests and replies of all clients (`cql.memory_max`).
 //!
 //! ```text
 //! partly received requests ┐
-//! expanded plans           │
-//! rows being collected     ├─ counted if at least LONG ─> over the limit: reply with Overloaded,
-//! unsent replies           ┘                              and close the longest-stalled connection
+//! requests and their plans │
+//! rows being collected     ├─ counted if large ─> over the limit: refuse the request,
+//! unsent replies           ┘                      and close the longest-stalled connection
 //! ```
 //!
-//! Most requests and replies are small and are not counted. Their total is bounded by the limits on
-//! connections and on requests per connection.
+//! A small request counts a fixed amount in another part of the budget. A connection that has its
+//! share of either part is not read until some of its requests have ended.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,23 +20,25 @@ use tokio::time::Instant;
 use wire::{ErrorKind, ErrorReply};
 
 use crate::clock::Clock;
+use crate::memory::{Account, LARGE_BYTES, Memory, Reservation};
 
-/// Sizes below this many bytes are not counted.
-pub(super) const LONG: usize = 64 << 10;
+/// A connection starts no request while its large ones have one part in this many of the limit.
+const CONNECTION_PART: usize = 4;
 
-/// A plan is counted only as far as it exceeds this many bytes plus [`PLAN_FACTOR`] times its
-/// request. Ordinary plans stay below that, and their requests are counted already.
-const PLAN_FREE_BYTES: usize = 1 << 20;
-const PLAN_FACTOR: usize = 4;
+/// What a request in flight counts, whatever its size.
+const SLOT_BYTES: usize = LARGE_BYTES / 2;
+
+/// Every connection may have this many requests in flight. It reserves more in steps of this size.
+const SLOTS_PER_STEP: usize = 16;
 
 /// A client that has read something within this time does not count as stalled.
 const SLOW: Duration = Duration::from_secs(1);
 
-/// The memory budget that all clients share.
+/// The memory that all clients share.
 #[derive(Debug)]
-pub(super) struct Memory {
-    used: AtomicUsize,
-    max: usize,
+pub(super) struct ClientMemory {
+    requests: Arc<Account>,
+    in_flight: Arc<Account>,
     clock: Arc<dyn Clock>,
     /// The last id issued, and the connections with large unsent replies, by id.
     readers: Mutex<(u64, BTreeMap<u64, Arc<Reader>>)>,
@@ -49,51 +51,48 @@ struct Reader {
     is_gone: Notify,
 }
 
-/// A reservation from the budget. Dropping it releases the bytes.
+/// The memory of a large request or plan, which also counts for its connection.
 #[derive(Debug)]
-pub(super) struct MemoryPermit {
-    all: Arc<Memory>,
-    bytes: usize,
+pub(super) struct RequestPermit {
+    reservation: Reservation,
+    of_connection: Arc<AtomicUsize>,
 }
 
-/// One connection's reservation, and its registration as a possibly stalled reader.
+/// One connection's reservations, and its registration as a possibly stalled reader.
 #[derive(Debug)]
 pub(super) struct ConnectionMemory {
-    share: MemoryPermit,
+    all: Arc<ClientMemory>,
+    buffers: Reservation,
+    slots: Reservation,
+    /// The sum of its [`RequestPermit`]s.
+    requests: Arc<AtomicUsize>,
     reader: Option<(u64, Arc<Reader>)>,
 }
 
-impl Memory {
-    pub(super) fn up_to(max: usize, clock: Arc<dyn Clock>) -> Arc<Self> {
-        Arc::new(Self { used: AtomicUsize::new(0), max, clock, readers: Mutex::default() })
+impl ClientMemory {
+    pub(super) fn new(memory: &Memory, clock: Arc<dyn Clock>) -> Arc<Self> {
+        let (requests, in_flight) = (Arc::clone(&memory.requests), Arc::clone(&memory.in_flight));
+        Arc::new(Self { requests, in_flight, clock, readers: Mutex::default() })
     }
 
     /// Reserves `bytes`. Returns `None` if the size is too small to be counted.
     ///
     /// # Errors
-    /// [`ErrorKind::Overloaded`] if the budget would be exceeded.
-    pub(super) fn share(
-        self: &Arc<Self>,
-        bytes: usize,
-    ) -> Result<Option<MemoryPermit>, ErrorReply> {
-        if bytes < LONG {
+    /// [`ErrorKind::Overloaded`] if the limit would be exceeded.
+    pub(super) fn share(&self, bytes: usize) -> Result<Option<Reservation>, ErrorReply> {
+        if bytes <= LARGE_BYTES {
             return Ok(None);
         }
-        let mut share = MemoryPermit { all: Arc::clone(self), bytes: 0 };
-        if share.resize(bytes) { Ok(Some(share)) } else { Err(overloaded()) }
+        let mut share = self.requests.empty();
+        if self.resize(&mut share, bytes) { Ok(Some(share)) } else { Err(overloaded()) }
     }
 
-    /// Reserves memory for a plan of `bytes`. `request` is the reservation of its request.
-    ///
-    /// # Errors
-    /// [`ErrorKind::Overloaded`] if the budget would be exceeded.
-    pub(super) fn share_for_plan(
-        self: &Arc<Self>,
-        bytes: usize,
-        request: Option<&MemoryPermit>,
-    ) -> Result<Option<MemoryPermit>, ErrorReply> {
-        let free = PLAN_FREE_BYTES + PLAN_FACTOR * request.map_or(0, |it| it.bytes);
-        self.share(bytes.saturating_sub(free))
+    fn resize(&self, reservation: &mut Reservation, bytes: usize) -> bool {
+        let has_room = reservation.resize(bytes);
+        if !has_room {
+            self.drop_slowest();
+        }
+        has_room
     }
 
     fn readers(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Arc<Reader>>)> {
@@ -115,50 +114,51 @@ impl Memory {
     }
 }
 
-impl MemoryPermit {
-    /// Resizes the reservation. Returns `false` if the budget would be exceeded. Shrinking always
-    /// succeeds.
-    fn resize(&mut self, bytes: usize) -> bool {
-        let bytes = if bytes < LONG { 0 } else { bytes };
-        if bytes <= self.bytes {
-            self.all.used.fetch_sub(self.bytes - bytes, Ordering::Relaxed);
-            self.bytes = bytes;
-            return true;
-        }
-        let more =
-            |used: usize| used.checked_add(bytes - self.bytes).filter(|sum| *sum <= self.all.max);
-        let has_room =
-            self.all.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok();
-        if has_room {
-            self.bytes = bytes;
-        } else {
-            self.all.drop_slowest();
-        }
-        has_room
+impl RequestPermit {
+    pub(super) fn bytes(&self) -> usize {
+        self.reservation.bytes()
     }
 }
 
-impl Drop for MemoryPermit {
+impl Drop for RequestPermit {
     fn drop(&mut self) {
-        self.all.used.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.of_connection.fetch_sub(self.reservation.bytes(), Ordering::Relaxed);
     }
 }
 
 impl ConnectionMemory {
-    /// Creates the empty reservation of a new connection.
-    pub(super) fn new(all: &Arc<Memory>) -> Self {
-        Self { share: MemoryPermit { all: Arc::clone(all), bytes: 0 }, reader: None }
+    /// Creates the empty reservations of a new connection.
+    pub(super) fn new(all: &Arc<ClientMemory>) -> Self {
+        let (buffers, slots) = (all.requests.empty(), all.in_flight.empty());
+        Self { all: Arc::clone(all), buffers, slots, requests: Arc::default(), reader: None }
     }
 
-    /// Resizes the connection's reservation. Returns `false` if the budget would be exceeded.
+    /// Resizes the reservation for the buffers. Returns `false` if the limit would be exceeded.
     pub(super) fn resize(&mut self, bytes: usize) -> bool {
-        (bytes < LONG && self.share.bytes == 0) || self.share.resize(bytes)
+        self.all.resize(&mut self.buffers, bytes)
+    }
+
+    /// Like [`ClientMemory::share`], for a request of this connection or its plan.
+    pub(super) fn admit(&self, bytes: usize) -> Result<Option<RequestPermit>, ErrorReply> {
+        Ok(self.all.share(bytes)?.map(|reservation| {
+            self.requests.fetch_add(reservation.bytes(), Ordering::Relaxed);
+            RequestPermit { reservation, of_connection: Arc::clone(&self.requests) }
+        }))
+    }
+
+    /// Whether a request may start beside those that are `in_flight`. Reserves or releases slots.
+    pub(super) fn has_room(&mut self, in_flight: usize) -> bool {
+        let wanted = in_flight / SLOTS_PER_STEP * SLOTS_PER_STEP * SLOT_BYTES;
+        let is_enough = (wanted..=2 * wanted).contains(&self.slots.bytes());
+        let share = self.all.requests.max() / CONNECTION_PART;
+        (is_enough || self.slots.resize(wanted))
+            && (in_flight == 0 || self.requests.load(Ordering::Relaxed) <= share)
     }
 
     /// Records that `bytes` are unsent. `taken_at` is when the client last read, or last had
     /// nothing to read.
     pub(super) fn note_waiting(&mut self, bytes: usize, taken_at: Instant) {
-        if bytes < LONG {
+        if bytes <= LARGE_BYTES {
             return self.leave();
         }
         if let Some((_, reader)) = &self.reader {
@@ -166,7 +166,7 @@ impl ConnectionMemory {
             return;
         }
         let reader = Arc::new(Reader { taken_at: Mutex::new(taken_at), is_gone: Notify::new() });
-        let mut readers = self.share.all.readers();
+        let mut readers = self.all.readers();
         readers.0 += 1;
         let number = readers.0;
         readers.1.insert(number, Arc::clone(&reader));
@@ -184,7 +184,7 @@ impl ConnectionMemory {
 
     fn leave(&mut self) {
         if let Some((number, _)) = self.reader.take() {
-            self.share.all.readers().1.remove(&number);
+            self.all.readers().1.remove(&number);
         }
     }
 }
@@ -205,38 +205,39 @@ pub(super) fn overloaded() -> ErrorReply {
 mod tests {
     use super::*;
     use crate::clock::SystemClock;
+    use crate::config::{Config, Machine, MemorySizes};
 
-    fn memory(max: usize) -> Arc<Memory> {
-        Memory::up_to(max, Arc::new(SystemClock))
+    const LONG: usize = 2 * LARGE_BYTES;
+
+    fn memory(requests: usize) -> Arc<ClientMemory> {
+        let standard = Config::default().memory_sizes(Machine::STANDARD);
+        let sizes = MemorySizes { requests, in_flight: 64 * SLOT_BYTES, ..standard };
+        ClientMemory::new(&Memory::new(&sizes, LARGE_BYTES), Arc::new(SystemClock))
     }
 
     #[test]
-    fn large_reservations_share_one_budget_and_small_ones_are_free() {
-        let all = memory(4 * LONG);
-        assert!(all.share(LONG - 1).unwrap().is_none());
-        let first = all.share(3 * LONG).unwrap();
-        assert!(all.share(2 * LONG).is_err());
-        drop(first);
-        let mut connection = ConnectionMemory::new(&all);
-        assert!(connection.resize(4 * LONG) && !connection.resize(5 * LONG));
-        assert!(connection.resize(1) && connection.resize(4 * LONG));
-        drop(connection);
-        assert_eq!(all.used.load(Ordering::Relaxed), 0);
+    fn a_connection_with_its_share_of_large_requests_starts_no_more() {
+        let all = memory(8 * LONG);
+        let (mut busy, mut other) = (ConnectionMemory::new(&all), ConnectionMemory::new(&all));
+        assert!(busy.admit(LARGE_BYTES).unwrap().is_none());
+        let request = busy.admit(3 * LONG).unwrap();
+        assert!(!busy.has_room(1) && other.has_room(0) && other.admit(6 * LONG).is_err());
+        drop(request);
+        assert!(busy.has_room(0) && other.admit(6 * LONG).is_ok());
     }
 
     #[test]
-    fn only_a_plan_that_is_much_larger_than_its_request_is_counted() {
-        let all = memory(8 << 20);
-        let request = all.share(1 << 20).unwrap();
-        assert!(all.share_for_plan(5 << 20, request.as_ref()).unwrap().is_none());
-        let expanded = all.share_for_plan(5 << 20, None).unwrap();
-        assert_eq!(expanded.as_ref().map(|it| it.bytes), Some(4 << 20));
-        assert!(all.share_for_plan(5 << 20, None).is_err());
+    fn every_connection_has_a_few_slots_and_shares_the_others() {
+        let all = memory(LONG);
+        let (mut busy, mut other) = (ConnectionMemory::new(&all), ConnectionMemory::new(&all));
+        assert!(busy.has_room(64) && other.has_room(15) && !other.has_room(16));
+        assert!(busy.has_room(0) && other.has_room(16));
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_longest_stalled_connection_is_closed_and_active_ones_are_not() {
         let all = memory(LONG);
+        let _full = all.share(LONG);
         let (mut slow, mut slowest) = (ConnectionMemory::new(&all), ConnectionMemory::new(&all));
         let wait = async |holding: &mut ConnectionMemory| {
             holding.note_waiting(LONG, all.clock.now());

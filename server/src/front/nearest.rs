@@ -11,6 +11,7 @@ use wire::ErrorReply;
 
 use super::errors;
 use crate::coord::{Candidates, Coordinator, SearchQuery};
+use crate::heavy::TimeSlice;
 
 /// If an indexed filter has at most this many matches, they are all read and ranked.
 const FEW_MATCHES: u32 = 2_000;
@@ -70,7 +71,9 @@ async fn rank(
     found: &Candidates,
     coordinator: &Coordinator,
 ) -> Result<PageOp, ErrorReply> {
+    let mut slice = TimeSlice::new(coordinator.clock.now());
     while let Some(round) = page.next_round() {
+        slice.pause(coordinator.clock.as_ref()).await;
         let (is_static, Round { tokens, range, .. }) = (round.is_static(), round);
         let read = RangeRead { tokens, range, rows_max: KEYS_MAX, ..scan.clone() };
         let deadline = coordinator.read_deadline();

@@ -14,7 +14,6 @@ use wire::ErrorReply;
 
 use super::dispatch::Dispatch;
 use super::execute::Work;
-use super::memory::MemoryPermit;
 use super::request::{Done, InFlightRequest, Outcome};
 use super::static_row::read_with_static_row;
 use super::{Front, FrontCounters, errors};
@@ -25,8 +24,6 @@ use crate::outbox::Outbox;
 struct LocalRow {
     plan: Box<ReadRowPlan>,
     row: RowCopy,
-    /// Accounts for a large row.
-    memory: Option<MemoryPermit>,
 }
 
 /// A read that waits for a digest.
@@ -34,8 +31,6 @@ pub(super) struct PendingRead {
     front: Arc<Front>,
     outbox: Arc<Outbox<Dispatch>>,
     digest_request: Arc<DigestRequest>,
-    /// Whether the row is large, so that other connections should get a turn.
-    pub(super) is_long: bool,
     /// Taken by the digest or by the timer, whichever comes first.
     waiting: Mutex<Option<(Box<InFlightRequest>, LocalRow)>>,
 }
@@ -51,7 +46,7 @@ pub(super) struct PendingReads {
 impl Front {
     pub(super) fn start_read(
         self: &Arc<Self>,
-        request: Box<InFlightRequest>,
+        mut request: Box<InFlightRequest>,
         plan: Box<ReadRowPlan>,
         outbox: &Arc<Outbox<Dispatch>>,
     ) -> Dispatch {
@@ -61,20 +56,22 @@ impl Front {
         let is_one_row = plan.at_least.is_none() && plan.answer.static_row_of(&plan.key).is_none();
         let is_direct = is_one_row && plan.level != Consistency::Serial;
         let local = is_direct.then(|| coordinator.read_locally(&plan.table, &plan.key, plan.level));
-        let Some(LocalRead { row, digest_request }) = local.flatten() else {
-            return self.defer(request, Work::ReadRow(plan, None));
+        let LocalRead { row, digest_request } = match local.flatten() {
+            Some(Ok(local)) => local,
+            other => {
+                if let Some(Err(large)) = other {
+                    request.expected_bytes = large.bytes;
+                }
+                return self.defer(request, Work::ReadRow(plan, None));
+            }
         };
-        let local = match self.memory.share(row.bytes()) {
-            Ok(memory) => LocalRow { plan, row, memory },
-            Err(error) => return Dispatch::Done((request, Err(error))),
-        };
+        let local = LocalRow { plan, row };
         let Some(digest_request) = digest_request else { return self.answer_with(request, local) };
         let key = local.plan.key.clone();
         let read = Arc::new(PendingRead {
             front: Arc::clone(self),
             outbox: Arc::clone(outbox),
             digest_request,
-            is_long: local.memory.is_some(),
             waiting: Mutex::new(Some((request, local))),
         });
         let listener = Arc::downgrade(&read);
@@ -100,7 +97,7 @@ impl Front {
         let with_context = at_least.is_some().then(|| Arc::clone(&table));
         let read = RowRead { table, key: key.clone(), level, at_least };
         let found = match first_round.map(|it| *it) {
-            Some(FirstRound { row, digest_request, _memory }) => {
+            Some(FirstRound { row, digest_request }) => {
                 coordinator.continue_read(read, row, digest_request).await
             }
             None => read_with_static_row(read, &mut answer, coordinator).await,
@@ -110,14 +107,14 @@ impl Front {
         })?;
         let (memory, warnings) = (self.memory.share(row.bytes())?, ack_count.warning(&stand_ins));
         let warnings = warnings.into_iter().collect();
-        Ok(Done { warnings, memory, ..Outcome::Row { answer, key, row }.into() })
+        Ok(Done { warnings, _memory: memory, ..Outcome::Row { answer, key, row }.into() })
     }
 
     fn answer_with(&self, request: Box<InFlightRequest>, local: LocalRow) -> Dispatch {
-        let LocalRow { plan, row, memory } = local;
+        let LocalRow { plan, row } = local;
         self.coordinator(request.context.traced.as_deref()).note_merged(&row);
         let outcome = Outcome::Row { answer: plan.answer, key: plan.key, row };
-        Dispatch::Done((request, Ok(Done { memory, ..outcome.into() })))
+        Dispatch::Done((request, Ok(outcome.into())))
     }
 }
 
@@ -125,7 +122,6 @@ impl Front {
 pub(super) struct FirstRound {
     row: RowCopy,
     digest_request: Arc<DigestRequest>,
-    _memory: Option<MemoryPermit>,
 }
 
 impl PendingRead {
@@ -141,7 +137,7 @@ impl PendingRead {
             self.front.answer_with(request, local)
         } else {
             let digest_request = Arc::clone(&self.digest_request);
-            let first = FirstRound { row: local.row, digest_request, _memory: local.memory };
+            let first = FirstRound { row: local.row, digest_request };
             self.front.defer(request, Work::ReadRow(local.plan, Some(Box::new(first))))
         });
     }

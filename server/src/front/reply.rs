@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use plan::PlanError;
 use schema::Snapshot;
-use wire::{ErrorKind, ErrorReply, Prepare, ReplyWriter, RowsHead};
+use wire::{ErrorReply, Prepare, ReplyWriter, RowsHead};
 
 use super::bind::RecentStatements;
 use super::request::{ClientReply, Done, Outcome, RequestContext};
@@ -70,12 +70,7 @@ impl Front {
         done: Result<Done, ErrorReply>,
         context: &RequestContext,
     ) -> ClientReply {
-        // A request that ran out of memory has usually built a large row first.
-        let is_long = match &done {
-            Ok(done) => done.memory.is_some(),
-            Err(error) => error.kind == ErrorKind::Overloaded,
-        };
-        let mut reply = ClientReply { is_long, ..ClientReply::default() };
+        let mut reply = ClientReply::default();
         let written = done.and_then(|done| {
             if let Outcome::Keyspace(keyspace) = &done.outcome {
                 reply.keyspace = Some(keyspace.as_str().into());

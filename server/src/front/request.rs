@@ -9,13 +9,16 @@ use schema::access::Actor;
 use schema::{RowCopy, Table};
 use smallvec::SmallVec;
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use types::Consistency;
-use wire::{Batch, Compression, Execute, Overrides, Query, Version};
+use wire::{Batch, Compression, ErrorReply, Execute, Overrides, Query, Version};
 
-use super::memory::MemoryPermit;
+use super::memory::{ConnectionMemory, RequestPermit};
 use super::requests::Operation;
 use super::statement::KnownStatement;
 use super::traced::RequestTrace;
+use crate::coord::ClientShare;
+use crate::memory::Reservation;
 
 /// A request to execute CQL.
 #[derive(Debug)]
@@ -37,12 +40,22 @@ pub(super) struct InFlightRequest {
     pub(super) series: Option<(Operation, Consistency)>,
     /// How often it was dispatched. A TRUNCATE during an attempt causes another one.
     pub(super) attempts: usize,
-    /// Accounts for a plan that is much larger than the request.
-    pub(super) plan_memory: Option<MemoryPermit>,
+    /// Its size as it was received.
+    bytes: usize,
+    /// Accounts for the request and its plan together, so that alone they may exceed the limit.
+    memory: Option<RequestPermit>,
+    /// The size of its first read, if that is known to be large.
+    pub(super) expected_bytes: usize,
+    /// Whether an earlier attempt may have written to a table that was not truncated.
+    pub(super) has_written: bool,
 }
 
 impl InFlightRequest {
-    pub(super) fn new(statement: StatementRequest, context: RequestContext) -> Box<Self> {
+    pub(super) fn new(
+        statement: StatementRequest,
+        context: RequestContext,
+        bytes: usize,
+    ) -> Box<Self> {
         let prepared = SmallVec::new();
         Box::new(Self {
             statement,
@@ -51,8 +64,32 @@ impl InFlightRequest {
             known: None,
             series: None,
             attempts: 0,
-            plan_memory: None,
+            bytes,
+            memory: None,
+            expected_bytes: 0,
+            has_written: false,
         })
+    }
+
+    /// Replaces its reservation by one for the request and `more` bytes.
+    pub(super) fn reserve(
+        &mut self,
+        more: usize,
+        memory: &ConnectionMemory,
+    ) -> Result<(), ErrorReply> {
+        self.memory = None;
+        self.memory = memory.admit(self.bytes + more)?;
+        Ok(())
+    }
+
+    /// The size of its reservation beyond the request.
+    pub(super) fn reserved(&self) -> usize {
+        self.memory.as_ref().map_or(0, |it| it.bytes() - self.bytes)
+    }
+
+    /// The consistency level under which logs and views show it.
+    pub(super) fn level(&self) -> Consistency {
+        self.series.map_or_else(|| self.statement.consistency(), |(_, level)| level)
     }
 }
 
@@ -74,8 +111,17 @@ pub(super) struct ClientReply {
     pub(super) bytes: BytesMut,
     /// The session's new keyspace, after a USE statement.
     pub(super) keyspace: Option<Arc<str>>,
-    /// Whether the request took much CPU time. This can be true even if the reply is short.
-    pub(super) is_long: bool,
+    /// The error that replaces a large reply if memory is short, if the request has written.
+    pub(super) if_refused: Option<ErrorReply>,
+}
+
+/// What the requests of one connection share.
+#[derive(Debug)]
+pub(super) struct ClientConnection {
+    pub(super) address: IpAddr,
+    pub(super) share: Arc<ClientShare>,
+    /// Cancelled when the client has closed the connection, or its sending side.
+    pub(super) hung_up: CancellationToken,
 }
 
 /// The connection state and options under which a request executes.
@@ -87,8 +133,8 @@ pub(super) struct RequestContext {
     pub(super) version: Version,
     /// When the request arrived.
     pub(super) begun: Instant,
-    /// The client's address.
-    pub(super) client: IpAddr,
+    /// The client's connection.
+    pub(super) client: Arc<ClientConnection>,
     /// The client's role, if it has logged in.
     pub(super) actor: Actor,
     /// The session's keyspace.
@@ -103,8 +149,6 @@ pub(super) struct RequestContext {
     pub(super) may_skip_columns: bool,
     /// The request's trace, if the client asked for tracing.
     pub(super) traced: Option<Arc<RequestTrace>>,
-    /// Accounts for a large request.
-    pub(super) memory: Option<Arc<MemoryPermit>>,
 }
 
 impl RequestContext {
@@ -136,11 +180,11 @@ pub(super) struct Done {
     /// be executed again.
     pub(super) is_final: bool,
     /// Accounts for large rows.
-    pub(super) memory: Option<MemoryPermit>,
+    pub(super) _memory: Option<Reservation>,
 }
 
 impl From<Outcome> for Done {
     fn from(outcome: Outcome) -> Self {
-        Self { outcome, warnings: Vec::new(), collects: None, is_final: false, memory: None }
+        Self { outcome, warnings: Vec::new(), collects: None, is_final: false, _memory: None }
     }
 }

@@ -61,6 +61,6 @@ impl Front {
             password::check_imported(text).map_err(|error| invalid(error.to_string()))?;
             return Ok(PasswordHash(text.to_owned()));
         }
-        self.parts.logins.hash(text.into(), context.client).await.map_err(Into::into)
+        self.parts.logins.hash(text.into(), context.client.address).await.map_err(Into::into)
     }
 }

@@ -8,8 +8,8 @@
 //! one write. If a client reads slowly, the session stops reading requests and sending events
 //! (backpressure). If the client stops reading altogether, the connection is closed.
 //!
-//! Invariant: requests in flight run to completion even if the client disconnects. They have
-//! deadlines, and a stamped write must still be sent to the other replicas.
+//! Invariant: writes in flight run to completion even if the client disconnects, because a stamped
+//! write must still be sent to the other replicas. `running.rs` stops long reads.
 
 mod admission;
 
@@ -28,6 +28,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use tokio_util::codec::Decoder;
+use tokio_util::sync::CancellationToken;
 use wire::{
     Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, FramingError, ReplyWriter,
     Request, SegmentReader, Version,
@@ -39,11 +40,16 @@ use super::bind::RecentStatements;
 use super::dispatch::{Attempt, Dispatch, Finish};
 use super::events::Subscription;
 use super::framing::{SegmentedOutput, write_some};
-use super::memory::{ConnectionMemory, LONG, MemoryPermit, overloaded};
+use super::memory::{ConnectionMemory, overloaded};
 use super::point_read::PendingReads;
-use super::request::{ClientReply, InFlightRequest, RequestContext, StatementRequest};
+use super::request::{
+    ClientConnection, ClientReply, InFlightRequest, RequestContext, StatementRequest,
+};
 use super::statement::unprepared;
 use super::{Front, FrontCounters};
+use crate::coord::ClientShare;
+use crate::heavy::{TimeSlice, Workload, run_by_cost};
+use crate::memory::LARGE_BYTES;
 use crate::outbox::Outbox;
 
 /// How long a client has to send its STARTUP and to log in.
@@ -63,6 +69,9 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 /// The initial size of a socket read. It doubles, up to `READ_MAX`, while reads fill the buffer.
 const READ_MIN: usize = 4 << 10;
 const READ_MAX: usize = 64 << 10;
+
+/// A longer request is parsed on the threads for expensive requests.
+const HEAVY_BYTES: usize = 256 << 10;
 
 /// No requests are read while this many bytes are unsent.
 const OUT_MAX: usize = 1 << 20;
@@ -87,16 +96,8 @@ enum Client {
     IsGone,
 }
 
-/// How much CPU time a request has taken.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-enum Work {
-    #[default]
-    Little,
-    /// So much that the task should yield to other connections.
-    Much,
-}
-
 /// One client connection.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent states")]
 pub(super) struct Session<R, W> {
     front: Arc<Front>,
     reader: R,
@@ -129,8 +130,13 @@ pub(super) struct Session<R, W> {
     read_size: usize,
     /// Whether received requests may be waiting to be started.
     has_waiting: bool,
-    /// The cost of the last request.
-    last: Work,
+    /// Whether the coordinator has been told that `out` is full.
+    is_backed_up: bool,
+    connection: Arc<ClientConnection>,
+    /// Decides on which threads the session runs.
+    load: Arc<Workload>,
+    /// Whether `load` knows that the next request is long.
+    is_announced: bool,
     holding: ConnectionMemory,
 }
 
@@ -140,6 +146,11 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         let codec = FrameCodec::new(front.parts.config.cql.frame_bytes_max.as_len());
         let taken_at = front.parts.clock.now();
         let holding = ConnectionMemory::new(&front.memory);
+        let connection = Arc::new(ClientConnection {
+            address: entrance.address(),
+            share: Arc::new(ClientShare::new(front.parts.coordinator.memory())),
+            hung_up: CancellationToken::new(),
+        });
         Self {
             front,
             reader,
@@ -165,13 +176,30 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             taken_at,
             read_size: READ_MIN,
             has_waiting: false,
-            last: Work::Little,
+            is_backed_up: false,
+            connection,
+            load: Arc::default(),
+            is_announced: false,
             holding,
         }
     }
 
     /// Serves the connection until it ends and its last request is finished.
-    pub(super) async fn run(mut self) {
+    pub(super) async fn run(self)
+    where
+        R: Send + 'static,
+        W: Send + 'static,
+    {
+        let (load, clock) = (Arc::clone(&self.load), Arc::clone(&self.front.parts.clock));
+        let heavy = self.front.parts.coordinator.heavy.clone();
+        let work = Box::pin(self.serve());
+        match heavy {
+            Some(heavy) => run_by_cost(work, load, heavy, clock).await,
+            None => work.await,
+        }
+    }
+
+    async fn serve(mut self) {
         let startup_by = self.front.parts.clock.now() + STARTUP_MAX;
         // Create this future once, because each new one registers itself under a lock.
         let mut draining = pin!(self.entrance.close.clone().cancelled_owned());
@@ -210,12 +238,13 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     }
 
     /// Whether another request may start.
-    fn has_room(&self) -> bool {
+    fn has_room(&mut self) -> bool {
         if self.entrance.step != Step::Admitted {
             return self.entrance.login.is_none() && self.out.len() < STRANGER_OUT_MAX;
         }
         let in_flight_max = self.front.parts.config.cql.in_flight_max as usize;
-        self.in_flight() < in_flight_max && self.out.len() < OUT_MAX
+        let in_flight = self.in_flight();
+        self.holding.has_room(in_flight) && in_flight < in_flight_max && self.out.len() < OUT_MAX
     }
 
     /// Reports the connection's buffers to the memory budget. They are kept even if they exceed it.
@@ -227,6 +256,15 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         let unopened = self.segments.as_ref().map_or(0, |it| it.waiting_bytes());
         self.holding.resize(self.out.len() + self.inbound.len() + unopened);
         self.holding.note_waiting(self.out.len(), self.taken_at);
+        self.note_backlog();
+    }
+
+    /// Lets large reads wait while the client has not taken the earlier replies.
+    fn note_backlog(&mut self) {
+        if self.is_backed_up != (self.out.len() >= OUT_MAX) {
+            self.is_backed_up = !self.is_backed_up;
+            self.connection.share.set_backed_up(self.is_backed_up);
+        }
     }
 
     fn in_flight(&self) -> usize {
@@ -241,6 +279,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 self.advance(dispatch);
             }
         }
+        self.poll_running();
+    }
+
+    fn poll_running(&mut self) {
         while self.out.len() < OUT_MAX
             && let Some(Some(attempt)) = self.running.next().now_or_never()
         {
@@ -266,7 +308,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             None => &mut self.inbound,
             Some(segments) => segments.received(),
         };
-        if self.is_reading && has_room && received.capacity() == received.len() {
+        // Reading a little ahead shows whether a client with many long requests has gone.
+        let looks_ahead = self.entrance.step == Step::Admitted
+            && self.out.len() < OUT_MAX
+            && received.len() < READ_MAX;
+        let may_read = self.is_reading && (has_room || looks_ahead);
+        if may_read && received.capacity() == received.len() {
             received.reserve(self.read_size);
         }
         let awaits_startup = self.is_reading && self.entrance.step != Step::Admitted;
@@ -299,7 +346,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 self.pending_reads.continue_slow(self.front.parts.clock.now());
             }
             () = news(&mut self.subscription), if may_tell => self.tell(),
-            read = self.reader.read_buf(received), if self.is_reading && has_room => {
+            read = self.reader.read_buf(received), if may_read => {
                 self.after_read(read.unwrap_or(0));
             }
         }
@@ -310,6 +357,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         self.is_reading = false;
         self.has_waiting = false;
         self.client = Client::IsGone;
+        self.connection.hung_up.cancel();
         self.out = BytesMut::new();
         self.sealed = None;
         self.entrance.login = None;
@@ -319,18 +367,16 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         if self.out.is_empty() {
             self.taken_at = self.front.parts.clock.now();
         }
-        if reply.is_long {
-            self.last = Work::Much;
-        }
         let bytes = self.out.len() + self.inbound.len() + reply.bytes.len();
         if self.client == Client::IsGone {
             // The reply is discarded.
-        } else if reply.bytes.len() >= LONG && !self.holding.resize(bytes) {
+        } else if reply.bytes.len() > LARGE_BYTES && !self.holding.resize(bytes) {
             // The stream id follows the version and flags bytes.
             let stream = i16::from_be_bytes([reply.bytes[2], reply.bytes[3]]);
-            self.refuse(stream, &overloaded());
+            self.refuse(stream, &reply.if_refused.clone().unwrap_or_else(overloaded));
         } else {
             self.out.extend_from_slice(&reply.bytes);
+            self.note_backlog();
         }
         if reply.keyspace.is_some() {
             self.keyspace.clone_from(&reply.keyspace);
@@ -353,6 +399,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             // The client may have closed only its sending side, and still read the replies.
             self.is_reading = false;
             self.client = Client::HasHungUp;
+            self.connection.hung_up.cancel();
             return;
         }
         let received = match &mut self.segments {
@@ -367,17 +414,16 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     /// Starts the received requests, up to the connection's limits.
     fn take_requests(&mut self) {
         self.has_waiting = false;
-        loop {
-            if !self.has_room() || std::mem::take(&mut self.last) == Work::Much {
+        let mut slice = None;
+        while !self.inbound.is_empty() || self.segments.is_some() {
+            let now = self.front.parts.clock.now();
+            if !self.has_room() || slice.get_or_insert_with(|| TimeSlice::new(now)).is_over(now) {
                 self.has_waiting = true;
                 break;
             }
             let before = self.inbound.len();
             match self.codec.decode(&mut self.inbound) {
-                Ok(Some(frame)) => match self.front.memory.share(before - self.inbound.len()) {
-                    Ok(share) => self.begin(frame, share.map(Arc::new)),
-                    Err(error) => self.refuse(frame.stream, &error),
-                },
+                Ok(Some(frame)) => self.take_request(frame, before - self.inbound.len(), now),
                 Ok(None) => match self.open_segment() {
                     Ok(true) => {}
                     Ok(false) => {
@@ -428,8 +474,13 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     /// Reserves memory for a large, partly received request. If that fails, the request is refused
     /// and its remaining bytes are discarded.
     fn make_room_for_request(&mut self) {
+        if self.inbound.len() > HEAVY_BYTES && !std::mem::replace(&mut self.is_announced, true) {
+            self.load.announce_heavy();
+            // This causes a yield.
+            self.has_waiting = true;
+        }
         let bytes = self.out.len() + self.inbound.len();
-        if self.inbound.len() >= LONG
+        if self.inbound.len() > LARGE_BYTES
             && !self.holding.resize(bytes)
             && let Some(stream) = self.codec.give_up(&mut self.inbound)
         {
@@ -437,7 +488,22 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    fn begin(&mut self, frame: Frame, memory: Option<Arc<MemoryPermit>>) {
+    /// Starts a request of `bytes`.
+    fn take_request(&mut self, frame: Frame, bytes: usize, now: Instant) {
+        if bytes > LARGE_BYTES {
+            self.is_announced = false;
+            // Its bytes no longer count as a buffer.
+            self.count_memory();
+        }
+        let running = self.running.len();
+        self.begin(frame, bytes, now);
+        if self.running.len() > running {
+            // The first step of its future belongs to this time slice.
+            self.poll_running();
+        }
+    }
+
+    fn begin(&mut self, frame: Frame, bytes: usize, now: Instant) {
         FrontCounters::count(&self.front.counters.requests);
         let (stream, is_traced) = (frame.stream, frame.is_traced);
         self.version = frame.version;
@@ -452,21 +518,21 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             _ if self.entrance.step != Step::Admitted => self.refuse_out_of_turn(stream),
             Request::Register { events } => self.register(stream, &events),
             Request::Batch(batch) => {
-                let mut context = self.request_context(stream, is_traced, memory);
+                let mut context = self.request_context(stream, is_traced, now);
                 if let Some(overrides) = &batch.overrides {
                     context.apply_overrides(overrides);
                 }
-                self.execute(StatementRequest::Batch(batch), context);
+                self.execute(StatementRequest::Batch(batch), context, bytes);
             }
             Request::Query(query) => {
-                let mut context = self.request_context(stream, is_traced, memory);
+                let mut context = self.request_context(stream, is_traced, now);
                 if let Some(overrides) = &query.params.overrides {
                     context.apply_overrides(overrides);
                 }
-                self.execute(StatementRequest::Query(query), context);
+                self.execute(StatementRequest::Query(query), context, bytes);
             }
             Request::Prepare(prepare) => {
-                let mut context = self.request_context(stream, is_traced, memory);
+                let mut context = self.request_context(stream, is_traced, now);
                 if let Some(keyspace) = &prepare.keyspace {
                     context.keyspace = Some((&**keyspace).into());
                 }
@@ -478,27 +544,28 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 self.refuse(stream, &unprepared(&execute.id));
             }
             Request::Execute(execute) => {
-                let mut context = self.request_context(stream, is_traced, memory);
+                let mut context = self.request_context(stream, is_traced, now);
                 if execute.columns_id.is_some() {
                     context.known_columns.clone_from(&execute.columns_id);
                     context.may_skip_columns = execute.params.skip_metadata;
                 }
-                self.execute(StatementRequest::Execute(execute), context);
+                self.execute(StatementRequest::Execute(execute), context, bytes);
             }
         }
     }
 
-    fn execute(&mut self, statement: StatementRequest, context: RequestContext) {
-        self.dispatch(InFlightRequest::new(statement, context));
+    fn execute(&mut self, statement: StatementRequest, context: RequestContext, bytes: usize) {
+        self.dispatch(InFlightRequest::new(statement, context, bytes));
     }
 
     fn dispatch(&mut self, request: Box<InFlightRequest>) {
-        let dispatch = self.front.dispatch(request, &mut self.recent, &self.outbox);
+        let dispatch = self.front.dispatch(request, &mut self.recent, &self.holding, &self.outbox);
         self.advance(dispatch);
     }
 
     /// Takes the next step of a request.
     fn advance(&mut self, dispatch: Dispatch) {
+        self.load.count();
         match dispatch {
             Dispatch::Done(attempt) => match self.front.finish(attempt) {
                 Finish::Reply(reply) => self.answer(&reply),
@@ -507,9 +574,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             Dispatch::Callback(read) => {
                 self.under_way += 1;
                 if let Some(read) = read {
-                    if read.is_long {
-                        self.last = Work::Much;
-                    }
                     self.pending_reads.push(read);
                 }
             }
@@ -540,18 +604,13 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
     }
 
-    fn request_context(
-        &self,
-        stream: i16,
-        is_traced: bool,
-        memory: Option<Arc<MemoryPermit>>,
-    ) -> RequestContext {
+    fn request_context(&self, stream: i16, is_traced: bool, begun: Instant) -> RequestContext {
         let traced = is_traced.then(|| self.front.begin_trace(self.entrance.address()));
         RequestContext {
             stream,
             version: self.version,
-            begun: self.front.parts.clock.now(),
-            client: self.entrance.address(),
+            begun,
+            client: Arc::clone(&self.connection),
             actor: self.entrance.actor.clone(),
             keyspace: self.keyspace.clone(),
             type_names: self.type_names,
@@ -559,7 +618,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             known_columns: None,
             may_skip_columns: false,
             traced,
-            memory,
         }
     }
 

@@ -7,10 +7,9 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use plan::SlowQuery;
-use types::Consistency;
 
 use super::Front;
-use super::request::RequestContext;
+use super::request::InFlightRequest;
 use super::traced::shown;
 
 /// How many slow requests are kept.
@@ -52,30 +51,30 @@ impl SlowQueries {
 
 impl Front {
     /// Adds a request to the log if it was slow.
-    pub(super) fn note_slow(
-        &self,
-        took: Duration,
-        context: &RequestContext,
-        level: Consistency,
-        text: impl FnOnce() -> String,
-    ) {
-        if took < self.parts.config.traces.slow {
-            return;
+    pub(super) fn note_slow(&self, took: Duration, request: &InFlightRequest) {
+        if took >= self.parts.config.traces.slow {
+            self.slow.keep(self.log_entry(took, request));
         }
+    }
+
+    /// Describes a request that has taken this long. The entry has no number yet.
+    pub(super) fn log_entry(&self, took: Duration, request: &InFlightRequest) -> SlowQuery {
         let ago_us = i64::try_from(took.as_micros()).unwrap_or(i64::MAX);
-        self.slow.keep(SlowQuery {
+        SlowQuery {
             number: 0,
-            client: context.client,
+            client: request.context.client.address,
             took,
-            level,
+            level: request.level(),
             started_us: self.parts.clock.wall_us().saturating_sub(ago_us),
-            statement: shown(&text()).into_owned(),
-        });
+            statement: shown(&self.describe(request)).into_owned(),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use types::Consistency;
+
     use super::*;
 
     #[test]

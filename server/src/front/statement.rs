@@ -22,14 +22,11 @@ use schema::Snapshot;
 use schema::access::{Actor, Stage};
 use wire::{ErrorKind, ErrorReply};
 
-use super::memory::LONG;
 use super::statement_id::{Ids, StatementId, is_qualified};
+use crate::memory::{LARGE_BYTES, MemoryUse};
 
 /// The maximum number of changed statements that one connection tracks.
 const SENT_COLUMNS_MAX: usize = 1_000;
-
-/// The approximate memory limit for all cached statements.
-const CACHE_BYTES_MAX: usize = 256 << 20;
 
 /// A statement that was parsed and planned.
 #[derive(Debug)]
@@ -82,12 +79,13 @@ impl KnownStatement {
 #[derive(Debug)]
 pub(super) struct StatementCache {
     known: Cache<StatementId, Arc<KnownStatement>>,
+    bytes_max: usize,
 }
 
 impl StatementCache {
-    pub(super) fn new(statements_max: u32) -> Self {
+    pub(super) fn new(statements_max: u32, bytes_max: usize) -> Self {
         // A large statement counts as several, so that one capacity bounds both number and memory.
-        let unit = CACHE_BYTES_MAX.div_ceil(statements_max.max(1) as usize);
+        let unit = bytes_max.div_ceil(statements_max.max(1) as usize);
         let weight = move |_: &StatementId, known: &Arc<KnownStatement>| {
             u32::try_from(known.bytes.div_ceil(unit)).unwrap_or(u32::MAX).min(statements_max).max(1)
         };
@@ -96,7 +94,12 @@ impl StatementCache {
             .max_capacity(statements_max.into())
             .weigher(weight)
             .eviction_policy(EvictionPolicy::lru());
-        Self { known: known.build() }
+        Self { known: known.build(), bytes_max }
+    }
+
+    pub(super) fn memory(&self) -> MemoryUse {
+        let used = self.known.iter().map(|(_, known)| known.bytes).sum();
+        MemoryUse::of_cache("prepared_statements", used, self.bytes_max)
     }
 
     pub(super) fn find(&self, id: &[u8]) -> Option<Arc<KnownStatement>> {
@@ -155,7 +158,7 @@ impl StatementCache {
             is_over,
         });
         self.known.insert(id, Arc::clone(&known));
-        if bytes >= LONG {
+        if bytes > LARGE_BYTES {
             // The cache otherwise defers evictions for many insertions.
             self.known.run_pending_tasks();
         }

@@ -13,7 +13,7 @@ use types::Consistency;
 use wire::ErrorReply;
 
 use super::errors;
-use crate::coord::{Coordinator, FoundRow, ReadError, WriteResult, WrittenRow};
+use crate::coord::{Coordinator, FoundRow, ReadError, RowState, WriteResult, WrittenRow};
 
 /// Reads a row, and concurrently its static row if the result includes static columns.
 pub(super) async fn read_with_static_row(
@@ -70,7 +70,7 @@ impl Returning {
             Some(at) if at < carried.written.len() => carried.written.swap(0, at),
             _ => {
                 let row = self.row(key, carried, coordinator).await?;
-                let row = row.into_siblings().unwrap_or_default();
+                let row = RowState::Decoded(row.into_siblings().unwrap_or_default());
                 let (replaced, has_equal_sibling, is_crowded) = (0, false, false);
                 let shown = WrittenRow { row, replaced, has_equal_sibling, is_crowded };
                 carried.written.insert(0, shown);
@@ -90,7 +90,8 @@ impl Returning {
         coordinator: &Coordinator,
     ) -> Result<RowCopy, ErrorReply> {
         if let Some(written) = self.place(key).and_then(|at| carried.written.get(at)) {
-            return Ok(RowCopy::Siblings(written.row.clone()));
+            let row = written.row.clone().into_siblings();
+            return row.map(RowCopy::Siblings).ok_or_else(errors::of_unreadable_row);
         }
         let (table, key, level) = (Arc::clone(&self.table), key.clone(), self.level);
         let read = RowRead { table, key, level, at_least: None };

@@ -19,6 +19,8 @@ pub use self::gathered::{Coverage, MissingNode, ViewQuery, ViewRows};
 pub use self::read::View;
 use super::Front;
 use super::request::{Done, Outcome};
+use crate::config::ByteSize;
+use crate::memory::{MemoryUse, resident_bytes};
 
 /// A view could not be read from the local store.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -101,6 +103,8 @@ impl Front {
             }
             NodeTable::Clients => records::clients(&self.parts.clients.all()),
             NodeTable::SlowQueries => records::slow_queries(&self.slow.all()),
+            NodeTable::Statements => records::statements(&self.running.all(self.parts.clock.now())),
+            NodeTable::Memory => records::memory(&self.memory_use()),
             NodeTable::DiskUsage => records::disk_usage(&views.table_sizes()),
             NodeTable::Indexes => records::indexes(&views.indexes()),
             NodeTable::BuiltIndexes => records::built_indexes(&views.indexes()),
@@ -109,6 +113,19 @@ impl Front {
             NodeTable::Conflicts | NodeTable::Replicas => Vec::new(),
         };
         Ok((query.answer(records)?, Coverage::default()))
+    }
+
+    /// Returns the state of the process's memory, and of each part of the budget.
+    pub fn memory_use(&self) -> Vec<MemoryUse> {
+        let (replica, config) = (&self.parts.coordinator.replica, &self.parts.config);
+        let limit = config.node.memory_bytes.map_or(0, ByteSize::as_len);
+        let process = resident_bytes().map(|used| MemoryUse::of_cache("process", used, limit));
+        let indexes = replica.indexes();
+        let vectors =
+            indexes.iter().filter_map(|it| Some(it.vectors.load().as_ref()?.bytes())).sum();
+        let vectors = MemoryUse::of_cache("vectors", vectors, self.parts.sizes.vectors);
+        let caches = replica.caches().into_iter().chain([vectors, self.statements.memory()]);
+        process.into_iter().chain(caches).chain(replica.memory().parts()).collect()
     }
 
     /// Scans the local replica for rows with siblings, up to the limit of one page.

@@ -10,6 +10,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -20,12 +21,18 @@ use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
 
 use super::request::{Done, Outcome};
+use super::running::cancelled;
 use super::static_row::Returning;
 use super::{Front, FrontCounters, errors};
 use crate::coord::{Coordinator, RowError, WriteError, WriteResult, WrittenRow};
+use crate::heavy::TimeSlice;
 
 /// How many CQL partitions of one request are written at once.
 const WRITES_AT_ONCE: usize = 32;
+
+/// The approximate memory of a write in flight, and of the read of a row before its stamp.
+const WRITE_BYTES: usize = 2 << 10;
+const READ_BYTES: usize = 6 << 10;
 
 /// How long a DELETE may run in steps. Otherwise a client that keeps appending rows could prolong
 /// it forever.
@@ -87,10 +94,11 @@ impl Front {
         &self,
         first: ChangesRead,
         plan: WritePlan,
+        is_cancelled: &AtomicBool,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
         let (level, mut deleted) = (plan.changes.level(), 0);
-        let done = self.write_in_steps(first, plan, &mut deleted, coordinator).await;
+        let done = self.write_in_steps(first, plan, &mut deleted, is_cancelled, coordinator).await;
         done.map_err(|error| match deleted {
             0 => error,
             rows => errors::of_unfinished_delete(&error, rows, level),
@@ -104,21 +112,29 @@ impl Front {
         first: ChangesRead,
         mut plan: WritePlan,
         deleted: &mut usize,
+        is_cancelled: &AtomicBool,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
         let until = self.parts.clock.now() + STEPS_TIME_MAX;
         let (mut next, mut steps) = (Some(first), WriteResult::default());
+        let mut slice = TimeSlice::new(self.parts.clock.now());
         while let Some(read) = next {
+            slice.pause(self.parts.clock.as_ref()).await;
             read_for(read, &mut plan.changes, coordinator).await?;
             if let Some(writes) = plan.changes.take_step() {
                 let rows = writes.iter().map(|write| write.changes.len()).sum();
                 FrontCounters::add(&self.counters.writes, rows);
+                let changes = writes.iter().flat_map(|write| &write.changes);
+                let bytes = changes.map(|it| size_of_val(it) + it.change.size()).sum();
+                let _memory = self.memory.share(bytes)?;
                 let step = write_all(writes, &mut RowWarnings::default(), coordinator).await?;
                 steps.add_acks(step.ack_count, step.stand_ins);
                 *deleted += rows;
             }
             next = plan.changes.next_read();
-            if next.is_some() && self.is_dismissed() {
+            if next.is_some() && is_cancelled.load(Ordering::Relaxed) {
+                return Err(cancelled());
+            } else if next.is_some() && self.is_dismissed() {
                 return Err(ErrorReply::new(ErrorKind::Overloaded, "the node is stopping"));
             } else if next.is_some() && self.parts.clock.now() >= until {
                 let text = "the statement has exceeded its time limit";
@@ -133,6 +149,14 @@ impl Front {
 }
 
 impl ReadyWrites {
+    /// Estimates the memory that the coordinator needs while it executes the writes.
+    pub(super) fn working_bytes(&self) -> usize {
+        let at_once = if self.is_logged { usize::MAX } else { WRITES_AT_ONCE };
+        let reads =
+            |write: &PartitionWrite| write.changes.iter().filter(|it| it.reads_first).count();
+        self.writes.iter().take(at_once).map(|write| WRITE_BYTES + reads(write) * READ_BYTES).sum()
+    }
+
     /// Takes the write out if it is the only one and nothing must be read after it. Its result then
     /// goes to [`Self::finish_single`].
     pub(super) fn take_single(&mut self) -> Option<PartitionWrite> {
@@ -150,7 +174,7 @@ impl ReadyWrites {
             let progress = errors::Progress { level, done: 0, partitions: 1, has_counters };
             errors::of_write(&error, table, progress)
         })?;
-        Ok(self.finish(result))
+        self.finish(result)
     }
 
     /// Writes all partitions and waits for them.
@@ -159,21 +183,18 @@ impl ReadyWrites {
         if self.is_logged {
             let result = Box::pin(coordinator.write_logged(writes)).await;
             let result = result.map_err(|error| errors::of_batch(&error, self.level))?;
-            return Ok(self.finish(result));
+            return self.finish(result);
         }
         let mut result = write_all(writes, &mut self.row_warnings, coordinator).await?;
         if let (Some(extra_rows), Some(shown)) = (self.extra_rows.take(), &mut self.returning) {
-            match Box::pin(extra_rows.settle(&mut result, shown, coordinator)).await {
-                Err(error) if self.has_counters => {
-                    return Err(errors::of_unread_increment(&error, self.level));
-                }
-                settled => settled?,
-            }
+            let settled = Box::pin(extra_rows.settle(&mut result, shown, coordinator)).await;
+            settled.map_err(|it| errors::of_unread_write(&it, self.level, self.has_counters))?;
         }
-        Ok(self.finish(result))
+        self.finish(result)
     }
 
-    fn finish(self, WriteResult { written, ack_count, stand_ins }: WriteResult) -> Done {
+    fn finish(self, result: WriteResult) -> Result<Done, ErrorReply> {
+        let WriteResult { written, ack_count, stand_ins } = result;
         let Self { returning, mut warnings, mut row_warnings, table, is_logged, .. } = self;
         warnings.extend(ack_count.warning(&stand_ins));
         row_warnings.add(&written);
@@ -182,11 +203,14 @@ impl ReadyWrites {
         let collects = table.and_then(|(table, is_only)| (is_only && is_crowded).then_some(table));
         let outcome = match (returning, written.into_iter().next()) {
             (Some((key, answer)), Some(WrittenRow { row, .. })) => {
+                let row = row.into_siblings().ok_or_else(errors::of_unreadable_row);
+                let row =
+                    row.map_err(|it| errors::of_unread_write(&it, self.level, self.has_counters))?;
                 Outcome::Row { answer, key, row: RowCopy::Siblings(row) }
             }
             _ => Outcome::Void,
         };
-        Done { outcome, warnings, collects, is_final: is_logged, memory: None }
+        Ok(Done { outcome, warnings, collects, is_final: is_logged, _memory: None })
     }
 }
 
@@ -276,7 +300,7 @@ impl RowWarnings {
 fn warnings_of(written: &WrittenRow) -> Vec<String> {
     let mut warnings = Vec::new();
     if written.is_crowded {
-        let siblings = written.row.versions().len();
+        let siblings = written.row.clone().into_siblings().map_or(0, |row| row.versions().len());
         // Use the text of the error that follows if the siblings keep accumulating.
         warnings.push(RowError::TooManySiblings { siblings }.to_string());
     }

@@ -42,14 +42,14 @@ pub struct Environment {
 
 impl Environment {
     /// The operating system's environment, for a node that listens on `listen` and runs its bulk
-    /// work on `upkeep`.
-    pub fn system(listen: IpAddr, upkeep: Handle) -> Self {
+    /// work on `upkeep`, and its expensive requests on `heavy`.
+    pub fn system(listen: IpAddr, upkeep: Handle, heavy: Handle) -> Self {
         Self {
             clock: Arc::new(SystemClock),
             random: Random::system(),
             network: Arc::new(TcpNetwork::from_address(listen)),
             credentials: None,
-            threads: Threads::Own { upkeep },
+            threads: Threads::Own { upkeep, heavy },
         }
     }
 }
@@ -63,6 +63,8 @@ pub enum Threads {
         /// The runtime that scans, compares and streams ring partitions, so that requests do not
         /// wait behind that work.
         upkeep: Handle,
+        /// The runtime for expensive requests; see [`crate::heavy`].
+        heavy: Handle,
     },
     /// No extra threads: everything runs as a task, and there is no admin port.
     None {
@@ -88,7 +90,7 @@ impl Threads {
 
     /// The pool for reads from a slow disk. A simulated read takes as long as a commit.
     pub(super) fn disk_pool(&self) -> DiskPool {
-        let pool = DiskPool::new(Handle::current());
+        let pool = DiskPool::new(Handle::current()).with_scans_on(self.heavy());
         let Self::None { pace, .. } = self.clone() else { return pool };
         pool.simulated(move || (pace.0)())
     }
@@ -101,8 +103,16 @@ impl Threads {
     /// The runtime for work on whole ring partitions.
     pub(super) fn upkeep(&self) -> Handle {
         match self {
-            Self::Own { upkeep } => upkeep.clone(),
+            Self::Own { upkeep, .. } => upkeep.clone(),
             Self::None { .. } => Handle::current(),
+        }
+    }
+
+    /// The runtime for expensive requests, if that is not the current one.
+    pub(super) fn heavy(&self) -> Option<Handle> {
+        match self {
+            Self::Own { heavy, .. } => Some(heavy.clone()),
+            Self::None { .. } => None,
         }
     }
 }

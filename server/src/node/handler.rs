@@ -6,6 +6,7 @@
 
 mod batches;
 mod metadata;
+mod reads;
 mod rows;
 mod search;
 mod upkeep;
@@ -25,7 +26,7 @@ use crate::auth::{Clients, Security};
 use crate::backup::Backups;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::coord::{Coordinator, PageForm};
+use crate::coord::Coordinator;
 use crate::faults::{Fault, Faults};
 use crate::front::Front;
 use crate::membership::gossip::Heartbeat;
@@ -82,19 +83,10 @@ impl Handler for PeerHandler {
     ) -> HandlerStart {
         // A traced response carries this node's events, which only `handle` can add.
         let is_ready = !received.trace.is_on() && received.epoch <= self.cluster.epoch();
-        if !is_ready || !self.may_serve(from, &received) {
+        if !is_ready || from.class == Class::LargeRows || !self.may_serve(from, &received) {
             return HandlerStart::Later(received);
         }
         let read = match received.request {
-            PeerRequest::ReadRow { as_stand_in, digest } => self
-                .read_now(from.host, self.row_reading(received.body.clone(), as_stand_in, digest)),
-            PeerRequest::ReadRange(range) => {
-                self.read_now(from.host, self.range_reading(&received, range, PageForm::Stored))
-            }
-            PeerRequest::SeekRange { range, may_abridge } => {
-                let form = PageForm::Unshadowed { may_abridge };
-                self.read_now(from.host, self.range_reading(&received, range, form))
-            }
             PeerRequest::Apply { created_us, missed, as_stand_in } => {
                 let (id, answers) = (received.id, Arc::clone(answers));
                 let early_epoch = self.faults.on(Fault::LookOnce).then(|| self.cluster.epoch());
@@ -109,7 +101,7 @@ impl Handler for PeerHandler {
                 );
                 return HandlerStart::UnderWay;
             }
-            _ => None,
+            _ => self.read_now(from.host, &received),
         };
         match read.map(response) {
             Some((answer, body)) => HandlerStart::Done(answer, body),
@@ -197,10 +189,20 @@ impl PeerHandler {
             PeerRequest::Write { level, as_stand_in } => {
                 self.write(received.body, level, as_stand_in, wait, received.trace).await
             }
-            PeerRequest::ReadRow { as_stand_in, digest } => {
-                self.read_row(from.host, received.body, as_stand_in, digest, wait).await
+            PeerRequest::ReadRow { .. }
+            | PeerRequest::ReadRange(_)
+            | PeerRequest::SeekRange { .. }
+            | PeerRequest::ReadSelected(_) => self.read_small(from.host, &received).await,
+            PeerRequest::ReadLarge { bytes_max, ref known, ref read } => {
+                self.read_large(from.host, &received, bytes_max, known, read).await
             }
             PeerRequest::Apply { created_us, missed, as_stand_in } => {
+                let _memory = match from.class {
+                    Class::LargeRows => {
+                        Some(self.reserve_for_merge(received.body.len(), wait).await?)
+                    }
+                    _ => None,
+                };
                 let (sender, receiver) = oneshot::channel();
                 let respond = |_: &Cluster, answer| drop(sender.send(answer));
                 self.apply(received.body, created_us, &missed, as_stand_in, respond);
@@ -209,17 +211,7 @@ impl PeerHandler {
             PeerRequest::RepairRows { created_us } => {
                 self.repair_rows(received.body, created_us).await
             }
-            PeerRequest::ReadRange(range) => {
-                self.read_range(from.host, &received, range, PageForm::Stored).await
-            }
-            PeerRequest::SeekRange { range, may_abridge } => {
-                self.read_range(from.host, &received, range, PageForm::Unshadowed { may_abridge })
-                    .await
-            }
             PeerRequest::Search => self.search(&received.body, wait).await,
-            PeerRequest::ReadSelected(range) => {
-                self.read_selected(from.host, range, received.body, wait).await
-            }
             PeerRequest::Probe { host } => self.probe(host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
             PeerRequest::Exchange { table, table_epoch, is_fenced, created_us } => {
@@ -318,6 +310,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::CompareTables { .. }
         | PeerRequest::Compare { .. }
         | PeerRequest::LoadRows { .. }
+        | PeerRequest::ReadLarge { .. }
         | PeerRequest::HoldingRows
         | PeerRequest::CoveredRows
         | PeerRequest::RepairRows { .. }
@@ -366,6 +359,7 @@ fn work(received: &ReceivedRequest) -> String {
         }
         PeerRequest::Search => "a search of an index".to_owned(),
         PeerRequest::ReadSelected(_) => "the rows that an index has found".to_owned(),
+        PeerRequest::ReadLarge { bytes_max, .. } => format!("up to {bytes_max} bytes of rows"),
         PeerRequest::Hint { .. } => "hints to keep".to_owned(),
         _ => format!("{bytes} bytes"),
     }
@@ -392,7 +386,7 @@ fn refusal(failure: &WriteFailure) -> Refusal {
     match failure {
         WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => Refusal::Damaged,
         WriteFailure::Epoch(_) => Refusal::NotReady,
-        WriteFailure::Overloaded => Refusal::Overloaded,
+        WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => Refusal::Overloaded,
         WriteFailure::NoSpace => Refusal::NoSpace,
         WriteFailure::Store | WriteFailure::NoSpaceAfterSending => Refusal::StoreFailed,
     }

@@ -1,4 +1,4 @@
-//! Measures the memory, cores and disk that this process may use, and sizes the store for them.
+//! Measures the memory, cores and disk that this process may use, and sizes the node for them.
 
 use std::path::{self, Path};
 use std::thread;
@@ -11,11 +11,12 @@ use crate::config::{Config, Machine, StoreSizes};
 /// Chooses the sizes that `config` leaves open, and writes them into it, so that the node reports
 /// the effective values as its settings.
 pub(super) fn size_store(config: &mut Config) -> StoreSizes {
-    let machine = Machine {
+    let machine = config.limit(Machine {
         memory_bytes: memory_bytes().unwrap_or(Machine::STANDARD.memory_bytes),
         cores: thread::available_parallelism().map_or(Machine::STANDARD.cores, usize::from),
         disk_bytes: disk_bytes(&config.node.data_dir).unwrap_or(Machine::STANDARD.disk_bytes),
-    };
+    });
+    config.set_memory_sizes(machine);
     let sizes = config.store.sizes(machine);
     config.store.set_sizes(sizes);
     tracing::info!(
@@ -24,6 +25,12 @@ pub(super) fn size_store(config: &mut Config) -> StoreSizes {
         background_jobs = sizes.background_jobs, "store sizes"
     );
     sizes
+}
+
+/// Returns the memory that the node may use, in bytes.
+pub fn memory_limit(config: &Config) -> u64 {
+    let memory_bytes = memory_bytes().unwrap_or(Machine::STANDARD.memory_bytes);
+    config.limit(Machine { memory_bytes, ..Machine::STANDARD }).memory_bytes
 }
 
 /// Returns the lowest memory limit of this process's cgroup and its ancestors, in cgroup v1 or v2.

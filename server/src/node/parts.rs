@@ -20,12 +20,13 @@ use crate::admin::{AdminState, AllowedHosts, Views};
 use crate::backup::{BackupParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::{Cluster, Phase, Skews};
-use crate::config::{ByteSize, Config, Machine};
+use crate::config::{ByteSize, Config, Machine, MemorySizes};
 use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
 use crate::membership::gossip::Heartbeat;
 use crate::membership::{FormationSettings, MemberAddress, Membership};
+use crate::memory::{LARGE_BYTES, Memory};
 use crate::network::Network;
 use crate::peer::{Pool, PoolOptions};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
@@ -101,7 +102,7 @@ impl Parts {
         let start = clock_bound::boot(engine.as_ref(), clock.wall_us(), LEASE_US)?;
         let write_clock = HybridClock::new(Arc::clone(&clock), start.floor_us, start.bound_us);
         let write_clock = Arc::new(write_clock);
-        let limits = queue_limits(&config);
+        let (memory, limits) = memory_limits(&config, &threads);
         let faults = config.faults();
         faults.log();
         if faults.on(Fault::ReuseStoreId) {
@@ -109,8 +110,8 @@ impl Parts {
         }
         let (commits, commit_loop) = queue(opened, limits, faults)?;
         let introduction = introduction(&config, &cluster, &commits, &clock, &auth);
-        let pool =
-            Arc::new(Pool::new(introduction.clone(), pool_options(&config, &clock, network)));
+        let pool = Pool::new(introduction.clone(), pool_options(&config, &clock, network));
+        let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
         let metadata_cache = Arc::new(MetadataCache::new(
             Arc::clone(&cluster),
             commits.clone(),
@@ -118,7 +119,8 @@ impl Parts {
             Arc::clone(&clock),
         ));
         let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?.with_faults(faults));
-        let replica = Arc::new(replica(&config, &engine, &commits, &threads).behind(fence.clone()));
+        let replica = replica(&config, &engine, &commits, &threads).with_memory(memory);
+        let replica = Arc::new(replica.behind(fence.clone()));
         let coordinator = Coordinator::new(CoordinatorParts {
             cluster: Arc::clone(&cluster),
             pool: Arc::clone(&pool),
@@ -132,6 +134,7 @@ impl Parts {
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
+            heavy: threads.heavy(),
             faults,
         });
         let coordinator = Arc::new(coordinator.remembering_batch_dots(threads.batch_dots()));
@@ -196,6 +199,7 @@ impl Parts {
     pub(super) fn front(&self) -> Arc<Front> {
         let front = Arc::new(Front::new(FrontParts {
             config: self.config.clone(),
+            sizes: memory_sizes(&self.config, &self.threads),
             cluster: Arc::clone(&self.cluster),
             coordinator: Arc::clone(&self.coordinator),
             serial: Arc::clone(&self.serial),
@@ -215,6 +219,7 @@ impl Parts {
         }));
         self.reports.register::<crate::front::ViewRows>(&front);
         self.reports.register::<crate::front::StalenessReport>(&front);
+        self.reports.register::<crate::front::Cancellation>(&front);
         front
     }
 
@@ -339,7 +344,7 @@ impl Parts {
             cluster: Arc::clone(&self.cluster),
             replica: Arc::clone(&self.replica),
             clock: Arc::clone(&self.clock),
-            vector_bytes_max: self.config.indexes.vector_bytes_max.as_len(),
+            vector_bytes_max: memory_sizes(&self.config, &self.threads).vectors,
         }
     }
 
@@ -442,6 +447,12 @@ impl Parts {
 /// The size of all caches. A process has set it by now, and a simulated host gets the standard one.
 fn cache_bytes(config: &Config) -> usize {
     config.store.sizes(Machine::STANDARD).cache.as_len()
+}
+
+/// The same for the other parts of the memory budget.
+fn memory_sizes(config: &Config, threads: &Threads) -> MemorySizes {
+    let cores = threads.heavy().map_or(1, |runtime| runtime.metrics().num_workers());
+    config.memory_sizes(Machine { cores, ..Machine::STANDARD })
 }
 
 /// What the row cache and the partition cache leave of the store's cache.
@@ -567,8 +578,17 @@ fn trace_limits(config: &Config) -> TraceLimits {
     }
 }
 
-fn queue_limits(config: &Config) -> QueueLimits {
-    QueueLimits { queue_max: config.store.queue_max as usize, ..QueueLimits::default() }
+/// Returns the memory for requests, and the limits of the commit queue that follow from it.
+fn memory_limits(config: &Config, threads: &Threads) -> (Arc<Memory>, QueueLimits) {
+    let (sizes, large_bytes) =
+        (memory_sizes(config, threads), config.large_bytes().unwrap_or(LARGE_BYTES));
+    let queue = QueueLimits {
+        queue_max: config.store.queue_max as usize,
+        queue_bytes_max: sizes.coordinator,
+        large_bytes,
+        ..QueueLimits::default()
+    };
+    (Arc::new(Memory::new(&sizes, large_bytes)), queue)
 }
 
 pub(super) fn advertised(config: &Config, port: u16) -> SocketAddr {

@@ -64,18 +64,18 @@ pub enum Ended {
 /// the cluster within `node.leave_on_stop`.
 ///
 /// `version` names the release and the commit of this build. `upkeep` is the runtime for repair,
-/// streaming and purging, separate from the one that serves requests.
+/// streaming and purging, and `heavy` that for expensive requests.
 ///
 /// # Errors
 /// The configuration, the data directory or a port prevents the start, or a background job ends.
 pub async fn run(
     mut config: Config,
     version: &'static str,
-    upkeep: Handle,
+    [upkeep, heavy]: [Handle; 2],
     stop: impl Future<Output = ()>,
     leave: impl Future<Output = ()>,
 ) -> anyhow::Result<Ended> {
-    let mut environment = Environment::system(config.listen.address, upkeep);
+    let mut environment = Environment::system(config.listen.address, upkeep, heavy);
     environment.credentials = credentials(&config, &environment.clock)?;
     let files = Files::take(&mut config);
     let sizes = size_store(&mut config);
@@ -126,7 +126,7 @@ async fn serve(
     let mut committing = CommitLoopHandle::start(commit_loop, threads)?;
     parts.metadata_cache.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
     if let Err(refusal) = Security::check_start(parts.auth.security.as_deref(), &parts.cluster) {
-        parts.commits.stop().await;
+        parts.commits.stop();
         committing.ended().await;
         return Err(refusal);
     }
@@ -160,7 +160,7 @@ async fn serve(
     let stop_store = async {
         parts.coordinator.save_batch_actors().await;
         parts.replica.drain_prefetches().await;
-        parts.commits.stop().await;
+        parts.commits.stop();
         committing.ended().await;
         parts.anti_entropy.save_journal();
     };
@@ -269,7 +269,7 @@ impl Parts {
         let bulk = self.threads.upkeep();
         let pending_max = (self.config.cql.pending_max / 2).min(PENDING_MAX);
         let pending = |port| PendingConnections::up_to(pending_max, port, self.auth.audit.clone());
-        let internode = listeners.internode.with_upkeep_on(bulk.clone());
+        let internode = listeners.internode.with_runtimes(bulk.clone(), self.threads.heavy());
         let internode =
             internode.with_pending(self.auth.security.is_some().then(|| pending("internode")));
         self.auth.start(&mut jobs, &self.config, &self.threads);

@@ -12,7 +12,7 @@
 //! connection breaks, or immediately if the peer is unreachable.
 //!
 //! The queue holds at most [`PoolOptions::queue_max`] unsent requests and [`QUEUE_BYTES_MAX`]
-//! bytes.
+//! bytes. A queue for large rows is also limited by the node's memory budget.
 
 mod dialler;
 
@@ -34,6 +34,7 @@ use super::codec::{self, FrameDecoder};
 use super::counters::PeerCounters;
 use super::message::{Body, Class, Head, Hello, PeerAnswer, PeerRequest};
 use super::pool::{Handshake, PoolOptions};
+use crate::memory::{Account, LARGE_BYTES, Reservation};
 use crate::network::Writer;
 
 /// The maximum number of bytes queued for one connection: twice the default frame size limit.
@@ -209,13 +210,32 @@ struct SendQueue {
     callers: Callers,
     /// Whether the [`Link`] was dropped, so that no more requests will come.
     is_closed: bool,
+    /// The memory of a queue for large rows, and its limit. That is half of the account, so that one
+    /// slow peer leaves room for the others.
+    memory: Option<(Reservation, usize)>,
 }
 
 impl SendQueue {
-    fn has_room(&self, bytes: usize, options: &PoolOptions) -> bool {
-        let queued = self.waiting_bytes + self.out.len() + self.writing_bytes;
+    fn queued_bytes(&self) -> usize {
+        self.waiting_bytes + self.out.len() + self.writing_bytes
+    }
+
+    fn make_room(&mut self, bytes: usize, options: &PoolOptions) -> bool {
+        let queued = self.queued_bytes();
+        let reserve = |(reservation, max): &mut (Reservation, usize)| {
+            queued < *max && reservation.resize(queued + bytes)
+        };
         self.waiting.len() + self.out_count < options.queue_max
             && queued.saturating_add(bytes) <= QUEUE_BYTES_MAX
+            && (bytes <= LARGE_BYTES || self.memory.as_mut().is_none_or(reserve))
+    }
+
+    /// Releases the memory of the requests that have left the queue.
+    fn release(&mut self) {
+        let queued = self.queued_bytes();
+        if let Some((reservation, _)) = &mut self.memory {
+            reservation.resize(queued.min(reservation.bytes()));
+        }
     }
 
     /// Queues a request, or returns why it cannot be sent.
@@ -225,17 +245,19 @@ impl SendQueue {
         options: &PoolOptions,
     ) -> Result<(), (Caller, SendFailure)> {
         let bytes = codec::body_len(&outgoing.body);
-        if !self.has_room(bytes, options) {
+        if !self.make_room(bytes, options) {
             return Err((outgoing.caller, "the queue to the peer is full".into()));
         }
         match (self.connected, &self.refusal) {
-            (Some(peer), _) => return self.append(outgoing, peer, options),
-            (None, Some(refusal)) => return Err((outgoing.caller, refusal.clone())),
-            (None, None) => {}
+            (Some(peer), _) => self.append(outgoing, peer, options),
+            (None, Some(refusal)) => Err((outgoing.caller, refusal.clone())),
+            (None, None) => {
+                self.waiting_bytes += bytes;
+                self.waiting.push(outgoing);
+                Ok(())
+            }
         }
-        self.waiting_bytes += bytes;
-        self.waiting.push(outgoing);
-        Ok(())
+        .inspect_err(|_| self.release())
     }
 
     /// Encodes a request into the buffer for the next write.
@@ -274,7 +296,10 @@ impl SendQueue {
         self.connected = Some(peer);
         self.waiting_bytes = 0;
         let waiting = std::mem::take(&mut self.waiting);
-        waiting.into_iter().filter_map(|it| self.append(it, peer, options).err()).collect()
+        let refused =
+            waiting.into_iter().filter_map(|it| self.append(it, peer, options).err()).collect();
+        self.release();
+        refused
     }
 
     /// The id of the first request that has not been written.
@@ -290,6 +315,7 @@ impl SendQueue {
         let unsent = lost.split_off(unsent);
         (self.connected, self.out_count, self.writing_bytes) = (None, 0, 0);
         self.out = BytesMut::new();
+        self.release();
         (lost, unsent)
     }
 }
@@ -347,11 +373,17 @@ impl Link {
             // Id 0 is reserved for keepalive pings.
             callers: Callers { first: PING_ID + 1, callers: VecDeque::new() },
             is_closed: false,
+            memory: None,
         };
         let (line, news) = (Mutex::new(line), Notify::new());
         let shared = Arc::new(Shared { line, news, options, counters });
         let dialler = Dialler { address, class, local, shared: Arc::clone(&shared), faults };
         (Self(shared), dialler.run())
+    }
+
+    /// Counts the queue against `account`.
+    pub(super) fn count_against(&self, account: &Arc<Account>) {
+        self.0.line().memory = Some((account.empty(), account.max() / 2));
     }
 
     /// Queues a request. If it cannot be queued, its caller gets the error immediately.

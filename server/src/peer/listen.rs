@@ -25,7 +25,7 @@ use tokio_util::codec::FramedRead;
 pub use self::accept::Listener;
 use super::codec::{self, CodecError, Frame, FrameDecoder};
 use super::counters::PeerCounters;
-use super::message::{Body, Head, Hello, PeerAnswer, PeerRequest, ReceivedRequest};
+use super::message::{Body, Class, Head, Hello, PeerAnswer, PeerRequest, ReceivedRequest};
 use crate::outbox::Outbox;
 use crate::trace::Trace;
 
@@ -34,6 +34,9 @@ const IN_FLIGHT_MAX: usize = 4_096;
 
 /// The maximum total size of in-flight requests per connection.
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
+
+/// Both limits on a connection for large rows, whose requests wait for memory.
+const LARGE_IN_FLIGHT_MAX: (usize, usize) = (32, 4 << 20);
 
 /// Reading pauses while this many bytes of responses wait to be written.
 const OUT_BYTES_MAX: usize = 4 << 20;
@@ -209,8 +212,12 @@ impl<H: Handler> InboundConnection<H> {
     }
 
     fn has_room(&self) -> bool {
-        self.in_flight() < IN_FLIGHT_MAX
-            && self.running_bytes < IN_FLIGHT_BYTES_MAX
+        let (count_max, bytes_max) = match self.from.class {
+            Class::LargeRows => LARGE_IN_FLIGHT_MAX,
+            _ => (IN_FLIGHT_MAX, IN_FLIGHT_BYTES_MAX),
+        };
+        self.in_flight() < count_max
+            && self.running_bytes < bytes_max
             && self.out.len() < OUT_BYTES_MAX
     }
 

@@ -29,9 +29,16 @@ pub enum Class {
     Gossip,
     /// Background work between replicas: repair, streaming and purging.
     Upkeep,
+    /// Reads and writes of large rows and pages. Needs `Feature::LargeRows`.
+    LargeRows,
 }
 
 impl Class {
+    /// Whether the connection carries the reads and writes of clients.
+    pub(super) fn is_for_clients(self) -> bool {
+        matches!(self, Self::Rows | Self::LargeRows)
+    }
+
     /// The name that labels the connection for the network layer and in logs.
     pub(super) fn name(self) -> &'static str {
         match self {
@@ -39,6 +46,7 @@ impl Class {
             Self::Control => "control",
             Self::Gossip => "gossip",
             Self::Upkeep => "upkeep",
+            Self::LargeRows => "large rows",
         }
     }
 }
@@ -267,6 +275,16 @@ pub enum PeerRequest {
         /// When the sender read the rows, by its wall clock, in microseconds.
         created_us: i64,
     },
+    /// A read of a row or a page for which the sender has reserved memory. Needs
+    /// `Feature::LargeRows`. Body: that of the read.
+    ReadLarge {
+        /// The read is refused with [`Refusal::OverLimit`] if it needs more.
+        bytes_max: u64,
+        /// An encoded version vector, or nothing. A row is not sent if this includes its vector.
+        known: Bytes,
+        /// The encoded request.
+        read: Bytes,
+    },
 }
 
 /// The parameters of a request for a page of rows.
@@ -419,6 +437,13 @@ pub enum Refusal {
         /// The size of the response.
         bytes: u64,
     },
+    /// A read exceeds the limit of [`PeerRequest::ReadLarge`], or is large and was not sent as that.
+    /// Needs `Feature::LargeRows`.
+    #[error("the read needs at least {bytes} bytes")]
+    OverLimit {
+        /// The size at which the read has stopped.
+        bytes: u64,
+    },
 }
 
 /// The head of a frame.
@@ -490,6 +515,19 @@ pub struct ReceivedRequest {
     pub body: Bytes,
     /// Records this node's events if the request is traced.
     pub trace: Trace,
+}
+
+impl PeerRequest {
+    /// Whether this reads a row or a page within the ordinary memory limit.
+    pub fn is_read(&self) -> bool {
+        matches!(
+            self,
+            Self::ReadRow { .. }
+                | Self::ReadRange(_)
+                | Self::SeekRange { .. }
+                | Self::ReadSelected(_)
+        )
+    }
 }
 
 impl Refusal {

@@ -18,6 +18,7 @@ use super::link::{CallError, Caller, Link, OnReply, Outgoing, PeerReply};
 use super::message::{Body, Class, Hello, PROTOCOL, PeerRequest};
 use crate::auth::Security;
 use crate::clock::Clock;
+use crate::memory::{Account, Memory};
 use crate::network::Network;
 
 /// The local node's side of the handshake.
@@ -79,6 +80,9 @@ pub struct Pool {
     linking: Mutex<()>,
     /// The runtime on which the pool was created, which is the one that serves client requests.
     runtime: Option<Handle>,
+    /// The runtime and the memory for the links of [`Class::LargeRows`].
+    heavy: Option<Handle>,
+    large_queues: Option<Arc<Account>>,
 }
 
 impl fmt::Debug for Pool {
@@ -97,7 +101,15 @@ impl Pool {
             links: ArcSwap::default(),
             linking: Mutex::default(),
             runtime: Handle::try_current().ok(),
+            heavy: None,
+            large_queues: None,
         }
+    }
+
+    /// Counts the queues for large rows against `memory`, and serves them on `heavy`.
+    #[must_use]
+    pub fn with_large_rows(self, memory: &Memory, heavy: Option<Handle>) -> Self {
+        Self { heavy, large_queues: Some(Arc::clone(&memory.peer_queues)), ..self }
     }
 
     /// The longest row that can be sent whole.
@@ -120,7 +132,7 @@ impl Pool {
     pub async fn flush(&self, deadline: Instant) {
         let links: Vec<_> = {
             let links = self.links.load();
-            let of_rows = links.iter().filter(|((_, class), _)| *class == Class::Rows);
+            let of_rows = links.iter().filter(|((_, class), _)| class.is_for_clients());
             of_rows.map(|(_, link)| Arc::clone(link)).collect()
         };
         let flushed = join_all(links.iter().map(|link| link.flush(deadline)));
@@ -154,25 +166,25 @@ impl Pool {
     /// As [`Pool::call`].
     pub fn ask(
         &self,
-        to: Target,
+        (to, class): (Target, Class),
         epoch: u64,
         request: PeerRequest,
         body: Body,
         deadline: Instant,
     ) -> impl Future<Output = Result<PeerReply, CallError>> + Send + use<> {
-        self.hand_in(to, Class::Rows, epoch, request, body, deadline, false)
+        self.hand_in(to, class, epoch, request, body, deadline, false)
     }
 
     /// Like [`Pool::call`] for a row request, but the peer also returns its trace events.
     pub fn call_traced(
         &self,
-        to: Target,
+        (to, class): (Target, Class),
         epoch: u64,
         request: PeerRequest,
         body: Body,
         deadline: Instant,
     ) -> impl Future<Output = Result<PeerReply, CallError>> + Send + use<> {
-        let asked = self.hand_in(to, Class::Rows, epoch, request, body, deadline, true);
+        let asked = self.hand_in(to, class, epoch, request, body, deadline, true);
         async move { timeout_at(deadline, asked).await.unwrap_or(Err(CallError::Lost)) }
     }
 
@@ -180,7 +192,7 @@ impl Pool {
     pub fn ask_for(
         &self,
         operation: Arc<dyn OnReply>,
-        (of, address): (HostId, SocketAddr),
+        (of, address, class): (HostId, SocketAddr, Class),
         epoch: u64,
         request: PeerRequest,
         body: Body,
@@ -188,7 +200,7 @@ impl Pool {
     ) {
         let caller = Caller::Hears { operation, of, deadline };
         let (expected, is_traced) = (Some(of), false);
-        let link = self.link(address, Class::Rows);
+        let link = self.link(address, class);
         link.send(Outgoing { expected, epoch, deadline, request, body, is_traced, caller });
     }
 
@@ -242,13 +254,17 @@ impl Pool {
         }
         let local = Arc::clone(&self.local);
         // Only failed row requests are counted. Probes and heartbeats to down nodes fail routinely.
-        let counters = match class {
-            Class::Rows => Arc::clone(&self.counters),
-            Class::Control | Class::Gossip | Class::Upkeep => Arc::default(),
-        };
+        let counters =
+            if class.is_for_clients() { Arc::clone(&self.counters) } else { Arc::default() };
         let (options, faults) = (self.options.clone(), Arc::clone(&self.counters));
         let (link, serving) = Link::new(address, class, local, options, counters, faults);
+        if let (Class::LargeRows, Some(account)) = (class, &self.large_queues) {
+            link.count_against(account);
+        }
         match (class, &self.runtime) {
+            (Class::LargeRows, Some(runtime)) => {
+                self.heavy.as_ref().unwrap_or(runtime).spawn(serving)
+            }
             // Clients wait for these links, so they run on the request runtime, whichever task
             // creates them.
             (Class::Rows | Class::Control, Some(runtime)) => runtime.spawn(serving),

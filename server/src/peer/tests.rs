@@ -468,7 +468,7 @@ async fn a_traced_request_returns_the_events_of_the_peer() {
     let trace = Trace::begin(Arc::new(SystemClock), ([127, 0, 0, 1], 7000).into());
     let deadline = SystemClock.now() + Duration::from_secs(20);
     let body = Body::from_iter([Bytes::from("y")]);
-    let reply = pool.call_traced(to, 7, READ, body, deadline).await.unwrap();
+    let reply = pool.call_traced((to, Class::Rows), 7, READ, body, deadline).await.unwrap();
     assert_eq!((reply.answer, reply.epoch, reply.body), (PeerAnswer::Row, 42, Bytes::from("y")));
     trace.absorb(&reply.part.unwrap(), 0);
     let events = trace.events();
@@ -492,7 +492,7 @@ async fn a_link_reconnects_after_a_response_callback_panics() {
     let pool = pool(local("c", 1, None));
     let callback = Arc::new(Panicking(Notify::new()));
     let deadline = SystemClock.now() + Duration::from_secs(20);
-    pool.ask_for(callback.clone(), (host(2), address), 7, READ, Body::new(), deadline);
+    pool.ask_for(callback.clone(), (host(2), address, Class::Rows), 7, READ, Body::new(), deadline);
     callback.0.notified().await;
     let reply = ask(&pool, Target { address, host: Some(host(2)) }, READ, "again").await;
     assert_eq!(reply.unwrap().body, "again");

@@ -41,6 +41,9 @@ pub const CANDIDATE_BYTES_MAX: usize = 1 << 20;
 /// threads of the disk pool to other reads.
 pub(super) const VECTOR_SEARCHES_MAX: usize = 16;
 
+/// A search for more keys runs on the threads for expensive requests.
+const CHEAP_KEYS_MAX: u32 = 256;
+
 /// A search examines this many rows for each key that it may return, because entries may be stale.
 const EXAMINED_PER_KEY: usize = 2;
 const EXAMINED_MIN: usize = 64;
@@ -131,19 +134,30 @@ impl Replica {
                 Some(Arc::clone(&self.vector_searches).acquire_owned().await)
             }
         };
-        let replica = Arc::clone(self);
+        let is_expensive = permit.is_some() || search.keys_max > CHEAP_KEYS_MAX;
+        // A scan stops when this future is dropped.
+        let (replica, caller) = (Arc::clone(self), Arc::new(()));
+        let waiting = Arc::downgrade(&caller);
         let run = move || {
             let _permit = permit;
-            replica.search_now(&search)
+            replica.search_now(&search, &|| waiting.strong_count() > 0)
         };
         // A search can take many milliseconds, so it does not run on a thread that serves requests.
-        let found = self.run_long(run).await.ok_or(FetchFailure)??;
+        let found = match &self.disk_pool {
+            Some(pool) if is_expensive => pool.run_scan(run).await,
+            _ => self.run_long(run).await,
+        };
+        let found = found.ok_or(FetchFailure)??;
         ReplicaCounters::count(&self.counters.index_searches, 1);
         ReplicaCounters::count(&self.counters.index_searches_declined, found.is_none().into());
         Ok(found)
     }
 
-    fn search_now(&self, search: &LocalSearch) -> Result<Option<Candidates>, FetchFailure> {
+    fn search_now(
+        &self,
+        search: &LocalSearch,
+        is_wanted: &dyn Fn() -> bool,
+    ) -> Result<Option<Candidates>, FetchFailure> {
         if self.is_fenced() {
             return Err(FetchFailure);
         }
@@ -155,7 +169,9 @@ impl Replica {
             SearchQuery::Terms(terms) => {
                 self.find_terms(&index, terms, &search.ranges, keys_max)?
             }
-            SearchQuery::Nearest(it) => self.find_nearest(&index, it, &search.ranges, keys_max)?,
+            SearchQuery::Nearest(it) => {
+                self.find_nearest(&index, it, &search.ranges, keys_max, is_wanted)?
+            }
         };
         Ok(found.filter(|_| !index.is_retired()))
     }

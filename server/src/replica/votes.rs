@@ -27,7 +27,7 @@ use super::faults::Rule;
 use super::{Apply, Replica, WriteFailure};
 use crate::faults::Fault;
 use crate::row_list::RowList;
-use crate::store::commit::{CommitError, Listener, Mutation, View};
+use crate::store::commit::{CommitError, Lane, Listener, Mutation, View};
 use crate::store::engine::{EngineError, Family};
 
 const PREFIX: &[u8] = b"serial/";
@@ -152,8 +152,8 @@ impl Replica {
         let voting =
             Voting { group, cache: cache.clone(), vote, apply, is_current, replaces_damage };
         let is_early = self.faults.on(Fault::AcceptBeforeFsync);
-        self.commits
-            .submit_with_callback(voting, Voted { group, cache, sender: Some(sender), is_early });
+        let voted = Voted { group, cache, sender: Some(sender), is_early };
+        self.commits.submit_with_callback(Lane::Ordered, voting, voted);
         receiver.await.unwrap_or(Err(VoteFailure::Write(WriteFailure::Store)))
     }
 

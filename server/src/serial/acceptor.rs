@@ -31,7 +31,8 @@ impl Serial {
             return Err(Refusal::Stale { age_us });
         }
         let may_vote = !self.replica.is_fenced() || self.faults.on(Fault::AcceptWhileFenced);
-        let reply = if may_vote { self.accept(message).await } else { Err(Failure::NotReady) };
+        let reply =
+            if may_vote { self.accept(message, usize::MAX).await } else { Err(Failure::NotReady) };
         let body = Body::from_iter([encode(&reply)]);
         if self.pool.can_send(&body) {
             return Ok(body);
@@ -53,15 +54,22 @@ impl Serial {
         Some(GroupList { has_lost_data: replica.has_lost_data(), groups: replica.groups().await? })
     }
 
-    /// Executes a request of any proposer. A fenced store serves only its own.
-    pub(super) async fn accept(&self, message: Message) -> Result<Reply, Failure> {
+    /// Executes a request of any proposer. A fenced store serves only its own. A read stops
+    /// beyond `bytes_max`.
+    pub(super) async fn accept(
+        &self,
+        message: Message,
+        bytes_max: usize,
+    ) -> Result<Reply, Failure> {
         let Message { group: id, membership, request, .. } = message;
         let (cluster, replica) = (&self.cluster, &self.replica);
         let current = || as_member(cluster, id, membership, replica.store_identity().store);
         let group = current().ok_or(Failure::Outdated)?;
         let reply = match request {
             Request::Vote(vote) => self.vote(&group, vote).await?,
-            Request::Read { ballot, rows } => self.read_here(&group, ballot, rows).await?,
+            Request::Read { ballot, rows } => {
+                self.read_here(&group, ballot, rows, bytes_max).await?
+            }
             Request::Commit(rows) => {
                 replica.apply(RowList::read(rows).ok_or(Failure::Damaged)?, &[]).await?;
                 Reply::Committed
@@ -90,6 +98,7 @@ impl Serial {
         group: &Group,
         ballot: Ballot,
         rows: Vec<(Bytes, Option<[u8; 16]>)>,
+        bytes_max: usize,
     ) -> Result<Reply, Failure> {
         let (replica, conflict) = (&self.replica, group.table.conflict);
         let read = move |reader: &Reader<'_>| {
@@ -104,7 +113,9 @@ impl Serial {
             }
             Ok(differing)
         };
-        let rows = replica.read(read).await.map_err(|_| Failure::Damaged)?;
+        let rows = replica.read(move |reader| reader.within(bytes_max, &read)).await;
+        let rows =
+            rows.map_err(|_| Failure::Damaged)?.map_err(|it| Failure::OverLimit(it.bytes))?;
         if replica.current_term(group.id) != Some(ballot) || !replica.store_identity().is_confirmed
         {
             self.vote(group, Vote::Establish(ballot)).await?;

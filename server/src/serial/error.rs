@@ -76,6 +76,9 @@ pub enum SerialError {
         /// The number of acknowledgements required.
         required: u32,
     },
+    /// The memory for the statement's rows was not free in time.
+    #[error("too many statements on large rows are waiting for memory")]
+    Overloaded,
 }
 
 impl From<Unavailable> for SerialError {

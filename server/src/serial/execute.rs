@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use plan::{ConditionalPlan, DecideError, Decision, FoundRows};
-use schema::{Order, RowCopy, RowKey};
+use schema::{Order, RowCopy, RowKey, TableId};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 use types::Consistency;
@@ -27,6 +27,7 @@ use super::term::{Term, TermError};
 use super::{Serial, SerialError};
 use crate::coord::RowError;
 use crate::faults::Fault;
+use crate::memory::Permit;
 use crate::peer::RowList;
 use crate::replica::ProposedRows;
 
@@ -77,28 +78,64 @@ impl Serial {
         key: &RowKey,
         statements: Vec<Waiting>,
     ) -> Vec<Waiting> {
+        let mut outcome = self.execute_within(key, statements, None).await;
+        loop {
+            let (statements, bytes) = match outcome {
+                Ok(again) => return again,
+                Err(large) => large,
+            };
+            let (serial, key) = (Arc::clone(self), key.clone());
+            let large = async move { serial.execute_within(&key, statements, Some(bytes)).await };
+            let large = self.coordinator.heavy.as_ref().unwrap_or(&self.runtime).spawn(large);
+            outcome = large.await.unwrap_or(Ok(Vec::new()));
+        }
+    }
+
+    /// Like [`Self::execute`]. It reserves memory for rows of `large_bytes`. If they are larger, nothing
+    /// happens, and the error has the statements and the size to reserve.
+    async fn execute_within(
+        self: &Arc<Self>,
+        key: &RowKey,
+        statements: Vec<Waiting>,
+        large_bytes: Option<usize>,
+    ) -> Result<Vec<Waiting>, (Vec<Waiting>, usize)> {
         let group = match self.group_as_proposer(key) {
             Ok(group) => group,
-            Err(error) => return refuse(statements, &error),
+            Err(error) => return Ok(refuse(statements, &error)),
         };
         let deadline = statements.iter().map(|it| it.statement.deadline).max();
-        let term = match self.term(&group, deadline.unwrap_or_else(|| self.step_deadline())).await {
+        let deadline = deadline.unwrap_or_else(|| self.step_deadline());
+        let term = match self.term(&group, deadline).await {
             Ok(term) => term,
-            Err(error) => return self.retry_or_refuse(statements, error).await,
+            Err(error) => return Ok(self.retry_or_refuse(statements, error).await),
         };
         let mut found = FoundRows::default();
         // A statement with ranges runs alone.
         let page = match self.read_ranges_of(&group, &statements[0].statement, &mut found).await {
             Ok(page) => page,
-            Err(error) => return refuse(statements, &error),
+            Err(error) => return Ok(refuse(statements, &error)),
         };
+        // This follows the read of ranges, which takes its own permit.
+        let mut permit = None;
+        if let Some(bytes) = large_bytes {
+            let table = TableId(key.table_epoch().table);
+            permit = self.coordinator.reserve_for_write(table, bytes, deadline).await;
+            if permit.is_none() {
+                return Ok(refuse(statements, &SerialError::Overloaded));
+            }
+        }
+        let bytes_max = permit.as_ref().map_or(self.replica.memory().large_bytes, Permit::bytes);
         let keys: BTreeSet<Bytes> =
             statements.iter().flat_map(|it| it.statement.rows()).cloned().collect();
-        let differing = match self.read_for_proposal(&term, keys, &mut found).await {
+        let differing = match self.read_for_proposal(&term, keys, &mut found, bytes_max).await {
             Ok(differing) => differing,
+            // There may be further rows, and the statements add to them.
+            Err(TermError::Local(Failure::OverLimit(bytes))) => {
+                return Err((statements, 2 * bytes));
+            }
             Err(error) => {
                 self.end_term(&term, error);
-                return self.retry_or_refuse(statements, error).await;
+                return Ok(self.retry_or_refuse(statements, error).await);
             }
         };
         let (evaluated, rest) = self.evaluate(statements, &mut found, page);
@@ -117,7 +154,7 @@ impl Serial {
             }
         };
         again.extend(rest);
-        again
+        Ok(again)
     }
 
     /// Returns the key's group, if this node can propose in it now.
@@ -177,8 +214,9 @@ impl Serial {
         term: &Term,
         keys: BTreeSet<Bytes>,
         found: &mut FoundRows,
+        bytes_max: usize,
     ) -> Result<Vec<Bytes>, TermError> {
-        let differing = self.read(term, keys.into_iter(), found).await?;
+        let differing = self.read(term, keys.into_iter(), found, bytes_max).await?;
         let rows = differing.iter().filter_map(|key| found.get(key));
         if rows.map(RowCopy::bytes).sum::<usize>() <= SHARED_BYTES_MAX {
             return Ok(differing);

@@ -76,6 +76,10 @@ pub enum Failure {
     /// No response arrived, the store failed, or the replicas changed during the fsync.
     #[error("the replica did not respond")]
     Uncertain,
+    /// The proposer's own rows have at least this size, for which it must reserve memory. This is
+    /// never sent.
+    #[error("the rows are large")]
+    OverLimit(usize),
 }
 
 /// A statement that a coordinator sends to the proposer of its key.
@@ -115,7 +119,7 @@ impl From<WriteFailure> for Failure {
                 Self::Damaged
             }
             WriteFailure::Epoch(_) => Self::NotReady,
-            WriteFailure::Overloaded => Self::Overloaded,
+            WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => Self::Overloaded,
             WriteFailure::NoSpace => Self::NoSpace,
             WriteFailure::Store | WriteFailure::NoSpaceAfterSending => Self::Uncertain,
         }

@@ -17,12 +17,13 @@ use crate::peer::RowList;
 
 impl Serial {
     /// Merges a quorum's copies of the rows at `keys` into `found`. Returns the keys whose copies
-    /// differ.
+    /// differ. This node's copies may have up to `bytes_max`.
     pub(super) async fn read(
         self: &Arc<Self>,
         term: &Term,
         keys: impl Iterator<Item = Bytes>,
         found: &mut FoundRows,
+        bytes_max: usize,
     ) -> Result<Vec<Bytes>, TermError> {
         let (ballot, conflict) = (term.ballot, term.group.table.conflict);
         let mut merge = |reply: Reply| {
@@ -34,7 +35,7 @@ impl Serial {
             Ok(rows)
         };
         let all = Request::Read { ballot, rows: keys.map(|key| (key, None)).collect() };
-        let own = self.ask_here(&term.group, all).await.and_then(&mut merge);
+        let own = self.accept(self.message(&term.group, all), bytes_max).await.and_then(&mut merge);
         let own = own.map_err(TermError::Local)?;
         if self.faults.on(Fault::EvaluateOwnCopy) {
             return Ok(Vec::new());
@@ -66,6 +67,6 @@ impl Serial {
         let (here, others) = tokio::join!(biased; here, self.ask_quorum(term, &commit));
         here.map_err(TermError::Local).and(others)?;
         // The copies may have differed because a later term has written some of the rows.
-        self.read(term, std::iter::empty(), &mut FoundRows::default()).await.map(drop)
+        self.read(term, std::iter::empty(), &mut FoundRows::default(), 0).await.map(drop)
     }
 }

@@ -126,6 +126,7 @@ impl Serial {
         let read = RangeRead { table, tokens, range, rows_max, order, level: Consistency::Serial };
         Box::pin(self.coordinator.read_range(&read, *deadline)).await.map_err(|error| match error {
             ReadError::TooLarge { .. } => SerialError::Invalid(error.to_string()),
+            ReadError::Overloaded => SerialError::Overloaded,
             ReadError::Outdated => SerialError::TableEnded,
             _ => SerialError::Timeout,
         })

@@ -16,7 +16,7 @@ use super::message::{Failure, Message, Reply, Request, encode};
 use super::term::{Term, TermError};
 use crate::cluster::Feature;
 use crate::coord::Hosts;
-use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Target};
+use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Target};
 
 /// A read goes to the remaining replicas if the first ones have not responded in this time.
 const SLOW_READ: Duration = Duration::from_millis(50);
@@ -44,7 +44,7 @@ impl Serial {
 
     /// Executes a request on this node's acceptor.
     pub(super) async fn ask_here(&self, group: &Group, request: Request) -> Result<Reply, Failure> {
-        self.accept(self.message(group, request)).await
+        self.accept(self.message(group, request), usize::MAX).await
     }
 
     /// Starts a request. One to another node is sent at once, and a local one when it is polled.
@@ -52,7 +52,7 @@ impl Serial {
         let message = self.message(group, request);
         if host == self.cluster.me() {
             let serial = Arc::clone(self);
-            return async move { (host, serial.accept(message).await) }.boxed();
+            return async move { (host, serial.accept(message, usize::MAX).await) }.boxed();
         }
         let call = self.call(host, PeerRequest::Paxos, encode(&message), self.step_deadline());
         async move {
@@ -114,10 +114,13 @@ impl Serial {
         body: Bytes,
         deadline: Instant,
     ) -> impl Future<Output = Result<Option<Bytes>, CallError>> + Send + use<> {
+        let is_large =
+            request == PeerRequest::Paxos && body.len() > self.replica.memory().large_bytes;
+        let class = self.coordinator.class_for(host, is_large);
         let (pool, body) = (&self.pool, Body::from_iter([body]));
         let call = self.cluster.snapshot().and_then(|snapshot| {
             let target = Target { address: snapshot.member(host)?.internode, host: Some(host) };
-            Some(pool.call(target, Class::Rows, snapshot.epoch(), request, body, deadline))
+            Some(pool.call(target, class, snapshot.epoch(), request, body, deadline))
         });
         let metadata_cache = Arc::clone(&self.metadata_cache);
         async move {
@@ -128,7 +131,7 @@ impl Serial {
         }
     }
 
-    fn message(&self, group: &Group, request: Request) -> Message {
+    pub(super) fn message(&self, group: &Group, request: Request) -> Message {
         let sent_us = self.clock.wall_us();
         Message { group: group.id, membership: group.membership, sent_us, request }
     }

@@ -25,6 +25,7 @@ mod ingest;
 mod job;
 mod queue;
 mod removal;
+mod schedule;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -41,6 +42,7 @@ pub use ingest::{IngestEntries, IngestRows};
 pub use job::{Job, Listener};
 pub use queue::{CommitHandle, CommitLoop, Pending, QueueLimits, queue};
 pub use removal::Removal;
+pub use schedule::Lane;
 
 use super::OpenStore;
 use super::backlog::{Backlog, WrittenGarbage};
@@ -51,6 +53,7 @@ use super::marks::Marks;
 use super::peer_epochs::PeerEpochs;
 use super::recent::RecentChanges;
 use crate::faults::{Fault, Faults};
+use crate::memory::LARGE_BYTES;
 
 /// An atomic change to the store.
 pub trait Mutation: Send + 'static {
@@ -76,6 +79,8 @@ pub trait Mutation: Send + 'static {
 pub struct View<'a> {
     /// Injected faults.
     pub faults: Faults,
+    /// A stored row above this size is decoded only as far as a change needs it.
+    pub large_bytes: usize,
     engine: &'a dyn Engine,
     batch: &'a mut Batch,
     identity: &'a mut Identity,
@@ -96,6 +101,8 @@ struct Effects {
     /// Its changes to single rows. [`View`] records them, so no mutation can omit one.
     changes: Changes,
     garbage: Vec<WrittenGarbage>,
+    /// The size of the rows that the current mutation has handled.
+    cost: usize,
 }
 
 impl View<'_> {
@@ -173,6 +180,11 @@ impl View<'_> {
         Ok(is_as_seen)
     }
 
+    /// Counts bytes that were read and not written towards the cost of this mutation.
+    pub fn charge(&mut self, bytes: usize) {
+        self.effects.cost += bytes;
+    }
+
     /// Reports the garbage in a written row of `len` bytes, so that a scan for it is scheduled.
     pub fn note_garbage(&mut self, key: &[u8], len: usize, garbage: Option<Garbage>) {
         self.effects.garbage.extend(WrittenGarbage::new(key, len, garbage));
@@ -180,6 +192,7 @@ impl View<'_> {
 
     fn record(&mut self, family: Family, key: &[u8], value: &[u8]) {
         if family == Family::Rows {
+            self.effects.cost += value.len();
             let value = if self.faults.on(Fault::JournalKeysOnly) { &[] } else { value };
             self.effects.changes.push(key, hash_of(key, value));
         }
@@ -343,6 +356,7 @@ pub struct Committer {
     backlog: Arc<Backlog>,
     effects: Effects,
     faults: Faults,
+    large_bytes: usize,
     failure: Option<EngineError>,
 }
 
@@ -364,6 +378,7 @@ impl Committer {
             backlog,
             effects,
             faults,
+            large_bytes: LARGE_BYTES,
             failure: None,
         })
     }
@@ -397,23 +412,29 @@ impl Committer {
     /// The WAL failed. Every job has received an error that its write may be lost, and all later
     /// jobs are refused.
     pub fn run_group(&mut self, jobs: impl IntoIterator<Item = Job>) -> Result<(), EngineError> {
-        let group = self.make_group(jobs)?;
+        let mut jobs = jobs.into_iter();
+        let group = self.make_group(|_| jobs.next())?;
         self.commit_group(group)
     }
 
-    /// Runs every job and collects the writes in a batch.
+    /// Runs jobs and collects their writes in a batch. `next` gets the cost of the last one in bytes.
     ///
     /// # Errors
     /// The WAL failed earlier: every job was refused.
-    fn make_group(&mut self, jobs: impl IntoIterator<Item = Job>) -> Result<Group, EngineError> {
+    fn make_group(
+        &mut self,
+        mut next: impl FnMut(usize) -> Option<Job>,
+    ) -> Result<Group, EngineError> {
         if let Some(failure) = &self.failure {
-            jobs.into_iter().for_each(|job| job.refuse(CommitError::Stopped));
+            std::iter::from_fn(|| next(0)).for_each(|job| job.refuse(CommitError::Stopped));
             return Err(failure.clone());
         }
         let shortage = self.engine.room().err();
         let mut batch = Batch::default();
         let (mut done, mut was_sent_early) = (Vec::new(), false);
-        for mut job in jobs {
+        let mut size = 0;
+        while let Some(mut job) = next(size.max(std::mem::take(&mut self.effects.cost))) {
+            size = job.0.size();
             match &shortage {
                 Some(shortage) if !job.0.may_use_reserve() => {
                     count(&self.counters.refusals_for_space, 1);
@@ -490,6 +511,7 @@ impl Committer {
     fn view<'a>(&'a mut self, batch: &'a mut Batch) -> View<'a> {
         View {
             faults: self.faults,
+            large_bytes: self.large_bytes,
             sequence: self.engine.sequence().saturating_add(1),
             engine: self.engine.as_ref(),
             identity: &mut self.identity,

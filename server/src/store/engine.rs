@@ -30,6 +30,7 @@ pub use sorted_file::{SortedFile, SortedRows};
 use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
 use crate::durations::Durations;
+use crate::memory::MemoryUse;
 
 /// A column family: a separate, ordered key space in the store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -251,6 +252,16 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Whether reads of [`Tier::Disk`] have recently waited longer than a switch of threads takes.
     fn is_disk_slow(&self) -> bool;
+
+    /// Whether flushes or compactions are so far behind that much more data would stall all writes.
+    fn is_congested(&self) -> bool {
+        false
+    }
+
+    /// Returns the state of the engine's caches.
+    fn memory(&self) -> Vec<MemoryUse> {
+        Vec::new()
+    }
 
     /// Like [`Engine::get`], but bypasses the row cache. Used to compare and repair replicas.
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

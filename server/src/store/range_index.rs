@@ -106,6 +106,11 @@ impl RangeIndex {
         Self { state, applied, writer, is_used, bytes_max, faults }
     }
 
+    /// The memory of the indexed partitions.
+    pub fn bytes(&self) -> usize {
+        self.state().bytes
+    }
+
     /// Runs `commit`, which applies `batch` to `engine`, and applies the batch to the index.
     ///
     /// # Errors

@@ -49,6 +49,7 @@ use super::salvage;
 use super::watermark::Watermark;
 use crate::clock::Stopwatch;
 use crate::durations::Durations;
+use crate::memory::MemoryUse;
 use chains::Chains;
 pub use checkpoint::{CheckpointPage, CheckpointReader};
 use log_padding::LogPadding;
@@ -59,6 +60,9 @@ use room::{FreeSpaceCheck, disk_bytes, free_bytes, is_out_of_room};
 
 /// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
 const REMOVAL_PART: u64 = 8;
+
+/// The number of level 0 `SSTables` at which the store is congested. RocksDB delays all writes at 20.
+const CONGESTED_TABLES: usize = 14;
 
 /// Memory and disk limits for RocksDB.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -363,6 +367,11 @@ impl RocksEngine {
         self.db.raw_iterator_cf_opt(self.family(family), options)
     }
 
+    fn property_of_rows(&self, name: &properties::PropName) -> usize {
+        let value = self.db.property_int_value_cf(self.family(Family::Rows), name).ok().flatten();
+        value.and_then(|value| usize::try_from(value).ok()).unwrap_or(0)
+    }
+
     fn log(&self) -> MutexGuard<'_, Log> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -375,6 +384,19 @@ impl Engine for RocksEngine {
 
     fn is_disk_slow(&self) -> bool {
         self.read_time.is_slow()
+    }
+
+    fn is_congested(&self) -> bool {
+        // RocksDB stops all writes if a memtable fills up while the one before it is being flushed.
+        let is_flushing = self.property_of_rows(properties::NUM_IMMUTABLE_MEM_TABLE) > 0;
+        let active = self.property_of_rows(properties::CUR_SIZE_ACTIVE_MEM_TABLE);
+        (is_flushing && active > open::rows_in_memory(&self.options) / 4)
+            || self.property_of_rows(&properties::num_files_at_level(0)) >= CONGESTED_TABLES
+    }
+
+    fn memory(&self) -> Vec<MemoryUse> {
+        let used = self.property_of_rows(properties::BLOCK_CACHE_USAGE);
+        vec![MemoryUse::of_cache("block_cache", used, self.options.cache_bytes)]
     }
 
     fn scan_in(

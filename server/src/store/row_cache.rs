@@ -33,6 +33,7 @@ use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
 use crate::durations::Durations;
 use crate::faults::{Fault, Faults};
+use crate::memory::MemoryUse;
 
 /// Larger rows are not cached.
 const ROW_BYTES_MAX: usize = 8 << 10;
@@ -72,6 +73,8 @@ struct Shard {
     round: u32,
     /// The size of the entries used in this generation.
     used_bytes: usize,
+    /// The size of those that the last generation has left. Some are in both.
+    kept_bytes: usize,
     /// Incremented by every commit that changes a row in this shard.
     changes: u64,
     /// Hashes of the rows that are being committed.
@@ -129,7 +132,7 @@ impl Shard {
         } else {
             self.removed.clear();
             self.rows.clear();
-            self.used_bytes = 0;
+            (self.used_bytes, self.kept_bytes) = (0, 0);
         }
     }
 
@@ -150,7 +153,7 @@ impl Shard {
         if self.used_bytes > bytes_max / 2 {
             self.rows.retain(|entry| entry.round == self.round);
             self.round = self.round.wrapping_add(1);
-            self.used_bytes = 0;
+            self.kept_bytes = std::mem::take(&mut self.used_bytes);
         }
     }
 
@@ -284,6 +287,22 @@ impl Engine for RowCache {
 
     fn is_disk_slow(&self) -> bool {
         self.engine.is_disk_slow()
+    }
+
+    fn is_congested(&self) -> bool {
+        self.engine.is_congested()
+    }
+
+    fn memory(&self) -> Vec<MemoryUse> {
+        let used = self.shards.iter().map(|shard| {
+            let shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
+            shard.kept_bytes + shard.used_bytes
+        });
+        let max = self.shard_bytes_max * SHARDS;
+        let mut parts = self.engine.memory();
+        parts.push(MemoryUse::of_cache("row_cache", used.sum(), max));
+        parts.push(MemoryUse::of_cache("range_index", self.range_index.bytes(), max));
+        parts
     }
 
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

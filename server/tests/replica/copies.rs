@@ -46,6 +46,7 @@ fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
             let (key, write) = (key(1), insert(&number.to_string()));
             let changes = vec![ReplicaMutation::Versioned { key, write }];
             Job::new(Stamp {
+                bytes_max: usize::MAX,
                 changes,
                 missed: Missed::new(),
                 rule: SafeRule,

@@ -34,7 +34,13 @@ fn job(store: &Store, row: u64) -> (Job, Pending<<Stamp as Mutation>::Answer>) {
     let write = write(&VersionVector::default(), insert);
     let counters = Arc::clone(&store.counters);
     let changes = vec![schema::ReplicaMutation::Versioned { key: key(row), write }];
-    Job::new(Stamp { changes, missed: Missed::new(), rule: SafeRule, counters })
+    Job::new(Stamp {
+        changes,
+        missed: Missed::new(),
+        rule: SafeRule,
+        counters,
+        bytes_max: usize::MAX,
+    })
 }
 
 /// Returns the number of acknowledged rows that were lost, and the total acknowledged.

@@ -88,8 +88,13 @@ impl Store {
         changes: Vec<ReplicaMutation>,
         rule: R,
     ) -> Result<Vec<Stamped>, Refused<WriteFailure>> {
-        let stamp =
-            Stamp { changes, missed: Missed::new(), rule, counters: Arc::clone(&self.counters) };
+        let stamp = Stamp {
+            changes,
+            bytes_max: usize::MAX,
+            missed: Missed::new(),
+            rule,
+            counters: Arc::clone(&self.counters),
+        };
         Ok(self.committer.run(stamp)??.stamped.clone())
     }
 

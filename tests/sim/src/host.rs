@@ -325,6 +325,8 @@ impl Host {
             config.store.cache_bytes = Some(ByteSize::mib(0));
         }
         config.testing.forget_hints = plan.forgets_hints(self.seed);
+        // The rows are tiny, so some seeds make most of them count as large.
+        config.testing.large_bytes = (self.seed % 7 == 2).then_some(64);
         config.testing.planted = self.planted;
         config
     }

@@ -21,6 +21,7 @@ mod protocol;
 mod reference;
 mod released;
 mod restarts;
+mod running;
 mod schema_size;
 mod security;
 mod shell;

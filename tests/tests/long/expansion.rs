@@ -40,7 +40,7 @@ fn a_batch_cannot_rewrite_a_large_row_without_bound() -> Result<()> {
 }
 
 #[test]
-fn concurrent_expanded_writes_share_the_memory_limit() -> Result<()> {
+fn expanded_writes_of_one_connection_wait_for_each_other() -> Result<()> {
     const REQUESTS: i16 = 20;
     let (cluster, mut client) = capped(Cluster::builder("expanded").set("cql.memory_max=8MiB"))?;
     let keys: Vec<_> = (0..300).map(|key| key.to_string()).collect();
@@ -49,16 +49,11 @@ fn concurrent_expanded_writes_share_the_memory_limit() -> Result<()> {
     let body = query_body(&update, &Ask::at(Consistency::One));
     let frames = (0..REQUESTS).flat_map(|stream| frame_bytes(4, stream, opcode::QUERY, &body));
     client.send(&frames.collect::<Vec<_>>())?;
-    let (mut done, mut refused) = (0, 0);
-    for _ in 0..REQUESTS {
-        match read_reply(&client.receive()?)?.0 {
-            Reply::Void => done += 1,
-            Reply::Refused(refusal) if refusal.message.contains("cql.memory_max") => refused += 1,
-            reply => anyhow::bail!("{reply:?}"),
-        }
+    for stream in 0..REQUESTS {
+        // Each plan takes its connection's whole share, so they run one after the other.
+        let frame = client.receive()?;
+        assert_eq!((frame.stream, read_reply(&frame)?.0), (stream, Reply::Void));
     }
-    ensure!(done > 0 && refused > 0, "{done} were done, {refused} refused");
-    client.run(&update)?;
     cluster.finish()
 }
 

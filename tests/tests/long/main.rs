@@ -28,6 +28,7 @@ mod logged;
 mod memory_limits;
 mod monitoring;
 mod operations;
+mod overload;
 #[cfg(test)]
 mod power_disk;
 mod readme;

@@ -60,7 +60,10 @@ fn repair_streaming_and_index_builds_keep_up() -> Result<()> {
 #[test]
 #[ignore = "runs for five minutes: make prove-size"]
 fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
-    let cluster = Cluster::builder("expiring").set("gc.age=30s").start()?;
+    // On a small machine, the nodes fall behind until they have slowed the client down.
+    let builder =
+        Cluster::builder("expiring").listed(&["purging is behind", "anti-entropy is behind"]);
+    let cluster = builder.set("gc.age=30s").start()?;
     cluster.define_app(3, &[&format!("{TABLE} AND default_time_to_live = 10")])?;
     let (clients, node) = (Clients::connect(cluster.addresses()[0])?, cluster.addresses()[0]);
     let (mut stored, begun) = (Vec::new(), wait::now());

@@ -22,6 +22,8 @@ const BASE: &[&str] = &[
     "config",
     "durations",
     "faults",
+    "heavy",
+    "memory",
     "network",
     "outbox",
     "row_list",
@@ -140,8 +142,8 @@ fn imports_inside_the_server_run_one_way() {
 
 #[test]
 fn only_client_facing_modules_use_the_planner() {
-    // The proposer of a conditional statement evaluates its plan.
-    const PLANNERS: &[&str] = &["admin", "auth", "config", "front", "node", "serial"];
+    // The proposer of a conditional statement evaluates its plan. `memory` fills rows of a view.
+    const PLANNERS: &[&str] = &["admin", "auth", "config", "front", "memory", "node", "serial"];
     let plans = |source: &Source| {
         let names =
             |line: &str| line.trim_start().starts_with("use plan::") || line.contains(" plan::");

@@ -1,5 +1,5 @@
-//! The `system_views` tables about this node's activity: clients, requests, slow queries, disk
-//! usage and settings. Names match Cassandra's where it has such a table.
+//! The `system_views` tables about this node's activity: clients, requests, statements, memory,
+//! disk usage and settings. Names match Cassandra's where it has such a table.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -39,6 +39,19 @@ pub(super) const TABLES: &[SystemTable] = &[
     },
     SystemTable {
         keyspace: "system_views",
+        name: "memory",
+        comment: "the parts of this node's memory budget",
+        columns: &[
+            partition("part", "text"),
+            regular("limit_bytes", "bigint"),
+            regular("refused", "bigint"),
+            regular("used_bytes", "bigint"),
+            regular("waiting", "bigint"),
+        ],
+        rows: Rows::Node(NodeTable::Memory),
+    },
+    SystemTable {
+        keyspace: "system_views",
         name: "requests",
         comment: "client requests on this node: totals since startup, rates for the last minute",
         columns: &[
@@ -72,6 +85,21 @@ pub(super) const TABLES: &[SystemTable] = &[
             regular("statement", "text"),
         ],
         rows: Rows::Node(NodeTable::SlowQueries),
+    },
+    SystemTable {
+        keyspace: "system_views",
+        name: "statements",
+        comment: "the statements that this node has been running for at least 200 ms",
+        columns: &[
+            partition("id", "text"),
+            regular("client", "inet"),
+            regular("duration_ms", "double"),
+            regular("level", "text"),
+            regular("started_at", "timestamp"),
+            regular("statement", "text"),
+            regular("username", "text"),
+        ],
+        rows: Rows::Node(NodeTable::Statements),
     },
 ];
 
@@ -128,6 +156,39 @@ pub struct SlowQuery {
     pub statement: String,
 }
 
+/// A statement that has not ended yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RunningStatement {
+    /// The id by which it can be cancelled. It is unique in the cluster.
+    pub id: String,
+    /// The client's role, if it has logged in.
+    pub actor: Actor,
+    /// Its entry in the slow query log, if it ended now.
+    pub so_far: SlowQuery,
+}
+
+/// The state of one part of a node's memory budget.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemoryUse {
+    /// The name in views and metrics.
+    pub name: &'static str,
+    /// The bytes in use.
+    pub used: usize,
+    /// The limit in bytes.
+    pub max: usize,
+    /// The operations that wait for memory.
+    pub waiting: usize,
+    /// The reservations that have failed since the node started.
+    pub refused: u64,
+}
+
+impl MemoryUse {
+    /// A part that evicts instead of refusing.
+    pub fn of_cache(name: &'static str, used: usize, max: usize) -> Self {
+        Self { name, used, max, waiting: 0, refused: 0 }
+    }
+}
+
 /// The disk usage of a table.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TableSize {
@@ -176,17 +237,42 @@ pub fn requests(shown: &[RequestStats]) -> Vec<Record> {
 
 /// A row for each entry in the slow query log.
 pub fn slow_queries(slow: &[SlowQuery]) -> Vec<Record> {
-    let record = |slow: &SlowQuery| {
+    slow.iter().map(|slow| timed(("number", count(slow.number)), slow)).collect()
+}
+
+/// A row for each running statement.
+pub fn statements(running: &[RunningStatement]) -> Vec<Record> {
+    let record = |running: &RunningStatement| {
+        let mut record = timed(("id", text(&running.id)), &running.so_far);
+        record.push(("username", text(running.actor.role().unwrap_or("anonymous"))));
+        record
+    };
+    running.iter().map(record).collect()
+}
+
+fn timed(key: (&'static str, Value), query: &SlowQuery) -> Record {
+    vec![
+        key,
+        ("client", Value::Inet(query.client)),
+        ("duration_ms", milliseconds(query.took)),
+        ("level", text(query.level.to_string())),
+        ("started_at", Value::Timestamp(query.started_us / 1_000)),
+        ("statement", text(&query.statement)),
+    ]
+}
+
+/// A row for each part of the memory budget.
+pub fn memory(parts: &[MemoryUse]) -> Vec<Record> {
+    let record = |part: &MemoryUse| {
         vec![
-            ("number", count(slow.number)),
-            ("client", Value::Inet(slow.client)),
-            ("duration_ms", milliseconds(slow.took)),
-            ("level", text(slow.level.to_string())),
-            ("started_at", Value::Timestamp(slow.started_us / 1_000)),
-            ("statement", text(&slow.statement)),
+            ("part", text(part.name)),
+            ("limit_bytes", count(part.max as u64)),
+            ("refused", count(part.refused)),
+            ("used_bytes", count(part.used as u64)),
+            ("waiting", count(part.waiting as u64)),
         ]
     };
-    slow.iter().map(record).collect()
+    parts.iter().map(record).collect()
 }
 
 /// A row for each table.

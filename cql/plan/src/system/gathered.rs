@@ -28,8 +28,10 @@ pub(super) const TABLES: &[SystemTable] = &[
     of_all_nodes!("disk_usage", "approximate disk usage of each table on each node"),
     of_all_nodes!("hints", "hints that each node stores, by target node"),
     of_all_nodes!("indexes", "the build progress and size of each secondary index on each node"),
+    of_all_nodes!("memory", "the parts of each node's memory budget"),
     of_all_nodes!("repair", "when each node last repaired its rows with each other replica"),
     of_all_nodes!("requests", "client requests on each node: totals, rates for the last minute"),
+    of_all_nodes!("statements", "the statements that have been running for at least 200 ms"),
 ];
 
 /// Where the per-node views are defined.

@@ -118,6 +118,10 @@ pub enum NodeTable {
     Clients,
     /// `system_views.slow_queries`.
     SlowQueries,
+    /// `system_views.statements`.
+    Statements,
+    /// `system_views.memory`.
+    Memory,
     /// `system_views.disk_usage`.
     DiskUsage,
     /// `system_views.settings`.

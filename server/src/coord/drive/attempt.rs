@@ -25,8 +25,9 @@ pub(in crate::coord) enum ReplicaEvent<R, T> {
     Failed(R),
     /// The read may send a speculative request.
     Slow,
-    /// The replica set may have changed. The attempt must fail, so that the read starts over.
-    NewerEpoch,
+    /// The replica set may have changed, or the read needs more memory. The attempt must fail, so that
+    /// the read starts over.
+    Restart,
     /// The deadline has passed, or no request is outstanding.
     Deadline,
 }
@@ -93,7 +94,9 @@ impl ReplicaWait {
                 Ok(Some((request, Err(error)))) => {
                     self.cause = self.cause.max(error);
                     match error {
-                        ReplicaError::NewerEpoch(_) => ReplicaEvent::NewerEpoch,
+                        ReplicaError::NewerEpoch(_) | ReplicaError::OverLimit { .. } => {
+                            ReplicaEvent::Restart
+                        }
                         _ => ReplicaEvent::Failed(request),
                     }
                 }
@@ -109,7 +112,10 @@ impl ReplicaWait {
 
     /// Returns the failure of the attempt.
     pub(in crate::coord) fn fail(&self, error: ReadError) -> AttemptError {
-        AttemptError { error, cause: self.cause }
+        match self.cause {
+            ReplicaError::OverLimit { bytes } => ReadError::OverLimit { bytes }.into(),
+            cause => AttemptError { error, cause },
+        }
     }
 }
 

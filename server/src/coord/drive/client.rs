@@ -18,7 +18,7 @@ use crate::coord::range::page::PageResponse;
 use crate::coord::search::drive::search_codec::SearchRequest;
 use crate::coord::write::drive::in_flight::row_list;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
-use crate::replica::{Candidates, Reader, Replica};
+use crate::replica::{Candidates, FetchFailure, OverLimit, Reader, Replica};
 use crate::trace::Component;
 
 /// Keys and rows in their stored encoding.
@@ -59,6 +59,19 @@ impl ReplicaClient<'_> {
         self.coordinator.ask(self.plan, self.host, request, body, self.deadline)
     }
 
+    /// Reads from the local replica, within the coordinator's limit.
+    async fn read_here<T: Send + 'static>(
+        &self,
+        replica: &Arc<Replica>,
+        read: impl Fn(&Reader<'_>) -> Result<T, FetchFailure> + Send + 'static,
+    ) -> Result<Result<T, FetchFailure>, OverLimit> {
+        let bytes_max = self.coordinator.bytes_max();
+        match replica.read(move |reader| reader.within(bytes_max, &read)).await {
+            Ok(found) => found.map(Ok),
+            Err(failure) => Ok(Err(failure)),
+        }
+    }
+
     /// Checks that a reply counts. It does not if the sender's metadata names another replica set.
     async fn check_epoch(
         &self,
@@ -85,7 +98,7 @@ impl ReplicaClient<'_> {
     ) -> Result<Option<RowCopy>, ReplicaError> {
         if let Some(replica) = self.here() {
             let key = key.clone();
-            let row = replica.read(move |reader| reader.fetch(conflict, &key)).await;
+            let row = self.read_here(replica, move |reader| reader.fetch(conflict, &key)).await?;
             self.coordinator.note_read(conflict, row.as_ref().map(Option::as_ref));
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
             return row.map_err(|_| ReplicaError::Failed);
@@ -114,7 +127,8 @@ impl ReplicaClient<'_> {
     ) -> Result<ReadDigest, ReplicaError> {
         if let Some(replica) = self.here() {
             let key = key.clone();
-            let digest = replica.read(move |reader| reader.digest(conflict, &key)).await;
+            let digest =
+                self.read_here(replica, move |reader| reader.digest(conflict, &key)).await?;
             let trace = &self.coordinator.trace;
             trace.note(Component::Replica, || "Read a digest of the row here".to_owned());
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
@@ -169,17 +183,20 @@ impl ReplicaClient<'_> {
                     RangeRequestKind::Digest => PageResponse::Digest(page.digest()),
                     _ => PageResponse::Page(reader.decode(&query, &page)?, Arc::clone(&page)),
                 };
-                Ok((page.row_count(), found))
+                Ok((page.row_count(), page.rows().len(), found))
             };
-            let found = replica.read(read).await;
+            let found = self.read_here(replica, read).await?;
             self.coordinator.trace.note(Component::Replica, || match &found {
-                Ok((count, _)) => format!("Read {count} rows of a range here"),
+                Ok((count, ..)) => format!("Read {count} rows of a range here"),
                 Err(failure) => failure.to_string(),
             });
             self.coordinator.check_local_epoch(plan_epoch)?;
-            return found.map(|(_, found)| found).map_err(|_| ReplicaError::Failed);
+            let (_, bytes, found) = found.map_err(|_| ReplicaError::Failed)?;
+            self.coordinator.expect_bytes(bytes);
+            return Ok(found);
         }
         let decode = |body: &Bytes, heads, has_more| {
+            self.coordinator.expect_bytes(body.len());
             let page = parse_page(order, body, heads, has_more);
             let both = page.and_then(|page| Some((page.decode(conflict).ok()?, page)));
             both.ok_or(ReplicaError::Failed)

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::peer::{PeerAnswer, PeerReply, Refusal};
+use crate::replica::OverLimit;
 
 /// The failure of one request to a replica. A later variant matters more to the operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -11,6 +12,8 @@ pub(in crate::coord) enum ReplicaError {
     Failed,
     /// The response was too large to send. The client must hear this cause.
     TooLarge { bytes: u32 },
+    /// The read needs a larger allowance.
+    OverLimit { bytes: usize },
     /// The replica set may have changed, so the operation needs a new plan.
     NewerEpoch(NewerEpoch),
 }
@@ -30,6 +33,9 @@ impl ReplicaError {
             PeerAnswer::Refused(Refusal::TooLarge { bytes }) => {
                 Self::TooLarge { bytes: u32::try_from(*bytes).unwrap_or(u32::MAX) }
             }
+            PeerAnswer::Refused(Refusal::OverLimit { bytes }) => {
+                Self::OverLimit { bytes: usize::try_from(*bytes).unwrap_or(usize::MAX) }
+            }
             PeerAnswer::Refused(refusal) => match refusal.epoch() {
                 Some(newer) if newer > epoch => {
                     NewerEpoch { epoch: newer, from: reply.from.internode }.into()
@@ -43,6 +49,12 @@ impl ReplicaError {
     /// Returns the newer metadata epoch, if that is the failure.
     pub(in crate::coord) fn newer_epoch(self) -> Option<NewerEpoch> {
         if let Self::NewerEpoch(newer) = self { Some(newer) } else { None }
+    }
+}
+
+impl From<OverLimit> for ReplicaError {
+    fn from(OverLimit { bytes }: OverLimit) -> Self {
+        Self::OverLimit { bytes }
     }
 }
 

@@ -331,6 +331,7 @@ impl Restarted {
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
+            heavy: None,
             faults: Faults::NONE,
         });
         Self { coordinator, commits, peers: [one, other], table, cells, may_commit, commit_ms }

@@ -23,7 +23,7 @@ impl Coordinator {
     /// Sends a traced request, and adds the events from its response to this trace.
     pub(super) fn call_traced(
         &self,
-        to: Target,
+        (to, class): (Target, Class),
         epoch: u64,
         request: PeerRequest,
         body: Body,
@@ -32,7 +32,7 @@ impl Coordinator {
         let bytes: usize = body.iter().map(bytes::Bytes::len).sum();
         self.note(|| format!("{} {} ({bytes} bytes)", asked(&request), to.address));
         let (trace, asked_us) = (self.trace.clone(), self.trace.elapsed_us());
-        let call = self.pool.call_traced(to, epoch, request, body, deadline);
+        let call = self.pool.call_traced((to, class), epoch, request, body, deadline);
         async move {
             let reply = call.await;
             if let Ok(PeerReply { part: Some(part), .. }) = &reply {
@@ -142,6 +142,7 @@ fn asked(request: &PeerRequest) -> &'static str {
             "Asking for a digest of a range of rows:"
         }
         PeerRequest::ReadRange(_) | PeerRequest::SeekRange { .. } => "Asking for a range of rows:",
+        PeerRequest::ReadLarge { .. } => "Asking for large rows:",
         PeerRequest::Write { .. } => "Forwarding the write to be stamped:",
         PeerRequest::Apply { as_stand_in: true, .. } => "Sending rows to a stand-in:",
         PeerRequest::Apply { .. } => "Sending rows:",

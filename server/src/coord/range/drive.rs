@@ -10,9 +10,9 @@ use std::iter;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
-use futures::{FutureExt, StreamExt};
 use ring::{HostId, Token};
 use schema::{Conflict, KeyRange, RangeRead, Snapshot, Table, TableEpoch};
 use tokio::time::{Instant, timeout_at};
@@ -25,6 +25,7 @@ use super::page::{
 use super::scan::{Piece, ScanOp, ScanStep, cut};
 use crate::cluster::Feature;
 use crate::coord::Coordinator;
+use crate::coord::drive::allowance::Reading;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::ReadError;
@@ -86,7 +87,7 @@ impl Coordinator {
             }
             let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
             let piece_read = PieceRead { read, piece, rows_max: read.rows_max, selected: None };
-            self.read_piece(&self.metadata(), piece_read, deadline).await
+            self.read_piece(&self.metadata(), &piece_read, deadline).await
         };
         self.with_restarts(deadline, attempt).await
     }
@@ -98,6 +99,7 @@ impl Coordinator {
         let (mut op, mut steps) = ScanOp::begin(pieces, read.rows_max);
         let mut until = (self.clock.now() + self.timeouts.read / LATE_PART).min(deadline);
         let (mut asked, mut cause) = (FuturesUnordered::new(), ReplicaError::Failed);
+        let (snapshot, mut memory) = (&snapshot, self.memory().requests.empty());
         loop {
             for step in steps {
                 match step {
@@ -108,13 +110,23 @@ impl Coordinator {
                             rows_max,
                             selected: None,
                         };
-                        let page = self.read_piece(&snapshot, piece_read, deadline);
-                        asked.push(page.map(move |page| (number, page)));
+                        let is_ahead = op.is_ahead(number);
+                        asked.push(async move {
+                            let page = if is_ahead {
+                                self.read_piece_once(snapshot, &piece_read, deadline).await
+                            } else {
+                                Box::pin(self.read_piece(snapshot, &piece_read, deadline)).await
+                            };
+                            (number, page)
+                        });
                     }
                     ScanStep::Answer(outcome) => {
                         return outcome.map_err(|error| AttemptError { error, cause });
                     }
                 }
+            }
+            if !memory.resize(op.bytes()) && until <= deadline {
+                until = self.clock.now();
             }
             // The set is not empty: an unanswered scan always has a piece in flight, and every
             // piece ends by the deadline.
@@ -133,10 +145,30 @@ impl Coordinator {
     pub(in crate::coord) async fn read_piece(
         &self,
         snapshot: &Arc<Snapshot>,
-        piece_read: PieceRead<'_>,
+        piece_read: &PieceRead<'_>,
         deadline: Instant,
     ) -> Result<MergedPage, AttemptError> {
-        let (piece_read, read) = (&piece_read, piece_read.read);
+        let mut allowance =
+            self.allowance(piece_read.read.table.id, Reading::Page, deadline).await?;
+        loop {
+            match allowance.coordinator().read_piece_once(snapshot, piece_read, deadline).await {
+                Err(AttemptError { error: ReadError::OverLimit { bytes }, .. }) => {
+                    allowance.raise(bytes).await?;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// Like [`Self::read_piece`], but fails with [`ReadError::OverLimit`] if the page is large. This
+    /// is how pieces are read before their turn.
+    pub(in crate::coord) async fn read_piece_once(
+        &self,
+        snapshot: &Arc<Snapshot>,
+        piece_read: &PieceRead<'_>,
+        deadline: Instant,
+    ) -> Result<MergedPage, AttemptError> {
+        let read = piece_read.read;
         let keyspace = keyspace_of(snapshot, &read.table)?;
         let partition = snapshot.ring.partition_of(*piece_read.piece.tokens.start());
         // Stand-ins never count for a range read, even on a table with a sloppy quorum.
@@ -160,10 +192,12 @@ impl Coordinator {
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
-            Ok(Ok(PageResponse::Page(page, _))) => Some(page),
+            Ok(Ok(PageResponse::Page(page, _))) => Some(Ok(page)),
+            Ok(Err(ReplicaError::OverLimit { bytes })) => Some(Err(ReadError::OverLimit { bytes })),
             _ => None,
         });
-        let (merged, lacking) = self.merge(piece_read, answers, held.collect());
+        let held = held.collect::<Result<_, _>>()?;
+        let (merged, lacking) = self.merge(piece_read, answers, held);
         let repair = RangeRepair { coordinator: self, plan, lacking, begun_us, deadline };
         repair.run(read, &gather, wait).await?;
         Ok(merged)
@@ -209,7 +243,7 @@ impl Coordinator {
                     wait.speculation.note_asked(more.first().copied());
                     more
                 }
-                ReplicaEvent::NewerEpoch | ReplicaEvent::Deadline => {
+                ReplicaEvent::Restart | ReplicaEvent::Deadline => {
                     return Err(wait.fail(gather.timeout()));
                 }
             };

@@ -11,7 +11,7 @@
 //! fill up earlier.
 //!
 //! Invariants: the result consists of whole pieces and a prefix of one more, so no row is skipped.
-//! At most [`WIDTH_MAX`] pieces are in flight or buffered at once.
+//! At most [`WIDTH_MAX`] pieces are in flight or buffered at once, and only the first may be large.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -24,9 +24,13 @@ use smallvec::{SmallVec, smallvec};
 use super::page::MergedPage;
 use crate::coord::error::ReadError;
 use crate::coord::read::gather::Hosts;
+use crate::memory::LARGE_BYTES;
 
 /// The maximum number of pieces that are in flight or buffered.
 const WIDTH_MAX: usize = 16;
+
+/// A scan answers once its rows have this size.
+const BYTES_MAX: usize = 4 << 20;
 
 /// A part of a scan whose ring partitions all have the same replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +72,8 @@ pub struct ScanOp {
     width: usize,
     rows_max: u32,
     rows: Vec<(Bytes, RowCopy)>,
+    /// The approximate memory of `rows`.
+    bytes: usize,
     /// The last key that the scan has covered. It is a row's key if there was a row.
     last: Option<Bytes>,
     is_late: bool,
@@ -125,6 +131,7 @@ impl ScanOp {
             width: 1,
             rows_max: rows_max.max(1),
             rows: Vec::new(),
+            bytes: 0,
             last: None,
             is_late: false,
             is_answered: false,
@@ -136,6 +143,16 @@ impl ScanOp {
     /// Returns a piece, with its unread key range.
     pub fn piece(&self, number: usize) -> &Piece {
         &self.pieces[number]
+    }
+
+    /// Whether the rows of another piece come first.
+    pub fn is_ahead(&self, piece: usize) -> bool {
+        piece > self.front
+    }
+
+    /// The approximate memory of the rows that were joined so far.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// A read of a piece has returned a page or has failed.
@@ -165,6 +182,10 @@ impl ScanOp {
                         return smallvec![again];
                     }
                 }
+                Some(Err(ReadError::OverLimit { .. })) => {
+                    self.width = 1;
+                    return smallvec![ScanStep::Ask { piece: self.front, rows_max: self.wanted() }];
+                }
                 Some(Err(error)) => {
                     self.is_answered = true;
                     return smallvec![ScanStep::Answer(Err(error))];
@@ -180,11 +201,13 @@ impl ScanOp {
         if let Some((key, _)) = page.rows.last() {
             self.last = Some(key.clone());
         }
+        let bytes: usize = page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum();
+        self.bytes += bytes;
         self.rows.extend(page.rows);
         let Some(last) = page.resume_after else {
             self.front += 1;
-            // The piece is exhausted, so rows are sparse. Double the concurrency.
-            self.width = (self.width * 2).min(WIDTH_MAX);
+            // The piece is exhausted. If it was small, rows are sparse: double the concurrency.
+            self.width = if bytes < LARGE_BYTES / 2 { (self.width * 2).min(WIDTH_MAX) } else { 1 };
             return None;
         };
         let piece = &mut self.pieces[self.front];
@@ -211,7 +234,9 @@ impl ScanOp {
     }
 
     fn is_enough(&self) -> bool {
-        self.rows.len() >= self.rows_max as usize || (self.is_late && self.last.is_some())
+        self.rows.len() >= self.rows_max as usize
+            || self.bytes >= BYTES_MAX
+            || (self.is_late && self.last.is_some())
     }
 
     fn answer(&mut self, resume_after: Option<Bytes>) -> ScanSteps {

@@ -19,6 +19,7 @@ use types::Consistency;
 use self::local_read::DigestRequest;
 use self::speculation::Speculation;
 use super::gather::Hosts;
+use crate::coord::drive::allowance::Reading;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
 use crate::coord::drive::faults::as_if_repaired;
 use crate::coord::drive::future_set::SmallFutureSet;
@@ -42,6 +43,12 @@ pub(in crate::coord) enum ReadPurpose {
     Stamp,
     /// Before a logged batch is stamped ahead.
     StampAhead,
+}
+
+impl ReadPurpose {
+    pub(in crate::coord) fn reading(self, read: &RowRead) -> Reading<'_> {
+        if self == Self::Stamp { Reading::News(&read.key) } else { Reading::Row }
+    }
 }
 
 /// Why a request is sent. A replica can have one of each kind outstanding.
@@ -113,11 +120,21 @@ impl Coordinator {
         let attempt = || {
             let first = first.take();
             async move {
-                let (plan, first_round) = match first {
+                let (plan, mut first_round) = match first {
                     Some(first) => first,
                     None => (self.plan_read(read)?, None),
                 };
-                self.read_row_at(&plan, (read, purpose), deadline, first_round).await
+                let mut allowance =
+                    self.allowance(read.table.id, purpose.reading(read), deadline).await?;
+                loop {
+                    let (limited, first) = (allowance.coordinator(), first_round.take());
+                    match limited.read_row_at(&plan, (read, purpose), deadline, first).await {
+                        Err(AttemptError { error: ReadError::OverLimit { bytes }, .. }) => {
+                            allowance.raise(bytes).await?;
+                        }
+                        outcome => return outcome,
+                    }
+                }
             }
         };
         self.with_restarts(deadline, attempt).await
@@ -221,7 +238,7 @@ impl Coordinator {
                     wait.speculation.note_asked(asked_of(&more));
                     more
                 }
-                ReplicaEvent::NewerEpoch => return Err(wait.fail(ReadError::timeout(plan.tally()))),
+                ReplicaEvent::Restart => return Err(wait.fail(ReadError::timeout(plan.tally()))),
                 ReplicaEvent::Deadline => op.on_deadline(),
             };
         }

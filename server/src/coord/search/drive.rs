@@ -169,7 +169,7 @@ impl Coordinator {
                         requests = op.on_slow();
                         wait.speculation.note_asked(requests.keys().next().copied());
                     }
-                    ReplicaEvent::NewerEpoch | ReplicaEvent::Deadline => {
+                    ReplicaEvent::Restart | ReplicaEvent::Deadline => {
                         return Err(wait.fail(timeout));
                     }
                 }
@@ -301,15 +301,20 @@ impl Coordinator {
                 // Static rows do not count, so that the rows of one round normally fit one page.
                 let rows_max =
                     read.rows_max.saturating_add(u32::try_from(inside).unwrap_or(u32::MAX));
-                let piece_read =
-                    PieceRead { read, piece, rows_max, selected: Some(selected.into()) };
-                reads.push(self.read_piece(&snapshot, piece_read, deadline));
+                reads.push(PieceRead { read, piece, rows_max, selected: Some(selected.into()) });
             }
         }
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        let mut pages = stream::iter(reads).buffered(PIECES_IN_FLIGHT);
-        while let Some(page) = pages.next().await {
-            let page = page?;
+        let small: Vec<_> =
+            reads.iter().map(|it| self.read_piece_once(&snapshot, it, deadline)).collect();
+        let mut pages = stream::iter(small).buffered(PIECES_IN_FLIGHT);
+        for piece_read in &reads {
+            let page = match pages.next().await {
+                None | Some(Err(AttemptError { error: ReadError::OverLimit { .. }, .. })) => {
+                    Box::pin(self.read_piece(&snapshot, piece_read, deadline)).await?
+                }
+                Some(page) => page?,
+            };
             bytes += page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum::<usize>();
             rows.extend(page.rows);
             let last =

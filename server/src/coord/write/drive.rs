@@ -41,6 +41,7 @@ use crate::coord::error::{PlacementError, WriteError};
 use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of, no_live_replica};
 use crate::coord::write::{WriteResult, WrittenRow};
 use crate::coord::{CoordCounters, Coordinator};
+use crate::memory::{Permit, Reservation};
 use crate::replica::StampedRows;
 
 /// A write waits for at most one part in this many of its timeout before it begins.
@@ -65,6 +66,10 @@ pub(super) struct WriteRequest {
     pub(super) deadline: Instant,
     /// The result of the stamp step, once that has run.
     pub(super) stamped: Option<Arc<StampedRows>>,
+    /// The memory for large rows. A queued stamp holds it too.
+    permit: Option<Arc<Permit>>,
+    /// The memory for the rows that were read first.
+    found_memory: Option<Reservation>,
     origin: WriteOrigin,
     /// The error of an earlier attempt that may have been applied.
     earlier_error: Option<WriteError>,
@@ -145,6 +150,13 @@ impl Coordinator {
 
     pub(super) fn attempt_with(&self, plan: Arc<ReplicaPlan>, request: WriteRequest) {
         if let Some(rows) = request.rows_to_merge() {
+            let bytes: usize = rows.iter().map(|(key, row)| key.len() + row.len()).sum();
+            if bytes > self.memory().large_bytes
+                && request.permit.is_none()
+                && request.stamped.is_none()
+            {
+                return self.attempt_with_memory(request, bytes);
+            }
             return WriteInFlight::merge(self, plan, request, &rows);
         }
         let me = self.cluster.me();
@@ -161,6 +173,19 @@ impl Coordinator {
         }
     }
 
+    /// Waits for the memory of a large write that needs no stamp, and then makes its first attempt.
+    fn attempt_with_memory(&self, mut request: WriteRequest, bytes: usize) {
+        let (coordinator, table) = (self.clone(), request.write.changes[0].table.id);
+        self.spawn_heavy(async move {
+            let permit = coordinator.reserve_for_write(table, bytes, request.deadline).await;
+            request.permit = permit.map(Arc::new);
+            match request.permit {
+                Some(_) => coordinator.attempt(request),
+                None => coordinator.respond(request, Err(WriteError::Overloaded)),
+            }
+        });
+    }
+
     /// Answers the caller after an attempt, or makes another attempt if that can succeed.
     pub(super) fn finish_attempt(
         &self,
@@ -172,8 +197,8 @@ impl Coordinator {
         self.note_answered(outcome.as_ref());
         let error = match outcome {
             Ok(ack_count) => {
-                let stamped = request.stamped.iter().flat_map(|rows| &rows.stamped);
-                let written = stamped.cloned().map(WrittenRow::from).collect();
+                let written =
+                    request.stamped.as_deref().map(WrittenRow::all_of).unwrap_or_default();
                 let stand_ins = plan.stand_in_names(ack_count);
                 return self.respond(request, Ok(WriteResult { written, ack_count, stand_ins }));
             }
@@ -209,7 +234,13 @@ impl Coordinator {
     }
 
     /// Forwards a write that this node cannot stamp. The caller gets `refusal` if no node can.
-    fn stamp_elsewhere(&self, plan: Arc<ReplicaPlan>, request: WriteRequest, refusal: WriteError) {
+    fn stamp_elsewhere(
+        &self,
+        plan: Arc<ReplicaPlan>,
+        mut request: WriteRequest,
+        refusal: WriteError,
+    ) {
+        request.permit = None;
         if request.origin == WriteOrigin::Peer {
             // The write has made its one hop. Its sender tries the next replica.
             return self.respond(request, Err(WriteError::NotReady));
@@ -239,7 +270,8 @@ impl WriteRequest {
         deadline: Instant,
         callback: WriteCallback,
     ) -> Self {
-        Self { write, deadline, stamped: None, origin, earlier_error: None, callback }
+        let (stamped, permit, found_memory, earlier_error) = Default::default();
+        Self { write, deadline, stamped, permit, found_memory, origin, earlier_error, callback }
     }
 
     /// Whether the rows come from a backup instead of a client.

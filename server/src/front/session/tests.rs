@@ -144,6 +144,7 @@ fn front() -> Arc<Front> {
         background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
         latencies: Arc::default(),
         plans: ReplicaPlanCache::default(),
+        heavy: None,
         faults: config.faults(),
     });
     let local = LocalNode {
@@ -163,6 +164,7 @@ fn front() -> Arc<Front> {
     let write_clock = Arc::new(HybridClock::new(Arc::clone(&clock), 0, i64::MAX));
     let serial = Serial::new(coordinator.clone(), write_clock.clone(), SerialLimits::of(&config));
     Arc::new(Front::new(FrontParts {
+        sizes: config.memory_sizes(crate::config::Machine::STANDARD),
         security: None,
         logins: Arc::new(logins),
         clients: Arc::default(),

@@ -1,23 +1,23 @@
-//! The replica's side of client reads and writes: one function for each message.
+//! The replica's side of client writes, and the checks that reads share with them.
 
+use std::future::ready;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use ring::{HostId, Token};
-use schema::{KeyRange, Order, ReadDigest, RowKey, Table, TableEpoch};
+use schema::{RowKey, Table, TableEpoch};
+use tokio::time::timeout_at;
 use types::Consistency;
 
 use super::{Outcome, PeerHandler, refusal};
-use crate::cluster::{Cluster, Feature};
-use crate::coord::{PageForm, page_answer};
+use crate::cluster::Cluster;
+use crate::memory::Permit;
 use crate::node::table_epoch::current_table;
-use crate::peer::{Body, PeerAnswer, RangeRequest, ReceivedRequest, Refusal, RowList};
-use crate::replica::{FetchFailure, Missed, Reader};
+use crate::peer::{Body, PeerAnswer, Refusal, RowList};
+use crate::replica::Missed;
 use crate::trace::Trace;
-
-pub(super) type ReadAnswer = Result<(PeerAnswer, Body), FetchFailure>;
 
 impl PeerHandler {
     /// Merges rows into the local store. `respond` gets the response after the fsync, or a refusal
@@ -43,72 +43,17 @@ impl PeerHandler {
         });
     }
 
-    /// Runs a validated read at once. Returns `None` if it would have to wait for a slow disk.
-    pub(super) fn read_now(
+    /// Waits for the memory to merge large rows, and for the store to catch up with earlier ones.
+    pub(super) async fn reserve_for_merge(
         &self,
-        from: HostId,
-        read: Result<impl Fn(&Reader<'_>) -> ReadAnswer, Refusal>,
-    ) -> Option<Outcome> {
-        let answer = match read {
-            Ok(read) => self.replica.read_now(read)?.map_err(|_| Refusal::StoreFailed),
-            Err(refusal) => Err(refusal),
-        };
-        Some(answer.and_then(|answer| self.if_sendable(from, answer)))
-    }
-
-    pub(super) async fn read_row(
-        &self,
-        from: HostId,
-        key: Bytes,
-        as_stand_in: bool,
-        digest: bool,
+        bytes: usize,
         wait: Duration,
-    ) -> Outcome {
-        self.answer_read(from, wait, self.row_reading(key, as_stand_in, digest)?).await
-    }
-
-    /// Validates a request for a row, and returns the read that answers it.
-    pub(super) fn row_reading(
-        &self,
-        key: Bytes,
-        as_stand_in: bool,
-        digest: bool,
-    ) -> Result<impl Fn(&Reader<'_>) -> ReadAnswer + use<>, Refusal> {
-        if self.anti_entropy.fence().is_up() {
-            return Err(Refusal::Fenced);
-        }
-        let (key, table) = self.row(key, as_stand_in)?;
-        Ok(move |reader: &Reader<'_>| {
-            if digest {
-                let ReadDigest(digest) = reader.digest(table.conflict, &key)?;
-                return Ok((PeerAnswer::Digest(digest), Body::new()));
-            }
-            let row = reader.fetch(table.conflict, &key)?;
-            Ok((PeerAnswer::Row, row.iter().map(|row| Bytes::from(row.encode())).collect()))
-        })
-    }
-
-    /// Runs a read. If the disk pool has no thread for it within `wait`, the read is dropped.
-    pub(super) async fn answer_read(
-        &self,
-        to: HostId,
-        wait: Duration,
-        read: impl Fn(&Reader<'_>) -> ReadAnswer + Send + 'static,
-    ) -> Outcome {
-        let answer = tokio::time::timeout(wait, self.replica.read(read)).await;
-        let answer = answer.map_err(|_| Refusal::Overloaded)?;
-        self.if_sendable(to, answer.map_err(|_| Refusal::StoreFailed)?)
-    }
-
-    /// Refuses a read whose response is too large to send. An earlier release does not know that
-    /// refusal, so its request times out instead.
-    fn if_sendable(&self, to: HostId, (answer, body): (PeerAnswer, Body)) -> Outcome {
-        let bytes: usize = body.iter().map(Bytes::len).sum();
-        if !self.pool.can_send(&body) && self.cluster.supports(to, Feature::DeadCells) == Some(true)
-        {
-            return Err(Refusal::TooLarge { bytes: bytes as u64 });
-        }
-        Ok((answer, body))
+    ) -> Result<Permit, Refusal> {
+        let now = self.clock.now();
+        // A refusal would only bring the rows back as hints.
+        _ = timeout_at(now + wait / 2, self.replica.wait_for_flushes()).await;
+        let permit = self.replica.memory().replica.reserve(ready(None), bytes, now + wait).await;
+        permit.ok_or(Refusal::Overloaded)
     }
 
     /// Coordinates a write that another node has forwarded.
@@ -174,55 +119,6 @@ impl PeerHandler {
     /// Reserves stand-in quota for rows of another node.
     fn admit(&self, bytes: usize) -> Result<(), Refusal> {
         if self.replica.stand_in_quota().admit(bytes) { Ok(()) } else { Err(Refusal::NoStandIn) }
-    }
-
-    /// Reads a page of a range of keys, or its digest.
-    pub(super) async fn read_range(
-        &self,
-        from: HostId,
-        received: &ReceivedRequest,
-        request: RangeRequest,
-        form: PageForm,
-    ) -> Outcome {
-        let wait = Duration::from_millis(received.wait_ms.into());
-        self.answer_read(from, wait, self.range_reading(received, request, form)?).await
-    }
-
-    /// Validates a request for a page, and returns the read that answers it.
-    pub(super) fn range_reading(
-        &self,
-        received: &ReceivedRequest,
-        request: RangeRequest,
-        form: PageForm,
-    ) -> Result<impl Fn(&Reader<'_>) -> ReadAnswer + use<>, Refusal> {
-        let RangeRequest {
-            table,
-            table_epoch,
-            first,
-            last,
-            start_len,
-            rows_max,
-            is_reverse,
-            as_stand_in,
-            digest,
-        } = request;
-        if self.anti_entropy.fence().is_up() {
-            return Err(Refusal::Fenced);
-        }
-        let (start, end) = received.split_body(start_len).ok_or(Refusal::Damaged)?;
-        let asked =
-            if end.is_empty() { KeyRange::from(start) } else { KeyRange::between(start, end) };
-        let table_epoch = TableEpoch { table, epoch: table_epoch };
-        let tokens = Token::new(first)..=Token::new(last);
-        let table = self.table(table_epoch, &tokens, as_stand_in)?;
-        // Rows outside these tokens may belong to ring partitions that this node does not own.
-        let range = asked.within(&table_epoch.range_of_tokens(&tokens));
-        if range.is_empty() {
-            return Err(Refusal::Damaged);
-        }
-        let order = if is_reverse { Order::Reverse } else { Order::Forward };
-        let query = form.query(table.conflict, range, order, rows_max);
-        Ok(move |reader: &Reader<'_>| Ok(page_answer(&*reader.page(&query)?, digest, form)))
     }
 
     /// Decodes a row key and returns it with its table. The key's table epoch must be current, and

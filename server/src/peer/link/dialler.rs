@@ -260,6 +260,11 @@ impl Dialler {
                     never = renewed.as_mut().then(|()| pending()) => return never,
                 }
                 exchange.note_written();
+                if self.class == Class::LargeRows {
+                    let mut line = self.shared.line();
+                    line.writing_bytes = 0;
+                    line.release();
+                }
                 out.clear();
                 if out.capacity() > BUFFER_BYTES_MAX {
                     out = BytesMut::new();
@@ -286,6 +291,7 @@ impl Dialler {
             let mut line = self.shared.line();
             line.refusal = Some(why.clone());
             line.waiting_bytes = 0;
+            line.release();
             std::mem::take(&mut line.waiting)
         };
         self.shared.refuse(waiting.into_iter().map(|it| (it.caller, why.clone())));

@@ -34,6 +34,8 @@ pub struct Listener {
     frame_bytes_max: usize,
     /// The runtime that serves connections of [`Class::Upkeep`].
     upkeep: Handle,
+    /// The runtime that serves those of [`Class::LargeRows`].
+    heavy: Handle,
     /// Set on a node with a secret.
     pending: Option<Arc<PendingConnections>>,
 }
@@ -46,13 +48,15 @@ impl Listener {
         frame_bytes_max: usize,
     ) -> std::io::Result<Self> {
         let port = network.listen(address, Purpose::Peers).await?;
-        Ok(Self { port, frame_bytes_max, upkeep: Handle::current(), pending: None })
+        let (upkeep, heavy) = (Handle::current(), Handle::current());
+        Ok(Self { port, frame_bytes_max, upkeep, heavy, pending: None })
     }
 
-    /// Serves repair, streaming and purge requests on `upkeep`, as they scan whole ring partitions.
+    /// Serves repair, streaming and purge requests on `upkeep`, as they scan whole ring partitions,
+    /// and large rows on `heavy`.
     #[must_use]
-    pub fn with_upkeep_on(self, upkeep: Handle) -> Self {
-        Self { upkeep, ..self }
+    pub fn with_runtimes(self, upkeep: Handle, heavy: Option<Handle>) -> Self {
+        Self { upkeep, heavy: heavy.unwrap_or_else(Handle::current), ..self }
     }
 
     /// Gives the connections that have not completed their handshake a limit of their own.
@@ -84,7 +88,8 @@ impl Listener {
             };
             let (local, handler) = (Arc::clone(&local), Arc::clone(&handler));
             let counters = Arc::clone(&counters);
-            let (bytes_max, upkeep) = (self.frame_bytes_max, self.upkeep.clone());
+            let (bytes_max, upkeep, heavy) =
+                (self.frame_bytes_max, self.upkeep.clone(), self.heavy.clone());
             let ticket = self.pending.as_ref().map(|pending| pending.enter(connection.peer.ip()));
             tokio::spawn(async move {
                 let welcomed = welcome(connection, local.as_ref(), bytes_max, &counters);
@@ -94,7 +99,11 @@ impl Listener {
                     None => Some(welcomed.await),
                 };
                 let Some(Ok(Some((from, frames, writer)))) = welcomed else { return };
-                let runtime = if from.class == Class::Upkeep { upkeep } else { Handle::current() };
+                let runtime = match from.class {
+                    Class::Upkeep => upkeep,
+                    Class::LargeRows => heavy,
+                    Class::Rows | Class::Control | Class::Gossip => Handle::current(),
+                };
                 runtime.spawn(async move {
                     let _place = place;
                     InboundConnection::new(from, handler, bytes_max, counters)

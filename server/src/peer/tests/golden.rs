@@ -96,6 +96,7 @@ fn requests_keep_their_bytes() {
         (R::HoldingRows, ""),
         (R::CoveredRows, ""),
         (R::LoadRows { created_us }, "08"),
+        (R::ReadLarge { bytes_max: 5, known: Bytes::new(), read: "r".into() }, "05 00 01 72"),
     ]);
 }
 
@@ -141,6 +142,7 @@ fn responses_keep_their_bytes() {
         (Refusal::NoStandIn, ""),
         (Refusal::Fenced, ""),
         (Refusal::TooLarge { bytes: 5 }, "05"),
+        (Refusal::OverLimit { bytes: 5 }, "05"),
     ]);
 }
 
@@ -206,7 +208,8 @@ fn frame_heads_keep_their_bytes() {
         (Head::TracedAnswer { id, epoch, answer: PeerAnswer::Row, part_len: 4 }, "01 02 06 04"),
     ]);
     assert_variants(
-        &[Class::Rows, Class::Control, Class::Gossip, Class::Upkeep].map(|it| (it, "")),
+        &[Class::Rows, Class::Control, Class::Gossip, Class::Upkeep, Class::LargeRows]
+            .map(|it| (it, "")),
     );
 }
 
@@ -223,6 +226,7 @@ fn results_of_forwarded_writes_keep_their_bytes() {
         (WriteError::Damaged, ""),
         (WriteError::Store, ""),
         (WriteError::Outdated, ""),
+        (WriteError::Throttled, ""),
     ]);
     assert_variants(&[
         (RowError::BasesDiffer { columns: vec![7] }, "01 07"),

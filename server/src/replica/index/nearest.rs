@@ -23,8 +23,7 @@ use crate::store::index::LocalIndex;
 /// If more rows than this wait to be cached, a scan is about as fast.
 const CHANGES_MAX: usize = 50_000;
 
-/// A scan cannot be cancelled, so it gives up after this time. The coordinator then reads the rows
-/// in rounds.
+/// A scan gives up after this time. The coordinator then reads the rows in rounds.
 const SCAN_MAX: Duration = Duration::from_secs(3);
 
 /// The best rows so far.
@@ -48,6 +47,7 @@ impl Replica {
         search: &NearestSearch,
         ranges: &[KeyRange],
         keys_max: usize,
+        is_wanted: &dyn Fn() -> bool,
     ) -> Result<Option<Candidates>, FetchFailure> {
         let Some(similarity) = index.definition.index.similarity else { return Ok(None) };
         let mut ranking = Ranking {
@@ -59,7 +59,9 @@ impl Replica {
             bytes: 0,
             next_score: None,
         };
-        if !self.rank_by_cache(&mut ranking)? && !self.rank_by_scan(ranges, &mut ranking)? {
+        if !self.rank_by_cache(&mut ranking)?
+            && !self.rank_by_scan(ranges, &mut ranking, is_wanted)?
+        {
             return Ok(None);
         }
         let keys = ranking.best.into_iter().map(|Reverse(ScoredRow(_, key))| key).collect();
@@ -95,11 +97,12 @@ impl Replica {
         Ok(true)
     }
 
-    /// Returns `false` if the scan has taken too long.
+    /// Returns `false` if the scan has taken too long, or is no longer wanted.
     fn rank_by_scan(
         &self,
         ranges: &[KeyRange],
         ranking: &mut Ranking<'_>,
+        is_wanted: &dyn Fn() -> bool,
     ) -> Result<bool, FetchFailure> {
         let (stopwatch, mut is_whole) = (Stopwatch::start(), Ok(true));
         let mut reader = self.vector_reader(ranking.index);
@@ -109,7 +112,7 @@ impl Replica {
                     let key = Bytes::copy_from_slice(key);
                     let vectors = reader(&key, Bytes::copy_from_slice(value));
                     let scored = vectors.map(|it| ranking.score(&key, &it));
-                    is_whole = scored.map(|()| stopwatch.elapsed() < SCAN_MAX);
+                    is_whole = scored.map(|()| stopwatch.elapsed() < SCAN_MAX && is_wanted());
                     if is_whole == Ok(true) {
                         ControlFlow::Continue(())
                     } else {

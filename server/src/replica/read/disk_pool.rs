@@ -27,6 +27,8 @@ type Latency = Box<dyn Fn() -> Duration + Send + Sync>;
 /// waits for a thread never runs.
 pub struct DiskPool {
     runtime: Handle,
+    /// The runtime for scans that may take seconds.
+    scans: Handle,
     /// The latency of a simulated disk. Its reads run on the caller's task after that time.
     simulated: Option<Latency>,
     threads: Arc<Semaphore>,
@@ -40,7 +42,13 @@ impl DiskPool {
         let permits = |count| Arc::new(Semaphore::new(count));
         let (threads, reads) = (permits(THREADS_MAX), permits(READS_MAX));
         let waiting_bytes = permits(WAITING_BYTES_MAX as usize);
-        Self { runtime, simulated: None, threads, reads, waiting_bytes }
+        Self { scans: runtime.clone(), runtime, simulated: None, threads, reads, waiting_bytes }
+    }
+
+    /// Runs [`Self::run_scan`] on the blocking threads of another runtime, if there is one.
+    #[must_use]
+    pub fn with_scans_on(self, runtime: Option<Handle>) -> Self {
+        Self { scans: runtime.unwrap_or(self.scans), ..self }
     }
 
     /// Replaces the threads with a delay, for the simulation.
@@ -55,7 +63,7 @@ impl DiskPool {
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
         let Ok(place) = Arc::clone(&self.reads).try_acquire_owned() else { return Some(read()) };
-        self.run_in(place, read).await
+        self.run_in(self.runtime.clone(), place, read).await
     }
 
     /// Like [`Self::run`], for work that is too long to block its caller. It waits if the pool is
@@ -64,11 +72,22 @@ impl DiskPool {
         self: &Arc<Self>,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        self.run_in(Arc::clone(&self.reads).acquire_owned().await.ok()?, read).await
+        let place = Arc::clone(&self.reads).acquire_owned().await.ok()?;
+        self.run_in(self.runtime.clone(), place, read).await
+    }
+
+    /// Like [`Self::run_long`], for an expensive request of a client.
+    pub(in crate::replica) async fn run_scan<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let place = Arc::clone(&self.reads).acquire_owned().await.ok()?;
+        self.run_in(self.scans.clone(), place, read).await
     }
 
     async fn run_in<T: Send + 'static>(
         self: &Arc<Self>,
+        threads: Handle,
         place: OwnedSemaphorePermit,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
@@ -84,7 +103,7 @@ impl DiskPool {
                 tokio::time::sleep(latency()).await;
                 read();
             } else {
-                pool.runtime.spawn_blocking(read);
+                threads.spawn_blocking(read);
             }
         });
         receiver.await.ok()

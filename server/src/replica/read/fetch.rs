@@ -4,9 +4,10 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use repair::cells::{Kind, Ranges, kind_of};
+use repair::version::{Siblings, VersionVector};
 use schema::{Conflict, CopyError, KeyRange, Order, ReadDigest, RowCopy, RowKey};
 
-use super::page::{PAGE_BYTES_MAX, PageBuilder};
+use super::page::PageBuilder;
 use crate::replica::{EncodedPage, Reader, ReplicaPage};
 use crate::store::engine::Family;
 
@@ -85,6 +86,21 @@ impl Reader<'_> {
         Ok(digest.unwrap_or_else(|| RowCopy::new(conflict).digest()))
     }
 
+    /// Returns the version vector of a row of a siblings table or a merge table.
+    ///
+    /// # Errors
+    /// As [`Reader::fetch`].
+    pub fn vector(&self, key: &RowKey) -> Result<VersionVector, FetchFailure> {
+        if self.replica.is_fenced() {
+            return Err(FetchFailure);
+        }
+        let stored = self.replica.engine.get_in(self.tier, Family::Rows, key.as_ref());
+        let stored = stored.map_err(|error| self.failed(key.as_ref(), &error))?;
+        let vector = stored.map(|value| Siblings::decode_vector(&value)).transpose();
+        let vector = vector.map_err(|error| self.replica.counters.damaged(key.as_ref(), &error))?;
+        Ok(vector.unwrap_or_default())
+    }
+
     /// Like [`Reader::scan_range`], but decodes the rows.
     ///
     /// # Errors
@@ -118,7 +134,7 @@ impl Reader<'_> {
         if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
-        let mut scan = Scan::new(conflict, rows_max);
+        let mut scan = Scan::new(conflict, rows_max, self.page_bytes_max());
         let mut damage = None;
         let scanned = self.replica.engine.scan_in(
             self.tier,
@@ -136,6 +152,7 @@ impl Reader<'_> {
         if let Some(damage) = damage {
             return Err(damage);
         }
+        self.count(scan.bytes)?;
         let mut page = scan.page;
         if conflict == Conflict::Lww {
             self.add_hidden_head(range, order, &mut page)?;
@@ -207,13 +224,14 @@ pub(super) struct Scan {
     conflict: Conflict,
     pub(super) page: PageBuilder,
     rows_max: usize,
-    bytes: usize,
+    pub(super) bytes: usize,
+    bytes_max: usize,
 }
 
 impl Scan {
-    pub(in crate::replica) fn new(conflict: Conflict, rows_max: u32) -> Self {
+    pub(in crate::replica) fn new(conflict: Conflict, rows_max: u32, bytes_max: usize) -> Self {
         let rows_max = (rows_max as usize).max(1);
-        Self { conflict, page: PageBuilder::default(), rows_max, bytes: 0 }
+        Self { conflict, page: PageBuilder::default(), rows_max, bytes: 0, bytes_max }
     }
 
     /// Adds the next entry to the page, or ends the page if it is full.
@@ -224,7 +242,7 @@ impl Scan {
     ) -> Result<ControlFlow<()>, CopyError> {
         let is_head = self.conflict == Conflict::Lww && kind_of(value) == Some(Kind::Ranges);
         let is_full = !is_head && self.page.row_count() >= self.rows_max;
-        if is_full || self.bytes >= PAGE_BYTES_MAX {
+        if is_full || self.bytes >= self.bytes_max {
             self.page.has_more = true;
             return Ok(ControlFlow::Break(()));
         }

@@ -15,6 +15,7 @@ use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 use schema::{Conflict, KeyRange, Order};
 
+use crate::memory::MemoryUse;
 use crate::replica::{EncodedPage, FetchFailure, Reader, ReplicaCounters, ReplicaPage};
 use crate::store::write_tracker::{ReadPoint, WriteTracker};
 
@@ -125,6 +126,14 @@ impl PartitionCache {
             Mutex::new(Cache::with(bytes, PageWeight, RandomState::new(), lifecycle))
         };
         Self { shards: std::array::from_fn(shard) }
+    }
+
+    /// Returns the memory that the cache uses.
+    pub(in crate::replica) fn part(&self) -> MemoryUse {
+        let sum = |of: fn(&Shard) -> u64| {
+            usize::try_from((0..SHARDS).map(|at| of(&self.shard(at))).sum::<u64>()).unwrap_or(0)
+        };
+        MemoryUse::of_cache("partition_cache", sum(Shard::weight), sum(Shard::capacity))
     }
 
     fn get(&self, slot: usize, key: &PageKey, tracker: &WriteTracker) -> Option<Arc<EncodedPage>> {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::page::PAGE_BYTES_MAX;
 use crate::faults::Fault;
 use crate::replica::{DiskPool, FetchFailure, Replica, ReplicaCounters};
 use crate::store::engine::{EngineError, Family, Tier};
@@ -21,6 +22,16 @@ pub struct Reader<'a> {
     pub(in crate::replica) replica: &'a Replica,
     pub(super) tier: Tier,
     has_missed: Cell<bool>,
+    /// The limit of [`Reader::within`], and the bytes that were read so far.
+    bytes_max: Cell<usize>,
+    bytes: Cell<usize>,
+}
+
+/// A read has stopped because it needs more memory than was reserved for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct OverLimit {
+    /// The size at which it has stopped.
+    pub bytes: usize,
 }
 
 /// Rows that a write will read in the commit loop, and that are on a slow disk. They are loaded into
@@ -44,6 +55,34 @@ impl Prefetch<'_> {
 }
 
 impl Reader<'_> {
+    /// Runs `read`, and stops it once its rows exceed `bytes_max`. Any result is then discarded.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn within<T>(
+        &self,
+        bytes_max: usize,
+        read: impl FnOnce(&Self) -> Result<T, FetchFailure>,
+    ) -> Result<Result<T, OverLimit>, FetchFailure> {
+        self.bytes_max.set(bytes_max);
+        let found = read(self);
+        match self.bytes.get() {
+            bytes if bytes > bytes_max => Ok(Err(OverLimit { bytes })),
+            _ => found.map(Ok),
+        }
+    }
+
+    /// The size at which a page ends. A page that the limit ends early always exceeds it.
+    pub(super) fn page_bytes_max(&self) -> usize {
+        PAGE_BYTES_MAX.min(self.bytes_max.get().saturating_add(1))
+    }
+
+    /// Counts bytes that were read. Fails if they exceed the limit.
+    pub(super) fn count(&self, bytes: usize) -> Result<(), FetchFailure> {
+        self.bytes.set(self.bytes.get().saturating_add(bytes));
+        if self.bytes.get() > self.bytes_max.get() { Err(FetchFailure) } else { Ok(()) }
+    }
+
     /// Records why the engine could not read at `key`.
     pub(super) fn failed(&self, key: &[u8], error: &EngineError) -> FetchFailure {
         if *error == EngineError::NotCached {
@@ -58,7 +97,14 @@ impl Reader<'_> {
             Err(EngineError::NotCached) if self.replica.faults.on(Fault::MissMeansAbsent) => {
                 Ok(None)
             }
-            found => found.map_err(|error| self.failed(key, &error)),
+            Ok(Some(value))
+                if value.len() > self.bytes_max.get()
+                    && self.replica.faults.on(Fault::LargeMeansAbsent) =>
+            {
+                Ok(None)
+            }
+            Ok(found) => self.count(found.as_ref().map_or(0, Bytes::len)).map(|()| found),
+            Err(error) => Err(self.failed(key, &error)),
         }
     }
 }
@@ -66,7 +112,9 @@ impl Reader<'_> {
 impl Replica {
     /// Returns a reader that blocks its thread on the disk. Requests of clients use [`Self::read`].
     pub fn reader(&self) -> Reader<'_> {
-        Reader { replica: self, tier: Tier::Disk, has_missed: Cell::new(false) }
+        let (has_missed, bytes, bytes_max) =
+            (Cell::new(false), Cell::new(0), Cell::new(usize::MAX));
+        Reader { replica: self, tier: Tier::Disk, has_missed, bytes_max, bytes }
     }
 
     /// Runs `read` at once. Returns `None` if it would have to wait for a slow disk.

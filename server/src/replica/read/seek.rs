@@ -15,7 +15,7 @@ use bytes::Bytes;
 use repair::cells::{Kind, Ranges, Row, kind_of};
 use schema::{Conflict, CopyError, KeyRange, Order, RowCopy, RowKey};
 
-use super::page::{PAGE_BYTES_MAX, PageBuilder};
+use super::page::PageBuilder;
 use crate::replica::{EncodedPage, FetchFailure, Reader};
 use crate::store::engine::{Engine, EngineError, Tier};
 use crate::store::range_index::{IndexedSnapshot, PartitionRanges, RangeIndex};
@@ -40,13 +40,15 @@ impl Reader<'_> {
         if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
-        let Some(request) = PageRequest::new(range, order, rows_max) else {
+        let Some(request) = PageRequest::new(range, order, rows_max, self.page_bytes_max()) else {
             return self.scan_range(Conflict::Lww, range, order, rows_max);
         };
-        request.read(self.replica.engine.as_ref(), self.tier).map_err(|error| match error {
+        let read = request.read(self.replica.engine.as_ref(), self.tier);
+        let (page, bytes) = read.map_err(|error| match error {
             SeekError::Engine(error) => self.failed(range.start(), &error),
             SeekError::Decode(error) => self.replica.counters.damaged(range.start(), &error),
-        })
+        })?;
+        self.count(bytes).map(|()| page)
     }
 }
 
@@ -63,6 +65,7 @@ struct PageRequest<'a> {
     range: &'a KeyRange,
     order: Order,
     rows_max: usize,
+    bytes_max: usize,
     /// The prefix of the CQL partition whose rows the scan reaches before its range tombstones.
     first_partition: Option<Bytes>,
 }
@@ -93,7 +96,7 @@ struct PageScan<'a> {
 
 impl<'a> PageRequest<'a> {
     /// Returns `None` for a reverse read of several CQL partitions, which no statement needs.
-    fn new(range: &'a KeyRange, order: Order, rows_max: u32) -> Option<Self> {
+    fn new(range: &'a KeyRange, order: Order, rows_max: u32, bytes_max: usize) -> Option<Self> {
         let partition = RowKey::read(range.start().clone()).ok().map(|key| key.partition());
         let first_partition = match order {
             Order::Forward => partition.filter(|it| it.as_bytes() < range.start()),
@@ -102,11 +105,18 @@ impl<'a> PageRequest<'a> {
             }
         };
         let first_partition = first_partition.map(|it| it.as_bytes().clone());
-        Some(Self { range, order, rows_max: (rows_max as usize).max(1), first_partition })
+        Some(Self {
+            range,
+            order,
+            rows_max: (rows_max as usize).max(1),
+            bytes_max,
+            first_partition,
+        })
     }
 
-    /// Reads the page. Starts again at most once, after it has added a partition to the index.
-    fn read(&self, engine: &dyn Engine, tier: Tier) -> Result<EncodedPage, SeekError> {
+    /// Returns the page and its size. Starts again at most once, after it has added a partition to
+    /// the index.
+    fn read(&self, engine: &dyn Engine, tier: Tier) -> Result<(EncodedPage, usize), SeekError> {
         let mut index = engine.range_index();
         loop {
             let snapshot = RangeIndex::snapshot(engine, tier, self.range)?;
@@ -208,7 +218,7 @@ impl<'a> PageScan<'a> {
         self.bytes += key.len() + row.len();
         self.page.push(key, row);
         self.page.has_more = self.page.row_count() >= self.request.rows_max
-            || self.bytes >= PAGE_BYTES_MAX
+            || self.bytes >= self.request.bytes_max
             || self.scanned >= SCANNED_MAX;
         if self.page.has_more { Step::End } else { Step::Continue }
     }
@@ -237,7 +247,7 @@ impl<'a> PageScan<'a> {
     /// Enters a partition, or ends the page before it if the page is large enough.
     fn enter(&mut self, partition: PartitionScan<'a>) -> Step {
         self.leave(self.request.range);
-        if self.bytes < PAGE_BYTES_MAX {
+        if self.bytes < self.request.bytes_max {
             self.partition = Some(partition);
             return Step::Continue;
         }
@@ -257,13 +267,13 @@ impl<'a> PageScan<'a> {
         }
     }
 
-    fn finish(mut self) -> EncodedPage {
+    fn finish(mut self) -> (EncodedPage, usize) {
         let PageRequest { range, order, .. } = *self.request;
         match self.page.cut_after() {
             Some(last) => self.leave(&range.through(&last, order)),
             None => self.leave(range),
         }
-        self.page.finish()
+        (self.page.finish(), self.bytes)
     }
 
     fn view_of(&self, prefix: &Bytes) -> Option<&'a PartitionRanges<'a>> {

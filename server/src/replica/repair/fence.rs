@@ -122,7 +122,7 @@ mod tests {
             fence.lower(store).await.unwrap();
             assert!(fence.is_up(), "a different store has recovered");
             fence.lower(StoreId(99)).await.unwrap();
-            fence.commits.stop().await;
+            fence.commits.stop();
         };
         let (ended, ()) = tokio::join!(commit_loop.run(), lowering);
         ended.unwrap();

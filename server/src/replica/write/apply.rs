@@ -6,11 +6,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::cells::{self, Kind, kind_of};
 use repair::forecast::Garbage;
-use repair::version::{ActorRule, Minter, SafeRule, Siblings, apply};
+use repair::version::{ActorRule, Minter, SafeRule, Siblings, Skipped, apply};
 use ring::HostId;
 use schema::{RowKey, removes_only};
 use tokio::sync::oneshot;
 
+use super::large_tables::table_of;
 use super::stamp::{Epochs, put_row};
 use crate::faults::Fault;
 use crate::replica::faults::{Rule, is_unlucky, static_row_tombstones};
@@ -73,6 +74,13 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         let Self { rows, missed, rule, counters } = self;
         let hinted = rows.iter().filter(|_| !missed.is_empty());
         let keys: Vec<Bytes> = hinted.map(|row| row.key().clone()).collect();
+        if let [IncomingRow::Siblings { key, row }] = rows.as_slice()
+            && rows[0].size() > view.large_bytes
+            && merge_large(view, key, row, &rule, &counters)?
+        {
+            put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
+            return Ok(());
+        }
         let mut merged: BTreeMap<RowKey, Siblings> = BTreeMap::new();
         let mut operands = Vec::new();
         for incoming in rows {
@@ -101,7 +109,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         }
         // Nothing can fail after this point, so the mutation is atomic.
         for (key, row) in &merged {
-            put_row(view, key, row, &counters);
+            put_row(view, key, row, None, &counters);
         }
         for (key, operand, garbage) in operands {
             view.note_garbage(&key, operand.len(), garbage);
@@ -110,6 +118,26 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
         Ok(())
     }
+}
+
+/// Merges a large row without decoding the versions that both rows have. Returns `false` if the
+/// whole rows must be merged instead.
+fn merge_large<R: ActorRule>(
+    view: &mut View<'_>,
+    key: &RowKey,
+    incoming: &Siblings,
+    rule: &R,
+    counters: &ReplicaCounters,
+) -> Result<bool, WriteFailure> {
+    let stored = view.get_stored(Family::Rows, key.as_ref()).ok().flatten();
+    let parts = stored.and_then(|stored| Skipped::for_merge(&stored, incoming));
+    let Some((own, theirs, skipped)) = parts else { return Ok(false) };
+    let local = Local { row: Some(own), is_damaged: false };
+    if let Some(row) = merge(view, &local, &theirs, rule, counters)? {
+        let skipped = Some(&skipped).filter(|_| !view.faults.on(Fault::DropSkipped));
+        put_row(view, key, &row, skipped, counters);
+    }
+    Ok(true)
 }
 
 /// Merges `incoming` into the local row. Returns `None` if that changes nothing.
@@ -220,6 +248,8 @@ impl Replica {
         missed: &[HostId],
         then: impl FnOnce(Result<(), WriteFailure>) + Send + 'static,
     ) {
+        let bytes = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let lane = self.lane(table_of(rows.first().map(|(key, _)| key)), bytes);
         let apply = match self.to_apply(rows, missed) {
             Ok(Some(apply)) => apply,
             Ok(None) => return then(Ok(())),
@@ -230,10 +260,10 @@ impl Replica {
         };
         let read = apply.rows.iter().filter(|row| matches!(row, IncomingRow::Siblings { .. }));
         let Some(prefetch) = self.prefetch(read.map(IncomingRow::key)) else {
-            return self.commits.submit_with_callback(apply, listener);
+            return self.commits.submit_with_callback(lane, apply, listener);
         };
         let commits = self.commits.clone();
-        prefetch.then(apply.size(), move || commits.submit_with_callback(apply, listener));
+        prefetch.then(apply.size(), move || commits.submit_with_callback(lane, apply, listener));
     }
 
     /// Builds the mutation for the commit loop. Returns `None` if an injected fault drops the

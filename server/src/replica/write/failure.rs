@@ -26,6 +26,11 @@ pub enum WriteFailure {
     Damaged,
     /// The store failed. The write may or may not be in the WAL.
     Store,
+    /// The stamp would handle more bytes of rows than the coordinator has reserved memory for.
+    OverLimit {
+        /// An estimate of that size.
+        bytes: usize,
+    },
 }
 
 impl From<FetchFailure> for WriteFailure {

@@ -8,18 +8,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::forecast::Garbage;
 use repair::version::{
-    ActorRule, Dot, EpochSource, Minter, RewrittenBytes, SafeRule, Siblings, Stamped, Write,
-    stamp_after,
+    ActorRule, Dot, EpochSource, Minter, RewrittenBytes, SafeRule, Siblings, Skipped, Stamped,
+    Write, stamp_after,
 };
 use ring::HostId;
 use schema::{ReplicaMutation, RowKey};
 
+use super::large_tables::{LargeTables, table_of};
 use super::receipts::Receipt;
 use crate::faults::Fault;
 use crate::replica::faults::{Rule, with_stamp_bugs, without_found_cells};
 use crate::replica::repair::hints::{Missed, put_hints};
 use crate::replica::{FetchFailure, IncomingRow, Replica, ReplicaCounters, WriteFailure};
-use crate::store::commit::{CommitError, Listener, Mutation, View};
+use crate::store::commit::{CommitError, Lane, Listener, Mutation, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
 
@@ -34,6 +35,8 @@ pub struct Stamp<R = SafeRule> {
     pub rule: R,
     /// Where damage is counted.
     pub counters: Arc<ReplicaCounters>,
+    /// The stamp fails if the changes and their stored rows are larger than this.
+    pub bytes_max: usize,
 }
 
 /// The result of a write on the replica that stamped it.
@@ -45,6 +48,8 @@ pub struct StampedRows {
     /// The keys and encoded values that the other replicas must merge. A row that was stamped more
     /// than once appears only in its final state, which includes all changes.
     pub rows: Vec<(Bytes, Bytes)>,
+    /// Whether there is one change, whose result has only the [decoded part](Skipped) of its row.
+    pub is_partial: bool,
 }
 
 /// Callbacks for the progress of a write. They run in the commit loop, so they must be fast.
@@ -60,6 +65,9 @@ struct Writer<T> {
     listener: T,
     /// Whether the rows may be sent during their fsync.
     sends_early: bool,
+    table: u32,
+    /// Set unless the write is known to be large.
+    large_tables: Option<Arc<LargeTables>>,
 }
 
 impl<T: StampListener> Listener<Result<Arc<StampedRows>, WriteFailure>> for Writer<T> {
@@ -71,6 +79,11 @@ impl<T: StampListener> Listener<Result<Arc<StampedRows>, WriteFailure>> for Writ
     }
 
     fn on_ended(self, outcome: Result<Result<Arc<StampedRows>, WriteFailure>, CommitError>) {
+        if let (Ok(Err(WriteFailure::OverLimit { .. })), Some(tables)) =
+            (&outcome, &self.large_tables)
+        {
+            tables.note(self.table);
+        }
         self.listener.on_ended(outcome.unwrap_or_else(|error| Err(error.into())));
     }
 }
@@ -90,9 +103,10 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         if !view.is_open() {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
         }
-        let Self { changes, missed, rule, counters } = self;
+        let size = RowsSize::new(&self.changes, self.bytes_max)?;
+        let Self { changes, missed, rule, counters, .. } = self;
         let keys: Vec<_> = hinted_keys(&changes, &missed);
-        let mut stamping = Stamping::default();
+        let mut stamping = Stamping { size, is_single: changes.len() == 1, ..Stamping::default() };
         let mut operands = Vec::new();
         for change in changes {
             match change {
@@ -101,16 +115,20 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
                     if view.faults.on(Fault::VectorWithoutCells) {
                         without_found_cells(&mut write, read_row(view, &key, &counters)?.as_ref());
                     }
-                    stamping.stamp(view, key, &write, &rule, &counters)?;
+                    stamping.stamp(view, key, &mut write, &rule, &counters)?;
                 }
             }
         }
         // Nothing can fail after this point, so the mutation is atomic.
         let mut rows = Vec::with_capacity(stamping.rows.len() + operands.len());
-        for (key, StampedRow { row, changed, .. }) in stamping.rows {
-            let row = row.unwrap_or_default();
-            let stored =
-                if changed { put_row(view, &key, &row, &counters) } else { row.encode().into() };
+        let is_partial = stamping.rows.values().any(|row| row.skipped.is_some());
+        for (key, StampedRow { row, skipped, changed, .. }) in stamping.rows {
+            let (row, skipped) = (row.unwrap_or_default(), skipped.as_ref());
+            let stored = if changed {
+                put_row(view, &key, &row, skipped, &counters)
+            } else {
+                encode(&row, skipped)
+            };
             rows.push((key.as_bytes().clone(), stored));
         }
         for (key, operand) in operands {
@@ -126,7 +144,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         let hidden = stamping.stamped.iter().map(|stamped| stamped.hidden_replaced).sum();
         ReplicaCounters::count(&counters.hidden_values_overwritten, hidden);
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
-        Ok(Arc::new(StampedRows { stamped: stamping.stamped, rows }))
+        Ok(Arc::new(StampedRows { stamped: stamping.stamped, rows, is_partial }))
     }
 }
 
@@ -145,13 +163,48 @@ struct Stamping {
     rows: BTreeMap<RowKey, StampedRow>,
     stamped: Vec<Stamped>,
     rewritten: RewrittenBytes,
+    size: RowsSize,
+    /// Whether the write has only one change.
+    is_single: bool,
     /// The receipts of increments with an idempotency key, and their dots.
     receipts: Vec<(Receipt, Dot)>,
+}
+
+/// Adds up the stored rows of a write, and checks them against its limit.
+#[derive(Default)]
+struct RowsSize {
+    of_changes: usize,
+    of_rows: usize,
+    rows: usize,
+    changes: usize,
+    bytes_max: usize,
+}
+
+impl RowsSize {
+    fn new(changes: &[ReplicaMutation], bytes_max: usize) -> Result<Self, WriteFailure> {
+        let of_changes = changes.iter().map(ReplicaMutation::size).sum();
+        if of_changes > bytes_max {
+            return Err(WriteFailure::OverLimit { bytes: of_changes });
+        }
+        Ok(Self { of_changes, changes: changes.len(), bytes_max, ..Self::default() })
+    }
+
+    /// The estimate in the error assumes that the unread rows are like the others.
+    fn add(&mut self, stored: Option<&Bytes>) -> Result<(), WriteFailure> {
+        (self.rows, self.of_rows) = (self.rows + 1, self.of_rows + stored.map_or(0, Bytes::len));
+        if self.of_changes + self.of_rows > self.bytes_max {
+            let bytes = self.of_changes + self.of_rows * self.changes / self.rows;
+            return Err(WriteFailure::OverLimit { bytes });
+        }
+        Ok(())
+    }
 }
 
 /// A row and the dots that the write has minted for it.
 struct StampedRow {
     row: Option<Siblings>,
+    /// The versions that `row` lacks.
+    skipped: Option<Skipped>,
     own: Vec<Dot>,
     changed: bool,
     /// The index of its last result in [`Stamping::stamped`].
@@ -163,21 +216,35 @@ impl Stamping {
         &mut self,
         view: &mut View<'_>,
         key: RowKey,
-        write: &Write,
+        write: &mut Write,
         rule: &R,
         counters: &ReplicaCounters,
     ) -> Result<(), WriteFailure> {
         if !view.is_confirmed() {
             return Err(WriteFailure::Epoch(EpochError::Unconfirmed));
         }
-        let cells = write.change.as_cells();
-        let keyed = cells.and_then(|cells| Some((cells.idempotency_key?, cells)));
+        let keyed = write.change.as_cells().and_then(|it| Some((it.idempotency_key?, it)));
         let receipt = keyed.map(|(it, cells)| Receipt::of(view, it, &key, cells)).transpose()?;
         let known = match self.rows.entry(key) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(place) => {
-                let row = read_row(view, place.key(), counters)?;
-                place.insert(StampedRow { row, own: Vec::new(), changed: false, last: None })
+                let stored = read_stored(view, place.key(), counters)?;
+                let len = stored.as_ref().map_or(0, Bytes::len);
+                let is_large = len > view.large_bytes;
+                view.charge(if is_large { len } else { 0 });
+                self.size.add(stored.as_ref())?;
+                let large = stored.as_ref().filter(|_| is_large && self.is_single);
+                let (row, skipped) = match large.and_then(|it| Skipped::for_stamp(it, write)) {
+                    Some((row, skipped)) => (Some(row), Some(skipped)),
+                    None => (decode(stored.as_ref(), place.key(), counters)?, None),
+                };
+                place.insert(StampedRow {
+                    row,
+                    skipped,
+                    own: Vec::new(),
+                    changed: false,
+                    last: None,
+                })
             }
         };
         if let Some(receipt) = &receipt
@@ -189,7 +256,7 @@ impl Stamping {
             return Ok(());
         }
         let (store, faults) = (view.store(), view.faults);
-        let survives_crashes = cells.is_some_and(|cells| cells.has_counters);
+        let survives_crashes = write.change.as_cells().is_some_and(|cells| cells.has_counters);
         let epochs = Epochs { survives_crashes, ..Epochs::of(view) };
         let mut minter = Minter { store, epochs, rule };
         let stamped = stamp_after(known.row.as_ref(), write, &known.own, &mut minter);
@@ -227,40 +294,63 @@ impl Replica {
         changes: Vec<ReplicaMutation>,
         missed: &[HostId],
     ) -> Result<Arc<StampedRows>, WriteFailure> {
-        let stamp = self.to_stamp(changes, missed)?;
+        let stamp = self.to_stamp(changes, missed, usize::MAX)?;
         self.commits.commit(stamp).await.unwrap_or_else(|error| Err(error.into()))
     }
 
     /// Like [`Self::write`], but reports to `listener`. The callbacks run on the commit loop's
-    /// thread, unless the write is rejected before it is queued.
+    /// thread, unless the write is rejected before it is queued. See [`Stamp::bytes_max`] for the limit.
     pub fn write_with_callback(
         self: &Arc<Self>,
         changes: Vec<ReplicaMutation>,
         missed: &[HostId],
+        bytes_max: usize,
         listener: impl StampListener,
     ) {
         let read = changes.iter().filter(|it| matches!(it, ReplicaMutation::Versioned { .. }));
         let Some(prefetch) = self.prefetch(read.map(ReplicaMutation::key)) else {
-            return self.submit_stamp(changes, missed, listener);
+            return self.submit_stamp(changes, missed, bytes_max, listener);
         };
         let (replica, missed) = (Arc::clone(self), missed.to_vec());
         let bytes = changes.iter().map(ReplicaMutation::size).sum();
-        prefetch.then(bytes, move || replica.submit_stamp(changes, &missed, listener));
+        prefetch.then(bytes, move || replica.submit_stamp(changes, &missed, bytes_max, listener));
     }
 
     fn submit_stamp(
         &self,
         changes: Vec<ReplicaMutation>,
         missed: &[HostId],
+        bytes_max: usize,
         listener: impl StampListener,
     ) {
         let has_counters = |it: &ReplicaMutation| it.cell_write().is_some_and(|it| it.has_counters);
         let sends_early =
             !changes.iter().any(has_counters) || self.faults.on(Fault::SendBeforeFsync);
-        match self.to_stamp(changes, missed) {
-            Ok(stamp) => self.commits.submit_with_callback(stamp, Writer { listener, sends_early }),
-            Err(refused) => listener.on_ended(Err(refused)),
+        let table = table_of(changes.first().map(ReplicaMutation::key));
+        let lane = self.lane(table, bytes_max);
+        let large_tables = (lane != Lane::Large).then(|| Arc::clone(&self.large_tables));
+        let checks = large_tables.as_ref().is_some_and(|tables| tables.take_check(table));
+        let checked = if checks { self.check_size(&changes, bytes_max) } else { Ok(()) };
+        let writer = Writer { listener, sends_early, table, large_tables };
+        match checked.and_then(|()| self.to_stamp(changes, missed, bytes_max)) {
+            Ok(stamp) => self.commits.submit_with_callback(lane, stamp, writer),
+            Err(refused) => writer.on_ended(Ok(Err(refused))),
         }
+    }
+
+    /// Checks the limit of a stamp outside the commit loop, unless that would wait for a slow disk.
+    fn check_size(
+        &self,
+        changes: &[ReplicaMutation],
+        bytes_max: usize,
+    ) -> Result<(), WriteFailure> {
+        let mut size = RowsSize::new(changes, bytes_max)?;
+        let checked = self.read_now(|reader| {
+            let mut read =
+                changes.iter().filter(|it| matches!(it, ReplicaMutation::Versioned { .. }));
+            read.try_for_each(|it| size.add(reader.get(it.key()).ok().flatten().as_ref()))
+        });
+        checked.unwrap_or(Ok(()))
     }
 
     /// Validates the write and builds the mutation for the commit loop.
@@ -268,6 +358,7 @@ impl Replica {
         &self,
         changes: Vec<ReplicaMutation>,
         missed: &[HostId],
+        bytes_max: usize,
     ) -> Result<Stamp<Rule>, WriteFailure> {
         if !changes.iter().all(ReplicaMutation::is_readable) {
             return Err(WriteFailure::Damaged);
@@ -278,7 +369,7 @@ impl Replica {
         if mints && self.is_fenced() {
             return Err(WriteFailure::Epoch(EpochError::Fenced));
         }
-        Ok(Stamp { changes, missed, rule: Rule(self.faults), counters })
+        Ok(Stamp { changes, missed, rule: Rule(self.faults), counters, bytes_max })
     }
 }
 
@@ -291,10 +382,27 @@ pub(super) fn read_row(
     key: &RowKey,
     counters: &ReplicaCounters,
 ) -> Result<Option<Siblings>, FetchFailure> {
-    let stored = view.get(Family::Rows, key.as_ref());
-    let stored = stored.map_err(|error| counters.damaged(key.as_ref(), &error))?;
-    let decoded = stored.as_ref().map(Siblings::decode).transpose();
-    decoded.map_err(|error| counters.damaged(key.as_ref(), &error))
+    decode(read_stored(view, key, counters)?.as_ref(), key, counters)
+}
+
+fn read_stored(
+    view: &View<'_>,
+    key: &RowKey,
+    counters: &ReplicaCounters,
+) -> Result<Option<Bytes>, FetchFailure> {
+    view.get(Family::Rows, key.as_ref()).map_err(|error| counters.damaged(key.as_ref(), &error))
+}
+
+fn decode(
+    stored: Option<&Bytes>,
+    key: &RowKey,
+    counters: &ReplicaCounters,
+) -> Result<Option<Siblings>, FetchFailure> {
+    stored.map(Siblings::decode).transpose().map_err(|error| counters.damaged(key.as_ref(), &error))
+}
+
+fn encode(row: &Siblings, skipped: Option<&Skipped>) -> Bytes {
+    skipped.map_or_else(|| row.encode(), |skipped| skipped.encode(row)).into()
 }
 
 /// Stores a row, records the actor epochs in its version vector, and returns its encoding.
@@ -302,6 +410,7 @@ pub(super) fn put_row(
     view: &mut View<'_>,
     key: &RowKey,
     row: &Siblings,
+    skipped: Option<&Skipped>,
     counters: &ReplicaCounters,
 ) -> Bytes {
     for dot in row.vector().dots() {
@@ -310,8 +419,9 @@ pub(super) fn put_row(
     if row.vector().is_long() {
         ReplicaCounters::count(&counters.long_vectors, 1);
     }
-    let stored = Bytes::from(row.encode());
-    view.note_garbage(key.as_ref(), stored.len(), Garbage::of_siblings(row));
+    let stored = encode(row, skipped);
+    let garbage = skipped.map_or_else(|| Garbage::of_siblings(row), |it| it.garbage(row));
+    view.note_garbage(key.as_ref(), stored.len(), garbage);
     view.put(Family::Rows, key.as_bytes().clone(), stored.clone());
     stored
 }

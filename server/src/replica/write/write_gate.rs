@@ -60,6 +60,7 @@ mod tests {
             Apply { rows: vec![], missed: Missed::new(), rule: SafeRule, counters: Arc::default() };
         let stamp = Stamp {
             changes: vec![],
+            bytes_max: usize::MAX,
             missed: Missed::new(),
             rule: SafeRule,
             counters: Arc::default(),

@@ -1,6 +1,6 @@
 //! The queue in front of the committer, and the loop that drains it.
 //!
-//! The loop takes all queued mutations, up to the limits of a group. So mutations that arrive
+//! The loop takes the queued mutations that its `schedule` chooses. So mutations that arrive
 //! during one fsync share the next. On a real disk the loop runs on a dedicated thread
 //! ([`CommitLoop::spawn`]). On a simulated disk it runs as a task ([`CommitLoop::run_paced`]).
 
@@ -9,7 +9,7 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -18,11 +18,13 @@ use ring::StoreId;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::schedule::{Lane, Schedule};
 use super::{
     CommitCounters, CommitError, CommitFailure, Committer, Group, Job, Listener, Mutation, count,
     refusal,
 };
 use crate::faults::Faults;
+use crate::memory::LARGE_BYTES;
 use crate::store::OpenStore;
 use crate::store::backlog::Backlog;
 use crate::store::engine::EngineError;
@@ -31,17 +33,23 @@ use crate::store::index::Indexes;
 use crate::store::marks::Marks;
 use crate::store::recent::RecentChanges;
 
+/// The time of an fsync is looked up once in this many groups.
+const SYNC_TIME_EVERY: u64 = 256;
+
 /// Limits on the queue and on each group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct QueueLimits {
     /// The maximum number of queued mutations. Further ones are refused.
     pub queue_max: usize,
-    /// The maximum size of all queued mutations; see [`Mutation::size`].
+    /// The maximum size of all queued mutations; see [`Mutation::size`]. It does not apply to the
+    /// smallest, whose number bounds them, and one write of large rows may exceed it.
     pub queue_bytes_max: usize,
     /// The maximum number of mutations in a group.
     pub group_max: usize,
     /// The maximum size of a group, not counting its last mutation.
     pub group_bytes_max: usize,
+    /// See [`super::View::large_bytes`].
+    pub large_bytes: usize,
 }
 
 impl Default for QueueLimits {
@@ -51,6 +59,7 @@ impl Default for QueueLimits {
             queue_bytes_max: 64 << 20,
             group_max: 1024,
             group_bytes_max: 4 << 20,
+            large_bytes: LARGE_BYTES,
         }
     }
 }
@@ -85,12 +94,12 @@ impl<A> Future for Pending<A> {
 }
 
 /// An entry in the queue.
-enum Request {
-    Run(Job),
+pub(super) enum Request {
+    Run(Job, Lane),
     Control(Control),
 }
 
-enum Control {
+pub(super) enum Control {
     Confirm { store: StoreId, seen: Option<u64>, fresh: StoreId, reply: Reply },
     Renew { fresh: StoreId, reply: Reply },
     Stop,
@@ -98,13 +107,30 @@ enum Control {
 
 type Reply = oneshot::Sender<Result<StoreIdentity, CommitError>>;
 
+/// The number of queued mutations in the high bits, and their size in the low bits.
+#[derive(Default)]
+struct Queued(AtomicU64);
+
+impl Queued {
+    const SIZE_BITS: u32 = 36;
+
+    fn of(count: usize, bytes: usize) -> u64 {
+        ((count as u64) << Self::SIZE_BITS) + bytes as u64
+    }
+
+    fn parts(both: u64) -> (usize, usize) {
+        let part = |it: u64| usize::try_from(it).unwrap_or(usize::MAX);
+        (part(both >> Self::SIZE_BITS), part(both % (1 << Self::SIZE_BITS)))
+    }
+}
+
 /// Submits mutations to the commit loop. Clones share one queue, and the loop ends when all of them
 /// are dropped.
 #[derive(Clone)]
 pub struct CommitHandle {
-    requests: mpsc::Sender<Request>,
-    queued_bytes: Arc<AtomicUsize>,
-    queue_bytes_max: usize,
+    requests: mpsc::UnboundedSender<Request>,
+    queued: Arc<Queued>,
+    limits: QueueLimits,
     counters: Arc<CommitCounters>,
     marks: Arc<Marks>,
     indexes: Arc<Indexes>,
@@ -125,9 +151,9 @@ impl CommitHandle {
     /// # Errors
     /// [`CommitError::Overloaded`] or [`CommitError::Stopped`]: the mutation was not queued.
     pub fn submit<M: Mutation>(&self, mutation: M) -> Result<Pending<M::Answer>, CommitError> {
-        let place = self.place_for(mutation.size())?;
+        self.make_room(mutation.size(), Lane::Ordered)?;
         let (job, answer) = Job::new(mutation);
-        place.send(Request::Run(job));
+        self.requests.send(Request::Run(job, Lane::Ordered)).map_err(|_| CommitError::Stopped)?;
         Ok(answer)
     }
 
@@ -143,29 +169,38 @@ impl CommitHandle {
     /// is called on this thread.
     pub fn submit_with_callback<M: Mutation>(
         &self,
+        lane: Lane,
         mutation: M,
         listener: impl Listener<M::Answer>,
     ) {
-        match self.place_for(mutation.size()) {
-            Ok(place) => place.send(Request::Run(Job::with_callback(mutation, listener))),
-            Err(refused) => listener.on_ended(Err(refused)),
+        if let Err(refused) = self.make_room(mutation.size(), lane) {
+            return listener.on_ended(Err(refused));
+        }
+        let sent = self.requests.send(Request::Run(Job::with_callback(mutation, listener), lane));
+        if let Err(mpsc::error::SendError(Request::Run(job, _))) = sent {
+            job.refuse(CommitError::Stopped);
         }
     }
 
-    /// Reserves a slot in the queue for a mutation of this size.
-    fn place_for(&self, size: usize) -> Result<mpsc::Permit<'_, Request>, CommitError> {
-        use mpsc::error::TrySendError;
-        let place = self.requests.try_reserve().map_err(|error| match error {
-            TrySendError::Full(()) => self.overloaded(),
-            TrySendError::Closed(()) => CommitError::Stopped,
-        })?;
-        let sum = |queued: usize| queued.checked_add(size);
-        let room = |queued| sum(queued).filter(|sum| *sum <= self.queue_bytes_max);
-        if self.queued_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, room).is_err() {
-            drop(place);
-            return Err(self.overloaded());
+    /// Counts a mutation of this size as queued.
+    fn make_room(&self, size: usize, lane: Lane) -> Result<(), CommitError> {
+        let QueueLimits { queue_max, queue_bytes_max, .. } = self.limits;
+        let with_it = |both: u64| {
+            let (count, bytes) = Queued::parts(both);
+            let has_room = bytes + size <= queue_bytes_max
+                || size.saturating_mul(queue_max) <= queue_bytes_max
+                || (bytes < queue_bytes_max && (lane == Lane::Large || size > queue_bytes_max));
+            (has_room && count < queue_max).then_some(both + Queued::of(1, size))
+        };
+        if self.requests.is_closed() {
+            return Err(CommitError::Stopped);
         }
-        Ok(place)
+        let counted = self.queued.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, with_it);
+        counted.map(drop).map_err(|both| {
+            count(&self.counters.overloads, 1);
+            let (queued, queued_bytes) = Queued::parts(both);
+            CommitError::Overloaded { queued, queued_bytes }
+        })
     }
 
     /// Checks `store` against `seen`, the highest of its actor epochs that a peer has seen. A store
@@ -189,9 +224,9 @@ impl CommitHandle {
     }
 
     /// Stops the loop after the mutations that are already queued. Later mutations are refused.
-    pub async fn stop(&self) {
+    pub fn stop(&self) {
         // Sending fails only if the loop has already ended.
-        let _ = self.requests.send(Request::Control(Control::Stop)).await;
+        let _ = self.requests.send(Request::Control(Control::Stop));
     }
 
     /// The store's current identity.
@@ -231,7 +266,7 @@ impl CommitHandle {
 
     /// The number of queued mutations.
     pub fn queued(&self) -> usize {
-        self.requests.max_capacity() - self.requests.capacity()
+        Queued::parts(self.queued.0.load(Ordering::Relaxed)).0
     }
 
     async fn control(
@@ -240,22 +275,17 @@ impl CommitHandle {
     ) -> Result<StoreIdentity, CommitError> {
         let (reply, answer) = oneshot::channel();
         let request = Request::Control(ask(reply));
-        self.requests.send(request).await.map_err(|_| CommitError::Stopped)?;
+        self.requests.send(request).map_err(|_| CommitError::Stopped)?;
         answer.await.unwrap_or(Err(CommitError::Lost))
-    }
-
-    fn overloaded(&self) -> CommitError {
-        count(&self.counters.overloads, 1);
-        let queued_bytes = self.queued_bytes.load(Ordering::Relaxed);
-        CommitError::Overloaded { queued: self.queued(), queued_bytes }
     }
 }
 
 /// The consumer of the queue.
 pub struct CommitLoop {
     committer: Committer,
-    requests: mpsc::Receiver<Request>,
-    queued_bytes: Arc<AtomicUsize>,
+    requests: mpsc::UnboundedReceiver<Request>,
+    schedule: Schedule,
+    queued: Arc<Queued>,
     limits: QueueLimits,
     store_identity: watch::Sender<StoreIdentity>,
 }
@@ -266,14 +296,15 @@ pub fn queue(
     limits: QueueLimits,
     faults: Faults,
 ) -> Result<(CommitHandle, CommitLoop), EngineError> {
-    let committer = Committer::new(opened, faults)?;
-    let (sender, requests) = mpsc::channel(limits.queue_max);
+    let committer =
+        Committer { large_bytes: limits.large_bytes, ..Committer::new(opened, faults)? };
+    let (sender, requests) = mpsc::unbounded_channel();
     let (tell, store_identity) = watch::channel(committer.store_identity());
-    let queued_bytes = Arc::<AtomicUsize>::default();
+    let (queued, schedule) = (Arc::<Queued>::default(), Schedule::default());
     let handle = CommitHandle {
         requests: sender,
-        queued_bytes: Arc::clone(&queued_bytes),
-        queue_bytes_max: limits.queue_bytes_max,
+        queued: Arc::clone(&queued),
+        limits: limits.clone(),
         counters: Arc::clone(committer.counters()),
         marks: Arc::clone(committer.marks()),
         indexes: Arc::clone(&committer.indexes),
@@ -282,7 +313,7 @@ pub fn queue(
         store_identity,
     };
     let commit_loop =
-        CommitLoop { committer, requests, queued_bytes, limits, store_identity: tell };
+        CommitLoop { committer, requests, schedule, queued, limits, store_identity: tell };
     Ok((handle, commit_loop))
 }
 
@@ -316,8 +347,13 @@ impl CommitLoop {
 
     /// Runs the loop on this thread until it is stopped or all handles are dropped.
     pub fn run_blocking(mut self) -> Result<(), CommitFailure> {
-        while let Some(first) = self.requests.blocking_recv() {
-            if self.turn(first)? == Turn::Stop {
+        loop {
+            if self.schedule.is_empty() {
+                let Some(first) = self.requests.blocking_recv() else { break };
+                self.schedule.push(first);
+            }
+            let (group, control) = self.make_group();
+            if self.end_turn(group, control)? == Turn::Stop {
                 break;
             }
         }
@@ -336,9 +372,12 @@ impl CommitLoop {
         mut self,
         mut pace: impl FnMut() -> Duration + Send,
     ) -> Result<(), CommitFailure> {
-        while let Some(first) = self.requests.recv().await {
-            let (group, control) = self.gather(first);
-            let group = self.committer.make_group(group);
+        loop {
+            if self.schedule.is_empty() {
+                let Some(first) = self.requests.recv().await else { break };
+                self.schedule.push(first);
+            }
+            let (group, control) = self.make_group();
             let wait = pace();
             if !wait.is_zero() {
                 tokio::time::sleep(wait).await;
@@ -352,18 +391,33 @@ impl CommitLoop {
 
     /// Commits one group if the queue is not empty. Returns whether it did.
     pub fn step(&mut self) -> Result<bool, CommitFailure> {
-        match self.requests.try_recv() {
-            Ok(first) => self.turn(first).map(|_| true),
-            Err(_) => Ok(false),
+        if self.schedule.is_empty() && self.requests.is_empty() {
+            return Ok(false);
+        }
+        let (group, control) = self.make_group();
+        self.end_turn(group, control).map(|_| true)
+    }
+
+    fn receive(&mut self) {
+        while let Ok(request) = self.requests.try_recv() {
+            self.schedule.push(request);
         }
     }
 
-    /// Runs `first` and the mutations queued behind it as one group, up to the next control
-    /// request.
-    fn turn(&mut self, first: Request) -> Result<Turn, CommitFailure> {
-        let (group, control) = self.gather(first);
-        let group = self.committer.make_group(group);
-        self.end_turn(group, control)
+    /// Runs the mutations of the next group. Also returns the control request that follows them.
+    fn make_group(&mut self) -> (Result<Group, EngineError>, Option<Control>) {
+        self.receive();
+        if self.committer.counters.groups.load(Ordering::Relaxed).is_multiple_of(SYNC_TIME_EVERY) {
+            let quick =
+                self.committer.engine.sync_times().and_then(|it| it.counted().quantile(0.1));
+            self.schedule.set_sync_time(quick.unwrap_or_default());
+        }
+        let (mut choice, mut taken) = (self.schedule.choose(&self.limits), 0);
+        let group = self.committer.make_group(|cost| {
+            choice.next_job(cost).inspect(|job| taken += Queued::of(1, job.0.size()))
+        });
+        self.queued.0.fetch_sub(taken, Ordering::Relaxed);
+        (group, choice.control.take())
     }
 
     fn end_turn(
@@ -376,27 +430,6 @@ impl CommitLoop {
             self.refuse_the_rest();
             CommitFailure::Log(failure)
         })
-    }
-
-    fn gather(&mut self, first: Request) -> (Vec<Job>, Option<Control>) {
-        let (mut group, mut bytes) = (Vec::new(), 0);
-        let mut next = Some(first);
-        let control = loop {
-            match next {
-                Some(Request::Run(job)) => {
-                    bytes += job.0.size();
-                    group.push(job);
-                }
-                Some(Request::Control(control)) => break Some(control),
-                None => break None,
-            }
-            if group.len() >= self.limits.group_max || bytes >= self.limits.group_bytes_max {
-                break None;
-            }
-            next = self.requests.try_recv().ok();
-        };
-        self.queued_bytes.fetch_sub(bytes, Ordering::Relaxed);
-        (group, control)
     }
 
     fn handle_control(&mut self, control: Option<Control>) -> Result<Turn, EngineError> {
@@ -424,9 +457,10 @@ impl CommitLoop {
 
     fn refuse_the_rest(&mut self) {
         self.requests.close();
-        while let Ok(request) = self.requests.try_recv() {
+        self.receive();
+        for request in self.schedule.take_all() {
             match request {
-                Request::Run(job) => job.refuse(CommitError::Stopped),
+                Request::Run(job, _) => job.refuse(CommitError::Stopped),
                 Request::Control(Control::Stop) => {}
                 Request::Control(Control::Confirm { reply, .. } | Control::Renew { reply, .. }) => {
                     // The caller may have stopped waiting.

@@ -157,7 +157,8 @@ fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
     let with_callback =
         Job::with_callback(Op::Mint(1), Witness(tell, Arc::clone(&committer.engine)));
     let (other, answer) = Job::new(Op::Add(K));
-    let group = committer.make_group([with_callback, other]).unwrap();
+    let mut jobs = [with_callback, other].into_iter();
+    let group = committer.make_group(|_| jobs.next()).unwrap();
     disk.set_room(Room::None);
     committer.commit_group(group).unwrap();
     assert_eq!(
@@ -377,7 +378,7 @@ async fn stopped_loop_commits_earlier_mutations_and_refuses_later_ones() {
     let disk = MemoryDisk::new();
     let (handle, commit_loop) = running(&disk, QueueLimits::default());
     let before = handle.submit(Op::Add(K)).unwrap();
-    handle.stop().await;
+    handle.stop();
     let after = handle.submit(Op::Add(K)).unwrap();
     assert_eq!(commit_loop.run().await, Ok(()));
     assert_eq!(before.await, Ok(1));
@@ -413,7 +414,7 @@ async fn store_that_was_kept_mints_once_it_is_confirmed() {
         assert_eq!((moved.store, moved), (StoreId(8), handle.store_identity()));
         assert_eq!(handle.submit(Op::Mint(1)).unwrap().await, Ok(1));
         assert_eq!(handle.renew(StoreId(9)).await.unwrap().store, StoreId(9));
-        handle.stop().await;
+        handle.stop();
     };
     let (ended, ()) = tokio::join!(commit_loop.run(), calls);
     assert_eq!(ended, Ok(()));

@@ -113,7 +113,8 @@ fn a_row_larger_than_an_internode_frame_is_handed_off_and_blocks_no_other() -> R
         "CREATE TABLE app.long (k int PRIMARY KEY, v map<int, text>) WITH conflict = 'lww'",
         "CREATE TABLE app.latest (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
     ];
-    let mut cluster = cluster("long-row", 3, &[], &tables)?;
+    // Large writes wait for flushes, which take long on a busy machine.
+    let mut cluster = cluster("long-row", 3, &["timeouts.write=20s"], &tables)?;
     cluster.node(2).kill()?;
     cluster.wait_alive_count(2)?;
     let mut client = cluster.nodes()[0].client()?;

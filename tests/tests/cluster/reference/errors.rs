@@ -10,7 +10,9 @@ use super::page::{Page, code_in, source};
 const SOURCES: [&str; 4] = ["server/src", "cql/plan/src", "repair/src", "ring/src"];
 
 /// Clients get these messages of the coordinator in other words, from `server/src/front/errors.rs`.
-const REWORDED: [&str; 3] = [
+/// The coordinator handles the first itself.
+const REWORDED: [&str; 4] = [
+    "the read needs at least {bytes} bytes of memory",
     "the counter in column {column} would be out of the range of bigint",
     "the versions of the row differ in columns that the statement does not set",
     "{alive} of {required} replicas are alive for consistency {level}",

@@ -13,6 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 use starling_tests::cluster::settle;
 use starling_tests::commands::{LIMIT, command_on, starling};
+use starling_tests::cql::{Ask, frame_bytes, opcode, query_body};
 use starling_tests::help::Help;
 use starling_tests::{Cluster, Consistency, admin, log, place, wait};
 
@@ -27,7 +28,7 @@ const NOT_JSON: &str = "/ /live /ready /metrics /console/{*path} /api/backup/exp
 /// The routes whose response this test gets from the command that prints it.
 const PRINTED_BY_COMMANDS: &str = "/api/members/leave /api/members/remove /api/members/stay \
     /api/seed/replace /api/seed/reform /api/secure/nodes /api/secure/clients \
-    /api/secure/reset-admin /api/backup /api/backup/list /api/backup/delete";
+    /api/secure/reset-admin /api/cancel /api/backup /api/backup/list /api/backup/delete";
 
 /// The statements other than `SELECT *` that return rows with fixed columns.
 const STATEMENTS: [&str; 6] = [
@@ -64,6 +65,7 @@ fn released_columns_fields_and_exit_statuses_only_grow_at_the_end() -> Result<()
     write_rows(&cluster)?;
     outputs.note_backups()?;
     outputs.note_exit_statuses()?;
+    outputs.note_cancel(&cluster)?;
     outputs.note_post("repair", b"{}")?;
     for words in ["repair --wait", "repair", "leave --dry-run", "secure status"] {
         outputs.note_command(words)?;
@@ -161,6 +163,20 @@ impl Outputs {
             self.note_command(words)?;
         }
         Ok(())
+    }
+
+    fn note_cancel(&mut self, cluster: &Cluster) -> Result<()> {
+        let keys: Vec<_> = (0..5_000).map(|key| key.to_string()).collect();
+        let slow = format!("SELECT count(*) FROM app.lww WHERE k IN ({})", keys.join(","));
+        let (mut client, body) =
+            (cluster.nodes()[0].client()?, query_body(&slow, &Ask::at(Consistency::All)));
+        (0..20)
+            .try_for_each(|stream| client.send(&frame_bytes(4, stream, opcode::QUERY, &body)))?;
+        settle("a statement to cancel", || {
+            let listed = admin::api(self.node, "view/statements")?;
+            let id = listed["rows"][0]["id"].as_str().context("none is listed")?;
+            self.note_command_with("cancel", &[id])
+        })
     }
 
     fn note_backups(&mut self) -> Result<()> {

@@ -52,8 +52,10 @@ impl Coordinator {
         let holders = self.log_holders()?;
         let _turn = self.batches.turns.wait(&writes, deadline()).await?;
         let dots = self.batches.dots.begin();
+        let mut memory = self.memory().requests.empty();
         let logged = async {
-            let (writes, written) = Box::pin(self.stamp_ahead(writes, &dots, deadline())).await?;
+            let stamped = self.stamp_ahead(writes, &dots, &mut memory, deadline());
+            let (writes, written) = Box::pin(stamped).await?;
             let batch = LoggedBatch { holders: holders.first(), writes };
             let keepers = self.log_batch(id, &batch, &holders).await?;
             Ok::<_, BatchError>((batch.writes, written, keepers))

@@ -26,9 +26,13 @@ use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
 use crate::coord::read::drive::ReadPurpose;
 use crate::coord::write::WrittenRow;
 use crate::faults::Fault;
+use crate::memory::Reservation;
 
 /// How many rows of one batch are read at once.
 const READS_AT_ONCE: usize = 32;
+
+/// A stamped row is in memory this many times: decoded, encoded, in the log, and in its messages.
+const COPIES: usize = 4;
 
 /// How often a row is read from all replicas to find an actor that can be reused.
 const SEARCHES_MAX: usize = 3;
@@ -45,6 +49,7 @@ struct BatchRowChanges {
 /// The encoded row after the batch, and the result of each change. `row` is empty if the row has
 /// never been written.
 struct StampedBatchRow {
+    table: Arc<Table>,
     key: Bytes,
     row: Bytes,
     written: Vec<WrittenRow>,
@@ -52,11 +57,12 @@ struct StampedBatchRow {
 
 impl Coordinator {
     /// Returns the rows that the replicas must merge, grouped by CQL partition, and the result of
-    /// each stamped change.
+    /// each stamped change. `memory` grows with the rows.
     pub(in crate::coord) async fn stamp_ahead(
         &self,
         writes: Vec<PartitionWrite>,
         dots: &Reservations<'_>,
+        memory: &mut Reservation,
         deadline: Instant,
     ) -> Result<(Vec<LoggedWrite>, Vec<WrittenRow>), BatchError> {
         let mut changed: BTreeMap<Bytes, BatchRowChanges> = BTreeMap::new();
@@ -83,9 +89,16 @@ impl Coordinator {
             changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, dots, deadline));
         let stamped: Vec<_> = stamped.collect();
         let mut stamped = stream::iter(stamped).buffer_unordered(READS_AT_ONCE);
-        let (mut rows, mut written) = (BTreeMap::new(), Vec::new());
+        let (mut rows, mut written, mut bytes) = (BTreeMap::new(), Vec::new(), 0);
         while let Some(row) = stamped.next().await {
             let row = row?;
+            bytes += COPIES * row.row.len();
+            if !memory.resize(bytes) {
+                return Err(BatchError::Refused {
+                    error: WriteError::Overloaded,
+                    table: row.table,
+                });
+            }
             rows.insert(row.key, row.row);
             written.extend(row.written);
         }
@@ -130,7 +143,7 @@ impl Coordinator {
         dots.minted(&lane, last);
         let key = changed.key.as_bytes().clone();
         let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };
-        Ok(StampedBatchRow { key, row, written })
+        Ok(StampedBatchRow { table: Arc::clone(&changed.table), key, row, written })
     }
 
     /// Reserves the actor under which the batch writes a row. To avoid a new actor, it may read the
@@ -263,6 +276,7 @@ fn of_read(error: &ReadError) -> WriteError {
             WriteError::Timeout { level, received: received.min(required - 1), required }
         }
         ReadError::Outdated => WriteError::Outdated,
+        ReadError::Overloaded | ReadError::OverLimit { .. } => WriteError::Overloaded,
         ReadError::TooLarge { bytes } => RowError::TooLong { bytes: bytes as usize }.into(),
     }
 }

@@ -26,7 +26,9 @@ impl Restarted {
     async fn stamped(&self) -> LoggedBatch {
         let deadline = self.coordinator.clock.now() + WAIT;
         let dots = self.coordinator.batches.dots.begin();
-        let stamped = self.coordinator.stamp_ahead(vec![self.write()], &dots, deadline).await;
+        let memory = &mut self.coordinator.memory().requests.empty();
+        let stamped =
+            self.coordinator.stamp_ahead(vec![self.write()], &dots, memory, deadline).await;
         LoggedBatch { holders: Vec::new(), writes: stamped.unwrap().0 }
     }
 }
@@ -66,7 +68,8 @@ async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resol
     }
     let deadline = restarted.coordinator.clock.now() + WAIT;
     let dots = restarted.coordinator.batches.dots.begin();
-    let stamped = restarted.coordinator.stamp_ahead(vec![resolved], &dots, deadline);
+    let memory = &mut restarted.coordinator.memory().requests.empty();
+    let stamped = restarted.coordinator.stamp_ahead(vec![resolved], &dots, memory, deadline);
     let stamped = stamped.await.unwrap().0;
     restarted.coordinator.write_rows_logged(&stamped[0]).await.unwrap();
     let row = restarted.row();

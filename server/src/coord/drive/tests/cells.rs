@@ -183,8 +183,8 @@ async fn a_local_read_contacts_at_most_one_other_replica() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let (coordinator, key) = (&restarted.coordinator, restarted.cells_key());
     let read = |level| coordinator.read_locally(&restarted.cells, &key, level);
-    assert!(read(Consistency::One).is_some_and(|read| read.digest_request.is_none()));
-    assert!(read(Consistency::Quorum).is_some_and(|read| read.digest_request.is_some()));
+    assert!(read(Consistency::One).is_some_and(|read| read.unwrap().digest_request.is_none()));
+    assert!(read(Consistency::Quorum).is_some_and(|read| read.unwrap().digest_request.is_some()));
     assert!(read(Consistency::All).is_none(), "two others are needed");
     coordinator.cluster.set_alive(BTreeSet::from([host(2)]));
     assert!(read(Consistency::Quorum).is_none(), "a replica is down");

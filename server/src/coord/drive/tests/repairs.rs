@@ -99,7 +99,7 @@ async fn a_read_continues_after_a_digest_mismatch_without_asking_for_the_digest_
         speculative_retry: SpeculativeRetry::Never,
         ..Table::clone(&ahead.table)
     });
-    let local = ahead.coordinator.read_locally(&table, &key, level).unwrap();
+    let local = ahead.coordinator.read_locally(&table, &key, level).unwrap().unwrap();
     let (request, mismatch) = (local.digest_request.unwrap(), Arc::new(Mismatch(Notify::new())));
     let listener = Arc::downgrade(&mismatch);
     ahead.coordinator.request_digest(&request, &key, listener);

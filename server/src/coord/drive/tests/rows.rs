@@ -29,7 +29,8 @@ async fn rows_of_one_write_are_stamped_together_and_sent_together() {
     let mut write = write_of(changes);
     write.level = Consistency::All;
     let written = confirmed.coordinator.write(write).await.unwrap().written;
-    let versions: Vec<usize> = written.iter().map(|it| it.row.versions().len()).collect();
+    let versions: Vec<usize> =
+        written.iter().map(|it| it.row.clone().into_siblings().unwrap().versions().len()).collect();
     assert_eq!(versions.len(), 3, "each change is answered");
     for peer in &confirmed.peers {
         let applied = peer.applied.lock().unwrap();
@@ -77,7 +78,7 @@ async fn each_delete_without_context_removes_what_it_reads_first() {
     let removals = [&b"a"[..], b"b"].map(|row| confirmed.removal(row)).to_vec();
     let written = confirmed.coordinator.write(write_of(removals)).await.unwrap().written;
     assert_eq!(written.iter().map(|it| it.replaced).collect::<Vec<_>>(), [1, 1]);
-    assert!(written.iter().all(|it| it.row.is_tombstone()));
+    assert!(written.iter().all(|it| it.row.clone().into_siblings().unwrap().is_tombstone()));
 }
 
 #[tokio::test]

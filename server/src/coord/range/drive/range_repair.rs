@@ -72,7 +72,7 @@ impl RangeRepair<'_> {
                 }
                 ReplicaEvent::Failed(to) => repairs.on_failed(to),
                 ReplicaEvent::Slow => repairs.on_slow(),
-                ReplicaEvent::NewerEpoch | ReplicaEvent::Deadline => {
+                ReplicaEvent::Restart | ReplicaEvent::Deadline => {
                     return Err(wait.fail(repairs.timeout()));
                 }
             };

@@ -28,6 +28,7 @@ use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::gather::Hosts;
 use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest};
+use crate::replica::{OverLimit, Reader};
 
 /// How long a ranking of replicas by latency is reused.
 const RANKING_TTL: Duration = Duration::from_millis(10);
@@ -83,29 +84,35 @@ struct RankedCandidates {
 impl Coordinator {
     /// Reads the local copy of a row. Returns `None` if the read needs [`Self::read_row`]: this
     /// node has no readable copy or must wait for its disk, a replica is down, or the level needs
-    /// more than two replicas.
+    /// more than two replicas. A large row needs it too.
     pub fn read_locally(
         &self,
         table: &Table,
         key: &RowKey,
         level: Consistency,
-    ) -> Option<LocalRead> {
+    ) -> Option<Result<LocalRead, OverLimit>> {
         let plan = self.replica_plan([table], key.token(), level).ok()?;
         let candidates = plan.digest_candidates.as_deref()?;
-        if candidates.is_enough {
-            let row = self.replica.read_now(|it| it.fetch(table.conflict, key))?.ok()?;
-            let row = row.unwrap_or_else(|| RowCopy::new(table.conflict));
-            self.note_read(table.conflict, Ok(Some(&row)));
-            self.check_local_epoch(plan.plan_epoch()).ok()?;
-            return Some(LocalRead { row, digest_request: None });
-        }
-        if candidates.hosts.is_empty() {
+        if !candidates.is_enough && candidates.hosts.is_empty() {
             return None;
         }
-        let (row, local_digest) =
-            self.replica.read_now(|it| it.fetch_with_digest(table.conflict, key))?.ok()?;
+        let read = |reader: &Reader<'_>| {
+            if candidates.is_enough {
+                let row = reader.fetch(table.conflict, key)?;
+                return Ok((row.unwrap_or_else(|| RowCopy::new(table.conflict)), None));
+            }
+            reader.fetch_with_digest(table.conflict, key).map(|(row, digest)| (row, Some(digest)))
+        };
+        let (row, digest) =
+            match self.replica.read_now(|it| it.within(self.bytes_max(), read))?.ok()? {
+                Ok(found) => found,
+                Err(large) => return Some(Err(large)),
+            };
         self.note_read(table.conflict, Ok(Some(&row)));
         self.check_local_epoch(plan.plan_epoch()).ok()?;
+        let Some(local_digest) = digest else {
+            return Some(Ok(LocalRead { row, digest_request: None }));
+        };
         let now = self.clock.now();
         let (host, retry_delay) =
             self.choose_digest_replica(candidates, table.speculative_retry, now);
@@ -118,7 +125,7 @@ impl Coordinator {
             response: Mutex::new(None),
             waker: AtomicWaker::new(),
         };
-        Some(LocalRead { row, digest_request: Some(Arc::new(request)) })
+        Some(Ok(LocalRead { row, digest_request: Some(Arc::new(request)) }))
     }
 
     /// Sends a digest request. The caller keeps `listener` alive, and calls [`Self::continue_read`]

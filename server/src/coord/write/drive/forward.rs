@@ -21,7 +21,7 @@ use crate::coord::ack_count::AckCount;
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::{PlacementError, WriteError};
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
-use crate::coord::write::{WriteResult, WrittenRow};
+use crate::coord::write::{RowState, WriteResult, WrittenRow};
 use crate::faults::Fault;
 use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
 
@@ -160,15 +160,15 @@ impl Coordinator {
 impl From<WrittenRow> for ForwardedRow {
     fn from(written: WrittenRow) -> Self {
         let WrittenRow { row, replaced, has_equal_sibling, is_crowded } = written;
-        Self { row: row.encode().into(), replaced, has_equal_sibling, is_crowded }
+        Self { row: row.encode(), replaced, has_equal_sibling, is_crowded }
     }
 }
 
 impl ForwardedRow {
     fn read(self) -> Option<WrittenRow> {
         let Self { row, replaced, has_equal_sibling, is_crowded } = self;
-        let row = Siblings::decode(&row).ok()?;
-        Some(WrittenRow { row, replaced, has_equal_sibling, is_crowded })
+        Siblings::decode_vector(&row).ok()?;
+        Some(WrittenRow { row: RowState::Stored(row), replaced, has_equal_sibling, is_crowded })
     }
 }
 

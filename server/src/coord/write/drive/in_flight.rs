@@ -13,7 +13,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use ring::HostId;
-use schema::PartitionWrite;
 use smallvec::SmallVec;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep_until};
@@ -133,9 +132,9 @@ impl WriteInFlight {
         self.advance(&[], |state| event(&mut state.op));
     }
 
-    /// Gives access to the caller's write. Returns `None` once the attempt has its result.
-    pub(super) fn with_write<T>(&self, access: impl FnOnce(&mut PartitionWrite) -> T) -> Option<T> {
-        self.state().request.as_mut().map(|request| access(&mut request.write))
+    /// Gives access to the caller's request. Returns `None` once the attempt has its result.
+    pub(super) fn with_request<T>(&self, access: impl FnOnce(&mut WriteRequest) -> T) -> Option<T> {
+        self.state().request.as_mut().map(access)
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -350,7 +349,7 @@ fn of_local_failure(failure: &WriteFailure) -> TargetResponse {
             WriteError::Damaged
         }
         WriteFailure::Epoch(_) => WriteError::NotReady,
-        WriteFailure::Overloaded => WriteError::Overloaded,
+        WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => WriteError::Overloaded,
         WriteFailure::NoSpace => WriteError::NoSpace,
     };
     TargetResponse::Refused(reason, None)
@@ -369,6 +368,7 @@ fn of_failure_reply(reply: &PeerReply, epoch: u64) -> TargetResponse {
         | Refusal::Stale { .. }
         | Refusal::StoreFailed
         | Refusal::TooLarge { .. }
+        | Refusal::OverLimit { .. }
         | Refusal::Fenced => {
             return TargetResponse::Lost;
         }

@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
 use crate::coord::Coordinator;
+use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::range::page::MergedPage;
@@ -56,7 +57,13 @@ impl Coordinator {
             let found = self.read_with_retries(plan, (read, purpose), deadline, None).await?;
             return Ok(found.row.into_siblings().unwrap_or_default());
         }
-        self.read_live_copies(&plan, read, purpose, deadline).await
+        let mut allowance = self.allowance(read.table.id, purpose.reading(read), deadline).await?;
+        loop {
+            match allowance.coordinator().read_live_copies(&plan, read, purpose, deadline).await {
+                Err(ReadError::OverLimit { bytes }) => allowance.raise(bytes).await?,
+                outcome => return outcome,
+            }
+        }
     }
 
     /// Reads the rows that a range or partition DELETE removes. On a merge table below the quorum
@@ -108,7 +115,13 @@ impl Coordinator {
             match timeout_at(until, asked.next()).await {
                 Ok(Some((host, row))) => {
                     awaits_local &= host != me;
-                    let Ok(row) = row else { continue };
+                    let row = match row {
+                        Ok(row) => row,
+                        Err(ReplicaError::OverLimit { bytes }) => {
+                            return Err(ReadError::OverLimit { bytes });
+                        }
+                        Err(_) => continue,
+                    };
                     let merged = merged.get_or_insert_default();
                     row.and_then(schema::RowCopy::into_siblings)
                         .inspect(|row| _ = merged.merge(row));

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use futures::{StreamExt, stream};
 use repair::version::{Change, Siblings, VersionVector};
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
@@ -15,32 +16,100 @@ use tokio::time::Instant;
 use types::Consistency;
 
 use super::in_flight::WriteInFlight;
-use crate::coord::Coordinator;
+use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::drive::ReadPurpose;
 use crate::coord::write::WriteOp;
+use crate::coord::{Coordinator, RequestCoordinator};
+use crate::memory::{Permit, Reservation};
 use crate::replica::{StampListener, StampedRows, WriteFailure};
 use crate::trace::Component;
+
+/// How many rows of one write are read at once.
+const READS_AT_ONCE: usize = 128;
+
+/// A write that reads more rows counts as expensive.
+const READS_ON_ORDINARY_THREADS: usize = 16;
 
 impl WriteInFlight {
     /// Reads the rows whose changes replace what a read finds.
     pub(super) fn start_read(self: &Arc<Self>) {
         let checks_shards = self.coordinator.distrusts_own_shards();
-        let Some(reads) = self.with_write(|it| first_reads(it, checks_shards)) else { return };
+        let Some(reads) = self.with_request(|it| first_reads(&it.write, checks_shards)) else {
+            return;
+        };
         let this = Arc::clone(self);
         self.coordinator.spawn(async move {
-            let read = |read| this.coordinator.read_before_stamp(read, this.deadline);
-            let found: Option<_> =
-                join_all(reads.into_iter().map(read)).await.into_iter().collect();
-            let are_read = found.is_some();
-            this.with_write(|write| hand_over(found.unwrap_or_default(), write));
-            this.event(|op| op.on_read(are_read));
+            // This is decided here, because earlier tasks may have found large rows meanwhile.
+            let (base, first) = (&this.coordinator, reads.first());
+            let is_large = first.is_some_and(|it| base.replica.expects_large_row(it.table.id));
+            if !is_large && reads.len() <= READS_ON_ORDINARY_THREADS {
+                return this.read(base.for_request(None, 0), reads).await;
+            }
+            let moved = Arc::clone(&this);
+            base.spawn_heavy(Box::pin(async move {
+                let base = &moved.coordinator;
+                let coordinator = match reads.as_slice() {
+                    [only] => {
+                        base.for_request(None, base.replica.large_size_of(&only.key).unwrap_or(0))
+                    }
+                    _ => base.in_bulk().for_request(None, 0),
+                };
+                moved.read(coordinator, reads).await;
+            }));
+        });
+    }
+
+    async fn read(self: &Arc<Self>, coordinator: RequestCoordinator, reads: Vec<RowRead>) {
+        let (count, table) = (reads.len(), reads.first().map(|it| it.table.id));
+        if count == 1 {
+            // Otherwise, under overload, most writes would read their row and then be refused.
+            coordinator.keep_share_of_row();
+        }
+        if let Some(table) = table.filter(|_| coordinator.expected_bytes() > 0) {
+            coordinator.replica.note_large_row(table);
+        }
+        match coordinator.read_all_before_stamp(reads, self.deadline).await {
+            Ok((found, memory)) => self.with_request(|request| {
+                request.found_memory = Some(memory);
+                hand_over(found, &mut request.write);
+            }),
+            Err(ReadError::Overloaded) => {
+                return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
+            }
+            Err(_) => return self.event(|op| op.on_read(false)),
+        };
+        match coordinator.expected_bytes() {
+            0 => self.event(|op| op.on_read(true)),
+            bytes => self.stamp_with_memory(coordinator, bytes * count),
+        }
+    }
+
+    /// Waits for the memory for rows of `bytes`, and then stamps.
+    fn stamp_with_memory(self: &Arc<Self>, coordinator: RequestCoordinator, bytes: usize) {
+        let table = self.with_request(|request| {
+            request.permit = None;
+            request.write.changes[0].table.id
+        });
+        let (Some(table), this) = (table, Arc::clone(self)) else { return };
+        self.coordinator.spawn_heavy(async move {
+            let Some(permit) = coordinator.reserve_for_write(table, bytes, this.deadline).await
+            else {
+                return this.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
+            };
+            this.with_request(|request| request.permit = Some(Arc::new(permit)));
+            this.event(|op| op.on_read(true));
         });
     }
 
     /// Fetches the versions that the contexts cover and this node lacks.
     pub(super) fn start_learn(self: &Arc<Self>) {
-        let Some(write) = self.with_write(|write| write.clone()) else { return };
+        let write = self.with_request(|request| {
+            // The reads may need a permit themselves.
+            request.permit = None;
+            request.write.clone()
+        });
+        let Some(write) = write else { return };
         let this = Arc::clone(self);
         self.coordinator.spawn(async move {
             match this.coordinator.fetch_history(&this.plan, &write, this.deadline).await {
@@ -53,10 +122,12 @@ impl WriteInFlight {
     /// Queues the stamp for the commit loop. Hints for `missed` go into the same batch.
     pub(super) fn start_stamp(self: &Arc<Self>, missed: &[HostId]) {
         let coordinator = &self.coordinator;
-        let changes = self.with_write(|write| {
-            write.changes.iter().map(|it| it.change.clone()).collect::<Vec<_>>()
+        let changes = self.with_request(|request| {
+            let changes = request.write.changes.iter().map(|it| it.change.clone());
+            (changes.collect::<Vec<_>>(), request.permit.clone())
         });
-        let Some(changes) = changes.filter(|_| coordinator.clock.now() < self.deadline) else {
+        let Some((changes, permit)) = changes.filter(|_| coordinator.clock.now() < self.deadline)
+        else {
             return self.event(WriteOp::on_deadline);
         };
         if !coordinator.admits(&self.plan, changes.iter().map(ReplicaMutation::size)) {
@@ -65,8 +136,9 @@ impl WriteInFlight {
         let missed = coordinator.hints_to_store_with_row(&self.plan, missed);
         let count = changes.len();
         coordinator.trace.note(Component::Replica, || format!("Stamping here: {count} changes"));
-        let listener = PendingStamp { write: Arc::clone(self), is_sent: false };
-        coordinator.replica.write_with_callback(changes, &missed, listener);
+        let bytes_max = permit.as_deref().map_or(coordinator.memory().large_bytes, Permit::bytes);
+        let listener = PendingStamp { write: Arc::clone(self), is_sent: false, _permit: permit };
+        coordinator.replica.write_with_callback(changes, &missed, bytes_max, listener);
     }
 }
 
@@ -74,6 +146,7 @@ impl WriteInFlight {
 struct PendingStamp {
     write: Arc<WriteInFlight>,
     is_sent: bool,
+    _permit: Option<Arc<Permit>>,
 }
 
 impl StampListener for PendingStamp {
@@ -95,23 +168,49 @@ impl StampListener for PendingStamp {
             Err(_) if self.is_sent => {
                 self.write.event(|op| op.on_failed(self.write.coordinator.cluster.me()));
             }
+            Err(WriteFailure::OverLimit { bytes }) => {
+                self.write.stamp_with_memory(self.write.coordinator.for_request(None, 0), bytes);
+            }
             Err(failure) => self.write.event(|op| op.on_stamp_failed(&failure)),
         }
     }
 }
 
 impl Coordinator {
+    /// Returns the rows that a write reads first, and their memory.
+    async fn read_all_before_stamp(
+        &self,
+        reads: Vec<RowRead>,
+        deadline: Instant,
+    ) -> Result<(BTreeMap<RowKey, Siblings>, Reservation), ReadError> {
+        let reads: Vec<_> =
+            reads.into_iter().map(|it| self.read_before_stamp(it, deadline)).collect();
+        let mut reads = stream::iter(reads).buffer_unordered(READS_AT_ONCE);
+        let (mut found, mut memory, mut bytes) =
+            (BTreeMap::new(), self.memory().requests.empty(), 0);
+        while let Some((key, row)) = reads.next().await.transpose()? {
+            bytes += row.memory();
+            if !memory.resize(bytes) {
+                return Err(ReadError::Overloaded);
+            }
+            found.insert(key, row);
+        }
+        Ok((found, memory))
+    }
+
+    /// In a siblings table, only the version vector of the row is returned.
     async fn read_before_stamp(
         &self,
         read: RowRead,
         deadline: Instant,
-    ) -> Option<(RowKey, Siblings)> {
+    ) -> Result<(RowKey, Siblings), ReadError> {
         let row = if read.table.conflict.is_merge() {
-            self.read_first(&read, ReadPurpose::Stamp, deadline).await.ok()?
+            self.read_first(&read, ReadPurpose::Stamp, deadline).await?
         } else {
-            Box::pin(self.read_row_by(&read, deadline)).await.ok()?.row.into_siblings()?
+            let found = Box::pin(self.read_row_by(&read, deadline)).await?;
+            found.row.into_siblings().unwrap_or_default().without_versions()
         };
-        Some((read.key, row))
+        Ok((read.key, row))
     }
 
     /// Fetches the rows that the contexts cover from other replicas and merges them locally.

@@ -40,6 +40,7 @@ export function nodeView(host) {
     "div",
     { class: "stack", hidden: "" },
     systemView("Requests by consistency level", "requests"),
+    systemView("Memory", "memory"),
     systemView("Clients", "clients"),
     systemView("Settings", "settings"),
   );

@@ -1,10 +1,11 @@
-// The latest slow queries of all nodes.
+// The latest slow queries of all nodes, and the statements that are still running.
 
 import { get } from "../api.js";
 import { coverage } from "../cluster.js";
 import { card, html, muted, show } from "../dom.js";
 import { dateTime, duration } from "../format.js";
 import { missingAlert, nodeLink } from "../health.js";
+import { systemView } from "../system-view.js";
 import { createTable, numeric } from "../table.js";
 
 export function slowQueriesView() {
@@ -23,7 +24,10 @@ export function slowQueriesView() {
   const missing = html("div");
   const note = muted("Each node's latest requests that took longer than its setting traces.slow.");
   return {
-    elements: [card("Slow queries", missing, table.element, note)],
+    elements: [
+      card("Slow queries", missing, table.element, note),
+      systemView("Running statements", "cluster_statements"),
+    ],
     async update(cluster) {
       const response = await get("console/slow_queries");
       const covered = coverage(cluster, cluster.nodes.length - response.missing.length);

@@ -1,0 +1,200 @@
+//! The replica's side of client reads: a row, a page of a range, or the rows that an index has found.
+//!
+//! An ordinary request is refused if its rows are large. The coordinator then reserves memory and
+//! sends it again as [`PeerRequest::ReadLarge`]. An earlier release cannot, so it has no limit.
+
+use std::future::ready;
+use std::time::Duration;
+
+use bytes::Bytes;
+use repair::version::VersionVector;
+use ring::{HostId, Token};
+use schema::{Conflict, KeyRange, Order, ReadDigest, RowKey, TableEpoch};
+use tokio::time::{Instant, timeout_at};
+
+use super::{Outcome, PeerHandler};
+use crate::cluster::Feature;
+use crate::coord::{PageForm, page_answer, selected_ranges};
+use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest, Refusal};
+use crate::replica::{FetchFailure, OverLimit, PageQuery, Reader};
+
+type Answer = (PeerAnswer, Body);
+
+/// A validated read.
+enum Read {
+    /// The row is not sent if `known` includes its vector.
+    Row {
+        conflict: Conflict,
+        key: RowKey,
+        digest: bool,
+        known: Option<VersionVector>,
+    },
+    Page {
+        query: PageQuery,
+        form: PageForm,
+        digest: bool,
+    },
+    Selected {
+        conflict: Conflict,
+        ranges: Vec<KeyRange>,
+        rows_max: u32,
+        digest: bool,
+    },
+}
+
+impl PeerHandler {
+    /// Runs a read at once. Returns `None` if the request is none, or needs a future.
+    pub(super) fn read_now(&self, from: HostId, received: &ReceivedRequest) -> Option<Outcome> {
+        let read =
+            match received.request.is_read().then(|| self.validate(received, &received.request))? {
+                Ok(read) => read,
+                Err(refusal) => return Some(Err(refusal)),
+            };
+        let bytes_max = self.replica.memory().large_bytes;
+        let found = self.replica.read_now(|reader| reader.within(bytes_max, |it| read.run(it)))?;
+        let is_refused = matches!(found, Ok(Err(_)));
+        (!is_refused || self.knows_limits(from)).then(|| self.outcome(from, found))
+    }
+
+    pub(super) async fn read_small(&self, from: HostId, received: &ReceivedRequest) -> Outcome {
+        let read = self.validate(received, &received.request)?;
+        let bytes_max =
+            if self.knows_limits(from) { self.replica.memory().large_bytes } else { usize::MAX };
+        self.read_within(from, read, bytes_max, self.deadline_of(received)).await
+    }
+
+    pub(super) async fn read_large(
+        &self,
+        from: HostId,
+        received: &ReceivedRequest,
+        bytes_max: u64,
+        vector: &[u8],
+        request: &[u8],
+    ) -> Outcome {
+        let request = postcard::from_bytes(request).map_err(|_| Refusal::Damaged)?;
+        let (bytes_max, deadline) =
+            (usize::try_from(bytes_max).unwrap_or(usize::MAX), self.deadline_of(received));
+        let memory = self.replica.memory().replica.reserve(ready(None), bytes_max, deadline).await;
+        let _memory = memory.ok_or(Refusal::Overloaded)?;
+        let mut read = self.validate(received, &request)?;
+        if let Read::Row { known, .. } = &mut read {
+            *known = VersionVector::decode(vector).ok();
+        }
+        self.read_within(from, read, bytes_max, deadline).await
+    }
+
+    fn knows_limits(&self, host: HostId) -> bool {
+        self.cluster.supports(host, Feature::LargeRows) == Some(true)
+    }
+
+    fn deadline_of(&self, received: &ReceivedRequest) -> Instant {
+        self.clock.now() + Duration::from_millis(received.wait_ms.into())
+    }
+
+    /// If the disk pool has no thread for the read before the deadline, it is dropped.
+    async fn read_within(
+        &self,
+        to: HostId,
+        read: Read,
+        bytes_max: usize,
+        deadline: Instant,
+    ) -> Outcome {
+        let found = self.replica.read(move |reader| reader.within(bytes_max, |it| read.run(it)));
+        self.outcome(to, timeout_at(deadline, found).await.map_err(|_| Refusal::Overloaded)?)
+    }
+
+    /// Refuses a read whose response is too large to send. An earlier release does not know that
+    /// refusal, so its request times out instead.
+    fn outcome(
+        &self,
+        to: HostId,
+        found: Result<Result<Answer, OverLimit>, FetchFailure>,
+    ) -> Outcome {
+        let found = found.map_err(|_| Refusal::StoreFailed)?;
+        let (answer, body) = found.map_err(|it| Refusal::OverLimit { bytes: it.bytes as u64 })?;
+        if !self.pool.can_send(&body) && self.cluster.supports(to, Feature::DeadCells) == Some(true)
+        {
+            return Err(Refusal::TooLarge { bytes: body.iter().map(|it| it.len() as u64).sum() });
+        }
+        Ok((answer, body))
+    }
+
+    fn validate(&self, received: &ReceivedRequest, request: &PeerRequest) -> Result<Read, Refusal> {
+        if self.anti_entropy.fence().is_up() {
+            return Err(Refusal::Fenced);
+        }
+        match *request {
+            PeerRequest::ReadRow { as_stand_in, digest } => {
+                let (key, table) = self.row(received.body.clone(), as_stand_in)?;
+                Ok(Read::Row { conflict: table.conflict, key, digest, known: None })
+            }
+            PeerRequest::ReadRange(range) => self.page(received, range, PageForm::Stored),
+            PeerRequest::SeekRange { range, may_abridge } => {
+                self.page(received, range, PageForm::Unshadowed { may_abridge })
+            }
+            PeerRequest::ReadSelected(request @ RangeRequest { rows_max, digest, .. }) => {
+                let (conflict, owned) = self.owned_keys(request)?;
+                let ranges = selected_ranges(received.body.clone()).ok_or(Refusal::Damaged)?;
+                if ranges.iter().any(|range| range.within(&owned) != *range) {
+                    return Err(Refusal::Damaged);
+                }
+                Ok(Read::Selected { conflict, ranges, rows_max, digest })
+            }
+            _ => Err(Refusal::Damaged),
+        }
+    }
+
+    fn page(
+        &self,
+        received: &ReceivedRequest,
+        request: RangeRequest,
+        form: PageForm,
+    ) -> Result<Read, Refusal> {
+        let (start, end) = received.split_body(request.start_len).ok_or(Refusal::Damaged)?;
+        let asked =
+            if end.is_empty() { KeyRange::from(start) } else { KeyRange::between(start, end) };
+        let (conflict, owned) = self.owned_keys(request)?;
+        let range = asked.within(&owned);
+        if range.is_empty() {
+            return Err(Refusal::Damaged);
+        }
+        let order = if request.is_reverse { Order::Reverse } else { Order::Forward };
+        let query = form.query(conflict, range, order, request.rows_max);
+        Ok(Read::Page { query, form, digest: request.digest })
+    }
+
+    /// Returns the table's conflict mode, and the keys of the request's tokens. Other rows may belong
+    /// to ring partitions that this node does not own.
+    fn owned_keys(&self, request: RangeRequest) -> Result<(Conflict, KeyRange), Refusal> {
+        let table_epoch = TableEpoch { table: request.table, epoch: request.table_epoch };
+        let tokens = Token::new(request.first)..=Token::new(request.last);
+        let table = self.table(table_epoch, &tokens, request.as_stand_in)?;
+        Ok((table.conflict, table_epoch.range_of_tokens(&tokens)))
+    }
+}
+
+impl Read {
+    fn run(&self, reader: &Reader<'_>) -> Result<Answer, FetchFailure> {
+        Ok(match self {
+            Self::Row { conflict, key, digest: true, .. } => {
+                let ReadDigest(digest) = reader.digest(*conflict, key)?;
+                (PeerAnswer::Digest(digest), Body::new())
+            }
+            Self::Row { key, known: Some(known), .. } if known.includes(&reader.vector(key)?) => {
+                (PeerAnswer::Row, Body::new())
+            }
+            Self::Row { conflict, key, .. } => {
+                let row = reader.fetch(*conflict, key)?;
+                (PeerAnswer::Row, row.iter().map(|row| Bytes::from(row.encode())).collect())
+            }
+            Self::Page { query, form, digest } => {
+                page_answer(&*reader.page(query)?, *digest, *form)
+            }
+            Self::Selected { conflict, ranges, rows_max, digest } => page_answer(
+                &reader.select(*conflict, ranges, *rows_max)?,
+                *digest,
+                PageForm::Stored,
+            ),
+        })
+    }
+}

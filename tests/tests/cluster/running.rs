@@ -1,0 +1,88 @@
+//! Long statements leave room for others, are listed, and can be stopped.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use starling_tests::cql::{Ask, code, frame_bytes, opcode, query_body, read_reply};
+use starling_tests::{Client, Cluster, Consistency, Reply, admin, commands, wait};
+
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// So many scans share one connection that none of them ends during the test.
+const SCANS: i16 = 1_000;
+
+/// Sends a statement many times, without waiting.
+fn send_all(client: &mut Client, statement: &str, level: Consistency, count: i16) -> Result<()> {
+    let body = query_body(statement, &Ask::at(level));
+    let frames = (0..count).flat_map(|stream| frame_bytes(4, stream, opcode::QUERY, &body));
+    client.send(&frames.collect::<Vec<_>>())
+}
+
+#[test]
+fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> Result<()> {
+    let table =
+        "CREATE TABLE app.t (p int, n int, c int, PRIMARY KEY (p, n)) WITH conflict = 'lww'";
+    let cluster = Cluster::builder("running").set("node.threads=1").start_app(&[table])?;
+    let [mut scanner, mut operator, _] = cluster.clients()?;
+    let numbers = (0..5_000).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
+    for p in 0..20 {
+        let update = format!("UPDATE app.t SET c = 1 WHERE p = {p} AND n IN ({numbers})");
+        scanner.run_at(&update, Consistency::All)?;
+    }
+    send_all(&mut scanner, "SELECT count(*) FROM app.t", Consistency::LocalOne, SCANS)?;
+    let mut listed = || operator.rows("SELECT id, statement FROM system_views.cluster_statements");
+    let id = wait::until("a listed scan", LIMIT, || {
+        let rows = listed()?;
+        let at = rows.texts("statement")?.iter().position(|it| it.contains("count(*)"));
+        at.map(|at| Ok(rows.text(at, "id")?.to_owned())).transpose()
+    })?;
+    cluster.nodes()[0].client()?.rows("SELECT c FROM app.t WHERE p = 0 AND n = 0")?;
+    ensure!(admin::is_ready(cluster.addresses()[0]));
+
+    ensure!(cluster.command(2, &["cancel", &id])?.contains("cancelled the statement"));
+    let (reply, _) = read_reply(&scanner.receive()?)?;
+    let Reply::Refused(refusal) = reply else { anyhow::bail!("{reply:?}") };
+    assert_eq!(
+        (refusal.code, &*refusal.message),
+        (code::INVALID, "an operator has cancelled the statement")
+    );
+    let again = commands::run_on(cluster.addresses()[2], &["cancel", &id])?;
+    ensure!(
+        !again.status.success() && again.stderr.contains("no statement with this id"),
+        "{again:?}"
+    );
+
+    drop(scanner);
+    wait::until("the end of all scans", LIMIT, || Ok((listed()?.count() == 0).then_some(())))?;
+    cluster.finish()
+}
+
+#[test]
+fn an_increment_whose_result_does_not_fit_is_not_reported_as_overloaded() -> Result<()> {
+    const SENT: i16 = 200;
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, n counter, v text)";
+    let cluster = Cluster::builder("unsent").set("cql.memory_max=512KiB").start_app(&[table])?;
+    let mut client = cluster.nodes()[0].client()?;
+    client
+        .run(&format!("UPDATE app.t SET v = '{}', n = n + 0 WHERE k = 0", "x".repeat(300_000)))?;
+    // Two clients that do not read yet need more memory than there is.
+    let mut clients = [cluster.nodes()[0].client()?, cluster.nodes()[0].client()?];
+    let increment = "UPDATE app.t SET n = n + 1 WHERE k = 0 RETURNING n, v";
+    clients.iter_mut().try_for_each(|it| send_all(it, increment, Consistency::Quorum, SENT))?;
+    std::thread::sleep(Duration::from_millis(500));
+    let (mut applied, mut unsent, mut unknown) = (0, 0, 0);
+    for at in 0..2 * usize::try_from(SENT)? {
+        match read_reply(&clients[at % 2].receive()?)?.0 {
+            Reply::Rows(_) => applied += 1,
+            Reply::Refused(it) if it.code == code::OVERLOADED => {}
+            Reply::Refused(it) if it.message.contains("the write was applied") => unsent += 1,
+            Reply::Refused(it) if it.code == code::WRITE_TIMEOUT => unknown += 1,
+            reply => anyhow::bail!("{reply:?}"),
+        }
+    }
+    let count =
+        client.rows_at("SELECT n FROM app.t WHERE k = 0", Consistency::All)?.integer_at(0, 0)?;
+    let expected = applied + unsent..=applied + unsent + unknown;
+    ensure!(expected.contains(&count), "{count} is not in {expected:?}");
+    cluster.finish()
+}
