@@ -130,7 +130,7 @@ pub(super) struct Session<R, W> {
     read_size: usize,
     /// Whether received requests may be waiting to be started.
     has_waiting: bool,
-    /// Whether the coordinator has been told that `out` is full.
+    /// The last value passed to [`ClientShare::set_backed_up`].
     is_backed_up: bool,
     connection: Arc<ClientConnection>,
     /// Decides on which threads the session runs.

@@ -209,7 +209,7 @@ impl Allowance<'_> {
     /// [`ReadError::Overloaded`] if the memory is not free in time.
     pub(in crate::coord) async fn raise(&mut self, bytes: usize) -> Result<(), ReadError> {
         if bytes <= self.coordinator().bytes_max() {
-            // The replica has not been told the limit, because its release is not known yet.
+            // The request had no limit: gossip has not yet shown that the replica supports one.
             return Err(ReadError::Overloaded);
         }
         let (base, mut bytes_max) = (self.base, with_margin(bytes));

@@ -191,7 +191,7 @@ impl Replica {
         mut visit: impl FnMut(usize, &Bytes),
     ) -> Result<(), EngineError> {
         let (mut done, mut is_dense) = (0, wanted.is_sorted_by(|one, next| one.0 < next.0));
-        // A scan costs much less per row than a lookup, so it goes on while it finds enough of them.
+        // A scan is cheaper per row than a lookup. It continues while the wanted rows are dense.
         while is_dense && let rest @ [(first, _), .., (last, _)] = &wanted[done..] {
             let span = first.clone()..[last, &[0][..]].concat().into();
             let rows = PIECE_ROWS.min(rest.len() * SCANNED_PART);

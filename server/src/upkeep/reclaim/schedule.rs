@@ -77,7 +77,7 @@ pub struct Reclaimer {
     pub(super) parts: ReclaimerParts,
     pub(super) time: Mutex<SteadyTime>,
     counters: PurgeCounters,
-    /// The dead rows that visits have handled since the last tick. Each is handled twice.
+    /// The dead rows that visits have processed since the last tick. A purge takes two visits.
     pub(super) handled: AtomicU64,
 }
 
