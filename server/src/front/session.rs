@@ -12,6 +12,7 @@
 //! write must still be sent to the other replicas. `running.rs` stops long reads.
 
 mod admission;
+mod intake;
 
 use std::collections::BTreeSet;
 use std::future::poll_fn;
@@ -27,11 +28,10 @@ use plan::TypeNames;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
-use tokio_util::codec::Decoder;
 use tokio_util::sync::CancellationToken;
 use wire::{
-    Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, FramingError, ReplyWriter,
-    Request, SegmentReader, Version,
+    Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, ReplyWriter, Request,
+    SegmentReader, Version,
 };
 
 pub(super) use self::admission::Arrival;
@@ -48,7 +48,7 @@ use super::request::{
 use super::statement::unprepared;
 use super::{Front, FrontCounters};
 use crate::coord::ClientShare;
-use crate::heavy::{TimeSlice, Workload, run_by_cost};
+use crate::heavy::{Workload, run_by_cost};
 use crate::memory::LARGE_BYTES;
 use crate::outbox::Outbox;
 
@@ -70,14 +70,8 @@ const STALL_MAX: Duration = Duration::from_secs(30);
 const READ_MIN: usize = 4 << 10;
 const READ_MAX: usize = 64 << 10;
 
-/// A longer request is parsed on the threads for expensive requests.
-const HEAVY_BYTES: usize = 256 << 10;
-
 /// No requests are read while this many bytes are unsent.
 const OUT_MAX: usize = 1 << 20;
-
-/// The same limit before the client is admitted.
-const STRANGER_OUT_MAX: usize = 4 << 10;
 
 /// No events are sent while this many bytes are unsent. The changes in the meantime are coalesced.
 const EVENT_BACKLOG_MAX: usize = 16 << 10;
@@ -237,16 +231,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             || self.entrance.login.is_some()
     }
 
-    /// Whether another request may start.
-    fn has_room(&mut self) -> bool {
-        if self.entrance.step != Step::Admitted {
-            return self.entrance.login.is_none() && self.out.len() < STRANGER_OUT_MAX;
-        }
-        let in_flight_max = self.front.parts.config.cql.in_flight_max as usize;
-        let in_flight = self.in_flight();
-        self.holding.has_room(in_flight) && in_flight < in_flight_max && self.out.len() < OUT_MAX
-    }
-
     /// Reports the connection's buffers to the memory budget. They are kept even if they exceed it.
     fn count_memory(&mut self) {
         if self.entrance.step != Step::Admitted {
@@ -391,115 +375,6 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         }
         if self.out.is_empty() && self.out.capacity() > READ_MAX {
             self.out = BytesMut::new();
-        }
-    }
-
-    fn after_read(&mut self, count: usize) {
-        if count == 0 {
-            // The client may have closed only its sending side, and still read the replies.
-            self.is_reading = false;
-            self.client = Client::HasHungUp;
-            self.connection.hung_up.cancel();
-            return;
-        }
-        let received = match &mut self.segments {
-            None => &mut self.inbound,
-            Some(segments) => segments.received(),
-        };
-        let is_full = received.len() == received.capacity();
-        self.read_size = if is_full { (self.read_size * 2).min(READ_MAX) } else { READ_MIN };
-        self.take_requests();
-    }
-
-    /// Starts the received requests, up to the connection's limits.
-    fn take_requests(&mut self) {
-        self.has_waiting = false;
-        let mut slice = None;
-        while !self.inbound.is_empty() || self.segments.is_some() {
-            let now = self.front.parts.clock.now();
-            if !self.has_room() || slice.get_or_insert_with(|| TimeSlice::new(now)).is_over(now) {
-                self.has_waiting = true;
-                break;
-            }
-            let before = self.inbound.len();
-            match self.codec.decode(&mut self.inbound) {
-                Ok(Some(frame)) => self.take_request(frame, before - self.inbound.len(), now),
-                Ok(None) => match self.open_segment() {
-                    Ok(true) => {}
-                    Ok(false) => {
-                        self.make_room_for_request();
-                        break;
-                    }
-                    Err(error) => {
-                        self.end_reading(&error);
-                        break;
-                    }
-                },
-                Err(error) => {
-                    self.end_reading(&error);
-                    break;
-                }
-            }
-        }
-        if self.inbound.is_empty() {
-            // Release the buffer: requests may hold slices of it, and an idle connection needs
-            // none.
-            self.inbound = BytesMut::new();
-        }
-    }
-
-    /// Moves the frames of the next segment to `inbound`. Returns `false` if no complete segment is
-    /// available, or the connection does not use segments.
-    fn open_segment(&mut self) -> Result<bool, FramingError> {
-        match &mut self.segments {
-            None => Ok(false),
-            Some(segments) => segments.open(&self.codec, &mut self.inbound),
-        }
-    }
-
-    /// Handles a framing error. The start of the next request is unknown, so the session reports
-    /// the error and stops reading.
-    fn end_reading(&mut self, error: &FramingError) {
-        let is_damaged = matches!(error, FramingError::Checksum { .. } | FramingError::Segment(_));
-        if is_damaged && self.entrance.step == Step::Admitted {
-            let client = self.entrance.address();
-            tracing::warn!(%client, %error, "damaged request: closing the client's connection");
-        }
-        if let Some((stream, reply)) = error.reply() {
-            self.reply_to(stream).error(&reply);
-        }
-        self.is_reading = false;
-    }
-
-    /// Reserves memory for a large, partly received request. If that fails, the request is refused
-    /// and its remaining bytes are discarded.
-    fn make_room_for_request(&mut self) {
-        if self.inbound.len() > HEAVY_BYTES && !std::mem::replace(&mut self.is_announced, true) {
-            self.load.announce_heavy();
-            // This causes a yield.
-            self.has_waiting = true;
-        }
-        let bytes = self.out.len() + self.inbound.len();
-        if self.inbound.len() > LARGE_BYTES
-            && !self.holding.resize(bytes)
-            && let Some(stream) = self.codec.give_up(&mut self.inbound)
-        {
-            self.refuse(stream, &overloaded());
-        }
-    }
-
-    /// Starts a request of `bytes`.
-    fn take_request(&mut self, frame: Frame, bytes: usize, now: Instant) {
-        if bytes > LARGE_BYTES {
-            self.is_announced = false;
-            // Its bytes no longer count as a buffer.
-            self.count_memory();
-        }
-        let running = self.running.len();
-        self.begin(frame, bytes, now);
-        if self.running.len() > running {
-            // The first step of its future belongs to this time slice.
-            self.poll_running();
         }
     }
 

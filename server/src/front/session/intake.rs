@@ -1,0 +1,145 @@
+//! The request intake of a connection: turns received bytes into frames, and decides when each may
+//! start.
+//!
+//! ```text
+//! socket ─> segments (protocol v5) ─> `inbound` ─> frames ─> `Session::begin`
+//! ```
+
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
+use tokio_util::codec::Decoder;
+use wire::{Frame, FramingError};
+
+use super::admission::Step;
+use super::{Client, OUT_MAX, READ_MAX, READ_MIN, Session};
+use crate::front::memory::overloaded;
+use crate::heavy::TimeSlice;
+use crate::memory::LARGE_BYTES;
+
+/// A longer request is parsed on the threads for expensive requests.
+const HEAVY_BYTES: usize = 256 << 10;
+
+/// Replaces [`OUT_MAX`] before the client is admitted.
+const STRANGER_OUT_MAX: usize = 4 << 10;
+
+impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
+    /// Whether another request may start.
+    pub(super) fn has_room(&mut self) -> bool {
+        if self.entrance.step != Step::Admitted {
+            return self.entrance.login.is_none() && self.out.len() < STRANGER_OUT_MAX;
+        }
+        let in_flight_max = self.front.parts.config.cql.in_flight_max as usize;
+        let in_flight = self.in_flight();
+        self.holding.has_room(in_flight) && in_flight < in_flight_max && self.out.len() < OUT_MAX
+    }
+
+    pub(super) fn after_read(&mut self, count: usize) {
+        if count == 0 {
+            // The client may have closed only its sending side, and still read the replies.
+            self.is_reading = false;
+            self.client = Client::HasHungUp;
+            self.connection.hung_up.cancel();
+            return;
+        }
+        let received = match &mut self.segments {
+            None => &mut self.inbound,
+            Some(segments) => segments.received(),
+        };
+        let is_full = received.len() == received.capacity();
+        self.read_size = if is_full { (self.read_size * 2).min(READ_MAX) } else { READ_MIN };
+        self.take_requests();
+    }
+
+    /// Starts the received requests, up to the connection's limits.
+    pub(super) fn take_requests(&mut self) {
+        self.has_waiting = false;
+        let mut slice = None;
+        while !self.inbound.is_empty() || self.segments.is_some() {
+            let now = self.front.parts.clock.now();
+            if !self.has_room() || slice.get_or_insert_with(|| TimeSlice::new(now)).is_over(now) {
+                self.has_waiting = true;
+                break;
+            }
+            let before = self.inbound.len();
+            match self.codec.decode(&mut self.inbound) {
+                Ok(Some(frame)) => self.take_request(frame, before - self.inbound.len(), now),
+                Ok(None) => match self.open_segment() {
+                    Ok(true) => {}
+                    Ok(false) => {
+                        self.make_room_for_request();
+                        break;
+                    }
+                    Err(error) => {
+                        self.end_reading(&error);
+                        break;
+                    }
+                },
+                Err(error) => {
+                    self.end_reading(&error);
+                    break;
+                }
+            }
+        }
+        if self.inbound.is_empty() {
+            // Release the buffer: requests may hold slices of it, and an idle connection needs
+            // none.
+            self.inbound = BytesMut::new();
+        }
+    }
+
+    /// Moves the frames of the next segment to `inbound`. Returns `false` if no complete segment is
+    /// available, or the connection does not use segments.
+    fn open_segment(&mut self) -> Result<bool, FramingError> {
+        match &mut self.segments {
+            None => Ok(false),
+            Some(segments) => segments.open(&self.codec, &mut self.inbound),
+        }
+    }
+
+    /// Handles a framing error. The start of the next request is unknown, so the session reports
+    /// the error and stops reading.
+    fn end_reading(&mut self, error: &FramingError) {
+        let is_damaged = matches!(error, FramingError::Checksum { .. } | FramingError::Segment(_));
+        if is_damaged && self.entrance.step == Step::Admitted {
+            let client = self.entrance.address();
+            tracing::warn!(%client, %error, "damaged request: closing the client's connection");
+        }
+        if let Some((stream, reply)) = error.reply() {
+            self.reply_to(stream).error(&reply);
+        }
+        self.is_reading = false;
+    }
+
+    /// Reserves memory for a large, partly received request. If that fails, the request is refused
+    /// and its remaining bytes are discarded.
+    fn make_room_for_request(&mut self) {
+        if self.inbound.len() > HEAVY_BYTES && !std::mem::replace(&mut self.is_announced, true) {
+            self.load.announce_heavy();
+            // This causes a yield.
+            self.has_waiting = true;
+        }
+        let bytes = self.out.len() + self.inbound.len();
+        if self.inbound.len() > LARGE_BYTES
+            && !self.holding.resize(bytes)
+            && let Some(stream) = self.codec.give_up(&mut self.inbound)
+        {
+            self.refuse(stream, &overloaded());
+        }
+    }
+
+    /// Starts a request of `bytes`.
+    fn take_request(&mut self, frame: Frame, bytes: usize, now: Instant) {
+        if bytes > LARGE_BYTES {
+            self.is_announced = false;
+            // Its bytes no longer count as a buffer.
+            self.count_memory();
+        }
+        let running = self.running.len();
+        self.begin(frame, bytes, now);
+        if self.running.len() > running {
+            // The first step of its future belongs to this time slice.
+            self.poll_running();
+        }
+    }
+}
