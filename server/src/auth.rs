@@ -19,6 +19,7 @@ mod logins;
 mod peers;
 mod pending;
 mod policy;
+mod records;
 mod secret_files;
 mod stream;
 mod throttle;

@@ -10,11 +10,16 @@
 use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use socket2::{SockRef, TcpKeepalive};
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// An internode connection fails when the peer's host acknowledges nothing for this long. Otherwise
@@ -48,11 +53,34 @@ pub struct Connection {
     pub writer: Writer,
     /// The remote address.
     pub peer: SocketAddr,
+    /// Asks the socket to acknowledge a partly received message.
+    pub quick_ack: QuickAck,
 }
 
 impl fmt::Debug for Connection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Connection")
+    }
+}
+
+/// A request to acknowledge the received bytes at once. Clones share it.
+///
+/// A sender with Nagle's algorithm holds back the end of a message until its start is acknowledged.
+/// Linux delays that acknowledgement by 40 ms, to send it with the reply. The code that knows the
+/// framing therefore makes this request when its input ends inside a message. The socket sets
+/// `TCP_QUICKACK` only if it then has to wait, so a whole message costs no system call.
+#[derive(Debug, Clone, Default)]
+pub struct QuickAck(Arc<AtomicBool>);
+
+impl QuickAck {
+    /// Makes the request. It lasts until the next read of the socket.
+    pub fn request(&self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+
+    /// Clears the request, and returns whether there was one.
+    pub(crate) fn take(&self) -> bool {
+        self.0.load(Ordering::Relaxed) && self.0.swap(false, Ordering::Relaxed)
     }
 }
 
@@ -142,10 +170,32 @@ impl ListenSocket for TcpPort {
     }
 }
 
+/// The read half of a socket, which executes a [`QuickAck`].
+struct TcpReader {
+    half: OwnedReadHalf,
+    quick_ack: QuickAck,
+}
+
+impl AsyncRead for TcpReader {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let read = Pin::new(&mut self.half).poll_read(cx, buffer);
+        if self.quick_ack.take() && read.is_pending() {
+            // A failure only delays the acknowledgement.
+            _ = self.half.as_ref().set_quickack(true);
+        }
+        read
+    }
+}
+
 fn connection(stream: TcpStream) -> io::Result<Connection> {
     let peer = stream.peer_addr()?;
-    let (reader, writer) = stream.into_split();
-    Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), peer })
+    let ((half, writer), quick_ack) = (stream.into_split(), QuickAck::default());
+    let reader = Box::new(TcpReader { half, quick_ack: quick_ack.clone() });
+    Ok(Connection { reader, writer: Box::new(writer), peer, quick_ack })
 }
 
 /// Disables Nagle's algorithm, and sets the timeouts that detect a vanished host.
@@ -167,6 +217,9 @@ fn set_options(stream: &TcpStream, purpose: Purpose) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     use super::*;
 
     fn origin(from: &str, to: &str) -> Option<String> {
@@ -193,5 +246,29 @@ mod tests {
         let (dialled, accepted) = tokio::join!(dialled, listener.accept());
         dialled.unwrap();
         assert_eq!(accepted.unwrap().1.ip(), IpAddr::from([127, 0, 0, 9]));
+    }
+
+    #[tokio::test]
+    async fn a_socket_stops_delaying_acknowledgements_only_if_it_waits_after_a_request() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let stream = listener.accept().await.unwrap().0;
+        let socket = SockRef::from(&stream).try_clone().unwrap();
+        let Connection { mut reader, quick_ack, writer: _writer, .. } = connection(stream).unwrap();
+        // Linux also leaves this mode when a delay ends, so the client sends nothing yet.
+        socket.set_tcp_quickack(false).unwrap();
+        for is_requested in [false, true] {
+            if is_requested {
+                quick_ack.request();
+            }
+            assert!(reader.read_u8().now_or_never().is_none());
+            assert_eq!(socket.tcp_quickack().unwrap(), is_requested);
+        }
+
+        client.write_all(b"ab").await.unwrap();
+        reader.read_u8().await.unwrap();
+        quick_ack.request();
+        assert_eq!(reader.read_u8().await.unwrap(), b'b');
+        assert!(!quick_ack.take(), "the new byte may have completed the message");
     }
 }

@@ -243,7 +243,7 @@ impl FrameCodec {
     }
 
     /// Returns whether a frame has been only partly received.
-    pub(crate) fn is_within_frame(&self, src: &BytesMut) -> bool {
+    pub fn is_within_frame(&self, src: &BytesMut) -> bool {
         !src.is_empty() || self.unwanted_bytes > 0
     }
 

@@ -18,10 +18,11 @@ use tokio::io::{BufReader, Join, join};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::credentials::Credentials;
+use super::records::RecordReader;
 use super::stream::split;
 use crate::clock::Clock;
 use crate::config::{Config, is_certificate_name};
-use crate::network::{Connection, Reader, Writer};
+use crate::network::{Connection, QuickAck, Reader, Writer};
 
 /// How often the certificate for clients is issued again.
 const RENEW_EVERY: Duration = Duration::from_hours(24);
@@ -142,7 +143,7 @@ impl Credentials for SecretFiles {
         let connector = TlsConnector::from(Arc::clone(&loaded.nodes.client));
         let stream = connector.connect(name, buffered(connection)).await?;
         let secret = loaded.secret_of_peer(stream.get_ref().1)?;
-        Ok((split(stream, peer), secret))
+        Ok((split(stream, peer, QuickAck::default()), secret))
     }
 
     async fn accept_peer(&self, connection: Connection) -> io::Result<(Connection, SecretId)> {
@@ -150,13 +151,14 @@ impl Credentials for SecretFiles {
         let acceptor = TlsAcceptor::from(Arc::clone(&loaded.nodes.server));
         let stream = acceptor.accept(buffered(connection)).await?;
         let secret = loaded.secret_of_peer(stream.get_ref().1)?;
-        Ok((split(stream, peer), secret))
+        Ok((split(stream, peer, QuickAck::default()), secret))
     }
 
     async fn accept_client(&self, connection: Connection) -> io::Result<Connection> {
-        let Connection { reader, writer, peer } = connection;
+        let Connection { reader, writer, peer, quick_ack } = connection;
+        let reader = RecordReader::new(reader, quick_ack.clone());
         let acceptor = TlsAcceptor::from(Arc::clone(&self.loaded.load().clients.0));
-        Ok(split(acceptor.accept(join(reader, writer)).await?, peer))
+        Ok(split(acceptor.accept(join(reader, writer)).await?, peer, quick_ack))
     }
 
     fn secrets(&self) -> Arc<SecretFile> {

@@ -41,8 +41,8 @@ impl Front {
             }
             match self.take_place() {
                 Ok(place) => {
-                    let Connection { reader, writer, peer } = connection;
-                    let arrival = Arrival { place: Some(place), ..Arrival::from(peer) };
+                    let Connection { reader, writer, peer, quick_ack } = connection;
+                    let arrival = Arrival { place: Some(place), quick_ack, ..Arrival::from(peer) };
                     tokio::spawn(Session::new(Arc::clone(&self), reader, writer, arrival).run());
                 }
                 Err(error) => {
@@ -79,8 +79,9 @@ impl Front {
             else {
                 return;
             };
-            let Connection { reader, writer, peer } = connection;
-            let arrival = Arrival { is_tls, ticket: Some(Arc::clone(&ticket)), ..peer.into() };
+            let Connection { reader, writer, peer, quick_ack } = connection;
+            let ticket = Some(Arc::clone(&ticket));
+            let arrival = Arrival { peer, is_tls, quick_ack, ticket, place: None };
             Box::pin(Session::new(self, reader, writer, arrival).run()).await;
         };
         ticket.limit(serve).await;

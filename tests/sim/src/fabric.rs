@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use server::clock::Random;
-use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose};
+use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose, QuickAck};
 use tests::reorder::FrameAction;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -222,6 +222,7 @@ impl Fabric {
             },
             writer: Box::new(TracedWriter { end: writing, inner: writer }),
             peer: remote,
+            quick_ack: QuickAck::default(),
         })
     }
 }

@@ -21,6 +21,7 @@ use wire::{AuthToken, Compression, ErrorKind, ErrorReply, SegmentReader, Startup
 use super::Session;
 use crate::auth::{Admission, Event, LoginError, Registration, Ticket};
 use crate::front::framing::SegmentedOutput;
+use crate::network::QuickAck;
 
 /// The maximum length of a driver's name and of its version in `system_views.clients`.
 const DRIVER_CHARS_MAX: usize = 100;
@@ -30,6 +31,7 @@ const DRIVER_CHARS_MAX: usize = 100;
 pub(in crate::front) struct Arrival {
     pub(in crate::front) peer: SocketAddr,
     pub(in crate::front) is_tls: bool,
+    pub(in crate::front) quick_ack: QuickAck,
     /// Its place among the connections that have not logged in, on a node with a secret.
     pub(in crate::front) ticket: Option<Arc<Ticket>>,
     /// Its place among all connections, if it has one already.
@@ -38,7 +40,7 @@ pub(in crate::front) struct Arrival {
 
 impl From<SocketAddr> for Arrival {
     fn from(peer: SocketAddr) -> Self {
-        Self { peer, is_tls: false, ticket: None, place: None }
+        Self { peer, is_tls: false, quick_ack: QuickAck::default(), ticket: None, place: None }
     }
 }
 
@@ -61,7 +63,7 @@ pub(super) struct Entrance {
     pub(super) login: Option<BoxFuture<'static, CheckedLogin>>,
     /// Cancelled when the node stops, or the client may no longer do anything.
     pub(super) close: CancellationToken,
-    arrival: Arrival,
+    pub(super) arrival: Arrival,
     compression: Option<Compression>,
     /// The name and the version of the client's driver.
     driver: [Option<String>; 2],

@@ -81,6 +81,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 }
             }
         }
+        if !self.has_waiting {
+            self.acknowledge_partial_request();
+        }
         if self.inbound.is_empty() {
             // Release the buffer: requests may hold slices of it, and an idle connection needs
             // none.
@@ -109,6 +112,15 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             self.reply_to(stream).error(&reply);
         }
         self.is_reading = false;
+    }
+
+    /// If the input ends inside a frame or a segment, the client may send the rest only after an
+    /// acknowledgement.
+    fn acknowledge_partial_request(&self) {
+        let is_within_segment = self.segments.as_ref().is_some_and(|it| it.waiting_bytes() > 0);
+        if is_within_segment || self.codec.is_within_frame(&self.inbound) {
+            self.entrance.arrival.quick_ack.request();
+        }
     }
 
     /// Reserves memory for a large, partly received request. If that fails, the request is refused

@@ -23,7 +23,7 @@ use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCac
 use crate::faults::Faults;
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
 use crate::front::{Coverage, FrontParts, NodeViews, ViewFailure};
-use crate::network::TcpNetwork;
+use crate::network::{QuickAck, TcpNetwork};
 use crate::peer::{Class, Handshake, Hello, PROTOCOL, Pool, PoolOptions};
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, StandInQuota};
@@ -195,6 +195,7 @@ struct Connected {
     reader: ReadHalf<DuplexStream>,
     writer: WriteHalf<DuplexStream>,
     session: JoinHandle<()>,
+    quick_ack: QuickAck,
 }
 
 impl Connected {
@@ -203,10 +204,11 @@ impl Connected {
         let front = front();
         let (near, far) = duplex(bytes);
         let (reader, writer) = split(far);
-        let session =
-            tokio::spawn(Session::new(Arc::clone(&front), reader, writer, ADDRESS.into()).run());
+        let arrival = Arrival::from(ADDRESS);
+        let quick_ack = arrival.quick_ack.clone();
+        let session = tokio::spawn(Session::new(Arc::clone(&front), reader, writer, arrival).run());
         let (reader, writer) = split(near);
-        Self { front, reader, writer, session }
+        Self { front, reader, writer, session, quick_ack }
     }
 
     /// A client of a single-node cluster that has registered for schema events.
@@ -269,6 +271,46 @@ async fn pipelined_requests_are_answered_on_their_streams() {
     }
     for stream in 1..=3 {
         assert_eq!(client.answer().await, (stream, SUPPORTED));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_input_that_ends_inside_a_request_is_acknowledged_at_once() {
+    for version in [4, 5] {
+        let mut client = Connected::over_a_pipe_of(1 << 20);
+        client.front.parts.cluster.install(Snapshot::new(founded()).unwrap());
+        client.front.parts.phase.store(Arc::new(Phase::Member));
+        let encode = |opcode, body: &[u8]| [&[version], &frame(1, opcode, body)[1..]].concat();
+        let startup = encode(STARTUP, b"\0\x01\0\x0bCQL_VERSION\0\x053.0.0");
+        client.writer.write_all(&startup).await.unwrap();
+        assert_eq!(client.answer().await, (1, READY));
+        let mut segments = wire::SegmentWriter::new(None);
+        // The longest request takes two segments, and one piece ends exactly between them.
+        for (body_bytes, piece_bytes) in [(0, 4_096), (0, 4), (6_000, 4_096), (140_000, 131_081)] {
+            let mut request = encode(OPTIONS, &vec![0; body_bytes]);
+            if version == 5 {
+                let (mut sealed, mut taken) = (BytesMut::new(), 0);
+                while taken < request.len() {
+                    taken += segments.seal(&request[taken..], &mut sealed);
+                }
+                request = sealed.to_vec();
+            }
+            let mut left = request.len();
+            for piece in request.chunks(piece_bytes) {
+                left -= piece.len();
+                // A socket clears the request with each read, so only the last read counts.
+                let (start, end) = piece.split_at(piece.len() - 1);
+                for part in [start, end] {
+                    client.quick_ack.take();
+                    client.writer.write_all(part).await.unwrap();
+                    // The paused clock advances only when the session waits.
+                    tokio::time::sleep(Duration::from_millis(1)).await;
+                }
+                let case = format!("v{version}, {left} of {} bytes left", request.len());
+                assert_eq!(client.quick_ack.take(), left > 0, "{case}");
+            }
+        }
+        assert!(!client.session.is_finished());
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use server::clock::{Clock as _, SystemClock};
-use server::network::{Connection, ListenSocket, Network, Purpose, Reader, Writer};
+use server::network::{Connection, ListenSocket, Network, Purpose, QuickAck, Reader, Writer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep};
@@ -58,9 +58,14 @@ impl Network for CountingNetwork {
         let (reader, far_writer) = self.pipe(class, true);
         // A node learns the address of its peer from the handshake.
         let peer = SocketAddr::new(to.ip(), 0);
-        let accepted = Connection { reader: far_reader, writer: far_writer, peer };
+        let accepted = Connection {
+            reader: far_reader,
+            writer: far_writer,
+            peer,
+            quick_ack: QuickAck::default(),
+        };
         port.send(accepted).map_err(|_| io::ErrorKind::ConnectionRefused)?;
-        Ok(Connection { reader, writer, peer: to })
+        Ok(Connection { reader, writer, peer: to, quick_ack: QuickAck::default() })
     }
 
     async fn listen(&self, at: SocketAddr, _: Purpose) -> io::Result<Box<dyn ListenSocket>> {

@@ -1,0 +1,92 @@
+//! Follows the boundaries of the TLS records that a client sends (RFC 8446, section 5.1).
+//!
+//! The TLS library returns nothing of an incomplete record, so the layers above it cannot request
+//! a [`QuickAck`] for one.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, ReadBuf};
+
+use crate::network::{QuickAck, Reader};
+
+/// A record's header has a type, a version, and the length of the body in its last two bytes.
+const HEADER_BYTES: usize = 5;
+
+/// Passes records through, and requests a [`QuickAck`] after a read that ends inside one.
+pub(super) struct RecordReader {
+    reader: Reader,
+    quick_ack: QuickAck,
+    /// The received part of an incomplete header.
+    header: Vec<u8>,
+    /// The missing bytes of the current body.
+    body_left: usize,
+}
+
+impl RecordReader {
+    /// `reader` must be at the start of a record.
+    pub(super) fn new(reader: Reader, quick_ack: QuickAck) -> Self {
+        Self { reader, quick_ack, header: Vec::new(), body_left: 0 }
+    }
+
+    fn follow(&mut self, mut bytes: &[u8]) {
+        while let Some((first, rest)) = bytes.split_first() {
+            if self.body_left > 0 {
+                let skipped = self.body_left.min(bytes.len());
+                (self.body_left, bytes) = (self.body_left - skipped, &bytes[skipped..]);
+                continue;
+            }
+            self.header.push(*first);
+            bytes = rest;
+            if let Ok([.., high, low]) = <[u8; HEADER_BYTES]>::try_from(&self.header[..]) {
+                self.body_left = u16::from_be_bytes([high, low]).into();
+                self.header.clear();
+            }
+        }
+    }
+}
+
+impl AsyncRead for RecordReader {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.reader).poll_read(cx, buffer))?;
+        self.follow(&buffer.filled()[before..]);
+        if self.body_left > 0 || !self.header.is_empty() {
+            self.quick_ack.request();
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_read_that_ends_inside_a_record_requests_an_acknowledgement() {
+        let (mut sent, mut ends) = (Vec::new(), Vec::new());
+        for len in [3_u16, 0, 300, 1] {
+            sent.extend([23, 3, 3].into_iter().chain(len.to_be_bytes()));
+            sent.extend(vec![7; len.into()]);
+            ends.push(sent.len());
+        }
+        for step in 1..=sent.len() {
+            let (quick_ack, mut end) = (QuickAck::default(), 0);
+            let socket = Box::new(io::Cursor::new(sent.clone()));
+            let mut reader = RecordReader::new(socket, quick_ack.clone());
+            for piece in sent.chunks(step) {
+                let mut received = vec![0; piece.len()];
+                end += reader.read_exact(&mut received).await.unwrap();
+                assert_eq!(received, piece);
+                assert_eq!(quick_ack.take(), !ends.contains(&end), "at {end}, in steps of {step}");
+            }
+        }
+    }
+}
