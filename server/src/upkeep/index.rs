@@ -199,7 +199,8 @@ impl IndexWorker {
         let fits = |bytes: fn(&VectorCache) -> usize| {
             caches().map(|(_, cache)| bytes(&cache)).sum::<usize>() <= self.vector_bytes_max
         };
-        if fits(VectorCache::bytes) {
+        // An index that fits only while its equal vectors share nodes could not be loaded again.
+        if fits(|cache| cache.bytes().max(cache.live_bytes())) {
             return None;
         }
         if fits(VectorCache::live_bytes) {
@@ -208,7 +209,7 @@ impl IndexWorker {
             return None;
         }
         // Unloading a smaller index first would let one that never fits displace all the others.
-        let (index, _) = caches().max_by_key(|(_, cache)| cache.bytes())?;
+        let (index, _) = caches().max_by_key(|(_, cache)| cache.live_bytes())?;
         index.vectors.store(None);
         tracing::warn!(
             index = index.definition.index.name,

@@ -77,7 +77,8 @@ impl VectorCache {
         self.unlinked_bytes.load(Ordering::Relaxed) + self.graph_bytes.load(Ordering::Relaxed)
     }
 
-    /// The memory that a new cache would need: that without replaced and removed vectors.
+    /// The memory that a new cache would need. It has no replaced or removed vectors, but equal
+    /// vectors share no memory until they are linked.
     pub fn live_bytes(&self) -> usize {
         self.live_bytes.load(Ordering::Relaxed)
     }

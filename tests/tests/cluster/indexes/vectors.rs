@@ -46,6 +46,44 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
     cluster.finish()
 }
 
+/// The index has enough vectors for a graph, in which most rows share one node.
+#[test]
+fn rows_with_equal_vectors_are_found_filtered_and_changed_one_by_one() -> Result<()> {
+    const COPIES: i32 = 21_000;
+    let cluster = Cluster::builder("index-copies").nodes(1).start()?;
+    cluster.define_app(1, &[
+        "CREATE TABLE app.t (p int, k int, ok boolean, e vector<float, 2>, PRIMARY KEY (p, k)) \
+         WITH conflict = 'lww'",
+        "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
+    ])?;
+    let mut client = cluster.nodes()[0].client()?;
+    let mut set = |change: &str, keys: std::ops::Range<i32>| {
+        let keys = keys.map(|k| k.to_string()).collect::<Vec<_>>().join(",");
+        client.run(&format!("UPDATE app.t SET {change} WHERE p = 0 AND k IN ({keys})"))
+    };
+    for first in (0..COPIES).step_by(1_000) {
+        set("e = [1001, 0]", first..first + 1_000)?;
+    }
+    set("e = [1000, 0]", COPIES..COPIES + 2)?;
+    set("ok = true", 100..102)?;
+    set("ok = true", COPIES - 1..COPIES)?;
+    wait_entries(&mut client, "t_e_idx", (COPIES + 2).into())?;
+    settle("the graph", || {
+        let index = client.rows("SELECT progress FROM system_views.indexes")?;
+        ensure!(index.bytes(0, "progress")? == 1.0_f64.to_be_bytes());
+        Ok(())
+    })?;
+    assert_eq!(nearest(&mut client, "")?, ["21000", "21001", "0"]);
+    let filtered =
+        "SELECT k FROM app.t WHERE ok = true ORDER BY e ANN OF [1001, 0] LIMIT 3 ALLOW FILTERING";
+    assert_eq!(client.rows(filtered)?.shown()?, ["100", "101", "20999"]);
+
+    client.run("DELETE FROM app.t WHERE p = 0 AND k < 50")?;
+    client.run("UPDATE app.t SET e = [0, 0] WHERE p = 0 AND k IN (50, 21000)")?;
+    assert_eq!(nearest(&mut client, "")?, ["21001", "51", "52"]);
+    cluster.finish()
+}
+
 #[test]
 fn only_the_index_that_exceeds_the_memory_limit_is_unloaded_and_it_still_answers() -> Result<()> {
     let builder = Cluster::builder("index-memory").nodes(1).set("indexes.vector_bytes_max=100KiB");
