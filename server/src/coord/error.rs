@@ -62,6 +62,19 @@ pub enum WriteError {
     /// never sent to another node.
     #[error("overloaded: rows of this table expire or are deleted faster than they can be purged")]
     Throttled,
+    /// The only replica that may stamp an increment is down, or has refused it. Nothing was
+    /// written. This error is never sent to another node.
+    #[error(
+        "the idempotency key names the replica {node}, which is unavailable: repeat the increment \
+         with this key when that node is back, or take a new key if no earlier attempt may have \
+         counted"
+    )]
+    KeyReplicaDown {
+        /// The requested consistency level.
+        level: Consistency,
+        /// The name of the replica.
+        node: String,
+    },
 }
 
 /// Why a statement cannot be applied to a row. This is [`StampError`] without the case that only

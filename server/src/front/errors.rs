@@ -73,6 +73,9 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
         WriteError::Unavailable { level, required, alive } => {
             return unavailable(level, required, alive);
         }
+        WriteError::KeyReplicaDown { level: consistency, .. } => {
+            ErrorKind::Unavailable { consistency, required: 1, alive: 0 }
+        }
         WriteError::Overloaded
         | WriteError::Throttled
         | WriteError::NoSpace

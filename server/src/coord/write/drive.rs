@@ -168,8 +168,11 @@ impl Coordinator {
         if named.map_or_else(|| plan.may_stamp(me), |host| host == me) {
             WriteInFlight::stamp(self, plan, request);
         } else {
-            let refusal = no_live_replica(request.write.level, plan.tally().required());
-            self.stamp_elsewhere(plan, request, refusal.into());
+            let refusal = match named {
+                Some(host) => idempotency::key_replica_down(&plan, host),
+                None => no_live_replica(request.write.level, plan.tally().required()).into(),
+            };
+            self.stamp_elsewhere(plan, request, refusal);
         }
     }
 

@@ -1,6 +1,6 @@
 //! An increment with an idempotency key counts once, however often the client repeats it.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::settle;
 use starling_tests::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
 use starling_tests::proxy::Condition;
@@ -36,7 +36,12 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
 
     cluster.node(2).kill()?;
     cluster.wait_alive()?;
-    assert_eq!(first.refusal(&statement)?.code, UNAVAILABLE);
+    let refusal = first.refusal(&statement)?;
+    assert_eq!((refusal.code, refusal.counts), (UNAVAILABLE, Some((1, 0))));
+    let (_, down) = refusal.message.split_once("; down: ").context("no node is down")?;
+    let named = format!("the idempotency key names the replica {down}, which is unavailable");
+    ensure!(refusal.message.starts_with(&named), "{refusal:?}");
+    ensure!(refusal.message.contains("take a new key"), "{refusal:?}");
     first.run(&increment(&second.idempotency_key("app.hits", 1)?))?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;

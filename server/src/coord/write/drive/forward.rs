@@ -75,7 +75,9 @@ impl Coordinator {
             Ok(plan) => {
                 let request = |done| WriteRequest::new(write, WriteOrigin::Peer, deadline, done);
                 match wait_for_write(|done| self.attempt_with(plan, request(done))).await {
-                    Err(WriteError::NotReady) => return Err(Refusal::NotReady),
+                    Err(WriteError::NotReady | WriteError::KeyReplicaDown { .. }) => {
+                        return Err(Refusal::NotReady);
+                    }
                     outcome => outcome,
                 }
             }

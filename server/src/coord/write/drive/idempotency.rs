@@ -48,8 +48,13 @@ impl Coordinator {
         let host = if is_mine { Some(self.cluster.me()) } else { member.map(|it| it.host) };
         match host.filter(|host| plan.is_stamping_replica(*host)) {
             Some(host) if plan.alive.contains(&host) => Ok(host),
-            Some(_) => Err(no_live_replica(plan.tally().level(), 1).into()),
+            Some(host) => Err(key_replica_down(plan, host)),
             None => Err(RowError::Receipt(ReceiptError::StoreGone).into()),
         }
     }
+}
+
+/// Returns the error for a key that names `host`, which cannot take the increment now.
+pub(super) fn key_replica_down(plan: &ReplicaPlan, host: HostId) -> WriteError {
+    WriteError::KeyReplicaDown { level: plan.tally().level(), node: plan.snapshot.node_name(host) }
 }
