@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use starling_tests::cluster::settle;
 use starling_tests::cql::{Ask, code, frame_bytes, opcode, query_body, read_reply};
 use starling_tests::{Client, Cluster, Consistency, Reply, admin, commands, wait};
 
@@ -59,30 +60,32 @@ fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> 
 
 #[test]
 fn an_increment_whose_result_does_not_fit_is_not_reported_as_overloaded() -> Result<()> {
-    const SENT: i16 = 200;
+    const HELD_BYTES: usize = 400_000;
     let table = "CREATE TABLE app.t (k int PRIMARY KEY, n counter, v text)";
     let cluster = Cluster::builder("unsent").set("cql.memory_max=512KiB").start_app(&[table])?;
     let mut client = cluster.nodes()[0].client()?;
     client
         .run(&format!("UPDATE app.t SET v = '{}', n = n + 0 WHERE k = 0", "x".repeat(300_000)))?;
-    // Two clients that do not read yet need more memory than there is.
-    let mut clients = [cluster.nodes()[0].client()?, cluster.nodes()[0].client()?];
+    let wait_used = |client: &mut Client, bytes: usize| {
+        settle("the memory of requests", || {
+            let view = "SELECT used_bytes FROM system_views.memory WHERE part = 'requests'";
+            let used = client.rows(view)?.integer_at(0, 0)?;
+            ensure!(usize::try_from(used)? == bytes, "{used} bytes are used instead of {bytes}");
+            Ok(())
+        })
+    };
+    // An unfinished request keeps so much memory that the row does not fit beside it.
+    wait_used(&mut client, 0)?;
+    let mut holder = cluster.nodes()[0].client()?;
+    holder.send(&frame_bytes(4, 0, opcode::QUERY, &vec![0; HELD_BYTES])[..HELD_BYTES])?;
+    wait_used(&mut client, HELD_BYTES)?;
     let increment = "UPDATE app.t SET n = n + 1 WHERE k = 0 RETURNING n, v";
-    clients.iter_mut().try_for_each(|it| send_all(it, increment, Consistency::Quorum, SENT))?;
-    std::thread::sleep(Duration::from_millis(500));
-    let (mut applied, mut unsent, mut unknown) = (0, 0, 0);
-    for at in 0..2 * usize::try_from(SENT)? {
-        match read_reply(&clients[at % 2].receive()?)?.0 {
-            Reply::Rows(_) => applied += 1,
-            Reply::Refused(it) if it.code == code::OVERLOADED => {}
-            Reply::Refused(it) if it.message.contains("the write was applied") => unsent += 1,
-            Reply::Refused(it) if it.code == code::WRITE_TIMEOUT => unknown += 1,
-            reply => anyhow::bail!("{reply:?}"),
-        }
-    }
-    let count =
-        client.rows_at("SELECT n FROM app.t WHERE k = 0", Consistency::All)?.integer_at(0, 0)?;
-    let expected = applied + unsent..=applied + unsent + unknown;
-    ensure!(expected.contains(&count), "{count} is not in {expected:?}");
+    let refusal = client.refusal(increment)?;
+    let is_applied = refusal.message.starts_with("the write was applied");
+    ensure!(refusal.code == code::WRITE_TIMEOUT && is_applied, "{refusal:?}");
+
+    drop(holder);
+    wait_used(&mut client, 0)?;
+    assert_eq!(client.rows(increment)?.integer_at(0, 0)?, 2, "both increments have counted");
     cluster.finish()
 }
