@@ -49,7 +49,7 @@ pub use dot::{Actor, CounterOverflow, Dot};
 pub use fold::RowConflicts;
 pub use rewrite::RewrittenBytes;
 pub use rule::{ActorRule, EpochSource, MintContext, Minter, SafeRule};
-pub use serial::stamp_serial;
+pub use serial::{rename_legacy_serial, stamp_serial};
 pub use siblings::{Merged, Siblings, Version};
 pub use skipped::Skipped;
 pub use stamp::{StampError, Stamped, stamp, stamp_after};

@@ -38,7 +38,8 @@
 //! another cluster, no store mints dots as those actors. In the same cluster, the rows arrive at
 //! `replica::write::apply` like rows from any peer. If a store finds one of its own version vector
 //! entries that its copy lacks, it takes a fresh actor epoch for the row in the same batch. An
-//! actor epoch is never issued twice, not even for different tables.
+//! actor epoch is never issued twice, not even for different tables. Conditional writes have an
+//! actor per cluster, table and table epoch, so the target continues none of another table's.
 
 mod catalog;
 mod error;

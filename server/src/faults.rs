@@ -197,6 +197,8 @@ planted_bugs! {
     KeepStaleVotes = "keep_stale_votes",
     /// An acceptor treats a damaged Paxos record as empty.
     ForgetDamagedVotes = "forget_damaged_votes",
+    /// The conditional writes of all tables and table epochs share one actor.
+    ShareSerialActor = "share_serial_actor",
     /// Only one replica searches its index, whatever the level.
     SearchOneReplica = "search_one_replica",
     /// The rows that an index finds are read from only one replica.

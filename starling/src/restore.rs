@@ -47,11 +47,13 @@ impl StoredRows for Backup {
         (keyspace, name): &(String, String),
         from: Option<&[u8]>,
         new_ids: Option<&ColumnIds>,
+        lives_on: bool,
     ) -> Result<StoredPiece, String> {
         let is_it = |table: &&Table| table.keyspace == *keyspace && table.name == *name;
         let table = self.tables().find(is_it);
         let table = table.ok_or_else(|| format!("the backup has no table {keyspace}.{name}"))?;
-        let piece = self.0.piece(table, from, new_ids).map_err(|error| error.to_string())?;
+        let piece =
+            self.0.piece(table, from, new_ids, lives_on).map_err(|error| error.to_string())?;
         let mut rows = RowList::default();
         piece.rows.iter().for_each(|(key, row)| rows.push(key, row));
         Ok(StoredPiece {

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::version::Actor;
 use schema::{Column, ColumnId, KeyRange, PartitionPrefix, RowKey, Table};
 use types::{Consistency, CqlType};
 
@@ -98,7 +99,8 @@ impl ConditionalPlan {
     }
 
     /// Evaluates the conditions against `found` at the wall time `now_us`. If they hold, produces
-    /// the rows, with a write time of at least `clock_us`.
+    /// the rows, with a write time of at least `clock_us`. `actor` is the table's
+    /// [`Actor::serial`].
     ///
     /// # Errors
     /// Returns [`DecideError`] if the write is invalid for the rows found.
@@ -107,13 +109,14 @@ impl ConditionalPlan {
         found: &FoundRows,
         now_us: i64,
         clock_us: i64,
+        actor: Actor,
     ) -> Result<Decision, DecideError> {
         if !self.holds(found, now_us)? {
             return Ok(Decision::NotApplied);
         }
         let latest = found.latest_time(&self.table, &self.rows, &self.ranges);
         let stamp_us = latest.map_or(clock_us, |latest| clock_us.max(latest.saturating_add(1)));
-        self.changes.resolve(found, now_us, stamp_us)
+        self.changes.resolve(found, now_us, stamp_us, actor)
     }
 
     /// Returns the client's result and its warnings. If the statement was not applied, `found` must

@@ -1,7 +1,7 @@
 //! Names the node that wrote a version, and formats dots and version vectors for people.
 //!
-//! A version's dot holds the store id of the replica or stand-in that stamped it. All
-//! conditional writes share one actor, which is named `serial`.
+//! A version's dot holds the store id of the replica or stand-in that stamped it. The
+//! conditional writes of a table share one actor, which is named `serial`.
 
 use std::net::SocketAddr;
 
@@ -9,7 +9,7 @@ use repair::version::{Actor, Dot, VersionVector};
 use ring::StoreId;
 use schema::Snapshot;
 
-/// The name of [`Actor::SERIAL`].
+/// The name of [`Actor::serial`].
 const SERIAL: &str = "serial";
 
 /// Maps each member's store id to its internode address.
@@ -25,7 +25,7 @@ impl Writers {
     /// Returns the internode address of the member with this store id, or the id itself if no
     /// current member has it.
     pub(super) fn name(&self, store: StoreId) -> String {
-        if store == Actor::SERIAL.store {
+        if store == Actor::LEGACY_SERIAL.store {
             return SERIAL.to_owned();
         }
         self.address(store).map_or_else(|| store.to_string(), |it| it.to_string())
@@ -37,7 +37,7 @@ impl Writers {
         let store = dot.actor.store;
         let node = match self.address(store) {
             Some(address) => address.ip().to_string(),
-            None if dot.actor == Actor::SERIAL => SERIAL.to_owned(),
+            None if store == Actor::LEGACY_SERIAL.store => SERIAL.to_owned(),
             None => format!("{:08x}", store.0 >> 96),
         };
         format!("({node},{}):{}", dot.actor.epoch, dot.counter)
@@ -79,7 +79,8 @@ mod tests {
     #[test]
     fn the_shared_actor_of_conditional_writes_has_a_name() {
         let writers = Writers::of(&Fixture::new().snapshot);
-        assert_eq!(writers.name(Actor::SERIAL.store), "serial");
-        assert_eq!(writers.dot(Dot::first_of(Actor::SERIAL)), "(serial,0):1");
+        let actor = Actor { epoch: 9, ..Actor::LEGACY_SERIAL };
+        assert_eq!(writers.name(actor.store), "serial");
+        assert_eq!(writers.dot(Dot::first_of(actor)), "(serial,9):1");
     }
 }

@@ -17,9 +17,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use repair::cells::{Kind, Row, kind_of, merge_counted};
-use repair::version::Siblings;
+use repair::version::{Actor, Siblings, rename_legacy_serial};
 use repair::{is_sound, renumber};
-use schema::{ClusterMetadata, ColumnIds, KeyRange, Table, TableEpoch};
+use schema::{ClusterMetadata, ColumnIds, Conflict, KeyRange, Table, TableEpoch};
 
 use super::logged_rows::LoggedRows;
 use super::manifest::{Manifest, NodeName, PartError, ROWS, parts_in};
@@ -212,7 +212,8 @@ impl Parts {
     }
 
     /// Returns the next rows of a table. `from` is the previous [`Piece::rest`], or `None` for the
-    /// first piece. With `new_ids`, the columns are renumbered for another table.
+    /// first piece. With `new_ids`, the columns are renumbered for another table. `lives_on` tells
+    /// whether the target is the table epoch that was backed up.
     ///
     /// # Errors
     /// [`PartsError::Store`] or [`PartsError::Row`] if data cannot be read.
@@ -221,6 +222,7 @@ impl Parts {
         table: &Table,
         from: Option<&[u8]>,
         new_ids: Option<&ColumnIds>,
+        lives_on: bool,
     ) -> Result<Piece, PartsError> {
         let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
@@ -253,11 +255,18 @@ impl Parts {
             // Parts whose pages ended earlier may have more copies of the later keys.
             copies.split_off(rest);
         }
+        let source = Actor::serial(self.metadata.cluster_id, table.id.0, table.epoch);
+        let for_target = |mut row: Bytes| {
+            if !lives_on && table.conflict != Conflict::Lww {
+                row = rename_legacy_serial(row, source).ok()?;
+            }
+            match new_ids {
+                Some(new_ids) => renumber(&row, new_ids),
+                None => Some(row),
+            }
+        };
         let merged = |(key, copies): (Bytes, Vec<(usize, Bytes)>)| {
-            let row = merged(&copies).and_then(|row| match new_ids {
-                Some(new_ids) => renumber(&row, new_ids).ok_or(copies[0].0),
-                None => Ok(row),
-            });
+            let row = merged(&copies).and_then(|row| for_target(row).ok_or(copies[0].0));
             let row = row.map_err(|at| PartsError::Row {
                 part: self.opened[at].folder.clone(),
                 table: format!("{}.{}", table.keyspace, table.name),

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use plan::{ConditionalPlan, DecideError, Decision, FoundRows};
+use repair::version::Actor;
 use schema::{Order, RowCopy, RowKey, TableId};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
@@ -138,7 +139,7 @@ impl Serial {
                 return Ok(self.retry_or_refuse(statements, error).await);
             }
         };
-        let (evaluated, rest) = self.evaluate(statements, &mut found, page);
+        let (evaluated, rest) = self.evaluate(&group, statements, &mut found, page);
         let mut again = match self.make_durable(&term, key, &found, &differing).await {
             Ok(commits) => {
                 for (waiting, verdict) in evaluated {
@@ -228,6 +229,7 @@ impl Serial {
     /// statements for which the proposal has no room.
     fn evaluate(
         &self,
+        group: &Group,
         statements: Vec<Waiting>,
         found: &mut FoundRows,
         mut page: Option<SerialOutcome>,
@@ -239,7 +241,7 @@ impl Serial {
                 rest.push(waiting);
             } else if waiting.claim(now) {
                 let verdict = match waiting.statement.plan() {
-                    Some(plan) => self.decide(plan, found, &mut bytes),
+                    Some(plan) => self.decide(group, plan, found, &mut bytes),
                     None => Ok(page.take().unwrap_or_else(|| {
                         let rows = encode_rows(waiting.statement.rows(), found, &mut bytes);
                         SerialOutcome::Read { rows, resume_after: None }
@@ -254,13 +256,19 @@ impl Serial {
     /// Evaluates one statement, and adds the size of its rows to `bytes`.
     fn decide(
         &self,
+        group: &Group,
         plan: &ConditionalPlan,
         found: &mut FoundRows,
         bytes: &mut usize,
     ) -> Result<SerialOutcome, SerialError> {
         let now_us = self.clock.wall_us();
         let clock_us = self.write_clock.tick_us();
-        match plan.decide(found, now_us, clock_us)? {
+        let actor = if self.faults.on(Fault::ShareSerialActor) {
+            Actor::LEGACY_SERIAL
+        } else {
+            Actor::serial(group.snapshot.value.cluster_id, group.table.id.0, group.table.epoch)
+        };
+        match plan.decide(found, now_us, clock_us, actor)? {
             Decision::NotApplied => {
                 let rows = encode_rows(plan.rows().iter().map(RowKey::as_bytes), found, bytes);
                 Ok(SerialOutcome::NotApplied { rows, now_us })

@@ -96,6 +96,7 @@ pub trait StoredRows {
 
     /// Reads the next chunk of a table's rows. `from` is the `rest` of the previous chunk.
     /// `new_ids` maps the column ids of the backup to those of the target table, if they differ.
+    /// `lives_on` tells whether the target is the table that was backed up, and was not truncated.
     ///
     /// # Errors
     /// Returns a message if the rows cannot be read.
@@ -104,6 +105,7 @@ pub trait StoredRows {
         table: &(String, String),
         from: Option<&[u8]>,
         new_ids: Option<&BTreeMap<u32, u32>>,
+        lives_on: bool,
     ) -> Result<StoredPiece, String>;
 }
 
@@ -314,8 +316,9 @@ impl RestoreArgs {
         for table in backup.tables().into_iter().filter(|table| self.is_wanted(table)) {
             let (mut rows, mut from) = (0, None);
             loop {
-                let piece =
-                    backup.piece(&table, from.as_deref(), None).map_err(RestoreError::Backup)?;
+                let piece = backup
+                    .piece(&table, from.as_deref(), None, true)
+                    .map_err(RestoreError::Backup)?;
                 rows += piece.count;
                 pace.tell(|| format!("checking {}.{}: {rows} rows", table.0, table.1));
                 match piece.rest {
@@ -368,7 +371,8 @@ impl RestoreArgs {
         while let Some(at) = progress.next_table() {
             let target = progress.tables[at].clone();
             let table = (target.keyspace.clone(), target.name.clone());
-            let piece = backup.piece(&table, progress.from.as_deref(), target.columns.as_ref());
+            let (from, new_ids) = (progress.from.as_deref(), target.columns.as_ref());
+            let piece = backup.piece(&table, from, new_ids, target.lives_on);
             let piece = piece.map_err(RestoreError::Backup)?;
             if piece.count > 0 {
                 self.send_piece(&target, backup.taken_us(), &piece.rows)?;

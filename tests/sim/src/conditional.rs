@@ -5,7 +5,7 @@
 //! operation, and [`tests::checkers::linearizable`] checks the history of each key at the end.
 //!
 //! ```text
-//! seed mod 9 = 0, 1   Replication factor 3, without moves.
+//! seed mod 9 = 0, 1   Replication factor 3, without moves. Restores are checked at the end.
 //! seed mod 9 = 2      Replication factor 5, which needs a separate commit.
 //! seed mod 9 = 3      Deleted rows are purged.
 //! seed mod 9 = 4      The replication factor changes, between 1 and 5.
@@ -18,6 +18,7 @@ mod contender;
 mod key;
 mod layout;
 mod outcome;
+mod restore;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -123,6 +124,9 @@ pub(crate) async fn lead(plan: Plan, testbed: Testbed) -> turmoil::Result {
     join_all(clients[..keys].iter_mut().map(Contender::check_liveness)).await;
     for key in &workload.keys {
         check_history(key, &testbed);
+    }
+    if plan == Plan::Conditional(Focus::ThreeReplicas) {
+        restore::check(&testbed).await?;
     }
     Ok(())
 }

@@ -5,6 +5,7 @@
 mod command;
 mod errors;
 mod locks;
+mod restores;
 mod statements;
 
 use std::net::IpAddr;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use repair::version::{RewrittenBytes, Siblings, stamp_serial};
+use repair::version::{Actor, RewrittenBytes, Siblings, stamp_serial};
 use schema::{KeyRange, PartitionPrefix, ReplicaMutation, RowCopy, RowKey};
 use types::Consistency;
 
@@ -75,12 +75,13 @@ impl DeferredChanges {
         (rows, disjoint(ranges))
     }
 
-    /// Executes the changes on `found`, with the write time `stamp_us`.
+    /// Executes the changes on `found`, with the write time `stamp_us` and the dots of `actor`.
     pub(crate) fn resolve(
         &self,
         found: &FoundRows,
         now_us: i64,
         stamp_us: i64,
+        actor: Actor,
     ) -> Result<Decision, DecideError> {
         let mut changes = self.restamped(now_us, stamp_us)?;
         while let Some(read) = changes.next_read() {
@@ -109,7 +110,7 @@ impl DeferredChanges {
             (write.now, write.write_time) = (now_us, stamp_us);
             let read = || found.get(&key).and_then(RowCopy::as_siblings);
             let before = stamped.get(&key).or_else(read).unwrap_or(&unwritten);
-            let after = stamp_serial(before, &mut write)?;
+            let after = stamp_serial(before, &mut write, actor)?;
             rewritten.count(&write, &after)?;
             if after.changed {
                 stamped.insert(key, after.row);

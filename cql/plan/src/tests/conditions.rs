@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use repair::cells::{Ranges, merge_encoded};
-use repair::version::{EpochSource, Minter, SafeRule, Siblings, stamp};
+use repair::version::{Actor, EpochSource, Minter, SafeRule, Siblings, stamp};
 use ring::StoreId;
 use schema::{Conflict, ReplicaMutation, RowCopy, RowKey};
 
@@ -17,6 +17,9 @@ use crate::fixture::{Fixture, NOW_US, Sent, changes_of, shown};
 use crate::{BindContext, ConditionalPlan, Decision, FoundRows, Plan, PlanError};
 
 const MODES: [&str; 3] = ["siblings", "lww", "merge"];
+
+/// The actor of the conditional writes.
+const ACTOR: Actor = Actor { epoch: 1, ..Actor::LEGACY_SERIAL };
 
 /// The table `app.x`, and the stored values of one replica.
 struct Replica {
@@ -124,7 +127,7 @@ impl Replica {
     }
 
     fn execute(&mut self, plan: &ConditionalPlan, found: &mut FoundRows) -> String {
-        let is_applied = match plan.decide(found, self.now_us, self.clock_us) {
+        let is_applied = match plan.decide(found, self.now_us, self.clock_us, ACTOR) {
             Err(error) => return error.to_string(),
             Ok(Decision::NotApplied) => false,
             Ok(Decision::Applied { rows, .. }) => {

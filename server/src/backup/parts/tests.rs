@@ -100,14 +100,14 @@ fn each_key_is_returned_once_with_all_copies_merged() {
     part(home.path(), "b", 7, &[("k1", 2), ("k2", 2), ("k3", 3)]);
     let parts = Parts::open(&[home.path().to_owned()], false).unwrap();
     assert_eq!(parts.taken_us(), 5);
-    let piece = parts.piece(&table(), None, None).unwrap();
+    let piece = parts.piece(&table(), None, None, true).unwrap();
     let found = piece.rows.iter().map(|(key, row)| {
         let deletion = Row::decode(row).unwrap().deletion().unwrap();
         (std::str::from_utf8(key).unwrap(), deletion)
     });
     assert_eq!(found.collect::<Vec<_>>(), [("k1", 2), ("k2", 2), ("k3", 3)]);
     assert_eq!(piece.rest, None);
-    let rest = parts.piece(&table(), Some(b"k2"), None).unwrap();
+    let rest = parts.piece(&table(), Some(b"k2"), None, true).unwrap();
     assert_eq!(rest.rows, piece.rows[1..]);
 }
 
@@ -116,7 +116,7 @@ fn restored(home: &Path, accepts_missing: bool) -> (Vec<(String, i64)>, usize) {
     let parts = Parts::open(&[home.to_owned()], accepts_missing).unwrap();
     let (mut rows, mut from) = (Vec::new(), None::<Bytes>);
     for pieces in 1..10 {
-        let piece = parts.piece(&table(), from.as_deref(), None).unwrap();
+        let piece = parts.piece(&table(), from.as_deref(), None, true).unwrap();
         rows.extend(piece.rows.iter().map(|(key, row)| {
             let deletion = Row::decode(row).unwrap().deletion().unwrap();
             (String::from_utf8(key.to_vec()).unwrap(), deletion)
@@ -249,6 +249,6 @@ fn a_damaged_block_is_an_error_that_names_the_part() {
     let error = refusal(&[home.path().to_owned()]);
     assert!(error.contains(&format!("the batch log of {}", spoilt.display())), "{error}");
     let parts = Parts::open(&[home.path().to_owned()], true).unwrap();
-    let error = parts.piece(&table(), None, None).err().unwrap().to_string();
+    let error = parts.piece(&table(), None, None, true).err().unwrap().to_string();
     assert!(error.contains(&spoilt.display().to_string()), "{error}");
 }

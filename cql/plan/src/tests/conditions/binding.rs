@@ -150,7 +150,7 @@ fn only_the_bind_inputs_decide_what_is_written() {
             plans.map(conditional).map(|plan| {
                 let BindContext { wall_us, write_time_us, operation, .. } = *request;
                 assert_eq!(plan.inputs(), BindInputs { wall_us, write_time_us, operation });
-                plan.decide(&FoundRows::default(), NOW_US, NOW_US).unwrap()
+                plan.decide(&FoundRows::default(), NOW_US, NOW_US, super::ACTOR).unwrap()
             })
         };
         let plain = fixture.request();

@@ -78,7 +78,7 @@ fn evaluate(replica: &Replica, condition: &str, values: &[Sent<'_>]) -> [bool; 3
     [1, 2, 3].map(|c| {
         let text = format!("UPDATE x SET w = 1 WHERE k = 1 AND c = {c} IF {condition}");
         let plan = super::conditional(replica.plan(&text, values));
-        plan.decide(&replica.read(&[&plan]), replica.now_us, 0).unwrap()
+        plan.decide(&replica.read(&[&plan]), replica.now_us, 0, super::ACTOR).unwrap()
             != crate::Decision::NotApplied
     })
 }
