@@ -52,6 +52,8 @@ pub struct Cluster {
     silent: Mutex<BTreeMap<HostId, Instant>>,
     /// The nodes that were live at some earlier time since this node started.
     heard: Mutex<BTreeSet<HostId>>,
+    /// For each peer that has responded only to an indirect probe, the node that sent that probe.
+    relays: Mutex<BTreeMap<HostId, HostId>>,
     deaths: AtomicU64,
     refusals: Refusals,
 }
@@ -89,6 +91,7 @@ impl Cluster {
             features: Mutex::default(),
             silent: Mutex::default(),
             heard: Mutex::default(),
+            relays: Mutex::default(),
             deaths: AtomicU64::new(0),
             refusals: Refusals::default(),
         }
@@ -313,6 +316,21 @@ impl Cluster {
             drop(heard);
             self.liveness.send_modify(|changes| *changes += 1);
         }
+    }
+
+    /// Records the result of a probe: the node through which `host` has responded, if it has not
+    /// responded directly.
+    pub fn note_relay(&self, host: HostId, relay: Option<HostId>) {
+        let mut relays = self.relays.lock().expect("the lock is not poisoned");
+        relays.remove(&host);
+        if relays.len() < TRACKED_MAX {
+            relays.extend(relay.map(|relay| (host, relay)));
+        }
+    }
+
+    /// Returns a node that can reach `host`, if the last probe has found that this one cannot.
+    pub fn relay_to(&self, host: HostId) -> Option<HostId> {
+        self.relays.lock().expect("the lock is not poisoned").get(&host).copied()
     }
 
     /// Returns how many times this node has marked a peer down.

@@ -50,6 +50,8 @@ pub enum Feature {
     Journal,
     /// The connection for large rows, and reads with a memory limit.
     LargeRows,
+    /// Conditional statements that reach their proposer through another node.
+    ConditionalRelay,
 }
 
 /// The features of one node.
@@ -69,7 +71,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -86,6 +88,7 @@ impl Feature {
         Self::Indexes,
         Self::Journal,
         Self::LargeRows,
+        Self::ConditionalRelay,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -108,6 +111,7 @@ impl Feature {
             Self::Indexes => ("indexes", "1"),
             Self::Journal => ("journal", "1"),
             Self::LargeRows => ("large", "1"),
+            Self::ConditionalRelay => ("paxos_relay", "1"),
         }
     }
 
@@ -130,6 +134,7 @@ impl Feature {
             Self::Indexes => "an index",
             Self::Journal => "comparing only recent writes",
             Self::LargeRows => "a read with a memory limit",
+            Self::ConditionalRelay => "relaying a conditional statement",
         }
     }
 }

@@ -279,6 +279,8 @@ fn read_bound(value: &str) -> Option<(StoreId, i64)> {
 struct ProbeResult {
     host: HostId,
     outcome: Outcome,
+    /// The peer whose indirect probe succeeded after the direct one had failed.
+    relay: Option<HostId>,
     took: Duration,
 }
 
@@ -363,16 +365,17 @@ impl Watcher {
             let (pool, clock) = (Arc::clone(&self.pool), Arc::clone(&self.clock));
             let begun = clock.now();
             let asked: BoxFuture<'static, ProbeResult> = Box::pin(async move {
-                let outcome = ask(&pool, clock.as_ref(), host, target, helpers).await;
+                let (outcome, relay) = ask(&pool, clock.as_ref(), host, target, helpers).await;
                 let took = clock.now().saturating_duration_since(begun);
-                ProbeResult { host, outcome, took }
+                ProbeResult { host, outcome, relay, took }
             });
             Some(asked)
         });
         asked.collect()
     }
 
-    fn on_asked(&mut self, ProbeResult { host, outcome, took }: ProbeResult) {
+    fn on_asked(&mut self, ProbeResult { host, outcome, relay, took }: ProbeResult) {
+        self.cluster.note_relay(host, relay);
         match self.liveness.on_asked(host, outcome, took, self.clock.now()) {
             None => return,
             Some(LivenessChange::Up) => {
@@ -415,29 +418,30 @@ impl Watcher {
     }
 }
 
-/// Probes a node directly and, if that fails, through `helpers`.
+/// Probes a node directly and, if that fails, through `helpers`. Also returns the helper that has
+/// reached it.
 async fn ask(
     pool: &Pool,
     clock: &dyn Clock,
     host: HostId,
     target: Target,
     helpers: Vec<Target>,
-) -> Outcome {
+) -> (Outcome, Option<HostId>) {
     // Use the gossip connection, which this thread serves.
     let call = |target, request, wait| {
         pool.call(target, Class::Gossip, 0, request, Body::new(), clock.now() + wait)
     };
     let is_gone = match call(target, PeerRequest::Ping, PROBE_WAIT).await {
-        Ok(reply) if reply.answer == PeerAnswer::Pong => return Outcome::Answers,
+        Ok(reply) if reply.answer == PeerAnswer::Pong => return (Outcome::Answers, None),
         Err(CallError::NotSent { nobody_listens, .. }) => nobody_listens,
         _ => false,
     };
     let others = helpers.into_iter().map(|it| call(it, PeerRequest::Probe { host }, INDIRECT_WAIT));
     let answers = join_all(others).await;
-    if answers.iter().flatten().any(|reply| reply.answer == PeerAnswer::Pong) {
-        return Outcome::Answers;
+    if let Some(reply) = answers.iter().flatten().find(|reply| reply.answer == PeerAnswer::Pong) {
+        return (Outcome::Answers, Some(reply.from.host));
     }
-    if is_gone { Outcome::Gone } else { Outcome::Silent }
+    (if is_gone { Outcome::Gone } else { Outcome::Silent }, None)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! [`Feature`](crate::cluster::Feature).
 
 use bytes::Bytes;
+use ring::HostId;
 use ring::serial::Ballot;
 use serde::{Deserialize, Serialize};
 
@@ -97,6 +98,13 @@ pub(super) enum ForwardedAction {
     /// A conditional statement, as `front` encodes it.
     Write(Bytes),
     Read(Selection),
+    /// One of the others, encoded, from the coordinator `origin`. A node that is not `proposer`
+    /// passes the message on. Needs `Feature::ConditionalRelay`.
+    Relayed {
+        origin: HostId,
+        proposer: HostId,
+        action: Bytes,
+    },
 }
 
 /// The response to [`PeerRequest::PaxosGroups`](crate::peer::PeerRequest::PaxosGroups).
@@ -141,8 +149,8 @@ impl From<VoteFailure> for Failure {
 mod tests {
     use std::fmt::Debug;
 
+    use ring::StoreId;
     use ring::serial::Progress;
-    use ring::{HostId, StoreId};
     use schema::TableEpoch;
     use serde::de::DeserializeOwned;
     use uuid::Uuid;
@@ -174,6 +182,9 @@ mod tests {
         check(&[Failure::Outdated, Failure::Uncertain], &[&[1, 7]]);
         let action = ForwardedAction::Read(Selection::Rows(Vec::new()));
         check(&Forwarded { key: "k".into(), sent_us: 1, action }, &[b"\x01k\x02\x01\0\0"]);
+        let [origin, proposer] = [0, u128::MAX].map(|id| HostId(Uuid::from_u128(id)));
+        let relayed = ForwardedAction::Relayed { origin, proposer, action: "a".into() };
+        check(&relayed, &[&[2, 16], &[0; 16], &[16], &[255; 16], b"\x01a"]);
         check(&GroupList { has_lost_data: true, groups: vec![group] }, &[&[1, 1, 4, 5, 6]]);
         check(&SerialOutcome::Read { rows: Vec::new(), resume_after: None }, &[&[2, 0, 0]]);
         check(&[SerialError::Timeout, SerialError::NoResponse { required: 2 }], &[&[3, 10, 2]]);

@@ -3,6 +3,9 @@
 //! Coordinators that agree on which nodes are live choose the same proposer. Safety does not depend
 //! on that: any replica may start a term at any time.
 //!
+//! A coordinator whose link to the proposer is cut sends the statement through a *relay*, a node
+//! that reaches both. If it chose the next replica, two proposers would preempt each other.
+//!
 //! Invariant: a statement goes to a second replica only if the first one certainly did not propose
 //! it.
 
@@ -13,6 +16,7 @@ use bytes::Bytes;
 use plan::ConditionalPlan;
 use ring::HostId;
 use schema::RowKey;
+use tokio::time::Instant;
 use types::Consistency;
 
 use super::execute::SerialOutcome;
@@ -62,14 +66,14 @@ impl Serial {
         outcome
     }
 
-    /// Executes a statement that the coordinator `origin` has forwarded, and returns the encoded
-    /// outcome. `bind` plans the statement.
+    /// Executes a statement that the node `from` has forwarded, or relays it to its proposer.
+    /// Returns the encoded outcome. `bind` plans the statement.
     ///
     /// # Errors
     /// The request cannot be decoded.
     pub async fn serve_forwarded(
         self: &Arc<Self>,
-        origin: HostId,
+        from: HostId,
         body: &[u8],
         wait: Duration,
         bind: impl FnOnce(&[u8]) -> Result<Box<ConditionalPlan>, String>,
@@ -77,7 +81,13 @@ impl Serial {
         let Forwarded { key, sent_us, action } =
             postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
         let key = RowKey::read(key).map_err(|_| Refusal::Damaged)?;
-        let clock = &self.clock;
+        let (clock, me) = (&self.clock, self.cluster.me());
+        let (origin, proposer, action) = match action {
+            ForwardedAction::Relayed { origin, proposer, action } => {
+                (origin, proposer, postcard::from_bytes(&action).map_err(|_| Refusal::Damaged)?)
+            }
+            action => (from, me, action),
+        };
         let deadline = clock.now() + wait - wait / ANSWER_EARLY_PART;
         let age_us = clock.wall_us().saturating_sub(sent_us);
         let outcome = async {
@@ -86,11 +96,19 @@ impl Serial {
             }
             let group = Group::of_row(&self.cluster, &key);
             let group = group.ok_or(SerialError::TableEnded)?;
+            if proposer != me {
+                let is_write = matches!(action, ForwardedAction::Write(_));
+                let body = Bytes::copy_from_slice(body);
+                return self.send_forwarded(&group, proposer, body, is_write, deadline).await;
+            }
             let action = match action {
                 ForwardedAction::Write(it) => {
                     Action::Write(bind(&it).map_err(SerialError::Invalid)?.into())
                 }
                 ForwardedAction::Read(selection) => Action::Read(selection),
+                ForwardedAction::Relayed { .. } => {
+                    return Err(SerialError::Declined(Failure::Damaged));
+                }
             };
             let statement = Statement { key, action, origin, deadline };
             if statement.plan().is_some_and(|it| *it.partition() != statement.key.partition()) {
@@ -178,20 +196,45 @@ impl Serial {
         encoded: &Bytes,
     ) -> Result<SerialOutcome, SerialError> {
         let (key, sent_us) = (statement.key.as_bytes().clone(), self.clock.wall_us());
-        let action = match &statement.action {
+        let mut action = match &statement.action {
             Action::Write(_) => ForwardedAction::Write(encoded.clone()),
             Action::Read(selection) => ForwardedAction::Read(selection.clone()),
         };
+        let relay = self.relay_to(host);
+        if relay.is_some() {
+            let (origin, proposer) = (statement.origin, host);
+            action = ForwardedAction::Relayed { origin, proposer, action: encode(&action) };
+        }
         let body = encode(&Forwarded { key, sent_us, action });
         if body.len() > self.pool.row_bytes_max() {
             let text = "the conditional statement is larger than internode.frame_bytes_max";
             return Err(SerialError::Invalid(text.to_owned()));
         }
+        let (to, is_write) = (relay.unwrap_or(host), statement.plan().is_some());
+        self.send_forwarded(group, to, body, is_write, statement.deadline).await
+    }
+
+    /// Returns the node through which statements must go to `proposer`, if they cannot go directly.
+    fn relay_to(&self, proposer: HostId) -> Option<HostId> {
+        let can_relay = |host| self.cluster.supports(host, Feature::ConditionalRelay) == Some(true);
+        let relay = self.cluster.relay_to(proposer)?;
+        (self.is_reachable(relay) && can_relay(relay) && can_relay(proposer)).then_some(relay)
+    }
+
+    /// Sends an encoded [`Forwarded`], and returns the proposer's outcome.
+    async fn send_forwarded(
+        &self,
+        group: &Group,
+        to: HostId,
+        body: Bytes,
+        is_write: bool,
+        deadline: Instant,
+    ) -> Result<SerialOutcome, SerialError> {
         let unknown = SerialError::NoResponse { required: group.quorum() };
-        match self.call(host, PeerRequest::Conditional, body, statement.deadline).await {
+        match self.call(to, PeerRequest::Conditional, body, deadline).await {
             Ok(Some(body)) => postcard::from_bytes(&body).unwrap_or(Err(unknown)),
             Ok(None) => Err(SerialError::Declined(Failure::NotReady)),
-            Err(CallError::Lost) if statement.plan().is_some() => Err(unknown),
+            Err(CallError::Lost) if is_write => Err(unknown),
             Err(_) => Err(SerialError::Declined(Failure::Uncertain)),
         }
     }

@@ -5,6 +5,7 @@
 //! `CONDITIONAL_RUNS`, `CONDITIONAL_ROUNDS` and `CONDITIONAL_PAUSE_S`.
 
 mod counter;
+mod cut_link;
 mod guarded;
 
 use std::sync::Arc;
