@@ -84,7 +84,7 @@ impl Front {
         context.note(|| format!("The proposer has answered: [applied] = {is_applied}"));
         let (rows, more_warnings) = plan.answer(is_applied, &found, now_us)?;
         warnings.extend(more_warnings);
-        Ok(Done { warnings, is_final: is_applied, ..Outcome::Rows(rows).into() })
+        Ok(Done { warnings, is_final: is_applied, ..Outcome::Conditional(rows).into() })
     }
 
     /// Reads a row at SERIAL, together with its static row if the result shows that.

@@ -109,22 +109,25 @@ fn writer<'a>(out: &'a mut BytesMut, context: &RequestContext) -> ReplyWriter<'a
 /// In protocol v4, the result columns are always included, even if the client asked to skip them.
 /// They may have changed since the PREPARE, and v4 has no other way to say so. In v5, the client
 /// sends the id of the columns that it knows, so they can be skipped safely.
+///
+/// The columns of a conditional statement depend on its outcome. They are always included, and
+/// never announced as changed: a driver would keep them, and decode concurrent results with them.
 fn write_done(done: &Done, out: &mut BytesMut, context: &RequestContext) -> Result<(), PlanError> {
     match &done.outcome {
         Outcome::Row { row, .. } => out.reserve(HEAD_BYTES + row.bytes().min(RESERVED_MAX)),
         Outcome::Page(page) => out.reserve(HEAD_BYTES + page.bytes()),
         _ => {}
     }
-    let writer = writer(out, context)
-        .warned(&done.warnings)
-        .with_known_columns(context.known_columns.as_deref());
-    let skip_metadata = context.may_skip_columns;
+    let has_fixed_columns = !matches!(done.outcome, Outcome::Conditional(_));
+    let known_columns = context.known_columns.as_deref().filter(|_| has_fixed_columns);
+    let writer = writer(out, context).warned(&done.warnings).with_known_columns(known_columns);
+    let skip_metadata = context.may_skip_columns && has_fixed_columns;
     let head = |columns, paging_state| RowsHead { columns, paging_state, skip_metadata };
     match &done.outcome {
         Outcome::Void => writer.void(),
         Outcome::Keyspace(keyspace) => writer.set_keyspace(keyspace),
         Outcome::Schema(event) => writer.schema_change(event),
-        Outcome::Rows(local) => {
+        Outcome::Rows(local) | Outcome::Conditional(local) => {
             let mut rows = writer.rows(&head(&local.columns, local.paging_state.as_deref()));
             local.write(&mut rows);
             rows.finish();

@@ -166,6 +166,7 @@ pub(super) enum Outcome {
     Keyspace(String),
     Schema(wire::SchemaChange),
     Rows(plan::LocalRows),
+    Conditional(plan::LocalRows),
     Row { answer: plan::ResultFormat, key: schema::RowKey, row: RowCopy },
     Page(plan::Page),
 }

@@ -151,6 +151,19 @@ fn the_python_driver_and_cqlengine_use_conditions() -> Result<()> {
 }
 
 #[test]
+fn in_version_5_a_prepared_condition_always_sends_its_columns_and_never_as_changed() -> Result<()> {
+    let driver = Python::with(python::DRIVER)?;
+    let cluster = start(Cluster::builder("conditional-columns").nodes(1), &MODES, &[USERS])?;
+    let arguments = [cluster.addresses()[0].to_string(), MODES.join(",")];
+    // The number of columns and the flags. Each statement runs twice, and is applied once.
+    let results = json!({
+        "insert": ["1", "4"], "batch": ["1", "3"], "delete": ["1"], "select": ["1 No_metadata"],
+    });
+    assert_eq!(driver.run("condition_columns.py", &arguments, Duration::from_mins(1))?, results);
+    cluster.finish()
+}
+
+#[test]
 fn the_shell_shows_outcomes_and_adds_no_context_to_conditions() -> Result<()> {
     let cluster = start(Cluster::builder("conditional-shell").nodes(1), &MODES, &[USERS])?;
     let host = cluster.addresses()[0].to_string();
