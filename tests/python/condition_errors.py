@@ -16,7 +16,6 @@ from pathlib import Path
 from cassandra import ConsistencyLevel, Unavailable, WriteTimeout, WriteType
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, ResponseFuture, Session
 from cassandra.policies import FallthroughRetryPolicy, WhiteListRoundRobinPolicy
-from cassandra.protocol import ErrorMessage
 
 
 def main(node: str, pid: int | None) -> None:
@@ -62,8 +61,6 @@ def error_of(future: ResponseFuture) -> str:
         return f"WriteTimeout {WriteType.value_to_name[error.write_type]}"
     except Unavailable as error:
         return f"Unavailable {ConsistencyLevel.value_to_name[error.consistency]}"
-    except ErrorMessage as error:  # The driver has no class for CAS_WRITE_UNKNOWN.
-        return f"{error.code:#06x}"
 
 
 if __name__ == "__main__":

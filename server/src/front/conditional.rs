@@ -67,7 +67,7 @@ impl Front {
         let encoded = self.encode_request(&plan, request)?;
         context.note(|| "Sending the statement to the proposer of its key".to_owned());
         let verdict = self.parts.serial.write(Arc::clone(&plan), encoded).await;
-        let verdict = verdict.map_err(|it| errors::of_conditional(&it, table, context.version))?;
+        let verdict = verdict.map_err(|it| errors::of_conditional(&it, table))?;
         let mut found = FoundRows::default();
         let (is_applied, now_us, mut warnings) = match verdict {
             SerialOutcome::Applied { warnings } => (true, self.parts.clock.wall_us(), warnings),

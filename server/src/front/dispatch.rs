@@ -200,7 +200,7 @@ fn is_final(request: &InFlightRequest, done: &Result<Done, ErrorReply>) -> bool 
         Err(ErrorKind::WriteTimeout { write_type, .. }) => {
             is_conditional || *write_type == wire::WriteType::Batch
         }
-        Err(kind) => matches!(kind, ErrorKind::CasWriteUnknown { .. }),
+        Err(_) => false,
     }
 }
 

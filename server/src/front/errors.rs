@@ -8,7 +8,7 @@ use std::sync::Arc;
 use ring::Unavailable;
 use schema::{ChangeError, RowKey, Table};
 use types::Consistency;
-use wire::{ErrorKind, ErrorReply, FailureReason, Version, WriteType};
+use wire::{ErrorKind, ErrorReply, FailureReason, WriteType};
 
 use super::Front;
 use crate::coord::{BatchError, ReadError, RowError, WriteError};
@@ -175,7 +175,7 @@ pub(super) fn of_batch(error: &BatchError, level: Consistency) -> ErrorReply {
 
 /// Returns the reply to a failed conditional statement. Drivers may repeat it after `Unavailable`
 /// and `Overloaded`, so those are used only if nothing was written.
-pub(super) fn of_conditional(error: &SerialError, table: &Table, version: Version) -> ErrorReply {
+pub(super) fn of_conditional(error: &SerialError, table: &Table) -> ErrorReply {
     let (consistency, received) = (Consistency::Serial, 0);
     let kind = match *error {
         SerialError::Unavailable { level, required, alive } => {
@@ -185,13 +185,9 @@ pub(super) fn of_conditional(error: &SerialError, table: &Table, version: Versio
             return ErrorReply::new(ErrorKind::Invalid, of_row(refused, table));
         }
         SerialError::Invalid(_) => ErrorKind::Invalid,
-        SerialError::Unknown { required } | SerialError::NoResponse { required }
-            if version == Version::V4 =>
-        {
-            ErrorKind::WriteTimeout { consistency, received, required, write_type: WriteType::Cas }
-        }
+        // Applications catch this in protocol v5 too. Not all drivers know `CasWriteUnknown`.
         SerialError::Unknown { required } | SerialError::NoResponse { required } => {
-            ErrorKind::CasWriteUnknown { consistency, received, required }
+            ErrorKind::WriteTimeout { consistency, received, required, write_type: WriteType::Cas }
         }
         SerialError::LevelNotMet { level: consistency, received, required } => {
             let write_type = WriteType::Simple;

@@ -103,9 +103,7 @@ impl RequestOutcome {
     pub(super) fn of<T>(outcome: &Result<T, ErrorReply>) -> Self {
         let Err(error) = outcome else { return Self::Ok };
         match error.kind {
-            ErrorKind::ReadTimeout { .. }
-            | ErrorKind::WriteTimeout { .. }
-            | ErrorKind::CasWriteUnknown { .. } => Self::Timeout,
+            ErrorKind::ReadTimeout { .. } | ErrorKind::WriteTimeout { .. } => Self::Timeout,
             ErrorKind::Unavailable { .. } => Self::Unavailable,
             ErrorKind::Overloaded => Self::Overloaded,
             ErrorKind::Invalid | ErrorKind::Syntax | ErrorKind::Unauthorized => Self::Invalid,

@@ -17,7 +17,7 @@ const INSERT: &str = "INSERT INTO lww.t (k, v) VALUES (1, 0) IF NOT EXISTS";
 const LIMIT: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn each_protocol_version_has_its_errors() -> Result<()> {
+async fn both_protocol_versions_have_the_same_errors() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let builder = Cluster::builder("conditional-errors").listed(log::PEER_LOSS);
     let mut cluster = start(builder, &["lww"], &[TABLE])?;
@@ -29,7 +29,7 @@ async fn each_protocol_version_has_its_errors() -> Result<()> {
 
     // The script pauses the proposer while the coordinator forwards the statements to it.
     let arguments = [coordinator.to_string(), cluster.node(proposer).process_id()?.to_string()];
-    let unknown = json!({"4": "WriteTimeout CAS", "5": "0x1700"});
+    let unknown = json!({"4": "WriteTimeout CAS", "5": "WriteTimeout CAS"});
     assert_eq!(driver.run("condition_errors.py", &arguments, LIMIT)?, unknown);
 
     let session = session_with(coordinator).await?;
