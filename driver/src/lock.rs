@@ -95,8 +95,9 @@ impl<'s> Locks<'s> {
     /// Acquires the lock `name` for `ttl`, or returns `None` if another client holds it. The TTL
     /// must be at least 2 seconds, and is rounded up to whole seconds.
     ///
-    /// Transient errors are retried for 15 seconds. If the outcome of an attempt is unknown, a
-    /// `SERIAL` read determines it. If the future is dropped, the lock may stay taken for `ttl`.
+    /// Transient errors are retried for 15 seconds. If the outcome of an attempt is unknown, the
+    /// lock is read at `SERIAL`, and claimed again if it is free. If the future is dropped, the
+    /// lock may stay taken for `ttl`.
     pub async fn try_acquire(
         &self,
         name: &str,

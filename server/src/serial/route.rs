@@ -34,8 +34,9 @@ const ROUNDS_MAX: usize = 3;
 /// which timed out was not written.
 const ANSWER_EARLY_PART: u32 = 20;
 
-/// A proposer drops a statement that is older than its timeout by more than this. A paused node
-/// could otherwise apply it long after its client has found it absent.
+/// A proposer drops a statement that is older than its timeout by more than this. A paused
+/// proposer could otherwise apply it long after the coordinator has reported a timeout. The time
+/// that a statement has waited for its coordinator is unknown, and has no such bound.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(10);
 
 impl Serial {

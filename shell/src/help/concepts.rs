@@ -11,9 +11,10 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          can come between the check and the write. The column [applied] shows the outcome. If it \
          is false, the other columns show the current values. A majority of the replicas must be \
          up.\n\
-         After a write timeout, the outcome is unknown. A SELECT at consistency SERIAL shows it. \
-         Do not mix conditional and plain writes of one row: a plain write ignores conditions. The \
-         shell sends no contexts with a conditional statement.",
+         After a write timeout, the outcome is unknown. A SELECT at consistency SERIAL shows \
+         whether the write was applied so far; a delayed one can still apply while its condition \
+         holds. Do not mix conditional and plain writes of one row: a plain write ignores \
+         conditions. The shell sends no contexts with a conditional statement.",
     ),
     topic(
         &["COUNTERS", "COUNTER", "IDEMPOTENCY", "IDEMPOTENCY KEY"],

@@ -7,8 +7,9 @@ use anyhow::{Context as _, Result, ensure};
 use driver::{ExecuteError, Request, ServerErrorKind};
 use serde_json::json;
 use starling_tests::cluster::settle;
+use starling_tests::cql::{Ask, frame_bytes, opcode, query_body};
 use starling_tests::python::{self, Python};
-use starling_tests::{Cluster, Consistency, log, wait};
+use starling_tests::{Client, Cluster, Consistency, log, wait};
 
 use super::{session_with, start};
 
@@ -81,6 +82,39 @@ async fn the_driver_does_not_repeat_a_statement_whose_connection_broke() -> Resu
     let mut client = cluster.node((home + 1) % 3).client()?;
     let read = || client.rows_at("SELECT v FROM lww.t WHERE k = 1", Consistency::Serial);
     assert_eq!(settle("a SERIAL read", read)?.int(0, "v")?, 0);
+    cluster.finish()
+}
+
+/// The manual's advice for a client that has timed out, and abandons its write.
+#[test]
+fn a_paused_coordinator_applies_a_statement_late_unless_it_was_abandoned() -> Result<()> {
+    let builder = Cluster::builder("conditional-late").listed(log::PEER_LOSS);
+    let mut cluster = start(builder, &["lww"], &[TABLE])?;
+    let [mut paused, mut other, _] = cluster.clients()?;
+    for k in [1, 2] {
+        paused.rows(&format!("INSERT INTO lww.t (k, v) VALUES ({k}, 0) IF NOT EXISTS"))?;
+    }
+    cluster.node(0).pause()?;
+    wait_stopped(cluster.node(0).process_id()?)?;
+    for k in [1, 2] {
+        let late = format!("UPDATE lww.t SET v = -1 WHERE k = {k} IF v = 0");
+        let body = query_body(&late, &Ask::at(Consistency::Quorum));
+        paused.send(&frame_bytes(4, k, opcode::QUERY, &body))?;
+    }
+    let read = |client: &mut Client, k: u8| {
+        let select = format!("SELECT v FROM lww.t WHERE k = {k}");
+        settle("a SERIAL read", || client.rows_at(&select, Consistency::Serial))?.int(0, "v")
+    };
+    settle("abandoning", || other.rows("UPDATE lww.t SET v = 1 WHERE k = 1 IF v = 0"))?;
+    assert_eq!([read(&mut other, 1)?, read(&mut other, 2)?], [1, 0]);
+
+    cluster.node(0).resume()?;
+    let replies = [paused.receive()?, paused.receive()?];
+    assert_eq!(read(&mut other, 1)?, 1);
+    // A node that has just resumed may also refuse the statement.
+    if replies.iter().all(|reply| reply.opcode == opcode::RESULT) {
+        assert_eq!(read(&mut other, 2)?, -1);
+    }
     cluster.finish()
 }
 
