@@ -6,6 +6,8 @@
 //!             and counters and counters
 //! ```
 //!
+//! With IF, `+` also applies to numbers and text, and `-` to numbers (see `computed`).
+//!
 //! Binding a request's values turns an [`Operation`] into an [`Edit`]. In a siblings table, the
 //! edits of a column become one [`ColumnChange`], which the stamping replica applies to the base
 //! version. In other tables they become edits of single cells (see `cell_edits`).
@@ -15,13 +17,16 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use repair::version::{ColumnChange, Expiry, ListEnd};
 use schema::{Column, ColumnKind, Conflict, Table};
-use sql::{Assignment, Target};
+use sql::{Assignment, Operator, Target};
 use types::CqlType;
 use types::collection::{elements, normalise};
 
 use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::column;
+use super::computed::ComputedColumn;
 use super::error::{CounterError, PlanError};
+use super::functions::Function;
+use super::guard::Guardrail;
 
 /// A column and the operations that a statement applies to it.
 #[derive(Debug, Clone)]
@@ -61,6 +66,8 @@ enum Operation {
         by: Expression,
         sign: i8,
     },
+    /// Applies an operator to the column's current value and this operand.
+    Compute(Function, Expression),
 }
 
 /// An operation on a column, with its values bound.
@@ -125,24 +132,57 @@ impl ColumnAssignment {
         for operation in &self.operations {
             edits.extend(operation.bind(values)?);
         }
+        if is_computed(&self.operations[0]) {
+            // One assignment takes the result of all operators.
+            edits.truncate(1);
+        }
         Ok((!edits.is_empty()).then_some(ColumnEdits { column: &self.column, edits }))
+    }
+
+    /// Binds the arithmetic on the column's current value, if there is any.
+    pub(super) fn bind_computed(
+        &self,
+        values: &BoundValues<'_>,
+        value_bytes: Guardrail,
+    ) -> Result<Option<ComputedColumn>, PlanError> {
+        let mut steps = Vec::new();
+        for operation in &self.operations {
+            if let Operation::Compute(operator, operand) = operation
+                && let Bound::Value(operand) = operand.bind(values)?
+            {
+                steps.push((operator.clone(), operand.into_owned()));
+            }
+        }
+        let column = (!steps.is_empty()).then(|| self.column.clone());
+        Ok(column.map(|column| ComputedColumn { column, steps, value_bytes }))
     }
 }
 
 /// Plans the SET clause of an UPDATE.
 pub(super) fn assignments(
     table: &Table,
-    assignments: &[Assignment],
+    update: &sql::Update,
     markers: &mut Markers,
 ) -> Result<Vec<ColumnAssignment>, PlanError> {
     let mut assigned = Vec::new();
-    for assignment in assignments {
+    for assignment in &update.assignments {
         let column = column::named(table, assignment.target.column())?;
         if column.kind.is_key() {
             return Err(PlanError::SetKey { column: column.name.clone() });
         }
         markers.count(&column.name, &column.ty)?;
-        let operation = operation_of(column, assignment, markers)?;
+        let operation = match arithmetic_of(column, assignment) {
+            Some((operator, _)) if update.condition.is_none() => {
+                let (column, kind) = (column.name.clone(), column.ty.clone());
+                return Err(PlanError::ArithmeticWithoutIf { operator, column, kind });
+            }
+            Some((operator, operand)) => {
+                let kind = || column.ty.clone();
+                let function = Function::Arithmetic(operator, [kind(), kind()], kind());
+                Operation::Compute(function, markers.expression(operand, &column.name, &column.ty)?)
+            }
+            None => operation_of(column, assignment, markers)?,
+        };
         add(&mut assigned, table, column, operation)?;
     }
     Ok(assigned)
@@ -196,6 +236,10 @@ fn is_clear(operation: &Operation) -> bool {
     matches!(operation, Operation::Clear)
 }
 
+fn is_computed(operation: &Operation) -> bool {
+    matches!(operation, Operation::Compute(..))
+}
+
 /// Adds an operation on a column, unless it conflicts with earlier operations on that column.
 fn add(
     assigned: &mut Vec<ColumnAssignment>,
@@ -216,6 +260,7 @@ fn add(
     // The operations in between were checked against the first one when they were added.
     let mut ends = same.operations.first().into_iter().chain(same.operations.last());
     let are_joined = match table.conflict {
+        _ if ends.clone().all(is_computed) => true,
         Conflict::Lww | Conflict::Merge | Conflict::MergeWithCounters => !ends.any(overwrites),
         // The base version is changed once, so the operations must combine into one change.
         Conflict::Siblings if matches!(column.ty, CqlType::Map(..)) => !ends.any(overwrites),
@@ -224,6 +269,20 @@ fn add(
         }
     };
     if are_joined { Ok(()) } else { Err(PlanError::ColumnTwice { column: column.name.clone() }) }
+}
+
+/// Returns the operator and the operand if an assignment computes with a number or a text.
+fn arithmetic_of<'a>(
+    column: &Column,
+    assignment: &'a Assignment,
+) -> Option<(Operator, &'a sql::Term)> {
+    let (operator, operand) = match (&assignment.target, &assignment.change) {
+        (Target::Column(_), sql::Change::Add(operand)) => (Operator::Add, operand),
+        (Target::Column(_), sql::Change::Subtract(operand)) => (Operator::Subtract, operand),
+        _ => return None,
+    };
+    let is_text = matches!(column.ty, CqlType::Text | CqlType::Ascii);
+    (column.ty.is_number() || (is_text && operator == Operator::Add)).then_some((operator, operand))
 }
 
 fn operation_of(
@@ -352,6 +411,11 @@ impl Operation {
                     let by = i64::from_be_bytes(by.ok_or(CounterError::Null)?);
                     Some(Edit::Increment(i128::from(by) * i128::from(*sign)))
                 }
+            },
+            Self::Compute(_, operand) => match operand.bind(values)? {
+                Bound::Unset => None,
+                Bound::Null => return Err(PlanError::Null { name: operand.name().to_owned() }),
+                Bound::Value(operand) => Some(Edit::Set(operand.into_owned().into())),
             },
             Self::Take { at, is_index: true } if at.bind(values)? == Bound::Unset => None,
             Self::Take { at: key, .. } => Some(Edit::Put { at: at(key)?, value: None }),

@@ -34,6 +34,7 @@ pub(super) use self::deferred::DeferredChanges;
 use self::size::{change_bytes, change_memory};
 use super::budget::Budget;
 use super::cells::CellWrites;
+use super::computed::ComputedColumn;
 use super::context::BindContext;
 use super::error::{PlanError, Resource};
 use super::guard::Warnings;
@@ -125,6 +126,8 @@ pub struct ChangesOp {
     budget: Budget,
     warnings: Warnings,
     items: Vec<Item>,
+    /// The columns whose values a proposer computes, with the index of the item that writes each.
+    computed: Vec<(usize, ComputedColumn)>,
     /// The index of the first item that may still need a read.
     at: usize,
 }
@@ -141,6 +144,7 @@ impl ChangesOp {
             budget: Budget::new(Resource::Write, request.limits.statement_bytes_max),
             warnings: Warnings::default(),
             items: Vec::new(),
+            computed: Vec::new(),
             at: 0,
         }
     }

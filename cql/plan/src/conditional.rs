@@ -19,7 +19,7 @@ use repair::version::Actor;
 use schema::{Column, ColumnId, KeyRange, PartitionPrefix, RowKey, Table};
 use types::{Consistency, CqlType};
 
-use super::answer::FormatInputs;
+use super::answer::{FormatInputs, ResultFormat};
 use super::changes::DeferredChanges;
 use super::condition::ColumnTest;
 use super::decision::{DecideError, Decision};
@@ -111,12 +111,16 @@ impl ConditionalPlan {
         clock_us: i64,
         actor: Actor,
     ) -> Result<Decision, DecideError> {
-        if !self.holds(found, now_us)? {
+        let format = self.format.of_columns(&self.table, &[], self.terms.clone(), now_us)?;
+        if !self.holds(found, &format)? {
             return Ok(Decision::NotApplied);
         }
         let latest = found.latest_time(&self.table, &self.rows, &self.ranges);
         let stamp_us = latest.map_or(clock_us, |latest| clock_us.max(latest.saturating_add(1)));
-        self.changes.resolve(found, now_us, stamp_us, actor)
+        let current = |key: &RowKey, column: &Column| {
+            format.common_value(key, &found.shown(key, self.table.conflict), column)
+        };
+        self.changes.resolve((found, &current), now_us, stamp_us, actor)
     }
 
     /// Returns the client's result and its warnings. If the statement was not applied, `found` must
@@ -158,8 +162,7 @@ impl ConditionalPlan {
         self.bound_bytes.saturating_add(self.changes.bytes())
     }
 
-    fn holds(&self, found: &FoundRows, now_us: i64) -> Result<bool, PlanError> {
-        let format = self.format.of_columns(&self.table, &[], self.terms.clone(), now_us)?;
+    fn holds(&self, found: &FoundRows, format: &ResultFormat) -> Result<bool, PlanError> {
         for (key, condition) in &self.conditions {
             let row = found.shown(key, self.table.conflict);
             let holds = match condition {

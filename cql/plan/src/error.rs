@@ -488,6 +488,19 @@ pub enum PlanError {
         /// Its type.
         kind: CqlType,
     },
+    /// Arithmetic on the value of an ordinary column, in an UPDATE without IF.
+    #[error(
+        "Invalid operation ({column} = {column} {operator} …) for column {column} of type {kind}: \
+         without a condition, such as IF EXISTS, only counters and collections allow it"
+    )]
+    ArithmeticWithoutIf {
+        /// The operator.
+        operator: sql::Operator,
+        /// The column.
+        column: String,
+        /// Its type.
+        kind: CqlType,
+    },
     /// A function that requires a non-key column is applied to a key column.
     #[error("Cannot use selection function {function} on PRIMARY KEY part {column}")]
     FunctionOfKey {

@@ -53,6 +53,18 @@ pub struct Guardrails {
 pub(super) struct Warnings(Vec<String>);
 
 impl Guardrail {
+    /// Checks the size of a value that is written to a column.
+    pub(super) fn check_value(
+        &self,
+        bytes: usize,
+        (table, column): (&Table, &schema::Column),
+        warnings: &mut Warnings,
+    ) -> Result<(), PlanError> {
+        self.check(bytes, warnings, || {
+            format!("a value of {} in {} has {bytes} bytes", column.name, table.full_name())
+        })
+    }
+
     /// Whether either threshold is enabled.
     pub(super) fn is_on(self) -> bool {
         self.warn > 0 || self.max > 0

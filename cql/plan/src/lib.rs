@@ -25,6 +25,7 @@ mod cell_edits;
 mod cells;
 mod changes;
 mod column;
+mod computed;
 mod condition;
 mod conditional;
 mod conditional_bind;

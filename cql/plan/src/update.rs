@@ -42,7 +42,7 @@ impl UpdatePlan {
         let clauses = (&update.using, update.returning.as_slice());
         let condition = ConditionPlan::new(update.condition.as_ref(), clauses, &table, markers)?;
         let using = UsingPlan::new(&update.using, &table, Verb::Update, markers)?;
-        let assignments = assign::assignments(&table, &update.assignments, markers)?;
+        let assignments = assign::assignments(&table, update, markers)?;
         let increments = assignments.iter().any(ColumnAssignment::increments);
         if increments && update.using.ttl().is_some() {
             return Err(CounterError::Ttl.into());
@@ -65,7 +65,26 @@ impl UpdatePlan {
         changes: &mut ChangesOp,
     ) -> Result<(), PlanError> {
         change_columns(&self.target, &self.assignments.regular, values, request, changes)?;
-        self.assignments.change_shared(&self.target, values, request, changes)
+        self.compute(&self.assignments.regular, values, request, changes)?;
+        self.assignments.change_shared(&self.target, values, request, changes)?;
+        self.compute(&self.assignments.shared, values, request, changes)
+    }
+
+    /// Adds the arithmetic on these columns to the change of their row, which was added last.
+    fn compute(
+        &self,
+        columns: &[ColumnAssignment],
+        values: &BoundValues<'_>,
+        request: &BindContext<'_>,
+        changes: &mut ChangesOp,
+    ) -> Result<(), PlanError> {
+        for column in columns.iter().filter(|_| self.target.is_conditional()) {
+            let value_bytes = request.limits.guardrails.value_bytes;
+            if let Some(computed) = column.bind_computed(values, value_bytes)? {
+                changes.compute_in_last(computed);
+            }
+        }
+        Ok(())
     }
 }
 

@@ -134,6 +134,13 @@ impl Row {
         }
     }
 
+    /// Replaces the value of a column in a write that has not been sent. The stamp stays.
+    pub fn replace_value(&mut self, column: u32, value: Option<Bytes>) {
+        if let Some(cell) = self.columns.entry(column).or_default().cell.as_mut() {
+            *cell = Cell::new(cell.stamp, cell.expiry, value);
+        }
+    }
+
     /// Sets the collection element at `path`. `None` removes the element.
     pub fn set_element(
         &mut self,

@@ -2,6 +2,7 @@
 //!
 //! Both use the evaluation of a SELECT, so a condition tests exactly what a SELECT shows.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,9 +15,9 @@ use crate::bind::Markers;
 use crate::budget::Budget;
 use crate::condition::ColumnTest;
 use crate::context::BindContext;
-use crate::error::{PlanError, Resource};
+use crate::error::{ConditionError, PlanError, Resource};
 use crate::functions::Calls;
-use crate::project::Projection;
+use crate::project::{Projection, ValueSource};
 use crate::rows::CellBuffer;
 use crate::writers::Writers;
 
@@ -90,6 +91,27 @@ impl ResultFormat {
             }
         }
         Ok(true)
+    }
+
+    /// Returns the value that all live versions of a row have in a column, or `None` for null.
+    pub(crate) fn common_value(
+        &self,
+        key: &RowKey,
+        row: &RowCopy,
+        column: &Column,
+    ) -> Result<Option<Vec<u8>>, PlanError> {
+        self.refill(key.as_bytes(), row);
+        let cells = RowCells { is_static: key.is_static(), ..RowCells::default() };
+        let mut common = None;
+        for version in self.versions(key.is_static(), row) {
+            let line = self.line(&cells, version);
+            let value = line.counted(&ValueSource::Regular(column.id.0))?.map(Cow::into_owned);
+            if common.as_ref().is_some_and(|common| *common != value) {
+                return Err(ConditionError::Ambiguous { column: column.name.clone() }.into());
+            }
+            common = Some(value);
+        }
+        Ok(common.flatten())
     }
 
     /// Returns the cells of the newest live version of a row, and counts them against `size`.

@@ -6,16 +6,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use repair::version::{Actor, RewrittenBytes, Siblings, stamp_serial};
-use schema::{KeyRange, PartitionPrefix, ReplicaMutation, RowCopy, RowKey};
+use repair::version::{Actor, CellEdit, Change, ColumnChange, RewrittenBytes, Siblings, stamp_serial};
+use schema::{Column, KeyRange, PartitionPrefix, ReplicaMutation, RowCopy, RowKey};
 use types::Consistency;
 
 use super::{ChangesOp, ChangesRead, Item};
 use crate::budget::Budget;
 use crate::column::is_list;
+use crate::computed::ComputedColumn;
 use crate::decision::{DecideError, Decision};
 use crate::error::{PlanError, Resource};
 use crate::found::FoundRows;
+use crate::functions::Calls;
 use crate::guard::Warnings;
 use crate::key::RowRange;
 
@@ -29,14 +31,23 @@ pub(crate) struct DeferredChanges {
     bytes_max: usize,
     warnings: Warnings,
     items: Vec<Item>,
+    computed: Vec<(usize, ComputedColumn)>,
 }
 
+/// Returns the value of a column of a row before the statement or batch, or `None` for null.
+type CurrentValue<'a> = &'a dyn Fn(&RowKey, &Column) -> Result<Option<Vec<u8>>, PlanError>;
+
 impl ChangesOp {
+    /// Makes the proposer compute the value that the last change assigns to a column.
+    pub(crate) fn compute_in_last(&mut self, column: ComputedColumn) {
+        self.computed.extend(self.items.len().checked_sub(1).map(|last| (last, column)));
+    }
+
     /// Keeps the changes until the conditions have been evaluated.
     pub(crate) fn defer(self) -> DeferredChanges {
-        let Self { level, is_batch, budget, warnings, items, .. } = self;
+        let Self { level, is_batch, budget, warnings, items, computed, .. } = self;
         let (bytes, bytes_max) = (budget.spent(), budget.max());
-        DeferredChanges { level, is_batch, bytes, bytes_max, warnings, items }
+        DeferredChanges { level, is_batch, bytes, bytes_max, warnings, items, computed }
     }
 }
 
@@ -78,12 +89,13 @@ impl DeferredChanges {
     /// Executes the changes on `found`, with the write time `stamp_us` and the dots of `actor`.
     pub(crate) fn resolve(
         &self,
-        found: &FoundRows,
+        (found, current): (&FoundRows, CurrentValue<'_>),
         now_us: i64,
         stamp_us: i64,
         actor: Actor,
     ) -> Result<Decision, DecideError> {
         let mut changes = self.restamped(now_us, stamp_us)?;
+        self.compute(&mut changes, current)?;
         while let Some(read) = changes.next_read() {
             match read {
                 ChangesRead::Row { table, key } => {
@@ -120,6 +132,24 @@ impl DeferredChanges {
         Ok(Decision::Applied { rows, stamp_us, warnings: changes.warnings })
     }
 
+    /// Puts the result of each arithmetic assignment in the place of its operand.
+    fn compute(&self, changes: &mut ChangesOp, current: CurrentValue<'_>) -> Result<(), PlanError> {
+        // Operators use neither the time nor the operation id.
+        let calls = Calls::new(0, 0, self.bytes_max);
+        for (at, computed) in &self.computed {
+            let item = &mut changes.items[*at];
+            let (Item::Versioned { table, key, .. } | Item::Cells { table, key, .. }) = &*item
+            else {
+                unreachable!("an UPDATE writes single rows");
+            };
+            let current = current(key, &computed.column)?;
+            let value = computed.result((table, current), &calls, &mut changes.warnings)?;
+            changes.budget.spend(value.as_ref().map_or(0, Bytes::len))?;
+            replace_value(item, computed.column.id.0, value);
+        }
+        Ok(())
+    }
+
     /// Returns the changes with all cells and tombstones of an LWW table moved to `stamp_us`.
     fn restamped(&self, now_us: i64, stamp_us: i64) -> Result<ChangesOp, PlanError> {
         let mut items = self.items.clone();
@@ -146,8 +176,28 @@ impl DeferredChanges {
             budget,
             warnings: self.warnings.clone(),
             items,
+            computed: Vec::new(),
             at: 0,
         })
+    }
+}
+
+/// Replaces the value that the change of an UPDATE assigns to a column.
+fn replace_value(item: &mut Item, column: u32, value: Option<Bytes>) {
+    let change = match item {
+        Item::Cells { written, .. } => return written.row.replace_value(column, value),
+        Item::Versioned { write, .. } => &mut write.change,
+        Item::Ranges { .. } | Item::Removal { .. } => return,
+    };
+    if let Change::Cells(cells) = change
+        && let Some((_, edit)) = cells.edits.iter_mut().find(|(id, _)| *id == column)
+    {
+        *edit = CellEdit::Value(value);
+    } else if let Change::Update(columns) = change
+        && let Some(&ColumnChange::Set { expiry, .. }) = columns.get(&column)
+    {
+        let set = value.map(|value| ColumnChange::Set { value, expiry });
+        columns.insert(column, set.unwrap_or(ColumnChange::Clear));
     }
 }
 

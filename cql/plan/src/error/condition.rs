@@ -86,6 +86,15 @@ pub enum ConditionError {
     /// An unset value in a condition.
     #[error("Invalid 'unset' value in condition")]
     Unset,
+    /// Arithmetic on a column in which the siblings of the row differ.
+    #[error(
+        "cannot compute with {column}, because the siblings of the row differ in it: set it to a \
+         value first"
+    )]
+    Ambiguous {
+        /// The column.
+        column: String,
+    },
     /// A batch has conditions of different kinds on one row.
     #[error("Cannot mix {kinds} for the same row")]
     Mixed {

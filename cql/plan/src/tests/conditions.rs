@@ -1,5 +1,6 @@
 //! Tests conditional statements in all conflict modes, as a proposer executes them.
 
+mod arithmetic;
 mod binding;
 mod operators;
 mod results;

@@ -49,9 +49,6 @@ impl ValueGuard<'_> {
     }
 
     fn check_bytes(&mut self, column: &Column, value: &[u8]) -> Result<(), PlanError> {
-        let bytes = value.len();
-        self.guardrails.value_bytes.check(bytes, self.warnings, || {
-            format!("a value of {} in {} has {bytes} bytes", column.name, self.table.full_name())
-        })
+        self.guardrails.value_bytes.check_value(value.len(), (self.table, column), self.warnings)
     }
 }
