@@ -61,11 +61,12 @@ impl BatchPlan {
         if using.has_timestamp() && statements.iter().any(|it| it.target().is_conditional()) {
             return Err(ConditionError::BatchTimestamp.into());
         }
+        let has_constant = batch.using.timestamp().is_some_and(|term| term.marker().is_none());
         for target in statements.iter().map(Modification::target) {
             if using.has_timestamp() && target.using.has_timestamp() {
                 return Err(PlanError::BatchTimestamp);
             }
-            if using.has_timestamp() && !target.is_lww() {
+            if has_constant && !target.is_lww() {
                 return Err(PlanError::Timestamp { table: target.table.full_name() });
             }
         }
@@ -92,6 +93,7 @@ impl BatchPlan {
         values: &BoundValues<'_>,
         request: &BindContext<'_>,
     ) -> Result<Plan, PlanError> {
+        self.targets().try_for_each(|it| self.using.refuse_timestamp(&it.table, values))?;
         let timestamp = self.using.own_timestamp_us(values)?;
         let request = BindContext {
             consistency: self.using.write_level(request.consistency)?,

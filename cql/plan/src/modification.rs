@@ -56,6 +56,8 @@ impl Modification {
         if self.increments() && changes.level() == Consistency::Any {
             return Err(CounterError::LevelAny.into());
         }
+        let target = self.target();
+        target.using.refuse_timestamp(&target.table, values)?;
         match self {
             Self::Insert(insert) => insert.change(values, request, changes),
             Self::Update(update) => update.change(values, request, changes),

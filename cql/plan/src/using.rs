@@ -84,7 +84,10 @@ impl UsingPlan {
                 Attribute::Timestamp(_) if verb == Verb::Select => {
                     return Err(PlanError::Attribute { attribute: "TIMESTAMP", verb: verb.name() });
                 }
-                Attribute::Timestamp(_) if table.conflict != Conflict::Lww => {
+                // A marker may be left unset, which `Self::refuse_timestamp` checks.
+                Attribute::Timestamp(term)
+                    if table.conflict != Conflict::Lww && term.marker().is_none() =>
+                {
                     return Err(PlanError::Timestamp { table: table.full_name() });
                 }
                 Attribute::Timestamp(term) => plan.timestamp = Some(timestamp(term, markers)?),
@@ -166,6 +169,18 @@ impl UsingPlan {
         values: &BoundValues<'_>,
     ) -> Result<Option<i64>, PlanError> {
         Ok(self.timestamp.as_ref().map(|it| it.bind_bigint(values)).transpose()?.flatten())
+    }
+
+    /// Rejects a bound timestamp for a write to a table that timestamps do not order.
+    pub(super) fn refuse_timestamp(
+        &self,
+        table: &Table,
+        values: &BoundValues<'_>,
+    ) -> Result<(), PlanError> {
+        if table.conflict != Conflict::Lww && self.own_timestamp_us(values)?.is_some() {
+            return Err(PlanError::Timestamp { table: table.full_name() });
+        }
+        Ok(())
     }
 
     /// Returns the write timestamp for an LWW table: the statement's, or else the client's, or else

@@ -67,3 +67,25 @@ fn a_clients_timestamp_is_compared_with_the_wall_clock() {
     wanted.mark(WriteStamp { timestamp: NOW_US + 1, operation }, Expiry::Never);
     assert_eq!(Row::decode(operand).unwrap(), wanted);
 }
+
+#[test]
+fn an_unset_timestamp_is_no_timestamp() {
+    use crate::fixture::Sent;
+    for mode in ["siblings", "merge"] {
+        let mut fixture = Fixture::new();
+        fixture
+            .define(&format!("CREATE TABLE x (k int PRIMARY KEY, v int) WITH conflict = '{mode}'"));
+        for text in [
+            "INSERT INTO x (k, v) VALUES (1, 2) USING TTL 5 AND TIMESTAMP ?",
+            "UPDATE x USING TIMESTAMP ? SET v = 2 WHERE k = 1",
+            "DELETE FROM x USING TIMESTAMP ? WHERE k = 1",
+            "BEGIN BATCH USING TIMESTAMP ? UPDATE x SET v = 2 WHERE k = 1 APPLY BATCH",
+            "BEGIN BATCH UPDATE x USING TIMESTAMP ? SET v = 2 WHERE k = 1 APPLY BATCH",
+        ] {
+            let unset = fixture.plan_with(text, &[Sent::Unset]);
+            assert!(matches!(unset, Ok(crate::Plan::Write(_))), "{mode}: {text}: {unset:?}");
+            let set = fixture.plan_with(text, &[Sent::Bytes(&5_i64.to_be_bytes())]);
+            assert!(matches!(set, Err(crate::PlanError::Timestamp { .. })), "{mode}: {text}");
+        }
+    }
+}
