@@ -21,6 +21,7 @@ use types::{CqlType, UserType, Value};
 use self::create::{added_field_text, index_text, keyspace_text, table_text, type_text};
 use self::user_types::{Creation, creations};
 use super::catalog::PrepareContext;
+use super::context::BindContext;
 use super::error::{DescribeError, PlanError};
 use super::rows::LocalRows;
 use super::system::{self, DescribedIndex, DescribedTable};
@@ -64,10 +65,13 @@ impl DescribePlan {
         &self.columns
     }
 
-    /// Computes the result from this metadata snapshot.
-    pub(super) fn bind(&self, snapshot: &Snapshot) -> Result<LocalRows, PlanError> {
-        let (columns, rows) = (self.columns.clone(), self.rows(snapshot)?);
-        Ok(LocalRows { columns, rows, paging_state: None })
+    /// Computes the result from the request's metadata snapshot.
+    pub(super) fn bind(&self, request: &BindContext<'_>) -> Result<LocalRows, PlanError> {
+        if let Some(state) = request.paging_state {
+            return LocalRows::after(&self.columns, state);
+        }
+        let (columns, rows) = (self.columns.clone(), self.rows(request.snapshot)?);
+        Ok(LocalRows { columns, rows, paging_state: None }.into_page(request.page_size))
     }
 
     fn rows(&self, snapshot: &Snapshot) -> Result<Vec<Vec<Option<Bytes>>>, DescribeError> {

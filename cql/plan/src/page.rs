@@ -5,6 +5,9 @@
 //! row has more versions than that. Rows without live versions do not count. While most rows are
 //! deleted, each round requests more rows than the previous one.
 //!
+//! As in Cassandra, a full page has a paging state unless LIMIT is reached, so the last page may be
+//! empty. A client that reads on while its pages are full would otherwise start again.
+//!
 //! A page also ends at a byte limit or at its deadline. It may then be short and still have a next
 //! page, but it is not empty. The exception is a filtered or grouped read, which may find nothing
 //! for a long time and so may return an empty page with a paging state. An unpaged request gets all
@@ -239,7 +242,7 @@ impl PageOp {
     /// Returns the number of stored rows that are expected to complete the page.
     pub fn rows_wanted(&self) -> u32 {
         let Some(row_range) = self.row_ranges.front() else { return 0 };
-        // One extra row reveals whether this is the last page.
+        // One extra row ends the last group, or makes up for a deleted row.
         let wanted = self.page_rows.saturating_sub(self.shown).saturating_add(1);
         let wanted = self.left.map_or(wanted, |left| wanted.min(left));
         let wanted = match (&self.of_partition, row_range) {
@@ -471,10 +474,17 @@ impl PageOp {
         }
         self.last = Some(self.place_behind(key));
         self.left = self.left.map(|left| left - versions);
+        self.end_at_limit();
+        Ok(())
+    }
+
+    /// Ends the page if it has reached LIMIT or the page size.
+    fn end_at_limit(&mut self) {
         if self.left == Some(0) {
             self.state = State::Ended;
+        } else if self.shown >= self.page_rows {
+            self.state = State::Full;
         }
-        Ok(())
     }
 
     /// Moves the resume position after this row. It never falls between a pending static row and
@@ -525,6 +535,9 @@ impl PageOp {
 
     fn end_range(&mut self) -> Result<(), PlanError> {
         self.show_waiting()?;
+        if self.row_ranges.len() == 1 {
+            self.close_last_group()?;
+        }
         if self.state == State::Full {
             return Ok(());
         }

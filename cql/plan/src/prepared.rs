@@ -322,7 +322,7 @@ impl Prepared {
             Kind::Select(select) => select.bind(&values, request),
             Kind::Key(select) => select.bind(&values, request).map(Plan::IdempotencyKey),
             Kind::System(select) => Ok(select.bind(&values, request)?.into()),
-            Kind::Describe(describe) => Ok(Plan::Rows(describe.bind(request.snapshot)?)),
+            Kind::Describe(describe) => Ok(Plan::Rows(describe.bind(request)?)),
             Kind::Modify(modification) => modification.bind(&values, request),
             Kind::Batch(batch) => batch.bind(&values, request),
         }

@@ -1,9 +1,16 @@
 //! Result rows that are computed locally.
 
+use std::num::NonZeroU32;
+
 use bytes::Bytes;
 
 use super::budget::{Budget, ITEM_BYTES};
 use super::error::PlanError;
+use super::seal::SealError;
+
+/// The paging state after a result that was returned whole. It has no position, so it needs no
+/// seal.
+const END: &[u8] = b"end";
 
 /// Result rows that are computed locally, without reading from replicas.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -17,6 +24,21 @@ pub struct LocalRows {
 }
 
 impl LocalRows {
+    /// Returns the empty page that follows a [whole result](Self::into_page).
+    pub(super) fn after(columns: &wire::Columns, paging_state: &[u8]) -> Result<Self, PlanError> {
+        if paging_state != END {
+            return Err(PlanError::BadPagingState { source: SealError::Forged });
+        }
+        Ok(Self { columns: columns.clone(), ..Self::default() })
+    }
+
+    /// Makes a whole result the first page. A full page needs a paging state, or a client that
+    /// reads on while its pages are full would start again.
+    pub(super) fn into_page(self, page_size: Option<NonZeroU32>) -> Self {
+        let is_full = page_size.is_some_and(|size| self.rows.len() >= size.get() as usize);
+        Self { paging_state: is_full.then_some(Bytes::from_static(END)), ..self }
+    }
+
     /// Appends all rows to a result with [`Self::columns`].
     pub fn write(&self, out: &mut wire::RowsWriter<'_>) {
         for cell in self.rows.iter().flatten() {

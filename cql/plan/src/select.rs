@@ -121,7 +121,10 @@ impl SelectPlan {
         let per_partition = if is_distinct { Some(1) } else { per_partition };
         let terms = self.projection.bind(values)?;
         let filter = self.filter.bind(values)?;
-        let is_paged = !self.key.is_row() || self.groups.is_some() || self.nearest.is_some();
+        let is_paged = !self.key.is_row()
+            || self.groups.is_some()
+            || self.nearest.is_some()
+            || self.pages_one_row(request);
         let may_search = is_paged
             && self.order == Order::Forward
             && level != Consistency::Serial
@@ -186,6 +189,14 @@ impl SelectPlan {
         let answer = if shows_context { answer.always() } else { answer };
         let table = Arc::clone(&self.table);
         Ok(Plan::ReadRow(Box::new(ReadRowPlan { table, key, level, at_least, answer })))
+    }
+
+    /// Whether a read of one row takes the paged path, because the row fills its page. As in
+    /// Cassandra, a table without clustering columns returns its one row without a paging state.
+    fn pages_one_row(&self, request: &BindContext<'_>) -> bool {
+        (request.page_size.is_some_and(|size| size.get() == 1) || request.paging_state.is_some())
+            && self.table.clustering_key().next().is_some()
+            && !(self.using.has_context() || self.projection.shows_context())
     }
 
     /// Returns how to sort the result, if ORDER BY applies to several CQL partitions.

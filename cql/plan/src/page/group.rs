@@ -88,6 +88,16 @@ impl PageOp {
         Ok(true)
     }
 
+    /// At the end of the rows, writes the open group if it fills the page.
+    pub(super) fn close_last_group(&mut self) -> Result<(), PlanError> {
+        let is_open = self.groups.as_ref().is_some_and(|groups| groups.open.is_some());
+        if is_open && self.state == State::Reading && self.shown + 1 >= self.page_rows {
+            self.close_group()?;
+            self.end_at_limit();
+        }
+        Ok(())
+    }
+
     /// Writes the open group, which is complete.
     pub(super) fn close_group(&mut self) -> Result<(), PlanError> {
         let Some(group) = self.groups.as_mut().and_then(|groups| groups.open.take()) else {

@@ -1,6 +1,7 @@
 //! Evaluates a bound SELECT on the rows of a system table: filters, groups and projects them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -26,6 +27,8 @@ pub(super) struct BoundSelect {
     pub(super) group_by: Vec<usize>,
     /// The value of LIMIT.
     pub(super) limit: usize,
+    /// The request's page size.
+    pub(super) page_size: Option<NonZeroU32>,
     /// The value of `guardrails.statement_bytes_max`.
     pub(super) bytes_max: usize,
 }
@@ -54,7 +57,9 @@ impl BoundSelect {
             let each = groups.map(|group| self.show(group.into_iter(), 1, &budget));
             each.collect::<Result<Vec<_>, _>>()?.concat()
         };
-        Ok(LocalRows { columns: self.columns.clone(), rows, paging_state: None })
+        let is_ended = rows.len() >= self.limit || (self.is_total() && self.group_by.is_empty());
+        let rows = LocalRows { columns: self.columns.clone(), rows, paging_state: None };
+        Ok(rows.into_page(self.page_size.filter(|_| !is_ended)))
     }
 
     /// Groups the rows. Groups are ordered by first appearance.

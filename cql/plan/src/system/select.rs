@@ -1,8 +1,8 @@
 //! Plans a SELECT from a system table.
 //!
 //! Any column may be restricted with `=` or IN, because system tables are small and are built for
-//! each request. Results are unpaged, except for `system_views.conflicts`. The consistency level is
-//! ignored.
+//! each request. The first page has all rows, except for `system_views.conflicts`. The consistency
+//! level is ignored.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +25,6 @@ use crate::group::groups;
 use crate::limit::{bind_limit, limit};
 use crate::project::{COLUMNS_MAX, Projection};
 use crate::rows::LocalRows;
-use crate::seal::SealError;
 
 /// A SELECT from a system table.
 #[derive(Debug, Clone)]
@@ -133,13 +132,14 @@ impl SystemSelect {
             }
         };
         let (table, columns, group_by) = (self.table, self.columns.clone(), self.group_by.clone());
-        let bytes_max = request.limits.statement_bytes_max;
-        let bound = BoundSelect { table, columns, shown, filters, group_by, limit, bytes_max };
+        let (page_size, bytes_max) = (request.page_size, request.limits.statement_bytes_max);
+        let bound =
+            BoundSelect { table, columns, shown, filters, group_by, limit, page_size, bytes_max };
         if let Rows::Node(NodeTable::Conflicts) = table.rows {
             return Ok(SystemAnswer::Conflicts(Box::new(ConflictsOp::new(bound, request)?)));
         }
-        if request.paging_state.is_some() {
-            return Err(PlanError::BadPagingState { source: SealError::Forged });
+        if let Some(state) = request.paging_state {
+            return LocalRows::after(&self.columns, state).map(SystemAnswer::Rows);
         }
         let BindContext { snapshot, type_names, local, peer_metadata, rights, .. } = *request;
         Ok(match table.rows {

@@ -132,6 +132,7 @@ proptest! {
             }
             prop_assert!(!page.is_empty() || at + 1 == pages.len(), "only the last page may be empty");
         }
+        prop_assert!(limit.is_some() || pages.last().unwrap().len() < size as usize);
     }
 
     #[test]
@@ -145,14 +146,54 @@ proptest! {
 }
 
 #[test]
-fn a_page_that_holds_everything_has_no_successor() {
+fn a_full_last_page_is_followed_by_an_empty_one() {
     let stored = Stored::new(&[1; 10]);
     let text = "SELECT v FROM lines WHERE p = 1";
-    for (size, pages) in [(10, 1), (9, 2), (5, 2), (4, 3)] {
-        assert_eq!(stored.pages(text, size, 100).len(), pages, "pages of {size}");
+    for (text, size, wanted) in [
+        (text, 11, &[10][..]),
+        (text, 10, &[10, 0]),
+        (text, 5, &[5, 5, 0]),
+        (text, 4, &[4, 4, 2]),
+        (&format!("{text} LIMIT 10"), 5, &[5, 5]),
+        (&format!("{text} LIMIT 11"), 5, &[5, 5, 0]),
+        (&format!("{text} ORDER BY c ASC"), 5, &[5, 5, 0]),
+        (&format!("{text} AND c IN (1, 2)"), 2, &[2, 0]),
+        (&format!("{text} AND c = 1 AND d = 'x'"), 1, &[1, 0]),
+        (&format!("{text} AND v > '5' ALLOW FILTERING"), 5, &[5, 0]),
+        (&format!("{text} GROUP BY c"), 5, &[5, 5, 0]),
+        (&format!("{text} GROUP BY c LIMIT 10"), 5, &[5, 5]),
+        (&format!("{text} GROUP BY p"), 1, &[1, 0]),
+        ("SELECT v FROM lines", 5, &[5, 5, 0]),
+        ("SELECT v FROM lines PER PARTITION LIMIT 2", 2, &[2, 0]),
+        ("SELECT v FROM lines GROUP BY p, c PER PARTITION LIMIT 2", 2, &[2, 0]),
+        ("SELECT DISTINCT p FROM lines", 1, &[1, 0]),
+        ("SELECT count(*) FROM lines", 1, &[1]),
+    ] {
+        let sizes: Vec<_> = stored.pages(text, size, 100).iter().map(Vec::len).collect();
+        assert_eq!(sizes, wanted, "{text}, in pages of {size}");
     }
     let (_, rounds) = stored.page(text, 10, None, 100);
-    assert_eq!(rounds, 1, "one row more than fits is asked for");
+    assert_eq!(rounds, 1);
+}
+
+#[test]
+fn a_full_page_of_local_rows_is_followed_by_an_empty_one() {
+    let fixture = Fixture::new();
+    let page = |text: &str, size: usize, paging_state: Option<&[u8]>| {
+        let page_size = NonZeroU32::new(size.try_into().unwrap());
+        let request = BindContext { page_size, paging_state, ..fixture.request() };
+        let Ok(Plan::Rows(rows)) = fixture.plan_of(text, &[], &request) else { panic!("{text}") };
+        (rows.rows.len(), rows.paging_state)
+    };
+    for text in ["SELECT * FROM system.local", "SELECT * FROM system_schema.tables", "DESC TABLES"]
+    {
+        let (all, _) = page(text, 0, None);
+        assert_eq!(page(text, all + 1, None), (all, None), "{text}");
+        let (rows, state) = page(text, all, None);
+        assert_eq!((rows, page(text, all, state.as_deref())), (all, (0, None)), "{text}");
+    }
+    assert_eq!(page("SELECT * FROM system_schema.tables LIMIT 2", 2, None), (2, None));
+    assert_eq!(page("SELECT count(*) FROM system_schema.tables", 1, None), (1, None));
 }
 
 #[test]
