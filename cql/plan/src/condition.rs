@@ -191,7 +191,9 @@ impl Operator {
                 let name = format!("key({name})");
                 Self::ContainsKey(markers.expression(term, &name, &frozen(key))?)
             }
-            Test::Like(_) | Test::IsNotNull => return Err(unsupported(relation)),
+            Test::NotIn(_) | Test::Like(_) | Test::IsNull | Test::IsNotNull => {
+                return Err(unsupported(relation));
+            }
         })
     }
 

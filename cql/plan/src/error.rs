@@ -451,7 +451,15 @@ pub enum PlanError {
         /// The column.
         column: String,
     },
-    /// `!=` in a WHERE clause.
+    /// A relation that only a filter can test, in the WHERE clause of a write.
+    #[error("Cannot use {verb} with {relation}: a write selects its rows by their primary key")]
+    FilterInWrite {
+        /// The statement's first word.
+        verb: &'static str,
+        /// The relation.
+        relation: String,
+    },
+    /// `!=` on `token()`, or in the WHERE clause of a write.
     #[error("Unsupported \"!=\" relation on {column}")]
     NotEqual {
         /// The column.

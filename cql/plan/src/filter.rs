@@ -1,8 +1,8 @@
 //! Evaluates the predicates of ALLOW FILTERING on one result row.
 //!
 //! Values are compared by their order-preserving encoding, so 1.5 equals 1.50. Types without an
-//! ordering support only equality. Null fails every predicate. Filters run on the coordinator after
-//! rows are merged, because a single replica may hold stale values.
+//! ordering support only equality. Null fails every predicate but IS NULL, as in SQL. Filters run on
+//! the coordinator after rows are merged, because a single replica may hold stale values.
 //!
 //! If a predicate has an index, text is folded as in that index. If the index splits text into
 //! tokens, a value passes if one of its tokens does.
@@ -16,6 +16,7 @@ use types::key::encode_comparable;
 use types::{CqlType, ValueError};
 
 use super::error::PlanError;
+use super::like::LikePattern;
 use super::project::{ResolvedSelector, ValueSource};
 
 /// The bound predicates of one execution.
@@ -30,6 +31,8 @@ pub(super) struct Filter {
 pub(super) struct RowTest {
     pub(super) of: Vec<ResolvedSelector>,
     pub(super) passes: Predicate,
+    /// Whether a value that is not null passes if it fails the predicate.
+    pub(super) is_negated: bool,
     /// The index that can find the rows that pass.
     pub(super) index: Option<IndexId>,
     /// The text options of that index. The operands are already folded.
@@ -53,6 +56,10 @@ pub(super) enum Predicate {
     Key(Vec<u8>),
     /// A map with this key and value.
     Entry(Vec<u8>, Vec<u8>),
+    /// Text that matches a pattern, which is folded but not encoded.
+    Like(LikePattern),
+    /// Null.
+    Null,
 }
 
 impl Filter {
@@ -89,7 +96,7 @@ impl Filter {
 impl RowTest {
     /// Creates a test that compares text exactly.
     pub(super) fn without_index(of: ResolvedSelector, passes: Predicate) -> Self {
-        Self { of: vec![of], passes, index: None, analyzer: Analyzer::default() }
+        Self { of: vec![of], passes, is_negated: false, index: None, analyzer: Analyzer::default() }
     }
 
     /// Whether the values that `value_of` supplies pass the predicate.
@@ -98,20 +105,28 @@ impl RowTest {
         value_of: &impl Fn(&ValueSource) -> Result<Option<Cow<'v, [u8]>>, PlanError>,
     ) -> Result<bool, PlanError> {
         if let [shown] = &self.of[..] {
-            let Some(value) = value_of(&shown.of)? else { return Ok(false) };
-            return match self.passes {
-                Predicate::Element(_) | Predicate::Key(_) | Predicate::Entry(..) => {
-                    self.has(&shown.kind, &value)
-                }
-                _ => self.accepts_token(&shown.kind, &value),
+            let Some(value) = value_of(&shown.of)? else {
+                return Ok(matches!(self.passes, Predicate::Null) && !self.is_negated);
             };
+            let passes = match &self.passes {
+                Predicate::Null => false,
+                Predicate::Like(pattern) => {
+                    let mut tokens = self.analyzer.tokens(&value);
+                    tokens.any(|token| pattern.matches(&String::from_utf8_lossy(&token)))
+                }
+                Predicate::Element(_) | Predicate::Key(_) | Predicate::Entry(..) => {
+                    self.has(&shown.kind, &value)?
+                }
+                _ => self.accepts_token(&shown.kind, &value)?,
+            };
+            return Ok(passes != self.is_negated);
         }
         let mut joined = Vec::new();
         for shown in &self.of {
             let Some(value) = value_of(&shown.of)? else { return Ok(false) };
             comparable(&shown.kind, &value, &mut joined)?;
         }
-        Ok(self.passes.accepts(&joined))
+        Ok(self.passes.accepts(&joined) != self.is_negated)
     }
 
     /// Whether a value, or one of its tokens, passes.
@@ -169,7 +184,7 @@ impl Predicate {
             Self::Below(than, is_inclusive) => encoded < than || (*is_inclusive && encoded == than),
             Self::Prefix(prefix) => encoded.starts_with(prefix),
             Self::Element(wanted) | Self::Key(wanted) => encoded == wanted,
-            Self::Entry(..) => false,
+            Self::Entry(..) | Self::Like(_) | Self::Null => false,
         }
     }
 }

@@ -44,6 +44,7 @@ mod idempotency;
 mod insert;
 mod kept;
 mod key;
+mod like;
 mod limit;
 mod merge_write;
 mod modification;

@@ -63,6 +63,7 @@ fn selectivity(predicate: &Predicate) -> Selectivity {
             Selectivity::Equality
         }
         Predicate::Above(..) | Predicate::Below(..) | Predicate::Prefix(_) => Selectivity::Range,
+        Predicate::Like(_) | Predicate::Null => unreachable!("no index finds these"),
     }
 }
 
@@ -73,6 +74,7 @@ fn ranges(test: &RowTest, all: &[&RowTest]) -> Vec<TermRange> {
         Predicate::Element(value) | Predicate::Key(value) => vec![TermRange::of_value(value)],
         Predicate::Entry(key, value) => vec![TermRange::of_entry(key, value)],
         Predicate::Prefix(prefix) => vec![TermRange::of_prefix(prefix)],
+        Predicate::Like(_) | Predicate::Null => unreachable!("no index finds these"),
         // Each bound may be passed by another token of the same value.
         Predicate::Above(..) | Predicate::Below(..) if test.analyzer.delimiter.is_some() => {
             vec![between([test])]

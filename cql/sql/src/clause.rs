@@ -236,12 +236,16 @@ pub enum Test {
     Compare(Comparison, Term),
     /// `IN …`.
     In(InList),
+    /// `NOT IN …`.
+    NotIn(InList),
     /// `CONTAINS a`.
     Contains(Term),
     /// `CONTAINS KEY a`.
     ContainsKey(Term),
     /// `LIKE a`.
     Like(Term),
+    /// `IS NULL`.
+    IsNull,
     /// `IS NOT NULL`.
     IsNotNull,
 }
@@ -263,7 +267,7 @@ pub enum Comparison {
     GreaterOrEqual,
 }
 
-/// The operand of IN.
+/// The operand of IN or NOT IN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InList {
     /// `IN ?`: one marker for the whole list.

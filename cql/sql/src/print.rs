@@ -260,9 +260,12 @@ impl Display for Test {
             Self::Compare(comparison, term) => write!(f, "{comparison} {term}"),
             Self::In(InList::Marker(marker)) => write!(f, "IN {marker}"),
             Self::In(InList::Terms(terms)) => write!(f, "IN ({})", Commas(terms)),
+            Self::NotIn(InList::Marker(marker)) => write!(f, "NOT IN {marker}"),
+            Self::NotIn(InList::Terms(terms)) => write!(f, "NOT IN ({})", Commas(terms)),
             Self::Contains(term) => write!(f, "CONTAINS {term}"),
             Self::ContainsKey(term) => write!(f, "CONTAINS KEY {term}"),
             Self::Like(term) => write!(f, "LIKE {term}"),
+            Self::IsNull => f.write_str("IS NULL"),
             Self::IsNotNull => f.write_str("IS NOT NULL"),
         }
     }

@@ -51,4 +51,4 @@ SELECT count(DISTINCT i) FROM n;
 SELECT count(nothing) FROM n;
 --! 2200 Undefined column name nothing in table aggregates.n
 SELECT k FROM n WHERE max(i) = 2;
---! 2000 line 1:26: expected an operator (=, !=, <, <=, >, >=, IN, CONTAINS, LIKE or IS NOT NULL), found `(`
+--! 2000 line 1:26: expected an operator (=, !=, <, <=, >, >=, IN, NOT IN, CONTAINS, LIKE or IS), found `(`

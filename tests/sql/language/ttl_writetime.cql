@@ -57,7 +57,7 @@ SELECT writetime('x') FROM t;
 SELECT writetime(v, w) FROM t;
 --! 2200 writetime() takes one column
 SELECT v FROM t WHERE writetime(v) > 100 ALLOW FILTERING;
---! 2000 line 1:32: expected an operator (=, !=, <, <=, >, >=, IN, CONTAINS, LIKE or IS NOT NULL), found `(`
+--! 2000 line 1:32: expected an operator (=, !=, <, <=, >, >=, IN, NOT IN, CONTAINS, LIKE or IS), found `(`
 INSERT INTO t (k, c, v) VALUES (2, 1, 'future') USING TIMESTAMP -5;
 --siblings! 2200 USING TIMESTAMP is not allowed on ttl_writetime.t: timestamps order writes only in a table WITH conf
 --merge! 2200 USING TIMESTAMP is not allowed on ttl_writetime.t: timestamps order writes only in a table WITH conf

@@ -20,39 +20,26 @@ pub enum FilterError {
     /// A relation on a column with a vector index.
     #[error("Vector indexes only support ANN queries")]
     VectorIndex,
-    /// A LIKE pattern that is empty, or starts with `%`.
-    #[error("LIKE on {column} supports only 'text' and 'prefix%', which must not be empty")]
+    /// A LIKE pattern that starts with `%`, without ALLOW FILTERING.
+    #[error(
+        "the index on {column} serves only LIKE 'text' and LIKE 'prefix%': for a pattern that \
+         starts with %, use ALLOW FILTERING"
+    )]
     LikePattern {
         /// The column.
         column: String,
     },
-    /// A relation that is not supported on any column.
+    /// A test that applies to one column only, on a tuple of columns.
     #[error("Unsupported restriction: {relation}")]
     Restriction {
         /// The relation.
         relation: String,
     },
-    /// `!=`.
-    #[error("Unsupported \"!=\" relation: {relation}")]
-    NotEqual {
-        /// The relation.
-        relation: String,
-    },
-    /// LIKE, which needs an index.
-    #[error(
-        "LIKE restriction is only supported on properly indexed columns. {relation} is not valid."
-    )]
+    /// LIKE on a column that is not text.
+    #[error("LIKE is only supported on text columns. {relation} is not valid.")]
     Like {
         /// The relation.
         relation: String,
-    },
-    /// Like [`Self::Like`], for a column that a new index would serve.
-    #[error("{} To use an index: {statement}", Self::Like { relation: relation.clone() })]
-    LikeNeedsIndex {
-        /// The relation.
-        relation: String,
-        /// The statement that creates the index.
-        statement: String,
     },
     /// A comparison of a whole non-frozen collection.
     #[error(

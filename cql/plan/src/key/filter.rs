@@ -24,6 +24,7 @@ use crate::column;
 use crate::error::{FilterError, PlanError};
 use crate::filter::{Filter, Predicate, RowTest, comparable};
 use crate::key::KeyPlan;
+use crate::like::LikePattern;
 use crate::project::{Projection, ResolvedSelector, ValueSource};
 use crate::using::Verb;
 
@@ -38,7 +39,8 @@ pub(crate) struct FilterPlan {
 struct TestPlan {
     of: Vec<ResolvedSelector>,
     wanted: PredicatePlan,
-    /// The index that can find the rows that pass, and its text options.
+    is_negated: bool,
+    /// The index of the tested value, and its text options.
     index: Option<IndexId>,
     analyzer: Analyzer,
 }
@@ -58,7 +60,9 @@ enum PredicatePlan {
     /// A map with this key and value.
     Entry(Expression, Expression),
     /// A LIKE pattern.
-    Like(Expression),
+    Like { pattern: Expression, has_sasi: bool, may_scan: bool },
+    /// Null.
+    Null,
 }
 
 /// A relation and the columns that it restricts. A `token()` relation has no columns. A UDT field
@@ -79,8 +83,10 @@ enum RelationKind {
     /// A lower bound, which can be combined with one upper bound.
     Lower,
     Upper,
-    /// CONTAINS, LIKE or a map entry. Any number of these can be combined.
+    /// CONTAINS or a map entry. Any number of these can be combined.
     Part,
+    /// `!=`, NOT IN, LIKE or a test for null, which can be combined with any relation.
+    Free,
 }
 
 /// The maximum number of predicates per statement. Each is evaluated on every row.
@@ -108,11 +114,13 @@ impl KeyPlan {
                 return Err(PlanError::OrderByOfIndex);
             }
             check_contradictions(&restricted)?;
-            return Self::with_filter(table, &restricted, &names_key, markers);
+            return Self::with_filter(table, select, (&restricted, &names_key), markers);
         }
         // `of_relations` rejects invalid restrictions on key columns.
         let is_of_key: Vec<_> = restricted.iter().map(ResolvedRelation::is_of_key).collect();
-        match Self::with_filter(table, &restricted, &is_of_key, markers) {
+        let has_free = restricted.iter().any(|it| it.way == RelationKind::Free);
+        match Self::with_filter(table, select, (&restricted, &is_of_key), markers) {
+            Err(PlanError::ClusteringGap { .. }) if has_free => Err(FilterError::Needed.into()),
             Ok((key, filter)) if filter.is_empty() => Ok((key, filter)),
             Ok(_) | Err(PlanError::Filter(FilterError::Needed)) if is_ordered => {
                 Err(FilterError::Needed.into())
@@ -127,13 +135,14 @@ impl KeyPlan {
     /// Plans the relations that `names_key` marks as key restrictions, and the rest as a filter.
     fn with_filter(
         table: &Arc<Table>,
-        restricted: &[ResolvedRelation<'_>],
-        names_key: &[bool],
+        select: &Select,
+        (restricted, names_key): (&[ResolvedRelation<'_>], &[bool]),
         markers: &mut Markers,
     ) -> Result<(Self, FilterPlan), PlanError> {
         let of_key = marked(restricted, names_key, true).map(|it| it.relation);
         let key = Self::of_relations(table, of_key, Verb::Select, markers)?;
-        Ok((key, FilterPlan::new(table, marked(restricted, names_key, false), markers)?))
+        let filtered = marked(restricted, names_key, false);
+        Ok((key, FilterPlan::new(table, filtered, select.allow_filtering, markers)?))
     }
 }
 
@@ -160,7 +169,7 @@ impl<'r> ResolvedRelation<'r> {
                 let columns = vec![column];
                 return Ok(Self {
                     relation,
-                    way: RelationKind::of(relation)?,
+                    way: RelationKind::of(relation),
                     columns,
                     of: vec![shown],
                 });
@@ -168,7 +177,7 @@ impl<'r> ResolvedRelation<'r> {
         };
         columns.iter().try_for_each(|column| markers.count(&column.name, &column.ty))?;
         let of = columns.iter().filter_map(ResolvedSelector::of_column).collect();
-        Ok(Self { relation, way: RelationKind::of(relation)?, columns, of })
+        Ok(Self { relation, way: RelationKind::of(relation), columns, of })
     }
 
     /// Whether the relation compares only primary key columns.
@@ -176,7 +185,8 @@ impl<'r> ResolvedRelation<'r> {
         let is_key = |column: &Column| {
             matches!(column.kind, ColumnKind::Partition(_) | ColumnKind::Clustering(..))
         };
-        self.way != RelationKind::Part && self.columns.iter().all(is_key)
+        let compares = !matches!(self.way, RelationKind::Part | RelationKind::Free);
+        self.columns.iter().all(|column| compares && is_key(column))
     }
 
     /// Returns the first column's position in the clustering key, if it is a clustering column.
@@ -190,19 +200,19 @@ impl<'r> ResolvedRelation<'r> {
 
 impl RelationKind {
     /// Classifies a relation.
-    fn of(relation: &Relation) -> Result<Self, PlanError> {
-        let text = || relation.to_string();
-        Ok(match &relation.test {
-            Test::Compare(Comparison::NotEqual, _) => {
-                return Err(FilterError::NotEqual { relation: text() }.into());
-            }
-            Test::IsNotNull => return Err(FilterError::Restriction { relation: text() }.into()),
+    fn of(relation: &Relation) -> Self {
+        match &relation.test {
             _ if matches!(relation.subject, Subject::Element { .. }) => Self::Part,
-            Test::Contains(_) | Test::ContainsKey(_) | Test::Like(_) => Self::Part,
+            Test::Contains(_) | Test::ContainsKey(_) => Self::Part,
+            Test::Compare(Comparison::NotEqual, _)
+            | Test::NotIn(_)
+            | Test::Like(_)
+            | Test::IsNull
+            | Test::IsNotNull => Self::Free,
             Test::Compare(Comparison::Greater | Comparison::GreaterOrEqual, _) => Self::Lower,
             Test::Compare(Comparison::Less | Comparison::LessOrEqual, _) => Self::Upper,
             Test::Compare(Comparison::Equal, _) | Test::In(_) => Self::Choice,
-        })
+        }
     }
 }
 
@@ -213,6 +223,7 @@ fn check_contradictions(restricted: &[ResolvedRelation<'_>]) -> Result<(), PlanE
         for column in columns {
             let others = ways.entry(&column.name).or_default();
             let goes = match way {
+                RelationKind::Free => continue,
                 RelationKind::Choice => others.is_empty(),
                 RelationKind::Lower => others.iter().all(|other| *other == RelationKind::Upper),
                 RelationKind::Upper => others.iter().all(|other| *other == RelationKind::Lower),
@@ -270,6 +281,7 @@ impl FilterPlan {
     fn new<'a, 'r: 'a>(
         table: &Table,
         restricted: impl Iterator<Item = &'a ResolvedRelation<'r>>,
+        may_scan: bool,
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
         let mut tests = Vec::new();
@@ -277,7 +289,7 @@ impl FilterPlan {
             if tests.len() == TESTS_MAX {
                 return Err(FilterError::TooMany { max: TESTS_MAX }.into());
             }
-            tests.push(TestPlan::new(table, restricted, markers)?);
+            tests.push(TestPlan::new(table, restricted, may_scan, markers)?);
         }
         Ok(Self { tests })
     }
@@ -308,9 +320,11 @@ impl FilterPlan {
 }
 
 impl TestPlan {
+    /// Plans one relation. `may_scan` is set if the statement has ALLOW FILTERING.
     fn new(
         table: &Table,
         restricted: &ResolvedRelation<'_>,
+        may_scan: bool,
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
         let ResolvedRelation { relation, columns, of, .. } = restricted;
@@ -339,8 +353,14 @@ impl TestPlan {
                 )?)
             }
             ([column], _, Test::Like(term)) => {
-                PredicatePlan::Like(markers.expression(term, &column.name, &column.ty)?)
+                if !matches!(column.ty, CqlType::Text | CqlType::Ascii) {
+                    return Err(FilterError::Like { relation: relation.to_string() }.into());
+                }
+                let pattern = markers.expression(term, &column.name, &column.ty)?;
+                let has_sasi = restricted.serving_class(table).is_some();
+                PredicatePlan::Like { pattern, has_sasi, may_scan }
             }
+            ([_], _, Test::IsNull | Test::IsNotNull) => PredicatePlan::Null,
             (columns, _, test) => {
                 columns.iter().try_for_each(|column| check_comparison(column, test))?;
                 match Reader::new(table, Verb::Select, markers).kind(columns, relation)? {
@@ -352,9 +372,14 @@ impl TestPlan {
                 }
             }
         };
+        let is_negated = matches!(
+            relation.test,
+            Test::Compare(Comparison::NotEqual, _) | Test::NotIn(_) | Test::IsNotNull
+        );
         let index = restricted.index(table);
         let analyzer = index.map(|index| index.analyzer).unwrap_or_default();
-        Ok(Self { of: of.clone(), wanted, index: index.map(|index| index.id), analyzer })
+        let index = index.map(|index| index.id);
+        Ok(Self { of: of.clone(), wanted, is_negated, index, analyzer })
     }
 
     fn bind(&self, values: &BoundValues<'_>) -> Result<RowTest, PlanError> {
@@ -381,19 +406,39 @@ impl TestPlan {
             PredicatePlan::Entry(key, value) => {
                 Predicate::Entry(part(key.kind(), key)?, part(value.kind(), value)?)
             }
-            PredicatePlan::Like(pattern) => self.like(pattern, values)?,
+            PredicatePlan::Like { pattern, has_sasi, may_scan } => {
+                let passes = self.like(&pattern.bind_value(values)?, *has_sasi, values)?;
+                if *has_sasi && !may_scan && matches!(passes, Predicate::Like(_)) {
+                    return Err(FilterError::LikePattern { column: pattern.name().into() }.into());
+                }
+                passes
+            }
+            PredicatePlan::Null => Predicate::Null,
         };
-        Ok(RowTest { of: self.of.clone(), passes, index: self.index, analyzer: self.analyzer })
+        let Self { is_negated, analyzer, .. } = *self;
+        let is_searchable = !is_negated && !matches!(passes, Predicate::Like(_) | Predicate::Null);
+        let index = self.index.filter(|_| is_searchable);
+        Ok(RowTest { of: self.of.clone(), passes, is_negated, index, analyzer })
     }
 
-    /// Binds `LIKE 'text'` or `LIKE 'prefix%'`. As in Cassandra, `_` and an inner `%` are ordinary
-    /// characters.
-    fn like(&self, pattern: &Expression, values: &BoundValues<'_>) -> Result<Predicate, PlanError> {
-        let bound = pattern.bind_value(values)?;
-        let prefix = bound.strip_suffix(b"%");
-        let text = prefix.unwrap_or(&bound);
-        if text.is_empty() || text.starts_with(b"%") {
-            return Err(FilterError::LikePattern { column: pattern.name().to_owned() }.into());
+    /// Binds a LIKE pattern. `'text'` and `'prefix%'` become predicates that an index can search.
+    /// As in Cassandra, a SASI index takes an inner `%` of those for an ordinary character.
+    fn like(
+        &self,
+        pattern: &[u8],
+        has_sasi: bool,
+        values: &BoundValues<'_>,
+    ) -> Result<Predicate, PlanError> {
+        let prefix = pattern.strip_suffix(b"%");
+        let text = prefix.unwrap_or(pattern);
+        let is_open = if has_sasi { text.starts_with(b"%") } else { text.contains(&b'%') };
+        if is_open || pattern == b"%" {
+            let pieces = pattern.split(|byte| *byte == b'%').map(|piece| {
+                values.spend(piece.len())?;
+                Ok(String::from_utf8_lossy(&self.analyzer.fold(piece)).into_owned())
+            });
+            let pieces = pieces.collect::<Result<_, PlanError>>()?;
+            return Ok(Predicate::Like(LikePattern::new(pieces)));
         }
         let mut encoded = self.joined(&[text], values)?;
         if prefix.is_none() {
@@ -431,7 +476,10 @@ impl TestPlan {
 fn check_comparison(column: &Column, test: &Test) -> Result<(), PlanError> {
     let operator = match test {
         Test::Compare(comparison, _) => comparison.to_string(),
-        _ => "IN".to_owned(),
+        Test::In(_) => "IN".to_owned(),
+        Test::NotIn(_) => "NOT IN".to_owned(),
+        // `Reader::kind` rejects the others.
+        _ => return Ok(()),
     };
     if column.ty.is_unfrozen_collection() {
         let (column, kind) = (column.name.clone(), column.ty.clone());
@@ -441,7 +489,8 @@ fn check_comparison(column: &Column, test: &Test) -> Result<(), PlanError> {
         let (column, kind) = (column.name.clone(), column.ty.clone());
         return Err(FilterError::UserType { column, kind }.into());
     }
-    let is_slice = matches!(test, Test::Compare(comparison, _) if *comparison != Comparison::Equal);
+    let is_slice = matches!(test, Test::Compare(comparison, _)
+        if !matches!(comparison, Comparison::Equal | Comparison::NotEqual));
     if is_slice && !column.ty.is_ordered() {
         return Err(FilterError::NoOrder.into());
     }

@@ -10,7 +10,7 @@
 //! of an index limits nothing else: any index can be searched for a relation on its target.
 
 use schema::{Column, ColumnKind, Index, IndexClass, IndexTarget, Table};
-use sql::{Comparison, Name, Subject, Test};
+use sql::{Comparison, Literal, Name, Subject, Term, TermKind, Test};
 use types::CqlType;
 
 use super::filter::{ResolvedRelation, clustering_prefix};
@@ -33,14 +33,10 @@ impl ResolvedRelation<'_> {
         })
     }
 
-    /// Rejects LIKE without an index that serves it, and any relation on an indexed vector.
+    /// Rejects any relation on an indexed vector, except a test for null.
     pub(super) fn check_indexes(&self, table: &Table) -> Result<(), FilterError> {
-        if matches!(self.relation.test, Test::Like(_)) && self.serving_class(table).is_none() {
-            let relation = self.relation.to_string();
-            return Err(match self.create_index(table) {
-                Some(statement) => FilterError::LikeNeedsIndex { relation, statement },
-                None => FilterError::Like { relation },
-            });
+        if matches!(self.relation.test, Test::IsNull | Test::IsNotNull) {
+            return Ok(());
         }
         let is_indexed = |column: &Column| {
             table.indexes.iter().any(|it| it.column == column.id && it.similarity.is_some())
@@ -62,7 +58,8 @@ impl ResolvedRelation<'_> {
         (!column.ty.is_counter()).then_some((column, target))
     }
 
-    fn serving_class(&self, table: &Table) -> Option<IndexClass> {
+    /// Returns the class of the index that serves this relation without ALLOW FILTERING.
+    pub(super) fn serving_class(&self, table: &Table) -> Option<IndexClass> {
         self.index(table).map(|index| index.class).filter(|class| self.is_served_by(*class))
     }
 
@@ -70,17 +67,27 @@ impl ResolvedRelation<'_> {
         let is_text = self.columns.iter().all(|it| matches!(it.ty, CqlType::Text | CqlType::Ascii));
         match self.relation.test {
             Test::Compare(Comparison::Equal, _) | Test::Contains(_) | Test::ContainsKey(_) => true,
+            Test::Compare(Comparison::NotEqual, _)
+            | Test::NotIn(_)
+            | Test::IsNull
+            | Test::IsNotNull => false,
             Test::Compare(..) if is_text => class == IndexClass::Sasi,
             Test::Compare(..) => class != IndexClass::Plain,
             Test::In(_) => class == IndexClass::Sai,
             Test::Like(_) => class == IndexClass::Sasi && is_text,
-            Test::IsNotNull => false,
         }
     }
 
     /// Returns the statement that creates an index that serves this relation, if there can be one.
     fn create_index(&self, table: &Table) -> Option<String> {
         let (column, target) = self.target()?;
+        // A SASI index would not serve such a pattern, or would change its meaning.
+        if let Test::Like(Term { kind: TermKind::Literal(Literal::Text(text)), .. }) =
+            &self.relation.test
+            && (text.starts_with('%') || text.strip_suffix('%').unwrap_or(text).contains('%'))
+        {
+            return None;
+        }
         let is_partition_key = matches!(column.kind, ColumnKind::Partition(_));
         if !column.ty.is_ordered() || (is_partition_key && table.partition_key().count() == 1) {
             return None;

@@ -77,7 +77,15 @@ impl<'t, 'm> Reader<'t, 'm> {
     }
 
     fn read(&mut self, relation: &Relation) -> Result<(), PlanError> {
-        refuse_other_tests(&relation.test)?;
+        let is_comparison = matches!(relation.test, Test::Compare(..) | Test::In(_));
+        if !is_comparison && !matches!(relation.subject, Subject::Token(_)) {
+            return Err(self.other_test(relation));
+        }
+        if let (Subject::Column(_) | Subject::Tuple(_), Test::Compare(Comparison::NotEqual, _)) =
+            (&relation.subject, &relation.test)
+        {
+            return Err(not_equal(&relation.subject.to_string()));
+        }
         match &relation.subject {
             Subject::Column(name) => {
                 let column = column::named(self.table, name)?.clone();
@@ -107,7 +115,6 @@ impl<'t, 'm> Reader<'t, 'm> {
         relation: &Relation,
     ) -> Result<(), PlanError> {
         let allowed = match &relation.test {
-            Test::Compare(Comparison::NotEqual, _) => return Err(not_equal(&column.name)),
             Test::Compare(Comparison::Equal, term) => {
                 Allowed::Equal(Tuple::one(self.value(column, term)?))
             }
@@ -118,7 +125,7 @@ impl<'t, 'm> Reader<'t, 'm> {
                 return Err(PlanError::PartitionKeyRange { column: column.name.clone() });
             }
             Test::In(list) => self.in_list(std::slice::from_ref(column), false, list)?,
-            other => return Err(other_test(other)),
+            _ => return Err(self.other_test(relation)),
         };
         if self.partition[at].is_some() {
             return Err(restricted_twice(column));
@@ -142,7 +149,8 @@ impl<'t, 'm> Reader<'t, 'm> {
         Ok(())
     }
 
-    /// Converts a comparison or IN on these columns into a restriction.
+    /// Converts a comparison or IN on these columns into a restriction. `!=` and NOT IN give the
+    /// values that they exclude.
     pub(super) fn kind(
         &mut self,
         columns: &[Column],
@@ -150,7 +158,6 @@ impl<'t, 'm> Reader<'t, 'm> {
     ) -> Result<Kind, PlanError> {
         let is_tuple = matches!(relation.subject, Subject::Tuple(_));
         Ok(match &relation.test {
-            Test::Compare(Comparison::NotEqual, _) => return Err(not_equal(&names_of(columns))),
             Test::Compare(comparison, term) => {
                 let (width, values) = (columns.len(), self.values(columns, is_tuple, term)?);
                 match comparison {
@@ -167,9 +174,19 @@ impl<'t, 'm> Reader<'t, 'm> {
                     }
                 }
             }
-            Test::In(list) => Kind::Choice(self.in_list(columns, is_tuple, list)?),
-            other => return Err(other_test(other)),
+            Test::In(list) | Test::NotIn(list) => {
+                Kind::Choice(self.in_list(columns, is_tuple, list)?)
+            }
+            _ => return Err(self.other_test(relation)),
         })
+    }
+
+    /// Builds the error for a test that is neither a comparison nor IN.
+    fn other_test(&self, relation: &Relation) -> PlanError {
+        if self.is_read() {
+            return FilterError::Restriction { relation: relation.to_string() }.into();
+        }
+        PlanError::FilterInWrite { verb: self.verb.name(), relation: relation.to_string() }
     }
 
     /// Parses `(a, b) …`, which must name consecutive clustering columns.
@@ -385,23 +402,6 @@ fn not_key(column: &Column, is_read: bool) -> PlanError {
     PlanError::NotKey { column: column.name.clone() }
 }
 
-/// Rejects everything except comparisons and IN.
-fn refuse_other_tests(test: &Test) -> Result<(), PlanError> {
-    match test {
-        Test::Compare(..) | Test::In(_) => Ok(()),
-        other => Err(other_test(other)),
-    }
-}
-
-fn other_test(test: &Test) -> PlanError {
-    PlanError::unsupported(match test {
-        Test::Contains(_) | Test::ContainsKey(_) => "CONTAINS",
-        Test::Like(_) => "LIKE",
-        Test::IsNotNull => "IS NOT NULL",
-        Test::Compare(..) | Test::In(_) => "such a relation",
-    })
-}
-
 fn not_equal(column: &str) -> PlanError {
     PlanError::NotEqual { column: column.to_owned() }
 }
@@ -417,8 +417,4 @@ fn tuple_of(columns: &[Column]) -> CqlType {
 /// Joins column names as Cassandra does in marker names, because clients may bind by name.
 fn marked(columns: &[Column]) -> String {
     columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(",")
-}
-
-fn names_of(columns: &[Column]) -> String {
-    columns.iter().map(|column| column.name.as_str()).collect::<Vec<_>>().join(", ")
 }

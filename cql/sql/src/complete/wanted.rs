@@ -186,6 +186,20 @@ fn relations(rest: &[Token<'_>], then: &[&'static str]) -> Vec<Wanted> {
     }
 }
 
+/// Completes the WHERE clause of a SELECT, which has more operators than that of a write.
+fn filters(rest: &[Token<'_>]) -> Vec<Wanted> {
+    let operators = || words(&["IN", "NOT IN", "CONTAINS", "LIKE", "IS NULL", "IS NOT NULL"]);
+    match rest {
+        _ if depth(rest) > 0 => relations(rest, &[]),
+        [.., before, last] if before.is("IS") && last.is("NOT") => words(&["NULL"]),
+        [.., last] if last.is("IS") => words(&["NULL", "NOT NULL"]),
+        [.., last] if last.is("NOT") => words(&["IN"]),
+        [one] if one.is_name() => operators(),
+        [.., before, one] if before.is("AND") && one.is_name() => operators(),
+        _ => relations(rest, &TAIL[1..]),
+    }
+}
+
 /// Completes the IF clause of an UPDATE or DELETE.
 fn conditions(rest: &[Token<'_>]) -> Vec<Wanted> {
     match rest {
@@ -228,7 +242,7 @@ fn select(line: &[Token<'_>]) -> Vec<Wanted> {
         "SELECT" if depth(rest) > 0 => Vec::new(),
         "SELECT" => words(&["FROM", "AS"]),
         "FROM" => table(rest, words(&TAIL)),
-        "WHERE" => relations(rest, &TAIL[1..]),
+        "WHERE" => filters(rest),
         "GROUP" | "ORDER" => match rest {
             [] => words(&["BY"]),
             [.., last] if last.is("BY") || *last == Token::Sign(',') => vec![Columns],

@@ -226,7 +226,7 @@ impl Parser {
         );
         is_sign
             || matches!(self.peek_nth(n), Token::LBracket | Token::Period)
-            || ["IN", "CONTAINS", "LIKE", "IS"].iter().any(|word| self.is_word(n, word))
+            || ["IN", "NOT", "CONTAINS", "LIKE", "IS"].iter().any(|word| self.is_word(n, word))
     }
 
     fn relation(&mut self) -> Result<Relation, SyntaxError> {
@@ -290,6 +290,10 @@ impl Parser {
         if self.takes_word("IN") {
             return self.in_list().map(Test::In);
         }
+        if self.takes_word("NOT") {
+            self.expect_words(&["IN"])?;
+            return self.in_list().map(Test::NotIn);
+        }
         if self.takes_word("CONTAINS") {
             // `key(…)` without a space is a call.
             if self.is_call() && self.is_joined(0) || !self.takes_word("KEY") {
@@ -301,10 +305,11 @@ impl Parser {
             return self.term().map(Test::Like);
         }
         if self.takes_word("IS") {
-            self.expect_words(&["NOT", "NULL"])?;
-            return Ok(Test::IsNotNull);
+            let test = if self.takes_word("NOT") { Test::IsNotNull } else { Test::IsNull };
+            self.expect_words(&["NULL"])?;
+            return Ok(test);
         }
-        self.refuse("an operator (=, !=, <, <=, >, >=, IN, CONTAINS, LIKE or IS NOT NULL)")
+        self.refuse("an operator (=, !=, <, <=, >, >=, IN, NOT IN, CONTAINS, LIKE or IS)")
     }
 
     fn in_list(&mut self) -> Result<InList, SyntaxError> {

@@ -363,7 +363,9 @@ fn relation() -> impl Strategy<Value = Relation> {
         1 => term().prop_map(Test::Contains),
         1 => term().prop_map(Test::ContainsKey),
         1 => term().prop_map(Test::Like),
-        1 => Just(Test::IsNotNull),
+        1 => marker().prop_map(|marker| Test::NotIn(InList::Marker(marker))),
+        1 => vec(term(), 0..3).prop_map(|terms| Test::NotIn(InList::Terms(terms))),
+        1 => select(vec![Test::IsNull, Test::IsNotNull]),
     ];
     (subject, test).prop_map(|(subject, test)| Relation { subject, test, at: At::default() })
 }

@@ -333,7 +333,7 @@ const REFUSED: &[(&str, &str)] = &[
     ("SELECT a FROM t WHERE", "line 1:22: expected a column, found end of text"),
     (
         "SELECT a FROM t WHERE a",
-        "line 1:24: expected an operator (=, !=, <, <=, >, >=, IN, CONTAINS, LIKE or IS NOT NULL), found end of text",
+        "line 1:24: expected an operator (=, !=, <, <=, >, >=, IN, NOT IN, CONTAINS, LIKE or IS), found end of text",
     ),
     ("SELECT a FROM t WHERE a = b", "line 1:27: expected a value, found `b`"),
     (
@@ -342,7 +342,7 @@ const REFUSED: &[(&str, &str)] = &[
     ),
     (
         "SELECT a FROM t WHERE a == 1",
-        "line 1:25: expected an operator (=, !=, <, <=, >, >=, IN, CONTAINS, LIKE or IS NOT NULL), found `==`",
+        "line 1:25: expected an operator (=, !=, <, <=, >, >=, IN, NOT IN, CONTAINS, LIKE or IS), found `==`",
     ),
     ("SELECT a FROM t WHERE a IN 1", "line 1:28: expected `(` or a bind marker, found `1`"),
     ("SELECT a FROM t WHERE token(1) = 2", "line 1:29: expected a column, found `1`"),
