@@ -24,7 +24,7 @@ use super::functions::{Calls, Function, is_assignable, is_compatible};
 
 use self::json::{JsonRow, ReadRow};
 
-pub(super) use self::operation::{constant_kind, operands};
+pub(super) use self::operation::{constant_kind, operands, widest_number};
 
 /// Collects the names and types of a statement's bind markers while it is prepared.
 #[derive(Debug)]

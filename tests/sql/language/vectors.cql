@@ -47,3 +47,10 @@ INSERT INTO points (k, c, v) VALUES (2, 1, [0, 0, 1]);
 INSERT INTO points (k, c, v) VALUES (3, 2, [1, 0, 0.1]);
 SELECT k FROM points WHERE v = [1, 0, 0] ALLOW FILTERING;
 -->
+-- A literal that begins with a whole number has the type of its widest constant.
+SELECT similarity_euclidean(v, [1, 2.5, -3]), similarity_cosine([2, 5.0, -6], v), similarity_cosine(v, null) FROM points WHERE k = 1;
+--> 1.0 | 1.0 | null
+SELECT collection_sum([1, 0.5]), collection_max({1, 3000000000}), {'a': 1, 'b': 0.5} FROM points WHERE k = 1;
+--> 1.5 | 3000000000 | {'a': 1.0, 'b': 0.5}
+SELECT k FROM points WHERE c = CAST(similarity_cosine([1, 0.5], [2, 1]) AS int) + 1 ALLOW FILTERING;
+--> 3

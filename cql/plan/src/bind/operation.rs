@@ -71,14 +71,15 @@ impl Markers {
         Ok(Expression { name: name.to_owned(), kind, slot })
     }
 
-    /// Plans terms that must all have the type of the first.
+    /// Plans terms that must all have the type of the first, which may be widened.
     fn alike<'t>(
         &mut self,
-        mut terms: impl Iterator<Item = &'t Term>,
+        mut terms: impl Iterator<Item = &'t Term> + Clone,
         name: &str,
     ) -> Result<(CqlType, Vec<Expression>), PlanError> {
         let untyped = || PlanError::Untyped { term: "an empty collection".to_owned() };
-        let first = self.own(terms.next().ok_or_else(untyped)?, name, None)?;
+        let widest = widest_number(terms.clone().map(Some));
+        let first = self.own(terms.next().ok_or_else(untyped)?, name, widest.as_ref())?;
         let kind = first.kind.clone();
         let mut each = vec![first];
         for term in terms {
@@ -218,6 +219,19 @@ pub(crate) fn constant_kind(
         Some(kind) if *literal != Literal::Null && literal.value(kind).is_ok() => Ok(kind.clone()),
         _ => kind_of(literal),
     }
+}
+
+/// Returns the type that holds all numeric constants of a collection, if it begins with one. The
+/// elements that are not terms are `None`.
+pub(crate) fn widest_number<'t>(terms: impl Iterator<Item = Option<&'t Term>>) -> Option<CqlType> {
+    const WIDTHS: [CqlType; 4] = [CqlType::Int, CqlType::Bigint, CqlType::Varint, CqlType::Double];
+    let mut widths = terms.map(|term| {
+        let TermKind::Literal(literal) = &term?.kind else { return None };
+        let kind = kind_of(literal).ok()?;
+        WIDTHS.iter().position(|width| *width == kind)
+    });
+    let first = widths.next()??;
+    Some(WIDTHS[widths.flatten().fold(first, usize::max)].clone())
 }
 
 /// Builds the error for an operator that does not support these operand types.

@@ -79,7 +79,9 @@ fn kinds(
     for (parameter, given) in takes.iter().zip(given) {
         kinds.push(match (parameter, given) {
             // Both vectors of a similarity function have the same type.
-            (Parameter::Vector, ArgumentInfo::Marker) => vector?.clone(),
+            (Parameter::Vector, ArgumentInfo::Marker | ArgumentInfo::Constant(Literal::Null)) => {
+                vector?.clone()
+            }
             _ => kind(parameter, *given, kinds.first(), accepts)?,
         });
     }

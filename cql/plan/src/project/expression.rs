@@ -5,11 +5,11 @@
 //! `max(v) - min(v)`, is evaluated once the aggregates are known. Any per-row values in it come
 //! from the first row.
 
-use sql::{Literal, Name, Selector, Term, TermKind, TypeName};
+use sql::{FunctionId, Literal, Name, Selector, Term, TermKind, TypeName};
 use types::CqlType;
 
 use super::{Item, Named, ResolvedSelector, Resolver, ValueSource};
-use crate::bind::{constant_kind, operands};
+use crate::bind::{constant_kind, operands, widest_number};
 use crate::error::PlanError;
 use crate::functions::{ArgumentInfo, Function, beside, is_assignable, is_castable, is_compatible};
 use crate::total::Aggregate;
@@ -60,7 +60,7 @@ impl Resolver<'_, '_> {
         for Named { item, name } in named {
             names.push(name);
             let shown = self.part(item);
-            let (id, takes) = (sql::FunctionId::ToJson, vec![shown.kind.clone()]);
+            let (id, takes) = (FunctionId::ToJson, vec![shown.kind.clone()]);
             values.push(called(Function::Named { id, takes, gives: CqlType::Text }, vec![shown]));
         }
         let item = Item::Each(called(Function::JsonRow(names), values));
@@ -77,7 +77,8 @@ impl Resolver<'_, '_> {
         let mut built = Vec::with_capacity(arguments.len());
         for argument in arguments {
             let is_open = matches!(bare(argument), Selector::Term(_));
-            built.push(if is_open { None } else { Some(self.each(argument, None)?) });
+            let preferred = vector_kind(function, bare(argument));
+            built.push(if is_open { None } else { Some(self.each(argument, preferred.as_ref())?) });
         }
         let given: Vec<_> = arguments.iter().zip(&built).map(given).collect();
         let Some(found) = Function::choose(function, &given, None)? else { return Ok(None) };
@@ -334,12 +335,14 @@ impl Resolver<'_, '_> {
         Ok((called(Function::Made(kind), each), format!("{{{}}}", names.join(", "))))
     }
 
-    /// Resolves selectors that must all have the type `wanted`, or else the type of the first.
+    /// Resolves selectors that must all have the type `wanted`, or else that of the first, which
+    /// may be widened.
     fn alike<'s>(
         &mut self,
-        of: impl Iterator<Item = &'s Selector>,
-        mut wanted: Option<CqlType>,
+        of: impl Iterator<Item = &'s Selector> + Clone,
+        wanted: Option<CqlType>,
     ) -> Result<Alike, PlanError> {
+        let mut wanted = wanted.or_else(|| widest_number(of.clone().map(term_of)));
         let (mut each, mut names) = (Vec::new(), Vec::new());
         for of in of {
             let (shown, name) = self.each(of, wanted.as_ref())?;
@@ -365,6 +368,25 @@ impl Resolver<'_, '_> {
         self.terms.push(self.markers.expression(term, name, kind)?);
         Ok(self.terms.len() - 1)
     }
+}
+
+fn term_of(selector: &Selector) -> Option<&Term> {
+    if let Selector::Term(term) = selector { Some(term) } else { None }
+}
+
+/// Returns the type of a vector literal with bind markers in a similarity function. Its elements
+/// are floats, as in Cassandra.
+fn vector_kind(function: &str, argument: &Selector) -> Option<CqlType> {
+    let Selector::List(of) = argument else { return None };
+    let terms: Vec<_> = of.iter().map(term_of).collect::<Option<_>>()?;
+    let is_similarity = matches!(
+        sql::Function::find(function)?.id,
+        FunctionId::SimilarityCosine
+            | FunctionId::SimilarityDotProduct
+            | FunctionId::SimilarityEuclidean
+    );
+    let has_marker = terms.iter().any(|term| term.marker().is_some());
+    (is_similarity && has_marker).then(|| CqlType::List(Box::new(CqlType::Float)))
 }
 
 /// Describes an argument for overload resolution.
