@@ -153,3 +153,13 @@ CREATE TYPE bad (n counter);
 --! 2200 Counters are not allowed inside collections, tuples or user-defined types: counter
 ALTER TABLE plain ADD hits counter;
 --! 2200 Cannot add a counter column to counters.plain: only a table created with a counter takes one
+-- Each row that IN names increments a static counter. Functions, casts and hints know counters.
+CREATE TABLE ballots (poll int, choice int, total counter STATIC, n counter, PRIMARY KEY (poll, choice));
+UPDATE ballots SET n = n + (counter)1, total = total + 1 WHERE poll = 1 AND choice IN (1, 2, 2);
+SELECT choice, n, total FROM ballots WHERE poll = 1;
+--> 1 | 1 | 2
+--> 2 | 1 | 2
+SELECT counter_as_blob(n), blobAsCounter(0x0000000000000003), CAST(n AS counter), (counter)4, abs(n) FROM ballots LIMIT 1;
+--> 0x0000000000000001 | 3 | 1 | 4 | 1
+SELECT CAST(choice AS counter) FROM ballots;
+--! 2200 int cannot be cast to counter

@@ -143,7 +143,7 @@ pub(super) fn together<'a>(
             calls.advance_past(earlier);
         }
         if let Some(binder) = &mut binder {
-            binder.add(target, statement.verb(), values)?;
+            binder.add(target, (statement.verb(), statement.names_static()), values)?;
         }
         statement.change(values, &statement_of(request, number), &mut changes)?;
         earlier = values.calls().or(earlier);

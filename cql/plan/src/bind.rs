@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use schema::Table;
-use sql::{Literal, Marker, Missing, Name, Term, TermKind, TypeName};
+use sql::{Literal, Marker, Missing, Name, Term, TermKind};
 use types::collection::{elements, normalise};
 use types::{BigInt, CqlType, UserType, vector};
 
@@ -140,14 +140,12 @@ impl Markers {
         self.count(name, kind)?;
         let slot = match (&term.kind, kind.thawed()) {
             (TermKind::Marker(marker), _) => return Ok(self.marker(marker, name, kind)),
-            (TermKind::Hinted { kind: TypeName::Known(hint), term }, wanted)
-                if hint.thawed() == wanted =>
+            (TermKind::Hinted { kind: hint, term }, wanted)
+                if hint.of_values().is_some_and(|hint| is_compatible(hint, wanted)) =>
             {
-                return self.expression(term, name, kind);
-            }
-            (TermKind::Hinted { kind: TypeName::Known(hint), term }, wanted)
-                if is_compatible(hint, wanted) =>
-            {
+                let Some(hint) = hint.of_values().filter(|hint| hint.thawed() != wanted) else {
+                    return self.expression(term, name, kind);
+                };
                 Slot::Converted(Box::new(self.expression(term, name, hint)?))
             }
             (TermKind::Call { function, arguments }, wanted) => {
@@ -415,6 +413,11 @@ impl Expression {
             Slot::Marker(index) => Some(index),
             _ => None,
         }
+    }
+
+    /// Whether the expression is a bind marker that the request leaves unset.
+    pub(super) fn is_unset(&self, values: &BoundValues<'_>) -> bool {
+        self.marker().is_some_and(|index| matches!(values.get(index), wire::Value::Unset))
     }
 
     /// The type of the expression.

@@ -205,7 +205,13 @@ impl Operator {
         values: &BoundValues<'_>,
     ) -> Result<(Predicate, bool), PlanError> {
         let required = |operand: &Expression, operator: &dyn std::fmt::Display| {
-            let null = || PlanError::from(ConditionError::Null { operator: operator.to_string() });
+            let null = || {
+                let may_be_empty = operand.kind().is_unfrozen_collection();
+                PlanError::from(ConditionError::Null {
+                    operator: operator.to_string(),
+                    may_be_empty,
+                })
+            };
             bind_operand(operand, values)?.ok_or_else(null)
         };
         let predicate = match self {
@@ -221,7 +227,11 @@ impl Operator {
                     Comparison::GreaterOrEqual => Predicate::Above(than()?, true),
                 }
             }
-            Self::In(each) => return among(each.iter().map(|it| bind_operand(it, values))),
+            Self::In(each) => {
+                // As in Cassandra, an unset value is left out of the list.
+                let set = each.iter().filter(|it| !it.is_unset(values));
+                return among(set.map(|it| bind_operand(it, values)));
+            }
             Self::InMarker(list) => {
                 bind_set(list, values)?;
                 // Only a whole column can be a non-frozen collection, which is null when empty.

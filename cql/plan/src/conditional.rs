@@ -38,6 +38,8 @@ pub struct ConditionalPlan {
     pub(super) terms: Vec<Option<Vec<u8>>>,
     /// The columns that are shown if the statement is not applied.
     pub(super) shown: Vec<ColumnId>,
+    /// Whether the static row is shown too. It is then the first of `rows`.
+    pub(super) shows_static: bool,
     pub(super) format: FormatInputs,
     pub(super) changes: DeferredChanges,
     /// Ascending.
@@ -82,7 +84,7 @@ impl ConditionalPlan {
         self.changes.level()
     }
 
-    /// The distinct rows that the proposer must read: those that are tested or written.
+    /// The distinct rows that the proposer must read: those that are tested, written or shown.
     pub fn rows(&self) -> &[RowKey] {
         &self.rows
     }
@@ -178,7 +180,7 @@ impl ConditionalPlan {
     }
 
     /// Returns the live rows that have conditions, or else the static row alone if it is live. The
-    /// static row is shown only if the statement tests or writes it, as in Cassandra.
+    /// static row is shown only if a statement with IF names a static column, as in Cassandra.
     fn current_rows(
         &self,
         columns: &[&Column],
@@ -186,7 +188,7 @@ impl ConditionalPlan {
         now_us: i64,
     ) -> Result<(Vec<ResultCells>, Vec<String>), PlanError> {
         let mut format = self.format.of_columns(&self.table, columns, Vec::new(), now_us)?;
-        let static_key = self.rows.first().filter(|key| key.is_static());
+        let static_key = self.rows.first().filter(|_| self.shows_static);
         let static_row = static_key.map(|key| (key, found.shown(key, self.table.conflict)));
         let mut versions_max = 0;
         if let Some((key, row)) = &static_row {

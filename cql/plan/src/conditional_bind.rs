@@ -26,6 +26,8 @@ pub(super) struct ConditionalBinder {
     terms: Vec<Option<Vec<u8>>>,
     /// The columns that the conditions name, in order and with repetitions.
     tested: Vec<ColumnId>,
+    /// Whether a statement with a condition names a static column to write.
+    names_static: bool,
     bound_bytes: usize,
 }
 
@@ -41,7 +43,7 @@ impl ConditionalBinder {
     pub(super) fn add(
         &mut self,
         target: &WriteTarget,
-        verb: Verb,
+        (verb, names_static): (Verb, bool),
         values: &BoundValues<'_>,
     ) -> Result<(), PlanError> {
         if target.using.has_timestamp() {
@@ -61,6 +63,7 @@ impl ConditionalBinder {
             return Err(ConditionError::Partitions.into());
         }
         if let Some(condition) = &target.condition {
+            self.names_static |= names_static;
             for key in target.key.bind_rows(values, 1)? {
                 self.add_condition(condition, &key, values)?;
             }
@@ -72,11 +75,13 @@ impl ConditionalBinder {
     /// Returns the plan that makes `changes` if the conditions hold.
     pub(super) fn finish(self, changes: ChangesOp, request: &BindContext<'_>) -> Plan {
         let shown = self.shown(changes.is_batch());
-        let Self { target, conditions, terms, bound_bytes, .. } = self;
+        let Self { target, conditions, terms, names_static, bound_bytes, .. } = self;
         let Some((table, partition)) = target else { return Plan::Nothing };
         let changes = changes.defer();
         let (mut rows, ranges) = changes.footprint(&partition);
         rows.extend(conditions.keys().cloned());
+        let shows_static = names_static || conditions.keys().any(RowKey::is_static);
+        rows.extend(shows_static.then(|| partition.static_row()));
         let BindContext { wall_us, write_time_us, operation, .. } = *request;
         Plan::Conditional(Box::new(ConditionalPlan {
             table,
@@ -85,6 +90,7 @@ impl ConditionalBinder {
             conditions,
             terms,
             shown,
+            shows_static,
             format: FormatInputs::of(request),
             changes,
             rows: rows.into_iter().collect(),

@@ -27,7 +27,7 @@ use super::write::WriteTarget;
 pub(super) struct DeletePlan {
     pub(super) target: WriteTarget,
     /// The columns, elements or fields to clear, or `None` to delete whole rows.
-    columns: Option<SplitColumns>,
+    pub(super) columns: Option<SplitColumns>,
 }
 
 impl DeletePlan {

@@ -108,6 +108,12 @@ pub enum PlanError {
         /// A description of the expected arguments.
         takes: String,
     },
+    /// An aggregate or a function of a stored row, in a term.
+    #[error("{function}() outside a list of selections is not allowed, because it reads rows")]
+    FunctionOfRows {
+        /// The function.
+        function: String,
+    },
     /// A CAST between incompatible types.
     #[error("{from} cannot be cast to {to}")]
     Cast {

@@ -357,6 +357,7 @@ fn read_type(body: &mut Bytes) -> CqlType {
         0x02 => "bigint",
         0x03 => "blob",
         0x04 => "boolean",
+        0x05 => return CqlType::counter(),
         0x06 => "decimal",
         0x07 => "double",
         0x08 => "float",

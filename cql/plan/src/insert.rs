@@ -30,7 +30,7 @@ use super::write::WriteTarget;
 pub(super) struct InsertPlan {
     pub(super) target: WriteTarget,
     /// The non-key columns.
-    columns: SplitColumns,
+    pub(super) columns: SplitColumns,
 }
 
 impl InsertPlan {

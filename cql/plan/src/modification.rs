@@ -41,6 +41,16 @@ impl Modification {
         }
     }
 
+    /// Whether the statement names a static column to write, even if its value is left unset.
+    pub(super) fn names_static(&self) -> bool {
+        let columns = match self {
+            Self::Insert(insert) => Some(&insert.columns),
+            Self::Update(update) => Some(&update.assignments),
+            Self::Delete(delete) => delete.columns.as_ref(),
+        };
+        columns.is_some_and(|columns| !columns.shared.is_empty())
+    }
+
     /// Whether the statement adds to a counter.
     pub(super) fn increments(&self) -> bool {
         matches!(self, Self::Update(update) if update.increments)
@@ -77,7 +87,7 @@ impl Modification {
         if target.is_conditional() {
             let mut binder = ConditionalBinder::default();
             self.change(values, &ConditionalBinder::context(request), &mut changes)?;
-            binder.add(target, self.verb(), values)?;
+            binder.add(target, (self.verb(), self.names_static()), values)?;
             return Ok(binder.finish(changes, request));
         }
         self.change(values, request, &mut changes)?;

@@ -11,8 +11,8 @@
 //! `sibling_count()`, `version_vector()`, `writedot()`, `writenode()`, and `writetime()` without
 //! arguments for a whole version.
 //!
-//! A counter is a `bigint` in expressions. A result column is a counter if it shows one, or its
-//! sum, average, minimum or maximum.
+//! A counter is a `bigint` in expressions. A result column is a counter if it shows one, an
+//! aggregate of one, or a value that is cast to one. Hints and functions insert such casts.
 
 mod expression;
 mod write_time;
@@ -223,7 +223,7 @@ impl Projection {
         }
         let counters = table.columns.iter().filter(|column| column.ty.is_counter());
         let counters: Vec<_> = counters.map(|column| column.id.0).collect();
-        let kinds: Vec<_> = named.iter().map(|one| one.item.result_kind(&counters)).collect();
+        let kinds: Vec<_> = named.iter().map(|one| one.item.result_kind(table)).collect();
         let spec = |(one, ty)| wire::ColumnSpec {
             keyspace: &table.keyspace,
             table: &table.name,
@@ -288,16 +288,15 @@ impl Item {
     }
 
     /// Returns the type in the result metadata.
-    fn result_kind(&self, counters: &[u32]) -> CqlType {
-        let source = match self {
-            Self::Aggregate(Aggregate::Count, _) | Self::Aggregate(_, None) | Self::Made(..) => {
-                None
-            }
-            Self::Each(shown) | Self::Aggregate(_, Some(shown)) => Some(&shown.of),
-        };
-        match source {
-            Some(ValueSource::Regular(id)) if counters.contains(id) => CqlType::counter(),
-            _ => self.kind(),
+    fn result_kind(&self, table: &Table) -> CqlType {
+        if self.is_counter(table) { CqlType::counter() } else { self.kind() }
+    }
+
+    fn is_counter(&self, table: &Table) -> bool {
+        match self {
+            Self::Aggregate(Aggregate::Count, _) | Self::Aggregate(_, None) => false,
+            Self::Each(shown) | Self::Aggregate(_, Some(shown)) => shown.is_counter(table, &[]),
+            Self::Made(shown, parts) => shown.is_counter(table, parts),
         }
     }
 
@@ -316,6 +315,26 @@ impl ResolvedSelector {
             Item::Each(shown) => Some(shown),
             Item::Aggregate(..) | Item::Made(..) => None,
         }
+    }
+
+    /// Whether the value is a counter. `parts` are the aggregates that it may refer to.
+    fn is_counter(&self, table: &Table, parts: &[Item]) -> bool {
+        match &self.of {
+            ValueSource::Regular(id) if table.conflict.has_counters() => {
+                table.columns.iter().any(|column| column.id.0 == *id && column.ty.is_counter())
+            }
+            ValueSource::Cast(_, to) => to.is_counter(),
+            ValueSource::Part(at) => parts.get(*at).is_some_and(|part| part.is_counter(table)),
+            _ => false,
+        }
+    }
+
+    /// Marks a `bigint` as a counter, if `is_counter` is set.
+    fn counter_if(self, is_counter: bool) -> Self {
+        if !is_counter {
+            return self;
+        }
+        Self { kind: CqlType::Bigint, of: ValueSource::Cast(Box::new(self), CqlType::counter()) }
     }
 
     fn has(&self, is_it: &impl Fn(&ValueSource) -> bool) -> bool {

@@ -1,6 +1,7 @@
 //! Plans a SELECT: a single-row read by full primary key, or a paged read of partition ranges or a
 //! token range.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use schema::{Order, PartitionPrefix, Table};
@@ -70,8 +71,9 @@ impl SelectPlan {
         if using.has_context() && (!key.is_row() || groups.is_some()) {
             return Err(PlanError::NeedsRow { clause: "USING CONTEXT" });
         }
-        let order = order(&table, &select.order_by, key.fixed())?;
-        let sorted_columns = sorted_columns(select, &table, &key)?;
+        let order_by = without_repeats(&select.order_by);
+        let order = order(&table, &order_by, key.fixed())?;
+        let sorted_columns = sorted_columns((select, &order_by), &table, &key)?;
         let per_partition = per_partition(select, &projection, markers)?;
         let limit = limit(select, markers)?;
         let statement = fingerprint(select, &table);
@@ -267,14 +269,28 @@ fn check_distinct(
     if is_of_partitions { Ok(()) } else { Err(PlanError::DistinctClustering) }
 }
 
+/// Gives a column that ORDER BY repeats its first position and its last direction, as in Cassandra.
+fn without_repeats(order_by: &[OrderBy]) -> Vec<&OrderBy> {
+    let (mut items, mut places) = (Vec::new(), BTreeMap::new());
+    for item in order_by {
+        let (OrderBy::Column { column, .. } | OrderBy::Nearest { column, .. }) = item;
+        let place = *places.entry(&column.text).or_insert(items.len());
+        match items.get_mut(place) {
+            Some(earlier) => *earlier = item,
+            None => items.push(item),
+        }
+    }
+    items
+}
+
 /// Returns the number of leading clustering columns by which the rows of several CQL partitions are
 /// sorted, or `None` if they are read in the order of the result.
 fn sorted_columns(
-    select: &Select,
+    (select, order_by): (&Select, &[&OrderBy]),
     table: &Table,
     key: &KeyPlan,
 ) -> Result<Option<usize>, PlanError> {
-    let Some(OrderBy::Column { column: last, .. }) = select.order_by.last() else {
+    let Some(OrderBy::Column { column: last, .. }) = order_by.last() else {
         return Ok(None);
     };
     if key.is_scan() {
@@ -292,7 +308,7 @@ fn sorted_columns(
 /// Returns the read direction for ORDER BY. It must list a prefix of the clustering columns, all in
 /// declared order or all reversed. Any of the first `fixed` columns, which have a single value,
 /// may be omitted.
-fn order(table: &Table, order_by: &[OrderBy], fixed: usize) -> Result<Order, PlanError> {
+fn order(table: &Table, order_by: &[&OrderBy], fixed: usize) -> Result<Order, PlanError> {
     let mut clustering = (0..).zip(table.clustering_key());
     let mut ways = order_by.iter().map(|item| {
         let (name, order) = match item {

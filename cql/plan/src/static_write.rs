@@ -10,9 +10,9 @@
 //! DELETE. See [`ResultFormat`](crate::ResultFormat) for when a row's context covers the static
 //! columns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use repair::version::{Change, ColumnChange, RowEdit, VersionVector, Write};
+use repair::version::{CellEdit, Change, ColumnChange, RowEdit, VersionVector, Write};
 use schema::RowKey;
 
 use super::assign::{ColumnAssignment, ColumnEdits};
@@ -97,7 +97,7 @@ fn write_cells(
     if written.is_empty() {
         return Ok(());
     }
-    for key in static_rows(target, values, request, changes)? {
+    for key in static_rows(target, values, request, changes)?.into_keys() {
         changes.cells(&target.table, key, written.clone(), cell_stamp.stamp.timestamp)?;
     }
     Ok(())
@@ -120,7 +120,7 @@ fn write_versions(
     for dropped in target.table.dropped() {
         changed.insert(dropped.0, ColumnChange::Clear);
     }
-    for key in static_rows(target, values, request, changes)? {
+    for key in static_rows(target, values, request, changes)?.into_keys() {
         let context = context_of(target, &key, values, request)?;
         let reads_first = takes_away && context.is_none();
         let write = Write {
@@ -146,9 +146,16 @@ fn merge(
     else {
         return Ok(());
     };
-    for key in static_rows(target, values, request, changes)? {
+    for (key, rows) in static_rows(target, values, request, changes)? {
         let context = context_of(target, &key, values, request)?;
-        target.merge_row((key, cells.clone(), context), values, request, changes)?;
+        let mut cells = cells.clone();
+        // As in Cassandra, each row that IN names increments a static counter.
+        for (_, edit) in &mut cells.edits {
+            if let CellEdit::Add(delta) = edit {
+                *delta *= i128::from(rows);
+            }
+        }
+        target.merge_row((key, cells, context), values, request, changes)?;
     }
     Ok(())
 }
@@ -167,13 +174,17 @@ fn context_of(
     }
 }
 
-/// Returns the distinct static rows of all partitions that the statement writes to.
+/// Returns the static row of each partition that the statement writes to, with the number of rows
+/// that it names there.
 fn static_rows(
     target: &WriteTarget,
     values: &BoundValues<'_>,
     request: &BindContext<'_>,
     changes: &mut ChangesOp,
-) -> Result<BTreeSet<RowKey>, PlanError> {
-    let rows = target.rows(values, request, changes)?;
-    Ok(rows.iter().map(|row| row.partition().static_row()).collect())
+) -> Result<BTreeMap<RowKey, u64>, PlanError> {
+    let mut counts = BTreeMap::new();
+    for row in target.rows(values, request, changes)? {
+        *counts.entry(row.partition().static_row()).or_default() += 1;
+    }
+    Ok(counts)
 }

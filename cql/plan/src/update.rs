@@ -28,7 +28,7 @@ pub(super) struct UpdatePlan {
     pub(super) target: WriteTarget,
     /// Whether the statement adds to a counter.
     pub(super) increments: bool,
-    assignments: SplitColumns,
+    pub(super) assignments: SplitColumns,
 }
 
 impl UpdatePlan {

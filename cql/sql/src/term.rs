@@ -202,3 +202,19 @@ pub enum TypeName {
         at: At,
     },
 }
+
+impl TypeName {
+    /// Whether the name is `counter`.
+    pub fn is_counter(&self) -> bool {
+        matches!(self, Self::Other { text, .. } if text == "counter")
+    }
+
+    /// Returns the type that a hint or a cast with this name gives a value, unless that depends on
+    /// the schema. The value of a counter is a `bigint`.
+    pub fn of_values(&self) -> Option<&CqlType> {
+        match self {
+            Self::Known(kind) => Some(kind),
+            Self::Other { .. } => self.is_counter().then_some(&CqlType::Bigint),
+        }
+    }
+}

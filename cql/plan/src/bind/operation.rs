@@ -29,11 +29,9 @@ impl Markers {
                 self.count(name, kind)?;
                 return Ok(self.marker(marker, name, kind));
             }
-            TermKind::Hinted { kind: TypeName::Known(kind), term } => {
-                return self.expression(term, name, kind);
-            }
-            TermKind::Hinted { kind, .. } => {
-                return Err(PlanError::unsupported(format!("type {kind}")));
+            TermKind::Hinted { kind, term } => {
+                let unknown = || PlanError::unsupported(format!("type {kind}"));
+                return self.expression(term, name, kind.of_values().ok_or_else(unknown)?);
             }
             TermKind::Tuple(terms) if terms.len() == 1 => {
                 return self.own(&terms[0], name, preferred);
@@ -120,8 +118,7 @@ impl Markers {
         let given: Vec<_> = given.collect();
         let function = Function::choose(name, &given, wanted)?.ok_or_else(unknown)?;
         if function.is_of_rows() {
-            let what = format!("{name}() outside a list of selections");
-            return Err(PlanError::unsupported(what));
+            return Err(PlanError::FunctionOfRows { function: name.to_owned() });
         }
         let mut arguments = Vec::with_capacity(terms.len());
         for (place, (term, built)) in terms.iter().zip(built).enumerate() {
@@ -155,7 +152,7 @@ impl Markers {
         to: &TypeName,
         name: &str,
     ) -> Result<(CqlType, Slot), PlanError> {
-        let TypeName::Known(to) = to else {
+        let Some(to) = to.of_values() else {
             return Err(PlanError::unsupported(format!("CAST to {to}")));
         };
         let argument = self.own(term, name, None)?;
@@ -201,12 +198,28 @@ impl Markers {
             let right = self.own(right, name, None)?;
             return Ok((self.own(left, name, Some(&right.kind))?, right));
         }
-        let left = self.own(left, name, preferred)?;
-        let other = beside(&left.kind);
-        let wants = other == CqlType::Duration || is_marker(right) && preferred.is_none();
-        let right = self.own(right, name, if wants { Some(&other) } else { preferred })?;
-        Ok((left, right))
+        let mut one = self.own(left, name, preferred)?;
+        let kind = beside(&one.kind);
+        let wants = kind == CqlType::Duration || is_marker(right) && preferred.is_none();
+        let mut other = self.own(right, name, if wants { Some(&kind) } else { preferred })?;
+        // As in Cassandra, a whole number beside a typed decimal stays an integer, which decides
+        // the scale of the result.
+        if is_whole_beside_decimal(left, (right, &other)) {
+            one = self.own(left, name, None)?;
+        } else if is_whole_beside_decimal(right, (left, &one)) {
+            other = self.own(right, name, None)?;
+        }
+        Ok((one, other))
     }
+}
+
+fn is_whole_beside_decimal(term: &Term, (other, planned): (&Term, &Expression)) -> bool {
+    let is_typed = matches!(
+        other.bare().kind,
+        TermKind::Hinted { .. } | TermKind::Cast { .. } | TermKind::Call { .. }
+    );
+    let is_whole = matches!(term.bare().kind, TermKind::Literal(Literal::Integer(_)));
+    is_whole && is_typed && planned.kind == CqlType::Decimal
 }
 
 /// Returns the type of a constant: `preferred` if the constant is valid for it, otherwise its

@@ -97,7 +97,8 @@ impl<'a> TypeResolver<'a> {
         })
     }
 
-    fn find(&self, name: &str) -> Option<&'a UserType> {
+    /// Returns the user-defined type with this name.
+    pub(super) fn find(&self, name: &str) -> Option<&'a UserType> {
         self.types?.get(name)
     }
 }

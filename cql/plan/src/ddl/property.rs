@@ -13,8 +13,8 @@ use crate::kept::plain;
 
 /// Parses a map of strings, such as `replication`.
 pub(super) fn map(property: &Property) -> Result<Vec<(String, String)>, DefinitionError> {
-    let wrong = || wrong(property, "a map");
-    let PropertyValue::Map(pairs) = &property.value else { return Err(wrong()) };
+    let PropertyValue::Map(pairs) = &property.value else { return Err(wrong(property, "a map")) };
+    let wrong = || wrong(property, "a map of strings, numbers and booleans, without null");
     let pair = |(key, value): &(Literal, Literal)| Some((plain(key)?, plain(value)?));
     pairs.iter().map(|both| pair(both).ok_or_else(wrong)).collect()
 }

@@ -246,10 +246,13 @@ fn check(
     for (name, value) in given {
         let Some((_, setting)) = kind(name) else { continue };
         let (is_right, expected) = match setting {
-            Setting::Whole => (value.parse::<u64>().is_ok(), "it must be an integer"),
-            Setting::Number => {
-                (value.parse::<f64>().is_ok_and(|number| number >= 0.0), "it must be a number")
+            Setting::Whole => {
+                (value.parse::<u64>().is_ok(), "it must be an integer, and not negative")
             }
+            Setting::Number => (
+                value.parse::<f64>().is_ok_and(|number| number >= 0.0),
+                "it must be a number, and not negative",
+            ),
             Setting::Truth => {
                 let is_claim = ["true", "false"].iter().any(|it| value.eq_ignore_ascii_case(it));
                 (is_claim, "it must be 'true' or 'false'")

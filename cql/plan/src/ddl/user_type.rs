@@ -44,11 +44,16 @@ pub(super) fn alter(
 ) -> Result<SchemaPlan, PlanError> {
     let (keyspace, name) = names(&alter.name, session)?;
     let alteration = match &alter.alteration {
-        Asked::Add { if_not_exists, field, kind } => TypeAlteration::Add {
-            name: new_column_name(field)?,
-            kind: session.kinds(&keyspace).column_type(kind)?,
-            if_not_exists: *if_not_exists,
-        },
+        Asked::Add { if_not_exists, field, kind } => {
+            let (field, kinds) = (new_column_name(field)?, session.kinds(&keyspace));
+            let kind = kinds.column_type(kind)?;
+            let is_circular = |user: &UserType| user.place_of(&field).is_none() && kind.has(user);
+            if kinds.find(&name).is_some_and(is_circular) {
+                let kind = format!("{keyspace}.{name}");
+                return Err(DefinitionError::Circular { field, kind }.into());
+            }
+            TypeAlteration::Add { name: field, kind, if_not_exists: *if_not_exists }
+        }
         Asked::Rename { if_exists, fields } => {
             let names =
                 fields.iter().map(|(from, to)| Ok((from.text.clone(), new_column_name(to)?)));

@@ -78,10 +78,15 @@ pub enum ConditionError {
         operator: String,
     },
     /// Null as the operand of an operator other than `=`, `!=` and IN.
-    #[error("Invalid comparison with null for operator \"{operator}\"")]
+    #[error(
+        "Invalid comparison with {} for operator \"{operator}\"",
+        if *may_be_empty { "an empty collection or null" } else { "null" }
+    )]
     Null {
         /// The operator.
         operator: String,
+        /// Whether the operand is a non-frozen collection, which is null when it is empty.
+        may_be_empty: bool,
     },
     /// An unset value in a condition.
     #[error("Invalid 'unset' value in condition")]

@@ -147,8 +147,8 @@ pub enum DefinitionError {
     TableIdFixed,
     /// COMPACT STORAGE.
     #[error(
-        "COMPACT STORAGE is not supported: leave it out; the table then has the same columns and \
-         takes the same statements"
+        "COMPACT STORAGE is not supported: leave it out; the table then has the same columns, but \
+         an INSERT needs all clustering columns, and its row outlives the deletion of its values"
     )]
     CompactStorage,
     /// DROP COMPACT STORAGE.
@@ -333,6 +333,14 @@ pub enum DefinitionError {
     /// An attempt to change the type of a field.
     #[error("Altering field types is no longer supported")]
     FieldRetyped,
+    /// A new field of a user-defined type that contains that type.
+    #[error("Cannot add field {field} to type {kind}: it would create a circular reference")]
+    Circular {
+        /// The field.
+        field: String,
+        /// The user-defined type.
+        kind: String,
+    },
     /// An otherwise invalid type.
     #[error(transparent)]
     Type(#[from] types::TypeError),

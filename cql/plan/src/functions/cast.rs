@@ -48,7 +48,7 @@ pub(crate) fn is_castable(from: &CqlType, to: &CqlType) -> bool {
 
 /// Casts a value. The caller must have checked [`is_castable`].
 pub(crate) fn cast(from: &CqlType, to: &CqlType, value: &[u8]) -> Result<Vec<u8>, PlanError> {
-    if from == to {
+    if from == to || to.is_counter() {
         return Ok(value.to_vec());
     }
     let refused = |source| PlanError::Value { name: format!("CAST(… AS {to})"), source };

@@ -171,6 +171,7 @@ fn gives(gives: &ReturnType, first: Option<&CqlType>, wanted: Option<&CqlType>) 
 /// Resolves `<type>asblob` and `blobas<type>`, with or without underscores.
 fn of_blob(name: &str, given: &[ArgumentInfo<'_>]) -> Result<Option<Function>, PlanError> {
     let scalar = |name: &str| {
+        let name = if name == "counter" { "bigint" } else { name };
         let kind = name.parse::<CqlType>().ok().filter(|_| !name.contains('<'));
         kind.filter(|kind| *kind != CqlType::Blob)
     };

@@ -1,7 +1,7 @@
 //! Matches the relations of a filter with the table's secondary indexes.
 //!
 //! ```text
-//! CREATE INDEX   one =, CONTAINS, CONTAINS KEY or m[k] =
+//! CREATE INDEX   one = (or IN with one term), CONTAINS, CONTAINS KEY or m[k] =
 //! SAI            any number of those, IN, and ranges except on text
 //! SASI           any number of =, ranges and LIKE
 //! ```
@@ -10,7 +10,7 @@
 //! of an index limits nothing else: any index can be searched for a relation on its target.
 
 use schema::{Column, ColumnKind, Index, IndexClass, IndexTarget, Table};
-use sql::{Comparison, Literal, Name, Subject, Term, TermKind, Test};
+use sql::{Comparison, InList, Literal, Name, Subject, Term, TermKind, Test};
 use types::CqlType;
 
 use super::filter::{ResolvedRelation, clustering_prefix};
@@ -65,7 +65,8 @@ impl ResolvedRelation<'_> {
 
     fn is_served_by(&self, class: IndexClass) -> bool {
         let is_text = self.columns.iter().all(|it| matches!(it.ty, CqlType::Text | CqlType::Ascii));
-        match self.relation.test {
+        match &self.relation.test {
+            Test::In(InList::Terms(terms)) if terms.len() == 1 => true,
             Test::Compare(Comparison::Equal, _) | Test::Contains(_) | Test::ContainsKey(_) => true,
             Test::Compare(Comparison::NotEqual, _)
             | Test::NotIn(_)
@@ -120,17 +121,20 @@ pub(super) fn is_served(
     restricted: &[ResolvedRelation<'_>],
     names_key: &[bool],
 ) -> bool {
-    let filtered = (0..restricted.len()).filter(|at| !names_key[*at]);
-    let (served, others): (Vec<_>, Vec<_>) =
-        filtered.partition(|at| restricted[*at].serving_class(table).is_some());
-    let is_plain = |at: &usize| restricted[*at].serving_class(table) == Some(IndexClass::Plain);
-    if served.is_empty() || (served.len() > 1 && served.iter().any(is_plain)) {
-        return false;
-    }
+    let filtered: Vec<_> = (0..restricted.len()).filter(|at| !names_key[*at]).collect();
+    let are_served = |relations: &[usize]| {
+        let classes = relations.iter().map(|at| restricted[*at].serving_class(table));
+        classes.collect::<Option<Vec<_>>>().is_some_and(|classes| match classes[..] {
+            [] => false,
+            [_] => true,
+            _ => !classes.contains(&IndexClass::Plain),
+        })
+    };
     // As in Cassandra, a prefix of the clustering key may narrow a search on other columns.
     let is_prefix = clustering_prefix(restricted);
-    let has_clustering = served.iter().any(|at| restricted[*at].clustering().is_some());
-    others.iter().all(|at| is_prefix[*at] && !has_clustering)
+    let others: Vec<_> = filtered.iter().copied().filter(|at| !is_prefix[*at]).collect();
+    let has_clustering = others.iter().any(|at| restricted[*at].clustering().is_some());
+    are_served(&filtered) || (!has_clustering && are_served(&others))
 }
 
 /// Returns the error for a filter without ALLOW FILTERING. It names the indexes that would serve

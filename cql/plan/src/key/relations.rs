@@ -258,10 +258,12 @@ impl<'t, 'm> Reader<'t, 'm> {
                 terms.as_slice()
             }
             // For a tuple-typed column, `(1)` may be the value itself or a list of one value.
-            TermKind::Tuple(terms)
-                if holds_tuple
-                    && !matches!(&terms[..], [Term { kind: TermKind::Tuple(_), .. }]) =>
-            {
+            TermKind::Tuple(terms) if holds_tuple => {
+                if let [inner @ Term { kind: TermKind::Tuple(_), .. }] = &terms[..]
+                    && let Ok(value) = self.value(&columns[0], inner)
+                {
+                    return Ok(Tuple::one(value));
+                }
                 std::slice::from_ref(term)
             }
             TermKind::Tuple(terms) if terms.len() == expected => terms.as_slice(),

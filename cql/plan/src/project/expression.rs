@@ -5,7 +5,7 @@
 //! `max(v) - min(v)`, is evaluated once the aggregates are known. Any per-row values in it come
 //! from the first row.
 
-use sql::{FunctionId, Literal, Name, Selector, Term, TermKind, TypeName};
+use sql::{FunctionId, Literal, Name, ReturnType, Selector, Term, TermKind, TypeName};
 use types::CqlType;
 
 use super::{Item, Named, ResolvedSelector, Resolver, ValueSource};
@@ -99,7 +99,15 @@ impl Resolver<'_, '_> {
         }
         let name = format!("system.{function}({})", names.join(", "));
         let Some(total) = Aggregate::find(function) else {
-            return Ok(Some(Named { item: Item::Each(called(found, values)), name }));
+            let is_counter = match sql::Function::find(function) {
+                Some(known) => {
+                    known.forms.iter().all(|form| matches!(form.gives, ReturnType::Same))
+                        && values.first().is_some_and(|it| it.is_counter(self.table, &self.parts))
+                }
+                None => function.ends_with("counter"),
+            };
+            let item = Item::Each(called(found, values).counter_if(is_counter));
+            return Ok(Some(Named { item, name }));
         };
         if self.parts.len() > aggregates {
             let takes = "no other aggregate".to_owned();
@@ -110,13 +118,16 @@ impl Resolver<'_, '_> {
 
     pub(super) fn cast(&mut self, selector: &Selector, to: &TypeName) -> Result<Named, PlanError> {
         let (shown, name) = self.each(selector, None)?;
-        let TypeName::Known(kind) = to else {
-            return Err(PlanError::unsupported(format!("CAST to {to}")));
+        let is_counter = shown.is_counter(self.table, &self.parts);
+        let kind = match to {
+            TypeName::Known(kind) => kind,
+            _ if is_counter => return Ok(Named { item: Item::Each(shown), name }),
+            _ => return Err(PlanError::Cast { from: shown.kind, to: CqlType::counter() }),
         };
         if !is_castable(&shown.kind, kind) {
             return Err(PlanError::Cast { from: shown.kind, to: kind.clone() });
         }
-        let is_same = shown.kind == *kind;
+        let is_same = shown.kind == *kind && !is_counter;
         let name = if is_same { name } else { format!("cast({name} as {kind})") };
         Ok(Named::each(kind.clone(), ValueSource::Cast(Box::new(shown), kind.clone()), name))
     }
@@ -264,13 +275,17 @@ impl Resolver<'_, '_> {
 
     /// `(type) a`.
     fn hinted(&mut self, kind: &TypeName, selector: &Selector) -> Result<Named, PlanError> {
-        let TypeName::Known(wanted) = kind else {
+        let Some(wanted) = kind.of_values() else {
             return Err(PlanError::unsupported(format!("type {kind}")));
+        };
+        let named = |of, name| {
+            let shown = ResolvedSelector { kind: wanted.clone(), of };
+            let item = Item::Each(shown.counter_if(kind.is_counter()));
+            Named { item, name: format!("({kind}){name}") }
         };
         if let Selector::Term(term) = selector {
             let at = self.bound(term, "[selection]", wanted)?;
-            let name = format!("({kind}){}", name_of(term));
-            return Ok(Named::each(wanted.clone(), ValueSource::Term(at), name));
+            return Ok(named(ValueSource::Term(at), name_of(term)));
         }
         let (shown, name) = self.each(selector, Some(wanted))?;
         // A selected value is not validated, and not every bigint is a time of day.
@@ -279,7 +294,7 @@ impl Resolver<'_, '_> {
             let (gives, wanted) = (shown.kind, wanted.clone());
             return Err(PlanError::OtherType { term: name, gives, wanted });
         }
-        Ok(Named::each(wanted.clone(), shown.of, format!("({kind}){name}")))
+        Ok(named(shown.of, name))
     }
 
     /// Resolves both operands. Without a preferred type, a marker takes the type of the other
@@ -451,6 +466,9 @@ pub(super) fn name_of(term: &Term) -> String {
         TermKind::Literal(Literal::Null) => "NULL".to_owned(),
         // Cassandra does not escape quotes in a column name.
         TermKind::Literal(Literal::Text(text)) => format!("'{text}'"),
+        TermKind::Tuple(terms) => {
+            format!("({})", terms.iter().map(name_of).collect::<Vec<_>>().join(", "))
+        }
         _ => term.to_string(),
     }
 }

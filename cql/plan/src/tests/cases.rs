@@ -33,7 +33,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
     (
         "INSERT INTO t (k, v) VALUES (1, max('x'))",
         ErrorCode::Invalid,
-        "max() outside a list of selections is not supported yet",
+        "max() outside a list of selections is not allowed",
     ),
     // System keyspaces.
     (
@@ -90,7 +90,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "c cannot be restricted",
     ),
     ("SELECT v FROM t WHERE k > 1", ErrorCode::Invalid, "use ALLOW FILTERING"),
-    ("SELECT v FROM t WHERE k != 1", ErrorCode::Invalid, "Unsupported \"!=\" relation: k != 1"),
+    ("SELECT v FROM t WHERE k != 1", ErrorCode::Invalid, "use ALLOW FILTERING"),
     ("SELECT v FROM t WHERE k = null", ErrorCode::Invalid, "Invalid null value for k"),
     ("SELECT text FROM things WHERE id = ''", ErrorCode::Invalid, "Key may not be empty"),
     (

@@ -114,3 +114,28 @@ fn insert_json_parses_a_row() {
     let left_out = plan("INSERT INTO t (k, tags, v, w) VALUES (1, ?, 'x', 6)", &[Sent::Unset]);
     assert_eq!(plan(&format!("INSERT INTO t JSON '{json}' DEFAULT UNSET"), &[]), left_out);
 }
+
+#[test]
+fn result_columns_have_the_names_and_types_of_cassandra() {
+    let mut fixture = Fixture::new();
+    fixture.define(
+        "CREATE TABLE x (k int PRIMARY KEY, n counter, m map<frozen<tuple<int, int>>, int>, \
+         e vector<float, 2>)",
+    );
+    for (selector, name, kind) in [
+        ("CAST(n AS counter)", "n", "counter"),
+        ("CAST(n AS bigint)", "cast(n as bigint)", "bigint"),
+        ("(counter)1", "(counter)1", "counter"),
+        ("abs(max(n))", "system.abs(system.max(n))", "counter"),
+        ("max(abs(n))", "system.max(system.abs(n))", "counter"),
+        ("max(n) + 1", "system.max(n) + 1", "bigint"),
+        ("blobAsCounter(0x)", "system.blobascounter(0x)", "counter"),
+        ("counter_as_blob(n)", "system.counter_as_blob(n)", "blob"),
+        ("m[(1, null)]", "m[(1, NULL)]", "int"),
+        ("similarity_cosine(e, [?, 1])", "system.similarity_cosine(e, [?, 1])", "float"),
+    ] {
+        let prepared = fixture.prepare(&format!("SELECT {selector} FROM x")).unwrap();
+        let columns = specs(&prepared.columns());
+        assert_eq!((&*columns[0].0, &*columns[0].1.to_string()), (name, kind));
+    }
+}

@@ -81,7 +81,7 @@ impl Parser {
         self.expect_words(&["AS"])?;
         let start = self.index();
         let kind = self.type_name()?;
-        if matches!(kind, TypeName::Other { .. }) {
+        if kind.of_values().is_none() {
             return self.refuse_since(start, "one of CQL's own types");
         }
         self.expect(&Token::RParen)?;

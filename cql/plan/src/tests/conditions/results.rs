@@ -172,3 +172,17 @@ fn a_condition_must_hold_for_every_sibling() {
         (&format!("SELECT v, w, writenode() FROM x {ROW}"), "z | 1 | serial"),
     ]);
 }
+
+#[test]
+fn unset_values_are_left_out_of_in_and_still_name_static_columns() {
+    use crate::fixture::Sent;
+    for mode in MODES {
+        let mut replica = Replica::with_columns(mode, "w int, s int STATIC");
+        replica.run("INSERT INTO x (k, c, w, s) VALUES (1, 1, 5, 7)");
+        let insert = "INSERT INTO x (k, c, s) VALUES (1, 1, ?) IF NOT EXISTS";
+        assert_eq!(replica.run_with(insert, &[Sent::Unset]), "k c s w: false | 1 | 1 | 7 | 5");
+        let update = "UPDATE x SET w = 6 WHERE k = 1 AND c = 1 IF w IN (?, 5)";
+        assert_eq!(replica.run_with(update, &[Sent::Unset]), "true");
+        assert_eq!(replica.run_with(update, &[Sent::Unset]), "w: false | 6");
+    }
+}
