@@ -343,8 +343,11 @@ fn has_port(seed: &str) -> bool {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum DefaultConflict {
-    /// Concurrent writes are kept until a client that has seen them resolves them.
+    /// Nobody has chosen. Tables keep siblings, and CREATE TABLE warns about that.
     #[default]
+    #[serde(rename = "")]
+    Unset,
+    /// Concurrent writes are kept until a client that has seen them resolves them.
     Siblings,
     /// Causality orders the writes of each cell, and a read shows one row.
     Merge,
@@ -353,10 +356,10 @@ pub enum DefaultConflict {
 }
 
 impl DefaultConflict {
-    /// Returns the name used in the configuration.
+    /// Returns the name of the mode that tables get.
     pub fn name(self) -> &'static str {
         match self {
-            Self::Siblings => "siblings",
+            Self::Unset | Self::Siblings => "siblings",
             Self::Merge => "merge",
             Self::Lww => "lww",
         }

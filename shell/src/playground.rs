@@ -57,9 +57,9 @@ pub struct PlaygroundArgs {
     /// Leave the nodes running and print how to stop them.
     #[arg(long)]
     detach: bool,
-    /// Default handling of concurrent writes for new tables.
-    #[arg(long, value_enum, default_value = "siblings")]
-    conflict: Conflict,
+    /// Default handling of concurrent writes for new tables, which otherwise keep siblings.
+    #[arg(long, value_enum)]
+    conflict: Option<Conflict>,
     /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     format: Format,

@@ -108,6 +108,6 @@ pub struct Limits {
     pub in_max: u32,
     /// The guardrails' warning and rejection thresholds.
     pub guardrails: Guardrails,
-    /// The conflict mode to use if neither a table nor its keyspace specifies one.
-    pub default_conflict: Conflict,
+    /// The configured conflict mode for a table if neither it nor its keyspace specifies one.
+    pub default_conflict: Option<Conflict>,
 }

@@ -17,7 +17,7 @@ mod table;
 mod user_type;
 
 use schema::access::{Permission, Resource, Stage};
-use schema::{Alteration, MetadataChange};
+use schema::{Alteration, Conflict, MetadataChange};
 use sql::{Name, Statement};
 use wire::SchemaChange;
 
@@ -108,8 +108,18 @@ impl Definition {
                 return Ok(Plan::Warning(warning.to_owned()));
             }
         };
-        if let MetadataChange::CreateTable { default_conflict, .. } = &mut plan.change {
-            *default_conflict = request.limits.default_conflict;
+        if let MetadataChange::CreateTable { spec, default_conflict, .. } = &mut plan.change {
+            let configured = request.limits.default_conflict;
+            *default_conflict = configured.unwrap_or(Conflict::Siblings);
+            let keyspace = request.snapshot.keyspaces.get(&spec.keyspace);
+            let of_keyspace = keyspace.and_then(|entry| entry.keyspace.conflict);
+            if spec.conflict.or(of_keyspace).or(configured).is_none() {
+                plan.warnings.push(format!(
+                    "{}.{} keeps concurrent writes as siblings; an application written for \
+                     Cassandra needs WITH conflict = 'merge'",
+                    spec.keyspace, spec.name
+                ));
+            }
         }
         plan.warnings.extend(idle_option(&plan.change));
         plan.warnings.extend(replication::too_few_nodes(&plan.change, &request.snapshot.value));

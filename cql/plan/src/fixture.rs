@@ -157,7 +157,7 @@ fn limits() -> Limits {
         future_max_us: 600 * 1_000_000,
         in_max: 10_000,
         guardrails: guardrails(),
-        default_conflict: Conflict::Siblings,
+        default_conflict: Some(Conflict::Siblings),
     }
 }
 

@@ -30,9 +30,10 @@ impl Config {
             },
             guardrails: self.guardrails.guardrails(),
             default_conflict: match self.tables.default_conflict {
-                DefaultConflict::Siblings => Conflict::Siblings,
-                DefaultConflict::Merge => Conflict::Merge,
-                DefaultConflict::Lww => Conflict::Lww,
+                DefaultConflict::Unset => None,
+                DefaultConflict::Siblings => Some(Conflict::Siblings),
+                DefaultConflict::Merge => Some(Conflict::Merge),
+                DefaultConflict::Lww => Some(Conflict::Lww),
             },
         }
     }

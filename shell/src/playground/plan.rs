@@ -16,8 +16,8 @@ pub(super) struct Plan {
     pub(super) first: Ipv4Addr,
     /// The number of nodes that formed the cluster. Further nodes were added later.
     pub(super) founders: usize,
-    /// The default conflict mode of tables.
-    pub(super) conflict: Conflict,
+    /// The default conflict mode of tables, if the user has chosen one.
+    pub(super) conflict: Option<Conflict>,
     /// How many processors they share.
     pub(super) processors: usize,
 }
@@ -60,9 +60,10 @@ impl Plan {
     /// Returns a node's command-line arguments, without the program name.
     pub(super) fn arguments(&self, index: usize) -> Vec<String> {
         let conflict = match self.conflict {
-            Conflict::Siblings => "siblings",
-            Conflict::Merge => "merge",
-            Conflict::Lww => "lww",
+            None => "",
+            Some(Conflict::Siblings) => "siblings",
+            Some(Conflict::Merge) => "merge",
+            Some(Conflict::Lww) => "lww",
         };
         let mut arguments = vec![
             "serve".to_owned(),
@@ -109,7 +110,7 @@ mod tests {
 
     fn plan(founders: usize) -> Plan {
         let (dir, first) = (PathBuf::from("/play"), Ipv4Addr::LOCALHOST);
-        Plan { dir, first, founders, conflict: Conflict::Lww, processors: 8 }
+        Plan { dir, first, founders, conflict: Some(Conflict::Lww), processors: 8 }
     }
 
     #[test]

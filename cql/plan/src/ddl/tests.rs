@@ -376,7 +376,7 @@ fn a_table_names_its_conflict_mode_or_inherits_the_keyspace_s_or_the_server_s() 
     };
     assert_eq!(made("a", ""), Conflict::Siblings);
     assert_eq!(made("b", " WITH conflict = 'lww'"), Conflict::Lww);
-    fixture.limits.default_conflict = Conflict::Lww;
+    fixture.limits.default_conflict = Some(Conflict::Lww);
     let mut made = |name: &str, option: &str| {
         fixture.define(&format!("CREATE TABLE {name} (k int PRIMARY KEY){option}"));
         fixture.snapshot.table("app", name).unwrap().conflict
@@ -387,7 +387,7 @@ fn a_table_names_its_conflict_mode_or_inherits_the_keyspace_s_or_the_server_s() 
     fixture.define("CREATE TABLE e (k int PRIMARY KEY)");
     assert_eq!(fixture.snapshot.table("app", "e").unwrap().conflict, Conflict::Siblings);
     fixture.define("ALTER KEYSPACE app WITH conflict = 'lww'");
-    fixture.limits.default_conflict = Conflict::Siblings;
+    fixture.limits.default_conflict = Some(Conflict::Siblings);
     fixture.define("CREATE TABLE f (k int PRIMARY KEY)");
     assert_eq!(fixture.snapshot.table("app", "f").unwrap().conflict, Conflict::Lww);
 }
@@ -495,4 +495,23 @@ fn alterations_that_would_change_stored_rows_are_refused_by_name() {
         assert!(error.to_string().contains(words), "{text}: {error}");
         assert_eq!(wire::ErrorReply::from(error).kind.code(), code, "{text}");
     }
+}
+
+#[test]
+fn a_table_warns_if_nobody_has_chosen_its_conflict_mode() {
+    let warnings = |fixture: &Fixture, rest: &str| {
+        let plan = fixture.plan(&format!("CREATE TABLE x (k int PRIMARY KEY{rest}"));
+        let Ok(Plan::Schema(plan)) = plan else { panic!("{plan:?}") };
+        plan.warnings
+    };
+    let mut fixture = Fixture::new();
+    assert_eq!(warnings(&fixture, ")"), [""; 0], "the configuration has chosen");
+    fixture.limits.default_conflict = None;
+    let wanted = "app.x keeps concurrent writes as siblings; an application written for Cassandra \
+                  needs WITH conflict = 'merge'";
+    assert_eq!(warnings(&fixture, ")"), [wanted]);
+    assert_eq!(warnings(&fixture, ") WITH conflict = 'siblings'"), [""; 0]);
+    assert_eq!(warnings(&fixture, ", n counter)"), [""; 0]);
+    fixture.define("ALTER KEYSPACE app WITH conflict = 'siblings'");
+    assert_eq!(warnings(&fixture, ")"), [""; 0]);
 }
