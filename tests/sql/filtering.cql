@@ -50,10 +50,10 @@ SELECT DISTINCT k FROM versions WHERE k > 1 ALLOW FILTERING;
 --> 2
 SELECT k FROM versions WHERE w = 10;
 --! 2200 use ALLOW FILTERING
-SELECT k FROM versions WHERE w != 10 ALLOW FILTERING;
---! 2200 Unsupported "!=" relation: w != 10
-SELECT k FROM versions WHERE v NOT IN ('a') ALLOW FILTERING;
---! 2000 expected
+SELECT k FROM versions WHERE w != 10;
+--! 2200 use ALLOW FILTERING
+SELECT k FROM versions WHERE v NOT IN ('a');
+--! 2200 use ALLOW FILTERING
 -- GROUP BY takes a prefix of the primary key.
 SELECT k, count(*), sum(w), max(v) FROM versions GROUP BY k;
 --> 1 | 3 | 30 | c
@@ -132,10 +132,10 @@ SELECT DISTINCT k FROM cells WHERE k > 1 ALLOW FILTERING;
 --> 2
 SELECT k FROM cells WHERE w = 10;
 --! 2200 use ALLOW FILTERING
-SELECT k FROM cells WHERE w != 10 ALLOW FILTERING;
---! 2200 Unsupported "!=" relation: w != 10
-SELECT k FROM cells WHERE v NOT IN ('a') ALLOW FILTERING;
---! 2000 expected
+SELECT k FROM cells WHERE w != 10;
+--! 2200 use ALLOW FILTERING
+SELECT k FROM cells WHERE v NOT IN ('a');
+--! 2200 use ALLOW FILTERING
 -- GROUP BY takes a prefix of the primary key.
 SELECT k, count(*), sum(w), max(v) FROM cells GROUP BY k;
 --> 1 | 3 | 30 | c

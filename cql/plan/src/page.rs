@@ -242,8 +242,9 @@ impl PageOp {
     /// Returns the number of stored rows that are expected to complete the page.
     pub fn rows_wanted(&self) -> u32 {
         let Some(row_range) = self.row_ranges.front() else { return 0 };
-        // One extra row ends the last group, or makes up for a deleted row.
-        let wanted = self.page_rows.saturating_sub(self.shown).saturating_add(1);
+        // Only the first row of another group ends the last one.
+        let extra = usize::from(self.groups.is_some());
+        let wanted = self.page_rows.saturating_sub(self.shown).saturating_add(extra);
         let wanted = self.left.map_or(wanted, |left| wanted.min(left));
         let wanted = match (&self.of_partition, row_range) {
             (None, _) => wanted,

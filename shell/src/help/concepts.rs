@@ -46,8 +46,8 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          what ALLOW FILTERING returns at the same consistency level. It works at once, and scans \
          the table until the nodes have built the index.\n\
          USING 'sai' serves =, IN, CONTAINS, and ranges except on text. On a vector column it \
-         serves ANN OF, which returns the most similar rows. LIKE 'prefix%' needs USING \
-         'org.apache.cassandra.index.sasi.SASIIndex'.\n\
+         serves ANN OF, which returns the most similar rows. LIKE 'prefix%' is served by \
+         USING 'org.apache.cassandra.index.sasi.SASIIndex'.\n\
          A query without a partition key searches the whole ring. For a very frequent lookup, use \
          a second table, and write both tables in one BATCH.",
     ),

@@ -48,7 +48,7 @@ SELECT count(*) FROM t WHERE v >= 'a' ALLOW FILTERING;
 SELECT k, c FROM t WHERE k = 1 AND v = 'a' ORDER BY c DESC ALLOW FILTERING;
 --> 1 | 1
 SELECT k FROM t WHERE w != 10 ALLOW FILTERING;
---! 2200 Unsupported "!=" relation: w != 10
+--> 1
 SELECT k FROM t WHERE w = 10;
 --! 2200 Cannot execute this query as it might involve data filtering and thus may have unpredictable perform
 SELECT k FROM t WHERE k = 1 AND w = 10;
@@ -66,9 +66,11 @@ SELECT k FROM t WHERE l CONTAINS KEY 1 ALLOW FILTERING;
 SELECT k FROM t WHERE m CONTAINS 'x' ALLOW FILTERING;
 --! 2200 Invalid STRING constant (x) for "value(m)" of type int: a text is not an int
 SELECT k FROM t WHERE v LIKE 'a%' ALLOW FILTERING;
---! 2200 LIKE restriction is only supported on properly indexed columns. v LIKE 'a%' is not valid.
+--> 1
 SELECT k FROM t WHERE v IS NOT NULL ALLOW FILTERING;
---! 2200 Unsupported restriction: v IS NOT NULL
+--> 1
+--> 1
+--> 1
 SELECT k FROM t WHERE w = 10 ALLOW;
 --! 2000 line 1:30: expected the end of the statement, found `ALLOW`
 SELECT k, v FROM t ALLOW FILTERING;

@@ -98,7 +98,7 @@ SELECT v FROM t WHERE k = 1 AND c IN 1;
 SELECT v FROM t WHERE k = 1 AND c IN (1, null);
 --! 2200 Invalid null value for c
 SELECT v FROM t WHERE k NOT IN (1, 2);
---! 2000 line 1:25: expected an operator (=, !=, <, <=, >, >=, IN, NOT IN, CONTAINS, LIKE or IS), found `NOT
+--! 2200 use ALLOW FILTERING
 SELECT v FROM t WHERE k IN (1, 2) ORDER BY c;
 --> a
 --> b

@@ -87,7 +87,7 @@ async fn a_partition_of_100_000_rows_costs_each_page_its_rows_and_one_more() -> 
         let text = format!("SELECT c FROM app.lines WHERE p = 1 ORDER BY c {order}");
         let (pages, read) = moves(&cluster, ROWS_READ, || pages(&mut clients, &text, 100))?;
         assert_eq!(pages[0][0], first.to_string());
-        assert_eq!(pages.len(), 1_000, "{order}");
+        assert_eq!((pages.len(), pages[1_000].len()), (1_001, 0), "{order}");
         let found: BTreeSet<&String> = pages.iter().flatten().collect();
         assert_eq!((found.len(), pages.concat().len()), (100_000, 100_000), "{order}");
         // A scan reads one extra row to find out whether more follow.

@@ -301,7 +301,7 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "Unsupported order by relation",
     ),
     (
-        "SELECT v FROM lines WHERE p = 1 ORDER BY c, c",
+        "SELECT v FROM lines WHERE p = 1 ORDER BY d, c, d",
         ErrorCode::Invalid,
         "Unsupported order by relation",
     ),

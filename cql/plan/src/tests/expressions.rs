@@ -135,7 +135,7 @@ fn result_columns_have_the_names_and_types_of_cassandra() {
         ("similarity_cosine(e, [?, 1])", "system.similarity_cosine(e, [?, 1])", "float"),
     ] {
         let prepared = fixture.prepare(&format!("SELECT {selector} FROM x")).unwrap();
-        let columns = specs(&prepared.columns());
+        let columns = specs(prepared.columns());
         assert_eq!((&*columns[0].0, &*columns[0].1.to_string()), (name, kind));
     }
 }

@@ -223,11 +223,12 @@ impl Indexed {
         pages
     }
 
-    /// Returns the sorted result of `SELECT k FROM x WHERE …`, which must use an index.
+    /// Returns the sorted result of `SELECT k FROM x WHERE …`, which must use an index unless it
+    /// has ALLOW FILTERING.
     fn found(&self, relations: &str, values: &[Sent<'_>]) -> String {
         let text = format!("SELECT k FROM x WHERE {relations}");
         let plan = self.plan_of(&text, values, &self.fixture.request());
-        assert!(!plan.searches.is_empty(), "{text}");
+        assert!(!plan.searches.is_empty() || text.ends_with("ALLOW FILTERING"), "{text}");
         let mut rows = texts(self.read(plan, SEARCHING, false));
         rows.sort();
         rows.join(" ")

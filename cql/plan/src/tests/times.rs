@@ -1,11 +1,11 @@
-//! Tests requests that override the wall clock used for expiry.
+//! Tests requests that supply a time: for expiry, or as a write timestamp.
 
 use repair::cells::{Row, WriteStamp};
 use repair::version::Expiry;
 use schema::{ReplicaMutation, RowCopy};
 
-use crate::fixture::{Fixture, NOW_US, changes_of, one_write, row, shown, version};
-use crate::{BindContext, Plan};
+use crate::fixture::{Fixture, NOW_US, Sent, changes_of, one_write, row, shown, version};
+use crate::{BindContext, Plan, PlanError};
 
 const SECOND_US: i64 = 1_000_000;
 
@@ -70,7 +70,6 @@ fn a_clients_timestamp_is_compared_with_the_wall_clock() {
 
 #[test]
 fn an_unset_timestamp_is_no_timestamp() {
-    use crate::fixture::Sent;
     for mode in ["siblings", "merge"] {
         let mut fixture = Fixture::new();
         fixture
@@ -83,9 +82,9 @@ fn an_unset_timestamp_is_no_timestamp() {
             "BEGIN BATCH UPDATE x USING TIMESTAMP ? SET v = 2 WHERE k = 1 APPLY BATCH",
         ] {
             let unset = fixture.plan_with(text, &[Sent::Unset]);
-            assert!(matches!(unset, Ok(crate::Plan::Write(_))), "{mode}: {text}: {unset:?}");
+            assert!(matches!(unset, Ok(Plan::Write(_))), "{mode}: {text}: {unset:?}");
             let set = fixture.plan_with(text, &[Sent::Bytes(&5_i64.to_be_bytes())]);
-            assert!(matches!(set, Err(crate::PlanError::Timestamp { .. })), "{mode}: {text}");
+            assert!(matches!(set, Err(PlanError::Timestamp { .. })), "{mode}: {text}");
         }
     }
 }

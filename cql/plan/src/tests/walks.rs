@@ -317,14 +317,13 @@ proptest! {
     }
 }
 
-/// Each page reads one extra row to find out whether another page follows.
 #[test]
-fn a_page_costs_its_rows_and_one_more() {
+fn a_page_costs_only_its_rows() {
     let line = |c: i32| Row { p: 1, c, d: "a".to_owned(), versions: 1 };
     let stored = Stored::new(&(0..1_000).map(line).collect());
-    for (size, pages) in [(1, 1_000), (10, 100), (99, 11), (1_000, 1)] {
+    for (size, pages) in [(1, 1_001), (10, 101), (99, 11), (1_000, 2)] {
         let (found, read) = stored.pages("SELECT v FROM lines WHERE p = 1", size, usize::MAX);
-        assert_eq!((found.len(), read), (pages, 1_000 + pages - 1), "pages of {size}");
+        assert_eq!((found.len(), read), (pages, 1_000), "pages of {size}");
     }
 }
 

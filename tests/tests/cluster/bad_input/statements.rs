@@ -109,7 +109,7 @@ const CASES: &[(&str, i32, &str)] = &[
         "MATERIALIZED VIEW",
     ),
     ("CREATE TABLE app.x (k counter PRIMARY KEY, c int)", INVALID, "counter"),
-    ("SELECT * FROM app.notes WHERE body != 'x' ALLOW FILTERING", INVALID, "!="),
+    ("SELECT * FROM app.notes WHERE body != 'x'", INVALID, "ALLOW FILTERING"),
     ("TRUNCATE app.nosuch", INVALID, "doesn't exist"),
     ("ALTER TABLE app.nosuch ADD c int", INVALID, "doesn't exist"),
     ("ALTER TABLE app.notes ADD body int", INVALID, "already exists"),

@@ -127,7 +127,6 @@ fn invalid_conditions_are_refused() {
         ("z CONTAINS null", &[], "Invalid comparison with null for operator \"CONTAINS\""),
         ("t > 1h", &[], "Slice conditions ( > ) are not supported on durations"),
         ("n = ?", &[Sent::Unset], unset),
-        ("n IN (1, ?)", &[Sent::Unset], unset),
         ("n IN ?", &[Sent::Unset], unset),
         ("m[?] = 1", &[Sent::Unset], unset),
         ("n IN ?", &[Sent::Null], "Invalid null value for in(n)"),

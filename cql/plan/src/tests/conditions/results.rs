@@ -1,6 +1,7 @@
 //! Tests which statements are applied, and the rows of their results.
 
 use super::{MODES, Replica, batch};
+use crate::fixture::Sent;
 
 const ROW: &str = "WHERE k = 1 AND c = 1";
 
@@ -175,7 +176,6 @@ fn a_condition_must_hold_for_every_sibling() {
 
 #[test]
 fn unset_values_are_left_out_of_in_and_still_name_static_columns() {
-    use crate::fixture::Sent;
     for mode in MODES {
         let mut replica = Replica::with_columns(mode, "w int, s int STATIC");
         replica.run("INSERT INTO x (k, c, w, s) VALUES (1, 1, 5, 7)");

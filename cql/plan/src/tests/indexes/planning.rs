@@ -57,7 +57,11 @@ fn the_class_of_an_index_decides_what_needs_allow_filtering() {
         ("n IN (1, 2)", [false, true, false]),
         ("t > 'a'", [false, false, true]),
         ("t LIKE 'a%'", [false, false, true]),
-        ("t LIKE 'a%' ALLOW FILTERING", [false, false, true]),
+        ("t LIKE 'a%' ALLOW FILTERING", all),
+        ("t LIKE '%a'", none),
+        ("n IN (1)", all),
+        ("n != 1", none),
+        ("n = 1 AND t IS NULL", none),
         ("w = 1", none),
         ("n = 1 AND w = 1", none),
         ("k = 1 AND n = 1", none),
@@ -142,7 +146,7 @@ fn a_refusal_suggests_the_indexes_that_would_serve_the_filter() {
         assert_eq!(table.refusal(&format!("SELECT c FROM x WHERE {relations}")), wanted);
     }
     let like = table.refusal("SELECT c FROM x WHERE t LIKE 'a%'");
-    assert!(like.ends_with(&format!("is not valid. To use an index: {sasi}")), "{like}");
+    assert!(like.ends_with(&format!("FILTERING. To use an index instead: {sasi}")), "{like}");
     assert!(table.refusal("SELECT c FROM x WHERE n LIKE 1").ends_with("is not valid."));
     for text in [
         "SELECT c FROM x WHERE u = 1h AND t = 'a'",
@@ -224,9 +228,27 @@ fn like_matches_a_text_or_a_prefix() {
     assert_eq!(table.found("t LIKE 'c%20d'", &[]), "5");
     assert_eq!(table.found("t LIKE 'c%%'", &[]), "5");
     assert_eq!(table.found("t LIKE ?", &[Sent::Bytes(b"a%")]), "0 1 2 3");
-    for pattern in ["", "%", "%a", "%a%"] {
+    assert_eq!(table.found("t LIKE ? ALLOW FILTERING", &[Sent::Bytes(b"%b%c")]), "3");
+    for pattern in ["%", "%a", "%a%"] {
         let refusal = table.refusal(&format!("SELECT k FROM x WHERE t LIKE '{pattern}'"));
-        assert!(refusal.starts_with("LIKE on t supports only"), "{pattern}: {refusal}");
+        assert!(refusal.ends_with("use ALLOW FILTERING"), "{pattern}: {refusal}");
+    }
+}
+
+#[test]
+fn negations_and_patterns_fold_text_like_the_index() {
+    let analyzer = Analyzer { ignores_case: true, ..Analyzer::default() };
+    let table = texts(Sai, analyzer, &["Ab", "aB", "abc", "b"]);
+    let list = [&[0, 0, 0, 1, 0, 0, 0, 2][..], b"AB"].concat();
+    for (relation, value, wanted) in [
+        ("t != ?", &b"AB"[..], "2 3"),
+        ("t NOT IN ?", &list, "2 3"),
+        ("t LIKE ?", b"AB%", "0 1 2"),
+        ("t LIKE ?", b"A%C", "2"),
+        ("t IS NOT NULL AND t LIKE ?", b"%B", "0 1 3"),
+    ] {
+        let found = table.found(&format!("{relation} ALLOW FILTERING"), &[Sent::Bytes(value)]);
+        assert_eq!(found, wanted, "{relation}");
     }
 }
 
