@@ -504,8 +504,8 @@ pub enum PlanError {
     },
     /// Arithmetic on the value of an ordinary column, in an UPDATE without IF.
     #[error(
-        "Invalid operation ({column} = {column} {operator} …) for column {column} of type {kind}: \
-         without a condition, such as IF EXISTS, only counters and collections allow it"
+        "Invalid operation ({column} = {column} {operator} …) for column {column} of type \
+         {kind}: without a condition, such as IF EXISTS, only counters and collections allow it"
     )]
     ArithmeticWithoutIf {
         /// The operator.

@@ -1,8 +1,8 @@
 //! Evaluates the predicates of ALLOW FILTERING on one result row.
 //!
 //! Values are compared by their order-preserving encoding, so 1.5 equals 1.50. Types without an
-//! ordering support only equality. Null fails every predicate but IS NULL, as in SQL. Filters run on
-//! the coordinator after rows are merged, because a single replica may hold stale values.
+//! ordering support only equality. Null fails every predicate but IS NULL, as in SQL. Filters run
+//! on the coordinator after rows are merged, because a single replica may hold stale values.
 //!
 //! If a predicate has an index, text is folded as in that index. If the index splits text into
 //! tokens, a value passes if one of its tokens does.

@@ -55,8 +55,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn matching_agrees_with_backtracking(like in "[aé%]{0,4}%[aé%]{0,4}", text in "[aé%]{0,8}") {
-            prop_assert_eq!(pattern(&like).matches(&text), oracle(like.as_bytes(), text.as_bytes()));
+        fn matching_agrees_with_backtracking(
+            like in "[aé%]{0,4}%[aé%]{0,4}", text in "[aé%]{0,8}",
+        ) {
+            let wanted = oracle(like.as_bytes(), text.as_bytes());
+            prop_assert_eq!(pattern(&like).matches(&text), wanted);
         }
     }
 

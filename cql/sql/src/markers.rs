@@ -194,10 +194,10 @@ impl<'a> MarkerCollector<'a> {
                 | Test::ContainsKey(term)
                 | Test::Like(term) => self.in_term(term),
                 Test::In(InList::Terms(terms)) | Test::NotIn(InList::Terms(terms)) => {
-                    self.in_terms(terms)
+                    self.in_terms(terms);
                 }
                 Test::In(InList::Marker(marker)) | Test::NotIn(InList::Marker(marker)) => {
-                    self.0.push(marker)
+                    self.0.push(marker);
                 }
                 Test::IsNull | Test::IsNotNull => {}
             }

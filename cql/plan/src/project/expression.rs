@@ -121,8 +121,12 @@ impl Resolver<'_, '_> {
         let is_counter = shown.is_counter(self.table, &self.parts);
         let kind = match to {
             TypeName::Known(kind) => kind,
-            _ if is_counter => return Ok(Named { item: Item::Each(shown), name }),
-            _ => return Err(PlanError::Cast { from: shown.kind, to: CqlType::counter() }),
+            TypeName::Other { .. } if is_counter => {
+                return Ok(Named { item: Item::Each(shown), name });
+            }
+            TypeName::Other { .. } => {
+                return Err(PlanError::Cast { from: shown.kind, to: CqlType::counter() });
+            }
         };
         if !is_castable(&shown.kind, kind) {
             return Err(PlanError::Cast { from: shown.kind, to: kind.clone() });
