@@ -246,6 +246,8 @@ prove-examples: deps build
 	$(call apt,default-jdk-headless golang-go golang-github-gocql-gocql-dev)
 	JAVA_DRIVER=$(abspath $(JAVA_DRIVER)) $(PROCESSES) --profile prove \
 	    --run-ignored only -E 'test(/^examples::/)'
+	JAVA_DRIVER=$(abspath $(JAVA_DRIVER)) PIPELINED_STATEMENTS=100000 $(PROCESSES) --profile prove \
+	    --run-ignored all -E 'test(/^pipelined::/)'
 
 deny:
 	@cargo deny --version >/dev/null 2>&1 || \

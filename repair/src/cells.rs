@@ -40,6 +40,7 @@ pub use merge::{
 };
 pub use ranges::Ranges;
 pub use row::{Cell, Row};
+pub(crate) use stamp::list_path_parts;
 pub use stamp::{LIST_PATH_LEN, ListEnd, WriteStamp, list_path};
 
 pub use crate::version::Expiry;

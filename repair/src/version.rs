@@ -6,7 +6,8 @@
 //! replica.
 //!
 //! Invariant: [`Siblings::merge`] is a join (commutative, associative and idempotent), so replicas
-//! converge whatever the order and number of merges.
+//! converge whatever the order and number of merges. In a merge table it also drops the cells that a
+//! later write of the same client overtakes, and that removal spreads like any other.
 //!
 //! ```text
 //! client --Write--> replica a: stamp(row, write) --row'--> replicas b, c: apply(row, row')
@@ -26,6 +27,9 @@ mod columns;
 mod counter;
 mod dot;
 mod fold;
+mod list_position;
+mod order;
+mod origin;
 mod rewrite;
 mod rule;
 mod serial;
@@ -47,6 +51,8 @@ pub use codec::DecodeError;
 pub use columns::{Columns, ColumnsIter, Expiry, VersionColumn};
 pub use dot::{Actor, CounterOverflow, Dot};
 pub use fold::RowConflicts;
+pub(crate) use order::RECORD_COLUMN;
+pub use origin::{ClientId, ORDER_WINDOW_US, Origin};
 pub use rewrite::RewrittenBytes;
 pub use rule::{ActorRule, EpochSource, MintContext, Minter, SafeRule};
 pub use serial::{rename_legacy_serial, stamp_serial};

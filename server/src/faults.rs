@@ -157,6 +157,12 @@ planted_bugs! {
     IgnoreSilentReplicas = "ignore_silent_replicas",
     /// A write to a merge table does not read the row first.
     SkipReadFirst = "skip_read_first",
+    /// The writes of one client to a merge table take effect in their order of arrival.
+    OrderByArrival = "order_by_arrival",
+    /// A range delete in a merge table misses the earlier writes of its client that are in flight.
+    DeleteUnannounced = "delete_unannounced",
+    /// A DELETE in a siblings table reads only as many replicas as its level requires.
+    DeleteAsksOne = "delete_asks_one",
     /// A write to a merge table takes only the version vector of the row that it has read.
     VectorWithoutCells = "vector_without_cells",
     /// All cells of a statement get the same dot.

@@ -61,6 +61,7 @@ pub use repair::suspect_ranges::OldRow;
 pub use votes::{GroupId, GroupState, ProposedRows, Vote, VoteFailure};
 pub use write::apply::{Apply, IncomingRow};
 pub use write::failure::WriteFailure;
+pub use write::range_deletes::{RangeDelete, RangeDeletes};
 pub use write::receipts::ReceiptError;
 pub use write::stamp::{Stamp, StampListener, StampedRows};
 pub use write::stand_in_quota::StandInQuota;
@@ -92,6 +93,7 @@ pub struct Replica {
     throttle: GarbageThrottle,
     memory: Arc<Memory>,
     large_tables: Arc<LargeTables>,
+    range_deletes: Arc<RangeDeletes>,
     unreadable: UnreadableRows,
     recent_purges: RecentPurges,
     group_cache: GroupCache,
@@ -169,6 +171,7 @@ impl Replica {
             throttle: GarbageThrottle::default(),
             memory: Arc::default(),
             large_tables: Arc::default(),
+            range_deletes: Arc::default(),
             unreadable: UnreadableRows::default(),
             recent_purges: RecentPurges::default(),
             group_cache: GroupCache::default(),

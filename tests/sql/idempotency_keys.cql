@@ -10,8 +10,8 @@ SELECT idempotency_key() FROM t WHERE k = 1;
 UPDATE t USING IDEMPOTENCY KEY $second SET n += 10, total += 10 WHERE k = 1 AND c IN (1, 2);
 UPDATE t USING IDEMPOTENCY KEY $second SET n += 10, total += 10 WHERE k = 1 AND c IN (1, 2);
 SELECT c, n, total FROM t;
---> 1 | 11 | 10
---> 2 | 10 | 10
+--> 1 | 11 | 20
+--> 2 | 10 | 20
 
 -- A repeat does not bring back a deleted increment.
 DELETE FROM t WHERE k = 1;

@@ -99,12 +99,14 @@ pub struct Ask<'a> {
     pub page_rows: Option<i32>,
     /// The paging state from the previous page.
     pub paging_state: Option<&'a [u8]>,
+    /// The client's timestamp, as drivers send it.
+    pub timestamp_us: Option<i64>,
 }
 
 impl Ask<'_> {
     /// Returns options for an unpaged query at `level`.
     pub fn at(level: Consistency) -> Self {
-        Self { level, page_rows: None, paging_state: None }
+        Self { level, page_rows: None, paging_state: None, timestamp_us: None }
     }
 }
 
@@ -405,7 +407,8 @@ pub fn query_body(statement: &str, ask: &Ask<'_>) -> Vec<u8> {
     body.extend(ask.level.code().to_be_bytes());
     let page = if ask.page_rows.is_some() { 0x04 } else { 0 };
     let state = if ask.paging_state.is_some() { 0x08 } else { 0 };
-    body.push(page | state);
+    let timestamp = if ask.timestamp_us.is_some() { 0x20 } else { 0 };
+    body.push(page | state | timestamp);
     if let Some(rows) = ask.page_rows {
         body.extend(rows.to_be_bytes());
     }
@@ -413,6 +416,7 @@ pub fn query_body(statement: &str, ask: &Ask<'_>) -> Vec<u8> {
         body.extend(length_u32(state).to_be_bytes());
         body.extend(state);
     }
+    body.extend(ask.timestamp_us.into_iter().flat_map(i64::to_be_bytes));
     body
 }
 

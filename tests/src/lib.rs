@@ -32,6 +32,7 @@ pub mod ledger;
 pub mod log;
 pub mod machines;
 pub mod manual;
+pub mod pipelined;
 pub mod place;
 pub mod power;
 pub mod prompt;

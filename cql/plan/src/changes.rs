@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::{Ranges, Row};
-use repair::version::Write;
+use repair::version::{Origin, Write};
 use ring::Token;
 use schema::{
     KeyRange, PartitionPrefix, PartitionWrite, ReplicaMutation, RowChange, RowCopy, RowKey, Table,
@@ -70,6 +70,8 @@ pub enum ChangesRead {
         table: Arc<Table>,
         /// The rows to read.
         round: Round,
+        /// The origin of the DELETE, if it overtakes earlier writes of its client.
+        origin: Option<Origin>,
     },
 }
 
@@ -237,7 +239,8 @@ impl ChangesOp {
         // `RemoveOp` holds each range twice.
         let bytes = row_ranges.iter().map(|it| 2 * (CHANGE_BYTES + span_bytes(&it.range())));
         self.budget.spend(bytes.sum())?;
-        let rows = RemoveOp::new(row_ranges, request, self.is_batch).of_table(table.conflict);
+        let rows = RemoveOp::new(row_ranges, request, self.is_batch);
+        let rows = rows.of_table(table.conflict, request.origin());
         self.items.push(Item::Removal { table: Arc::clone(table), rows });
         Ok(())
     }
@@ -264,7 +267,8 @@ impl ChangesOp {
                 }
                 Item::Removal { table, rows, .. } => {
                     if let Some(round) = rows.next_round() {
-                        return Some(ChangesRead::Rows { table: Arc::clone(table), round });
+                        let (table, origin) = (Arc::clone(table), rows.origin());
+                        return Some(ChangesRead::Rows { table, round, origin });
                     }
                 }
                 Item::Cells { .. } | Item::Versioned { .. } | Item::Ranges { .. } => {}

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 
-use repair::version::SiblingLimits;
+use repair::version::{ClientId, Origin, SiblingLimits};
 use ring::HostId;
 use schema::access::Rights;
 use schema::{Conflict, PeerMetadata, Snapshot};
@@ -26,9 +26,11 @@ pub struct BindContext<'a> {
     pub own_wall_us: i64,
     /// The hybrid logical clock, in microseconds since the Unix epoch: the time of a write.
     pub write_time_us: i64,
-    /// The client's write timestamp, if any. Drivers send one with every request. LWW tables use it
-    /// and siblings tables ignore it.
+    /// The client's write timestamp, if any. Drivers send one with every request. LWW tables order
+    /// all writes by it, and merge tables those of one client. Siblings tables ignore it.
     pub client_timestamp_us: Option<i64>,
+    /// The client.
+    pub client: ClientId,
     /// The operation id, which breaks ties between LWW writes with equal timestamps. It is chosen
     /// at random for each execution.
     pub operation: u64,
@@ -50,6 +52,14 @@ pub struct BindContext<'a> {
     pub peer_metadata: &'a BTreeMap<HostId, PeerMetadata>,
     /// The configured limits.
     pub limits: &'a Limits,
+}
+
+impl BindContext<'_> {
+    /// Returns the origin of the request's writes to merge tables, if the client sent a timestamp.
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        let (client, arrived_us) = (self.client, self.wall_us);
+        self.client_timestamp_us.map(|timestamp_us| Origin { client, timestamp_us, arrived_us })
+    }
 }
 
 /// The format in which the client expects UDT names in the schema tables.

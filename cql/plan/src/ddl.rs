@@ -121,6 +121,7 @@ impl Definition {
                 ));
             }
         }
+        options::check_sloppy_reads(&plan.change, request.snapshot)?;
         plan.warnings.extend(idle_option(&plan.change));
         plan.warnings.extend(replication::too_few_nodes(&plan.change, &request.snapshot.value));
         plan.warnings.extend(replication::lowered_factors(&plan.change, &request.snapshot.value));

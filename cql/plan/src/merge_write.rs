@@ -69,6 +69,8 @@ impl WriteTarget {
         cells.has_context = context.is_some();
         cells.idempotency_key = self.using.idempotency_key(values, &key, request)?;
         let reads_first = cells.reads_first();
+        // Increments commute, and a context names what it replaces.
+        cells.origin = request.origin().filter(|_| reads_first);
         let write = Write {
             context: context.unwrap_or_default(),
             change: Change::Cells(Box::new(cells)),

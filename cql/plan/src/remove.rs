@@ -15,7 +15,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use repair::version::{CellWrite, Change, RowEdit, SiblingLimits, Siblings, VersionVector, Write};
+use repair::version::{
+    CellWrite, Change, Origin, RowEdit, SiblingLimits, Siblings, VersionVector, Write,
+};
 use ring::Token;
 use schema::{Conflict, KeyRange, RowKey};
 
@@ -85,12 +87,17 @@ impl RemoveOp {
     }
 
     /// Sets the conflict mode of the table. The default is that of a siblings table.
-    pub(super) fn of_table(mut self, conflict: Conflict) -> Self {
+    pub(super) fn of_table(mut self, conflict: Conflict, origin: Option<Origin>) -> Self {
         if conflict.is_merge() {
             let cells = CellWrite::new(RowEdit::Delete, conflict.has_counters());
-            self.change = Change::Cells(Box::new(CellWrite { has_context: true, ..cells }));
+            self.change = Change::Cells(Box::new(CellWrite { has_context: true, origin, ..cells }));
         }
         self
+    }
+
+    /// The origin of a DELETE in a merge table.
+    pub(super) fn origin(&self) -> Option<Origin> {
+        self.change.as_cells()?.origin
     }
 
     /// The ranges of stored keys to delete.

@@ -38,6 +38,10 @@ impl fmt::Display for TableId {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct ColumnId(pub u32);
 
+/// The name of an option in [`Table::options`]. It needs no new metadata format there, and earlier
+/// releases keep it without acting on it.
+pub const SLOPPY_READS: &str = "sloppy_reads";
+
 /// How a table resolves concurrent writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Conflict {
@@ -163,7 +167,7 @@ pub struct Table {
     pub next_column: u32,
     /// The TTL in seconds of values written without one; 0 means no expiry.
     pub default_ttl: u32,
-    /// Cassandra's other table options, with each value as CQL text.
+    /// Cassandra's other table options and [`SLOPPY_READS`], with each value as CQL text.
     pub options: BTreeMap<String, String>,
     /// The secondary indexes, sorted by name. `stored` encodes them after all other metadata.
     #[serde(skip)]
@@ -183,6 +187,11 @@ impl Table {
     /// statement text alone, and clients keep using the ids that they have.
     pub fn has_typed_statements(&self) -> bool {
         self.columns.first().is_some_and(|column| column.id.0 >= FIRST_COLUMN)
+    }
+
+    /// Whether a stand-in counts for a read even if it lacks the row.
+    pub fn has_sloppy_reads(&self) -> bool {
+        self.sloppy_quorum && self.options.get(SLOPPY_READS).is_some_and(|value| value == "true")
     }
 
     /// Looks up a column by name.

@@ -51,7 +51,7 @@ pub fn list_path(stamp: WriteStamp, index: u32, at: ListEnd) -> Bytes {
 }
 
 /// Returns the arguments from which [`list_path`] made `path`.
-pub(super) fn list_path_parts(path: &[u8]) -> Option<(WriteStamp, u32, ListEnd)> {
+pub(crate) fn list_path_parts(path: &[u8]) -> Option<(WriteStamp, u32, ListEnd)> {
     let (end, rest) = path.split_first()?;
     let (timestamp, rest) = rest.split_first_chunk()?;
     let (operation, index) = rest.split_first_chunk()?;

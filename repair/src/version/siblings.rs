@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 
 use smallvec::SmallVec;
 
+use super::order::drop_overtaken;
 use super::{Columns, DecodeError, Dot, Expiry, VersionVector};
 
 /// The row contents that one write produced. Versions are ordered by dot, then by content.
@@ -162,9 +163,13 @@ impl Siblings {
         if self.versions.len() > kept {
             self.versions.sort_unstable();
         }
+        let has_news = !self.vector.includes(&other.vector);
+        if has_news && !other.vector.includes(&self.vector) {
+            drop_overtaken(&mut self.versions);
+        }
         let changed = before != kept
             || self.versions.len() > kept
-            || !self.vector.includes(&other.vector)
+            || has_news
             || self.removed_at < other.removed_at;
         self.vector.join(&other.vector);
         self.removed_at = self.removed_at.max(other.removed_at);

@@ -15,6 +15,7 @@ use bytes::Bytes;
 
 use super::cell::{self, CELL_MARKER};
 use super::codec::{Header, StoredVersion, put_header, put_version};
+use super::list_position::may_place;
 use super::{
     CELLS_MAX, CellContent, CellEdit, Dot, Expiry, RowEdit, Siblings, VersionVector, Write,
 };
@@ -46,10 +47,11 @@ impl Skipped {
     pub fn for_stamp(stored: &Bytes, write: &mut Write) -> Option<(Siblings, Self)> {
         let cells = write.change.as_cells().filter(|cells| cells.row != RowEdit::Delete)?;
         let (mut columns, mut elements) = (BTreeSet::new(), BTreeSet::new());
+        let mut lists = BTreeSet::new();
         for (column, edit) in &cells.edits {
             match edit {
                 CellEdit::Element { path, .. } => _ = elements.insert((*column, &path[..])),
-                CellEdit::Push(..) => {}
+                CellEdit::Push(..) => _ = lists.insert(*column),
                 _ => _ = columns.insert(*column),
             }
         }
@@ -58,7 +60,9 @@ impl Skipped {
             let column = column.filter(|_| version.marker == Some(CELL_MARKER));
             column.is_some_and(|it| match cell::decode(it.value) {
                 Some(CellContent::Element { path, .. }) => {
-                    !columns.contains(&it.id) && !elements.contains(&(it.id, path))
+                    !(columns.contains(&it.id)
+                        || elements.contains(&(it.id, path))
+                        || (lists.contains(&it.id) && may_place(path, write)))
                 }
                 _ => false,
             })
@@ -198,7 +202,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::samples::{minter, siblings};
-    use super::super::{CellWrite, Change, ListEnd, SiblingLimits, apply, stamp};
+    use super::super::{CellWrite, Change, ClientId, ListEnd, Origin, SiblingLimits, apply, stamp};
     use super::*;
 
     fn edit() -> impl Strategy<Value = (u32, CellEdit)> {
@@ -219,14 +223,19 @@ mod tests {
     }
 
     fn write() -> impl Strategy<Value = Write> {
-        let parts =
-            (prop::collection::vec(edit(), 0..4), 0..8, prop::option::of(1..9_i64), 0..99_i64);
-        parts.prop_map(|(mut edits, kind, expiry, write_time)| {
+        let (expiry, sent) = (prop::option::of(1..9_i64), prop::option::of((0..2_u64, 0..99_i64)));
+        let parts = (prop::collection::vec(edit(), 0..4), 0..8, expiry, 0..99_i64, sent);
+        parts.prop_map(|(mut edits, kind, expiry, write_time, sent)| {
             edits.sort_by_key(|(column, _)| *column);
             let row = if kind == 0 { RowEdit::Insert } else { RowEdit::Update };
             let expiry = expiry.map_or(Expiry::Never, Expiry::At);
-            let cells =
-                CellWrite { edits, expiry, has_context: kind == 1, ..CellWrite::new(row, true) };
+            let origin = sent.filter(|_| kind != 1).map(|(client, timestamp_us)| Origin {
+                client: ClientId(client),
+                timestamp_us,
+                arrived_us: 4,
+            });
+            let (has_context, new) = (kind == 1, CellWrite::new(row, true));
+            let cells = CellWrite { edits, expiry, has_context, origin, ..new };
             let (context, limits) = (VersionVector::default(), SiblingLimits::default());
             Write { context, change: Change::Cells(Box::new(cells)), now: 4, write_time, limits }
         })

@@ -9,6 +9,8 @@
 //! - A write replaces the hidden cells in its places too.
 //! - The write time is above every time in the row, and a null is a cell. The columns that are shown
 //!   are therefore those of one serial order of the statements.
+//! - A statement leaves alone the places that a later statement of its client has written; see
+//!   [`super::order`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,9 +18,11 @@ use bytes::Bytes;
 
 use super::cell::{CELL_MARKER, Place};
 use super::counter::Counters;
+use super::list_position::list_stamp;
+use super::order::{LastWrites, Records, Scope};
 use super::{
     Actor, ActorRule, CellContent, CellEdit, CellWrite, Columns, Dot, EpochSource, Expiry, ListEnd,
-    MergeCell, Minter, RowEdit, Siblings, StampError, Stamped, Version, Write, apply,
+    MergeCell, Minter, Origin, RowEdit, Siblings, StampError, Stamped, Version, Write, apply,
 };
 use crate::cells::{self, Row, WriteStamp, list_path};
 
@@ -45,6 +49,11 @@ struct ColumnEffect<'a> {
 
 /// One statement on one row.
 struct Statement<'a> {
+    /// The row before the statement, and its order records.
+    row: &'a Siblings,
+    records: Records<'a>,
+    /// The places of the client's later statements.
+    later: LastWrites,
     write: &'a Write,
     cells: &'a CellWrite,
     /// The first dot of the batch's earlier statements on this row.
@@ -73,16 +82,18 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
         return Err(StampError::MissingHistory);
     }
     let statement = Statement::new(before, write, cells, own.first().copied())?;
+    let data = before.versions().iter().filter(|version| !version.is_order_record());
     let (replaced, mut kept): (Vec<_>, Vec<_>) =
-        before.versions().iter().partition(|version| statement.replaces(version));
-    if replaced.is_empty() && !statement.adds() {
+        data.partition(|version| statement.replaces(version) && !statement.spares(version));
+    // An earlier statement of the client may still arrive, so even this one needs its record.
+    if replaced.is_empty() && !statement.adds() && cells.origin.is_none() {
         let changed = merged.as_ref().is_some_and(|it| it.changed);
         return Ok(Stamped { changed, ..Stamped::unchanged(before.clone()) });
     }
     statement.check_hidden(&kept)?;
     let first = minter.mint(Some(before.vector()), &write.context)?;
     let time = write.write_time.max(before.latest_time().saturating_add(1));
-    let new = statement.new_versions(&replaced, first.actor, time)?;
+    let mut new = statement.new_versions(&replaced, first.actor, time)?;
     kept.retain(|version| !statement.replaces_shard(version, first.actor));
     if !cells.is_removal() {
         check_size(before, &kept, &new, write)?;
@@ -91,6 +102,10 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     let mut vector = before.vector().clone();
     vector.record(first);
     let removed_at = if new.is_empty() { time } else { before.removed_at() };
+    let ordered = cells.origin.as_ref().map(|origin| (origin, statement.scope()));
+    new.extend(ordered.as_ref().map(|(origin, scope)| (CELL_MARKER, scope.record(origin, time))));
+    let now_us = cells.origin.map_or(write.now, |origin| origin.arrived_us);
+    kept.extend(statement.records.kept(ordered.as_ref().map(|(it, scope)| (*it, scope)), now_us));
     let mut versions = Vec::with_capacity(kept.len() + new.len());
     versions.extend(kept.into_iter().cloned());
     for (number, (marker, columns)) in new.into_iter().enumerate() {
@@ -111,7 +126,7 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
 
 impl<'a> Statement<'a> {
     fn new(
-        row: &Siblings,
+        row: &'a Siblings,
         write: &'a Write,
         cells: &'a CellWrite,
         own: Option<Dot>,
@@ -133,7 +148,38 @@ impl<'a> Statement<'a> {
         if cells.has_counters {
             row.cells().for_each(|(version, it)| counters.add(version, it.column, it.content));
         }
-        Ok(Self { write, cells, own, effects, counters })
+        let records = Records::of(row.versions());
+        let later = cells.origin.as_ref().map(|it| records.after(it)).unwrap_or_default();
+        Ok(Self { row, records, later, write, cells, own, effects, counters })
+    }
+
+    fn scope(&self) -> Scope {
+        let mut scope = Scope::new(self.cells.row);
+        for it in self.effects.iter().filter(|_| self.cells.row != RowEdit::Delete) {
+            let paths = it.elements.keys().map(AsRef::as_ref);
+            scope.add(it.column, it.is_cleared, !it.pushed.is_empty(), paths);
+        }
+        scope
+    }
+
+    /// Returns the origins of this statement and of the one that wrote `version`.
+    fn origins(&self, version: &Version) -> Option<(&Origin, &Origin)> {
+        let own = self.cells.origin.as_ref()?;
+        Some((own, self.records.origin_of(version)?))
+    }
+
+    /// Whether a later statement of the client has written a version, or its place.
+    fn spares(&self, version: &Version) -> bool {
+        let cell = version.cell().map(|cell| (cell.column, cell.content));
+        let is_counter =
+            matches!(cell, Some((_, CellContent::Shard { .. } | CellContent::Reset { .. })));
+        let is_later = self.origins(version).is_some_and(|(own, other)| other.overtakes(own));
+        !is_counter && (is_later || self.is_overtaken(cell))
+    }
+
+    /// Whether a later statement of the client has written the place of a cell, or the row marker.
+    fn is_overtaken(&self, cell: Option<(u32, CellContent<'_>)>) -> bool {
+        self.cells.origin.as_ref().is_some_and(|origin| self.later.cover(origin, cell))
     }
 
     fn effect(&self, column: u32) -> Option<&ColumnEffect<'a>> {
@@ -187,6 +233,7 @@ impl<'a> Statement<'a> {
         !self.cells.has_context
             || self.write.context.covers(version.dot)
             || self.own.is_some_and(is_own)
+            || self.origins(version).is_some_and(|(own, other)| own.overtakes(other))
     }
 
     /// Limits the cells that writes with outdated contexts pile up in one place.
@@ -223,16 +270,23 @@ impl<'a> Statement<'a> {
         time: i64,
     ) -> Result<Vec<NewVersion>, StampError> {
         let expiry = self.cells.expiry;
-        let mut new = Vec::with_capacity(1 + self.effects.len());
-        if self.cells.row == RowEdit::Insert {
+        let origin = self.cells.origin.as_ref();
+        let mut new = Vec::with_capacity(2 + self.effects.len());
+        if self.cells.row == RowEdit::Insert && !self.is_overtaken(None) {
             new.push((expiry, Columns::default()));
         }
         let mut add = |column, content: CellContent<'_>| {
-            new.push((CELL_MARKER, MergeCell { column, expiry, content }.encode()));
+            let hides_later = content == CellContent::Null
+                && origin.is_some_and(|it| self.records.hides_later(it, column, time));
+            if !hides_later && !self.is_overtaken(Some((column, content))) {
+                new.push((CELL_MARKER, MergeCell { column, expiry, content }.encode()));
+            }
         };
         let counts = self.counters.counts();
         for effect in &self.effects {
-            effect.each_cell(list_stamp(actor, time), &mut add);
+            let place =
+                || list_stamp((self.row, &self.records), effect.column, origin, (actor, time));
+            effect.each_cell(place, &mut add);
             if let Some(delta) = effect.delta {
                 let before = counts.get(&effect.column).map_or(0, |count| count.value);
                 check_range(effect.column, before, delta)?;
@@ -313,8 +367,12 @@ impl<'a> ColumnEffect<'a> {
             || self.elements.values().any(Option::is_some)
     }
 
-    /// Passes each new value, null and element to `add`.
-    fn each_cell(&self, list_stamp: WriteStamp, add: &mut impl FnMut(u32, CellContent<'_>)) {
+    /// Passes each new value, null and element to `add`. `place` returns the stamp of list elements.
+    fn each_cell(
+        &self,
+        place: impl FnOnce() -> WriteStamp,
+        add: &mut impl FnMut(u32, CellContent<'_>),
+    ) {
         if let Some(content) = self.cell {
             add(self.column, content);
         }
@@ -323,19 +381,12 @@ impl<'a> ColumnEffect<'a> {
                 add(self.column, CellContent::Element { path, value });
             }
         }
+        let Some(stamp) = (!self.pushed.is_empty()).then(place) else { return };
         for (index, (end, value)) in (0..).zip(&self.pushed) {
-            let path = list_path(list_stamp, index, cells::ListEnd::from(*end));
+            let path = list_path(stamp, index, cells::ListEnd::from(*end));
             add(self.column, CellContent::Element { path: &path, value });
         }
     }
-}
-
-/// Returns the stamp that places a statement's list elements. Concurrent statements with equal times
-/// have different actors.
-fn list_stamp(actor: Actor, timestamp: i64) -> WriteStamp {
-    let store = actor.store.0.to_be_bytes();
-    let halves = store.as_chunks().0.iter().map(|half| u64::from_be_bytes(*half));
-    WriteStamp { timestamp, operation: halves.fold(actor.epoch, |all, half| all ^ half) }
 }
 
 /// Refuses an increment that takes a counter out of the range of `bigint`, or further out.

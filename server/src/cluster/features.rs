@@ -52,6 +52,8 @@ pub enum Feature {
     LargeRows,
     /// Conditional statements that reach their proposer through another node.
     ConditionalRelay,
+    /// Order records in merge tables, and the announcements of range deletes.
+    ClientOrder,
 }
 
 /// The features of one node.
@@ -71,7 +73,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 18] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -89,6 +91,7 @@ impl Feature {
         Self::Journal,
         Self::LargeRows,
         Self::ConditionalRelay,
+        Self::ClientOrder,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -112,6 +115,7 @@ impl Feature {
             Self::Journal => ("journal", "1"),
             Self::LargeRows => ("large", "1"),
             Self::ConditionalRelay => ("paxos_relay", "1"),
+            Self::ClientOrder => ("order", "1"),
         }
     }
 
@@ -135,6 +139,7 @@ impl Feature {
             Self::Journal => "comparing only recent writes",
             Self::LargeRows => "a read with a memory limit",
             Self::ConditionalRelay => "relaying a conditional statement",
+            Self::ClientOrder => "ordering the writes of one client",
         }
     }
 }

@@ -16,7 +16,8 @@
 //! Invariants:
 //! - Quorum reads are monotonic: a later quorum read sees the row that an earlier one returned,
 //!   unless stand-ins were needed.
-//! - A stand-in that lacks the row does not count towards the level.
+//! - A stand-in that lacks the row does not count towards the level, unless the table has
+//!   `sloppy_reads`.
 //! - Stand-ins get no read repair.
 
 pub(super) mod drive;
@@ -86,6 +87,8 @@ pub struct ReadTargets {
     pub replicas: Hosts,
     /// Fallback nodes for the replicas that are down (sloppy quorum).
     pub stand_ins: Hosts,
+    /// Whether a stand-in counts even if it lacks the row.
+    pub is_sloppy: bool,
     /// Live nodes that may have been stand-ins earlier.
     pub others: Hosts,
     /// An empty tally for the read's level, in which replicas and stand-ins count.
@@ -104,6 +107,9 @@ pub struct ReadOp {
     gather: ReplicaSelector,
     /// The nodes that are read as stand-ins, including possible former ones.
     stand_ins: Hosts,
+    is_sloppy: bool,
+    /// The live replicas, and the stand-ins that are not known to lack the row.
+    countable: Hosts,
     /// Possible former stand-ins that have not been contacted yet.
     others: Hosts,
     write_quorum: Option<Tally>,
@@ -162,6 +168,7 @@ impl ReadOp {
         let ReadTargets {
             mut replicas,
             stand_ins,
+            is_sloppy,
             others,
             tally,
             write_quorum,
@@ -174,6 +181,8 @@ impl ReadOp {
         let mut op = Self {
             gather,
             stand_ins,
+            is_sloppy,
+            countable: replicas,
             others,
             write_quorum,
             conflict,
@@ -193,7 +202,8 @@ impl ReadOp {
 
     /// A node has responded with its row, or with `None` if it has no such row.
     pub fn on_row(&mut self, from: HostId, row: Option<RowCopy>) -> ReadSteps {
-        if row.is_none() && self.stands_in(from) {
+        if row.is_none() && self.stands_in(from) && !self.is_sloppy {
+            self.countable.retain(|host| *host != from);
             return self.on_failed(from);
         }
         let row = row.unwrap_or_else(|| RowCopy::new(self.conflict));
@@ -253,8 +263,8 @@ impl ReadOp {
         matches!(self.stage, Stage::Repairing(_))
     }
 
-    /// The deadline has passed. The error tells whether the read lacked responses, read repairs, or
-    /// versions that the context covers.
+    /// The deadline has passed. The error tells whether the read lacked live replicas, responses,
+    /// read repairs, or versions that the context covers.
     pub fn on_deadline(&mut self) -> ReadSteps {
         let mut steps = ReadSteps::new();
         let answered = self.gather.counted();
@@ -263,7 +273,10 @@ impl ReadOp {
                 ReadError::unrepaired(&answered, &repairing.repairs.counted())
             }
             _ if answered.is_met() => ReadError::behind(&answered),
-            _ => ReadError::timeout(&answered),
+            _ => match self.gather.tally().check_alive(|host| self.countable.contains(&host)) {
+                Ok(()) => ReadError::timeout(&answered),
+                Err(unavailable) => unavailable.into(),
+            },
         };
         self.answer(Err(error), &mut steps);
         steps

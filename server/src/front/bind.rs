@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use plan::{self, BindContext, Budget, Plan, PlanError, Prepared, TypeNames};
+use repair::version::ClientId;
 use ring::HostId;
 use schema::access::Rights;
 use schema::{PeerMetadata, Snapshot};
@@ -60,6 +61,7 @@ impl Front {
         let kept = keeps_rights.then(|| recent.first.get_or_insert(Arc::clone(&snapshot)).clone());
         let rights = &kept.as_ref().unwrap_or(&snapshot).rights;
         let rights = rights.of(&context.actor).map_err(PlanError::from)?;
+        let client = context.client.id.get().copied().unwrap_or_default();
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
                 let prepared =
@@ -78,12 +80,13 @@ impl Front {
                 let params = batch_params(batch);
                 let bind_context =
                     self.bind_context(&params, context.type_names, &snapshot, rights, &peers);
+                let bind_context = BindContext { client, ..bind_context };
                 return Ok(plan::bind_batch(batch.kind, &statements, &bind_context)?);
             }
         };
         context.note(|| format!("Planned under epoch {} of the metadata", snapshot.epoch()));
         let bind_context = self.bind_context(params, context.type_names, &snapshot, rights, &peers);
-        let plan = prepared.bind(&params.values, &bind_context);
+        let plan = prepared.bind(&params.values, &BindContext { client, ..bind_context });
         planned.push(prepared);
         Ok(plan?)
     }
@@ -143,6 +146,7 @@ impl Front {
             own_wall_us: wall_us,
             write_time_us: self.parts.write_clock.tick_us(),
             client_timestamp_us: params.timestamp_us,
+            client: ClientId::default(),
             operation: self.parts.random.next_u64(),
             consistency: params.consistency,
             page_size: params.page_size,

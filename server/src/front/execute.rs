@@ -126,18 +126,21 @@ impl Front {
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
         FrontCounters::count(&self.counters.page_reads);
-        let memory = self.read_rounds(&mut plan, coordinator).await;
+        let mut stood_in = None;
+        let memory = self.read_rounds(&mut plan, &mut stood_in, coordinator).await;
         let page = plan.page;
         FrontCounters::add(&self.counters.deleted_rows, page.deleted());
         let (memory, page) = (memory?, page.finish());
-        let warnings = page.warnings().to_vec();
+        let warnings = page.warnings().iter().cloned().chain(stood_in).collect();
         Ok(Done { warnings, _memory: memory, ..Outcome::Page(page).into() })
     }
 
     /// Reads rounds until the page is complete. Returns the memory permit for the page's rows.
+    /// `stood_in` gets the warning of a round that needed stand-ins.
     async fn read_rounds(
         &self,
         plan: &mut ReadPartitionPlan,
+        stood_in: &mut Option<String>,
         coordinator: &Coordinator,
     ) -> Result<Option<Reservation>, ErrorReply> {
         let (mut memory, mut search) = (None, None);
@@ -157,9 +160,14 @@ impl Front {
                 if may_search && search.is_none() {
                     search = Box::pin(coordinator.most_selective(&read, searches)).await.cloned();
                 }
-                let merged = match search.as_ref().filter(|_| may_search) {
-                    Some(it) => Box::pin(coordinator.read_matching(&read, it, deadline)).await,
-                    None => coordinator.read_range(&read, deadline).await.map(Some),
+                let merged = if let Some(it) = search.as_ref().filter(|_| may_search) {
+                    Box::pin(coordinator.read_matching(&read, it, deadline)).await
+                } else {
+                    let found = coordinator.read_range_or_stand_ins(&read, deadline).await;
+                    found.map(|(merged, warning)| {
+                        *stood_in = warning.or(stood_in.take());
+                        Some(merged)
+                    })
                 };
                 match merged {
                     Ok(Some(merged)) => page.on_rows(merged.rows, merged.resume_after)?,

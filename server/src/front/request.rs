@@ -1,10 +1,11 @@
 //! The types that carry a client's request through `front`, from its arrival to its reply.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::BytesMut;
 use plan::{Prepared, TypeNames};
+use repair::version::ClientId;
 use schema::access::Actor;
 use schema::{RowCopy, Table};
 use smallvec::SmallVec;
@@ -119,6 +120,8 @@ pub(super) struct ClientReply {
 #[derive(Debug)]
 pub(super) struct ClientConnection {
     pub(super) address: IpAddr,
+    /// Set by STARTUP.
+    pub(super) id: OnceLock<ClientId>,
     pub(super) share: Arc<ClientShare>,
     /// Cancelled when the client has closed the connection, or its sending side.
     pub(super) hung_up: CancellationToken,

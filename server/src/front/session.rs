@@ -17,7 +17,7 @@ mod intake;
 use std::collections::BTreeSet;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -142,6 +142,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         let holding = ConnectionMemory::new(&front.memory);
         let connection = Arc::new(ClientConnection {
             address: entrance.address(),
+            id: OnceLock::new(),
             share: Arc::new(ClientShare::new(front.parts.coordinator.memory())),
             hung_up: CancellationToken::new(),
         });

@@ -227,7 +227,7 @@ async fn read_for(
             let row = coordinator.read_row(read).await;
             changes.on_row(&row.map_err(|error| errors::of_read(&error))?.row)?;
         }
-        ChangesRead::Rows { table, round } => {
+        ChangesRead::Rows { table, round, origin } => {
             let read = RangeRead {
                 table,
                 tokens: round.tokens,
@@ -236,7 +236,7 @@ async fn read_for(
                 order: Order::Forward,
                 level,
             };
-            let page = coordinator.read_range_to_delete(read).await;
+            let page = coordinator.read_range_to_delete(read, origin).await;
             let page = page.map_err(|error| errors::of_read(&error))?;
             changes.on_rows(page.rows, page.resume_after)?;
         }

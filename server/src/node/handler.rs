@@ -211,6 +211,7 @@ impl PeerHandler {
             PeerRequest::RepairRows { created_us } => {
                 self.repair_rows(received.body, created_us).await
             }
+            PeerRequest::AnnounceDelete => self.announce_delete(&received.body).await,
             PeerRequest::Search => self.search(&received.body, wait).await,
             PeerRequest::Probe { host } => self.probe(host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
@@ -311,6 +312,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Compare { .. }
         | PeerRequest::LoadRows { .. }
         | PeerRequest::ReadLarge { .. }
+        | PeerRequest::AnnounceDelete
         | PeerRequest::HoldingRows
         | PeerRequest::CoveredRows
         | PeerRequest::RepairRows { .. }
@@ -360,6 +362,7 @@ fn work(received: &ReceivedRequest) -> String {
         PeerRequest::Search => "a search of an index".to_owned(),
         PeerRequest::ReadSelected(_) => "the rows that an index has found".to_owned(),
         PeerRequest::ReadLarge { bytes_max, .. } => format!("up to {bytes_max} bytes of rows"),
+        PeerRequest::AnnounceDelete => "a range that is about to be deleted".to_owned(),
         PeerRequest::Hint { .. } => "hints to keep".to_owned(),
         _ => format!("{bytes} bytes"),
     }

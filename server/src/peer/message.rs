@@ -285,6 +285,9 @@ pub enum PeerRequest {
         /// The encoded request.
         read: Bytes,
     },
+    /// Announces a range delete in a merge table. Needs `Feature::ClientOrder`. Body: a
+    /// [`RangeDelete`](crate::replica::RangeDelete). The response is [`PeerAnswer::Applied`].
+    AnnounceDelete,
 }
 
 /// The parameters of a request for a page of rows.

@@ -47,6 +47,7 @@ fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
             let changes = vec![ReplicaMutation::Versioned { key, write }];
             Job::new(Stamp {
                 bytes_max: usize::MAX,
+                range_deletes: Arc::default(),
                 changes,
                 missed: Missed::new(),
                 rule: SafeRule,

@@ -40,6 +40,7 @@ fn job(store: &Store, row: u64) -> (Job, Pending<<Stamp as Mutation>::Answer>) {
         rule: SafeRule,
         counters,
         bytes_max: usize::MAX,
+        range_deletes: Arc::default(),
     })
 }
 

@@ -73,6 +73,7 @@ fn a_select_after_ones_own_delete_is_never_answered_by_a_replica_that_missed_it(
     let strategy = Strategy::Simple { replication_factor: 3 };
     let tally = Tally::new(Consistency::One, &strategy, "dc", hosts.map(|host| (host, "dc")));
     let (mut read, steps) = ReadOp::ask(ReadTargets {
+        is_sloppy: false,
         replicas: hosts.into_iter().collect(),
         stand_ins: Hosts::new(),
         others: Hosts::new(),

@@ -91,6 +91,7 @@ impl Store {
         let stamp = Stamp {
             changes,
             bytes_max: usize::MAX,
+            range_deletes: Arc::default(),
             missed: Missed::new(),
             rule,
             counters: Arc::clone(&self.counters),

@@ -31,6 +31,7 @@
 //! seed mod 128 = 118      The scenario in which a replica misses writes to idle tables.
 //! seed mod 128 = 54       The scenario in which a new replica streams from a stale one.
 //! seed mod 128 = 65       The scenario in which the cluster is secured and rights are revoked.
+//! seed mod 128 = 10       The scenario in which one client writes without waiting.
 //! ```
 //!
 //! One seed in eight has merge tables and counters instead of the other tables:
@@ -118,6 +119,7 @@ impl Plan {
             _ if seed % 128 == 118 => Self::Scenario(Scenario::IdleTables),
             _ if seed % 128 == 54 => Self::Scenario(Scenario::StaleRelay),
             _ if seed % 128 == 65 => Self::Scenario(Scenario::Securing),
+            _ if seed % 128 == 10 => Self::Scenario(Scenario::ClientOrder),
             _ if seed % 128 == 16 => Self::Rows,
             _ if seed % 128 == 80 => Self::Scenario(Scenario::numbered(seed / 128)),
             _ if seed % 64 == 48 => Self::Scenario(Scenario::of_merging(seed / 64)),
@@ -214,7 +216,8 @@ impl Plan {
                 | Scenario::LostShard
                 | Scenario::ExpiredWinner
                 | Scenario::ReusedCounter
-                | Scenario::UnseenWrites,
+                | Scenario::UnseenWrites
+                | Scenario::ClientOrder,
             ) => 0,
             Self::Moves => 60,
             Self::Conditional(Focus::Factors | Focus::Weights | Focus::Members)

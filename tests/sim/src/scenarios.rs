@@ -5,6 +5,7 @@
 //! the timing and the clients' work before and after. Every scenario passes unless its bug is
 //! planted.
 
+mod client_order;
 mod conditional;
 mod dead_cells;
 mod dropped_and_back;
@@ -111,6 +112,8 @@ pub(crate) enum Scenario {
     ReusedCounter,
     /// A replica stamps writes to rows whose other writes it has not received.
     UnseenWrites,
+    /// One client writes through all coordinators without waiting.
+    ClientOrder,
 }
 
 impl Scenario {
@@ -186,6 +189,7 @@ impl Testbed {
             Scenario::ExpiredWinner => expired_winner::run(self, clients).await,
             Scenario::ReusedCounter => reused_counter::run(self, clients).await,
             Scenario::UnseenWrites => unseen_writes::run(self, clients).await,
+            Scenario::ClientOrder => client_order::run(self).await,
         };
         self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));
         let all: Vec<u8> = (0..NODES).collect();

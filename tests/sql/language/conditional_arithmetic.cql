@@ -11,7 +11,7 @@ UPDATE t SET version += 5, log = log + 'b', price = price + 1 WHERE id = 1 IF EX
 BEGIN BATCH UPDATE t SET stock = stock - 3 WHERE id = 1 IF stock >= 3; UPDATE t SET version -= 1 WHERE id = 1 IF version = 7; APPLY BATCH;
 --> true
 UPDATE t SET stock = stock + 2147483647 WHERE id = 1 IF EXISTS;
---! 1400 out of the range of int
+--! 2200 out of the range of int
 UPDATE t SET stock = stock + 1 WHERE id = 1;
 --! 2200 without a condition, such as IF EXISTS
 SELECT version, stock, log, price FROM t;

@@ -4,6 +4,7 @@ mod hints;
 mod inspect;
 mod purge;
 mod read_repair;
+mod sloppy_reads;
 mod stand_ins;
 
 use std::net::IpAddr;

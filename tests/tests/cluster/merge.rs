@@ -6,6 +6,7 @@ mod backups;
 mod concurrent;
 mod increments;
 mod keys;
+mod order;
 mod sequential;
 
 use anyhow::{Context as _, Result, ensure};

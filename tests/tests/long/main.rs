@@ -29,6 +29,7 @@ mod memory_limits;
 mod monitoring;
 mod operations;
 mod overload;
+mod pipelined;
 #[cfg(test)]
 mod power_disk;
 mod readme;

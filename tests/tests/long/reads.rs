@@ -54,7 +54,12 @@ fn page(
     rows: i32,
     state: Option<&[u8]>,
 ) -> Result<(Vec<String>, Option<Vec<u8>>)> {
-    let ask = Ask { level: Consistency::Quorum, page_rows: Some(rows), paging_state: state };
+    let ask = Ask {
+        level: Consistency::Quorum,
+        page_rows: Some(rows),
+        paging_state: state,
+        timestamp_us: None,
+    };
     let page = client.rows_asked(statement, &ask)?;
     Ok((page.shown()?, page.paging_state))
 }
@@ -203,8 +208,12 @@ fn a_paging_state_survives_a_restart_and_is_valid_only_for_its_statement() -> Re
         let (rest, _) = page(&mut client, text, 100, Some(state))?;
         assert_eq!(rest, whole[11..], "{text}");
         let mut refuse = |text: &str, state: &[u8]| -> Result<()> {
-            let ask =
-                Ask { level: Consistency::Quorum, page_rows: Some(11), paging_state: Some(state) };
+            let ask = Ask {
+                level: Consistency::Quorum,
+                page_rows: Some(11),
+                paging_state: Some(state),
+                timestamp_us: None,
+            };
             match client.ask(text, &ask)? {
                 Reply::Refused(refusal) => {
                     ensure!(refusal.code == 0x2200, "{text}: {refusal:?}");

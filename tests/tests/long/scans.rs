@@ -170,8 +170,10 @@ fn pages(client: &mut Client, select: &str, page: Option<usize>) -> Result<Vec<R
     let (mut found, mut state) = (Vec::new(), None::<Vec<u8>>);
     loop {
         let level = Consistency::Quorum;
-        let rows =
-            client.rows_asked(select, &Ask { level, page_rows, paging_state: state.as_deref() })?;
+        let rows = client.rows_asked(
+            select,
+            &Ask { level, page_rows, paging_state: state.as_deref(), timestamp_us: None },
+        )?;
         ensure!(page.is_none_or(|most| rows.count() <= most), "a page of {} rows", rows.count());
         for row in 0..rows.count() {
             found.push(read(&rows, row)?);

@@ -6,7 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use repair::version::{Actor, CellEdit, Change, ColumnChange, RewrittenBytes, Siblings, stamp_serial};
+use repair::version::{
+    Actor, CellEdit, Change, ColumnChange, RewrittenBytes, Siblings, stamp_serial,
+};
 use schema::{Column, KeyRange, PartitionPrefix, ReplicaMutation, RowCopy, RowKey};
 use types::Consistency;
 

@@ -4,7 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use schema::{Alteration, Conflict, SpeculativeRetry, TableOptions};
+use schema::{
+    Alteration, Conflict, MetadataChange, SLOPPY_READS, Snapshot, SpeculativeRetry, TableOptions,
+};
 use sql::{Literal, Property, PropertyValue};
 use uuid::Uuid;
 
@@ -22,7 +24,7 @@ pub(super) struct Options {
     pub(super) speculative_retry: Option<SpeculativeRetry>,
     /// In seconds. 0 means no TTL.
     pub(super) default_ttl: Option<u32>,
-    /// Options that are stored but have no effect, with their values as CQL literals.
+    /// `sloppy_reads` and the options that have no effect, with their values as CQL literals.
     pub(super) kept: BTreeMap<String, String>,
 }
 
@@ -38,6 +40,10 @@ impl Options {
                     options.speculative_retry = Some(property::speculative_retry(property)?);
                 }
                 "sloppy_quorum" => options.sloppy_quorum = Some(property::boolean(property)?),
+                SLOPPY_READS => {
+                    let value = property::boolean(property)?.to_string();
+                    options.kept.insert(SLOPPY_READS.to_owned(), value);
+                }
                 name => drop(options.kept.insert(name.to_owned(), kept_value(property)?)),
             }
         }
@@ -73,6 +79,35 @@ impl Options {
         }
         Ok(())
     }
+}
+
+/// Refuses a change that leaves `sloppy_reads` in a table without stand-ins.
+pub(super) fn check_sloppy_reads(
+    change: &MetadataChange,
+    snapshot: &Snapshot,
+) -> Result<(), DefinitionError> {
+    let (value, sloppy_quorum) = match change {
+        MetadataChange::CreateTable { spec, default_conflict, .. } => {
+            let Some(entry) = snapshot.keyspaces.get(&spec.keyspace) else { return Ok(()) };
+            let conflict = spec.conflict.or(entry.keyspace.conflict).unwrap_or(*default_conflict);
+            let chosen = spec.sloppy_quorum.or(entry.keyspace.sloppy_quorum);
+            (spec.options.get(SLOPPY_READS), chosen.unwrap_or(conflict.is_sloppy_by_default()))
+        }
+        MetadataChange::AlterTable {
+            keyspace, name, alteration: Alteration::Options(new), ..
+        } => {
+            let Some(table) = snapshot.table(keyspace, name) else { return Ok(()) };
+            let value = new.others.get(SLOPPY_READS).or(table.options.get(SLOPPY_READS));
+            (value, new.sloppy_quorum.unwrap_or(table.sloppy_quorum))
+        }
+        _ => return Ok(()),
+    };
+    if value.is_some_and(|value| value == "true") && !sloppy_quorum {
+        let (property, given) = (SLOPPY_READS.to_owned(), "true".to_owned());
+        let bounds = "false in a table without sloppy_quorum".to_owned();
+        return Err(DefinitionError::Bounds { property, bounds, given });
+    }
+    Ok(())
 }
 
 fn default_ttl(property: &Property) -> Result<u32, DefinitionError> {

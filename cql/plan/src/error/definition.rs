@@ -76,7 +76,7 @@ pub enum DefinitionError {
         /// The value given.
         given: String,
     },
-    /// A numeric option that is out of range.
+    /// An option that is out of range.
     #[error("{property} must be {bounds} (got {given})")]
     Bounds {
         /// The option.

@@ -32,7 +32,7 @@ fn keywords_follow_the_grammar_and_the_case_of_the_writer() {
         ("SELECT * FROM carts WHERE who N|", "NOT IN"),
         ("SELECT * FROM carts WHERE who NOT |", "IN"),
         ("SELECT * FROM carts WHERE who = 'a' AND items L|", "LIKE"),
-        ("SELECT * FROM carts WHERE who IS |", "NOT NULL"),
+        ("SELECT * FROM carts WHERE who IS |", "NULL"),
         ("SELECT * FROM carts WHERE who IS NOT |", "NULL"),
         ("SELECT * FROM carts WHERE who IS NULL AL|", "ALLOW FILTERING"),
         ("SELECT * FROM carts ORDER |", "BY"),

@@ -359,6 +359,7 @@ const TABLE_PROPERTIES: &[&str] = &[
     "conflict = '",
     "default_time_to_live = ",
     "sloppy_quorum = ",
+    "sloppy_reads = ",
 ];
 
 /// Completes IF NOT EXISTS before the name of a created or altered object, and options after it.

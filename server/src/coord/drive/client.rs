@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::Coordinator;
 use super::replica_error::ReplicaError;
+use crate::cluster::Feature;
 use crate::coord::placement::drive::replica_plan::{PlanEpoch, ReplicaPlan, Span};
 use crate::coord::range::drive::page_codec::{PageForm, page_request, parse_page};
 use crate::coord::range::drive::{PieceRead, RangeRequestKind};
@@ -18,7 +19,7 @@ use crate::coord::range::page::PageResponse;
 use crate::coord::search::drive::search_codec::SearchRequest;
 use crate::coord::write::drive::in_flight::row_list;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
-use crate::replica::{Candidates, FetchFailure, OverLimit, Reader, Replica};
+use crate::replica::{Candidates, FetchFailure, OverLimit, RangeDelete, Reader, Replica};
 use crate::trace::Component;
 
 /// Keys and rows in their stored encoding.
@@ -113,6 +114,16 @@ impl ReplicaClient<'_> {
                 RowCopy::decode(conflict, &reply.body).map(Some).map_err(|_| ReplicaError::Failed)
             }
             other => Err(self.error_of(other)),
+        }
+    }
+
+    /// Announces a range delete. After a failure, the node only misses the order of that delete.
+    pub(in crate::coord) async fn announce(&self, delete: &RangeDelete) {
+        if let Some(replica) = self.here() {
+            _ = replica.announce_delete(delete.clone()).await;
+        } else if self.coordinator.cluster.supports(self.host, Feature::ClientOrder) == Some(true) {
+            let body = postcard::to_stdvec(delete).expect("serializing to memory cannot fail");
+            _ = self.ask(PeerRequest::AnnounceDelete, Body::from_iter([Bytes::from(body)])).await;
         }
     }
 

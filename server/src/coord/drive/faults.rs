@@ -1,5 +1,6 @@
 //! The planted bugs of the coordinator that need code of their own. See [`crate::faults`].
 
+use repair::version::Change;
 use ring::Tally;
 use schema::{PartitionWrite, ReplicaMutation};
 
@@ -26,8 +27,18 @@ impl Coordinator {
     }
 
     /// With [`Fault::CoverStatic`], a static column change that accompanies a row change replaces
-    /// all siblings. With [`Fault::SkipReadFirst`], a write to a merge table reads nothing.
+    /// all siblings. With [`Fault::SkipReadFirst`], a write to a merge table reads nothing. With
+    /// [`Fault::OrderByArrival`], it has no origin.
     pub(in crate::coord) fn inject_into_write(&self, write: &mut PartitionWrite) {
+        if self.faults.on(Fault::OrderByArrival) {
+            for change in &mut write.changes {
+                if let ReplicaMutation::Versioned { write, .. } = &mut change.change
+                    && let Change::Cells(cells) = &mut write.change
+                {
+                    cells.origin = None;
+                }
+            }
+        }
         if self.faults.on(Fault::SkipReadFirst) {
             for change in &mut write.changes {
                 change.reads_first &= !change.table.conflict.is_merge();

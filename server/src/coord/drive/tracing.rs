@@ -125,7 +125,9 @@ impl Coordinator {
 /// Summarizes a row for a trace event.
 pub(super) fn describe_row(row: &RowCopy) -> String {
     match row {
-        RowCopy::Siblings(row) if row.has_cells() => format!("{} cells", row.versions().len()),
+        RowCopy::Siblings(row) if row.has_cells() => {
+            format!("{} cells", row.versions().iter().filter(|it| !it.is_order_record()).count())
+        }
         RowCopy::Siblings(row) => match row.versions().len() {
             1 => "1 version".to_owned(),
             count => format!("{count} versions"),

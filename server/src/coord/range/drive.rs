@@ -24,7 +24,7 @@ use super::page::{
 };
 use super::scan::{Piece, ScanOp, ScanStep, cut};
 use crate::cluster::Feature;
-use crate::coord::Coordinator;
+use crate::coord::ack_count::AckCount;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
 use crate::coord::drive::replica_error::ReplicaError;
@@ -33,6 +33,7 @@ use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of};
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::drive::encoded;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
+use crate::coord::{CoordCounters, Coordinator};
 use crate::replica::ReplicaPage;
 
 /// A scan returns a partial page after half of the read timeout.
@@ -45,6 +46,8 @@ pub(in crate::coord) struct PieceRead<'a> {
     pub(in crate::coord) rows_max: u32,
     /// If set, only these parts of the piece are read.
     pub(in crate::coord) selected: Option<Arc<[KeyRange]>>,
+    /// A plan whose tally already counts the stand-ins that the level needs (`sloppy_reads`).
+    pub(in crate::coord) sloppy: Option<&'a ReplicaPlan>,
 }
 
 /// What a range request asks a node for.
@@ -86,10 +89,53 @@ impl Coordinator {
                 return self.scan(read, deadline).await;
             }
             let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
-            let piece_read = PieceRead { read, piece, rows_max: read.rows_max, selected: None };
+            let piece_read =
+                PieceRead { read, piece, rows_max: read.rows_max, selected: None, sloppy: None };
             self.read_piece(&self.metadata(), &piece_read, deadline).await
         };
         self.with_restarts(deadline, attempt).await
+    }
+
+    /// Like [`Self::read_range`]. If too few replicas of a CQL partition are live and the table has
+    /// `sloppy_reads`, stand-ins count instead. The client's warning is then returned too.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn read_range_or_stand_ins(
+        &self,
+        read: &RangeRead,
+        deadline: Instant,
+    ) -> Result<(MergedPage, Option<String>), ReadError> {
+        match self.read_range(read, deadline).await {
+            Err(ReadError::Unavailable { .. })
+                if read.tokens.start() == read.tokens.end() && read.table.has_sloppy_reads() =>
+            {
+                let attempt = || self.read_with_stand_ins(read, deadline);
+                Box::pin(self.with_restarts(deadline, attempt)).await
+            }
+            page => Ok((page?, None)),
+        }
+    }
+
+    async fn read_with_stand_ins(
+        &self,
+        read: &RangeRead,
+        deadline: Instant,
+    ) -> Result<(MergedPage, Option<String>), AttemptError> {
+        let plan = self.replica_plan([read.table.as_ref()], *read.tokens.start(), read.level)?;
+        let needed = plan.tally().fewest(plan.alive.iter().copied().chain(plan.stand_ins()));
+        let stands_in = |host: &HostId| !plan.alive.contains(host);
+        let count = AckCount::of(plan.tally(), needed.iter().map(|host| (*host, stands_in(host))));
+        let mut counted = ReplicaPlan::clone(&plan);
+        for host in needed.iter().copied().filter(stands_in) {
+            counted.targets.tally.acknowledge(host);
+        }
+        let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
+        let (rows_max, sloppy) = (read.rows_max, Some(&counted));
+        let piece_read = PieceRead { read, piece, rows_max, selected: None, sloppy };
+        let page = self.read_piece(&plan.snapshot, &piece_read, deadline).await?;
+        CoordCounters::count(&self.counters.sloppy_reads);
+        Ok((page, count.warning(&plan.stand_in_names(count))))
     }
 
     async fn scan(&self, read: &RangeRead, deadline: Instant) -> Result<MergedPage, AttemptError> {
@@ -109,6 +155,7 @@ impl Coordinator {
                             piece: op.piece(number).clone(),
                             rows_max,
                             selected: None,
+                            sloppy: None,
                         };
                         let is_ahead = op.is_ahead(number);
                         asked.push(async move {
@@ -171,8 +218,13 @@ impl Coordinator {
         let read = piece_read.read;
         let keyspace = keyspace_of(snapshot, &read.table)?;
         let partition = snapshot.ring.partition_of(*piece_read.piece.tokens.start());
-        // Stand-ins never count for a range read, even on a table with a sloppy quorum.
-        let plan = &*self.replica_plan_in(snapshot, keyspace, partition, read.level, false)?;
+        let strict;
+        let plan = if let Some(sloppy) = piece_read.sloppy {
+            sloppy
+        } else {
+            strict = self.replica_plan_in(snapshot, keyspace, partition, read.level, false)?;
+            &*strict
+        };
         if self.clock.now() >= deadline {
             // A local read from the caches never waits, so no timeout would notice the deadline.
             return Err(ReadError::timeout(plan.tally()).into());
@@ -196,7 +248,12 @@ impl Coordinator {
             Ok(Err(ReplicaError::OverLimit { bytes })) => Some(Err(ReadError::OverLimit { bytes })),
             _ => None,
         });
-        let held = held.collect::<Result<_, _>>()?;
+        let held: Vec<_> = held.collect::<Result<_, _>>()?;
+        let (counted, required) = (plan.tally().received(), plan.tally().required());
+        if let Some(silent @ 1..) = (counted as usize).checked_sub(held.len()) {
+            let received = required.saturating_sub(u32::try_from(silent).unwrap_or(u32::MAX));
+            return Err(ReadError::Timeout { level: read.level, received, required }.into());
+        }
         let (merged, lacking) = self.merge(piece_read, answers, held);
         let repair = RangeRepair { coordinator: self, plan, lacking, begun_us, deadline };
         repair.run(read, &gather, wait).await?;

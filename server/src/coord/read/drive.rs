@@ -249,6 +249,7 @@ impl Coordinator {
         ReadTargets {
             replicas,
             stand_ins: plan.stand_ins(),
+            is_sloppy: !plan.targets.stand_ins.is_empty() && read.table.has_sloppy_reads(),
             others: others.unwrap_or_default(),
             tally: self.tally_unless(Fault::AskOldList, plan),
             write_quorum: (read.level == Consistency::All)

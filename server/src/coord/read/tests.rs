@@ -28,6 +28,7 @@ fn op_with(
     let placed = targets(level, down, stand_ins);
     let is_alive = |replica: &HostId| !placed.down.contains(replica);
     ReadOp::ask(ReadTargets {
+        is_sloppy: false,
         replicas: placed.replicas.iter().copied().filter(is_alive).collect(),
         stand_ins: placed.stand_ins.iter().map(|stand_in| stand_in.host).collect(),
         others: [host(7)].into_iter().collect(),
@@ -124,6 +125,7 @@ fn a_digest_mismatch_is_ignored_if_other_responses_meet_the_level() {
     let strategy = Strategy::NetworkTopology(factors.into_iter().collect());
     let located = (1..=6).map(|number| (host(number), if number <= 3 { "near" } else { "far" }));
     let (mut op, steps) = ReadOp::ask(ReadTargets {
+        is_sloppy: false,
         replicas: (1..=6).map(host).collect(),
         stand_ins: Hosts::new(),
         others: Hosts::new(),

@@ -301,7 +301,8 @@ impl Coordinator {
                 // Static rows do not count, so that the rows of one round normally fit one page.
                 let rows_max =
                     read.rows_max.saturating_add(u32::try_from(inside).unwrap_or(u32::MAX));
-                reads.push(PieceRead { read, piece, rows_max, selected: Some(selected.into()) });
+                let selected = Some(selected.into());
+                reads.push(PieceRead { read, piece, rows_max, selected, sloppy: None });
             }
         }
         let (mut rows, mut bytes) = (Vec::new(), 0);

@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use plan::{ConnectedClient, TypeNames};
+use repair::version::ClientId;
 use schema::access::Actor;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedSemaphorePermit;
@@ -128,6 +129,10 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         let driver =
             ["DRIVER_NAME", "DRIVER_VERSION"].map(|name| startup.option(name).map(shorten));
         (self.entrance.driver, self.entrance.compression) = (driver, compression);
+        self.connection.id.get_or_init(|| match startup.option("CLIENT_ID") {
+            Some(name) if !name.is_empty() => ClientId::of(name),
+            _ => ClientId::of(&self.entrance.address().to_canonical().to_string()),
+        });
         if let Err(error) = self.answer_startup(stream) {
             return self.refuse(stream, &error);
         }

@@ -82,6 +82,13 @@ impl PeerHandler {
         Ok((PeerAnswer::Written, Body::from_iter([written])))
     }
 
+    /// Records a range delete that another node coordinates.
+    pub(super) async fn announce_delete(&self, body: &[u8]) -> Outcome {
+        let delete = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
+        self.replica.announce_delete(delete).await.map_err(|error| refusal(&error.into()))?;
+        Ok((PeerAnswer::Applied, Body::new()))
+    }
+
     /// Proposes a conditional statement that its coordinator has forwarded.
     pub(super) async fn conditional(&self, from: HostId, body: &[u8], wait: Duration) -> Outcome {
         let bind = |statement: &[u8]| self.front.bind_forwarded(statement);

@@ -97,6 +97,7 @@ fn requests_keep_their_bytes() {
         (R::CoveredRows, ""),
         (R::LoadRows { created_us }, "08"),
         (R::ReadLarge { bytes_max: 5, known: Bytes::new(), read: "r".into() }, "05 00 01 72"),
+        (R::AnnounceDelete, ""),
     ]);
 }
 

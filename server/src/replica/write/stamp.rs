@@ -8,13 +8,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::forecast::Garbage;
 use repair::version::{
-    ActorRule, Dot, EpochSource, Minter, RewrittenBytes, SafeRule, Siblings, Skipped, Stamped,
-    Write, stamp_after,
+    ActorRule, CellWrite, Change, Dot, EpochSource, Minter, RewrittenBytes, RowEdit, SafeRule,
+    Siblings, Skipped, Stamped, Write, stamp_after,
 };
 use ring::HostId;
 use schema::{ReplicaMutation, RowKey};
 
 use super::large_tables::{LargeTables, table_of};
+use super::range_deletes::RangeDeletes;
 use super::receipts::Receipt;
 use crate::faults::Fault;
 use crate::replica::faults::{Rule, with_stamp_bugs, without_found_cells};
@@ -37,6 +38,8 @@ pub struct Stamp<R = SafeRule> {
     pub counters: Arc<ReplicaCounters>,
     /// The stamp fails if the changes and their stored rows are larger than this.
     pub bytes_max: usize,
+    /// The range deletes that may overtake the changes.
+    pub range_deletes: Arc<RangeDeletes>,
 }
 
 /// The result of a write on the replica that stamped it.
@@ -104,7 +107,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
         }
         let size = RowsSize::new(&self.changes, self.bytes_max)?;
-        let Self { changes, missed, rule, counters, .. } = self;
+        let Self { changes, missed, rule, counters, range_deletes, .. } = self;
         let keys: Vec<_> = hinted_keys(&changes, &missed);
         let mut stamping = Stamping { size, is_single: changes.len() == 1, ..Stamping::default() };
         let mut operands = Vec::new();
@@ -114,6 +117,10 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
                 ReplicaMutation::Versioned { key, mut write } => {
                     if view.faults.on(Fault::VectorWithoutCells) {
                         without_found_cells(&mut write, read_row(view, &key, &counters)?.as_ref());
+                    }
+                    if range_deletes.overtake(&key, &write) {
+                        let nothing = CellWrite::new(RowEdit::Update, false);
+                        write.change = Change::Cells(Box::new(nothing));
                     }
                     stamping.stamp(view, key, &mut write, &rule, &counters)?;
                 }
@@ -369,7 +376,8 @@ impl Replica {
         if mints && self.is_fenced() {
             return Err(WriteFailure::Epoch(EpochError::Fenced));
         }
-        Ok(Stamp { changes, missed, rule: Rule(self.faults), counters, bytes_max })
+        let (rule, range_deletes) = (Rule(self.faults), Arc::clone(&self.range_deletes));
+        Ok(Stamp { changes, missed, rule, counters, bytes_max, range_deletes })
     }
 }
 

@@ -61,6 +61,7 @@ mod tests {
         let stamp = Stamp {
             changes: vec![],
             bytes_max: usize::MAX,
+            range_deletes: Arc::default(),
             missed: Missed::new(),
             rule: SafeRule,
             counters: Arc::default(),

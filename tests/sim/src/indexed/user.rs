@@ -160,7 +160,7 @@ impl User {
         let (mut shown, mut state) = (Vec::new(), None);
         for _ in 0..TRIES_MAX {
             let Some(node) = self.session.connect().await else { return Ok(None) };
-            let ask = Ask { level, page_rows, paging_state: state.as_deref() };
+            let ask = Ask { level, page_rows, paging_state: state.as_deref(), timestamp_us: None };
             let rows = match self.session.request(node, &statement, &ask).await.map(|it| it.reply) {
                 Some(Reply::Rows(rows)) => rows,
                 Some(Reply::Refused(error)) if is_expected(&error) => return Ok(None),

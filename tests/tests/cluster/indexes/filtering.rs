@@ -126,6 +126,7 @@ fn pages(client: &mut Client, select: &str, page_rows: i32) -> Result<Vec<String
             level: Consistency::Quorum,
             page_rows: Some(page_rows),
             paging_state: state.as_deref(),
+            timestamp_us: None,
         };
         let rows = client.rows_asked(select, &ask)?;
         shown.extend(rows.shown()?);

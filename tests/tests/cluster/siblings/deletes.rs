@@ -1,7 +1,7 @@
-//! A DELETE of many rows, each of which needs its own context.
+//! Deletes that read their rows first, because each row needs its own context.
 
 use anyhow::Result;
-use starling_tests::Cluster;
+use starling_tests::{Cluster, Consistency};
 
 use super::TABLE;
 
@@ -27,5 +27,37 @@ fn a_delete_of_a_large_partition_runs_in_steps_unless_it_is_in_a_batch() -> Resu
     assert_eq!((count(1)?, count(2)?), (0, 300));
     client.run("DELETE FROM app.lines WHERE p = 2 AND c >= 5")?;
     assert_eq!(count(2)?, 5);
+    cluster.finish()
+}
+
+#[test]
+fn at_the_drivers_default_level_a_delete_removes_the_insert_before_it() -> Result<()> {
+    // A DELETE skips a replica that does not respond within a tenth of the timeout. Without hints
+    // and anti-entropy, the restarted replica lacks the rows.
+    let builder = Cluster::builder("delete-after-insert").set("timeouts.write=20s");
+    let builder = builder.listed(&["testing.forget_hints"]);
+    let mut cluster = builder.set("testing.forget_hints=true").set("repair.interval=1h").start()?;
+    cluster.define(&[
+        "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        "CREATE TABLE app.t (k int, c int, PRIMARY KEY (k, c))",
+    ])?;
+    cluster.node(2).kill()?;
+    let mut client = cluster.node(0).client()?;
+    for k in 1..=4 {
+        client.run(&format!("INSERT INTO app.t (k, c) VALUES ({k}, 1)"))?;
+    }
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    let mut stale = cluster.node(2).client()?;
+    for delete in [
+        "DELETE FROM app.t WHERE k = 1 AND c = 1",
+        "DELETE FROM app.t WHERE k = 2",
+        "BEGIN BATCH DELETE FROM app.t WHERE k = 3 AND c = 1; DELETE FROM app.t WHERE k = 4; \
+         APPLY BATCH",
+    ] {
+        stale.run_at(delete, Consistency::LocalOne)?;
+    }
+    assert_eq!(client.rows_at("SELECT k FROM app.t", Consistency::All)?.shown()?, [""; 0]);
     cluster.finish()
 }

@@ -36,6 +36,7 @@ fn versions_of_one_row_are_never_split_between_two_pages() -> Result<()> {
                 level: Consistency::Quorum,
                 page_rows: Some(page_rows),
                 paging_state: state.as_deref(),
+                timestamp_us: None,
             };
             let rows = client.rows_asked("SELECT c FROM app.lines WHERE p = 1", &ask)?;
             let mut page = BTreeMap::new();

@@ -103,7 +103,12 @@ pub(crate) fn read_back_at(
 ) -> Result<()> {
     let mut state: Option<Vec<u8>> = None;
     loop {
-        let ask = Ask { level, page_rows: Some(PAGE_ROWS), paging_state: state.as_deref() };
+        let ask = Ask {
+            level,
+            page_rows: Some(PAGE_ROWS),
+            paging_state: state.as_deref(),
+            timestamp_us: None,
+        };
         let rows = client.rows_asked(select, &ask)?;
         (0..rows.count()).try_for_each(|row| take(&rows, row))?;
         state = rows.paging_state;

@@ -108,8 +108,12 @@ pub(super) fn verify(clients: &[HeavyClient]) -> Result<()> {
 fn marks(client: &mut Client, select: &str) -> Result<BTreeSet<usize>> {
     let (mut found, mut place) = (BTreeSet::new(), None);
     loop {
-        let ask =
-            Ask { level: Consistency::All, page_rows: Some(1_000), paging_state: place.as_deref() };
+        let ask = Ask {
+            level: Consistency::All,
+            page_rows: Some(1_000),
+            paging_state: place.as_deref(),
+            timestamp_us: None,
+        };
         let rows = client.rows_asked(select, &ask).context(select.to_owned())?;
         for row in 0..rows.count() {
             let marks = rows.text_set(row, "marks")?;

@@ -53,7 +53,8 @@ impl CopyContent {
     }
 
     fn of_siblings(table: &Table, row: &Siblings, writers: &Writers, now_us: i64) -> Self {
-        let mut versions: Vec<&Version> = row.versions().iter().collect();
+        let mut versions: Vec<&Version> =
+            row.versions().iter().filter(|it| !it.is_order_record()).collect();
         versions.sort_by_key(|version| std::cmp::Reverse(version.write_time));
         let mut version_vector = writers.dots(row.vector());
         let omitted = beyond_limit(versions.len()) + beyond_limit(version_vector.len());

@@ -213,49 +213,47 @@ impl Coordinator {
 
     /// Reads the row to which the changes apply.
     ///
-    /// The row must cover the contexts of the UPDATE statements. A DELETE without a context makes
-    /// the read use the batch's level. Other changes can do without the row if no replica is live.
+    /// The row must cover the contexts of the UPDATE statements. In a siblings table, the other
+    /// changes can do without the row if no replica is live, apart from a DELETE without a context.
     /// That costs a new actor, so a timeout under load fails the batch instead.
     async fn read_ahead(
         &self,
         changed: &BatchRowChanges,
         deadline: Instant,
     ) -> Result<Siblings, WriteError> {
-        if changed.table.conflict.is_merge() {
-            return self.read_cells_ahead(changed, deadline).await.map_err(|error| of_read(&error));
-        }
-        let reads_first = changed.writes.iter().any(|(_, reads_first)| *reads_first);
-        let updates = changed.writes.iter().filter(|(it, _)| it.change.changes_to_base().is_some());
-        let (mut seen, mut needs_row) = (VersionVector::default(), reads_first);
-        for (update, _) in updates {
-            seen.join(&update.context);
-            needs_row = true;
+        let is_merge = changed.table.conflict.is_merge();
+        let writes = changed.writes.iter().map(|(write, _)| write);
+        let builds_on_context = |it: &&Write| is_merge || it.change.changes_to_base().is_some();
+        let updates: Vec<_> = writes.filter(builds_on_context).collect();
+        let seen: VersionVector = updates.iter().flat_map(|it| it.context.dots()).collect();
+        if is_merge || changed.writes.iter().any(|(_, reads_first)| *reads_first) {
+            let row = self.read_first_ahead(changed, seen, deadline).await;
+            return row.map_err(|error| of_read(&error));
         }
         let read = RowRead {
             table: Arc::clone(&changed.table),
             key: changed.key.clone(),
-            level: if reads_first { changed.level } else { Consistency::One },
+            level: Consistency::One,
             at_least: (!seen.is_empty()).then_some(seen),
         };
         match self.read_row_by(&read, deadline).await {
             Ok(found) => Ok(found.row.into_siblings().unwrap_or_default()),
             Err(ReadError::Outdated) => Err(WriteError::Outdated),
-            Err(ReadError::Unavailable { .. }) if !needs_row => Ok(Siblings::default()),
+            Err(ReadError::Unavailable { .. }) if updates.is_empty() => Ok(Siblings::default()),
             Err(error) => Err(of_read(&error)),
         }
     }
 
-    /// Like [`Self::read_ahead`], for a merge table. The row must cover all contexts.
-    async fn read_cells_ahead(
+    /// Reads the row like a single write that replaces what it finds. The row must cover `seen`.
+    async fn read_first_ahead(
         &self,
         changed: &BatchRowChanges,
+        seen: VersionVector,
         deadline: Instant,
     ) -> Result<Siblings, ReadError> {
         let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
         let read = RowRead { table, key, level: changed.level, at_least: None };
         let mut row = self.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
-        let seen: VersionVector =
-            changed.writes.iter().flat_map(|(write, _)| write.context.dots()).collect();
         if !row.vector().includes(&seen) {
             let read = RowRead { level: Consistency::One, at_least: Some(seen), ..read };
             let found = self.read_row_by(&read, deadline).await?;

@@ -53,7 +53,7 @@ pub(in crate::coord) fn page_request(
     wanted: RangeRequestKind,
     form: PageForm,
 ) -> (PeerRequest, Body) {
-    let PieceRead { read, piece, rows_max, selected } = piece_read;
+    let PieceRead { read, piece, rows_max, selected, .. } = piece_read;
     let tokens = &piece.tokens;
     let TableEpoch { table, epoch } = table_epoch(read);
     let start = piece.range.start().clone();

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use repair::version::{Change, SiblingLimits, Siblings, VersionVector, Write};
+use repair::version::{Change, Origin, SiblingLimits, Siblings, VersionVector, Write};
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, Table};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -29,7 +29,8 @@ use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
 /// acknowledged a write that timed out.
 const ANSWER_EARLY_PART: u32 = 20;
 
-/// The internode encoding of one row's change. It is sent together with the row's key.
+/// The internode encoding of one row's change. It is sent together with the row's key. The
+/// [`Origin`] of a write to a merge table follows it, where earlier releases ignore it.
 #[derive(Serialize, Deserialize)]
 enum ForwardedChange {
     Versioned {
@@ -213,7 +214,11 @@ pub(in crate::coord) fn forwarded_body(write: &PartitionWrite) -> Bytes {
                 ForwardedChange::Cells { operand: operand.clone() }
             }
         };
-        let forwarded = postcard::to_stdvec(&forwarded).expect("serializing a write cannot fail");
+        let forwarded = match change.change.cell_write().and_then(|cells| cells.origin) {
+            Some(origin) => postcard::to_stdvec(&(forwarded, origin)),
+            None => postcard::to_stdvec(&forwarded),
+        };
+        let forwarded = forwarded.expect("serializing a write cannot fail");
         rows.push(change.change.key(), &forwarded);
     }
     rows.into_body()
@@ -232,8 +237,12 @@ pub(in crate::coord) fn read_forwarded(
         if table.keyspace != keyspace || key.token() != token {
             return None;
         }
-        Some(match postcard::from_bytes(&body).ok()? {
-            ForwardedChange::Versioned { context, change, now, write_time, reads_first } => {
+        let (forwarded, rest) = postcard::take_from_bytes(&body).ok()?;
+        Some(match forwarded {
+            ForwardedChange::Versioned { context, mut change, now, write_time, reads_first } => {
+                if let (Change::Cells(cells), false) = (&mut change, rest.is_empty()) {
+                    cells.origin = Some(postcard::from_bytes::<Origin>(rest).ok()?);
+                }
                 let write = Write { context, change, now, write_time, limits };
                 RowChange::versioned(table, key, write, reads_first)
             }

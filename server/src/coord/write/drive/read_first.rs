@@ -1,6 +1,6 @@
-//! The reads that precede a write to a merge table.
+//! The reads that precede a write to a merge table, and a DELETE without a context.
 //!
-//! A write replaces the cells that these reads find. At a quorum level the read has the write's
+//! A write replaces the versions that these reads find. At a quorum level the read has the write's
 //! level, so it finds every write that was acknowledged at such a level.
 //!
 //! Drivers default to `LOCAL_ONE`, and a DELETE right after an INSERT has to work there. At the
@@ -10,8 +10,9 @@
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use repair::version::Siblings;
+use repair::version::{Origin, Siblings};
 use ring::HostId;
 use schema::{RangeRead, RowRead};
 use tokio::time::{Instant, timeout_at};
@@ -25,6 +26,7 @@ use crate::coord::range::page::MergedPage;
 use crate::coord::read::drive::ReadPurpose;
 use crate::coord::read::gather::Hosts;
 use crate::faults::Fault;
+use crate::replica::RangeDelete;
 
 /// A read below the quorum levels waits for one part in this many of `timeouts.write`.
 const PATIENCE_PART: u32 = 10;
@@ -44,7 +46,7 @@ impl Coordinator {
             && !self.faults.on(Fault::SendBeforeFsync)
     }
 
-    /// Reads a row of a merge table before it is written at the level of `read`.
+    /// Reads a row before it is written at the level of `read`.
     pub(in crate::coord) async fn read_first(
         &self,
         read: &RowRead,
@@ -53,7 +55,8 @@ impl Coordinator {
     ) -> Result<Siblings, ReadError> {
         let plan = self.plan_read(read)?;
         // A sloppy quorum must not depend on the replicas that are down.
-        if is_quorum(read.level) && plan.targets.stand_ins.is_empty() {
+        let asks_few = self.faults.on(Fault::DeleteAsksOne) && !read.table.conflict.is_merge();
+        if asks_few || (is_quorum(read.level) && plan.targets.stand_ins.is_empty()) {
             let found = self.read_with_retries(plan, (read, purpose), deadline, None).await?;
             return Ok(found.row.into_siblings().unwrap_or_default());
         }
@@ -66,28 +69,46 @@ impl Coordinator {
         }
     }
 
-    /// Reads the rows that a range or partition DELETE removes. On a merge table below the quorum
-    /// levels, it first tries a level that includes all live replicas of this data center, and then
-    /// a local quorum.
+    /// Reads the rows that a range or partition DELETE removes. Below the quorum levels, it first
+    /// tries a level that includes all live replicas of this data center, and then a local quorum.
+    ///
+    /// A DELETE with an `origin` must also remove the earlier writes of its client that are still in
+    /// flight. It is announced first, and tries all replicas at the quorum levels too.
     ///
     /// # Errors
     /// [`ReadError`].
-    pub async fn read_range_to_delete(&self, mut read: RangeRead) -> Result<MergedPage, ReadError> {
-        let level = read.level;
-        if read.table.conflict.is_merge() && !is_quorum(level) {
-            let plan = self.replica_plan([read.table.as_ref()], *read.tokens.start(), level)?;
-            let (near, required) = (self.near_replicas(&plan).len(), plan.tally().required());
-            let of_all = level_of_all(&plan, near).filter(|_| near > required as usize);
-            let of_quorum = (near > 2 && required == 1).then_some(Consistency::LocalQuorum);
-            for (wider, wait) in [(of_all, self.patience()), (of_quorum, self.timeouts.read)] {
-                let Some(wider) = wider else { continue };
-                read.level = wider;
-                if let Ok(page) = self.read_range(&read, self.clock.now() + wait).await {
-                    return Ok(page);
-                }
+    pub async fn read_range_to_delete(
+        &self,
+        mut read: RangeRead,
+        origin: Option<Origin>,
+    ) -> Result<MergedPage, ReadError> {
+        let (level, token) = (read.level, *read.tokens.start());
+        let plan = self.replica_plan([read.table.as_ref()], token, level)?;
+        let (near, required) = (self.near_replicas(&plan), plan.tally().required());
+        if let Some(origin) = origin.filter(|_| !self.faults.on(Fault::DeleteUnannounced)) {
+            let (start, end) = (read.range.start().clone(), read.range.end().cloned());
+            let delete = RangeDelete { origin, token: token.value(), start, end };
+            let until = self.clock.now() + self.patience();
+            let announce = async |host| self.client(&plan, host, until).announce(&delete).await;
+            _ = timeout_at(until, join_all(near.iter().copied().map(announce))).await;
+        }
+        let of_all = if is_quorum(level) {
+            let are_all_near = near.len() == plan.targets.replicas.len();
+            (origin.is_some() && are_all_near).then_some(Consistency::All)
+        } else {
+            level_of_all(&plan, near.len())
+        };
+        let of_all = of_all.filter(|_| near.len() > required as usize);
+        let of_quorum = (near.len() > 2 && required == 1).then_some(Consistency::LocalQuorum);
+        for (wider, wait) in [(of_all, self.patience()), (of_quorum, self.timeouts.read)] {
+            let Some(wider) = wider else { continue };
+            read.level = wider;
+            if let Ok(page) = self.read_range(&read, self.clock.now() + wait).await {
+                return Ok(page);
             }
         }
-        self.read_range(&RangeRead { level, ..read }, self.read_deadline()).await
+        let read = RangeRead { level, ..read };
+        Ok(self.read_range_or_stand_ins(&read, self.read_deadline()).await?.0)
     }
 
     /// Merges the copies of the nearby replicas and of the stand-ins that respond in time.

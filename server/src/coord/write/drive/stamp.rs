@@ -207,8 +207,9 @@ impl Coordinator {
         let row = if read.table.conflict.is_merge() {
             self.read_first(&read, ReadPurpose::Stamp, deadline).await?
         } else {
-            let found = Box::pin(self.read_row_by(&read, deadline)).await?;
-            found.row.into_siblings().unwrap_or_default().without_versions()
+            Box::pin(self.read_first(&read, ReadPurpose::Client, deadline))
+                .await?
+                .without_versions()
         };
         Ok((read.key, row))
     }

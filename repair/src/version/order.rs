@@ -1,0 +1,286 @@
+//! Order records, which make the writes of one client to a merge table take effect in the order in
+//! which it sent them.
+//!
+//! A statement with an [`Origin`] adds a record to its row. The record lists the places that the
+//! statement writes or removes, and shares the actor and the write time with the statement's cells.
+//!
+//! ```text
+//! record  a version with the marker CELL_MARKER and the column RECORD_COLUMN, whose value is:
+//!         5  client:u64  arrival - write time:signed  timestamp - arrival:signed  row:u8  entry*
+//! row     0 UPDATE | 1 INSERT | 2 DELETE
+//! entry   column:number  (0 the whole column | 1 new list elements | hash of a path):number
+//! ```
+//!
+//! Invariant: a row holds no cell that one of its records overtakes. The stamp does not create such a
+//! cell, and a merge of concurrent rows drops it. Reads therefore ignore the records.
+//!
+//! Earlier releases take a record for a cell of an unknown kind. They do not show it, and drop it
+//! with the next write.
+
+use std::collections::BTreeMap;
+
+use smallvec::SmallVec;
+use twox_hash::XxHash3_64;
+
+use super::cell::CELL_MARKER;
+use super::columns::ColumnsWriter;
+use super::{Actor, CellContent, ClientId, Columns, Origin, RowEdit, Version, VersionColumn};
+use crate::codec::{Reader, put_number};
+
+/// The column id of a record. No table has that many columns.
+pub(crate) const RECORD_COLUMN: u32 = u32::MAX;
+
+/// The first byte of a record, which follows the kinds of cells.
+const RECORD: u8 = 5;
+
+/// A write keeps the newest records up to this size. That is about 500 small statements.
+const RECORDS_BYTES_MAX: usize = 16 << 10;
+
+/// The parts of a column in an entry. All greater numbers are hashes of paths.
+const WHOLE: u64 = 0;
+const PUSHED: u64 = 1;
+
+/// A column and a part of it.
+type Entry = (u32, u64);
+
+/// Stands for the row marker where an [`Entry`] is needed.
+const MARKER: Entry = (RECORD_COLUMN, PUSHED);
+/// Stands for the whole row.
+const ROW: Entry = (RECORD_COLUMN, WHOLE);
+
+/// The places that a statement writes or removes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Scope {
+    row: RowEdit,
+    /// Sorted and distinct.
+    entries: SmallVec<[Entry; 8]>,
+}
+
+/// One decoded record.
+#[derive(Debug, Clone)]
+pub(super) struct Record<'a> {
+    version: &'a Version,
+    origin: Origin,
+    scope: Scope,
+}
+
+/// The records of a row, sorted by their statements.
+#[derive(Debug, Default)]
+pub(super) struct Records<'a>(SmallVec<[Record<'a>; 1]>);
+
+/// For each client and place, the last write among some records.
+#[derive(Debug, Default)]
+pub(super) struct LastWrites(BTreeMap<(ClientId, Entry), Origin>);
+
+impl Scope {
+    pub(super) fn new(row: RowEdit) -> Self {
+        Self { row, entries: SmallVec::new() }
+    }
+
+    /// Adds what the statement does to a column. The columns must be added in ascending order.
+    pub(super) fn add<'p>(
+        &mut self,
+        column: u32,
+        is_whole: bool,
+        has_pushed: bool,
+        paths: impl Iterator<Item = &'p [u8]>,
+    ) {
+        if is_whole {
+            return self.entries.push((column, WHOLE));
+        }
+        let first = self.entries.len();
+        self.entries.extend(has_pushed.then_some((column, PUSHED)));
+        self.entries.extend(paths.map(|path| (column, part_of(path))));
+        self.entries[first..].sort_unstable();
+        self.entries.dedup();
+    }
+
+    /// Whether the statement leaves nothing of `earlier`, whose record is then of no use.
+    fn includes(&self, earlier: &Self) -> bool {
+        let has = |entry| self.entries.binary_search(&entry).is_ok();
+        let replaces = |&(column, part): &Entry| {
+            has((column, WHOLE)) || (part != PUSHED && has((column, part)))
+        };
+        let replaces_row = earlier.row == RowEdit::Update || earlier.row == self.row;
+        self.row == RowEdit::Delete || (replaces_row && earlier.entries.iter().all(replaces))
+    }
+
+    /// Encodes the record of a statement with this scope.
+    pub(super) fn record(&self, origin: &Origin, write_time: i64) -> Columns {
+        let mut bytes = Vec::with_capacity(32 + 4 * self.entries.len());
+        bytes.push(RECORD);
+        bytes.extend_from_slice(&origin.client.0.to_be_bytes());
+        put_signed(&mut bytes, origin.arrived_us.wrapping_sub(write_time));
+        put_signed(&mut bytes, origin.timestamp_us.wrapping_sub(origin.arrived_us));
+        bytes.push(self.row as u8);
+        for (column, part) in &self.entries {
+            put_number(&mut bytes, u64::from(*column));
+            put_number(&mut bytes, *part);
+        }
+        let mut writer = ColumnsWriter::with_capacity(24 + bytes.len());
+        writer.push(VersionColumn { id: RECORD_COLUMN, value: &bytes, expiry: CELL_MARKER });
+        writer.finish()
+    }
+}
+
+impl Version {
+    /// Whether this version is an order record, which holds no data.
+    pub fn is_order_record(&self) -> bool {
+        self.record_bytes().is_some()
+    }
+
+    fn record_bytes(&self) -> Option<&[u8]> {
+        let column = self.columns.iter().next().filter(|_| self.is_cell())?;
+        (column.id == RECORD_COLUMN).then_some(column.value)
+    }
+
+    /// Identifies the statement that wrote the version. Each has a later write time than all that
+    /// its replica has seen.
+    fn statement(&self) -> (i64, Actor) {
+        (self.write_time, self.dot.actor)
+    }
+}
+
+impl<'a> Record<'a> {
+    fn of(version: &'a Version) -> Option<Self> {
+        let mut reader = Reader::new(version.record_bytes()?.strip_prefix(&[RECORD])?);
+        let client = ClientId(u64::from_be_bytes(reader.array().ok()?));
+        let arrived_us = version.write_time.wrapping_add(signed(&mut reader)?);
+        let timestamp_us = arrived_us.wrapping_add(signed(&mut reader)?);
+        let rows = [RowEdit::Update, RowEdit::Insert, RowEdit::Delete];
+        let mut scope = Scope::new(*rows.get(usize::from(reader.byte().ok()?))?);
+        while !reader.is_empty() {
+            let column = u32::try_from(reader.number().ok()?).ok()?;
+            scope.entries.push((column, reader.number().ok()?));
+        }
+        Some(Self { version, origin: Origin { client, timestamp_us, arrived_us }, scope })
+    }
+
+    fn touches(&self, column: u32) -> bool {
+        self.scope.entries.binary_search_by_key(&column, |(column, _)| *column).is_ok()
+    }
+}
+
+impl<'a> Records<'a> {
+    pub(super) fn of(versions: &'a [Version]) -> Self {
+        let mut records: SmallVec<_> = versions.iter().filter_map(Record::of).collect();
+        records.sort_unstable_by_key(|it: &Record<'_>| it.version.statement());
+        Self(records)
+    }
+
+    /// Returns the origin of the statement that wrote `version`, if its record is still there.
+    pub(super) fn origin_of(&self, version: &Version) -> Option<&Origin> {
+        let at = self.0.binary_search_by_key(&version.statement(), |it| it.version.statement());
+        Some(&self.0[at.ok()?].origin)
+    }
+
+    /// Returns the places of the statements that overtake `origin`.
+    pub(super) fn after(&self, origin: &Origin) -> LastWrites {
+        LastWrites::of(self.0.iter().filter(|it| it.origin.overtakes(origin)))
+    }
+
+    /// Whether a null from `origin` would hide elements of a statement that overtakes it.
+    pub(super) fn hides_later(&self, origin: &Origin, column: u32, write_time: i64) -> bool {
+        self.0.iter().any(|it| {
+            it.version.write_time <= write_time && it.origin.overtakes(origin) && it.touches(column)
+        })
+    }
+
+    /// Returns the records that stay when a statement is executed at `now_us`.
+    pub(super) fn kept(
+        &self,
+        statement: Option<(&Origin, &Scope)>,
+        now_us: i64,
+    ) -> impl Iterator<Item = &'a Version> {
+        let is_replaced = move |record: &Record<'_>| {
+            statement.is_some_and(|(origin, scope)| {
+                (*origin == record.origin || origin.overtakes(&record.origin))
+                    && scope.includes(&record.scope)
+            })
+        };
+        let newest_first = self.0.iter().rev();
+        let useful =
+            newest_first.filter(move |it| it.origin.is_recent_at(now_us) && !is_replaced(it));
+        useful.scan(0, |bytes, record| {
+            let has_room = *bytes < RECORDS_BYTES_MAX;
+            *bytes += record.version.columns.as_bytes().len();
+            has_room.then_some(record.version)
+        })
+    }
+}
+
+impl LastWrites {
+    fn of<'r, 'a: 'r>(records: impl Iterator<Item = &'r Record<'a>>) -> Self {
+        let mut last = BTreeMap::new();
+        for Record { origin, scope, .. } in records {
+            let of_row = match scope.row {
+                RowEdit::Update => None,
+                RowEdit::Insert => Some(MARKER),
+                RowEdit::Delete => Some(ROW),
+            };
+            for entry in scope.entries.iter().copied().chain(of_row) {
+                let known = last.entry((origin.client, entry)).or_insert(*origin);
+                *known = *origin.max(known);
+            }
+        }
+        Self(last)
+    }
+
+    /// Whether a statement that overtakes `origin` writes or removes the place of a cell. `None`
+    /// stands for the row marker.
+    pub(super) fn cover(&self, origin: &Origin, cell: Option<(u32, CellContent<'_>)>) -> bool {
+        let has =
+            |entry| self.0.get(&(origin.client, entry)).is_some_and(|it| it.overtakes(origin));
+        match cell {
+            _ if self.0.is_empty() => false,
+            None => has(ROW) || has(MARKER),
+            Some((column, CellContent::Value(_) | CellContent::Null)) => {
+                has(ROW) || has((column, WHOLE))
+            }
+            Some((column, CellContent::Element { path, .. })) => {
+                has(ROW) || has((column, WHOLE)) || has((column, part_of(path)))
+            }
+            Some((_, CellContent::Shard { .. } | CellContent::Reset { .. })) => false,
+        }
+    }
+}
+
+/// Drops the cells that the records among `versions` overtake.
+pub(super) fn drop_overtaken(versions: &mut Vec<Version>) {
+    let records = Records::of(versions);
+    if records.0.len() < 2 {
+        return;
+    }
+    let last = LastWrites::of(records.0.iter());
+    let is_overtaken = |version: &Version| {
+        let Some(origin) = records.origin_of(version) else { return false };
+        match version.cell() {
+            Some(cell) => {
+                last.cover(origin, Some((cell.column, cell.content)))
+                    || (cell.content == CellContent::Null
+                        && records.hides_later(origin, cell.column, version.write_time))
+            }
+            None => !version.is_cell() && last.cover(origin, None),
+        }
+    };
+    let mut overtaken = versions.iter().map(is_overtaken).collect::<Vec<_>>().into_iter();
+    drop(records);
+    versions.retain(|_| overtaken.next() == Some(false));
+}
+
+fn part_of(path: &[u8]) -> u64 {
+    (XxHash3_64::oneshot(path) >> 1).max(PUSHED + 1)
+}
+
+/// Appends a number in zigzag encoding, which keeps small negative numbers short.
+fn put_signed(bytes: &mut Vec<u8>, number: i64) {
+    put_number(bytes, ((number << 1) ^ (number >> 63)).cast_unsigned());
+}
+
+fn signed(reader: &mut Reader<'_>) -> Option<i64> {
+    let number = reader.number().ok()?;
+    Some((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,194 @@
+//! The rule against a model: the statements of one client, executed one by one in the order in which
+//! it sent them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use proptest::prelude::*;
+
+use super::super::samples::minter;
+use super::super::{
+    CellEdit, CellWrite, Change, ListEnd, SiblingLimits, Siblings, VersionVector, Write, stamp,
+};
+use super::*;
+use crate::renumber::renumber;
+
+const VALUE: u32 = 1;
+const MAP: u32 = 2;
+const LIST: u32 = 3;
+
+const SECOND_US: i64 = 1_000_000;
+
+/// What a client reads.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Shown {
+    has_marker: bool,
+    value: Option<Bytes>,
+    map: BTreeMap<Bytes, Bytes>,
+    list: Vec<Bytes>,
+}
+
+impl Shown {
+    fn of(row: &Siblings) -> Self {
+        let folded = row.fold();
+        let elements = |column| {
+            folded
+                .elements(column, 0)
+                .filter_map(|(path, it)| Some((path.clone(), it.value.clone()?)))
+        };
+        Self {
+            has_marker: row.versions().iter().any(|it| !it.is_cell()),
+            value: folded.cell(VALUE, 0).and_then(|it| it.value.clone()),
+            map: elements(MAP).collect(),
+            list: elements(LIST).map(|(_, value)| value).collect(),
+        }
+    }
+
+    fn execute(&mut self, cells: &CellWrite) {
+        match cells.row {
+            RowEdit::Update => {}
+            RowEdit::Insert => self.has_marker = true,
+            RowEdit::Delete => *self = Self::default(),
+        }
+        for (column, edit) in cells.edits.clone() {
+            match edit {
+                CellEdit::Value(_) if column == LIST => self.list.clear(),
+                CellEdit::Value(value) => self.value = value,
+                CellEdit::Clear => self.map.clear(),
+                CellEdit::Element { path, value: Some(value) } => _ = self.map.insert(path, value),
+                CellEdit::Element { path, value: None } => _ = self.map.remove(&path),
+                CellEdit::Push(ListEnd::Back, value) => self.list.push(value),
+                CellEdit::Push(ListEnd::Front, value) => self.list.insert(0, value),
+                other => unreachable!("the model has no {other:?}"),
+            }
+        }
+    }
+}
+
+/// Returns the statement of a kind. `number` makes its values unique.
+fn statement(kind: u8, number: usize) -> CellWrite {
+    let value = Bytes::from(number.to_string());
+    let set = (VALUE, CellEdit::Value(Some(value.clone())));
+    let entry = |value| (MAP, CellEdit::Element { path: vec![kind % 2].into(), value });
+    let push = |end| (LIST, CellEdit::Push(end, value.clone()));
+    let (row, edits) = match kind {
+        0 => (RowEdit::Delete, vec![]),
+        1 => (RowEdit::Insert, vec![set]),
+        2 => (RowEdit::Update, vec![set]),
+        3 => (RowEdit::Update, vec![(VALUE, CellEdit::Value(None))]),
+        4 | 5 => (RowEdit::Update, vec![entry(Some(value.clone()))]),
+        6 | 7 => (RowEdit::Update, vec![entry(None)]),
+        8 => (RowEdit::Insert, vec![(MAP, CellEdit::Clear), entry(Some(value.clone()))]),
+        9 => (RowEdit::Update, vec![(LIST, CellEdit::Value(None)), push(ListEnd::Back)]),
+        10 => (RowEdit::Update, vec![push(ListEnd::Front)]),
+        _ => (RowEdit::Update, vec![push(ListEnd::Back)]),
+    };
+    CellWrite { edits, ..CellWrite::new(row, false) }
+}
+
+/// Stamps a statement on store `store`. The origin is the client, its timestamp and the arrival.
+fn after(row: &Siblings, store: u128, cells: CellWrite, origin: (u64, i64, i64)) -> Siblings {
+    let (client, timestamp_us, arrived_us) = origin;
+    let origin = Some(Origin { client: ClientId(client), timestamp_us, arrived_us });
+    let change = Change::Cells(Box::new(CellWrite { origin, ..cells }));
+    let (context, limits) = (VersionVector::default(), SiblingLimits::default());
+    let write = Write { context, change, now: 0, write_time: arrived_us, limits };
+    stamp(Some(row), &write, &mut minter(store)).unwrap().row
+}
+
+/// Executes statements one after the other, each given by its kind and its origin.
+fn in_turn(statements: impl IntoIterator<Item = (u8, (u64, i64, i64))>) -> Siblings {
+    statements.into_iter().enumerate().fold(Siblings::default(), |row, (number, (kind, origin))| {
+        after(&row, 1, statement(kind, number), origin)
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(5_000))]
+
+    /// Each statement has a kind, a delay, a replica, and the replicas that its read reaches.
+    #[test]
+    fn pipelined_statements_end_as_if_executed_in_order(
+        sent in prop::collection::vec((0..13_u8, 0..30_i64, 0..3_usize, 0..8_u8), 1..14),
+        node_skews_us in prop::array::uniform3(-40..40_i64),
+        client_skew_us in prop::sample::select(&[-3_600 * SECOND_US, 0, 3_600 * SECOND_US]),
+    ) {
+        let mut expected = Shown::default();
+        let mut arrivals = Vec::new();
+        for ((number, sent_us), (kind, delay_us, at, reads)) in (0..).zip(7_200 * SECOND_US..).zip(sent) {
+            let cells = statement(kind, number);
+            expected.execute(&cells);
+            arrivals.push((sent_us + delay_us, sent_us + client_skew_us, at, reads, cells));
+        }
+        arrivals.sort_by_key(|(arrived_us, ..)| *arrived_us);
+        let mut copies = [(); 3].map(|()| Siblings::default());
+        for (arrived_us, timestamp_us, at, reads, mut cells) in arrivals {
+            let read = (0..3).filter(|other| reads >> other & 1 == 1);
+            cells.found = Some(joined(read.map(|other| &copies[other])));
+            let origin = (7, timestamp_us, arrived_us + node_skews_us[at]);
+            copies[at] = after(&copies[at], at as u128 + 1, cells, origin);
+        }
+        for order in [[0, 1, 2], [2, 0, 1], [1, 2, 0]] {
+            let row = joined(order.iter().map(|at| &copies[*at]));
+            prop_assert_eq!(&Shown::of(&row), &expected);
+            prop_assert!(row.conflicts(&|_| true, 0).columns.is_empty());
+        }
+    }
+}
+
+fn joined<'a>(rows: impl Iterator<Item = &'a Siblings>) -> Siblings {
+    rows.fold(Siblings::default(), |mut all, row| {
+        all.merge(row);
+        all
+    })
+}
+
+#[test]
+fn the_clocks_of_different_clients_decide_nothing() {
+    let (ahead, behind) = ((1, 9 * SECOND_US, 1), (2, 0, 2));
+    assert_eq!(Shown::of(&in_turn([(2, ahead), (2, behind)])).value.unwrap(), "1");
+    assert_eq!(Shown::of(&in_turn([(0, ahead), (2, behind)])).value.unwrap(), "1");
+    assert_eq!(Shown::of(&in_turn([(11, ahead), (11, behind)])).list, ["0", "1"]);
+}
+
+#[test]
+fn a_client_that_is_behind_another_keeps_the_order_of_its_list_elements() {
+    let row = in_turn([(11, (1, 900, 1)), (11, (2, 3, 2)), (11, (2, 1, 3)), (11, (2, 2, 4))]);
+    assert_eq!(Shown::of(&row).list, ["0", "2", "3", "1"]);
+}
+
+#[test]
+fn an_overtaken_write_does_not_replace_the_value_of_another_client() {
+    let row = in_turn([(2, (1, 20, 1)), (2, (2, 0, 2)), (2, (1, 10, 3))]);
+    assert_eq!(Shown::of(&row).value.unwrap(), "1");
+}
+
+#[test]
+fn a_clock_that_steps_back_loses_writes_only_within_the_window() {
+    let value = |arrived_us| Shown::of(&in_turn([(2, (1, 20, 0)), (2, (1, 10, arrived_us))])).value;
+    assert_eq!([5 * SECOND_US, 5 * SECOND_US + 1].map(value), [Some("0".into()), Some("1".into())]);
+}
+
+#[test]
+fn a_row_keeps_a_bounded_number_of_records_and_they_keep_it_from_no_purge() {
+    let records = |row: &Siblings| row.versions().iter().filter(|it| it.is_order_record()).count();
+    assert_eq!(records(&in_turn((0..100).map(|at| (2, (1, at, at))))), 1);
+    let crowded = in_turn((0..1_000_u64).map(|client| (0, (client, 1, 1))));
+    assert!((500..700).contains(&records(&crowded)) && crowded.is_removal());
+    assert_eq!(records(&after(&crowded, 1, statement(2, 0), (1, 2, 6 * SECOND_US))), 1);
+}
+
+#[test]
+fn the_encoding_of_a_record_is_stable_and_a_restore_keeps_it() {
+    let origin = Origin { client: ClientId(7), timestamp_us: 12, arrived_us: 9 };
+    let mut scope = Scope::new(RowEdit::Insert);
+    scope.add(3, true, false, std::iter::empty());
+    scope.add(4, false, true, [&b""[..]].into_iter());
+    let column = [0xff, 0xff, 0xff, 0xff, 0x0f, 53, 0x80, 0, 0, 0, 0, 0, 0, 0];
+    let head = [5, 0, 0, 0, 0, 0, 0, 0, 7, 1, 6, 1, 3, 0, 4, 1, 4];
+    let hash = [0xe1, 0x94, 0xa7, 0xe3, 0xa9, 0x80, 0xd0, 0xc1, 0x16];
+    assert_eq!(scope.record(&origin, 10).as_bytes()[..], [&column[..], &head, &hash].concat());
+
+    let stored = Bytes::from(in_turn([(2, (1, 1, 1))]).encode());
+    assert_eq!(renumber(&stored, &BTreeMap::from([(VALUE, VALUE)])), Some(stored));
+}
