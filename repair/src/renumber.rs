@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::cells::{Kind, Row, kind_of};
-use crate::version::{RECORD_COLUMN, Siblings, Version, VersionColumn};
+use crate::version::{Siblings, Version, VersionColumn};
 
 /// Gives each column the id that `new_ids` maps its id to, and drops the columns that it lacks.
 /// Returns `None` if the value is unreadable.
@@ -26,12 +26,14 @@ pub fn renumber(value: &Bytes, new_ids: &BTreeMap<u32, u32>) -> Option<Bytes> {
 
 fn renumber_siblings(row: &Siblings, new_ids: &BTreeMap<u32, u32>) -> Siblings {
     let version = |version: &Version| {
-        let new_id = |id| if id == RECORD_COLUMN { Some(id) } else { new_ids.get(&id).copied() };
         let columns = version.columns.iter();
-        let columns = columns.filter_map(|it| Some(VersionColumn { id: new_id(it.id)?, ..it }));
+        let columns =
+            columns.filter_map(|it| Some(VersionColumn { id: *new_ids.get(&it.id)?, ..it }));
         Version { columns: columns.collect(), ..version.clone() }
     };
-    let mut versions: Vec<_> = row.versions().iter().map(version).collect();
+    // An order record names columns by their old ids. Its writes have ended long ago.
+    let data = row.versions().iter().filter(|version| !version.is_order_record());
+    let mut versions: Vec<_> = data.map(version).collect();
     // Versions with the same dot are ordered by their content, which has changed.
     versions.sort_unstable();
     versions.dedup();

@@ -51,7 +51,6 @@ pub use codec::DecodeError;
 pub use columns::{Columns, ColumnsIter, Expiry, VersionColumn};
 pub use dot::{Actor, CounterOverflow, Dot};
 pub use fold::RowConflicts;
-pub(crate) use order::RECORD_COLUMN;
 pub use origin::{ClientId, ORDER_WINDOW_US, Origin};
 pub use rewrite::RewrittenBytes;
 pub use rule::{ActorRule, EpochSource, MintContext, Minter, SafeRule};

@@ -226,7 +226,7 @@ impl Planner {
             own_wall_us: 1_700_000_000_000_000,
             write_time_us: 1_700_000_000_000_001,
             client_timestamp_us: None,
-            client: repair::version::ClientId(1),
+            client: Some(repair::version::ClientId(1)),
             operation: 1,
             consistency: Consistency::Quorum,
             page_size: None,

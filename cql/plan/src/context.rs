@@ -29,8 +29,8 @@ pub struct BindContext<'a> {
     /// The client's write timestamp, if any. Drivers send one with every request. LWW tables order
     /// all writes by it, and merge tables those of one client. Siblings tables ignore it.
     pub client_timestamp_us: Option<i64>,
-    /// The client.
-    pub client: ClientId,
+    /// The client, if merge tables keep the order of its writes.
+    pub client: Option<ClientId>,
     /// The operation id, which breaks ties between LWW writes with equal timestamps. It is chosen
     /// at random for each execution.
     pub operation: u64,
@@ -57,7 +57,7 @@ pub struct BindContext<'a> {
 impl BindContext<'_> {
     /// Returns the origin of the request's writes to merge tables, if the client sent a timestamp.
     pub(crate) fn origin(&self) -> Option<Origin> {
-        let (client, arrived_us) = (self.client, self.wall_us);
+        let (client, arrived_us) = (self.client?, self.wall_us);
         self.client_timestamp_us.map(|timestamp_us| Origin { client, timestamp_us, arrived_us })
     }
 }

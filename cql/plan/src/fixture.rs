@@ -108,7 +108,7 @@ impl Fixture {
             own_wall_us: NOW_US,
             write_time_us: NOW_US + 1,
             client_timestamp_us: None,
-            client: repair::version::ClientId(1),
+            client: Some(repair::version::ClientId(1)),
             operation: 0x0ABC_0000_0000_1234,
             consistency: Consistency::Quorum,
             page_size: None,

@@ -28,13 +28,20 @@ use super::{Actor, CellContent, ClientId, Columns, Origin, RowEdit, Version, Ver
 use crate::codec::{Reader, put_number};
 
 /// The column id of a record. No table has that many columns.
-pub(crate) const RECORD_COLUMN: u32 = u32::MAX;
+const RECORD_COLUMN: u32 = u32::MAX;
 
 /// The first byte of a record, which follows the kinds of cells.
 const RECORD: u8 = 5;
 
 /// A write keeps the newest records up to this size. That is about 500 small statements.
 const RECORDS_BYTES_MAX: usize = 16 << 10;
+
+/// A row keeps the records of this many statements of one batch. Each statement decodes them all.
+const BATCH_RECORDS_MAX: usize = 32;
+
+/// A record lists the elements of its statement until it has this many entries, and then one for
+/// each column.
+const ENTRIES_MAX: usize = 256;
 
 /// The parts of a column in an entry. All greater numbers are hashes of paths.
 const WHOLE: u64 = 0;
@@ -89,8 +96,9 @@ impl Scope {
             return self.entries.push((column, WHOLE));
         }
         let first = self.entries.len();
+        let room = ENTRIES_MAX.saturating_sub(first).max(1);
         self.entries.extend(has_pushed.then_some((column, PUSHED)));
-        self.entries.extend(paths.map(|path| (column, part_of(path))));
+        self.entries.extend(paths.take(room).map(|path| (column, part_of(path))));
         self.entries[first..].sort_unstable();
         self.entries.dedup();
     }
@@ -201,6 +209,12 @@ impl<'a> Records<'a> {
         let newest_first = self.0.iter().rev();
         let useful =
             newest_first.filter(move |it| it.origin.is_recent_at(now_us) && !is_replaced(it));
+        let mut of_batch = 0;
+        let useful = useful.filter(move |record| {
+            let is_of_batch = statement.is_some_and(|(origin, _)| *origin == record.origin);
+            of_batch += usize::from(is_of_batch);
+            !is_of_batch || of_batch < BATCH_RECORDS_MAX
+        });
         useful.scan(0, |bytes, record| {
             let has_room = *bytes < RECORDS_BYTES_MAX;
             *bytes += record.version.columns.as_bytes().len();

@@ -17,7 +17,7 @@ pub const ORDER_WINDOW_US: u64 = 5_000_000;
 const IN_FLIGHT_US_MAX: u64 = 60_000_000;
 
 /// Identifies a client across its connections to all nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ClientId(pub u64);
 
 /// The client of a write, and the write's place among that client's writes.

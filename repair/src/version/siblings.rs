@@ -42,6 +42,10 @@ impl Version {
         self.marker.is_some_and(|marker| !marker.is_over(now))
             || self.columns.living(now).next().is_some()
     }
+
+    pub(super) fn memory(&self) -> usize {
+        size_of::<Self>() + self.columns.as_bytes().len()
+    }
 }
 
 /// One row of a siblings table. The default is a row that was never written.
@@ -109,8 +113,8 @@ impl Siblings {
 
     /// The approximate memory of the decoded row, in bytes.
     pub fn memory(&self) -> usize {
-        let of_version = |it: &Version| size_of::<Version>() + it.columns.as_bytes().len();
-        self.versions.iter().map(of_version).sum::<usize>() + self.vector.len() * size_of::<Dot>()
+        self.versions.iter().map(Version::memory).sum::<usize>()
+            + self.vector.len() * size_of::<Dot>()
     }
 
     /// Keeps only what a reader has seen of the row. The result must not be merged into a row.

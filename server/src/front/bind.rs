@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use plan::{self, BindContext, Budget, Plan, PlanError, Prepared, TypeNames};
-use repair::version::ClientId;
 use ring::HostId;
 use schema::access::Rights;
 use schema::{PeerMetadata, Snapshot};
@@ -19,6 +18,7 @@ use super::memory::ConnectionMemory;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use super::statement::{KnownStatement, SentColumns, parse, unprepared};
 use super::statement_id::{Ids, StatementId, UnpreparedIds};
+use crate::cluster::Feature;
 use crate::faults::Fault;
 
 /// How many prepared statements a connection caches.
@@ -61,7 +61,13 @@ impl Front {
         let kept = keeps_rights.then(|| recent.first.get_or_insert(Arc::clone(&snapshot)).clone());
         let rights = &kept.as_ref().unwrap_or(&snapshot).rights;
         let rights = rights.of(&context.actor).map_err(PlanError::from)?;
-        let client = context.client.id.get().copied().unwrap_or_default();
+        // A replica of an earlier release would misplace list elements beside ordered ones.
+        recent.keeps_order = recent.keeps_order || {
+            let supported =
+                self.parts.cluster.require(Feature::ClientOrder, &snapshot.value.members);
+            supported.err().is_none_or(|lacking| lacking.outdated.is_empty())
+        };
+        let client = context.client.id.get().copied().filter(|_| recent.keeps_order);
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
                 let prepared =
@@ -146,7 +152,7 @@ impl Front {
             own_wall_us: wall_us,
             write_time_us: self.parts.write_clock.tick_us(),
             client_timestamp_us: params.timestamp_us,
-            client: ClientId::default(),
+            client: None,
             operation: self.parts.random.next_u64(),
             consistency: params.consistency,
             page_size: params.page_size,
@@ -205,6 +211,8 @@ pub(super) struct RecentStatements {
     next: usize,
     sent_columns: SentColumns,
     unprepared: UnpreparedIds,
+    /// Whether a request has found no member that lacks [`Feature::ClientOrder`].
+    keeps_order: bool,
     /// Fault injection: the metadata of the connection's first request.
     first: Option<Arc<Snapshot>>,
 }

@@ -117,10 +117,10 @@ impl Front {
     ) -> Result<Done, ErrorReply> {
         let until = self.parts.clock.now() + STEPS_TIME_MAX;
         let (mut next, mut steps) = (Some(first), WriteResult::default());
-        let mut slice = TimeSlice::new(self.parts.clock.now());
+        let (mut slice, mut stood_in) = (TimeSlice::new(self.parts.clock.now()), None);
         while let Some(read) = next {
             slice.pause(self.parts.clock.as_ref()).await;
-            read_for(read, &mut plan.changes, coordinator).await?;
+            stood_in = read_for(read, &mut plan.changes, coordinator).await?.or(stood_in);
             if let Some(writes) = plan.changes.take_step() {
                 let rows = writes.iter().map(|write| write.changes.len()).sum();
                 FrontCounters::add(&self.counters.writes, rows);
@@ -142,7 +142,7 @@ impl Front {
             }
         }
         let mut done = self.ready_writes(plan).execute(coordinator).await?;
-        let warning = steps.ack_count.warning(&steps.stand_ins);
+        let warning = steps.ack_count.warning(&steps.stand_ins).or(stood_in);
         done.warnings.extend(warning.filter(|it| !done.warnings.contains(it)));
         Ok(done)
     }
@@ -214,18 +214,20 @@ impl ReadyWrites {
     }
 }
 
-/// Executes a read that the statements need before they can write.
+/// Executes a read that the statements need before they can write. Returns a warning if a range was
+/// read from stand-ins.
 async fn read_for(
     read: ChangesRead,
     changes: &mut ChangesOp,
     coordinator: &Coordinator,
-) -> Result<(), ErrorReply> {
+) -> Result<Option<String>, ErrorReply> {
     let level = changes.level();
     match read {
         ChangesRead::Row { table, key } => {
             let read = RowRead { table, key, level, at_least: None };
             let row = coordinator.read_row(read).await;
             changes.on_row(&row.map_err(|error| errors::of_read(&error))?.row)?;
+            Ok(None)
         }
         ChangesRead::Rows { table, round, origin } => {
             let read = RangeRead {
@@ -237,11 +239,11 @@ async fn read_for(
                 level,
             };
             let page = coordinator.read_range_to_delete(read, origin).await;
-            let page = page.map_err(|error| errors::of_read(&error))?;
+            let (page, warning) = page.map_err(|error| errors::of_read(&error))?;
             changes.on_rows(page.rows, page.resume_after)?;
+            Ok(warning)
         }
     }
-    Ok(())
 }
 
 /// Executes the writes. If there are several, the result holds no rows: only their warnings are

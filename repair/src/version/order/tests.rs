@@ -179,7 +179,7 @@ fn a_row_keeps_a_bounded_number_of_records_and_they_keep_it_from_no_purge() {
 }
 
 #[test]
-fn the_encoding_of_a_record_is_stable_and_a_restore_keeps_it() {
+fn the_encoding_of_a_record_is_stable() {
     let origin = Origin { client: ClientId(7), timestamp_us: 12, arrived_us: 9 };
     let mut scope = Scope::new(RowEdit::Insert);
     scope.add(3, true, false, std::iter::empty());
@@ -188,7 +188,26 @@ fn the_encoding_of_a_record_is_stable_and_a_restore_keeps_it() {
     let head = [5, 0, 0, 0, 0, 0, 0, 0, 7, 1, 6, 1, 3, 0, 4, 1, 4];
     let hash = [0xe1, 0x94, 0xa7, 0xe3, 0xa9, 0x80, 0xd0, 0xc1, 0x16];
     assert_eq!(scope.record(&origin, 10).as_bytes()[..], [&column[..], &head, &hash].concat());
+}
 
-    let stored = Bytes::from(in_turn([(2, (1, 1, 1))]).encode());
-    assert_eq!(renumber(&stored, &BTreeMap::from([(VALUE, VALUE)])), Some(stored));
+#[test]
+fn a_restore_that_swaps_column_ids_drops_no_value() {
+    let stored = Bytes::from(in_turn([(4, (1, 1, 1)), (2, (1, 2, 2))]).encode());
+    let swapped = renumber(&stored, &BTreeMap::from([(VALUE, MAP), (MAP, VALUE)])).unwrap();
+    let other = after(&Siblings::default(), 2, statement(11, 2), (2, 3, 3));
+    assert_eq!(joined([Siblings::decode(&swapped).unwrap(), other].iter()).cells().count(), 3);
+}
+
+#[test]
+fn large_statements_and_batches_leave_few_bytes_of_records() {
+    let removal = |key: u32| {
+        (MAP, CellEdit::Element { path: key.to_be_bytes().to_vec().into(), value: None })
+    };
+    let removing = |edits| CellWrite { edits, ..CellWrite::new(RowEdit::Update, false) };
+    let (empty, origin) = (Siblings::default(), (1, 1, 1));
+    let large = after(&empty, 1, removing((0..10_000).map(removal).collect()), origin);
+    assert!((2_000..3_000).contains(&large.encode().len()));
+    let batch =
+        (0..100).fold(empty, |row, key| after(&row, 1, removing(vec![removal(key)]), origin));
+    assert_eq!(batch.versions().len(), BATCH_RECORDS_MAX);
 }

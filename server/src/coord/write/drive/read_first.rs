@@ -7,6 +7,7 @@
 //! lower levels the read therefore asks all live replicas of this data center. It continues without
 //! those that fail or are slow, which can only leave a replaced value behind as a concurrent one.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -25,6 +26,7 @@ use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::range::page::MergedPage;
 use crate::coord::read::drive::ReadPurpose;
 use crate::coord::read::gather::Hosts;
+use crate::coord::read::repairs_first;
 use crate::faults::Fault;
 use crate::replica::RangeDelete;
 
@@ -54,11 +56,18 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<Siblings, ReadError> {
         let plan = self.plan_read(read)?;
-        // A sloppy quorum must not depend on the replicas that are down.
-        let asks_few = self.faults.on(Fault::DeleteAsksOne) && !read.table.conflict.is_merge();
-        if asks_few || (is_quorum(read.level) && plan.targets.stand_ins.is_empty()) {
-            let found = self.read_with_retries(plan, (read, purpose), deadline, None).await?;
-            return Ok(found.row.into_siblings().unwrap_or_default());
+        let is_merge = read.table.conflict.is_merge();
+        let has_level = if is_merge {
+            is_quorum(read.level) && plan.targets.stand_ins.is_empty()
+        } else {
+            repairs_first(read.level) || self.faults.on(Fault::DeleteAsksOne)
+        };
+        if has_level {
+            match self.read_with_retries(Arc::clone(&plan), (read, purpose), deadline, None).await {
+                // A sloppy quorum must not depend on the replicas that are down.
+                Err(ReadError::Unavailable { .. }) if !plan.targets.stand_ins.is_empty() => {}
+                found => return Ok(found?.row.into_siblings().unwrap_or_default()),
+            }
         }
         let mut allowance = self.allowance(read.table.id, purpose.reading(read), deadline).await?;
         loop {
@@ -75,13 +84,15 @@ impl Coordinator {
     /// A DELETE with an `origin` must also remove the earlier writes of its client that are still in
     /// flight. It is announced first, and tries all replicas at the quorum levels too.
     ///
+    /// Also returns the client's warning if stand-ins were needed.
+    ///
     /// # Errors
     /// [`ReadError`].
     pub async fn read_range_to_delete(
         &self,
         mut read: RangeRead,
         origin: Option<Origin>,
-    ) -> Result<MergedPage, ReadError> {
+    ) -> Result<(MergedPage, Option<String>), ReadError> {
         let (level, token) = (read.level, *read.tokens.start());
         let plan = self.replica_plan([read.table.as_ref()], token, level)?;
         let (near, required) = (self.near_replicas(&plan), plan.tally().required());
@@ -104,11 +115,11 @@ impl Coordinator {
             let Some(wider) = wider else { continue };
             read.level = wider;
             if let Ok(page) = self.read_range(&read, self.clock.now() + wait).await {
-                return Ok(page);
+                return Ok((page, None));
             }
         }
         let read = RangeRead { level, ..read };
-        Ok(self.read_range_or_stand_ins(&read, self.read_deadline()).await?.0)
+        self.read_range_or_stand_ins(&read, self.read_deadline()).await
     }
 
     /// Merges the copies of the nearby replicas and of the stand-ins that respond in time.
