@@ -120,6 +120,7 @@ impl Serial {
         let mut permit = None;
         if let Some(bytes) = large_bytes {
             let table = TableId(key.table_epoch().table);
+            self.replica.note_large_row(table);
             permit = self.coordinator.reserve_for_write(table, bytes, deadline).await;
             if permit.is_none() {
                 return Ok(refuse(statements, &SerialError::Overloaded));

@@ -25,7 +25,7 @@ use super::message::{Failure, Forwarded, ForwardedAction, encode};
 use super::queue::{Action, Statement};
 use super::{Serial, SerialError, count};
 use crate::cluster::Feature;
-use crate::peer::{Body, CallError, PeerRequest, Refusal};
+use crate::peer::{Body, CallError, Class, PeerRequest, Refusal};
 
 /// How often a statement is routed. It is routed again if the replicas change meanwhile.
 const ROUNDS_MAX: usize = 3;
@@ -232,7 +232,7 @@ impl Serial {
         deadline: Instant,
     ) -> Result<SerialOutcome, SerialError> {
         let unknown = SerialError::NoResponse { required: group.quorum() };
-        match self.call(to, PeerRequest::Conditional, body, deadline).await {
+        match self.call((to, Class::Rows), PeerRequest::Conditional, body, deadline).await {
             Ok(Some(body)) => postcard::from_bytes(&body).unwrap_or(Err(unknown)),
             Ok(None) => Err(SerialError::Declined(Failure::NotReady)),
             Err(CallError::Lost) if is_write => Err(unknown),

@@ -8,6 +8,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use ring::HostId;
+use schema::TableId;
 use tokio::time::{Instant, timeout_at};
 
 use super::Serial;
@@ -16,7 +17,7 @@ use super::message::{Failure, Message, Reply, Request, encode};
 use super::term::{Term, TermError};
 use crate::cluster::Feature;
 use crate::coord::Hosts;
-use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Target};
+use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Target};
 
 /// A read goes to the remaining replicas if the first ones have not responded in this time.
 const SLOW_READ: Duration = Duration::from_millis(50);
@@ -54,7 +55,12 @@ impl Serial {
             let serial = Arc::clone(self);
             return async move { (host, serial.accept(message, usize::MAX).await) }.boxed();
         }
-        let call = self.call(host, PeerRequest::Paxos, encode(&message), self.step_deadline());
+        let (body, table) = (encode(&message), TableId(group.id.table_epoch().table));
+        let is_large = body.len() > self.replica.memory().large_bytes
+            || (matches!(message.request, Request::Read { .. })
+                && self.replica.expects_large_row(table));
+        let class = self.coordinator.class_for(host, is_large);
+        let call = self.call((host, class), PeerRequest::Paxos, body, self.step_deadline());
         async move {
             let reply = call.await.ok().flatten().and_then(|it| postcard::from_bytes(&it).ok());
             (host, reply.unwrap_or(Err(Failure::Uncertain)))
@@ -109,14 +115,11 @@ impl Serial {
     /// if the node refused the request. It also fetches newer metadata that the node has.
     pub(super) fn call(
         &self,
-        host: HostId,
+        (host, class): (HostId, Class),
         request: PeerRequest,
         body: Bytes,
         deadline: Instant,
     ) -> impl Future<Output = Result<Option<Bytes>, CallError>> + Send + use<> {
-        let is_large =
-            request == PeerRequest::Paxos && body.len() > self.replica.memory().large_bytes;
-        let class = self.coordinator.class_for(host, is_large);
         let (pool, body) = (&self.pool, Body::from_iter([body]));
         let call = self.cluster.snapshot().and_then(|snapshot| {
             let target = Target { address: snapshot.member(host)?.internode, host: Some(host) };

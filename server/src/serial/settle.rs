@@ -23,7 +23,7 @@ use super::group::Group;
 use super::message::{Failure, GroupList};
 use crate::cluster::Feature;
 use crate::faults::Fault;
-use crate::peer::PeerRequest;
+use crate::peer::{Class, PeerRequest};
 use crate::replica::GroupId;
 
 /// The maximum number of groups that are recovered at once.
@@ -150,7 +150,10 @@ impl Serial {
                 Some(GroupList { has_lost_data: false, groups: Vec::new() })
             } else if self.is_reachable(host) {
                 let (request, deadline) = (PeerRequest::PaxosGroups, self.step_deadline());
-                let body = self.call(host, request, Bytes::new(), deadline).await.ok()??;
+                let body = self
+                    .call((host, Class::Rows), request, Bytes::new(), deadline)
+                    .await
+                    .ok()??;
                 postcard::from_bytes(&body).ok()
             } else {
                 None

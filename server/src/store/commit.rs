@@ -55,6 +55,10 @@ use super::recent::RecentChanges;
 use crate::faults::{Fault, Faults};
 use crate::memory::LARGE_BYTES;
 
+/// A write of more rows than this is charged for each, as if it had that many bytes.
+const BULK_ROWS: usize = 16;
+const BULK_ROW_BYTES: usize = 1 << 10;
+
 /// An atomic change to the store.
 pub trait Mutation: Send + 'static {
     /// The result that the submitter receives once the change is durable.
@@ -183,6 +187,14 @@ impl View<'_> {
     /// Counts bytes that were read and not written towards the cost of this mutation.
     pub fn charge(&mut self, bytes: usize) {
         self.effects.cost += bytes;
+    }
+
+    /// Counts the rows of a bulk write towards its cost. Small rows take far longer than their bytes
+    /// suggest. Ordinary writes are not charged, so that they still fill a group.
+    pub fn charge_rows(&mut self, rows: usize) {
+        if rows > BULK_ROWS {
+            self.charge(rows * BULK_ROW_BYTES);
+        }
     }
 
     /// Reports the garbage in a written row of `len` bytes, so that a scan for it is scheduled.

@@ -72,6 +72,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
         }
         let Self { rows, missed, rule, counters } = self;
+        view.charge_rows(rows.len());
         let hinted = rows.iter().filter(|_| !missed.is_empty());
         let keys: Vec<Bytes> = hinted.map(|row| row.key().clone()).collect();
         if let [IncomingRow::Siblings { key, row }] = rows.as_slice()

@@ -108,6 +108,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         }
         let size = RowsSize::new(&self.changes, self.bytes_max)?;
         let Self { changes, missed, rule, counters, range_deletes, .. } = self;
+        view.charge_rows(changes.len());
         let keys: Vec<_> = hinted_keys(&changes, &missed);
         let mut stamping = Stamping { size, is_single: changes.len() == 1, ..Stamping::default() };
         let mut operands = Vec::new();
