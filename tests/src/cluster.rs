@@ -15,6 +15,7 @@
 
 mod converge;
 mod node;
+mod replicas;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

@@ -1,5 +1,6 @@
 //! Runs the examples in the README.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -7,26 +8,22 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
+use starling_tests::cluster::settle;
 use starling_tests::commands::{rows, succeed};
 use starling_tests::manual::examples;
 use starling_tests::python::{self, Python};
-use starling_tests::{Cluster, place, wait};
+use starling_tests::{Cluster, Consistency, log, place, wait};
 
 /// Timeout of an example program.
 const LIMIT: Duration = Duration::from_mins(1);
 /// Timeout for a cold build of a crate that uses the driver.
 const BUILD_LIMIT: Duration = Duration::from_mins(9);
 
-/// A cluster with the tables of the tour.
-fn shop(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name).start()?;
-    cluster.define(&[
-        "CREATE KEYSPACE shop WITH replication = \
-         {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
-    ])?;
-    Ok(cluster)
-}
+/// The keyspace and the table of the tour.
+const SHOP: [&str; 2] = [
+    "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
+];
 
 #[test]
 fn the_tour_makes_a_conflict_and_resolves_it() -> Result<()> {
@@ -49,7 +46,8 @@ fn the_tour_makes_a_conflict_and_resolves_it() -> Result<()> {
 
 #[test]
 fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> {
-    let cluster = shop("connect")?;
+    let cluster = Cluster::builder("connect").start()?;
+    cluster.define(&SHOP)?;
     let host = cluster.addresses()[0].to_string();
     let mut client = cluster.nodes()[0].client()?;
     client.run("INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})")?;
@@ -78,6 +76,38 @@ fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> 
     }
     assert_eq!(carts()?, [serde_json::json!(["bread", "butter", "milk", "tea"])]);
     assert_eq!(seen()?, [serde_json::json!(3)]);
+    cluster.finish()
+}
+
+#[test]
+fn with_sloppy_reads_the_carts_stay_writable_while_their_replicas_are_down() -> Result<()> {
+    let mut cluster = Cluster::builder("sloppy-carts").nodes(5).listed(log::PEER_LOSS).start()?;
+    cluster.define(&[SHOP[0], &format!("{} WITH sloppy_reads = true", SHOP[1])])?;
+    let owners = cluster.replicas_of(b"alice")?;
+    let outside = (0..5).find(|node| !owners.contains(node)).context("all are replicas")?;
+    let (host, mut client) =
+        (cluster.addresses()[outside].to_string(), cluster.node(outside).client()?);
+    let tea = "INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})";
+    client.run_at(tea, Consistency::All)?;
+    let ([_, in_python], [_, in_rust]) = (here("python", &host)?, here("rust", &host)?);
+    let (python, place) = (Python::with(python::DRIVER)?, place::scratch("sloppy-carts")?);
+    make_crate(place.path(), &[("sloppy", &in_rust)])?;
+    for (down, live) in [(&owners[1..], 3), (&owners[..1], 2)] {
+        down.iter().try_for_each(|node| cluster.node(*node).kill())?;
+        cluster.wait_alive_count(live)?;
+        let in_python = in_python.replace("bread", &format!("bread {live}"));
+        printed(python.command("python").args(["-c", &in_python]), LIMIT)?;
+        printed(cargo(place.path())?.args(["run", "--bin", "sloppy"]), BUILD_LIMIT)?;
+    }
+    owners.iter().try_for_each(|node| cluster.node(*node).start())?;
+    cluster.wait_ready()?;
+    settle("all items", || {
+        let rows = client.rows("SELECT items FROM shop.carts WHERE who = 'alice'")?;
+        let items = (0..rows.count()).map(|row| rows.text_set(row, "items"));
+        let items: BTreeSet<_> = items.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect();
+        ensure!(items.iter().eq(["bread 2", "bread 3", "butter", "tea"]), "{items:?}");
+        Ok(())
+    })?;
     cluster.finish()
 }
 

@@ -260,7 +260,8 @@ fn a_stand_in_that_lacks_the_row_does_not_count() {
     let (mut op, _) = op_with(Consistency::Quorum, &[2, 3], &[(2, 8), (3, 9)], None);
     op.on_row(host(1), None);
     assert_eq!(op.on_row(host(8), None)[..], [ask_row(9)]);
-    assert_eq!(op.on_row(host(9), None)[..], [timeout(Consistency::Quorum, 1, 2)]);
+    let unavailable = ReadError::Unavailable { level: Consistency::Quorum, required: 2, alive: 1 };
+    assert_eq!(op.on_row(host(9), None)[..], [ReadStep::Answer(Err(unavailable))]);
 }
 
 #[test]

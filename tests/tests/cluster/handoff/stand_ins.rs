@@ -2,7 +2,6 @@
 //! warning, and the stand-ins hand the rows off later.
 
 use anyhow::{Context as _, Result, ensure};
-use ring::{HostId, Placement, Strategy, Token};
 use starling_tests::cluster::settle;
 use starling_tests::cql::code::UNAVAILABLE;
 use starling_tests::{Client, Cluster, Consistency, admin};
@@ -18,16 +17,7 @@ const TABLES: [&str; 2] = [
 
 /// Returns the replicas of a row, in preference order.
 pub(super) fn replicas(cluster: &Cluster, key: i32) -> Result<Vec<usize>> {
-    let ring = admin::ring(cluster.nodes()[0].address())?;
-    let placement = Placement::new(&ring, Strategy::Simple { replication_factor: 3 });
-    let partition = ring.partition_of(Token::of_key(&key.to_be_bytes()));
-    let hosts: Vec<HostId> = cluster
-        .nodes()
-        .iter()
-        .map(|node| Ok(HostId(admin::status(node.address())?.host)))
-        .collect::<Result<_>>()?;
-    let index = |host: &HostId| hosts.iter().position(|known| known == host).context("unknown");
-    placement.replicas(partition).iter().map(index).collect()
+    cluster.replicas_of(&key.to_be_bytes())
 }
 
 fn insert(
