@@ -185,7 +185,8 @@ impl AsyncRead for TcpReader {
         let read = Pin::new(&mut self.half).poll_read(cx, buffer);
         if self.quick_ack.take() && read.is_pending() {
             // A failure only delays the acknowledgement.
-            _ = self.half.as_ref().set_quickack(true);
+            #[cfg(target_os = "linux")]
+            let _ = self.half.as_ref().set_quickack(true);
         }
         read
     }
@@ -248,6 +249,7 @@ mod tests {
         assert_eq!(accepted.unwrap().1.ip(), IpAddr::from([127, 0, 0, 9]));
     }
 
+    #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_socket_stops_delaying_acknowledgements_only_if_it_waits_after_a_request() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
