@@ -1,4 +1,4 @@
-//! Who sent a write to a merge table, and the rule by which one write overtakes another.
+//! Identifies the client of a write to a merge table, and decides when one write overtakes another.
 //!
 //! Drivers send a timestamp that rises within one client. Only the timestamps of one client are ever
 //! compared.
