@@ -1,5 +1,5 @@
 //! Replica convergence: dotted version vectors, siblings, last-write-wins cells, hints, Merkle
-//! trees and anti-entropy.
+//! trees, anti-entropy and the change stream.
 //!
 //! The crate is pure: no async, no clock, no randomness, no I/O.
 
@@ -8,6 +8,7 @@ mod renumber;
 
 pub mod bucket;
 pub mod cells;
+pub mod changes;
 pub mod compare;
 pub mod completeness;
 pub mod exchange;

@@ -67,6 +67,8 @@ pub struct Config {
     pub gc: GcConfig,
     /// Counters.
     pub counters: CounterConfig,
+    /// The change stream.
+    pub cdc: CdcConfig,
     /// Secondary indexes.
     pub indexes: IndexConfig,
     /// Anti-entropy repair.
@@ -569,6 +571,23 @@ pub struct GcConfig {
 impl Default for GcConfig {
     fn default() -> Self {
         Self { age: Duration::from_hours(10 * 24) }
+    }
+}
+
+/// The change stream.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct CdcConfig {
+    /// How long the entries of a change log are kept.
+    #[serde(with = "units::duration")]
+    pub retention: Duration,
+    /// The size of all change logs of this node, before compression.
+    pub bytes_max: ByteSize,
+}
+
+impl Default for CdcConfig {
+    fn default() -> Self {
+        Self { retention: Duration::from_hours(24), bytes_max: ByteSize::mib(4 << 10) }
     }
 }
 

@@ -227,6 +227,20 @@ planted_bugs! {
     SearchHalfBuilt = "search_half_built",
     /// A vector search ignores the vectors that are in memory but not in the graph.
     SkipUnlinked = "skip_unlinked",
+    /// Only the replica that stamps a write logs it for the change stream.
+    OnlyStamperLogs = "only_stamper_logs",
+    /// A replicated write is not logged if a later one has overtaken it.
+    LogOnlyChanges = "log_only_changes",
+    /// A consumer continues in all logs after the highest of its cursors.
+    OneTimeAsPosition = "one_time_as_position",
+    /// A consumer does not read the logs of members that replicate none of its rows.
+    AskReplicasOnly = "ask_replicas_only",
+    /// A leaving node takes its change logs with it.
+    NoLogHandover = "no_log_handover",
+    /// A cursor before the trimmed part of a log continues after that part.
+    TrimSilently = "trim_silently",
+    /// A position stays valid however many logs were lost.
+    LossesNotCounted = "losses_not_counted",
 }
 
 /// The set of faults that a node has.

@@ -14,6 +14,7 @@ use uuid::Uuid;
 pub use self::error::ChangeError;
 use super::access::{self, Access, Actor, RoleChange, SecureStep};
 use super::alter::{Alteration, truncate};
+use super::change_log::{self, ChangeLogs, LogId, LostEntries};
 use super::index_change::{self, IndexSpec};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::size::{SchemaLimits, SizeError};
@@ -219,6 +220,20 @@ pub enum MetadataChange {
         /// What the client has asked for.
         change: RoleChange,
     },
+    /// A CREATE TABLE or ALTER TABLE that sets `cdc = true`, and begins the table's change log.
+    /// Without this wrapper, the option is only stored.
+    WithLog(Box<MetadataChange>),
+    /// Reports that every member writes a change log.
+    ConfirmLog(LogId),
+    /// Like [`Self::Left`], for a member that has also handed over its change logs.
+    LeftWithLogs {
+        /// The member.
+        host: HostId,
+        /// The store that had the logs.
+        store: StoreId,
+        /// What retention had removed from them.
+        lost: LostEntries,
+    },
 }
 
 /// The default weight of a member.
@@ -283,6 +298,7 @@ impl InitialMetadata {
             schema: Arc::default(),
             secrets: self.secrets.clone(),
             access: Arc::new(if self.is_secured { Access::secured() } else { Access::default() }),
+            change_logs: ChangeLogs::default(),
             changes: Changes::default(),
         }
     }
@@ -312,6 +328,7 @@ impl MetadataChange {
         let mut next = current.clone();
         self.change(&mut next)?;
         access::remove_dangling_grants(&mut next);
+        change_log::follow(current, &mut next);
         if self.may_grow_schema() {
             limits.check(&current.schema, &next.schema).map_err(ChangeError::from)?;
         }
@@ -344,7 +361,7 @@ impl MetadataChange {
                 columns.iter().any(|(_, _, ty)| ty.is_counter())
             }
             Self::RestoreTable { table } => table.conflict.is_merge(),
-            Self::OnBehalfOf { change, .. } => change.names_merge(),
+            Self::OnBehalfOf { change, .. } | Self::WithLog(change) => change.names_merge(),
             _ => false,
         }
     }
@@ -378,6 +395,11 @@ impl MetadataChange {
         }
     }
 
+    /// Whether the change concerns a change log, which earlier releases cannot decode.
+    pub fn names_log(&self) -> bool {
+        matches!(self, Self::WithLog(_) | Self::ConfirmLog(_) | Self::LeftWithLogs { .. })
+    }
+
     /// The match has no wildcard, so that a new change cannot skip the limits by accident.
     fn may_grow_schema(&self) -> bool {
         match self {
@@ -406,8 +428,10 @@ impl MetadataChange {
             | Self::LeaveWithoutRebalance { .. }
             | Self::Secure(_)
             | Self::WithProof { .. }
+            | Self::ConfirmLog(_)
+            | Self::LeftWithLogs { .. }
             | Self::Role(_) => false,
-            Self::OnBehalfOf { change, .. } => change.may_grow_schema(),
+            Self::OnBehalfOf { change, .. } | Self::WithLog(change) => change.may_grow_schema(),
         }
     }
 
@@ -499,6 +523,15 @@ impl MetadataChange {
             Self::WithProof { actor, proof, change } => {
                 next.access.require_proof(actor, proof)?;
                 access::apply_as(actor, &Self::Role(change.clone()), next)
+            }
+            Self::WithLog(change) => change_log::start_with(next, change),
+            Self::ConfirmLog(id) => {
+                change_log::confirm(next, *id);
+                Ok(())
+            }
+            Self::LeftWithLogs { host, store, lost } => {
+                change_log::left(next, *host, *store, lost);
+                Ok(())
             }
         }
     }

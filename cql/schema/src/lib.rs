@@ -25,6 +25,7 @@
 pub mod access;
 mod alter;
 mod change;
+mod change_log;
 mod copy_change;
 mod encoded;
 mod index;
@@ -50,6 +51,7 @@ mod value;
 
 pub use alter::{Alteration, TableOptions};
 pub use change::{ChangeDeclined, ChangeError, InitialMetadata, MetadataChange, WEIGHT};
+pub use change_log::{CDC, ChangeLog, ChangeLogs, LogId, LostEntries};
 pub use copy_change::{ReplicaMutation, removes_only};
 pub use encoded::EncodedMetadata;
 pub use index::{
@@ -61,7 +63,7 @@ pub use key_range::{KeyRange, Order};
 pub use keys::{PartitionPrefix, RowKey, RowKeyError, TableEpoch};
 pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 pub use moves::LAYOUTS_MAX;
-pub use request::{PartitionWrite, RangeRead, RowChange, RowRead};
+pub use request::{LogRead, PartitionWrite, RangeRead, RowChange, RowRead};
 pub use restored::{ColumnIds, SchemaMismatch};
 pub use row_copy::{CopyError, FoldedRow, ReadDigest, RowCopy};
 pub use size::{SchemaLimits, SizeError, user_type_size};

@@ -7,9 +7,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::version::{IdempotencyKey, VersionVector, Write};
+use repair::changes::ChangePosition;
 use ring::Token;
 use types::Consistency;
 
+use super::change_log::LogId;
 use super::copy_change::ReplicaMutation;
 use super::key_range::{KeyRange, Order};
 use super::keys::RowKey;
@@ -105,4 +107,19 @@ impl RowChange {
             change: ReplicaMutation::Cells { key: key.into(), operand },
         }
     }
+}
+
+/// A read of one page of a table's change stream.
+#[derive(Debug, Clone)]
+pub struct LogRead {
+    /// The table.
+    pub table: Arc<Table>,
+    /// Its log, which `position` belongs to.
+    pub log: LogId,
+    /// Only rows with these tokens are events.
+    pub tokens: RangeInclusive<Token>,
+    /// Where to continue. `None` asks for the current position, without events.
+    pub position: Option<ChangePosition>,
+    /// The maximum number of events.
+    pub limit: usize,
 }

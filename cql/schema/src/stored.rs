@@ -14,6 +14,7 @@
 //! 6  adds merge tables and counters; the fields are those of version 5
 //! 7  adds secondary indexes and the next index id, after the fields of version 6
 //! 8  adds identities, after the fields of version 7; the indexes become optional
+//! 9  adds the change logs, after the fields of version 8
 //! ```
 //!
 //! Metadata is written in the oldest version, from 3 on, that can represent it. Nodes of earlier
@@ -29,6 +30,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use uuid::Uuid;
 
 use super::access::{Access, Stage};
+use super::change_log::ChangeLogs;
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::speculative::SpeculativeRetry;
 use super::stored_indexes::StoredIndexes;
@@ -37,7 +39,10 @@ use super::tables::{Column, Conflict, Keyspace, Schema, Table, TableId};
 use super::value::{ClusterMetadata, Member, Secrets};
 
 /// The newest format version.
-pub const FORMAT: u8 = 8;
+pub const FORMAT: u8 = 9;
+
+/// The newest format version without change logs.
+const WITHOUT_LOGS: u8 = 8;
 
 /// The newest format version without identities.
 const WITHOUT_IDENTITIES: u8 = 7;
@@ -78,9 +83,12 @@ impl ClusterMetadata {
             self.only_owners().and_then(|owners| Some((owners, SchemaV3::of(&self.schema)?)));
         let fourth = || self.stored(self.schema.as_ref(), Plans::of(self));
         let (indexes, identities) = (StoredIndexes::of(&self.schema), &self.access.identities);
-        let bytes = if !identities.is_empty() {
-            postcard::to_stdvec(&(FORMAT, fourth(), self.access.as_ref(), indexes, identities))
-        } else if let Some(indexes) = indexes {
+        let eighth = || (fourth(), self.access.as_ref(), &indexes, identities);
+        let bytes = if !self.change_logs.is_empty() {
+            postcard::to_stdvec(&(FORMAT, eighth(), &self.change_logs))
+        } else if !identities.is_empty() {
+            postcard::to_stdvec(&(WITHOUT_LOGS, eighth()))
+        } else if let Some(indexes) = &indexes {
             postcard::to_stdvec(&(WITHOUT_IDENTITIES, fourth(), self.access.as_ref(), indexes))
         } else if self.schema.uses_merge() {
             postcard::to_stdvec(&(WITHOUT_INDEXES, fourth(), self.access.as_ref()))
@@ -97,6 +105,7 @@ impl ClusterMetadata {
     /// Returns whether releases that predate layouts can decode this metadata.
     pub fn is_readable_by_all(&self) -> bool {
         self.access.stage == Stage::Open
+            && self.change_logs.is_empty()
             && self.only_owners().is_some()
             && SchemaV3::can_represent(&self.schema)
     }
@@ -137,14 +146,10 @@ impl ClusterMetadata {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
-            FORMAT => whole(rest).and_then(
-                |(stored, mut access, indexes, identities): (_, Access, _, _)| {
-                    access.identities = identities;
-                    let has_roles =
-                        access.identities.values().all(|it| access.roles.contains_key(it));
-                    with_indexes(stored, access, indexes).filter(|_| has_roles)
-                },
-            ),
+            FORMAT => whole(rest).and_then(|(eighth, change_logs)| {
+                Some(Self { change_logs, ..with_identities(eighth)? })
+            }),
+            WITHOUT_LOGS => whole(rest).and_then(with_identities),
             WITHOUT_IDENTITIES => whole(rest)
                 .and_then(|(stored, access, indexes)| with_indexes(stored, access, Some(indexes))),
             WITHOUT_MERGE | WITHOUT_INDEXES => whole(rest).and_then(with_access),
@@ -159,6 +164,16 @@ impl ClusterMetadata {
         };
         value.ok_or_else(malformed)
     }
+}
+
+/// The fields of format 8.
+type Eighth = (Stored<Schema, Plans>, Access, Option<StoredIndexes>, BTreeMap<String, String>);
+
+/// Builds the metadata from the fields of format 8. Returns `None` if they are inconsistent.
+fn with_identities((stored, mut access, indexes, identities): Eighth) -> Option<ClusterMetadata> {
+    access.identities = identities;
+    let has_roles = access.identities.values().all(|it| access.roles.contains_key(it));
+    with_indexes(stored, access, indexes).filter(|_| has_roles)
 }
 
 /// Builds the metadata from the fields of format 7. Returns `None` if they are inconsistent.
@@ -292,6 +307,7 @@ impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
             schema: Arc::new(stored.schema.into()),
             secrets: stored.secrets,
             access: Arc::default(),
+            change_logs: ChangeLogs::default(),
             changes: stored.changes,
         }
     }

@@ -11,6 +11,7 @@ use uuid::Uuid;
 
 use super::access::Access;
 use super::change::ChangeDeclined;
+use super::change_log::ChangeLogs;
 use super::layout::{Layout, Leaving, PartitionState};
 use super::tables::Schema;
 
@@ -96,6 +97,8 @@ pub struct ClusterMetadata {
     pub secrets: Secrets,
     /// Roles, grants, and how far the cluster is secured. Clones of the metadata share them.
     pub access: Arc<Access>,
+    /// The tables that have a change stream, and the stores whose logs have ended.
+    pub change_logs: ChangeLogs,
     /// The ids of the most recent changes.
     pub changes: Changes,
 }

@@ -66,6 +66,9 @@ impl MetadataChange {
             | Self::LeaveWithoutRebalance { .. }
             | Self::Secure(_)
             | Self::WithProof { .. }
+            | Self::WithLog(_)
+            | Self::ConfirmLog(_)
+            | Self::LeftWithLogs { .. }
             | Self::OnBehalfOf { .. } => return None,
         })
     }

@@ -1,0 +1,200 @@
+//! Merges the logs of all stores into one page of events.
+//!
+//! A write is in the log of each replica, at slightly different places. A page should deliver it
+//! once, so it ends before a write whose other entries are probably about to be read. Entries that
+//! were delivered but lie beyond a cursor are noted in the position.
+//!
+//! Invariant: an entry is dropped as a duplicate only if it was on disk before its event was
+//! delivered. A consumer that reads the row after each event therefore sees every write in the end.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ring::StoreId;
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
+
+use super::{ChangeId, ChangePosition, Cursor, LogEntry};
+
+/// A position notes about this many delivered entries beyond its cursors. Any others are repeated.
+const DELIVERED_MAX: usize = 768;
+
+/// The next entries of one store's log.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct LogPage {
+    /// All entries after the cursor and up to `until` that the consumer needs, in order.
+    pub entries: Vec<LogEntry>,
+    /// The last number that was read.
+    pub until: u64,
+    /// Whether the log continues after `until`.
+    pub has_more: bool,
+}
+
+/// A page of events.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Cut {
+    /// One entry of each write.
+    pub events: Vec<LogEntry>,
+    /// Whether the logs have nothing else, except for recent entries.
+    pub is_at_end: bool,
+}
+
+/// Chooses up to `limit` events from `pages`, and advances `position` past them.
+///
+/// `is_incomplete` gets the entry of a client's write and the stores in whose pages it is. It tells
+/// whether one of the other stores should have it too.
+pub fn cut(
+    position: &mut ChangePosition,
+    pages: &[(StoreId, LogPage)],
+    limit: usize,
+    is_incomplete: impl Fn(&LogEntry, &[StoreId]) -> bool,
+) -> Cut {
+    let mut holders: BTreeMap<ChangeId, SmallVec<[StoreId; 3]>> = BTreeMap::new();
+    let mut entries = Vec::new();
+    for (store, page) in pages {
+        for (index, entry) in page.entries.iter().enumerate() {
+            holders.entry(entry.id).or_default().push(*store);
+            entries.push((entry, 2 * index >= page.entries.len()));
+        }
+    }
+    entries.sort_by_key(|(entry, _)| entry.number);
+    let until = pages.iter().filter(|(_, page)| page.has_more).map(|(_, page)| page.until).min();
+    let (mut events, mut ids) = (Vec::new(), BTreeSet::new());
+    for (entry, is_in_second_half) in entries {
+        if events.len() == limit || until.is_some_and(|until| entry.number > until) {
+            break;
+        }
+        if ids.contains(&entry.id) {
+            continue;
+        }
+        // An entry in the first half of its page is not awaited, so each page makes progress.
+        let may_follow = entry.is_recent || (is_in_second_half && until.is_some());
+        let is_replicated = !entry.is_repair && !entry.is_inherited;
+        if may_follow && is_replicated && is_incomplete(entry, &holders[&entry.id]) {
+            break;
+        }
+        ids.insert(entry.id);
+        events.push(entry.clone());
+    }
+    for (store, page) in pages {
+        let cursor = advanced(position.cursor(*store), page, &ids, DELIVERED_MAX / pages.len());
+        position.cursors.insert(*store, cursor);
+    }
+    let mut all = pages.iter().flat_map(|(_, page)| &page.entries);
+    let is_at_end = until.is_none() && all.all(|it| it.is_recent || ids.contains(&it.id));
+    Cut { events, is_at_end }
+}
+
+/// Returns the cursor before the first entry of `page` that is not among the events.
+fn advanced(
+    cursor: &Cursor,
+    page: &LogPage,
+    events: &BTreeSet<ChangeId>,
+    delivered_max: usize,
+) -> Cursor {
+    let next = page.entries.iter().find(|entry| !events.contains(&entry.id));
+    let number = next.map_or(page.until, |entry| entry.number - 1);
+    let new = page.entries.iter().filter(|it| events.contains(&it.id)).map(|it| it.number);
+    let later: BTreeSet<u64> = cursor.delivered().chain(new).filter(|it| *it > number).collect();
+    let delivered = later.iter().take(delivered_max).map(|it| it - number).collect();
+    Cursor::After { number, delivered }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// The numbers of a log's entries, and the write of each.
+    type Log = Vec<(u64, u16)>;
+
+    fn entry(number: u64, write: u16) -> LogEntry {
+        let key = Bytes::from(write.to_be_bytes().to_vec());
+        let (id, value) = (ChangeId::of(false, &key, &[]), Bytes::new());
+        LogEntry { number, id, is_repair: false, is_recent: false, is_inherited: false, key, value }
+    }
+
+    fn write_of(entry: &LogEntry) -> u16 {
+        u16::from_be_bytes([entry.key[0], entry.key[1]])
+    }
+
+    fn read(log: &Log, cursor: &Cursor, entries_max: usize) -> LogPage {
+        let is_needed = |at: u64| at > cursor.number() && !cursor.delivered().any(|it| it == at);
+        let mut rest = log.iter().filter(|(at, _)| is_needed(*at)).map(|it| entry(it.0, it.1));
+        let entries: Vec<_> = rest.by_ref().take(entries_max).collect();
+        let has_more = rest.next().is_some();
+        let until = if has_more { entries.last().map(|it| it.number) } else { log.last().map(|it| it.0) };
+        LogPage { entries, until: until.unwrap_or(0), has_more }
+    }
+
+    /// Returns the writes of all events until the logs end.
+    fn follow(logs: &[Log], limit: usize, entries_max: usize) -> Vec<u16> {
+        let (mut position, mut writes) = (ChangePosition::default(), Vec::new());
+        for _ in 0..=logs.iter().map(Vec::len).sum() {
+            let stores = (0..).map(StoreId).zip(logs);
+            let pages: Vec<_> =
+                stores.map(|(it, log)| (it, read(log, position.cursor(it), entries_max))).collect();
+            let page = cut(&mut position, &pages, limit, |_, holders| holders.len() < logs.len());
+            assert!(page.events.len() <= limit);
+            writes.extend(page.events.iter().map(write_of));
+            if page.is_at_end {
+                return writes;
+            }
+        }
+        panic!("a page made no progress");
+    }
+
+    proptest! {
+        #[test]
+        fn every_logged_write_becomes_an_event(
+            logs in prop::collection::vec(prop::collection::btree_map(1..200_u64, 0..40_u16, 0..40), 1..5),
+            limit in 1..10_usize,
+            entries_max in 1..12_usize,
+        ) {
+            let logs: Vec<Log> = logs.into_iter().map(Vec::from_iter).collect();
+            let logged: BTreeSet<_> = logs.iter().flatten().map(|(_, write)| *write).collect();
+            prop_assert_eq!(BTreeSet::from_iter(follow(&logs, limit, entries_max)), logged);
+        }
+
+        #[test]
+        fn replicas_with_other_clocks_and_orders_cause_no_duplicates(
+            replicas in prop::collection::vec((0..100_000_u64, 1..8_usize), 3),
+            limit in 1..40_usize,
+        ) {
+            let logs: Vec<Log> = replicas.iter().map(|(skew, run)| {
+                let mut writes: Vec<u16> = (0..300).collect();
+                writes.chunks_mut(*run).for_each(<[u16]>::reverse);
+                (skew + 1..).zip(writes).collect()
+            }).collect();
+            let mut writes = follow(&logs, limit, limit + 32);
+            writes.sort_unstable();
+            prop_assert_eq!(writes, Vec::from_iter(0..300));
+        }
+    }
+
+    #[test]
+    fn a_recent_write_waits_for_its_other_replicas_and_an_old_one_does_not() {
+        let events = |is_recent| {
+            let entries = vec![LogEntry { is_recent, ..entry(7, 1) }];
+            let pages = [(StoreId(0), LogPage { entries, until: 7, has_more: false })];
+            let mut position = ChangePosition::default();
+            let page = cut(&mut position, &pages, 10, |_, _| true);
+            (page.events.len(), page.is_at_end, position.cursor(StoreId(0)).number())
+        };
+        assert_eq!([events(true), events(false)], [(0, true, 6), (1, true, 7)]);
+    }
+
+    #[test]
+    fn an_entry_that_is_written_after_its_event_is_delivered_again() {
+        let mut position = ChangePosition::default();
+        let mut page_of = |logs: [Log; 2]| {
+            let stores = (0..).map(StoreId).zip(&logs);
+            let pages: Vec<_> =
+                stores.map(|(it, log)| (it, read(log, position.cursor(it), 10))).collect();
+            cut(&mut position, &pages, 10, |_, _| true).events.len()
+        };
+        assert_eq!(page_of([vec![(5, 1)], vec![]]), 1);
+        assert_eq!(page_of([vec![(5, 1)], vec![(4, 1)]]), 1);
+    }
+}
