@@ -15,6 +15,20 @@ use serde::{Deserialize, Serialize};
 pub use self::page::{Cut, LogPage, cut};
 pub use self::position::{ChangePosition, Cursor};
 
+/// Why a replica merges a row. This decides whether the row is logged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    /// A client's write. It is logged even if it changes nothing.
+    Write,
+    /// A hint, a read repair or a restore. It is logged unless it is known to change nothing.
+    Repair,
+    /// Anti-entropy or streaming. It is like a repair on a replica that already serves the row. A
+    /// new replica does not log it, or each join would replay the table.
+    Copy,
+    /// Purging, expiry, or the recovery of a lost store. It is never logged.
+    Upkeep,
+}
+
 /// One row, as a store has logged it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogEntry {

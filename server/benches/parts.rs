@@ -13,6 +13,7 @@ use std::time::Duration;
 use bytes::{BufMut, Bytes, BytesMut};
 use plan::{self, BindContext, Limits, LocalNode, Plan, Prepared, TypeNames};
 use repair::cells::{self, WriteStamp};
+use repair::changes::Cause;
 use repair::version::{
     Change, Columns, EpochSource, Expiry, Minter, SafeRule, SiblingLimits, Siblings, VersionColumn,
     VersionVector, Write, stamp,
@@ -273,7 +274,7 @@ fn commits() {
             let key = RowKey::new(table_epoch, token, &number.to_be_bytes(), &[]).into();
             let rows = vec![IncomingRow::Cells { key, operand: operand.clone(), garbage: None }];
             let (missed, counters) = (Missed::new(), Arc::clone(&counters));
-            Job::new(Apply { rows, missed, rule: SafeRule, counters }).0
+            Job::new(Apply { rows, cause: Cause::Write, missed, rule: SafeRule, counters }).0
         });
         committer.run_group(jobs).expect("a disk that works");
     });

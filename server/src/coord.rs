@@ -19,6 +19,7 @@
 //! | `range` | range reads within a CQL partition and across the ring |
 //! | `search` | searches of secondary indexes |
 //! | `batch` | logged batches |
+//! | `changes` | pages of the change stream |
 //! | `drive` | the [`Coordinator`], and what all drivers share |
 //!
 //! Terms:
@@ -30,6 +31,7 @@
 
 mod ack_count;
 mod batch;
+mod changes;
 mod drive;
 mod error;
 mod placement;
@@ -41,6 +43,8 @@ mod write;
 
 pub use ack_count::{AckCount, StandInNames};
 pub use batch::batch_dots::BATCH_DOTS_MAX;
+pub use changes::drive::LastLoss;
+pub use changes::{ChangesError, ChangesPage};
 pub use drive::{ClientShare, CoordCounters, Coordinator, CoordinatorParts, RequestCoordinator};
 pub use error::{BatchError, ReadError, RowError, WriteError};
 pub use placement::availability::{ClusterView, Extent};

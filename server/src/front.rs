@@ -13,6 +13,7 @@
 
 mod audited;
 mod bind;
+mod change_stream;
 mod collectors;
 mod conditional;
 mod counters;

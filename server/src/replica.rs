@@ -8,6 +8,7 @@
 //! fetch   a row, its digest, or a key range, read from committed data
 //! search  the keys of the rows that a secondary index finds
 //! hints   records of which replicas have missed local rows
+//! logs    the rows that were merged into tables with a change stream
 //! votes   the ballots and proposals of conditional statements
 //! ```
 //!
@@ -22,6 +23,7 @@
 
 mod batch_log;
 mod bulk;
+mod change_log;
 mod faults;
 mod index;
 mod occupied;
@@ -36,6 +38,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use batch_log::{BatchLog, BatchRecord, BatchesWaiting, CutRecords, Retention};
 pub(crate) use bulk::yield_between_rows;
+pub use change_log::{HandedEntries, LogAnswer, LogQuery, LogStats, LogUnavailable, TrimPoint};
 pub use index::{
     CANDIDATE_BYTES_MAX, Candidates, IndexError, IndexState, LocalSearch, SearchQuery, Sweep,
 };
@@ -141,6 +144,10 @@ pub struct ReplicaCounters {
     pub index_searches: AtomicU64,
     /// Searches after which the coordinator had to scan the rows.
     pub index_searches_declined: AtomicU64,
+    /// Bytes of change log entries that were removed because of their age.
+    pub change_bytes_expired: AtomicU64,
+    /// Bytes of change log entries that were removed early, to limit the size or to free the disk.
+    pub change_bytes_evicted: AtomicU64,
 }
 
 impl std::fmt::Debug for Replica {

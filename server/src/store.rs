@@ -8,16 +8,18 @@
 //! ```text
 //! data_dir/lock        locked by the process that uses the directory
 //!          identity    host id, store id, lease of actor epochs
-//!          rows/       RocksDB: rows, marks, hints, register, local
+//!          rows/       RocksDB: rows, marks, hints, register, local, changes
 //!              WATERMARK   the WAL was synced at least up to this point
 //!              ingest/     sorted files that are about to be ingested
 //!              DAMAGED     corruption was found: the next start salvages the readable rows
 //!          rows.damaged-3/ the most recent damaged store, kept for inspection
 //! ```
 //!
-//! This module does not read the clock, and takes randomness as an argument.
+//! This module reads the clock only to number change log entries, and takes
+//! randomness as an argument.
 
 pub mod backlog;
+pub mod change_log;
 pub mod clock_bound;
 pub mod commit;
 pub mod directory;

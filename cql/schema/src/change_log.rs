@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use repair::changes::ChangePosition;
-use ring::{StoreId, Strategy};
+use ring::{HostId, StoreId, Strategy};
 use serde::{Deserialize, Serialize};
 
 use super::alter::Alteration;

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::version::{IdempotencyKey, VersionVector, Write};
 use repair::changes::ChangePosition;
+use repair::version::{IdempotencyKey, VersionVector, Write};
 use ring::Token;
 use types::Consistency;
 

@@ -124,7 +124,8 @@ mod tests {
         let mut rest = log.iter().filter(|(at, _)| is_needed(*at)).map(|it| entry(it.0, it.1));
         let entries: Vec<_> = rest.by_ref().take(entries_max).collect();
         let has_more = rest.next().is_some();
-        let until = if has_more { entries.last().map(|it| it.number) } else { log.last().map(|it| it.0) };
+        let until =
+            if has_more { entries.last().map(|it| it.number) } else { log.last().map(|it| it.0) };
         LogPage { entries, until: until.unwrap_or(0), has_more }
     }
 
@@ -169,7 +170,7 @@ mod tests {
             }).collect();
             let mut writes = follow(&logs, limit, limit + 32);
             writes.sort_unstable();
-            prop_assert_eq!(writes, Vec::from_iter(0..300));
+            prop_assert_eq!(writes, (0..300).collect::<Vec<_>>());
         }
     }
 

@@ -81,9 +81,12 @@ fn progress(snapshot: &Snapshot) -> Vec<String> {
         let address = member.internode;
         let (has, gives) = (planned - to_copy, held.saturating_sub(planned - to_copy));
         match snapshot.value.leaving.get(&member.host) {
-            Some(Leaving::Decommissioning) if gives == 0 => Some(format!(
-                "{address} is leaving: it is handing off its hints and remaining rows"
-            )),
+            Some(Leaving::Decommissioning) if gives == 0 => {
+                let logs = if snapshot.value.change_logs.is_empty() { "" } else { ", change logs" };
+                Some(format!(
+                    "{address} is leaving: it is handing off its hints{logs} and remaining rows"
+                ))
+            }
             Some(Leaving::Decommissioning) => {
                 Some(format!("{address} is leaving: it has {gives} copies left to stream"))
             }

@@ -60,6 +60,8 @@ pub enum Feature {
     UncheckedAdd,
     /// Metadata format 8, with the identities of client certificates.
     Identities,
+    /// Metadata format 9, with change logs, and the requests of the change stream.
+    ChangeLogs,
 }
 
 /// The features of one node.
@@ -79,7 +81,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -101,6 +103,7 @@ impl Feature {
         Self::Sessions,
         Self::UncheckedAdd,
         Self::Identities,
+        Self::ChangeLogs,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -128,6 +131,7 @@ impl Feature {
             Self::Sessions => ("sessions", "1"),
             Self::UncheckedAdd => ("unchecked_add", "1"),
             Self::Identities => ("identities", "1"),
+            Self::ChangeLogs => ("changes", "1"),
         }
     }
 
@@ -155,6 +159,7 @@ impl Feature {
             Self::Sessions => "ending sessions",
             Self::UncheckedAdd => "an increment that reveals nothing",
             Self::Identities => "login by certificate",
+            Self::ChangeLogs => "the change stream (cdc = true)",
         }
     }
 }

@@ -33,6 +33,7 @@ use self::allowance::{Demand, ReadLimit};
 pub use self::counters::CoordCounters;
 use super::batch::batch_dots::BatchDots;
 use super::batch::drive::batch_turns::BatchTurns;
+use super::changes::drive::LastLoss;
 use super::placement::drive::plan_cache::ReplicaPlanCache;
 use super::placement::drive::replica_plan::ReplicaPlan;
 use super::placement::latency::Latencies;
@@ -110,6 +111,8 @@ pub struct CoordinatorParts {
     pub latencies: Arc<Latencies>,
     /// Cached replica plans.
     pub plans: ReplicaPlanCache,
+    /// When a change log last ended.
+    pub last_loss: LastLoss,
     /// The runtime for expensive requests, if that is not the current one.
     pub heavy: Option<Handle>,
     /// Injected faults.
@@ -166,8 +169,12 @@ impl Coordinator {
             let (bytes_max, known) = (limit.bytes_max as u64, limit.known.clone());
             return (class, PeerRequest::ReadLarge { bytes_max, known, read: read.into() });
         }
-        let is_large = matches!(request, PeerRequest::Apply { .. } | PeerRequest::KeepBatch { .. })
-            && body.iter().map(Bytes::len).sum::<usize>() > self.memory().large_bytes;
+        let is_large = matches!(
+            request,
+            PeerRequest::Apply { .. }
+                | PeerRequest::ApplyOther { .. }
+                | PeerRequest::KeepBatch { .. }
+        ) && body.iter().map(Bytes::len).sum::<usize>() > self.memory().large_bytes;
         (self.class_for(to, is_large), request)
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use plan::{
-    ChangesRead, ConditionalPlan, ConflictsOp, NodeQuery, ReadPartitionPlan, ReadRowPlan, RolePlan,
-    SchemaPlan, TruncatePlan, WritePlan,
+    ChangeStreamPlan, ChangesRead, ConditionalPlan, ConflictsOp, NodeQuery, ReadPartitionPlan,
+    ReadRowPlan, RolePlan, SchemaPlan, TruncatePlan, WritePlan,
 };
 use schema::MetadataChange;
 use schema::access::Proof;
@@ -30,6 +30,7 @@ pub(super) enum Work {
     /// A point read, from its start or after its first round.
     ReadRow(Box<ReadRowPlan>, Option<Box<FirstRound>>),
     ReadPage(Box<ReadPartitionPlan>),
+    ReadChanges(Box<ChangeStreamPlan>),
     /// A write that must read first, with the first of its reads.
     ReadAndWrite(Box<(ChangesRead, WritePlan)>),
     Write(Box<ReadyWrites>),
@@ -63,6 +64,9 @@ impl Front {
             Work::ReadPage(plan) => {
                 Box::pin(self.read_partition(*plan, request, coordinator)).await
             }
+            Work::ReadChanges(plan) => {
+                Box::pin(self.read_changes(*plan, request, coordinator)).await
+            }
             Work::ReadAndWrite(it) => {
                 Box::pin(self.read_and_write(it.0, it.1, is_cancelled, coordinator)).await
             }
@@ -93,12 +97,18 @@ impl Front {
         context: &RequestContext,
         deadline: Instant,
     ) -> Result<Proposed, ErrorReply> {
+        let of_client = |change: MetadataChange| {
+            self.snapshot().map(|it| change.on_behalf_of(&context.actor, &it.value.access))
+        };
         let change = match (change, proof) {
             (change, _) if self.parts.config.faults().on(Fault::TrustCoordinator) => change,
             (MetadataChange::Role(change), Some(proof)) => {
                 MetadataChange::WithProof { actor: context.actor.clone(), proof, change }
             }
-            (change, _) => change.on_behalf_of(&context.actor, &self.snapshot()?.value.access),
+            (MetadataChange::WithLog(change), _) => {
+                MetadataChange::WithLog(Box::new(of_client(*change)?))
+            }
+            (change, _) => of_client(change)?,
         };
         let proposed = self.parts.proposals.propose(change, deadline).await;
         proposed.map_err(|failure| errors::of_proposal(&failure))
@@ -113,16 +123,24 @@ impl Front {
         let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
         let replicates =
             matches!(plan.change, MetadataChange::AlterKeyspace { strategy: Some(_), .. });
-        match self.propose(plan.change, None, context, deadline).await? {
+        let SchemaPlan { change, event, mut warnings } = plan;
+        let logged =
+            change.sets_cdc().map(|(keyspace, name)| (keyspace.to_owned(), name.to_owned()));
+        let mut of_log = Vec::new();
+        let change = self.with_log(change, &mut of_log).await?;
+        let proposed = self.propose(change, None, context, deadline).await?;
+        if let Some((keyspace, name)) = &logged {
+            of_log.extend(self.confirm_log((keyspace, name), deadline).await);
+        }
+        match proposed {
             Proposed::Chosen { .. } => {
                 let snapshot = self.parts.cluster.snapshot();
                 let moves = replicates && snapshot.is_some_and(|it| !it.value.is_settled());
                 let warning = "partitions are moving: `starling status` shows the progress";
-                let mut warnings = plan.warnings;
-                warnings.extend(moves.then(|| warning.to_owned()));
-                Ok(Done { warnings, ..Outcome::Schema(plan.event).into() })
+                warnings.extend(of_log.into_iter().chain(moves.then(|| warning.to_owned())));
+                Ok(Done { warnings, ..Outcome::Schema(event).into() })
             }
-            Proposed::Nothing => Ok(Outcome::Void.into()),
+            Proposed::Nothing => Ok(Done { warnings: of_log, ..Outcome::Void.into() }),
         }
     }
 

@@ -5,6 +5,7 @@
 //! serves a row only as its replica or as a stand-in.
 
 mod batches;
+mod change_log;
 mod metadata;
 mod reads;
 mod rows;
@@ -16,12 +17,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use repair::version::SiblingLimits;
 use ring::HostId;
 use schema::{Snapshot, TableEpoch};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 use uuid::Uuid;
 
+use self::rows::IncomingRows;
 use crate::auth::{Clients, Security};
 use crate::backup::Backups;
 use crate::clock::Clock;
@@ -91,10 +94,13 @@ impl Handler for PeerHandler {
                 let (id, answers) = (received.id, Arc::clone(answers));
                 let early_epoch = self.faults.on(Fault::LookOnce).then(|| self.cluster.epoch());
                 self.apply(
-                    received.body,
-                    created_us,
-                    &missed,
-                    as_stand_in,
+                    IncomingRows {
+                        body: received.body,
+                        created_us,
+                        missed,
+                        as_stand_in,
+                        cause: Cause::Write,
+                    },
                     move |cluster, answer| {
                         answers.put(id, early_epoch.unwrap_or_else(|| cluster.epoch()), answer);
                     },
@@ -197,17 +203,25 @@ impl PeerHandler {
                 self.read_large(from.host, &received, bytes_max, known, read).await
             }
             PeerRequest::Apply { created_us, missed, as_stand_in } => {
-                let _memory = match from.class {
-                    Class::LargeRows => {
-                        Some(self.reserve_for_merge(received.body.len(), wait).await?)
-                    }
-                    _ => None,
-                };
-                let (sender, receiver) = oneshot::channel();
-                let respond = |_: &Cluster, answer| drop(sender.send(answer));
-                self.apply(received.body, created_us, &missed, as_stand_in, respond);
-                Ok((receiver.await.map_err(|_| Refusal::StoreFailed)?, Body::new()))
+                let (body, cause) = (received.body, Cause::Write);
+                self.apply_and_wait(
+                    from,
+                    IncomingRows { body, created_us, missed, as_stand_in, cause },
+                    wait,
+                )
+                .await
             }
+            PeerRequest::ApplyOther { created_us, missed, as_stand_in, cause } => {
+                let body = received.body;
+                self.apply_and_wait(
+                    from,
+                    IncomingRows { body, created_us, missed, as_stand_in, cause },
+                    wait,
+                )
+                .await
+            }
+            PeerRequest::ReadChanges => self.read_changes(&received.body, wait).await,
+            PeerRequest::InheritChanges => self.inherit_changes(&received.body).await,
             PeerRequest::RepairRows { created_us } => {
                 self.repair_rows(received.body, created_us).await
             }
@@ -313,6 +327,9 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::LoadRows { .. }
         | PeerRequest::ReadLarge { .. }
         | PeerRequest::AnnounceDelete
+        | PeerRequest::ApplyOther { .. }
+        | PeerRequest::ReadChanges
+        | PeerRequest::InheritChanges
         | PeerRequest::HoldingRows
         | PeerRequest::CoveredRows
         | PeerRequest::RepairRows { .. }
@@ -352,7 +369,9 @@ fn work(received: &ReceivedRequest) -> String {
         PeerRequest::Write { level, .. } => {
             format!("a write to be stamped at {level}, {bytes} bytes")
         }
-        PeerRequest::Apply { .. } => format!("rows to merge, {bytes} bytes"),
+        PeerRequest::Apply { .. } | PeerRequest::ApplyOther { .. } => {
+            format!("rows to merge, {bytes} bytes")
+        }
         PeerRequest::ReadRow { digest: true, .. } => "a digest of a row".to_owned(),
         PeerRequest::ReadRow { .. } => "a row".to_owned(),
         PeerRequest::ReadRange(range) | PeerRequest::SeekRange { range, .. } => {

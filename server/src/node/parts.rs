@@ -21,7 +21,9 @@ use crate::backup::{BackupParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::{Cluster, Phase, Skews};
 use crate::config::{ByteSize, Config, Machine, MemorySizes};
-use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
+use crate::coord::{
+    BACKGROUND_MAX, Coordinator, CoordinatorParts, LastLoss, ReplicaPlanCache, Timeouts,
+};
 use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
 use crate::membership::gossip::Heartbeat;
@@ -43,6 +45,7 @@ use crate::upkeep::handoff::{HandOff, HandOffProgress};
 use crate::upkeep::index::IndexWorker;
 use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
 use crate::upkeep::pass::Pass;
+use crate::upkeep::reclaim::change_logs::LogRetention;
 use crate::upkeep::reclaim::schedule::{Reclaimer, ReclaimerParts};
 use crate::upkeep::scrub::Scrub;
 
@@ -109,6 +112,7 @@ impl Parts {
             opened.identity.reuse_retired();
         }
         let (commits, commit_loop) = queue(opened, limits, faults)?;
+        commits.logs().follow(Arc::clone(&cluster), Arc::clone(&clock));
         let introduction = introduction(&config, &cluster, &commits, &clock, &auth);
         let pool = Pool::new(introduction.clone(), pool_options(&config, &clock, network));
         let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
@@ -134,6 +138,7 @@ impl Parts {
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
+            last_loss: LastLoss::default(),
             heavy: threads.heavy(),
             faults,
         });
@@ -344,6 +349,15 @@ impl Parts {
         }
     }
 
+    pub(super) fn log_retention(&self) -> LogRetention {
+        LogRetention {
+            cluster: Arc::clone(&self.cluster),
+            replica: Arc::clone(&self.replica),
+            clock: Arc::clone(&self.clock),
+            limits: self.config.cdc.clone(),
+        }
+    }
+
     pub(super) fn index_worker(&self) -> IndexWorker {
         IndexWorker {
             cluster: Arc::clone(&self.cluster),
@@ -367,6 +381,8 @@ impl Parts {
             clients: front.clone(),
             gone: Arc::clone(&self.gone),
             removing: Mutex::default(),
+            pool: Arc::clone(&self.pool),
+            handed_logs: Mutex::default(),
             faults: self.config.faults(),
             past_reports: PastReports::default(),
         }

@@ -301,6 +301,7 @@ impl Parts {
             "receipts",
             upkeep::reclaim::receipts::run(replica, clock, receipt_age),
         );
+        jobs.start_on(&bulk, "change logs", self.log_retention().run());
         jobs.start_on(&bulk, "indexes", self.index_worker().run());
         let moves = self.moves(front);
         jobs.start_on(&bulk, "moves", async move { moves.run().await });

@@ -7,7 +7,9 @@
 use std::net::SocketAddr;
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use ring::{HostId, StoreId};
+use schema::Snapshot;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use types::Consistency;
@@ -288,6 +290,23 @@ pub enum PeerRequest {
     /// Announces a range delete in a merge table. Needs `Feature::ClientOrder`. Body: a
     /// [`RangeDelete`](crate::replica::RangeDelete). The response is [`PeerAnswer::Applied`].
     AnnounceDelete,
+    /// Like [`PeerRequest::Apply`], for rows that are no client's write. Like the next two, it is
+    /// sent only if a change log exists, which needs `Feature::ChangeLogs`.
+    ApplyOther {
+        /// When the sender read the rows, by its wall clock, in microseconds.
+        created_us: i64,
+        /// The replicas for which the receiver should store hints with the rows.
+        missed: Vec<HostId>,
+        /// Whether the receiver is a stand-in for a replica that is down.
+        as_stand_in: bool,
+        /// Why the rows are sent.
+        cause: Cause,
+    },
+    /// Reads a change log. Body: a [`LogQuery`](crate::replica::LogQuery).
+    ReadChanges,
+    /// Hands change log entries over. Body: [`HandedEntries`](crate::replica::HandedEntries). The
+    /// response is [`PeerAnswer::Applied`].
+    InheritChanges,
 }
 
 /// The parameters of a request for a page of rows.
@@ -384,6 +403,8 @@ pub enum PeerAnswer {
     Paxos,
     /// Body: the keys that a search has found, or that the rows must be scanned.
     Candidates,
+    /// Body: a [`LogAnswer`](crate::replica::LogAnswer).
+    Changes,
 }
 
 /// Why a node rejected a request. Nothing was done.
@@ -521,6 +542,19 @@ pub struct ReceivedRequest {
 }
 
 impl PeerRequest {
+    /// Gives a [`Self::Apply`] its cause, if a change log may depend on that.
+    #[must_use]
+    pub fn with_cause(self, cause: Cause, snapshot: &Snapshot) -> Self {
+        match self {
+            Self::Apply { created_us, missed, as_stand_in }
+                if cause != Cause::Write && !snapshot.value.change_logs.is_empty() =>
+            {
+                Self::ApplyOther { created_us, missed, as_stand_in, cause }
+            }
+            request => request,
+        }
+    }
+
     /// Whether this reads a row or a page within the ordinary memory limit.
     pub fn is_read(&self) -> bool {
         matches!(

@@ -378,6 +378,7 @@ impl Proposals {
                     && (!change.names_index() || supports(Feature::Indexes))
                     && (!change.concerns_sessions() || supports(Feature::Sessions))
                     && (!change.names_identity() || supports(Feature::Identities))
+                    && (!change.names_log() || supports(Feature::ChangeLogs))
             }
         };
         let Some(to) = self.lowest_acceptor().filter(can_decode) else {
@@ -423,7 +424,8 @@ impl Proposals {
             && change.apply_within(&known, id, limits).is_ok_and(|next| !next.is_readable_by_all());
         let needs_feature = (change.names_merge() && !known.schema.uses_merge())
             || (change.names_index() && !known.schema.uses_indexes())
-            || change.names_identity();
+            || change.names_identity()
+            || (change.names_log() && known.change_logs.is_empty());
         if needs_new_nodes || needs_feature {
             // A node that was just upgraded does not know yet which peers run an older release.
             self.cluster.snapshot_with_liveness(self.clock.as_ref()).await;
@@ -440,6 +442,9 @@ impl Proposals {
                 }
                 if !next.access.identities.is_empty() && current.access.identities.is_empty() {
                     self.require(Feature::Identities, &next.members)?;
+                }
+                if !next.change_logs.is_empty() && current.change_logs.is_empty() {
+                    self.require(Feature::ChangeLogs, &next.members)?;
                 }
                 if !next.is_readable_by_all() && current.is_readable_by_all() {
                     self.require_new_format(&next)?;

@@ -16,6 +16,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
+use repair::changes::Cause;
 use ring::StoreId;
 use ring::serial::{Acceptor, Ballot, Progress, Proposal, Rejected};
 use schema::{KeyRange, Order, TableEpoch};
@@ -142,7 +143,8 @@ impl Replica {
         let apply = match &vote {
             Vote::Accept { proposal, .. } => {
                 let rows = RowList::read(proposal.value.rows.clone()).ok_or(WriteFailure::Damaged);
-                rows.and_then(|rows| self.to_apply(rows, &[])).map_err(VoteFailure::Write)?
+                rows.and_then(|rows| self.to_apply(rows, Cause::Write, &[]))
+                    .map_err(VoteFailure::Write)?
             }
             _ => None,
         };

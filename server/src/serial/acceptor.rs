@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use ring::StoreId;
 use ring::serial::Ballot;
 use schema::{RowCopy, RowKey};
@@ -71,7 +72,9 @@ impl Serial {
                 self.read_here(&group, ballot, rows, bytes_max).await?
             }
             Request::Commit(rows) => {
-                replica.apply(RowList::read(rows).ok_or(Failure::Damaged)?, &[]).await?;
+                replica
+                    .apply(RowList::read(rows).ok_or(Failure::Damaged)?, Cause::Write, &[])
+                    .await?;
                 Reply::Committed
             }
         };

@@ -17,9 +17,9 @@
 //!
 //! After a failed fsync the state of the disk is unknown. The loop then acknowledges nothing more
 //! and ends with a [`CommitFailure`], and the process must exit. [`Committer`] is the synchronous
-//! core of the loop, which tests run without a queue or thread. This module does not read the
-//! clock.
+//! core of the loop, which tests run without a queue or thread.
 
+mod change_log;
 mod index;
 mod ingest;
 mod job;
@@ -34,9 +34,10 @@ use bytes::Bytes;
 use repair::bucket::Slice;
 use repair::forecast::Garbage;
 use repair::journal::{Changes, hash_of};
-use ring::StoreId;
-use schema::TableEpoch;
+use ring::{HostId, StoreId};
+use schema::{Snapshot, TableEpoch};
 
+pub use change_log::TrimLog;
 pub use index::{BuildIndex, CleanIndex, CreateIndex, DropIndex};
 pub use ingest::{IngestEntries, IngestRows};
 pub use job::{Job, Listener};
@@ -46,6 +47,7 @@ pub use schedule::Lane;
 
 use super::OpenStore;
 use super::backlog::{Backlog, WrittenGarbage};
+use super::change_log::{Heads, LocalLogs};
 use super::engine::{Batch, Durability, Engine, EngineError, Family, StoreOp};
 use super::identity::{EpochError, Identity, RenewalReason, StoreIdentity};
 use super::index::Indexes;
@@ -93,6 +95,9 @@ pub struct View<'a> {
     marks: &'a Marks,
     indexes: &'a Indexes,
     recent: &'a RecentChanges,
+    logs: &'a LocalLogs,
+    /// The metadata, if any table has a change log.
+    snapshot: Option<Arc<Snapshot>>,
     effects: &'a mut Effects,
     sequence: u64,
 }
@@ -105,6 +110,7 @@ struct Effects {
     /// Its changes to single rows. [`View`] records them, so no mutation can omit one.
     changes: Changes,
     garbage: Vec<WrittenGarbage>,
+    log_heads: Heads,
     /// The size of the rows that the current mutation has handled.
     cost: usize,
 }
@@ -208,6 +214,11 @@ impl View<'_> {
             let value = if self.faults.on(Fault::JournalKeysOnly) { &[] } else { value };
             self.effects.changes.push(key, hash_of(key, value));
         }
+    }
+
+    /// This node's host id.
+    pub fn host(&self) -> HostId {
+        self.identity.store_identity().host
     }
 
     /// The store id under which dots are minted.
@@ -365,6 +376,7 @@ pub struct Committer {
     marks: Arc<Marks>,
     indexes: Arc<Indexes>,
     recent: Arc<RecentChanges>,
+    logs: Arc<LocalLogs>,
     backlog: Arc<Backlog>,
     effects: Effects,
     faults: Faults,
@@ -379,6 +391,7 @@ impl Committer {
         let peers = PeerEpochs::load(engine.as_ref())?;
         let (counters, marks, recent, backlog, effects) = Default::default();
         let indexes = Arc::new(Indexes::load(engine.as_ref())?);
+        let logs = Arc::new(LocalLogs::load(engine.as_ref())?);
         Ok(Self {
             engine,
             identity,
@@ -387,6 +400,7 @@ impl Committer {
             marks,
             indexes,
             recent,
+            logs,
             backlog,
             effects,
             faults,
@@ -532,6 +546,8 @@ impl Committer {
             marks: &self.marks,
             indexes: &self.indexes,
             recent: &self.recent,
+            logs: &self.logs,
+            snapshot: self.logs.snapshot(),
             effects: &mut self.effects,
             batch,
         }
@@ -547,6 +563,7 @@ impl Committer {
             durability = Durability::Unsynced;
         }
         self.indexes.stage(batch, self.faults);
+        self.effects.log_heads.stage(batch);
         self.peers.stage(batch);
         self.identity.stage(batch);
         if batch.is_empty() {
@@ -559,6 +576,7 @@ impl Committer {
         self.indexes.committed(batch);
         if committed.is_ok() {
             self.recent.publish(&mut self.effects.changes);
+            self.logs.committed(&mut self.effects.log_heads);
             self.backlog.add(&self.effects.garbage);
             self.effects.garbage.clear();
         } else {

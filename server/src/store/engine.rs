@@ -47,11 +47,14 @@ pub enum Family {
     Register,
     /// Node-local state: its identity, its leases and the actor epochs of its peers.
     Local,
+    /// The entries of the [change logs](super::change_log).
+    Changes,
 }
 
 impl Family {
     /// Every family, in the order of [`Family::index`].
-    pub const ALL: [Self; 5] = [Self::Rows, Self::Marks, Self::Hints, Self::Register, Self::Local];
+    pub const ALL: [Self; 6] =
+        [Self::Rows, Self::Marks, Self::Hints, Self::Register, Self::Local, Self::Changes];
 
     /// The name of the column family on disk.
     pub fn name(self) -> &'static str {
@@ -61,6 +64,7 @@ impl Family {
             Self::Hints => "hints",
             Self::Register => "register",
             Self::Local => "local",
+            Self::Changes => "changes",
         }
     }
 

@@ -205,9 +205,9 @@ impl<'a> Salvage<'a> {
     }
 }
 
-/// All key ranges that a salvage copies.
+/// All key ranges that a salvage copies. The new store id ends the change logs.
 fn whole() -> Vec<(Family, KeyRange)> {
-    let copied = Family::ALL.into_iter().filter(|family| *family != Family::Marks);
+    let copied = Family::ALL.into_iter().filter(|family| family.is_required());
     copied.map(|family| (family, KeyRange::all())).collect()
 }
 

@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use repair::changes::Cause;
 use repair::hint::Hint;
 use ring::HostId;
 use schema::{KeyRange, Order, Snapshot};
@@ -249,6 +250,7 @@ impl HandOff {
         };
         let target = Target { address: member.internode, host: Some(to) };
         let request = PeerRequest::Apply { created_us, missed, as_stand_in: false };
+        let request = request.with_cause(Cause::Repair, snapshot);
         let (body, deadline) = (Body::from_iter([body]), self.clock.now() + ANSWER_MAX);
         let epoch = snapshot.epoch();
         let reply = self.pool.call(target, Class::Rows, epoch, request, body, deadline).await;

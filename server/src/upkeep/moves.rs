@@ -21,6 +21,7 @@
 mod clean_up;
 mod duties;
 mod faults;
+mod hand_over_logs;
 mod leave;
 mod waits;
 
@@ -38,11 +39,13 @@ use tokio::time::{Instant, sleep, timeout};
 
 use self::duties::{Source, Sources, View};
 pub use self::faults::PastReports;
+pub use self::hand_over_logs::HandedLogs;
 pub use self::leave::{Clients, to_leave};
 pub use self::waits::{Wait, Waiting, waits};
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
+use crate::peer::Pool;
 use crate::register::Proposals;
 use crate::replica::Replica;
 use crate::serial::Serial;
@@ -119,6 +122,10 @@ pub struct Moves {
     pub gone: Arc<DepartureState>,
     /// Held while the rows of unowned ring partitions are deleted.
     pub removing: tokio::sync::Mutex<()>,
+    /// Sends the change logs of a leaving node.
+    pub pool: Arc<Pool>,
+    /// How far they were sent.
+    pub handed_logs: tokio::sync::Mutex<HandedLogs>,
     /// Injected faults.
     pub faults: Faults,
     /// State of one injected fault.

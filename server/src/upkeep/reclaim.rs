@@ -1,5 +1,6 @@
 //! The jobs that remove obsolete data and return its disk space.
 
+pub mod change_logs;
 pub mod compaction;
 pub mod disk_room;
 pub mod dropped_rows;

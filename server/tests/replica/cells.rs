@@ -8,6 +8,7 @@ use bytes::Bytes;
 use futures::executor::block_on;
 use proptest::prelude::*;
 use repair::cells::{self, Expiry, Ranges, WriteStamp, merge_encoded};
+use repair::changes::Cause;
 use repair::version::{self, Columns, SafeRule, SiblingLimits, StampError, VersionVector, Write};
 use ring::Token;
 use schema::{
@@ -71,7 +72,13 @@ fn stored(store: &Store, key: &RowKey) -> Option<Bytes> {
 
 fn apply(store: &mut Store, rows: Vec<IncomingRow>) -> Result<(), Refused<WriteFailure>> {
     let counters = std::sync::Arc::clone(&store.counters);
-    Ok(store.committer.run(Apply { rows, missed: Missed::new(), rule: SafeRule, counters })??)
+    Ok(store.committer.run(Apply {
+        rows,
+        cause: Cause::Write,
+        missed: Missed::new(),
+        rule: SafeRule,
+        counters,
+    })??)
 }
 
 #[test]
@@ -301,7 +308,7 @@ fn undecodable_values_are_rejected() {
     for bad in [Vec::new(), b"?".to_vec(), spoilt, poisoned] {
         let bad = Bytes::from(bad);
         let sent = vec![(key.clone(), good.clone()), (key.clone(), bad.clone())];
-        assert_eq!(block_on(replica.apply(sent, &[])), Err(WriteFailure::Damaged));
+        assert_eq!(block_on(replica.apply(sent, Cause::Write, &[])), Err(WriteFailure::Damaged));
         let change = ReplicaMutation::Cells { key: key.clone(), operand: bad };
         assert_eq!(block_on(replica.write(vec![change], &[])), Err(WriteFailure::Damaged));
     }

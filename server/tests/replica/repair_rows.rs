@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use repair::cells::{self, Expiry, Ranges, WriteStamp, merge_encoded};
+use repair::changes::Cause;
 use repair::version::{Change, Columns, SafeRule, Siblings, VersionVector};
 use ring::Token;
 use schema::{PartitionPrefix, TableEpoch};
@@ -72,7 +73,8 @@ fn repair_pieces<const N: usize>(store: &mut Store, key: &Bytes, pieces: [Vec<u8
     let read = |piece: Vec<u8>| IncomingRow::read(key.clone(), piece.into());
     let rows = pieces.map(|piece| read(piece).expect("it was just encoded")).into();
     let counters = Arc::clone(&store.counters);
-    let apply = Apply { rows, missed: Missed::new(), rule: SafeRule, counters };
+    let apply =
+        Apply { rows, cause: Cause::Write, missed: Missed::new(), rule: SafeRule, counters };
     let repair_rows = RepairRows { apply };
     store.committer.run(repair_rows).expect("the store is sound").expect("it is there");
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use repair::version::{self, ActorRule, SiblingLimits, Siblings, Stamped, VersionVector, Write};
 use ring::{StoreId, Token};
 use schema::{ReplicaMutation, RowKey, TableEpoch};
@@ -105,9 +106,15 @@ impl Store {
         incoming: Siblings,
         rule: R,
     ) -> Result<(), Refused<WriteFailure>> {
-        let rows = vec![IncomingRow::Siblings { key, row: incoming }];
-        let apply =
-            Apply { rows, missed: Missed::new(), rule, counters: Arc::clone(&self.counters) };
+        let rows =
+            vec![IncomingRow::Siblings { key, encoded: incoming.encode().into(), row: incoming }];
+        let apply = Apply {
+            rows,
+            cause: Cause::Write,
+            missed: Missed::new(),
+            rule,
+            counters: Arc::clone(&self.counters),
+        };
         Ok(self.committer.run(apply)??)
     }
 

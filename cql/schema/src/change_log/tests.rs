@@ -58,7 +58,9 @@ fn an_option_from_an_earlier_release_has_no_log_until_it_is_set_again() {
 
     let altered = after(silent, &[with_log(set_cdc(true))]);
     assert!(!log(&altered).is_confirmed);
-    assert!(log(&after(altered.clone(), &[MetadataChange::ConfirmLog(log(&altered).id)])).is_confirmed);
+    assert!(
+        log(&after(altered.clone(), &[MetadataChange::ConfirmLog(log(&altered).id)])).is_confirmed
+    );
     assert!(log(&after(altered, &[drop_table(false), with_log(create)])).is_confirmed);
 }
 

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use ring::HostId;
 use schema::{Conflict, ReadDigest, RowCopy, RowKey};
 use tokio::time::Instant;
@@ -274,13 +275,13 @@ impl ReplicaClient<'_> {
         created_us: i64,
     ) -> Result<(), ReplicaError> {
         if let Some(replica) = self.here() {
-            let applied = replica.apply(rows, &[]).await;
+            let applied = replica.apply(rows, Cause::Repair, &[]).await;
             let trace = &self.coordinator.trace;
             trace.note(Component::Replica, || "Repaired this node's own copy".to_owned());
             self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
             return applied.map(drop).map_err(|_| ReplicaError::Failed);
         }
-        let reply = self.ask(apply_request(created_us), Body::from_iter([row_list(&rows)]));
+        let reply = self.ask(self.repair_request(created_us), Body::from_iter([row_list(&rows)]));
         match tokio::time::timeout_at(self.deadline, reply).await {
             Ok(Ok(reply)) if reply.answer == PeerAnswer::Applied => {
                 self.check_epoch(self.plan.plan_epoch(), &reply).await
@@ -294,8 +295,10 @@ impl ReplicaClient<'_> {
     /// later read or anti-entropy finds the difference again.
     pub(in crate::coord) fn apply_later(&self, rows: Rows, created_us: i64) {
         match self.here() {
-            Some(replica) => replica.apply_with_callback(rows, &[], |_| {}),
-            None => drop(self.ask(apply_request(created_us), Body::from_iter([row_list(&rows)]))),
+            Some(replica) => replica.apply_with_callback(rows, Cause::Repair, &[], |_| {}),
+            None => {
+                drop(self.ask(self.repair_request(created_us), Body::from_iter([row_list(&rows)])))
+            }
         }
     }
 
@@ -315,8 +318,9 @@ impl ReplicaClient<'_> {
             .await
             .is_ok_and(|reply| reply.is_ok_and(|it| it.answer == PeerAnswer::Applied))
     }
-}
 
-fn apply_request(created_us: i64) -> PeerRequest {
-    PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false }
+    fn repair_request(&self, created_us: i64) -> PeerRequest {
+        let request = PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false };
+        request.with_cause(Cause::Repair, &self.plan.snapshot)
+    }
 }

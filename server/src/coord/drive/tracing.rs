@@ -147,7 +147,7 @@ fn asked(request: &PeerRequest) -> &'static str {
         PeerRequest::ReadLarge { .. } => "Asking for large rows:",
         PeerRequest::Write { .. } => "Forwarding the write to be stamped:",
         PeerRequest::Apply { as_stand_in: true, .. } => "Sending rows to a stand-in:",
-        PeerRequest::Apply { .. } => "Sending rows:",
+        PeerRequest::Apply { .. } | PeerRequest::ApplyOther { .. } => "Sending rows:",
         PeerRequest::Hint { .. } => "Asking to keep hints:",
         _ => "Asking:",
     }

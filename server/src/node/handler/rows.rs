@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use ring::{HostId, Token};
 use schema::{RowKey, Table, TableEpoch};
+use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use types::Consistency;
 
@@ -15,40 +17,58 @@ use super::{Outcome, PeerHandler, refusal};
 use crate::cluster::Cluster;
 use crate::memory::Permit;
 use crate::node::table_epoch::current_table;
-use crate::peer::{Body, PeerAnswer, Refusal, RowList};
+use crate::peer::{Body, Class, Hello, PeerAnswer, Refusal, RowList};
 use crate::replica::Missed;
 use crate::trace::Trace;
+
+/// The fields of a request to merge rows.
+pub(super) struct IncomingRows {
+    pub(super) body: Bytes,
+    pub(super) created_us: i64,
+    pub(super) missed: Vec<HostId>,
+    pub(super) as_stand_in: bool,
+    pub(super) cause: Cause,
+}
 
 impl PeerHandler {
     /// Merges rows into the local store. `respond` gets the response after the fsync, or a refusal
     /// immediately. It must not block.
     pub(super) fn apply(
         &self,
-        body: Bytes,
-        created_us: i64,
-        missed: &[HostId],
-        as_stand_in: bool,
+        incoming: IncomingRows,
         respond: impl FnOnce(&Cluster, PeerAnswer) + Send + 'static,
     ) {
-        let Merge { rows, missed, table_epochs } =
-            match self.to_apply(body, created_us, missed, as_stand_in) {
-                Ok(merge) => merge,
-                Err(refusal) => return respond(&self.cluster, PeerAnswer::Refused(refusal)),
-            };
+        let cause = incoming.cause;
+        let Merge { rows, missed, table_epochs } = match self.to_apply(incoming) {
+            Ok(merge) => merge,
+            Err(refusal) => return respond(&self.cluster, PeerAnswer::Refused(refusal)),
+        };
         let cluster = Arc::clone(&self.cluster);
-        self.replica.apply_with_callback(rows, &missed, move |applied| {
+        self.replica.apply_with_callback(rows, cause, &missed, move |applied| {
             let applied = applied.map_err(|failure| refusal(&failure));
             let applied = applied.and_then(|()| still_current(&cluster, &table_epochs));
             respond(&cluster, applied.map_or_else(PeerAnswer::Refused, |()| PeerAnswer::Applied));
         });
     }
 
-    /// Waits for the memory to merge large rows, and for the store to catch up with earlier ones.
-    pub(super) async fn reserve_for_merge(
+    /// Like [`Self::apply`], but returns the response. Large rows first wait for their memory.
+    pub(super) async fn apply_and_wait(
         &self,
-        bytes: usize,
+        from: &Hello,
+        incoming: IncomingRows,
         wait: Duration,
-    ) -> Result<Permit, Refusal> {
+    ) -> Outcome {
+        let _memory = match from.class {
+            Class::LargeRows => Some(self.reserve_for_merge(incoming.body.len(), wait).await?),
+            _ => None,
+        };
+        let (sender, receiver) = oneshot::channel();
+        self.apply(incoming, |_: &Cluster, answer| drop(sender.send(answer)));
+        Ok((receiver.await.map_err(|_| Refusal::StoreFailed)?, Body::new()))
+    }
+
+    /// Waits for the memory to merge large rows, and for the store to catch up with earlier ones.
+    async fn reserve_for_merge(&self, bytes: usize, wait: Duration) -> Result<Permit, Refusal> {
         let now = self.clock.now();
         // A refusal would only bring the rows back as hints.
         _ = timeout_at(now + wait / 2, self.replica.wait_for_flushes()).await;
@@ -97,13 +117,8 @@ impl PeerHandler {
     }
 
     /// Decodes and validates the rows of an `Apply` request.
-    fn to_apply(
-        &self,
-        body: Bytes,
-        created_us: i64,
-        missed: &[HostId],
-        as_stand_in: bool,
-    ) -> Result<Merge, Refusal> {
+    fn to_apply(&self, incoming: IncomingRows) -> Result<Merge, Refusal> {
+        let IncomingRows { body, created_us, missed, as_stand_in, .. } = incoming;
         self.refuse_old(created_us)?;
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
         let keys =
@@ -112,7 +127,8 @@ impl PeerHandler {
         if as_stand_in {
             self.admit(rows.iter().map(|(key, row)| key.len() + row.len()).sum())?;
         }
-        let missed = if as_stand_in { missed.into() } else { self.coordinator.hinted(missed) };
+        let missed =
+            if as_stand_in { missed.as_slice().into() } else { self.coordinator.hinted(&missed) };
         Ok(Merge { rows, missed, table_epochs })
     }
 

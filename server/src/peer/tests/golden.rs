@@ -4,6 +4,7 @@
 //! variant behind a feature check. Reordering, inserting or retyping is not.
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use repair::version::{CellEdit, CellWrite, Change, IdempotencyKey, ListEnd, RowEdit};
 use std::fmt::Debug;
 
@@ -98,6 +99,17 @@ fn requests_keep_their_bytes() {
         (R::LoadRows { created_us }, "08"),
         (R::ReadLarge { bytes_max: 5, known: Bytes::new(), read: "r".into() }, "05 00 01 72"),
         (R::AnnounceDelete, ""),
+        (
+            R::ApplyOther {
+                created_us,
+                missed: Vec::new(),
+                as_stand_in: true,
+                cause: Cause::Upkeep,
+            },
+            "08 00 01 03",
+        ),
+        (R::ReadChanges, ""),
+        (R::InheritChanges, ""),
     ]);
 }
 
@@ -129,6 +141,7 @@ fn responses_keep_their_bytes() {
         (A::Report, ""),
         (A::Paxos, ""),
         (A::Candidates, ""),
+        (A::Changes, ""),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),

@@ -1,6 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use repair::changes::Cause;
 use ring::{StoreId, Strategy, Token};
 use schema::testing::{after, formed, keyspace};
 use schema::{
@@ -74,7 +75,7 @@ impl Lab {
 
     async fn write(&mut self, row: u32, elements: impl IntoIterator<Item = i32>) {
         let operand = self.operand(elements);
-        self.replica.apply(vec![(key(row), operand)], &[]).await.unwrap();
+        self.replica.apply(vec![(key(row), operand)], Cause::Write, &[]).await.unwrap();
     }
 
     /// Returns the search for the elements from `low` to `high`, inclusive.
@@ -189,7 +190,7 @@ async fn a_sweep_keeps_up_with_overwrites_between_its_pieces() {
     let (mut lab, mut sweep) = (Lab::with_index().await, None);
     for value in 0..12 {
         let rows = (0..ROWS).map(|row| (key(row), lab.operand([value]))).collect();
-        lab.replica.apply(rows, &[]).await.unwrap();
+        lab.replica.apply(rows, Cause::Write, &[]).await.unwrap();
         assert!(lab.entries().len() <= 3 * ROWS as usize, "round {value}");
         let running = sweep.get_or_insert_with(|| Sweep::new(lab.index(), true));
         if !lab.replica.sweep_piece(running).await.unwrap() {
@@ -214,7 +215,7 @@ async fn the_number_of_entries_falls_during_a_sweep() {
     let mut lab = Lab::with_index().await;
     for value in 0..2 {
         let rows = (0..17_000).map(|row| (key(row), lab.operand([value]))).collect();
-        lab.replica.apply(rows, &[]).await.unwrap();
+        lab.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
     let mut sweep = Sweep::new(lab.index(), true);
     assert!(lab.replica.sweep_piece(&mut sweep).await.unwrap());
@@ -266,7 +267,7 @@ async fn an_entry_stays_if_its_value_has_returned_or_is_only_under_a_range_tombs
     let mut ranges = Ranges::default();
     ranges.cover(Bytes::new(), None, lab.timestamp);
     let prefix = RowKey::read(key(1)).unwrap().partition().as_bytes().clone();
-    lab.replica.apply(vec![(prefix, ranges.encode().into())], &[]).await.unwrap();
+    lab.replica.apply(vec![(prefix, ranges.encode().into())], Cause::Write, &[]).await.unwrap();
     assert_eq!(lab.find((1, 1), 9).await, Some(Vec::new()));
     assert_eq!(lab.index().take_suspects(), [] as [Bytes; 0]);
     lab.sweep().await;
@@ -274,7 +275,7 @@ async fn an_entry_stays_if_its_value_has_returned_or_is_only_under_a_range_tombs
 
     // The purge writes the deletion into the row.
     let deletion = lab.operand([]);
-    lab.replica.apply(vec![(key(1), deletion)], &[]).await.unwrap();
+    lab.replica.apply(vec![(key(1), deletion)], Cause::Write, &[]).await.unwrap();
     lab.sweep().await;
     assert_eq!(lab.entries(), [] as [Bytes; 0]);
 }
@@ -315,7 +316,7 @@ async fn a_row_with_too_many_terms_has_one_entry_until_it_shrinks() {
         let path = Bytes::copy_from_slice(&element.to_be_bytes());
         row.set_element(column, path, stamp, Expiry::Never, None);
     }
-    lab.replica.apply(vec![(key(1), row.encode().into())], &[]).await.unwrap();
+    lab.replica.apply(vec![(key(1), row.encode().into())], Cause::Write, &[]).await.unwrap();
     lab.sweep().await;
     let entries = lab.entries();
     assert!(entries.len() == 1 && !Entry::read(&entries[0]).unwrap().is_for_any_term());
@@ -327,7 +328,7 @@ async fn the_entries_of_one_batch_are_bounded_and_a_sweep_completes_them() {
     let mut lab = Lab::with_index().await;
     let long_key = |row: u32| [&key(row)[..], &[7; 1_000]].concat().into();
     let rows: Vec<(Bytes, _)> = (0..60).map(|row| (long_key(row), lab.operand(0..900))).collect();
-    lab.replica.apply(rows, &[]).await.unwrap();
+    lab.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     assert!(lab.entries().iter().map(Bytes::len).sum::<usize>() < 34 << 20);
     assert_eq!(lab.find((77, 77), 99).await.unwrap().len(), 60);
     assert!(lab.index().counts.is_sweep_due());

@@ -11,11 +11,12 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use schema::{KeyRange, Order};
 
 use super::page::PAGE_BYTES_MAX;
 use crate::faults::Fault;
 use crate::replica::{DiskPool, FetchFailure, Replica, ReplicaCounters};
-use crate::store::engine::{EngineError, Family, Tier};
+use crate::store::engine::{EngineError, Family, Tier, Visitor};
 
 /// Reads the committed rows of a replica from one tier of its store.
 pub struct Reader<'a> {
@@ -90,6 +91,21 @@ impl Reader<'_> {
             return FetchFailure;
         }
         self.replica.counters.damaged(key, error)
+    }
+
+    /// Scans forward without filling the caches.
+    pub(in crate::replica) fn scan_once(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), FetchFailure> {
+        let engine = &self.replica.engine;
+        let scanned = match self.tier {
+            Tier::Cache => engine.scan_in(Tier::Cache, family, range, Order::Forward, visit),
+            Tier::Disk => engine.scan_once(family, range, Order::Forward, visit),
+        };
+        scanned.map_err(|error| self.failed(range.start(), &error))
     }
 
     pub(in crate::replica) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, FetchFailure> {

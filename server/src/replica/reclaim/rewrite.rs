@@ -164,7 +164,12 @@ mod tests {
             let (commits, mut commit_loop) = queue(opened, limits, Faults::NONE).unwrap();
             let replica = Replica::new(Arc::clone(&engine), commits, StandInQuota::up_to(0));
             let write = |token, row: &Bytes| {
-                replica.apply_with_callback(vec![(key(token).into(), row.clone())], &[], drop);
+                replica.apply_with_callback(
+                    vec![(key(token).into(), row.clone())],
+                    repair::changes::Cause::Write,
+                    &[],
+                    drop,
+                );
             };
             (1..=3).for_each(|token| write(token, &deleted));
             while commit_loop.step().unwrap() {}

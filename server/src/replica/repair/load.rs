@@ -58,6 +58,7 @@ impl Replica {
         let is_indexed = |it| self.commits.indexes().has_table(it);
         if !(is_large || self.piece_rows.is_some())
             || TableEpoch::of_key(&span.start).is_none_or(is_indexed)
+            || self.logs_copies_in(span)
             || self.has_rows_in(span) != Ok(false)
         {
             return Ok(false);

@@ -20,6 +20,7 @@ use schema::RowKey;
 
 use crate::faults::Fault;
 use crate::replica::bulk::{MERGE_COST, yield_between_rows};
+use crate::replica::change_log::log_row;
 use crate::replica::{
     Apply, FetchFailure, IncomingRow, Missed, Replica, ReplicaCounters, WriteFailure,
 };
@@ -103,7 +104,7 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let Self { apply: Apply { rows, missed, rule, counters } } = self;
+        let Self { apply: Apply { rows, cause, missed, rule, counters } } = self;
         let (mut merged, mut values) = (Vec::new(), BTreeMap::<Bytes, Bytes>::new());
         for incoming in rows {
             let IncomingRow::Cells { key, operand, garbage } = incoming else {
@@ -128,8 +129,9 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
                 },
             }
         }
-        Apply { rows: merged, missed, rule, counters }.run(view)?;
+        Apply { rows: merged, cause, missed, rule, counters }.run(view)?;
         for (key, value) in values {
+            log_row(view, cause, (&key, &value), true);
             view.put(Family::Rows, key, value);
         }
         Ok(())
@@ -208,7 +210,8 @@ impl Replica {
         while rest.len() > 0 {
             let (rows, counters) =
                 (rest.by_ref().take(piece_rows).collect(), Arc::clone(&self.counters));
-            let apply = Apply { rows, missed: Missed::new(), rule: SafeRule, counters };
+            let cause = self.cause_of_copies();
+            let apply = Apply { rows, cause, missed: Missed::new(), rule: SafeRule, counters };
             self.commits.commit(RepairRows { apply }).await??;
         }
         Ok(())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::{self, Kind, kind_of};
+use repair::changes::Cause;
 use repair::forecast::Garbage;
 use repair::version::{ActorRule, Minter, SafeRule, Siblings, Skipped, apply};
 use ring::HostId;
@@ -14,6 +15,7 @@ use tokio::sync::oneshot;
 use super::large_tables::table_of;
 use super::stamp::{Epochs, put_row};
 use crate::faults::Fault;
+use crate::replica::change_log::log_row;
 use crate::replica::faults::{Rule, is_unlucky, static_row_tombstones};
 use crate::replica::repair::hints::{Missed, put_hints};
 use crate::replica::repair::repair_rows::{Local, local_row, stored_row};
@@ -31,6 +33,8 @@ pub enum IncomingRow {
         key: RowKey,
         /// The other replica's row.
         row: Siblings,
+        /// The same in its stored encoding.
+        encoded: Bytes,
     },
     /// A row of a last-write-wins table, or range tombstones, to be merged without a read.
     Cells {
@@ -48,6 +52,8 @@ pub enum IncomingRow {
 pub struct Apply<R = SafeRule> {
     /// The rows.
     pub rows: Vec<IncomingRow>,
+    /// Why they are merged.
+    pub cause: Cause,
     /// The replicas that have missed the rows and need hints.
     pub missed: Missed,
     /// The actor rule. Tests substitute unsafe rules.
@@ -71,25 +77,28 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         if !view.is_open() {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
         }
-        let Self { rows, missed, rule, counters } = self;
+        let Self { rows, cause, missed, rule, counters } = self;
+        let is_unlogged = cause == Cause::Write && view.faults.on(Fault::OnlyStamperLogs);
+        let cause = if is_unlogged { Cause::Upkeep } else { cause };
         view.charge_rows(rows.len());
         let hinted = rows.iter().filter(|_| !missed.is_empty());
         let keys: Vec<Bytes> = hinted.map(|row| row.key().clone()).collect();
-        if let [IncomingRow::Siblings { key, row }] = rows.as_slice()
+        if let [IncomingRow::Siblings { key, row, encoded }] = rows.as_slice()
             && rows[0].size() > view.large_bytes
-            && merge_large(view, key, row, &rule, &counters)?
+            && let Some(is_changed) = merge_large(view, key, row, &rule, &counters)?
         {
+            log_row(view, cause, (key.as_ref(), encoded), is_changed);
             put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
             return Ok(());
         }
         let mut merged: BTreeMap<RowKey, Siblings> = BTreeMap::new();
-        let mut operands = Vec::new();
+        let (mut operands, mut logged) = (Vec::new(), Vec::new());
         for incoming in rows {
             match incoming {
                 IncomingRow::Cells { key, operand, garbage } => {
                     operands.push((key, operand, garbage));
                 }
-                IncomingRow::Siblings { key, row } => {
+                IncomingRow::Siblings { key, row, encoded } => {
                     let local = match merged.get(&key) {
                         Some(row) => Local { row: Some(row.clone()), is_damaged: false },
                         None => local_row(view, &key, &counters)?,
@@ -102,6 +111,9 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
                             changed = merge(view, &stored, &row, &rule, &counters)?;
                         }
                     }
+                    if view.log_of(key.as_ref()).is_some() {
+                        logged.push((key.clone(), encoded, changed.is_some()));
+                    }
                     if let Some(row) = changed {
                         merged.insert(key, row);
                     }
@@ -112,7 +124,11 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         for (key, row) in &merged {
             put_row(view, key, row, None, &counters);
         }
+        for (key, encoded, is_changed) in logged {
+            log_row(view, cause, (key.as_ref(), &encoded), is_changed);
+        }
         for (key, operand, garbage) in operands {
+            log_row(view, cause, (&key, &operand), true);
             view.note_garbage(&key, operand.len(), garbage);
             view.merge(Family::Rows, key, operand);
         }
@@ -121,24 +137,25 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
     }
 }
 
-/// Merges a large row without decoding the versions that both rows have. Returns `false` if the
-/// whole rows must be merged instead.
+/// Merges a large row without decoding the versions that both rows have. Returns whether the row
+/// has changed, or `None` if the whole rows must be merged instead.
 fn merge_large<R: ActorRule>(
     view: &mut View<'_>,
     key: &RowKey,
     incoming: &Siblings,
     rule: &R,
     counters: &ReplicaCounters,
-) -> Result<bool, WriteFailure> {
+) -> Result<Option<bool>, WriteFailure> {
     let stored = view.get_stored(Family::Rows, key.as_ref()).ok().flatten();
     let parts = stored.and_then(|stored| Skipped::for_merge(&stored, incoming));
-    let Some((own, theirs, skipped)) = parts else { return Ok(false) };
+    let Some((own, theirs, skipped)) = parts else { return Ok(None) };
     let local = Local { row: Some(own), is_damaged: false };
-    if let Some(row) = merge(view, &local, &theirs, rule, counters)? {
+    let merged = merge(view, &local, &theirs, rule, counters)?;
+    if let Some(row) = &merged {
         let skipped = Some(&skipped).filter(|_| !view.faults.on(Fault::DropSkipped));
-        put_row(view, key, &row, skipped, counters);
+        put_row(view, key, row, skipped, counters);
     }
-    Ok(true)
+    Ok(Some(merged.is_some()))
 }
 
 /// Merges `incoming` into the local row. Returns `None` if that changes nothing.
@@ -176,7 +193,7 @@ impl IncomingRow {
             Some(Kind::Siblings) => {
                 let key = RowKey::read(key).map_err(|_| damaged.clone())?;
                 let row = Siblings::decode(&value).map_err(|_| damaged)?;
-                Ok(Self::Siblings { key, row })
+                Ok(Self::Siblings { key, row, encoded: value })
             }
             Some(Kind::Row) => {
                 let garbage = Garbage::of_row(&cells::Row::decode(&value).map_err(|_| damaged)?);
@@ -215,7 +232,7 @@ impl IncomingRow {
     fn size(&self) -> usize {
         match self {
             Self::Cells { key, operand, .. } => key.len() + operand.len(),
-            Self::Siblings { key, row } => {
+            Self::Siblings { key, row, .. } => {
                 let versions = row.versions().iter();
                 let columns: usize = versions.map(|version| version.columns.as_bytes().len()).sum();
                 key.as_bytes().len() + columns
@@ -234,10 +251,11 @@ impl Replica {
     pub async fn apply(
         &self,
         rows: Vec<(Bytes, Bytes)>,
+        cause: Cause,
         missed: &[HostId],
     ) -> Result<(), WriteFailure> {
         let (sender, receiver) = oneshot::channel();
-        self.apply_with_callback(rows, missed, |outcome| drop(sender.send(outcome)));
+        self.apply_with_callback(rows, cause, missed, |outcome| drop(sender.send(outcome)));
         receiver.await.unwrap_or(Err(WriteFailure::Store))
     }
 
@@ -246,12 +264,13 @@ impl Replica {
     pub fn apply_with_callback(
         &self,
         rows: Vec<(Bytes, Bytes)>,
+        cause: Cause,
         missed: &[HostId],
         then: impl FnOnce(Result<(), WriteFailure>) + Send + 'static,
     ) {
         let bytes = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
         let lane = self.lane(table_of(rows.first().map(|(key, _)| key)), bytes);
-        let apply = match self.to_apply(rows, missed) {
+        let apply = match self.to_apply(rows, cause, missed) {
             Ok(Some(apply)) => apply,
             Ok(None) => return then(Ok(())),
             Err(refused) => return then(Err(refused)),
@@ -272,6 +291,7 @@ impl Replica {
     pub(in crate::replica) fn to_apply(
         &self,
         mut rows: Vec<(Bytes, Bytes)>,
+        cause: Cause,
         missed: &[HostId],
     ) -> Result<Option<Apply<Rule>>, WriteFailure> {
         if self.faults.on(Fault::AcknowledgeUnmade) && is_unlucky(&rows) {
@@ -284,6 +304,6 @@ impl Replica {
         let rows = rows.into_iter().map(|(key, value)| IncomingRow::read(key, value));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
         let (missed, counters) = (missed.into(), Arc::clone(&self.counters));
-        Ok(Some(Apply { rows, missed, rule: Rule(self.faults), counters }))
+        Ok(Some(Apply { rows, cause, missed, rule: Rule(self.faults), counters }))
     }
 }

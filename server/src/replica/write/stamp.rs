@@ -6,6 +6,7 @@ use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use repair::forecast::Garbage;
 use repair::version::{
     ActorRule, CellWrite, Change, Dot, EpochSource, Minter, RewrittenBytes, RowEdit, SafeRule,
@@ -18,6 +19,7 @@ use super::large_tables::{LargeTables, table_of};
 use super::range_deletes::RangeDeletes;
 use super::receipts::Receipt;
 use crate::faults::Fault;
+use crate::replica::change_log::log_row;
 use crate::replica::faults::{Rule, with_stamp_bugs, without_found_cells};
 use crate::replica::repair::hints::{Missed, put_hints};
 use crate::replica::{FetchFailure, IncomingRow, Replica, ReplicaCounters, WriteFailure};
@@ -144,6 +146,9 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
             view.note_garbage(&key, operand.len(), read.ok().and_then(|it| it.garbage()));
             view.merge(Family::Rows, key.clone(), operand.clone());
             rows.push((key, operand));
+        }
+        for (key, value) in &rows {
+            log_row(view, Cause::Write, (key, value), true);
         }
         ReplicaCounters::count(&counters.receipts_stored, stamping.receipts.len());
         for (receipt, dot) in stamping.receipts {

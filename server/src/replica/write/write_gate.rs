@@ -56,8 +56,13 @@ mod tests {
 
     /// Submits a replicated write and a client's write, and returns both results.
     fn take(committer: &mut Committer) -> [Result<(), WriteFailure>; 2] {
-        let apply =
-            Apply { rows: vec![], missed: Missed::new(), rule: SafeRule, counters: Arc::default() };
+        let apply = Apply {
+            rows: vec![],
+            cause: repair::changes::Cause::Write,
+            missed: Missed::new(),
+            rule: SafeRule,
+            counters: Arc::default(),
+        };
         let stamp = Stamp {
             changes: vec![],
             bytes_max: usize::MAX,

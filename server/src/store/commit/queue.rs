@@ -27,6 +27,7 @@ use crate::faults::Faults;
 use crate::memory::LARGE_BYTES;
 use crate::store::OpenStore;
 use crate::store::backlog::Backlog;
+use crate::store::change_log::LocalLogs;
 use crate::store::engine::EngineError;
 use crate::store::identity::StoreIdentity;
 use crate::store::index::Indexes;
@@ -135,6 +136,7 @@ pub struct CommitHandle {
     marks: Arc<Marks>,
     indexes: Arc<Indexes>,
     recent: Arc<RecentChanges>,
+    logs: Arc<LocalLogs>,
     backlog: Arc<Backlog>,
     store_identity: watch::Receiver<StoreIdentity>,
 }
@@ -259,6 +261,11 @@ impl CommitHandle {
         &self.recent
     }
 
+    /// The change logs that the loop appends to.
+    pub fn logs(&self) -> &LocalLogs {
+        &self.logs
+    }
+
     /// The garbage that the commits have left.
     pub fn backlog(&self) -> &Backlog {
         &self.backlog
@@ -309,6 +316,7 @@ pub fn queue(
         marks: Arc::clone(committer.marks()),
         indexes: Arc::clone(&committer.indexes),
         recent: Arc::clone(&committer.recent),
+        logs: Arc::clone(&committer.logs),
         backlog: Arc::clone(&committer.backlog),
         store_identity,
     };

@@ -182,19 +182,28 @@ fn log_line(level: LogLevel, line: &str) {
 fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Options {
     let mut blocks = BlockBasedOptions::default();
     blocks.set_block_cache(cache);
-    blocks.set_bloom_filter(BLOOM_BITS, false);
+    // A change log is only scanned, and is removed before strong compression would pay off.
+    let is_log = family == Family::Changes;
+    if !is_log {
+        blocks.set_bloom_filter(BLOOM_BITS, false);
+    }
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
     let own = Options::default().get_options_from_string(REMOVED_RANGES_MAX);
     let mut own = own.expect("RocksDB knows the option");
     own.set_block_based_table_factory(&blocks);
     own.set_compression_type(DBCompressionType::Lz4);
-    own.set_bottommost_compression_type(DBCompressionType::Zstd);
+    own.set_bottommost_compression_type(if is_log {
+        DBCompressionType::Lz4
+    } else {
+        DBCompressionType::Zstd
+    });
     own.set_write_buffer_size(match family {
         Family::Rows => rows_in_memory(options),
+        Family::Changes => (options.memtable_bytes / 4).max(1 << 20),
         _ => (options.memtable_bytes / 8).max(1 << 20),
     });
-    if matches!(family, Family::Rows | Family::Marks) {
+    if matches!(family, Family::Rows | Family::Marks | Family::Changes) {
         // A compaction needs free space for all its output. Small SSTables and a small level 1
         // limit that.
         own.set_level_zero_file_num_compaction_trigger(NEW_TABLES);

@@ -256,6 +256,11 @@ impl AntiEntropy {
         }
     }
 
+    /// Waits until `bytes` that are sent for a move are within `moves.bytes_per_second`.
+    pub async fn pace_move(&self, bytes: usize) {
+        self.moves_budget.spend(bytes as u64).await;
+    }
+
     pub(super) fn count_session(&self, has_failed: bool) {
         self.counters.exchanges.fetch_add(1, Relaxed);
         self.counters.failures.fetch_add(has_failed.into(), Relaxed);

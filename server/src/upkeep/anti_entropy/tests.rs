@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use repair::cells::{Expiry, Row, WriteStamp};
+use repair::changes::Cause;
 use repair::compare::{Header, Request};
 use repair::exchange::{ExchangeRequest, Mode};
 use repair::version::{Change as RowChange, Columns, SiblingLimits, VersionVector, Write};
@@ -309,7 +310,7 @@ impl Node {
         let row = |number| (key(number).into(), cells(timestamp, "value"));
         self.all
             .replica
-            .apply(numbers.into_iter().map(row).collect(), &Missed::new())
+            .apply(numbers.into_iter().map(row).collect(), Cause::Write, &Missed::new())
             .await
             .unwrap();
     }
@@ -454,7 +455,7 @@ async fn rows_larger_than_a_frame_are_repaired_in_both_directions() {
         for (number, node) in (5..).zip(&nodes) {
             for column in 1..=2 {
                 let row = (key(number).into(), long(column));
-                node.all.replica.apply(vec![row], &Missed::new()).await.unwrap();
+                node.all.replica.apply(vec![row], Cause::Write, &Missed::new()).await.unwrap();
             }
         }
         let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;

@@ -95,14 +95,16 @@ impl Moves {
             return;
         }
         // Stream while writes are still accepted, so that little remains once they are rejected.
-        if !self.give_held(snapshot).await {
+        if !self.give_held(snapshot).await || self.hand_over_logs().await.is_none() {
             return;
         }
-        if self.has_given_all(snapshot).await {
+        if self.has_given_all(snapshot).await
+            && let Some(left) = self.hand_over_logs().await
+        {
             self.clients.dismiss().await;
             // Set this first, because the change may be chosen after the proposal times out.
             self.gone.has_announced.store(true, Ordering::Relaxed);
-            if self.propose(MetadataChange::Left { host: me }).await && self.is_out().await {
+            if self.propose(left).await && self.is_out().await {
                 return;
             }
             if !self.cluster.snapshot().is_some_and(|now| is_hidden_from_clients(&now, me)) {

@@ -26,6 +26,7 @@ use std::time::Duration;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use futures::future::{join, join_all, try_join_all};
 use repair::cells::{Ranges, Row};
+use repair::changes::Cause;
 use repair::compare::Span;
 use repair::forecast::Garbage;
 use repair::merkle::{DIGEST_LEN, Digest};
@@ -259,10 +260,14 @@ impl PurgeTask<'_> {
             let sends = self.others.iter().map(|host| {
                 let request =
                     PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false };
+                let request = request.with_cause(Cause::Upkeep, self.snapshot);
                 self.expect(*host, request, body.clone(), PeerAnswer::Applied)
             });
-            let here =
-                self.parts.replica.apply(RowList::read(body.clone()).unwrap_or_default(), &[]);
+            let here = self.parts.replica.apply(
+                RowList::read(body.clone()).unwrap_or_default(),
+                Cause::Upkeep,
+                &[],
+            );
             let (there, here) = join(try_join_all(sends), here).await;
             here.map_err(|failure| Blocked::Here(format!("{failure:?}")))?;
             there?;

@@ -1,5 +1,6 @@
 //! Tests of logged batches: stamping ahead, log holders and replay.
 
+use repair::changes::Cause;
 use repair::logged::{BatchId, LoggedBatch};
 
 use super::*;
@@ -46,7 +47,7 @@ async fn a_replay_adds_no_sibling_and_resurrects_no_deleted_row() {
     assert_eq!(restarted.row(), written);
     let removed = Siblings::from_parts(written.vector().clone(), Vec::new(), 5).unwrap();
     let removal = (restarted.key(&[]).as_bytes().clone(), removed.encode().into());
-    coordinator.replica.apply(vec![removal], &[]).await.unwrap();
+    coordinator.replica.apply(vec![removal], Cause::Write, &[]).await.unwrap();
     coordinator.write_rows_logged(&batch.writes[0]).await.unwrap();
     assert_eq!(restarted.row(), removed);
 }

@@ -1,6 +1,7 @@
 //! Tests of range reads with a stale local replica and two peers.
 
 use repair::cells::{Row, WriteStamp};
+use repair::changes::Cause;
 use schema::{KeyRange, Order, RangeRead};
 
 use super::*;
@@ -108,7 +109,7 @@ async fn a_local_row_is_hidden_by_a_range_tombstone_on_the_peers() {
     for row in [&b"a"[..], b"b"] {
         let key = restarted.key_at(0, row);
         let rows = vec![(key, inserted(5).encode().into())];
-        restarted.coordinator.replica.apply(rows, &[]).await.unwrap();
+        restarted.coordinator.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
     let partition = RowKey::read(restarted.key_at(0, b"a")).unwrap().partition();
     let mut ranges = Ranges::default();

@@ -1,5 +1,6 @@
 //! Tests of read repair for a row that this node has and its two peers lack.
 
+use repair::changes::Cause;
 use schema::{Order, RangeRead};
 
 use super::*;
@@ -19,7 +20,12 @@ impl Restarted {
         ahead.commits.confirm(store, None, StoreId(9)).await.unwrap();
         let seen = VersionVector::from_iter([Dot::first_of(Actor { store: StoreId(2), epoch: 1 })]);
         let row = Siblings::from_parts(seen, Vec::new(), 0).unwrap().encode().into();
-        ahead.coordinator.replica.apply(vec![(ahead.key(b"a").into(), row)], &[]).await.unwrap();
+        ahead
+            .coordinator
+            .replica
+            .apply(vec![(ahead.key(b"a").into(), row)], Cause::Write, &[])
+            .await
+            .unwrap();
         ahead
     }
 

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use repair::changes::Cause;
 use ring::HostId;
 use smallvec::SmallVec;
 use tokio::task::AbortHandle;
@@ -37,6 +38,7 @@ pub(super) struct WriteInFlight {
     pub(super) coordinator: Coordinator,
     pub(super) plan: Arc<ReplicaPlan>,
     pub(super) deadline: Instant,
+    cause: Cause,
     state: Mutex<State>,
     /// A copy of [`WriteOp::is_finished`] that the deadline queue reads without the lock.
     is_finished: AtomicBool,
@@ -149,7 +151,9 @@ impl WriteInFlight {
         request: Option<WriteRequest>,
     ) -> Arc<Self> {
         let (keys, newer) = (SmallVec::new(), None);
+        let is_restore = request.as_ref().is_some_and(WriteRequest::is_restore);
         let write = Arc::new(Self {
+            cause: if is_restore { Cause::Repair } else { Cause::Write },
             coordinator: coordinator.clone(),
             plan,
             deadline,
@@ -237,6 +241,7 @@ impl WriteInFlight {
     fn send(self: &Arc<Self>, SendTo { to, as_stand_in, missed }: SendTo, body: &Bytes) {
         let created_us = self.coordinator.clock.wall_us();
         let request = PeerRequest::Apply { created_us, missed: missed.into_vec(), as_stand_in };
+        let request = request.with_cause(self.cause, &self.plan.snapshot);
         let (write, body) = (Arc::clone(self), Body::from_iter([body.clone()]));
         self.coordinator.call_with_callback(&self.plan, to, request, body, self.deadline, write);
     }
@@ -250,16 +255,21 @@ impl WriteInFlight {
         coordinator.trace.note(Component::Replica, || format!("Merging here: {count} rows"));
         let missed = coordinator.hints_to_store_with_row(&self.plan, &send.missed);
         let write = Arc::clone(self);
-        coordinator.replica.apply_with_callback(rows.to_vec(), &missed, move |outcome| {
-            write.coordinator.trace.note(Component::Replica, || match &outcome {
-                Ok(()) => "Merged, and on disk here".to_owned(),
-                Err(failure) => format!("Not merged here: {failure:?}"),
-            });
-            match outcome {
-                Ok(()) => write.on_local_sync(),
-                Err(failure) => write.on_response(me, &of_local_failure(&failure)),
-            }
-        });
+        coordinator.replica.apply_with_callback(
+            rows.to_vec(),
+            self.cause,
+            &missed,
+            move |outcome| {
+                write.coordinator.trace.note(Component::Replica, || match &outcome {
+                    Ok(()) => "Merged, and on disk here".to_owned(),
+                    Err(failure) => format!("Not merged here: {failure:?}"),
+                });
+                match outcome {
+                    Ok(()) => write.on_local_sync(),
+                    Err(failure) => write.on_response(me, &of_local_failure(&failure)),
+                }
+            },
+        );
     }
 
     fn on_response(self: &Arc<Self>, from: HostId, response: &TargetResponse) {

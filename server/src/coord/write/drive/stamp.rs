@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
+use repair::changes::Cause;
 use repair::version::{Change, Siblings, VersionVector};
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
@@ -246,7 +247,7 @@ impl Coordinator {
             return Err(WriteFailure::Overloaded);
         }
         let missed = plan.absent_of(self.cluster.me());
-        match self.replica.apply(learnt, &missed).await {
+        match self.replica.apply(learnt, Cause::Repair, &missed).await {
             Err(WriteFailure::Epoch(error)) => Err(WriteFailure::Epoch(error)),
             applied => Ok(applied.is_ok()),
         }

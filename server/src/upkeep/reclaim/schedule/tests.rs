@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
+use repair::changes::Cause;
 use repair::tombstone::ConfirmedPart;
 use ring::{StoreId, Strategy, Token};
 use schema::testing::{after, create_table, founded, keyspace, member};
@@ -101,7 +102,7 @@ fn element(path: u32, expiry: Expiry, value: Option<Vec<u8>>) -> Row {
 
 impl Reclaimer {
     async fn write(&self, key: Bytes, value: Vec<u8>) {
-        self.parts.replica.apply(vec![(key, value.into())], &[]).await.unwrap();
+        self.parts.replica.apply(vec![(key, value.into())], Cause::Write, &[]).await.unwrap();
     }
 
     fn stored(&self, key: &[u8]) -> Bytes {
@@ -136,7 +137,7 @@ async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their
     let row = |number: usize| (key(&number.to_be_bytes(), b""), Bytes::from(deleted.encode()));
     for first in (0..count).step_by(10_000) {
         let rows = (first..count.min(first + 10_000)).map(row).collect();
-        reclaimer.parts.replica.apply(rows, &[]).await.unwrap();
+        reclaimer.parts.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
     let counters = || {
         [&reclaimer.counters.backlog, &reclaimer.counters.waiting]

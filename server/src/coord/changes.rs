@@ -1,0 +1,55 @@
+//! Reads of the change stream. The pure rules are in [`repair::changes`] and [`schema::ChangeLogs`].
+
+pub(super) mod drive;
+
+use repair::changes::{ChangePosition, LogEntry};
+use ring::HostId;
+
+use super::error::ReadError;
+
+/// A page of the change stream.
+#[derive(Debug)]
+pub struct ChangesPage {
+    /// One entry of each write.
+    pub events: Vec<LogEntry>,
+    /// The position after them.
+    pub position: ChangePosition,
+    /// The members whose logs were not read. They keep their cursors.
+    pub unread: Vec<HostId>,
+}
+
+/// Why a read of the change stream has failed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ChangesError {
+    /// Retention has removed entries that the consumer has not read.
+    #[error(
+        "change position is too old: {node} has removed later changes (cdc.retention, \
+         cdc.bytes_max); take a new position and read the table again"
+    )]
+    TooOld {
+        /// The name of the node.
+        node: String,
+    },
+    /// All logs that had some write may be gone.
+    #[error(
+        "change position has lost its logs: too many nodes have lost their disks or were removed \
+         before it read their changes; take a new position and read the table again"
+    )]
+    LogsLost,
+    /// A member may not know that the table has a log.
+    #[error(
+        "not all nodes have confirmed cdc = true, so a new position needs all of them: start \
+         {nodes}, and repeat the ALTER TABLE"
+    )]
+    Unconfirmed {
+        /// The names of the members that have not responded.
+        nodes: String,
+        /// The number of members.
+        required: u32,
+        /// The number that have responded.
+        alive: u32,
+    },
+    /// The page needs too much memory, or the table has changed.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+}

@@ -1,0 +1,246 @@
+//! Asks all members for the next entries of their logs, until these make a page.
+//!
+//! Logs stay where they are when ring partitions move, and stand-ins log too. So any member may have
+//! an entry of any row.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use repair::changes::{ChangePosition, Cursor, LogEntry, LogPage, cut};
+use ring::{HostId, StoreId};
+use schema::{LogRead, Member, RowKey, Snapshot};
+use tokio::time::{Instant, timeout_at};
+
+use super::{ChangesError, ChangesPage};
+use crate::coord::Coordinator;
+use crate::coord::drive::allowance::Reading;
+use crate::coord::error::ReadError;
+use crate::faults::Fault;
+use crate::peer::{Body, PeerAnswer, PeerRequest, Refusal, Target};
+use crate::replica::{LogAnswer, LogQuery};
+
+/// The pages of all members together have about this size, unless single entries are larger.
+const PAGES_BYTES_MAX: usize = 4 << 20;
+
+/// A read that passes over entries without finding an event returns its position after this time.
+const SEARCH_MAX: Duration = Duration::from_millis(500);
+
+/// The metadata epoch in which a store last ended, and since when this node has known of that.
+#[derive(Debug, Default)]
+pub struct LastLoss(Mutex<Option<(u64, Instant)>>);
+
+/// One request of a client.
+struct StreamRead<'a> {
+    read: &'a LogRead,
+    snapshot: &'a Snapshot,
+    /// The members that are live and have responded so far.
+    asked: Vec<&'a Member>,
+    unread: Vec<HostId>,
+}
+
+/// The pages of the members that have responded.
+#[derive(Default)]
+struct Pages {
+    pages: Vec<(StoreId, LogPage)>,
+    /// The limit that the largest first entry needs, among those that did not fit.
+    needed_bytes: usize,
+    /// The limit with which all pages would be full.
+    wanted_bytes: usize,
+}
+
+impl Coordinator {
+    /// Reads a page of a table's change stream, or takes a new position.
+    ///
+    /// # Errors
+    /// [`ChangesError`].
+    pub async fn read_changes(&self, read: &LogRead) -> Result<ChangesPage, ChangesError> {
+        let snapshot = self.cluster.snapshot().ok_or(ReadError::Outdated)?;
+        let logs = &snapshot.value.change_logs;
+        let log = logs.get(read.log).ok_or(ReadError::Outdated)?;
+        let mut stream = self.begin_stream_read(read, &snapshot);
+        let Some(position) = &read.position else {
+            return self.take_position(stream, log.is_confirmed).await;
+        };
+        if logs.may_have_lost(log, position) && !self.faults.on(Fault::LossesNotCounted) {
+            return Err(ChangesError::LogsLost);
+        }
+        let are_losses_old = self.are_losses_old(logs.last_change());
+        let (mut position, until) = (position.clone(), self.clock.now() + SEARCH_MAX);
+        let mut allowance =
+            self.allowance(read.log.table, Reading::Page, self.read_deadline()).await?;
+        let (members, mut is_raised) = (stream.asked.len().max(1), false);
+        loop {
+            let bytes_max = allowance.coordinator().bytes_max() / members;
+            let found = self.ask_logs(&mut stream, Some(&position), bytes_max).await?;
+            let wanted =
+                if is_raised { 0 } else { found.wanted_bytes.min(PAGES_BYTES_MAX / members) };
+            let wanted = wanted.max(found.needed_bytes);
+            if wanted > bytes_max {
+                allowance.raise(wanted * members).await?;
+                is_raised = true;
+                continue;
+            }
+            let before = position.clone();
+            let page = cut(&mut position, &found.pages, read.limit, |entry, holders| {
+                stream.lacks(entry, holders)
+            });
+            if page.is_at_end && stream.unread.is_empty() && are_losses_old {
+                snapshot.value.forget_ended_stores(&mut position);
+            }
+            let is_stuck = position == before || self.clock.now() >= until;
+            if !page.events.is_empty() || page.is_at_end || is_stuck {
+                return Ok(ChangesPage { events: page.events, position, unread: stream.unread });
+            }
+        }
+    }
+
+    fn begin_stream_read<'a>(&self, read: &'a LogRead, snapshot: &'a Snapshot) -> StreamRead<'a> {
+        let alive = self.cluster.alive();
+        let is_skipped = |member: &&Member| {
+            self.faults.on(Fault::AskReplicasOnly) && !replicates(snapshot, read, member.host)
+        };
+        let members = snapshot.value.logging_members().filter(|it| !is_skipped(it));
+        // Behind a cut link, a live member would make every page wait for its timeout.
+        let (asked, unread): (Vec<_>, Vec<_>) = members
+            .partition(|it| alive.contains(&it.host) && self.cluster.relay_to(it.host).is_none());
+        StreamRead { read, snapshot, asked, unread: unread.iter().map(|it| it.host).collect() }
+    }
+
+    async fn take_position(
+        &self,
+        mut stream: StreamRead<'_>,
+        is_confirmed: bool,
+    ) -> Result<ChangesPage, ChangesError> {
+        let (snapshot, now_us) = (stream.snapshot, self.now_us());
+        let found = self.ask_logs(&mut stream, None, 0).await?;
+        let StreamRead { asked, unread, .. } = stream;
+        if !is_confirmed && !unread.is_empty() {
+            let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+            let (required, alive) = (count(asked.len() + unread.len()), count(asked.len()));
+            let nodes = snapshot.node_names(unread);
+            return Err(ChangesError::Unconfirmed { nodes, required, alive });
+        }
+        let unknown = snapshot.value.logging_members().map(|it| (it.store, Cursor::Since(now_us)));
+        let known = found.pages.iter().map(|(store, page)| (*store, Cursor::after(page.until)));
+        let cursors = unknown.chain(known).collect();
+        let position = ChangePosition { epoch: snapshot.epoch(), cursors };
+        Ok(ChangesPage { events: Vec::new(), position, unread })
+    }
+
+    /// Asks each member for one page. A member that does not respond is not asked again.
+    async fn ask_logs(
+        &self,
+        stream: &mut StreamRead<'_>,
+        position: Option<&ChangePosition>,
+        bytes_max: usize,
+    ) -> Result<Pages, ChangesError> {
+        let StreamRead { read, snapshot, .. } = *stream;
+        let cursors = || position.iter().flat_map(|it| &it.cursors);
+        let exact = cursors().filter(|(_, cursor)| matches!(cursor, Cursor::After { .. }));
+        let passed: BTreeMap<_, _> = exact.map(|(store, it)| (*store, it.number())).collect();
+        let latest = passed.values().max().filter(|_| self.faults.on(Fault::OneTimeAsPosition));
+        // Replicas log writes in slightly different orders, so a page needs some entries beyond it.
+        let entries_max = read.limit + read.limit / 4 + 64;
+        let deadline = self.clock.now() + self.timeouts.read / 3;
+        let answers = stream.asked.iter().map(|member| {
+            let cursor = position.map(|it| it.cursor(member.store).clone());
+            let query = LogQuery {
+                log: read.log,
+                store: member.store,
+                cursor: latest.map(|number| Cursor::after(*number)).or(cursor),
+                passed: passed.clone(),
+                tokens: (read.tokens.start().value(), read.tokens.end().value()),
+                entries_max,
+                bytes_max,
+                now_us: self.now_us(),
+            };
+            self.ask_log(snapshot, member, query, deadline)
+        });
+        let (answers, mut found) = (join_all(answers).await, Pages::default());
+        for (member, answer) in std::mem::take(&mut stream.asked).into_iter().zip(answers) {
+            match answer? {
+                None => stream.unread.push(member.host),
+                Some(LogAnswer::Trimmed) => {
+                    return Err(ChangesError::TooOld { node: snapshot.node_name(member.host) });
+                }
+                Some(LogAnswer::RolledBack) => return Err(ChangesError::LogsLost),
+                Some(LogAnswer::Page { page, next_bytes }) => {
+                    if page.entries.is_empty() {
+                        found.needed_bytes = found.needed_bytes.max(next_bytes);
+                    }
+                    let mean = bytes_max.checked_div(page.entries.len()).unwrap_or(next_bytes);
+                    let wanted = if next_bytes > 0 { mean.saturating_mul(entries_max) } else { 0 };
+                    found.wanted_bytes = found.wanted_bytes.max(wanted);
+                    found.pages.push((member.store, page));
+                    stream.asked.push(member);
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Returns `None` if the member does not respond, or cannot serve its log now.
+    async fn ask_log(
+        &self,
+        snapshot: &Snapshot,
+        member: &Member,
+        query: LogQuery,
+        deadline: Instant,
+    ) -> Result<Option<LogAnswer>, ReadError> {
+        if member.host == self.cluster.me() {
+            let answer = timeout_at(deadline, self.replica.read_log(query)).await;
+            return Ok(answer.ok().and_then(Result::ok));
+        }
+        let class = self.class_for(member.host, query.bytes_max > self.memory().large_bytes);
+        let to = Target { address: member.internode, host: Some(member.host) };
+        let body = postcard::to_stdvec(&query).expect("serializing to memory cannot fail");
+        let (request, body) = (PeerRequest::ReadChanges, Body::from_iter([Bytes::from(body)]));
+        let reply = self.pool.call(to, class, snapshot.epoch(), request, body, deadline).await;
+        let Ok(reply) = reply else { return Ok(None) };
+        match reply.answer {
+            PeerAnswer::Changes => Ok(postcard::from_bytes(&reply.body).ok()),
+            PeerAnswer::Refused(Refusal::TooLarge { bytes }) => {
+                Err(ReadError::TooLarge { bytes: u32::try_from(bytes).unwrap_or(u32::MAX) })
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether every write that an ended store has acknowledged has reached its other replicas or
+    /// timed out. Only then does reading all other logs to their end make up for that store.
+    fn are_losses_old(&self, last_change: u64) -> bool {
+        let now = self.clock.now();
+        let mut known = self.last_loss.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.take_if(|(epoch, _)| *epoch < last_change);
+        let (_, since) = *known.get_or_insert((last_change, now));
+        now >= since + 3 * self.timeouts.write
+    }
+
+    fn now_us(&self) -> u64 {
+        self.clock.wall_us().try_into().unwrap_or(0)
+    }
+}
+
+impl StreamRead<'_> {
+    /// Whether a replica of the entry's row has responded, but is not among its `holders`.
+    fn lacks(&self, entry: &LogEntry, holders: &[StoreId]) -> bool {
+        let Self { read, snapshot, asked, .. } = self;
+        let keyspace = snapshot.keyspaces.get(&read.table.keyspace);
+        let (Some(keyspace), Some(token)) = (keyspace, RowKey::token_of(&entry.key)) else {
+            return false;
+        };
+        let replicas = keyspace.placement.replicas(snapshot.ring.partition_of(token));
+        asked.iter().any(|it| replicas.contains(&it.host) && !holders.contains(&it.store))
+    }
+}
+
+/// For a planted bug: whether `host` is a replica of any row that the consumer reads.
+fn replicates(snapshot: &Snapshot, read: &LogRead, host: HostId) -> bool {
+    let (ring, keyspace) = (&snapshot.ring, snapshot.keyspaces.get(&read.table.keyspace));
+    let read = ring.partition_of(*read.tokens.start())..=ring.partition_of(*read.tokens.end());
+    let mut partitions = ring.partitions().iter().filter(|it| read.contains(it));
+    keyspace.is_some_and(|entry| partitions.any(|it| entry.placement.replicas(it).contains(&host)))
+}

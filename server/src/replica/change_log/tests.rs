@@ -1,0 +1,174 @@
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use repair::cells::{Expiry, Row, WriteStamp};
+use repair::changes::{Cursor, LogPage};
+use ring::Strategy;
+use schema::testing::{after, create_table, formed, keyspace};
+use schema::{CDC, KeyRange, MetadataChange, Order};
+
+use super::*;
+use crate::clock::SystemClock;
+use crate::cluster::Cluster;
+use crate::faults::Faults;
+use crate::replica::StandInQuota;
+use crate::store::change_log::{LocalLogId, LogHead};
+use crate::store::commit::{QueueLimits, queue};
+use crate::store::engine::Family;
+use crate::store::memory::MemoryDisk;
+use crate::store::open_in_memory;
+
+/// A store with one logged table, of which it is no replica.
+struct Lab {
+    replica: Arc<Replica>,
+    log: LogId,
+}
+
+impl Lab {
+    #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
+    async fn open(disk: &MemoryDisk) -> Self {
+        let MetadataChange::CreateTable { mut spec, default_conflict, .. } = create_table(false)
+        else {
+            unreachable!()
+        };
+        spec.options.insert(CDC.to_owned(), "true".to_owned());
+        let table = MetadataChange::CreateTable { spec, default_conflict, if_not_exists: false };
+        let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
+        let keyspace = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+        let value = after(formed(), &[keyspace, MetadataChange::WithLog(Box::new(table))]);
+        let log = value.change_logs.iter().next().unwrap().id;
+
+        let opened = open_in_memory(disk, &mut || 77).unwrap();
+        let engine = Arc::clone(&opened.engine);
+        let (commits, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+        tokio::spawn(commit_loop.run());
+        let cluster = Arc::new(Cluster::new(commits.store_identity().host));
+        cluster.install(Snapshot::new(value).unwrap());
+        commits.logs().follow(cluster, Arc::new(SystemClock));
+        commits.confirm(commits.store_identity().store, None, StoreId(0)).await.unwrap();
+        Self { replica: Arc::new(Replica::new(engine, commits, StandInQuota::up_to(0))), log }
+    }
+
+    async fn write(&self, tokens: impl IntoIterator<Item = i64>, cause: Cause) {
+        let mut row = Row::default();
+        row.mark(WriteStamp { timestamp: 1, operation: 0 }, Expiry::Never);
+        let key =
+            |token| RowKey::new(TableEpoch { table: 0, epoch: 0 }, Token::new(token), b"k", b"");
+        let rows = tokens.into_iter().map(|it| (key(it).into(), Bytes::from(row.encode())));
+        self.replica.apply(rows.collect(), cause, &[]).await.unwrap();
+    }
+
+    fn query(&self, cursor: Cursor) -> LogQuery {
+        LogQuery {
+            log: self.log,
+            store: self.replica.store_identity().store,
+            cursor: Some(cursor),
+            passed: BTreeMap::new(),
+            tokens: (i64::MIN, i64::MAX),
+            entries_max: 1_000,
+            bytes_max: 1 << 20,
+            now_us: 0,
+        }
+    }
+
+    async fn page(&self, query: LogQuery) -> LogPage {
+        match self.replica.read_log(query).await {
+            Ok(LogAnswer::Page { page, .. }) => page,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn head(&self) -> (LocalLogId, LogHead) {
+        let id = LocalLogId::new(self.log, self.replica.store_identity().store);
+        (id, self.replica.commits.logs().head(id))
+    }
+}
+
+fn tokens(page: &LogPage) -> Vec<i64> {
+    page.entries.iter().map(|entry| RowKey::token_of(&entry.key).unwrap().value()).collect()
+}
+
+#[tokio::test]
+async fn writes_and_repairs_are_logged_and_survive_a_crash() {
+    let disk = MemoryDisk::new();
+    let lab = Lab::open(&disk).await;
+    for (token, cause) in (1..).zip([Cause::Write, Cause::Copy, Cause::Upkeep, Cause::Repair]) {
+        lab.write([token], cause).await;
+    }
+    let head = lab.head();
+    disk.crash(0);
+    let lab = Lab::open(&disk).await;
+    let page = lab.page(lab.query(Cursor::START)).await;
+    assert_eq!((tokens(&page), page.until, lab.head()), (vec![1, 4], head.1.last, head));
+    assert_eq!(page.entries.iter().map(|it| it.is_repair).collect::<Vec<_>>(), [false, true]);
+    let beyond = lab.replica.read_log(lab.query(Cursor::after(page.until + 1))).await;
+    assert_eq!(beyond, Ok(LogAnswer::RolledBack));
+}
+
+#[tokio::test]
+async fn a_page_obeys_its_tokens_and_limits() {
+    let lab = Lab::open(&MemoryDisk::new()).await;
+    lab.write(1..=9, Cause::Write).await;
+    let query = |cursor| LogQuery { tokens: (3, 7), entries_max: 3, ..lab.query(cursor) };
+    let first = lab.page(query(Cursor::START)).await;
+    let second = lab.page(query(Cursor::after(first.until))).await;
+    assert_eq!((tokens(&first), first.has_more), (vec![3, 4, 5], true));
+    assert_eq!((tokens(&second), second.has_more), (vec![6, 7], false));
+    let small = LogQuery { bytes_max: 1, ..query(Cursor::START) };
+    let Ok(LogAnswer::Page { page, next_bytes }) = lab.replica.read_log(small).await else {
+        panic!()
+    };
+    assert!(page.entries.is_empty() && page.has_more && page.until < first.entries[0].number);
+    assert_eq!(
+        tokens(&lab.page(LogQuery { bytes_max: next_bytes, ..query(Cursor::START) }).await),
+        [3]
+    );
+}
+
+#[tokio::test]
+async fn trimming_by_size_keeps_the_most_entries_that_fit_and_refuses_older_cursors() {
+    let lab = Lab::open(&MemoryDisk::new()).await;
+    lab.write(0..50, Cause::Write).await;
+    let (all, entry_bytes) = (lab.page(lab.query(Cursor::START)).await, lab.head().1.bytes() / 50);
+    for kept in [49, 30, 29, 1, 0_usize] {
+        let bytes = kept as u64 * entry_bytes;
+        let point = lab.replica.entry_before_last_bytes(lab.head(), bytes + 1).unwrap();
+        assert_eq!(point.0, all.entries[49 - kept].number);
+        lab.replica.trim_log(lab.head().0, Some(point)).await.unwrap();
+        let oldest_us = all.entries.get(50 - kept).map(|entry| entry.number);
+        assert_eq!(lab.replica.change_log_stats(lab.log), Ok(LogStats { bytes, oldest_us }));
+        assert_eq!(lab.page(lab.query(Cursor::after(point.0))).await.entries.len(), kept);
+        let older = lab.replica.read_log(lab.query(Cursor::after(point.0 - 1))).await;
+        assert_eq!(older, Ok(LogAnswer::Trimmed));
+    }
+}
+
+#[tokio::test]
+async fn a_new_store_id_begins_an_empty_log_and_the_old_one_can_be_removed() {
+    let lab = Lab::open(&MemoryDisk::new()).await;
+    lab.write([1], Cause::Write).await;
+    let (old, (old_id, _)) = (lab.query(Cursor::START), lab.head());
+    lab.replica.renew_store(StoreId(78)).await.unwrap();
+    lab.write([2], Cause::Write).await;
+    assert_eq!(lab.replica.read_log(old).await, Err(LogUnavailable));
+    assert_eq!(tokens(&lab.page(lab.query(Cursor::START)).await), [2]);
+    lab.replica.trim_log(old_id, None).await.unwrap();
+    assert_eq!(lab.replica.commits.logs().all(), [lab.head()]);
+    let stored = lab.replica.engine.rows(Family::Changes, &KeyRange::all(), Order::Forward, 9);
+    assert_eq!(stored.unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn inherited_entries_keep_their_ids_and_are_skipped_up_to_the_cursor_of_their_store() {
+    let (leaving, heir) =
+        (Lab::open(&MemoryDisk::new()).await, Lab::open(&MemoryDisk::new()).await);
+    leaving.write(1..=3, Cause::Write).await;
+    let (entries, store) = (leaving.page(leaving.query(Cursor::START)).await.entries, StoreId(5));
+    let handed = HandedEntries { log: leaving.log, store, entries: entries.clone() };
+    heir.replica.inherit(handed).await.unwrap();
+    let passed = [(store, entries[1].number)].into();
+    let page = heir.page(LogQuery { passed, ..heir.query(Cursor::START) }).await;
+    let found: Vec<_> = page.entries.iter().map(|it| (it.id, it.is_inherited)).collect();
+    assert_eq!(found, [(entries[2].id, true)]);
+}

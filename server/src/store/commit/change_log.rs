@@ -1,0 +1,54 @@
+//! What mutations do to the [change logs](crate::store::change_log).
+
+use schema::{LogId, Snapshot, TableEpoch, TableId};
+
+use super::{Mutation, View};
+use crate::store::change_log::{LocalLogId, LoggedRow};
+
+/// Removes the oldest entries of a log.
+#[derive(Debug)]
+pub struct TrimLog {
+    /// The log.
+    pub id: LocalLogId,
+    /// The number and the end of the last entry to remove. `None` removes a log that has ended.
+    pub through: Option<(u64, u64)>,
+}
+
+impl Mutation for TrimLog {
+    type Answer = ();
+
+    fn size(&self) -> usize {
+        0
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        true
+    }
+
+    fn run(self, view: &mut View<'_>) {
+        let pending = (&mut view.effects.log_heads, &mut *view.batch);
+        match self.through {
+            Some(through) => view.logs.trim(pending, self.id, through),
+            None => view.logs.remove(pending, self.id),
+        }
+    }
+}
+
+impl View<'_> {
+    /// Returns the log of a row's table, if it has one, and the metadata that says so.
+    ///
+    /// The metadata is read when the mutation runs. After a barrier that follows its installation,
+    /// every write is therefore either committed or logged.
+    pub fn log_of(&self, key: &[u8]) -> Option<(LogId, &Snapshot)> {
+        let snapshot = self.snapshot.as_deref()?;
+        let TableEpoch { table, epoch } = TableEpoch::of_key(key)?;
+        let log = snapshot.value.change_logs.of(TableId(table))?;
+        (log.table_epoch == epoch).then_some((log.id, snapshot))
+    }
+
+    /// Appends an entry to a log.
+    pub fn append(&mut self, log: LogId, row: &LoggedRow<'_>) {
+        let id = LocalLogId::new(log, self.store());
+        self.logs.append((&mut self.effects.log_heads, self.batch), id, row);
+    }
+}

@@ -1,0 +1,150 @@
+//! Hands the change logs of a leaving node over to members that stay.
+//!
+//! Invariant: each entry goes to as many members as make a quorum, so no write ends up in fewer logs
+//! than it had. Consumers ask all members, so these need not be replicas of the row.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use repair::changes::Cursor;
+use ring::{StoreId, Token};
+use schema::{ChangeLog, LogId, LostEntries, Member, MetadataChange, Snapshot};
+
+use super::Moves;
+use crate::faults::Fault;
+use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Target};
+use crate::replica::{HandedEntries, LogAnswer, LogQuery};
+use crate::store::change_log::LocalLogId;
+
+/// The size of the entries in one message, unless a single entry is larger.
+const MESSAGE_BYTES: usize = 256 << 10;
+
+/// The timeout of one message.
+const ANSWER_MAX: Duration = Duration::from_secs(10);
+
+/// How far the logs of a store were handed over. A restart or a new store id begins again.
+#[derive(Debug, Default)]
+pub struct HandedLogs {
+    store: Option<StoreId>,
+    logs: BTreeMap<LogId, Progress>,
+    /// The number of messages so far. It spreads them over the members.
+    turn: usize,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+struct Progress {
+    /// The last number that was dealt with.
+    number: u64,
+    /// The last number that could not be handed over.
+    lost: u64,
+}
+
+impl Moves {
+    /// Hands over the entries that were logged until now. Returns the change that reports this
+    /// node's departure, or `None` if some entries remain.
+    pub(super) async fn hand_over_logs(&self) -> Option<MetadataChange> {
+        let (snapshot, host) = (self.snapshot()?, self.cluster.me());
+        let (logs, store) = (&snapshot.value.change_logs, snapshot.member(host)?.store);
+        if logs.is_empty() {
+            return Some(MetadataChange::Left { host });
+        }
+        let mut handed = self.handed_logs.lock().await;
+        if handed.store != Some(store) {
+            *handed = HandedLogs { store: Some(store), ..HandedLogs::default() };
+        }
+        for log in logs.iter().filter(|_| !self.faults.on(Fault::NoLogHandover)) {
+            self.hand_over_log(log, store, &mut handed).await?;
+        }
+        let lost = LostEntries::new(handed.logs.iter().map(|(log, it)| (*log, it.lost)));
+        Some(MetadataChange::LeftWithLogs { host, store, lost })
+    }
+
+    async fn hand_over_log(
+        &self,
+        log: &ChangeLog,
+        store: StoreId,
+        HandedLogs { logs, turn, .. }: &mut HandedLogs,
+    ) -> Option<()> {
+        let head = || self.replica.commits().logs().head(LocalLogId::new(log.id, store));
+        let (progress, last) = (logs.entry(log.id).or_default(), head().last);
+        let usual_bytes = MESSAGE_BYTES.min(self.pool.row_bytes_max());
+        let mut bytes_max = usual_bytes;
+        while progress.number < last {
+            let query = LogQuery {
+                log: log.id,
+                store,
+                cursor: Some(Cursor::after(progress.number)),
+                passed: BTreeMap::new(),
+                tokens: (Token::MIN.value(), Token::MAX.value()),
+                entries_max: usize::MAX,
+                bytes_max: std::mem::replace(&mut bytes_max, usual_bytes),
+                now_us: 0,
+            };
+            match self.replica.read_log(query).await.ok()? {
+                LogAnswer::Page { page, next_bytes }
+                    if page.entries.is_empty() && page.has_more =>
+                {
+                    bytes_max = next_bytes;
+                }
+                LogAnswer::Page { page, .. } => {
+                    let handed = HandedEntries { log: log.id, store, entries: page.entries };
+                    let body = postcard::to_stdvec(&handed).expect("serializing cannot fail");
+                    let body = Body::from_iter([Bytes::from(body)]);
+                    if self.pool.can_send(&body) {
+                        *turn += 1;
+                        self.anti_entropy.pace_move(body[0].len() * usize::from(log.copies)).await;
+                        self.send_entries(body, log.copies.into(), *turn).await?;
+                    } else {
+                        progress.lost = page.until;
+                    }
+                    progress.number = page.until;
+                }
+                LogAnswer::Trimmed => {
+                    let trimmed = head().trimmed;
+                    *progress = Progress { number: trimmed, lost: trimmed };
+                }
+                LogAnswer::RolledBack => return None,
+            }
+        }
+        Some(())
+    }
+
+    /// Sends entries until `copies` members have stored them.
+    async fn send_entries(&self, body: Body, copies: usize, turn: usize) -> Option<()> {
+        let snapshot =
+            self.snapshot().filter(|it| it.value.leaving.contains_key(&self.cluster.me()))?;
+        let mut heirs = self.heirs(&snapshot, turn).into_iter();
+        let mut missing = copies;
+        while missing > 0 {
+            let next: Vec<_> = heirs.by_ref().take(missing).collect();
+            if next.len() < missing {
+                tracing::debug!("cannot leave yet: too few members have taken the change log");
+                return None;
+            }
+            let sends = next.into_iter().map(async |member| {
+                let to = Target { address: member.internode, host: Some(member.host) };
+                let (request, until) = (PeerRequest::InheritChanges, self.clock.now() + ANSWER_MAX);
+                let epoch = snapshot.epoch();
+                let reply = self.pool.call(to, Class::Upkeep, epoch, request, body.clone(), until);
+                usize::from(reply.await.is_ok_and(|reply| reply.answer == PeerAnswer::Applied))
+            });
+            missing -= join_all(sends).await.into_iter().sum::<usize>();
+        }
+        Some(())
+    }
+
+    /// The live members that stay. Those that own ring partitions in this data center come first.
+    fn heirs<'a>(&self, snapshot: &'a Snapshot, turn: usize) -> Vec<&'a Member> {
+        let (value, alive) = (&snapshot.value, self.cluster.alive());
+        let here = value.member(self.cluster.me()).map(|me| &me.datacenter);
+        let is_heir =
+            |it: &&Member| alive.contains(&it.host) && !value.leaving.contains_key(&it.host);
+        let mut heirs: Vec<_> = value.members.iter().filter(is_heir).collect();
+        let first = turn % heirs.len().max(1);
+        heirs.rotate_left(first);
+        heirs.sort_by_key(|it| (!value.stays(it.host), Some(&it.datacenter) != here));
+        heirs
+    }
+}

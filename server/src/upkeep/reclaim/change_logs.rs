@@ -1,0 +1,140 @@
+//! The retention of change logs: removes entries by age and by size, and logs that have ended.
+//!
+//! Each removal is one range deletion, which makes the next compaction rewrite the newer files of
+//! that log. So a log is trimmed in large steps: an eighth of the size, or a 24th of the age.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use crate::clock::Clock;
+use crate::cluster::Cluster;
+use crate::config::CdcConfig;
+use crate::replica::{Replica, TrimPoint};
+use crate::store::change_log::{LocalLogId, LogHead};
+use crate::upkeep::steady_time::SteadyTime;
+
+/// The interval between checks of the size.
+const PAUSE: Duration = Duration::from_secs(1);
+
+/// Nothing is removed for its age during this time after a start, so that consumers can catch up
+/// with a node that was down.
+const GRACE: Duration = Duration::from_hours(1);
+
+/// On a full disk, the logs are halved in each round until they have this size.
+const FULL_DISK_BYTES: u64 = 16 << 20;
+
+/// The retention job.
+pub struct LogRetention {
+    /// The metadata that says which logs have ended.
+    pub cluster: Arc<Cluster>,
+    /// The local replica.
+    pub replica: Arc<Replica>,
+    /// The clock.
+    pub clock: Arc<dyn Clock>,
+    /// The limits.
+    pub limits: CdcConfig,
+}
+
+impl LogRetention {
+    /// Runs until the task is dropped.
+    pub async fn run(self) {
+        let (clock, retention) = (&self.clock, self.limits.retention);
+        let retention_us = u64::try_from(retention.as_micros()).unwrap_or(u64::MAX);
+        let mut time = SteadyTime::new(clock.wall_us(), clock.now());
+        let mut expires_at = clock.now() + retention.min(GRACE);
+        loop {
+            tokio::time::sleep(PAUSE).await;
+            let now_us = u64::try_from(time.advance(clock.wall_us(), clock.now())).unwrap_or(0);
+            let is_due = clock.now() >= expires_at;
+            match self.round(is_due.then(|| now_us.saturating_sub(retention_us))).await {
+                Ok(()) if is_due => expires_at = clock.now() + (retention / 24).min(GRACE),
+                Ok(()) => {}
+                Err(error) => tracing::debug!(%error, "could not trim the change logs, will retry"),
+            }
+        }
+    }
+
+    async fn round(&self, expired_us: Option<u64>) -> anyhow::Result<()> {
+        let (replica, counters) = (&self.replica, self.replica.counters());
+        let logs = replica.commits().logs();
+        self.remove_ended().await?;
+        if let Some(expired_us) = expired_us {
+            for log in logs.all() {
+                if let Some(point) = replica.last_entry_until(log, expired_us)? {
+                    self.trim(log, point, &counters.change_bytes_expired).await?;
+                }
+            }
+        }
+        let all = logs.all();
+        let sizes: Vec<u64> = all.iter().map(|(_, head)| head.bytes()).collect();
+        let (bytes, bytes_max) = (sizes.iter().sum::<u64>(), self.limits.bytes_max.bytes());
+        let wanted = if bytes > FULL_DISK_BYTES && replica.engine().room().is_err() {
+            bytes.min(bytes_max) / 2
+        } else if bytes > bytes_max {
+            bytes_max - bytes_max / 8
+        } else {
+            return Ok(());
+        };
+        let share = fair_share(sizes, wanted);
+        for log in all.into_iter().filter(|(_, head)| head.bytes() > share) {
+            let point = replica.entry_before_last_bytes(log, share)?;
+            self.trim(log, point, &counters.change_bytes_evicted).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the logs of earlier store ids, and those that the metadata no longer has.
+    async fn remove_ended(&self) -> anyhow::Result<()> {
+        let logs = self.replica.commits().logs();
+        // The heads are read first, so the store id and the metadata are at least as new.
+        let (all, last) = (logs.all(), logs.last());
+        let store = self.replica.store_identity().store;
+        let Some(snapshot) = self.cluster.snapshot() else { return Ok(()) };
+        for (id, head) in all {
+            let is_current = id == LocalLogId::new(id.log, store)
+                && (id.log.since > snapshot.epoch()
+                    || snapshot.value.change_logs.get(id.log).is_some());
+            if !is_current && (head.bytes() > 0 || head.last < last) {
+                self.replica.trim_log(id, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn trim(
+        &self,
+        (id, head): (LocalLogId, LogHead),
+        point: TrimPoint,
+        removed: &AtomicU64,
+    ) -> anyhow::Result<()> {
+        self.replica.trim_log(id, Some(point)).await?;
+        removed.fetch_add(point.1.saturating_sub(head.start), Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+/// Returns the size to which the largest logs must be cut so that all have `total` bytes. A busy
+/// table therefore does not evict the entries of a quiet one.
+fn fair_share(mut sizes: Vec<u64>, mut total: u64) -> u64 {
+    sizes.sort_unstable();
+    for (size, count) in sizes.iter().zip((1..=sizes.len() as u64).rev()) {
+        if *size > total / count {
+            return total / count;
+        }
+        total -= size;
+    }
+    u64::MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_largest_logs_are_cut() {
+        assert_eq!(fair_share(vec![500, 10, 90, 300], 400), 150);
+        assert_eq!(fair_share(vec![500, 10], 400), 390);
+        assert_eq!(fair_share(vec![390, 10], 400), u64::MAX);
+    }
+}
