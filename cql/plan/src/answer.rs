@@ -11,6 +11,7 @@
 //! three. Aggregates yield one result row in total, or one per group (see `group`). A filter is
 //! applied to each version separately.
 
+mod change;
 mod conditional;
 mod evaluate;
 mod group;
@@ -27,6 +28,7 @@ use schema::{RowCopy, RowKey, Secret};
 use types::key::decode_component;
 use types::{CqlType, with_all_fields};
 
+pub(super) use self::change::ChangeFormat;
 pub(super) use self::conditional::FormatInputs;
 pub(crate) use self::evaluate::assembled;
 use self::evaluate::{Execution, KeyValues, ResultRow, RowCells, View};
@@ -97,14 +99,7 @@ impl ResultFormat {
         terms: Vec<Option<Vec<u8>>>,
         request: &BindContext<'_>,
     ) -> Self {
-        let names_writers = |of: &ValueSource| {
-            matches!(
-                of,
-                ValueSource::WriteNode | ValueSource::WriteDot | ValueSource::VersionVector
-            )
-        };
-        let has_writers = projection.shows(&names_writers);
-        let writers = if has_writers { Writers::of(request.snapshot) } else { Writers::default() };
+        let writers = writers_of(projection, request);
         Self::of_inputs(projection, terms, FormatInputs::of(request), (request.now_us, writers))
     }
 
@@ -519,6 +514,14 @@ fn write_cell(
     size.spend(size_of::<i32>() + value.map_or(0, <[u8]>::len))?;
     out.cell(value);
     Ok(())
+}
+
+/// Returns the node names, if a selected function shows them.
+fn writers_of(projection: &Projection, request: &BindContext<'_>) -> Writers {
+    let names_writers = |of: &ValueSource| {
+        matches!(of, ValueSource::WriteNode | ValueSource::WriteDot | ValueSource::VersionVector)
+    };
+    if projection.shows(&names_writers) { Writers::of(request.snapshot) } else { Writers::default() }
 }
 
 fn row_key(key: &Bytes) -> Result<RowKey, DamagedKey> {

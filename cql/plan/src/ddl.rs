@@ -17,7 +17,7 @@ mod table;
 mod user_type;
 
 use schema::access::{Permission, Resource, Stage};
-use schema::{Alteration, Conflict, MetadataChange};
+use schema::{Conflict, MetadataChange};
 use sql::{Name, Statement};
 use wire::SchemaChange;
 
@@ -122,7 +122,6 @@ impl Definition {
             }
         }
         options::check_sloppy_reads(&plan.change, request.snapshot)?;
-        plan.warnings.extend(idle_option(&plan.change));
         plan.warnings.extend(replication::too_few_nodes(&plan.change, &request.snapshot.value));
         plan.warnings.extend(replication::lowered_factors(&plan.change, &request.snapshot.value));
         let mut warnings = Warnings::default();
@@ -130,19 +129,6 @@ impl Definition {
         plan.warnings.append(&mut warnings.into_vec());
         Ok(Plan::Schema(Box::new(plan)))
     }
-}
-
-/// Returns a warning if the change enables an option that Starling accepts but ignores.
-fn idle_option(change: &MetadataChange) -> Option<String> {
-    let options = match change {
-        MetadataChange::CreateTable { spec, .. } => &spec.options,
-        MetadataChange::AlterTable { alteration: Alteration::Options(options), .. } => {
-            &options.others
-        }
-        _ => return None,
-    };
-    let has_log = options.get("cdc").is_some_and(|claim| claim == "true");
-    has_log.then(|| "cdc = true is stored, but no change log is written".to_owned())
 }
 
 fn created(schema: wire::Schema, change: MetadataChange) -> SchemaPlan {

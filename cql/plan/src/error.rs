@@ -4,6 +4,7 @@
 //! it.
 
 mod budget;
+mod change_stream;
 mod condition;
 mod counter;
 mod definition;
@@ -26,6 +27,7 @@ use sql::{ConstantError, Literal, Term, TermKind};
 use types::{Consistency, CqlType};
 
 pub use budget::{OverBudget, Resource};
+pub use change_stream::ChangeStreamError;
 pub use condition::ConditionError;
 pub use counter::CounterError;
 pub use definition::DefinitionError;
@@ -725,6 +727,9 @@ pub enum PlanError {
     /// An invalid conditional statement.
     #[error(transparent)]
     Condition(#[from] ConditionError),
+    /// A read of a change stream was refused.
+    #[error(transparent)]
+    ChangeStream(#[from] ChangeStreamError),
     /// An invalid use of a counter.
     #[error(transparent)]
     Counter(#[from] CounterError),
@@ -859,6 +864,7 @@ impl PlanError {
             Self::Damaged(_) | Self::Condition(ConditionError::Unreadable) => {
                 wire::ErrorKind::Server
             }
+            Self::ChangeStream(error) => error.kind(),
             Self::Definition(error) => error.kind(),
             Self::IndexDefinition(error) => error.kind(),
             Self::Arithmetic { operator, arguments, .. } => wire::ErrorKind::FunctionFailure {

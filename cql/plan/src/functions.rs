@@ -35,6 +35,7 @@ pub(super) use cast::{cast, is_castable};
 pub(super) use choose::{ArgumentInfo, is_assignable, is_compatible, kind_of};
 pub(super) use from_json::{Json, column};
 pub(super) use instant::timeuuid_at;
+pub(super) use to_json::JsonWriter;
 
 use self::elements::OfElements;
 use self::instant::{
@@ -133,6 +134,11 @@ impl Function {
         matches!(
             id,
             FunctionId::Avg
+                | FunctionId::ChangeDetails
+                | FunctionId::ChangeId
+                | FunctionId::ChangeIsRepair
+                | FunctionId::ChangeKind
+                | FunctionId::ChangePosition
                 | FunctionId::Context
                 | FunctionId::Count
                 | FunctionId::Max

@@ -23,6 +23,7 @@ mod budget;
 mod catalog;
 mod cell_edits;
 mod cells;
+mod change_stream;
 mod changes;
 mod column;
 mod computed;
@@ -78,14 +79,15 @@ mod tests;
 pub use answer::ResultFormat;
 pub use batch_request::bind_batch;
 pub use budget::{Budget, PLAN_BYTES_MAX};
+pub use change_stream::ChangeStreamPlan;
 pub use changes::{Changes, ChangesOp, ChangesRead};
 pub use conditional::{BindInputs, ConditionalPlan};
 pub use context::{BindContext, Limits, LocalNode, TypeNames};
 pub use decision::{DecideError, Decision};
 pub use error::{
-    ArithmeticError, ConditionError, CounterError, DamagedKey, DefinitionError, DescribeError,
-    FilterError, GroupError, IndexDefinitionError, JsonError, LookupError, NearestError,
-    OverBudget, PlanError, Resource, RoleError, StaticError,
+    ArithmeticError, ChangeStreamError, ConditionError, CounterError, DamagedKey, DefinitionError,
+    DescribeError, FilterError, GroupError, IndexDefinitionError, JsonError, LookupError,
+    NearestError, OverBudget, PlanError, Resource, RoleError, StaticError,
 };
 pub use found::FoundRows;
 pub use guard::{Guardrail, Guardrails};

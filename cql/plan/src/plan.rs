@@ -11,6 +11,7 @@ use schema::{
 use types::Consistency;
 
 use super::answer::ResultFormat;
+use super::change_stream::ChangeStreamPlan;
 use super::changes::ChangesOp;
 use super::conditional::ConditionalPlan;
 use super::idempotency::KeyRequest;
@@ -41,6 +42,8 @@ pub enum Plan {
     ReadRow(Box<ReadRowPlan>),
     /// Read one page of a set of row ranges.
     ReadPartition(Box<ReadPartitionPlan>),
+    /// Read one page of a table's change stream.
+    ReadChanges(Box<ChangeStreamPlan>),
     /// Return these locally computed rows.
     Rows(LocalRows),
     /// Query this node's runtime state.
@@ -178,6 +181,7 @@ impl Plan {
             Self::Conditional(plan) => plan.bytes(),
             Self::ReadRow(plan) => plan.answer.bound_bytes(),
             Self::ReadPartition(plan) => plan.page.bound_bytes(),
+            Self::ReadChanges(plan) => plan.bound_bytes(),
             _ => 0,
         }
     }

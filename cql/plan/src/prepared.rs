@@ -11,6 +11,7 @@ use wire::ColumnSpec;
 use super::batch::BatchPlan;
 use super::bind::{BoundValues, Markers};
 use super::catalog::{PrepareContext, Source};
+use super::change_stream::ChangeSelect;
 use super::context::BindContext;
 use super::ddl::Definition;
 use super::delete::DeletePlan;
@@ -54,6 +55,7 @@ enum Kind {
     Role(Box<RoleCommand>),
     Select(Box<SelectPlan>),
     Key(Box<KeySelect>),
+    ChangeStream(Box<ChangeSelect>),
     System(SystemSelect),
     Describe(DescribePlan),
     Modify(Box<Modification>),
@@ -105,6 +107,9 @@ impl Kind {
         Ok(match statement {
             Statement::Use(keyspace) => Self::Use(session.existing_keyspace(keyspace)?),
             Statement::Select(select) => match session.source(&select.table)? {
+                Source::Stored(table) if select.using.changes_after().is_some() => {
+                    Self::ChangeStream(Box::new(ChangeSelect::new(select, table, markers)?))
+                }
                 Source::Stored(table) if KeySelect::matches(select) => {
                     Self::Key(Box::new(KeySelect::new(select, table, markers)?))
                 }
@@ -155,6 +160,7 @@ impl Kind {
             Self::Role(_) => Needs::of_role(),
             Self::Select(select) => Needs::of_read(select.table()),
             Self::Key(select) => Needs::of_read(&select.table),
+            Self::ChangeStream(select) => Needs::of_read(&select.table),
             Self::System(select) => {
                 let (keyspace, table) = select.table();
                 Needs::of_system_read(&keyspace, &table)
@@ -174,6 +180,7 @@ impl Kind {
             | Self::Describe(_) => None,
             Self::Select(select) => Some(named(select.table())),
             Self::Key(select) => Some(named(&select.table)),
+            Self::ChangeStream(select) => Some(named(&select.table)),
             Self::System(select) => Some(select.table()),
             Self::Modify(modification) => Some(named(&modification.target().table)),
             Self::Batch(batch) => Some(named(&batch.first()?.target().table)),
@@ -191,6 +198,7 @@ impl Kind {
             | Self::Describe(_) => Vec::new(),
             Self::Select(select) => vec![select.table()],
             Self::Key(select) => vec![&select.table],
+            Self::ChangeStream(select) => vec![&select.table],
             Self::Modify(modification) => vec![&modification.target().table],
             Self::Batch(batch) => batch.targets().map(|target| &*target.table).collect(),
         }
@@ -203,6 +211,7 @@ impl Kind {
             }
             Self::Select(select) => select.columns().clone(),
             Self::Key(select) => select.columns.clone(),
+            Self::ChangeStream(select) => select.columns().clone(),
             Self::System(select) => select.columns().clone(),
             Self::Describe(describe) => describe.columns().clone(),
             Self::Modify(modification) => modification.target().columns(),
@@ -216,6 +225,7 @@ impl Kind {
             | Self::Definition(_)
             | Self::Role(_)
             | Self::System(_)
+            | Self::ChangeStream(_)
             | Self::Describe(_) => Vec::new(),
             Self::Select(select) => select.partition_markers(),
             Self::Key(select) => select.key.partition_markers(),
@@ -321,6 +331,7 @@ impl Prepared {
             Kind::Role(command) => command.bind(request),
             Kind::Select(select) => select.bind(&values, request),
             Kind::Key(select) => select.bind(&values, request).map(Plan::IdempotencyKey),
+            Kind::ChangeStream(select) => select.bind(&values, request).map(Plan::ReadChanges),
             Kind::System(select) => Ok(select.bind(&values, request)?.into()),
             Kind::Describe(describe) => Ok(Plan::Rows(describe.bind(request)?)),
             Kind::Modify(modification) => modification.bind(&values, request),
@@ -340,7 +351,7 @@ impl Prepared {
                 let values = BoundValues::new(values, &self.marker_specs)?;
                 return Ok((modification, values.calling(Calls::of(request))));
             }
-            Kind::Select(_) | Kind::Key(_) | Kind::System(_) => "SELECT",
+            Kind::Select(_) | Kind::Key(_) | Kind::ChangeStream(_) | Kind::System(_) => "SELECT",
             Kind::Batch(_) => "BATCH",
             Kind::Use(_) => "USE",
             Kind::Role(_) => "a statement about roles",

@@ -14,6 +14,7 @@
 //! A counter is a `bigint` in expressions. A result column is a counter if it shows one, an
 //! aggregate of one, or a value that is cast to one. Hints and functions insert such casts.
 
+mod change;
 mod expression;
 mod write_time;
 
@@ -24,6 +25,7 @@ use schema::{Column, ColumnKind, Conflict, Table};
 use sql::{FunctionId, Name, Qualified, Select, Selection, Selector};
 use types::CqlType;
 
+pub(super) use self::change::ChangeField;
 use super::bind::{Bound, BoundValues, Expression, Markers};
 use super::column;
 use super::error::{CounterError, PlanError};
@@ -108,6 +110,8 @@ pub(super) enum ValueSource {
     ElementTimes(u32, Vec<Ends>),
     /// The remaining TTLs of the same elements, in seconds.
     ElementTtls(u32, Vec<Ends>),
+    /// A property of an event of the change stream.
+    Change(ChangeField),
     /// The constant or marker at this index.
     Term(usize),
     /// A function call.
@@ -153,6 +157,8 @@ struct Resolver<'t, 'm> {
     parts: Vec<Item>,
     /// The ids of the columns whose `conflicts()` are selected.
     conflicts: BTreeSet<u32>,
+    /// Whether the statement has USING CHANGES AFTER.
+    reads_changes: bool,
 }
 
 /// The maximum number of result columns. A limit is needed because `*` may be repeated.
@@ -166,7 +172,7 @@ impl Projection {
         markers: &Markers,
     ) -> Result<Self, PlanError> {
         // A marker here is not recorded in the statement's markers, so `Markers::specs` rejects it.
-        markers.forbidden(|none| Self::resolve(table, selections, none, false))
+        markers.forbidden(|none| Self::resolve(table, selections, none, None))
     }
 
     /// Resolves the selection list of a SELECT.
@@ -175,7 +181,7 @@ impl Projection {
         table: &Arc<Table>,
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
-        Self::resolve(table, &select.selections, markers, select.is_json)
+        Self::resolve(table, &select.selections, markers, Some(select))
     }
 
     /// Resolves the expressions of a GROUP BY.
@@ -184,17 +190,19 @@ impl Projection {
         by: &[Selection],
         markers: &mut Markers,
     ) -> Result<Self, PlanError> {
-        Self::resolve(table, by, markers, false)
+        Self::resolve(table, by, markers, None)
     }
 
     fn resolve(
         table: &Arc<Table>,
         selections: &[Selection],
         markers: &mut Markers,
-        is_json: bool,
+        select: Option<&Select>,
     ) -> Result<Self, PlanError> {
+        let is_json = select.is_some_and(|select| select.is_json);
+        let reads_changes = select.is_some_and(|select| select.using.changes_after().is_some());
         let (terms, parts, conflicts) = Default::default();
-        let mut resolver = Resolver { table, markers, terms, parts, conflicts };
+        let mut resolver = Resolver { table, markers, terms, parts, conflicts, reads_changes };
         let mut named = Vec::new();
         for selection in selections {
             match &selection.selector {
@@ -202,6 +210,7 @@ impl Projection {
                     let mut columns = table.columns.iter();
                     columns.try_for_each(|it| resolver.markers.count(&it.name, &it.ty))?;
                     named.extend(all(table));
+                    named.extend(change::all().filter(|_| reads_changes));
                 }
                 selector => {
                     let mut one = resolver.item(selector, None)?;
@@ -337,7 +346,8 @@ impl ResolvedSelector {
         Self { kind: CqlType::Bigint, of: ValueSource::Cast(Box::new(self), CqlType::counter()) }
     }
 
-    fn has(&self, is_it: &impl Fn(&ValueSource) -> bool) -> bool {
+    /// Whether the selector or one of its operands matches `is_it`.
+    pub(super) fn has(&self, is_it: &impl Fn(&ValueSource) -> bool) -> bool {
         is_it(&self.of)
             || match &self.of {
                 ValueSource::Call(_, arguments) => {
@@ -416,6 +426,9 @@ impl Resolver<'_, '_> {
         }
         let name = function.name.text.as_str();
         let id = sql::Function::find(name).map(|function| function.id);
+        if let Some(change) = self.change(name, arguments)? {
+            return Ok(change);
+        }
         match id {
             Some(FunctionId::Conflicts) => self.conflicts(arguments),
             Some(FunctionId::IdempotencyKey) => Err(CounterError::KeySelection.into()),

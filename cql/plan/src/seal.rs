@@ -1,5 +1,5 @@
-//! Seals causal contexts, paging states and idempotency keys, which clients hold as opaque,
-//! tamper-proof bytes.
+//! Seals causal contexts, paging states, idempotency keys and change positions, which clients hold
+//! as opaque, tamper-proof bytes.
 //!
 //! ```text
 //! format u8 | key id u8 | created i64, µs since the Unix epoch | content | MAC 16 bytes
@@ -42,6 +42,8 @@ pub(super) enum Purpose {
     Paging = 2,
     /// An idempotency key. Its subject is the stored prefix of a CQL partition.
     Increment = 3,
+    /// A position in a change stream. It has no subject, because its content names the table.
+    ChangePosition = 4,
 }
 
 /// The reason why a sealed value was rejected.

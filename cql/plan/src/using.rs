@@ -104,7 +104,11 @@ impl UsingPlan {
                     let key = markers.expression(term, "[idempotency_key]", &CqlType::Blob)?;
                     plan.idempotency_key = Some(key);
                 }
-                Attribute::Consistency(..) => {}
+                Attribute::ChangesAfter(_) if verb != Verb::Select => {
+                    let attribute = "CHANGES AFTER";
+                    return Err(PlanError::Attribute { attribute, verb: verb.name() });
+                }
+                Attribute::ChangesAfter(_) | Attribute::Consistency(..) => {}
             }
         }
         Ok(plan)
@@ -145,6 +149,9 @@ impl UsingPlan {
                 Attribute::Context(_) => return Err(PlanError::BatchContext),
                 Attribute::IdempotencyKey(_) => {
                     return Err(PlanError::InBatch { what: "USING IDEMPOTENCY KEY" });
+                }
+                Attribute::ChangesAfter(_) => {
+                    return Err(PlanError::InBatch { what: "USING CHANGES AFTER" });
                 }
                 Attribute::Timestamp(term) => plan.timestamp = Some(timestamp(term, markers)?),
                 Attribute::Consistency(..) => {}

@@ -146,6 +146,8 @@ pub enum Attribute {
     Context(Term),
     /// `IDEMPOTENCY KEY k`: a blob or a marker.
     IdempotencyKey(Term),
+    /// `CHANGES AFTER p`: a position in the table's change stream, or null.
+    ChangesAfter(Term),
     /// `CONSISTENCY level`.
     Consistency(Consistency, At),
 }
@@ -176,6 +178,14 @@ impl Using {
     pub fn context(&self) -> Option<&Term> {
         self.find(|attribute| match attribute {
             Attribute::Context(term) => Some(term),
+            _ => None,
+        })
+    }
+
+    /// The operand of CHANGES AFTER.
+    pub fn changes_after(&self) -> Option<&Term> {
+        self.find(|attribute| match attribute {
+            Attribute::ChangesAfter(term) => Some(term),
             _ => None,
         })
     }

@@ -93,6 +93,11 @@ pub enum FunctionId {
     AsBlob,
     /// Bytes as a value of a type.
     BlobAs,
+    ChangeDetails,
+    ChangeId,
+    ChangeIsRepair,
+    ChangeKind,
+    ChangePosition,
     CollectionAvg,
     CollectionCount,
     CollectionMax,
@@ -181,6 +186,41 @@ const SIMILARITY: &[Form] = &[form!(&[Vector, Vector], ReturnType::Is(CqlType::F
 pub const FUNCTIONS: &[Function] = &[
     function!(FunctionId::Abs, "abs", &[], NUMBER, "the absolute value of a number"),
     function!(FunctionId::Avg, "avg", &[], NUMBER, "the mean of all rows"),
+    function!(
+        FunctionId::ChangeDetails,
+        "change_details",
+        &[],
+        &[form!(&[], ReturnType::Is(CqlType::Text))],
+        "what the columns of a change event do not show, as JSON: nulls, removals and bounds",
+    ),
+    function!(
+        FunctionId::ChangeId,
+        "change_id",
+        &[],
+        &[form!(&[], ReturnType::Is(CqlType::Blob))],
+        "the id of a change event, which its duplicates share",
+    ),
+    function!(
+        FunctionId::ChangeIsRepair,
+        "change_is_repair",
+        &[],
+        &[form!(&[], ReturnType::Is(CqlType::Boolean))],
+        "whether a change event came from a hint, a repair or a restore",
+    ),
+    function!(
+        FunctionId::ChangeKind,
+        "change_kind",
+        &[],
+        &[form!(&[], ReturnType::Is(CqlType::Text))],
+        "the kind of a change event: upsert, delete, range_delete or position",
+    ),
+    function!(
+        FunctionId::ChangePosition,
+        "change_position",
+        &[],
+        &[form!(&[], ReturnType::Is(CqlType::Blob))],
+        "the position for the next USING CHANGES AFTER, in the last row of a page",
+    ),
     function!(
         FunctionId::CollectionAvg,
         "collection_avg",

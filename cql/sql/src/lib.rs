@@ -1,9 +1,9 @@
 //! The CQL parser and printer: text to syntax tree and back.
 //!
 //! [`parse`] turns one CQL statement into a [`Statement`], and `Display` turns the tree back into
-//! text. The grammar includes Starling's extensions `USING CONTEXT`, `USING CONSISTENCY` and
-//! `RETURNING`. Cassandra statements that Starling lacks are recognized by their first words
-//! ([`Statement::Unsupported`]), so that the server can reject them by name.
+//! text. The grammar includes Starling's extensions `USING CONTEXT`, `USING CONSISTENCY`,
+//! `USING CHANGES AFTER` and `RETURNING`. Cassandra statements that Starling lacks are recognized
+//! by their first words ([`Statement::Unsupported`]), so that the server can reject them by name.
 //!
 //! For the shell, [`split`] divides a script into statements, [`complete`] provides tab completion,
 //! and [`tones`] provides syntax highlighting. [`mask_passwords`] makes any text safe to show.

@@ -109,6 +109,7 @@ impl<'a> MarkerCollector<'a> {
                 Attribute::Ttl(term)
                 | Attribute::Timestamp(term)
                 | Attribute::Context(term)
+                | Attribute::ChangesAfter(term)
                 | Attribute::IdempotencyKey(term) => {
                     self.in_term(term);
                 }

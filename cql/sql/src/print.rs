@@ -171,6 +171,7 @@ impl Display for Attribute {
             Self::Timestamp(term) => write!(f, "TIMESTAMP {term}"),
             Self::Context(term) => write!(f, "CONTEXT {term}"),
             Self::IdempotencyKey(term) => write!(f, "IDEMPOTENCY KEY {term}"),
+            Self::ChangesAfter(term) => write!(f, "CHANGES AFTER {term}"),
             Self::Consistency(level, _) => write!(f, "CONSISTENCY {level}"),
         }
     }

@@ -300,6 +300,24 @@ impl Row {
         stamps.chain(column.reset).map(|stamp| stamp.timestamp).max()
     }
 
+    /// Returns all cells of a column, with nulls and expired cells. An element comes with its path.
+    pub fn written(&self, column: u32) -> impl Iterator<Item = (Option<&Bytes>, &Cell)> {
+        self.columns.get(&column).into_iter().flat_map(|column| {
+            let elements = column.elements.iter().map(|(path, cell)| (Some(path), cell));
+            column.cell.iter().map(|cell| (None, cell)).chain(elements)
+        })
+    }
+
+    /// Whether a collection was overwritten or cleared as a whole.
+    pub fn is_reset(&self, column: u32) -> bool {
+        self.columns.get(&column).is_some_and(|column| column.reset.is_some())
+    }
+
+    /// The timestamp and the expiry of the row marker, if any.
+    pub fn marked(&self) -> Option<(i64, Expiry)> {
+        self.marker.map(|marker| (marker.stamp.timestamp, marker.expiry))
+    }
+
     /// The timestamp of the row tombstone, if any.
     pub fn deletion(&self) -> Option<i64> {
         self.deletion

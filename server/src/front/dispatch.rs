@@ -87,6 +87,7 @@ impl Front {
             Ok(Plan::ReadRow(plan)) => return self.start_read(request, plan, outbox),
             Ok(Plan::Write(plan)) => return self.start_write(request, *plan, memory, outbox),
             Ok(Plan::ReadPartition(plan)) => return self.defer(request, Work::ReadPage(plan)),
+            Ok(Plan::ReadChanges(plan)) => return self.defer(request, Work::ReadChanges(plan)),
             Ok(Plan::Schema(plan)) => return self.defer(request, Work::Schema(plan)),
             Ok(Plan::Role(plan)) => return self.defer(request, Work::Role(plan)),
             Ok(Plan::Truncate(plan)) => return self.defer(request, Work::Truncate(plan)),

@@ -16,7 +16,7 @@ use types::tuple::{fields, with_fields};
 use crate::budget::{ITEM_BYTES, number_cost};
 use crate::error::{CounterError, PlanError};
 use crate::functions::{Calls, cast};
-use crate::project::{Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection};
+use crate::project::{ChangeField, Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection};
 use crate::writers::Writers;
 
 const US_PER_SECOND: i64 = 1_000_000;
@@ -63,6 +63,29 @@ pub(super) struct RowCells {
     pub(super) hidden: BTreeMap<u32, Vec<cells::Row>>,
     /// Finished aggregates, used as the operands of an expression over aggregates.
     pub(super) parts: Vec<Option<Vec<u8>>>,
+    /// The values of the `change_*()` functions, in a result of USING CHANGES AFTER.
+    pub(super) change: Option<Box<ChangeCells>>,
+}
+
+/// What the `change_*()` functions return for one result row.
+pub(super) struct ChangeCells {
+    pub(super) kind: &'static str,
+    /// The id of the log entry and whether it is a repair. The position row has neither.
+    pub(super) entry: Option<([u8; 16], bool)>,
+    pub(super) position: Option<Vec<u8>>,
+    pub(super) details: Option<Vec<u8>>,
+}
+
+impl ChangeCells {
+    fn get(&self, field: ChangeField) -> Option<&[u8]> {
+        match field {
+            ChangeField::Kind => Some(self.kind.as_bytes()),
+            ChangeField::Id => self.entry.as_ref().map(|(id, _)| &id[..]),
+            ChangeField::Position => self.position.as_deref(),
+            ChangeField::IsRepair => Some(if self.entry?.1 { &[1] } else { &[0] }),
+            ChangeField::Details => self.details.as_deref(),
+        }
+    }
 }
 
 /// The source of a result row's column values.
@@ -169,6 +192,15 @@ impl ResultRow<'_> {
                 self.counter(*id)?
             }
             ValueSource::Regular(id) => self.column(self.view_of(*id), *id),
+            ValueSource::Change(field) => {
+                self.cells.change.as_ref().and_then(|change| change.get(*field)).map(Cow::Borrowed)
+            }
+            // The position row of a change stream belongs to no stored row.
+            ValueSource::Conflicts(_) | ValueSource::SiblingCount | ValueSource::Token
+                if self.cells.change.as_ref().is_some_and(|change| change.entry.is_none()) =>
+            {
+                None
+            }
             ValueSource::Conflicts(id) => {
                 let hidden = self.cells.hidden.get(id).into_iter().flatten();
                 let values = hidden.filter_map(|row| self.column(View::Cells(row), *id));
@@ -396,13 +428,16 @@ impl ResultRow<'_> {
         }
     }
 
-    /// Returns the seconds until `expiry`, rounded up so that a live value has at least 1.
     fn seconds_left(&self, expiry: Expiry) -> Option<i32> {
-        let Expiry::At(instant) = expiry else { return None };
-        let left_us = instant.saturating_sub(self.execution.now_us);
-        let seconds = left_us.saturating_add(US_PER_SECOND - 1) / US_PER_SECOND;
-        Some(i32::try_from(seconds).unwrap_or(i32::MAX))
+        seconds_left(expiry, self.execution.now_us)
     }
+}
+
+/// Returns the seconds until `expiry`, rounded up so that a live value has at least 1.
+pub(super) fn seconds_left(expiry: Expiry, now_us: i64) -> Option<i32> {
+    let Expiry::At(instant) = expiry else { return None };
+    let seconds = instant.saturating_sub(now_us).saturating_add(US_PER_SECOND - 1) / US_PER_SECOND;
+    Some(i32::try_from(seconds).unwrap_or(i32::MAX))
 }
 
 /// Serializes a list whose items may be null.

@@ -44,7 +44,7 @@ impl Projection {
 impl<'a> View<'a> {
     /// Returns the versions of a static row that have a live value, newest first. Neither a row
     /// marker nor a leftover value of a `dropped` column keeps a static row live.
-    fn living_static(
+    pub(super) fn living_static(
         row: &'a RowCopy,
         dropped: &'a [u32],
         now: i64,

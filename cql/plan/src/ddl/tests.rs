@@ -86,8 +86,6 @@ fn options_of_storage_are_kept_and_change_nothing_else() {
          crc_check_chance = 1 AND read_repair = 'NONE' AND sloppy_quorum = false AND \
          conflict = 'siblings' AND extensions = {} AND memtable = 'default'",
     );
-    let logged = change(&Fixture::new(), "ALTER TABLE t WITH cdc = true").warnings;
-    assert_eq!(logged, ["cdc = true is stored, but no change log is written"]);
     let plain = spec("CREATE TABLE x (k int PRIMARY KEY)");
     assert_eq!(plain.speculative_retry, SpeculativeRetry::DEFAULT);
     assert_eq!(tuned.options.len(), 10);

@@ -23,9 +23,9 @@ pub(super) fn json(
     value: Option<&[u8]>,
     budget: &Budget,
 ) -> Result<Vec<u8>, PlanError> {
-    let mut writer = Writer { out: Vec::new(), budget };
+    let mut writer = JsonWriter::new(budget);
     writer.value(kind, value)?;
-    Ok(writer.out)
+    Ok(writer.finish())
 }
 
 /// Formats a row as a JSON object. `values` are already JSON.
@@ -34,21 +34,31 @@ pub(super) fn row(
     values: &[&[u8]],
     budget: &Budget,
 ) -> Result<Vec<u8>, PlanError> {
-    let mut writer = Writer { out: Vec::new(), budget };
+    let mut writer = JsonWriter::new(budget);
     writer.separated(*b"{}", names.iter().zip(values), |writer, (name, value)| {
         writer.name(name)?;
         writer.put(value)
     })?;
-    Ok(writer.out)
+    Ok(writer.finish())
 }
 
-struct Writer<'a> {
+/// A JSON text that is being written. It fails as soon as the text would exceed its budget.
+pub(crate) struct JsonWriter<'a> {
     out: Vec<u8>,
     budget: &'a Budget,
 }
 
-impl Writer<'_> {
-    fn value(&mut self, kind: &CqlType, value: Option<&[u8]>) -> Result<(), PlanError> {
+impl<'a> JsonWriter<'a> {
+    pub(crate) fn new(budget: &'a Budget) -> Self {
+        Self { out: Vec::new(), budget }
+    }
+
+    pub(crate) fn finish(self) -> Vec<u8> {
+        self.out
+    }
+
+    /// Writes a serialized value.
+    pub(crate) fn value(&mut self, kind: &CqlType, value: Option<&[u8]>) -> Result<(), PlanError> {
         let Some(value) = value else { return self.put(b"null") };
         match kind.thawed() {
             CqlType::List(of) | CqlType::Set(of) => {
@@ -111,7 +121,7 @@ impl Writer<'_> {
     }
 
     /// Writes items between brackets, separated by commas.
-    fn separated<T>(
+    pub(crate) fn separated<T>(
         &mut self,
         [open, close]: [u8; 2],
         items: impl Iterator<Item = T>,
@@ -150,7 +160,7 @@ impl Writer<'_> {
     }
 
     /// Writes UTF-8 text as a JSON string.
-    fn quoted(&mut self, text: &[u8]) -> Result<(), PlanError> {
+    pub(crate) fn quoted(&mut self, text: &[u8]) -> Result<(), PlanError> {
         self.budget.check(self.out.len() + quoted_len(text))?;
         self.out.push(b'"');
         for &byte in text {
@@ -167,7 +177,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    fn put(&mut self, text: &[u8]) -> Result<(), PlanError> {
+    /// Writes text that is already JSON.
+    pub(crate) fn put(&mut self, text: &[u8]) -> Result<(), PlanError> {
         self.budget.check(self.out.len() + text.len())?;
         self.out.extend_from_slice(text);
         Ok(())

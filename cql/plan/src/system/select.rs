@@ -94,6 +94,7 @@ impl SystemSelect {
                 Attribute::Timestamp(_) => "TIMESTAMP",
                 Attribute::Context(_) => "CONTEXT",
                 Attribute::IdempotencyKey(_) => "IDEMPOTENCY KEY",
+                Attribute::ChangesAfter(_) => "CHANGES AFTER",
             };
             return Err(PlanError::Attribute { attribute, verb: "SELECT from a system table" });
         }

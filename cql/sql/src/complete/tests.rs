@@ -49,6 +49,8 @@ fn keywords_follow_the_grammar_and_the_case_of_the_writer() {
         ("DELETE FROM carts WHERE who = 'a' IF items = null AND |", "who"),
         ("INSERT INTO carts (who) VALUES ('a') IF NOT |", "EXISTS"),
         ("SELECT * FROM carts USING CONSISTENCY S|", "SERIAL"),
+        ("SELECT * FROM carts USING CH|", "CHANGES"),
+        ("SELECT * FROM carts USING CHANGES |", "AFTER"),
         ("DELETE |", "FROM"),
         ("BEGIN |", "BATCH"),
         ("BEGIN BATCH UPDATE carts S|", "SET"),

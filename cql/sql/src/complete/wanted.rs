@@ -220,7 +220,8 @@ fn using(rest: &[Token<'_>], attributes: &[&'static str], then: &[&'static str])
         Some(last) if last.is("AND") => words(attributes),
         Some(last) if last.is("CONSISTENCY") => vec![Levels],
         Some(last) if last.is("IDEMPOTENCY") => words(&["KEY"]),
-        Some(last) if last.is("KEY") => Vec::new(),
+        Some(last) if last.is("CHANGES") => words(&["AFTER"]),
+        Some(last) if last.is("KEY") || last.is("AFTER") => Vec::new(),
         Some(last) if attributes.iter().any(|attribute| last.is(attribute)) => Vec::new(),
         Some(_) => [&["AND"], then].concat().into_iter().map(Word).collect(),
     }
@@ -264,7 +265,7 @@ fn select(line: &[Token<'_>]) -> Vec<Wanted> {
         "ALLOW" if rest.is_empty() => words(&["FILTERING"]),
         "ALLOW" => words(&["USING"]),
         _ if rest.last().is_some_and(|last| last.is("CONSISTENCY")) => vec![Levels, Word("SERIAL")],
-        _ => using(rest, &ATTRIBUTES[..2], &[]),
+        _ => using(rest, &["CONTEXT", "CONSISTENCY", "CHANGES"], &["WHERE", "LIMIT"]),
     }
 }
 

@@ -172,6 +172,10 @@ impl Parser {
             self.expect_words(&["KEY"])?;
             return self.blob_or_marker().map(Attribute::IdempotencyKey);
         }
+        if self.takes_word("CHANGES") {
+            self.expect_words(&["AFTER"])?;
+            return self.term().map(Attribute::ChangesAfter);
+        }
         if self.takes_word("CONSISTENCY") {
             return self.consistency();
         }

@@ -302,6 +302,7 @@ fn using() -> impl Strategy<Value = Using> {
         let all = vec![
             Attribute::Ttl(ttl),
             Attribute::Timestamp(timestamp),
+            Attribute::ChangesAfter(context.clone()),
             Attribute::Context(context),
             Attribute::IdempotencyKey(key),
             Attribute::Consistency(level, At::default()),

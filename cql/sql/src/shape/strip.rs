@@ -70,6 +70,7 @@ fn using(using: &mut Using) {
             Attribute::Ttl(it)
             | Attribute::Timestamp(it)
             | Attribute::Context(it)
+            | Attribute::ChangesAfter(it)
             | Attribute::IdempotencyKey(it) => term(it),
             Attribute::Consistency(..) => {}
         }
