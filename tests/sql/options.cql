@@ -1,5 +1,5 @@
--- Cassandra's storage options have no effect in Starling. They are validated and stored, so that
--- schema tools and object mappers read back the options that they set.
+-- Cassandra's storage options are validated and stored, even those that have no effect in Starling.
+-- Schema tools and object mappers therefore read back the options that they set.
 CREATE TABLE readings (
     sensor uuid, day date, at timestamp, value double,
     PRIMARY KEY ((sensor, day), at)

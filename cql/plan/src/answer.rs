@@ -521,7 +521,11 @@ fn writers_of(projection: &Projection, request: &BindContext<'_>) -> Writers {
     let names_writers = |of: &ValueSource| {
         matches!(of, ValueSource::WriteNode | ValueSource::WriteDot | ValueSource::VersionVector)
     };
-    if projection.shows(&names_writers) { Writers::of(request.snapshot) } else { Writers::default() }
+    if projection.shows(&names_writers) {
+        Writers::of(request.snapshot)
+    } else {
+        Writers::default()
+    }
 }
 
 fn row_key(key: &Bytes) -> Result<RowKey, DamagedKey> {

@@ -4,6 +4,7 @@ mod batches;
 mod budgets;
 mod cases;
 mod cells;
+mod change_stream;
 mod conditions;
 mod expiry;
 mod expressions;

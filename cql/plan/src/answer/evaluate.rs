@@ -16,7 +16,9 @@ use types::tuple::{fields, with_fields};
 use crate::budget::{ITEM_BYTES, number_cost};
 use crate::error::{CounterError, PlanError};
 use crate::functions::{Calls, cast};
-use crate::project::{ChangeField, Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection};
+use crate::project::{
+    ChangeField, Ends, Inner, Projection, ResolvedSelector, ValueSource, is_collection,
+};
 use crate::writers::Writers;
 
 const US_PER_SECOND: i64 = 1_000_000;

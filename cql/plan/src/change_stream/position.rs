@@ -66,8 +66,12 @@ mod tests {
         };
         let secrets = Secrets { current: Secret { id: 2, key: [2; 32] }, previous: None };
         let sealed = scoped.seal(&secrets.current, 1_000_000);
-        let (head, scope, cursors) = ("010200000000000f4240", "0103070308", "08020100ac02020205020109");
-        assert_eq!(hex(&sealed), [head, scope, cursors, "MACMAC"].concat());
+        let (head, scope, cursors) =
+            ("010200000000000f4240", "0103070308", "08020100ac02020205020109");
+        assert_eq!(
+            hex(&sealed),
+            [head, scope, cursors, "84898cf95aa03e51ac7cafc041cb5b06"].concat()
+        );
         assert_eq!(ScopedPosition::open(&secrets, &sealed), Ok(scoped));
         let later = seal(&secrets.current, Purpose::ChangePosition, &[], 0, &[FORMAT + 1]);
         assert_eq!(ScopedPosition::open(&secrets, &later), Err(ChangeStreamError::Format));

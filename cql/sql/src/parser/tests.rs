@@ -75,6 +75,10 @@ const OF_CLIENTS: &[&str] = &[
 const ACCEPTED: &[(&str, &str)] = &[
     // A word that parses as a duration can name a column, but a function's keyspace needs quotes.
     ("SELECT p1d FROM t WHERE a = \"p1d\".f()", "SELECT \"p1d\" FROM t WHERE a = \"p1d\".f()"),
+    (
+        "select after, change_kind() from changes using changes after ? where token(after) > ?",
+        "SELECT after, change_kind() FROM changes USING CHANGES AFTER ? WHERE token(after) > ?",
+    ),
     ("use Ks;;", "USE ks"),
     ("USE \"Ks\"", "USE \"Ks\""),
     (

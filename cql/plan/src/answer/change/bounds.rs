@@ -40,7 +40,8 @@ pub(super) fn bounds(
     let (values, is_after) = place(table, start)?;
     let first = (!values.is_empty()).then_some(RangeBound { values, is_inclusive: !is_after });
     let Some(end) = end else { return Some([first, None]) };
-    let is_prefix = KeyRange::prefix(Bytes::copy_from_slice(start)).end().is_some_and(|it| it == end);
+    let is_prefix =
+        KeyRange::prefix(Bytes::copy_from_slice(start)).end().is_some_and(|it| it == end);
     let (values, is_inclusive) = match components(table, start, start.len()) {
         (values, []) if is_prefix => (values, true),
         _ => place(table, end)?,
