@@ -218,6 +218,19 @@ impl Row {
         let place = self.columns.iter().position(|column| column.name == name);
         self.value(place.ok_or_else(|| ReadError::NoColumn { name: name.to_owned() })?)
     }
+
+    /// Returns the row's first values as a row with these columns.
+    pub(crate) fn prefix(&self, columns: &Arc<[Column]>) -> Self {
+        Self::new(Arc::clone(columns), self.values.iter().take(columns.len()).cloned().collect())
+    }
+
+    pub(crate) fn cells(&self) -> &[Option<Bytes>] {
+        &self.values
+    }
+
+    pub(crate) fn has_null(&self) -> bool {
+        self.values.contains(&None)
+    }
 }
 
 impl Answer {

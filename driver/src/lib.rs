@@ -12,6 +12,8 @@
 //!
 //! [`RowRef::increment`] and [`Session::increment`] add to counters exactly once, despite timeouts.
 //!
+//! [`TableRef::changes`] follows the change stream of a table.
+//!
 //! [`Answer::applied`] tells whether a statement with `IF` was applied. [`Session::locks`] provides
 //! leases with fencing tokens.
 //!
@@ -113,7 +115,10 @@ pub use resolve::Resolve;
 pub use schema::{ConflictMode, KeyColumn, Schema, Table};
 pub use session::{Builder, Pages, Session};
 pub use stream::RowStream;
-pub use table::{RangeRef, Removal, RowRef, TableError, TableRef, TypedRow};
+pub use table::{
+    Change, ChangePosition, ChangesRef, Event, EventKind, Latest, RangeRef, Removal, RowRef,
+    TableError, TableRef, TypedRow,
+};
 #[cfg(feature = "tls")]
 pub use tls::{Tls, TlsError, TlsFailure};
 pub use versions::Versions;

@@ -10,9 +10,11 @@ use scylla::deserialize::row::{ColumnIterator, DeserializeRow};
 use scylla::deserialize::{DeserializationError, FrameSlice};
 use scylla::frame::response::result::ColumnSpec;
 use scylla::response::query_result::{QueryResult, QueryRowsResult};
+use scylla::serialize::row::{RowSerializationContext, SerializeRow as _};
 use scylla::serialize::writers::RowWriter;
 
 use crate::kind::counters_as_bigints;
+use crate::values::Values;
 use crate::{ExecuteError, Pages, TableError};
 
 /// The rows of a result as Rust values. The next page is fetched when the current one is used up,
@@ -102,21 +104,25 @@ where
 {
     <T as DeserializeRow<'_, '_>>::type_check(columns).map_err(|error| error.to_string())?;
     let decode = |row: Result<ColumnIterator<'_, '_>, DeserializationError>| {
-        // The iterator cannot be given other columns, so the row is serialized again.
-        let mut bytes = Vec::new();
-        let mut writer = RowWriter::new(&mut bytes);
-        for column in row? {
-            let cell = writer.make_cell_writer();
-            match column?.slice {
-                Some(value) => {
-                    cell.set_value(value.as_slice()).map_err(DeserializationError::new)?
-                }
-                None => cell.set_null(),
-            };
-        }
-        let bytes = Bytes::from(bytes);
-        T::deserialize(ColumnIterator::new(columns, FrameSlice::new(&bytes)))
+        let cells = row?.map(|column| Ok(column?.slice.map(|value| value.to_bytes())));
+        decode_cells(columns, cells.collect::<Result<_, DeserializationError>>()?)
     };
     let rows = page.rows::<ColumnIterator<'_, '_>>().map_err(|error| error.to_string())?;
     rows.map(decode).collect::<Result<_, _>>().map_err(|error| error.to_string())
+}
+
+/// Decodes the values of one row. `T` must have passed its type check for these columns.
+pub(crate) fn decode_cells<T>(
+    columns: &[ColumnSpec<'_>],
+    cells: Vec<Option<Bytes>>,
+) -> Result<T, DeserializationError>
+where
+    T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata>,
+{
+    // An iterator of columns reads only a frame, so the row is serialized again.
+    let mut bytes = Vec::new();
+    let context = RowSerializationContext::empty();
+    let written = Values::from(cells).serialize(&context, &mut RowWriter::new(&mut bytes));
+    written.map_err(DeserializationError::new)?;
+    T::deserialize(ColumnIterator::new(columns, FrameSlice::new(&bytes.into())))
 }

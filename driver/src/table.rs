@@ -9,12 +9,14 @@
 //!        .increment("n", 1)      adds to a counter exactly once
 //!        .partition(("alice",))  a RangeRef: the rows of one partition, or of a slice of it
 //!        .versions::<Line>()     a stream with the Versions of each row
+//!        .changes(position)      a ChangesRef: the change stream, of a table in any mode
 //! ```
 //!
 //! The columns that a type maps are determined once (`shape`, `statements`). Reads select only
 //! those columns, and writes leave the other columns unchanged.
 
 mod cells;
+mod changes;
 mod error;
 mod handle;
 mod place;
@@ -28,6 +30,7 @@ use scylla::deserialize::row::DeserializeRow;
 use scylla::serialize::row::SerializeRow;
 
 pub(crate) use cells::KeyCells;
+pub use changes::{Change, ChangePosition, ChangesRef, Event, EventKind, Latest};
 pub use error::TableError;
 pub use handle::{Removal, RowRef, TableRef};
 pub(crate) use place::full_name;

@@ -58,6 +58,8 @@ pub(crate) enum Command {
     Node(NodeCommand),
     /// Repeat the last statement at this interval.
     Watch(Duration),
+    /// Print the changes of a table. The name is kept as typed.
+    WatchTable(String),
     /// Switch to another role. Without a password, the shell prompts for it.
     Login { role: String, password: Option<Password> },
     /// List this many recent history entries.
@@ -216,6 +218,8 @@ impl Command {
             "SHOW" => show(rest, arguments).map(Self::Show),
             "\\NODE" => node::parse(rest).map(Self::Node),
             "\\WATCH" => watch(rest),
+            "WATCH" if let [table] = arguments => Ok(Self::WatchTable((*table).to_owned())),
+            "WATCH" => form("WATCH table"),
             "LOGIN" => login(arguments),
             "HISTORY" => history(rest),
             "UNICODE" => alone(rest, Self::Unicode, "UNICODE"),

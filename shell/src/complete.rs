@@ -87,7 +87,7 @@ pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
         }
         ["SHOW", "REPLICAS" | "SIBLINGS" | "CONFLICTS" | "REPAIR"]
         | ["SHOW", "HOT", "KEYS"]
-        | ["COPY" | "\\D" | "\\DT"] => as_if(text, start, at, "SELECT * FROM ", names),
+        | ["COPY" | "WATCH" | "\\D" | "\\DT"] => as_if(text, start, at, "SELECT * FROM ", names),
         ["SHOW", "REPLICAS", token] if token.parse::<i64>().is_ok() => {
             as_if(text, start, at, "USE ", names)
         }
@@ -175,6 +175,7 @@ mod tests {
             ("SHOW R", &["REPLICAS", "RING", "REPAIR"]),
             ("SHOW SIBLINGS ca", &["carts"]),
             ("SHOW CONFLICTS ca", &["carts"]),
+            ("WATCH ca", &["carts"]),
             ("HELP COU", &["COUNTERS"]),
             ("SHOW REPLICAS ca", &["carts"]),
             ("SHOW REPLICAS 7 s", &["shop"]),

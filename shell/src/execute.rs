@@ -16,6 +16,7 @@ mod staleness;
 mod statement;
 mod statistics;
 mod trace;
+mod watch;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -105,6 +106,8 @@ pub(crate) enum Next {
         statement: String,
         every: Duration,
     },
+    /// Print the changes of this table.
+    WatchTable(String),
     /// List recent history entries.
     History(Option<usize>),
     /// Open the current input or the last statement in an editor.
@@ -214,6 +217,7 @@ impl Shell {
                 let statement = self.last.clone().ok_or(ShellError::NothingToWatch)?;
                 return Ok(Next::Watch { statement, every });
             }
+            Command::WatchTable(table) => return Ok(Next::WatchTable(table)),
             Command::Edit => return Ok(Next::Edit),
             Command::Exit => return Ok(Next::Leave),
             Command::Copy(copy) => self.copy(&copy).await?,

@@ -117,6 +117,12 @@ pub(crate) const COMMANDS: &[Topic] = &[
     ),
     topic(&["UNICODE"], "UNICODE", "shows the text encoding"),
     topic(
+        &["WATCH"],
+        "WATCH table",
+        "prints each change of a table from now on, until Ctrl-C; the table needs the option cdc = \
+         true",
+    ),
+    topic(
         &["\\D", "\\DT", "\\L"],
         "\\d [name]",
         "lists the tables, or describes one; \\dt lists tables and \\l lists keyspaces, \

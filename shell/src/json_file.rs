@@ -1,4 +1,4 @@
-//! Reads the small JSON files that the shell writes: checkpoints and benchmark reports.
+//! Reads the small JSON files that the shell writes: checkpoints, positions and benchmark reports.
 
 use std::fs::File;
 use std::io::{self, Read as _};

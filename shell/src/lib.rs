@@ -16,6 +16,7 @@ mod bench;
 mod caret;
 mod catalog;
 mod causal;
+mod changes;
 mod clock;
 mod command;
 mod complete;
@@ -43,6 +44,7 @@ pub use admin::{
 };
 pub use admin::{SessionsArgs, sessions};
 pub use bench::{BenchArgs, bench};
+pub use changes::{ChangesArgs, changes};
 pub use exit::Exit;
 pub use lock::{LockArgs, lock};
 pub use playground::{PlaygroundArgs, playground};

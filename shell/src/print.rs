@@ -22,6 +22,7 @@ use driver::{Answer, Column, Row};
 use types::{CqlType, Value};
 
 pub(crate) use ink::Ink;
+pub(crate) use json::json_object;
 pub(crate) use table::Table;
 pub(crate) use wrap::wrapped;
 

@@ -327,6 +327,9 @@ impl<'a> Repl<'a> {
                 Next::Leave => return Ok(Next::Leave),
                 Next::Source(path) => self.source(&path)?,
                 Next::Watch { statement, every } => self.watch(&statement, every)?,
+                Next::WatchTable(table) => {
+                    until_ctrl_c(self.runtime, self.shell.watch_table(&table))?;
+                }
                 Next::Edit => self.edit()?,
                 Next::History(entries) => self.list_history(entries.unwrap_or(HISTORY))?,
             }
@@ -353,10 +356,7 @@ impl<'a> Repl<'a> {
                 shell.run(statement).await?;
             }
         };
-        match self.runtime.block_on(interruptible::<(), ShellError>(watched)) {
-            Err(ShellError::Interrupted) => Ok(()),
-            other => other,
-        }
+        until_ctrl_c(self.runtime, watched)
     }
 
     fn list_history(&self, entries: usize) -> Result<(), ShellError> {
@@ -395,6 +395,17 @@ fn standard_input(
         runtime.block_on(interruptible(line)).transpose()
     };
     Ok(iter::from_fn(next))
+}
+
+/// Runs a command whose regular end is Ctrl-C.
+fn until_ctrl_c(
+    runtime: &Runtime,
+    work: impl Future<Output = Result<(), ShellError>>,
+) -> Result<(), ShellError> {
+    match runtime.block_on(interruptible(work)) {
+        Err(ShellError::Interrupted) => Ok(()),
+        other => other,
+    }
 }
 
 /// Awaits `work`, or fails if the user presses Ctrl-C first.

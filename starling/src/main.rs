@@ -11,9 +11,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use shell::{
-    BackupArgs, BenchArgs, CancelArgs, Exit, HintsArgs, LeaveArgs, LockArgs, PlaygroundArgs,
-    RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs, SeedArgs, SessionsArgs,
-    ShellArgs, StatusArgs, StayArgs, ViewArgs,
+    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, Exit, HintsArgs, LeaveArgs, LockArgs,
+    PlaygroundArgs, RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs,
+    SeedArgs, SessionsArgs, ShellArgs, StatusArgs, StayArgs, ViewArgs,
 };
 
 use generate::{CompletionsArgs, ManArgs};
@@ -42,6 +42,8 @@ enum Command {
     Bench(BenchArgs),
     /// Run a command while holding a lock, with a fencing token in its environment.
     Lock(LockArgs),
+    /// Write the changes of a table to standard output, as one JSON object per line.
+    Changes(ChangesArgs),
     /// Show cluster members and their state.
     Status(StatusArgs),
     /// Show which node owns each ring partition.
@@ -89,6 +91,7 @@ fn main() -> ExitCode {
         Command::Shell(args) => shell::shell(&args, VERSION),
         Command::Bench(args) => shell::bench(&args),
         Command::Lock(args) => shell::lock(&args),
+        Command::Changes(args) => shell::changes(&args),
         Command::Status(args) => shell::status(&args),
         Command::Ring(args) => shell::ring(&args),
         Command::Hints(args) => shell::hints(&args),
@@ -135,6 +138,7 @@ mod tests {
             "starling status --host 127.0.0.2:7080 --json",
             "starling lock backup -- true",
             "starling lock a --ttl 1m --wait 0s --table k.t --host a --host b -u me -- ls --all",
+            "starling changes k.t --position-file p --snapshot --debezium --host a -u me",
             "starling ring --json",
             "starling status 127.0.0.2",
             "starling shell --host 127.0.0.2",
@@ -200,6 +204,8 @@ mod tests {
             "starling lock backup",
             "starling lock backup true",
             "starling lock backup --ttl 30 -- true",
+            "starling changes k.t",
+            "starling changes t --position-file p",
             "starling remove",
             "starling leave --dry-run --wait",
             "starling seed replace old",

@@ -122,6 +122,15 @@ pub enum TableError {
         /// The cause.
         source: IncrementError,
     },
+    /// The cluster cannot deliver every change after this position: it is too old, its logs are
+    /// lost, or it is invalid. Take a new position, and read the table again.
+    #[error("following {table}: {source}")]
+    Position {
+        /// The table.
+        table: String,
+        /// The node's error, which names the cause.
+        source: ExecuteError,
+    },
 }
 
 /// Returns the "may have been applied" suffix, unless the text of `source` already has it.
@@ -201,7 +210,9 @@ impl TableError {
     /// ```
     pub fn execute_error(&self) -> Option<&ExecuteError> {
         match self {
-            Self::Read { source, .. } | Self::Write { source, .. } => Some(source),
+            Self::Read { source, .. }
+            | Self::Write { source, .. }
+            | Self::Position { source, .. } => Some(source),
             Self::Increment { source, .. } => Some(source.execute_error()),
             _ => None,
         }

@@ -81,6 +81,7 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
         ),
         ("HISTORY 10", Command::History(Some(10))),
         ("UNICODE", Command::Unicode),
+        ("watch shop.\"Carts\";", Command::WatchTable("shop.\"Carts\"".to_owned())),
         ("cls", Command::Clear),
         ("help", Command::Help(String::new())),
         ("? create table", Command::Help("CREATE TABLE".to_owned())),

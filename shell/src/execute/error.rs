@@ -3,7 +3,7 @@
 use std::io;
 use std::process::ExitStatus;
 
-use driver::{ExecuteError, ServerErrorKind};
+use driver::{ExecuteError, ServerErrorKind, TableError};
 
 use crate::Exit;
 use crate::access::AccessError;
@@ -22,6 +22,9 @@ pub(crate) enum ShellError {
     /// A request to the cluster failed.
     #[error(transparent)]
     Execute(#[from] ExecuteError),
+    /// The changes of a table cannot be read.
+    #[error(transparent)]
+    Changes(#[from] TableError),
     /// A statement has a syntax error, whose position is shown below the message.
     #[error("{error}\n{place}")]
     Syntax {

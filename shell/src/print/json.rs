@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use driver::Row;
 use serde_json::{Map, Value as Json};
 use types::Value;
 
@@ -18,6 +19,20 @@ pub(super) fn lines(page: &Page) -> String {
         writeln!(text, "{}", object(&line.cells)).expect("writing to a String cannot fail");
     }
     text
+}
+
+/// Formats all columns of a row as an object. It builds no map, which would take most of the time.
+pub(crate) fn json_object(row: &Row) -> String {
+    let mut text = vec![b'{'];
+    for (place, column) in row.columns().iter().enumerate() {
+        text.extend((place > 0).then_some(b','));
+        serde_json::to_writer(&mut text, &column.name).expect("writing to a Vec cannot fail");
+        text.push(b':');
+        let value = cell(&Cell::of(row, place));
+        serde_json::to_writer(&mut text, &value).expect("writing to a Vec cannot fail");
+    }
+    text.push(b'}');
+    String::from_utf8(text).expect("JSON is UTF-8")
 }
 
 fn cell(cell: &Cell) -> Json {

@@ -39,6 +39,11 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/how-to/leaked-password.md", &["sh"], "tests/tests/cluster/security/sessions.rs"),
     ("docs/how-to/locks.md", &["rust"], "driver/src/lib.rs"),
     ("docs/how-to/locks.md", &["sh"], GENERAL),
+    (
+        "docs/how-to/pipe-changes.md",
+        &["sh", "sql"],
+        "tests/tests/cluster/change_clients/command.rs",
+    ),
     ("docs/performance.md", &["sh"], BENCHMARKS),
     ("docs/reference/cql.md", &["sql"], "tests/tests/cluster/sql.rs"),
     ("docs/reference/driver.md", &["rust"], "driver/src/lib.rs"),

@@ -6,6 +6,7 @@
 
 mod bad_input;
 mod batches;
+mod change_clients;
 mod clients;
 mod conditional;
 mod consistency;

@@ -1,0 +1,4 @@
+//! The clients of the change stream: the Rust driver, WATCH and `starling changes`.
+
+mod command;
+mod streams;
