@@ -79,7 +79,7 @@ impl Replica {
     /// # Errors
     /// [`LogUnavailable`].
     pub async fn read_log(self: &Arc<Self>, query: LogQuery) -> Result<LogAnswer, LogUnavailable> {
-        let (logs, LogQuery { log, store, .. }) = (self.commits.logs(), query);
+        let (logs, log, store) = (self.commits.logs(), query.log, query.store);
         let check = || {
             let identity = self.store_identity();
             let is_known =
