@@ -36,6 +36,8 @@ pub struct Cut {
     pub events: Vec<LogEntry>,
     /// Whether the logs have nothing else, except for recent entries.
     pub is_at_end: bool,
+    /// Whether the page ends before a recent write whose other entries are still to come.
+    pub is_waiting: bool,
 }
 
 /// Chooses up to `limit` events from `pages`, and advances `position` past them.
@@ -58,7 +60,7 @@ pub fn cut(
     }
     entries.sort_by_key(|(entry, _)| entry.number);
     let until = pages.iter().filter(|(_, page)| page.has_more).map(|(_, page)| page.until).min();
-    let (mut events, mut ids) = (Vec::new(), BTreeSet::new());
+    let (mut events, mut ids, mut is_waiting) = (Vec::new(), BTreeSet::new(), false);
     for (entry, is_in_second_half) in entries {
         if events.len() == limit || until.is_some_and(|until| entry.number > until) {
             break;
@@ -70,6 +72,7 @@ pub fn cut(
         let may_follow = entry.is_recent || (is_in_second_half && until.is_some());
         let is_replicated = !entry.is_repair && !entry.is_inherited;
         if may_follow && is_replicated && is_incomplete(entry, &holders[&entry.id]) {
+            is_waiting = entry.is_recent;
             break;
         }
         ids.insert(entry.id);
@@ -81,7 +84,7 @@ pub fn cut(
     }
     let mut all = pages.iter().flat_map(|(_, page)| &page.entries);
     let is_at_end = until.is_none() && all.all(|it| it.is_recent || ids.contains(&it.id));
-    Cut { events, is_at_end }
+    Cut { events, is_at_end, is_waiting }
 }
 
 /// Returns the cursor before the first entry of `page` that is not among the events.
@@ -181,9 +184,9 @@ mod tests {
             let pages = [(StoreId(0), LogPage { entries, until: 7, has_more: false })];
             let mut position = ChangePosition::default();
             let page = cut(&mut position, &pages, 10, |_, _| true);
-            (page.events.len(), page.is_at_end, position.cursor(StoreId(0)).number())
+            (page.events.len(), page.is_waiting, position.cursor(StoreId(0)).number())
         };
-        assert_eq!([events(true), events(false)], [(0, true, 6), (1, true, 7)]);
+        assert_eq!([events(true), events(false)], [(0, true, 6), (1, false, 7)]);
     }
 
     #[test]

@@ -204,21 +204,13 @@ impl PeerHandler {
             }
             PeerRequest::Apply { created_us, missed, as_stand_in } => {
                 let (body, cause) = (received.body, Cause::Write);
-                self.apply_and_wait(
-                    from,
-                    IncomingRows { body, created_us, missed, as_stand_in, cause },
-                    wait,
-                )
-                .await
+                let rows = IncomingRows { body, created_us, missed, as_stand_in, cause };
+                self.apply_and_wait(from, rows, wait).await
             }
             PeerRequest::ApplyOther { created_us, missed, as_stand_in, cause } => {
-                let body = received.body;
-                self.apply_and_wait(
-                    from,
-                    IncomingRows { body, created_us, missed, as_stand_in, cause },
-                    wait,
-                )
-                .await
+                let rows =
+                    IncomingRows { body: received.body, created_us, missed, as_stand_in, cause };
+                self.apply_and_wait(from, rows, wait).await
             }
             PeerRequest::ReadChanges => self.read_changes(&received.body, wait).await,
             PeerRequest::InheritChanges => self.inherit_changes(&received.body).await,

@@ -103,8 +103,7 @@ impl Parts {
         let Environment { clock, random, network, threads, .. } = environment;
         let engine = cached(&config, &mut opened);
         let start = clock_bound::boot(engine.as_ref(), clock.wall_us(), LEASE_US)?;
-        let write_clock = HybridClock::new(Arc::clone(&clock), start.floor_us, start.bound_us);
-        let write_clock = Arc::new(write_clock);
+        let write_clock = Arc::new(HybridClock::new(clock.clone(), start.floor_us, start.bound_us));
         let (memory, limits) = memory_limits(&config, &threads);
         let faults = config.faults();
         faults.log();

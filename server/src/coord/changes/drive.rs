@@ -12,7 +12,7 @@ use futures::future::join_all;
 use repair::changes::{ChangePosition, Cursor, LogEntry, LogPage, cut};
 use ring::{HostId, StoreId};
 use schema::{LogRead, Member, RowKey, Snapshot};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{ChangesError, ChangesPage};
 use crate::coord::Coordinator;
@@ -27,6 +27,9 @@ const PAGES_BYTES_MAX: usize = 4 << 20;
 
 /// A read that passes over entries without finding an event returns its position after this time.
 const SEARCH_MAX: Duration = Duration::from_millis(500);
+
+/// The first and the longest pause while a read waits for the slower replicas of a write.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(32));
 
 /// The metadata epoch in which a store last ended, and since when this node has known of that.
 #[derive(Debug, Default)]
@@ -43,7 +46,7 @@ struct StreamRead<'a> {
 
 /// The pages of the members that have responded.
 #[derive(Default)]
-struct Pages {
+struct Responses {
     pages: Vec<(StoreId, LogPage)>,
     /// The limit that the largest first entry needs, among those that did not fit.
     needed_bytes: usize,
@@ -71,7 +74,7 @@ impl Coordinator {
         let (mut position, until) = (position.clone(), self.clock.now() + SEARCH_MAX);
         let mut allowance =
             self.allowance(read.log.table, Reading::Page, self.read_deadline()).await?;
-        let (members, mut is_raised) = (stream.asked.len().max(1), false);
+        let (members, mut is_raised, mut pause) = (stream.asked.len().max(1), false, PAUSES.0);
         loop {
             let bytes_max = allowance.coordinator().bytes_max() / members;
             let found = self.ask_logs(&mut stream, Some(&position), bytes_max).await?;
@@ -90,9 +93,14 @@ impl Coordinator {
             if page.is_at_end && stream.unread.is_empty() && are_losses_old {
                 snapshot.value.forget_ended_stores(&mut position);
             }
-            let is_stuck = position == before || self.clock.now() >= until;
-            if !page.events.is_empty() || page.is_at_end || is_stuck {
+            let is_over = !page.is_waiting && (page.is_at_end || position == before);
+            if !page.events.is_empty() || is_over || self.clock.now() >= until {
                 return Ok(ChangesPage { events: page.events, position, unread: stream.unread });
+            }
+            if page.is_waiting {
+                // An empty page would tell the consumer that it has caught up.
+                sleep(pause).await;
+                pause = (2 * pause).min(PAUSES.1);
             }
         }
     }
@@ -136,7 +144,7 @@ impl Coordinator {
         stream: &mut StreamRead<'_>,
         position: Option<&ChangePosition>,
         bytes_max: usize,
-    ) -> Result<Pages, ChangesError> {
+    ) -> Result<Responses, ChangesError> {
         let StreamRead { read, snapshot, .. } = *stream;
         let cursors = || position.iter().flat_map(|it| &it.cursors);
         let exact = cursors().filter(|(_, cursor)| matches!(cursor, Cursor::After { .. }));
@@ -159,7 +167,7 @@ impl Coordinator {
             };
             self.ask_log(snapshot, member, query, deadline)
         });
-        let (answers, mut found) = (join_all(answers).await, Pages::default());
+        let (answers, mut found) = (join_all(answers).await, Responses::default());
         for (member, answer) in std::mem::take(&mut stream.asked).into_iter().zip(answers) {
             match answer? {
                 None => stream.unread.push(member.host),

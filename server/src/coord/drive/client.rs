@@ -297,7 +297,7 @@ impl ReplicaClient<'_> {
         match self.here() {
             Some(replica) => replica.apply_with_callback(rows, Cause::Repair, &[], |_| {}),
             None => {
-                drop(self.ask(self.repair_request(created_us), Body::from_iter([row_list(&rows)])))
+                drop(self.ask(self.repair_request(created_us), Body::from_iter([row_list(&rows)])));
             }
         }
     }
