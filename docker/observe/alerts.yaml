@@ -73,6 +73,10 @@ groups:
         for: 2d
         annotations:
           summary: "{{ $labels.instance }} cannot purge tombstones: a member has been down for a long time"
+      - alert: ChangeLogsEvicted
+        expr: increase(starling_change_log_evicted_bytes_total[6h]) > 0
+        annotations:
+          summary: "{{ $labels.instance }} removes changes before cdc.retention: cdc.bytes_max is reached, or the disk is full"
       - alert: StoreDamaged
         expr: increase(starling_store_salvages_total[1h]) > 0
         annotations:

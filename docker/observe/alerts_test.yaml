@@ -227,3 +227,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="CertificateExpires", instance="a", certificate="tls_cert"}', value: 1}
           - {labels: '{alertname="CertificateExpired", instance="b", certificate="tls_cert"}', value: 1}
+  - name: change logs that are cut early are reported, and those that expire are not
+    interval: 1m
+    input_series:
+      - series: 'starling_change_log_evicted_bytes_total{instance="a"}'
+        values: 0x10 500000000x50
+      - series: 'starling_change_log_evicted_bytes_total{instance="b"}'
+        values: 0x60
+      - series: 'starling_change_log_expired_bytes_total{instance="b"}'
+        values: 0+1000x60
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="ChangeLogsEvicted", instance="a"}', value: 1}

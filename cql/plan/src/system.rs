@@ -11,6 +11,7 @@
 mod activity;
 mod auth;
 mod bound;
+mod change_logs;
 mod cluster;
 mod computed;
 mod conflicts;
@@ -42,6 +43,7 @@ pub(super) use table::{SystemTable, is_virtual};
 pub use activity::{
     ConnectedClient, MemoryUse, RequestStats, RunningStatement, SlowQuery, TableSize,
 };
+pub use change_logs::ChangeLogStats;
 pub use cluster::{CQL_VERSION, RELEASE_VERSION};
 pub use conflicts::{ConflictsOp, ConflictsRound};
 pub use estimates::SizeEstimate;
@@ -62,6 +64,7 @@ pub mod records {
     pub use crate::system::activity::{
         clients, disk_usage, memory, requests, settings, slow_queries, statements,
     };
+    pub use crate::system::change_logs::change_logs;
     pub use crate::system::estimates::{size_estimates, table_estimates};
     pub use crate::system::events::cluster_events;
     pub use crate::system::indexes::{built_indexes, indexes};
@@ -81,6 +84,7 @@ const TABLES: &[&[SystemTable]] = &[
     virtuals::VIEWS,
     views::TABLES,
     activity::TABLES,
+    change_logs::TABLES,
     gathered::TABLES,
     events::TABLES,
     indexes::VIEWS,

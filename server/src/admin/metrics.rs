@@ -4,6 +4,7 @@
 //! have separate metrics.
 
 mod certificates;
+mod change_logs;
 mod conditional;
 mod memory;
 mod staleness;
@@ -35,6 +36,7 @@ pub(super) async fn render(state: &AdminState) -> String {
     hints(&mut registry, state).await;
     repair(&mut registry, state);
     staleness::register(&mut registry, state);
+    change_logs::register(&mut registry, state).await;
     clients(&mut registry, state);
     memory::register(&mut registry, &state.front.memory_use());
     audit(&mut registry, state);

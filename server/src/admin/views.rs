@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use plan::{ClusterEvent, HintStats, IndexStats, RepairPair, RepairStats, TableSize};
+use plan::{
+    ChangeLogStats, ClusterEvent, HintStats, IndexStats, RepairPair, RepairStats, TableSize,
+};
 use repair::completeness::CompletenessByPeer;
 use repair::hint::Hint;
 use ring::HostId;
@@ -173,6 +175,30 @@ impl NodeViews for Views {
             }
         };
         tables.flat_map(|table| table.indexes.iter().map(|index| stats(table, index))).collect()
+    }
+
+    async fn change_logs(&self) -> Result<Vec<ChangeLogStats>, ViewFailure> {
+        let Some(snapshot) = self.cluster.snapshot() else { return Ok(Vec::new()) };
+        let mut logs = Vec::new();
+        for entry in snapshot.keyspaces.values() {
+            for table in entry.tables.values() {
+                if !table.has_cdc_option() {
+                    continue;
+                }
+                let log = snapshot.value.change_logs.of(table.id);
+                let stats = log.map(|log| self.replica.change_log_stats(log.id));
+                let stats = stats.transpose().map_err(|_| ViewFailure)?;
+                logs.push(ChangeLogStats {
+                    keyspace: table.keyspace.clone(),
+                    table: table.name.clone(),
+                    is_active: log.is_some_and(|log| log.is_confirmed),
+                    bytes: stats.as_ref().map_or(0, |stats| stats.bytes),
+                    oldest_us: stats.and_then(|stats| stats.oldest_us?.try_into().ok()),
+                });
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(logs)
     }
 }
 

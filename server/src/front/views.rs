@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use plan::{
-    ClusterEvent, ConflictsOp, HintStats, IndexStats, LocalRows, NodeQuery, NodeTable, RepairPair,
-    RepairStats, TableSize, records,
+    ChangeLogStats, ClusterEvent, ConflictsOp, HintStats, IndexStats, LocalRows, NodeQuery,
+    NodeTable, RepairPair, RepairStats, TableSize, records,
 };
 use repair::completeness::CompletenessByPeer;
 use schema::{Order, Table};
@@ -53,6 +53,12 @@ pub trait NodeViews: fmt::Debug + Send + Sync {
 
     /// Returns the state of each secondary index on this node.
     fn indexes(&self) -> Vec<IndexStats>;
+
+    /// Returns this node's change log of each table with `cdc = true`, ordered by name.
+    ///
+    /// # Errors
+    /// [`ViewFailure`].
+    async fn change_logs(&self) -> Result<Vec<ChangeLogStats>, ViewFailure>;
 }
 
 impl Front {
@@ -121,6 +127,7 @@ impl Front {
             NodeTable::DiskUsage => records::disk_usage(&views.table_sizes().await),
             NodeTable::Indexes => records::indexes(&views.indexes()),
             NodeTable::BuiltIndexes => records::built_indexes(&views.indexes()),
+            NodeTable::ChangeLogs => records::change_logs(&views.change_logs().await?),
             NodeTable::Settings => records::settings(&self.parts.config.settings()),
             // These tables have their own paths; see `conflicts` and `replica_rows`.
             NodeTable::Conflicts | NodeTable::Replicas => Vec::new(),

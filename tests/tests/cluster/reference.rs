@@ -21,7 +21,7 @@ fn views_routes_and_metrics_are_those_of_a_running_node() -> Result<()> {
     let cluster = Cluster::builder("reference")
         .nodes(1)
         .seeds(0)
-        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY) WITH cdc = true"])?;
     let node = &cluster.nodes()[0];
     // The labels of the latency histogram appear with the first request.
     node.client()?.run("INSERT INTO app.t (k) VALUES (1)")?;

@@ -8,7 +8,7 @@
 use std::net::SocketAddr;
 
 use super::table::{Cells, NodeTable, Part, Rows, SystemColumn, SystemTable, clustering};
-use super::{activity, indexes, views};
+use super::{activity, change_logs, indexes, views};
 
 /// Defines the cluster-wide table of a per-node view.
 macro_rules! of_all_nodes {
@@ -24,6 +24,7 @@ macro_rules! of_all_nodes {
 }
 
 pub(super) const TABLES: &[SystemTable] = &[
+    of_all_nodes!("change_logs", "the size and the oldest entry of each change log on each node"),
     of_all_nodes!("clients", "the CQL connections of each node"),
     of_all_nodes!("conflicts", "rows that have siblings or hidden values, by replica"),
     of_all_nodes!("disk_usage", "approximate disk usage of each table on each node"),
@@ -36,7 +37,8 @@ pub(super) const TABLES: &[SystemTable] = &[
 ];
 
 /// Where the per-node views are defined.
-const SOURCES: &[&[SystemTable]] = &[views::TABLES, activity::TABLES, indexes::VIEWS];
+const SOURCES: &[&[SystemTable]] =
+    &[views::TABLES, activity::TABLES, change_logs::TABLES, indexes::VIEWS];
 
 /// The internode address of the node that a row comes from.
 const NODE: SystemColumn = clustering("node", "text");

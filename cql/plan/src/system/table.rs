@@ -94,6 +94,8 @@ pub enum NodeTable {
     Ring,
     /// `system_views.nodes`.
     Nodes,
+    /// `system_views.change_logs`.
+    ChangeLogs,
     /// `system_views.events`.
     Events,
     /// `system_views.hints`.

@@ -75,6 +75,10 @@ impl NodeViews for NoViews {
         Vec::new()
     }
 
+    async fn change_logs(&self) -> Result<Vec<plan::ChangeLogStats>, ViewFailure> {
+        Ok(Vec::new())
+    }
+
     fn indexes(&self) -> Vec<plan::IndexStats> {
         Vec::new()
     }

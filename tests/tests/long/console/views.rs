@@ -61,6 +61,10 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     page.value("document.querySelectorAll('details')[1].open = true")?;
     page.wait_for("by_mail")?;
     page.wait_for("progress")?;
+    cluster.define(&["CREATE TABLE app.followed (k int PRIMARY KEY) WITH cdc = true"])?;
+    page.value("document.querySelectorAll('details')[2].open = true")?;
+    page.wait_for("SELECT * FROM system_views.cluster_change_logs")?;
+    page.wait_for("app\tfollowed\t")?;
     visit(&mut page, &format!("nodes/{host}"), &["Settings"])?;
     page.value("document.querySelectorAll('details').forEach((it) => { it.open = true; })")?;
     page.wait_for("admin.hosts")?;

@@ -58,6 +58,7 @@ export function tablesView() {
       html("section", { class: "card" }, heading, missing, table.element, note),
       systemView("Keys with conflicts", "cluster_conflicts"),
       systemView("Secondary indexes and their builds", "cluster_indexes"),
+      systemView("Change logs", "cluster_change_logs"),
     ],
     async update(cluster) {
       const response = await get("console/tables");
