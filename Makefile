@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-changes prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-changes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -80,7 +80,7 @@ SIM := $(PROVED)/sim
 SIM_FIRST := $(shell seq 1 500 9501; seq 1000001 500 1009501; seq 2000001 500 2009501)
 SIM_PROOFS := $(PROVED)/sim-planted.txt $(SIM_FIRST:%=$(PROVED)/sim-from-%.txt)
 NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(PROVED)/copy.txt $(PROVED)/growth.txt \
-    $(PROVED)/merge.txt $(PROVED)/counters.txt $(PROVED)/conditional.txt
+    $(PROVED)/merge.txt $(PROVED)/counters.txt $(PROVED)/conditional.txt $(PROVED)/changes.txt
 
 prove: deps
 	cargo build $(QUICK) --bins --test version
@@ -153,6 +153,10 @@ prove-conditional: deps build
 	$(PROCESSES) --profile prove \
 	    -E 'test(/^conditional_faults::/)'
 
+prove-changes: deps build
+	CHANGES_WRITES=100000 $(PROCESSES) --profile prove \
+	    -E 'binary(=long) and test(/^changes::/)'
+
 prove-soak: deps build
 	SOAK_S=$(or $(SOAK_S),1800) $(PROCESSES) --profile prove \
 	    --run-ignored only --no-capture -E 'test(/^soak::/)'
@@ -205,6 +209,9 @@ bench: shipped
 
 bench-indexes: shipped
 	$(BENCH) indexes
+
+bench-changes: shipped
+	STARLING=$(abspath $(SHIPPED)) $(BENCH) changes
 
 bench-parts: build-deps
 	cargo bench --profile release --locked --workspace --bench parts

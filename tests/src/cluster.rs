@@ -285,6 +285,17 @@ impl Cluster {
         self.nodes.iter_mut().try_for_each(Node::reap)
     }
 
+    /// Kills a node other than the first, empties its disk, and replaces it with a new member.
+    pub fn replace_disk(&mut self, node: usize) -> Result<()> {
+        let host = admin::status(self.nodes[node].address())?.host.to_string();
+        self.nodes[node].kill()?;
+        self.nodes[node].empty()?;
+        self.nodes[node].start()?;
+        self.wait_ready()?;
+        settle("the old member to be removed", || self.command(0, &["remove", &host]))?;
+        self.wait_settled(self.running().count())
+    }
+
     /// Waits until every running node is ready.
     pub fn wait_ready(&mut self) -> Result<()> {
         self.nodes

@@ -19,6 +19,7 @@
 pub mod address_map;
 pub mod admin;
 pub mod browser;
+pub mod changes;
 pub mod checkers;
 pub mod cluster;
 pub mod commands;

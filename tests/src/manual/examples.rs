@@ -44,6 +44,11 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
         &["sh", "sql"],
         "tests/tests/cluster/change_clients/command.rs",
     ),
+    (
+        "docs/how-to/mirror-to-sqlite.md",
+        &["sql", "python"],
+        "tests/tests/cluster/changes/mirror.rs",
+    ),
     ("docs/performance.md", &["sh"], BENCHMARKS),
     ("docs/reference/cql.md", &["sql"], "tests/tests/cluster/sql.rs"),
     ("docs/reference/driver.md", &["rust"], "driver/src/lib.rs"),

@@ -7,6 +7,7 @@
 mod bad_input;
 mod batches;
 mod change_clients;
+mod changes;
 mod clients;
 mod conditional;
 mod consistency;

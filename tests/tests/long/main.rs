@@ -4,6 +4,7 @@
 mod anti_entropy;
 mod backup;
 mod cart;
+mod changes;
 mod chaos;
 mod conditional_faults;
 mod console;

@@ -3,6 +3,7 @@
 //! The released programs are too large for the repository. `RELEASES` names their directory.
 //! Without it these tests fail, so `make test-long` skips them and says so.
 
+mod changes;
 mod conditional;
 mod merge;
 mod secure;
@@ -211,7 +212,8 @@ fn wait_all_up(cluster: &Cluster) -> Result<()> {
 
 fn serve_together(release: &str) -> Result<()> {
     let (released, _directory) = released(release)?;
-    let mut cluster = Cluster::builder("upgrade").program(&released).start_app(&[
+    let builder = Cluster::builder("upgrade").program(&released).listed(&[UPGRADE_FIRST]);
+    let mut cluster = builder.start_app(&[
         "CREATE TABLE app.kept (k int PRIMARY KEY, v text)",
         "CREATE TABLE app.last (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
         "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'",
@@ -222,6 +224,7 @@ fn serve_together(release: &str) -> Result<()> {
             "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)",
             "CREATE TABLE app.turns (k int PRIMARY KEY, v int) WITH conflict = 'merge'",
             "CREATE INDEX ON app.turns (v)",
+            changes::TABLE,
         ])?;
         cluster.node(0).client()?.run("INSERT INTO app.turns (k, v) VALUES (0, 0)")?;
     }
@@ -240,6 +243,7 @@ fn serve_together(release: &str) -> Result<()> {
         show_the_releases(&cluster)?;
         if release == THIRD {
             take_turns(&cluster, 3 * upgraded)?;
+            changes::check(&cluster, upgraded + 1)?;
         } else {
             name_the_outdated(&cluster, upgraded + 1)?;
         }

@@ -1,0 +1,57 @@
+//! The change stream while nodes are killed, are down, or lose their disks.
+
+use anyhow::{Result, ensure};
+use starling_tests::changes::Event;
+use starling_tests::cluster::settle;
+use starling_tests::cql::code::UNAVAILABLE;
+use starling_tests::{Cluster, log};
+
+use super::{follow, insert, table, upsert};
+
+const ALTER: &str = "ALTER TABLE app.late WITH cdc = true";
+
+#[test]
+fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
+    let builder = Cluster::builder("changes-failures").listed(log::PEER_LOSS);
+    let mut cluster = builder.set("moves.settle=200ms").start_app(&[
+        &table("siblings"),
+        "CREATE TABLE app.late (k int, c int, v text, PRIMARY KEY (k, c))",
+    ])?;
+    cluster.wait_alive()?;
+    let mut client = cluster.node(0).client()?;
+    let mut consumer = follow(&mut client, "siblings")?;
+    client.run(&insert("siblings", 1, "before the kill"))?;
+    cluster.kill_all()?;
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    let mut client = cluster.node(0).client()?;
+    consumer.expect(&mut client, &[upsert(1, "before the kill")])?;
+
+    cluster.node(2).kill()?;
+    cluster.wait_alive()?;
+    assert_eq!(client.refusal(ALTER)?.code, UNAVAILABLE);
+    client.run(&insert("siblings", 2, "hinted"))?;
+    consumer.expect(&mut client, &[upsert(2, "hinted")])?;
+    let warning = client.warnings().concat();
+    ensure!(warning.contains(&cluster.addresses()[2].to_string()), "{warning:?}");
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    let repair = Event { is_repair: true, text: upsert(2, "hinted") };
+    settle("the hint to be an event", || {
+        ensure!(consumer.page(&mut client)?.contains(&repair));
+        Ok(())
+    })?;
+    client.run(ALTER)?;
+    let mut late = follow(&mut client, "late")?;
+
+    // One consumer catches up between the two losses, and the other one does not.
+    for node in [2, 1] {
+        client.run(&insert("late", node, "v"))?;
+        cluster.replace_disk(node)?;
+        late.expect(&mut client, &[upsert(node, "v")])?;
+    }
+    consumer.expect_refusal(&mut client, "change position has lost its logs")?;
+    cluster.finish()
+}

@@ -1,0 +1,50 @@
+//! A table has no change log until every node can write one, and `cdc = true` is set after that.
+
+use anyhow::{Result, ensure};
+use starling_tests::changes::Consumer;
+use starling_tests::cluster::settle;
+use starling_tests::{Cluster, place};
+
+use super::UPGRADE_FIRST;
+
+/// A table that an earlier release creates. That release only stores the option.
+pub(super) const TABLE: &str = "CREATE TABLE app.early (k int PRIMARY KEY) WITH cdc = true";
+
+const SET_AGAIN: &str = "ALTER TABLE app.early WITH cdc = true";
+
+/// Checks a cluster whose first `upgraded` nodes run this release.
+pub(super) fn check(cluster: &Cluster, upgraded: usize) -> Result<()> {
+    for node in cluster.nodes() {
+        node.client()?.run(&format!("INSERT INTO app.early (k) VALUES ({upgraded})"))?;
+    }
+    let mut client = cluster.nodes()[0].client()?;
+    let consumer = Consumer::new("early", "k");
+    consumer.expect_refusal(&mut client, "")?;
+    let active = "SELECT table_name FROM system_views.change_logs WHERE is_active = true";
+    assert_eq!(client.rows(active)?.shown()?, [""; 0]);
+
+    // The gossip of a node that was just upgraded may still be on its way.
+    if upgraded == cluster.nodes().len() {
+        settle("the first change log", || {
+            client.run(SET_AGAIN)?;
+            ensure!(client.rows(active)?.shown()? == ["early"]);
+            Ok(())
+        })?;
+        let mut consumer = consumer.start(&mut client)?;
+        client.run("INSERT INTO app.early (k) VALUES (0)")?;
+        return consumer.expect(&mut client, &["upsert | 0"]);
+    }
+    settle("the refusal to name the outdated nodes", || {
+        let message = client.refusal("ALTER TABLE app.kept WITH cdc = true")?.message;
+        let is_named = |node| message.contains(&format!("{node}:{}", place::INTERNODE_PORT));
+        let named: Vec<_> = cluster.addresses().into_iter().filter(|it| is_named(*it)).collect();
+        ensure!(message.contains(UPGRADE_FIRST), "{message}");
+        ensure!(named == cluster.addresses()[upgraded..], "{message}");
+        Ok(())
+    })?;
+    for statement in [&*TABLE.replace("early", &format!("mixed{upgraded}")), SET_AGAIN] {
+        client.run(statement)?;
+        ensure!(client.warnings().concat().contains("cdc"), "{statement}: {:?}", client.warnings());
+    }
+    cluster.wait_schema()
+}
