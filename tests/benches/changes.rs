@@ -1,7 +1,7 @@
 //! Measures the change stream: `make bench-changes`.
 //!
-//! It starts two clusters of three nodes, and uses replication factor 3 and QUORUM. Only one of them
-//! has change logs. `STARLING` names the program, and `CHANGES_WRITES` the writes of each step.
+//! It starts two clusters of three nodes, and uses replication factor 3 and QUORUM. Only one has
+//! change logs. `STARLING` names the program, and `CHANGES_WRITES` the writes of each step.
 
 #![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 

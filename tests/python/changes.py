@@ -4,8 +4,8 @@ usage: changes.py NODE DIRECTORY TABLE...
 
 Takes a position in each table, creates DIRECTORY/started, and reads events unless DIRECTORY/pause
 exists. DIRECTORY/acknowledged ends the run. It lists the values of `v` that must each have had an
-event that is no repair. The table `quiet` is read only then. Prints the first values without such an
-event, and the numbers of events: {"missing": [], "events": 9, "repairs": 1, "quiet": 0}.
+event that is no repair. The table `quiet` is read only then. Prints the first values without such
+an event, and the numbers of events: {"missing": [], "events": 9, "repairs": 1, "quiet": 0}.
 """
 
 import json

@@ -62,8 +62,8 @@ impl Consumer {
         rows.shown()?[..last].iter().map(event).collect()
     }
 
-    /// Reads to the end of the stream. Apart from repairs and duplicates, the events must be exactly
-    /// `expected`, in any order.
+    /// Reads to the end of the stream. Apart from repairs and duplicates, the events must be
+    /// exactly `expected`, in any order.
     pub fn expect(&mut self, client: &mut Client, expected: &[impl AsRef<str>]) -> Result<()> {
         let expected: BTreeSet<_> = expected.iter().map(|it| it.as_ref().to_owned()).collect();
         let mut found = BTreeSet::new();

@@ -31,7 +31,8 @@ fn the_sqlite_mirror_equals_the_table_after_writes_a_kill_and_a_truncate() -> Re
     let (python, home) = (Python::with(python::DRIVER)?, place::scratch("mirror")?);
     let cluster = Cluster::builder("changes-mirror").nodes(1).start()?;
     cluster.define(&[
-        "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE KEYSPACE shop WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 1}",
         &examples::code(PAGE, "sql")?.concat(),
     ])?;
     let host = cluster.addresses()[0].to_string();

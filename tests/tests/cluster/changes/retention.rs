@@ -14,8 +14,8 @@ fn a_full_log_ends_old_positions_but_no_writes_and_purging_is_no_event() -> Resu
     let builder = builder.set("cdc.bytes_max=1MiB").set("gc.age=2s").set("repair.interval=1s");
     let cluster = builder.start_app(&[&table("lww"), &table("siblings")])?;
     let (node, mut client) = (cluster.addresses()[0], cluster.nodes()[0].client()?);
-    let view = "SELECT is_active, size_bytes, oldest_entry_at FROM system_views.cluster_change_logs \
-                WHERE table_name = 'lww'";
+    let view = "SELECT is_active, size_bytes, oldest_entry_at \
+                FROM system_views.cluster_change_logs WHERE table_name = 'lww'";
     assert_eq!(client.rows(view)?.shown()?, ["true | 0 | null"]);
 
     let mut small = follow(&mut client, "siblings")?;
