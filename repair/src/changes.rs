@@ -38,8 +38,6 @@ pub struct LogEntry {
     pub id: ChangeId,
     /// Whether the row came by hint, repair or restore.
     pub is_repair: bool,
-    /// Whether other replicas may still be writing their entries.
-    pub is_recent: bool,
     /// Whether a leaving node has handed the entry over.
     pub is_inherited: bool,
     /// The row's key, or the prefix of a CQL partition for range tombstones.

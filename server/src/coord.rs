@@ -43,7 +43,7 @@ mod write;
 
 pub use ack_count::{AckCount, StandInNames};
 pub use batch::batch_dots::BATCH_DOTS_MAX;
-pub use changes::drive::LastLoss;
+pub use changes::drive::StreamHistory;
 pub use changes::{ChangesError, ChangesPage};
 pub use drive::{ClientShare, CoordCounters, Coordinator, CoordinatorParts, RequestCoordinator};
 pub use error::{BatchError, ReadError, RowError, WriteError};

@@ -8,7 +8,7 @@
 //! ```text
 //! data_dir/lock        locked by the process that uses the directory
 //!          identity    host id, store id, lease of actor epochs
-//!          rows/       RocksDB: rows, marks, hints, register, local, changes
+//!          rows/       RocksDB: rows, marks, hints, register, local, default
 //!              WATERMARK   the WAL was synced at least up to this point
 //!              ingest/     sorted files that are about to be ingested
 //!              DAMAGED     corruption was found: the next start salvages the readable rows

@@ -178,6 +178,8 @@ impl Writer {
         self.unstored = Some(position.clone());
         self.store()?;
         if self.snapshot == Snapshot::Begun {
+            // A position that has expired since an interrupted scan must fail before the next one.
+            changes(Some(position.clone())).dynamic_events().try_next().await?;
             let mut rows = changes(None).dynamic_snapshot();
             while let Some(row) = rows.try_next().await? {
                 self.write(&if args.debezium {

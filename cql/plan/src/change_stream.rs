@@ -56,7 +56,8 @@ pub(super) struct ChangeSelect {
 }
 
 impl ChangeStreamPlan {
-    /// Returns the rows of `events`, followed by the row with `position`.
+    /// Returns the rows of `events`, followed by the row with `position`. That row tells if the
+    /// page `is_pending`: it has no events, but the consumer has not caught up.
     ///
     /// # Errors
     /// Fails if an entry is damaged, a selected function fails, or the rows are too large.
@@ -64,10 +65,11 @@ impl ChangeStreamPlan {
         &self,
         events: &[LogEntry],
         position: &ChangePosition,
+        is_pending: bool,
     ) -> Result<LocalRows, PlanError> {
         let LogRead { log, tokens, .. } = &self.read;
         let next = ScopedPosition { log: *log, tokens: tokens.clone(), position: position.clone() };
-        self.format.rows(events, next.seal(&self.secret, self.wall_us))
+        self.format.rows(events, next.seal(&self.secret, self.wall_us), is_pending)
     }
 
     /// The size of the statement's bound values, in bytes.

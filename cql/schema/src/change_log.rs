@@ -144,7 +144,7 @@ impl ClusterMetadata {
         position.epoch = position.epoch.max(self.epoch);
         for EndedStore { store, .. } in &self.change_logs.ended {
             // The removal of a member can be cancelled.
-            if !self.logging_members().any(|member| member.store == *store) {
+            if !self.members.iter().any(|member| member.store == *store) {
                 position.cursors.remove(store);
             }
         }

@@ -4,9 +4,13 @@
 //! once, so it ends before a write whose other entries are probably about to be read. Entries that
 //! were delivered but lie beyond a cursor are noted in the position.
 //!
+//! Entries are taken oldest first, each by the clock of its own store. A skewed clock therefore
+//! neither delays a log nor causes duplicates.
+//!
 //! Invariant: an entry is dropped as a duplicate only if it was on disk before its event was
 //! delivered. A consumer that reads the row after each event therefore sees every write in the end.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use ring::StoreId;
@@ -18,6 +22,12 @@ use super::{ChangeId, ChangePosition, Cursor, LogEntry};
 /// A position notes about this many delivered entries beyond its cursors. Any others are repeated.
 const DELIVERED_MAX: usize = 768;
 
+/// For this long, a page waits until all replicas have logged a write.
+const RECENT_US: u64 = 150_000;
+
+/// A page ends when its keys and values have this size.
+const EVENT_BYTES_MAX: usize = 4 << 20;
+
 /// The next entries of one store's log.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct LogPage {
@@ -27,6 +37,16 @@ pub struct LogPage {
     pub until: u64,
     /// Whether the log continues after `until`.
     pub has_more: bool,
+    /// The store's wall time, on the scale of the numbers.
+    pub now_us: u64,
+}
+
+impl LogPage {
+    /// The age of the entry `number`. After a clock was set back, numbers are ahead of it and tell
+    /// nothing. Such entries count as the oldest, or they would wait behind all others.
+    pub fn age_us(&self, number: u64) -> u64 {
+        if self.until > self.now_us { u64::MAX } else { self.now_us.saturating_sub(number) }
+    }
 }
 
 /// A page of events.
@@ -55,35 +75,39 @@ pub fn cut(
     for (store, page) in pages {
         for (index, entry) in page.entries.iter().enumerate() {
             holders.entry(entry.id).or_default().push(*store);
-            entries.push((entry, 2 * index >= page.entries.len()));
+            entries.push((entry, page.age_us(entry.number), 2 * index >= page.entries.len()));
         }
     }
-    entries.sort_by_key(|(entry, _)| entry.number);
-    let until = pages.iter().filter(|(_, page)| page.has_more).map(|(_, page)| page.until).min();
-    let (mut events, mut ids, mut is_waiting) = (Vec::new(), BTreeSet::new(), false);
-    for (entry, is_in_second_half) in entries {
-        if events.len() == limit || until.is_some_and(|until| entry.number > until) {
+    entries.sort_by_key(|(_, age_us, _)| Reverse(*age_us));
+    let unfinished = pages.iter().filter(|(_, page)| page.has_more);
+    let age_min = unfinished.map(|(_, page)| page.age_us(page.until)).max();
+    let (mut events, mut ids, mut bytes, mut is_waiting) = (Vec::new(), BTreeSet::new(), 0, false);
+    for &(entry, age_us, is_in_second_half) in &entries {
+        // The first event is exempt from the bounds, so that each page makes progress.
+        let is_beyond = age_min.is_some_and(|min| age_us < min) && !events.is_empty();
+        if events.len() == limit || bytes >= EVENT_BYTES_MAX || is_beyond {
             break;
         }
         if ids.contains(&entry.id) {
             continue;
         }
-        // An entry in the first half of its page is not awaited, so each page makes progress.
-        let may_follow = entry.is_recent || (is_in_second_half && until.is_some());
+        let is_recent = age_us < RECENT_US;
+        let may_follow = is_recent || (is_in_second_half && age_min.is_some());
         let is_replicated = !entry.is_repair && !entry.is_inherited;
         if may_follow && is_replicated && is_incomplete(entry, &holders[&entry.id]) {
-            is_waiting = entry.is_recent;
+            is_waiting = is_recent;
             break;
         }
         ids.insert(entry.id);
+        bytes += entry.key.len() + entry.value.len();
         events.push(entry.clone());
     }
     for (store, page) in pages {
         let cursor = advanced(position.cursor(*store), page, &ids, DELIVERED_MAX / pages.len());
         position.cursors.insert(*store, cursor);
     }
-    let mut all = pages.iter().flat_map(|(_, page)| &page.entries);
-    let is_at_end = until.is_none() && all.all(|it| it.is_recent || ids.contains(&it.id));
+    let mut old = entries.iter().filter(|(_, age_us, _)| *age_us >= RECENT_US);
+    let is_at_end = age_min.is_none() && old.all(|(entry, ..)| ids.contains(&entry.id));
     Cut { events, is_at_end, is_waiting }
 }
 
@@ -115,7 +139,7 @@ mod tests {
     fn entry(number: u64, write: u16) -> LogEntry {
         let key = Bytes::from(write.to_be_bytes().to_vec());
         let (id, value) = (ChangeId::of(false, &key, &[]), Bytes::new());
-        LogEntry { number, id, is_repair: false, is_recent: false, is_inherited: false, key, value }
+        LogEntry { number, id, is_repair: false, is_inherited: false, key, value }
     }
 
     fn write_of(entry: &LogEntry) -> u16 {
@@ -129,7 +153,8 @@ mod tests {
         let has_more = rest.next().is_some();
         let until =
             if has_more { entries.last().map(|it| it.number) } else { log.last().map(|it| it.0) };
-        LogPage { entries, until: until.unwrap_or(0), has_more }
+        let now_us = log.last().map_or(0, |it| it.0) + RECENT_US;
+        LogPage { entries, until: until.unwrap_or(0), has_more, now_us }
     }
 
     /// Returns the writes of all events until the logs end.
@@ -179,14 +204,40 @@ mod tests {
 
     #[test]
     fn a_recent_write_waits_for_its_other_replicas_and_an_old_one_does_not() {
-        let events = |is_recent| {
-            let entries = vec![LogEntry { is_recent, ..entry(7, 1) }];
-            let pages = [(StoreId(0), LogPage { entries, until: 7, has_more: false })];
+        let events = |now_us| {
+            let entries = vec![entry(7, 1)];
+            let pages = [(StoreId(0), LogPage { entries, until: 7, has_more: false, now_us })];
             let mut position = ChangePosition::default();
             let page = cut(&mut position, &pages, 10, |_, _| true);
             (page.events.len(), page.is_waiting, position.cursor(StoreId(0)).number())
         };
-        assert_eq!([events(true), events(false)], [(0, true, 6), (1, false, 7)]);
+        assert_eq!([events(8), events(7 + RECENT_US)], [(0, true, 6), (1, false, 7)]);
+    }
+
+    #[test]
+    fn a_log_whose_clock_was_set_back_does_not_wait_behind_the_others() {
+        let page = |number, write, has_more| LogPage {
+            entries: vec![entry(number, write)],
+            until: number,
+            has_more,
+            now_us: 1_000_000,
+        };
+        let pages = [(StoreId(0), page(5, 1, true)), (StoreId(1), page(9_000_000, 2, false))];
+        let page = cut(&mut ChangePosition::default(), &pages, 10, |_, _| true);
+        assert_eq!(page.events.iter().map(write_of).collect::<Vec<_>>(), [2, 1]);
+    }
+
+    #[test]
+    fn large_events_end_a_page() {
+        let large = |it: u16| LogEntry {
+            value: vec![0; EVENT_BYTES_MAX / 2].into(),
+            ..entry(it.into(), it)
+        };
+        let entries = vec![large(1), large(2), large(3)];
+        let pages =
+            [(StoreId(0), LogPage { entries, until: 3, has_more: false, now_us: u64::MAX })];
+        let page = cut(&mut ChangePosition::default(), &pages, 10, |_, _| false);
+        assert_eq!((page.events.len(), page.is_at_end), (2, false));
     }
 
     #[test]

@@ -14,6 +14,8 @@ pub struct ChangesPage {
     pub events: Vec<LogEntry>,
     /// The position after them.
     pub position: ChangePosition,
+    /// Whether there are no events, although acknowledged writes may be left to read.
+    pub is_pending: bool,
     /// The members whose logs were not read. They keep their cursors.
     pub unread: Vec<HostId>,
 }

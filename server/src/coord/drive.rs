@@ -33,7 +33,7 @@ use self::allowance::{Demand, ReadLimit};
 pub use self::counters::CoordCounters;
 use super::batch::batch_dots::BatchDots;
 use super::batch::drive::batch_turns::BatchTurns;
-use super::changes::drive::LastLoss;
+use super::changes::drive::StreamHistory;
 use super::placement::drive::plan_cache::ReplicaPlanCache;
 use super::placement::drive::replica_plan::ReplicaPlan;
 use super::placement::latency::Latencies;
@@ -111,8 +111,8 @@ pub struct CoordinatorParts {
     pub latencies: Arc<Latencies>,
     /// Cached replica plans.
     pub plans: ReplicaPlanCache,
-    /// When a change log last ended.
-    pub last_loss: LastLoss,
+    /// What earlier reads of change streams have found.
+    pub streams: StreamHistory,
     /// The runtime for expensive requests, if that is not the current one.
     pub heavy: Option<Handle>,
     /// Injected faults.

@@ -27,9 +27,10 @@ impl Front {
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
         let page = coordinator.read_changes(&plan.read).await;
-        let ChangesPage { events, position, unread } = page.map_err(|error| reply_of(&error))?;
+        let ChangesPage { events, position, is_pending, unread } =
+            page.map_err(|error| reply_of(&error))?;
         request.set_rows_read(events.len() as u64);
-        let rows = plan.answer(&events, &position)?;
+        let rows = plan.answer(&events, &position, is_pending)?;
         let bytes = rows.rows.iter().flatten().flatten().map(bytes::Bytes::len).sum();
         let mut warnings = Vec::new();
         if !unread.is_empty() {

@@ -22,7 +22,7 @@ use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::{Cluster, Phase, Skews};
 use crate::config::{ByteSize, Config, Machine, MemorySizes};
 use crate::coord::{
-    BACKGROUND_MAX, Coordinator, CoordinatorParts, LastLoss, ReplicaPlanCache, Timeouts,
+    BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, StreamHistory, Timeouts,
 };
 use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
@@ -137,7 +137,7 @@ impl Parts {
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
-            last_loss: LastLoss::default(),
+            streams: StreamHistory::default(),
             heavy: threads.heavy(),
             faults,
         });

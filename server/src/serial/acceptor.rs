@@ -71,14 +71,15 @@ impl Serial {
             Request::Read { ballot, rows } => {
                 self.read_here(&group, ballot, rows, bytes_max).await?
             }
-            Request::Commit(rows) => {
-                replica
-                    .apply(RowList::read(rows).ok_or(Failure::Damaged)?, Cause::Write, &[])
-                    .await?;
-                Reply::Committed
-            }
+            Request::Commit(rows) => self.merge(rows, Cause::Write).await?,
+            Request::Repair(rows) => self.merge(rows, Cause::Repair).await?,
         };
         current().map(|_| reply).ok_or(Failure::Uncertain)
+    }
+
+    async fn merge(&self, rows: Bytes, cause: Cause) -> Result<Reply, Failure> {
+        self.replica.apply(RowList::read(rows).ok_or(Failure::Damaged)?, cause, &[]).await?;
+        Ok(Reply::Committed)
     }
 
     async fn vote(&self, group: &Group, vote: Vote) -> Result<Reply, Failure> {

@@ -34,6 +34,9 @@ pub(super) enum Request {
     Read { ballot: Ballot, rows: Vec<(Bytes, Option<[u8; 16]>)> },
     /// Merges chosen rows, given as a [`RowList`](crate::row_list::RowList).
     Commit(Bytes),
+    /// Like [`Self::Commit`], for rows that a read has found to differ. It is sent only if a change
+    /// log exists.
+    Repair(Bytes),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

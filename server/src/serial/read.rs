@@ -62,7 +62,8 @@ impl Serial {
         for (key, row) in keys.iter().filter_map(|key| Some((key, found.get(key)?))) {
             rows.push(key, &row.encode());
         }
-        let commit = Request::Commit(rows.into_body());
+        let has_logs = !term.group.snapshot.value.change_logs.is_empty();
+        let commit = if has_logs { Request::Repair } else { Request::Commit }(rows.into_body());
         let here = async { self.ask_here(&term.group, commit.clone()).await };
         let (here, others) = tokio::join!(biased; here, self.ask_quorum(term, &commit));
         here.map_err(TermError::Local).and(others)?;

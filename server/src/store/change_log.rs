@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! prefix   table u32 | metadata epoch u64 | low half of the store id u64
-//! changes: prefix | number u64    -> version 1 | flags u8 | end u64 | [origin: store u128 |
+//! default: prefix | number u64    -> version 1 | flags u8 | end u64 | [origin: store u128 |
 //!                                    number u64] | key length u32 | key | value
 //! local:   "changes/" | prefix    -> version 1 | trimmed u64 | last u64 | start u64 | end u64
 //! ```

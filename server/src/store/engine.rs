@@ -64,7 +64,8 @@ impl Family {
             Self::Hints => "hints",
             Self::Register => "register",
             Self::Local => "local",
-            Self::Changes => "changes",
+            // Every RocksDB has this family. The first two releases fail on one that they lack.
+            Self::Changes => "default",
         }
     }
 

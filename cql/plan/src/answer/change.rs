@@ -74,6 +74,7 @@ impl ChangeFormat {
         &self,
         entries: &[LogEntry],
         position: Vec<u8>,
+        is_pending: bool,
     ) -> Result<LocalRows, PlanError> {
         let Self { projection, terms, inputs, writers } = self.clone();
         let mut rows = EventRows {
@@ -85,7 +86,7 @@ impl ChangeFormat {
             format: ResultFormat::of_inputs(&projection, terms, inputs, (0, writers)),
         };
         entries.iter().try_for_each(|entry| rows.entry(entry))?;
-        rows.position(position)?;
+        rows.position(position, is_pending)?;
         let (width, mut cells) = (projection.items.len(), rows.out.cells.into_iter());
         let rows = (0..cells.len() / width).map(|_| cells.by_ref().take(width).collect()).collect();
         Ok(LocalRows { columns: projection.columns.clone(), rows, paging_state: None })
@@ -176,16 +177,22 @@ impl EventRows<'_> {
         Ok(self.out.count(&self.size).map_err(|_| too_long)?)
     }
 
-    /// Appends the last row. Only the columns that depend on its kind or its position have values.
-    fn position(&mut self, position: Vec<u8>) -> Result<(), PlanError> {
-        let change =
-            ChangeCells { kind: POSITION, entry: None, position: Some(position), details: None };
+    /// Appends the last row. Only the columns that depend on its kind, position or details have
+    /// values.
+    fn position(&mut self, position: Vec<u8>, is_pending: bool) -> Result<(), PlanError> {
+        let details = is_pending.then(|| r#"{"pending": true}"#.into());
+        let change = ChangeCells { kind: POSITION, entry: None, position: Some(position), details };
         let shared = RowCells { change: Some(Box::new(change)), ..RowCells::default() };
         let execution = &self.format.execution;
         execution.calls.budget().refund(usize::MAX);
         let (line, size) = (self.format.line(&shared, View::Nothing), self.format.row_budget());
         let is_known = |of: &ValueSource| {
-            matches!(of, ValueSource::Change(ChangeField::Kind | ChangeField::Position))
+            matches!(
+                of,
+                ValueSource::Change(
+                    ChangeField::Kind | ChangeField::Position | ChangeField::Details
+                )
+            )
         };
         for item in &execution.projection.items {
             let value = match item {

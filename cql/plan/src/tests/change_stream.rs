@@ -43,7 +43,7 @@ fn progress() -> ChangePosition {
 fn position(fixture: &Fixture, text: &str) -> Bytes {
     let plan = stream(fixture.plan_with(text, &[Sent::Null]));
     assert_eq!(plan.read.position, None);
-    plan.answer(&[], &progress()).unwrap().rows[0][0].clone().unwrap()
+    plan.answer(&[], &progress(), false).unwrap().rows[0][0].clone().unwrap()
 }
 
 /// Returns the message of an error of the kind `Invalid`.
@@ -65,7 +65,7 @@ fn a_change_position_of_any_age_continues_its_stream_or_a_part_of_it() {
     let part = format!("{FOLLOW} WHERE token(k) > 5 AND token(k) <= 9");
     let plan = stream(fixture.plan_with(&part, &[Sent::Bytes(&sealed)]));
     assert_eq!(plan.read.tokens, Token::new(6)..=Token::new(9));
-    let narrow = plan.answer(&[], &progress()).unwrap().rows[0][0].clone().unwrap();
+    let narrow = plan.answer(&[], &progress(), false).unwrap().rows[0][0].clone().unwrap();
     assert!(fixture.plan_with(&part, &[Sent::Bytes(&narrow)]).is_ok());
     for wider in [part.replace('5', "4"), part.replace('9', "10")] {
         let error = refusal(fixture.plan_with(&wider, &[Sent::Bytes(&narrow)]));
@@ -123,7 +123,7 @@ fn the_position_row_has_only_its_kind_and_its_position() {
     let fixture = logged();
     let page = |selections: &str| {
         let text = format!("SELECT {selections} FROM t USING CHANGES AFTER null");
-        let rows = stream(fixture.plan(&text)).answer(&[], &progress()).unwrap();
+        let rows = stream(fixture.plan(&text)).answer(&[], &progress(), false).unwrap();
         assert_eq!(rows.paging_state, None);
         shown(&rows.columns, |out| rows.write(out))
     };

@@ -54,6 +54,8 @@ pub(super) struct ChangePage {
     pub(super) events: Vec<Event>,
     pub(super) position: ChangePosition,
     pub(super) result: QueryResult,
+    /// Whether more events may follow although the page has none.
+    is_pending: bool,
 }
 
 /// A statement with its values, and how far its result has been read.
@@ -91,16 +93,17 @@ impl<'s> Reader<'s> {
 
     /// Polls for one page after the other.
     pub(super) fn pages(self: Arc<Self>) -> Items<'s, ChangePage> {
-        let start = (self.options.after.clone(), false, self);
-        Box::pin(stream::try_unfold(start, |(after, is_idle, reader)| async move {
+        let start = (self.options.after.clone(), false, false, self);
+        Box::pin(stream::try_unfold(start, |(after, is_idle, is_pending, reader)| async move {
             if is_idle {
-                if reader.options.ends_when_idle {
+                if reader.options.ends_when_idle && !is_pending {
                     return Ok(None);
                 }
                 tokio::time::sleep(IDLE_PAUSE).await;
             }
             let page = reader.poll(after).await?;
-            let next = (Some(page.position.clone()), page.events.is_empty(), reader);
+            let next =
+                (Some(page.position.clone()), page.events.is_empty(), page.is_pending, reader);
             Ok(Some((page, next)))
         }))
     }
@@ -116,7 +119,8 @@ impl<'s> Reader<'s> {
         self.warn(&answer.warnings.join("; "));
         let malformed = || self.failed(ExecuteError::malformed("invalid page of changes"));
         let (events, position) = split_page(&answer, self.key_len()).ok_or_else(malformed)?;
-        Ok(ChangePage { events, position, result })
+        let details = answer.rows.last().and_then(|row| row.raw(answer.columns.len() - 1));
+        Ok(ChangePage { events, position, result, is_pending: details.is_some() })
     }
 
     /// Returns the query for all rows within the token bounds.

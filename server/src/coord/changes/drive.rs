@@ -3,11 +3,13 @@
 //! Logs stay where they are when ring partitions move, and stand-ins log too. So any member may have
 //! an entry of any row.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use futures::future::join_all;
 use repair::changes::{ChangePosition, Cursor, LogEntry, LogPage, cut};
 use ring::{HostId, StoreId};
@@ -31,9 +33,22 @@ const SEARCH_MAX: Duration = Duration::from_millis(500);
 /// The first and the longest pause while a read waits for the slower replicas of a write.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(32));
 
-/// The metadata epoch in which a store last ended, and since when this node has known of that.
+/// A live member that has not responded in time is not asked for this long. Otherwise a hanging disk
+/// would make every page wait.
+const SKIP_FOR: Duration = Duration::from_secs(5);
+
+/// This many members at a time may exceed their share of a page for one large entry. That is enough
+/// for the usual replicas of one write.
+const LARGE_PAGES_MAX: usize = 3;
+
+/// What a coordinator remembers between reads of change streams.
 #[derive(Debug, Default)]
-pub struct LastLoss(Mutex<Option<(u64, Instant)>>);
+pub struct StreamHistory {
+    /// The metadata epoch in which a store last ended, and since when this node has known of that.
+    last_loss: Mutex<Option<(u64, Instant)>>,
+    /// The members that have timed out, and until when they are skipped.
+    skipped: Mutex<BTreeMap<HostId, Instant>>,
+}
 
 /// One request of a client.
 struct StreamRead<'a> {
@@ -48,10 +63,17 @@ struct StreamRead<'a> {
 #[derive(Default)]
 struct Responses {
     pages: Vec<(StoreId, LogPage)>,
-    /// The limit that the largest first entry needs, among those that did not fit.
-    needed_bytes: usize,
-    /// The limit with which all pages would be full.
+    /// The members whose first entry did not fit, with its age and its size.
+    blocked: Vec<(Reverse<u64>, HostId, usize)>,
+    /// The limit with which all pages would be full, or 0 if they are.
     wanted_bytes: usize,
+}
+
+/// The size limits of the members' pages.
+#[derive(Default)]
+struct PageLimits {
+    usual: usize,
+    large: BTreeMap<HostId, usize>,
 }
 
 impl Coordinator {
@@ -74,16 +96,17 @@ impl Coordinator {
         let (mut position, until) = (position.clone(), self.clock.now() + SEARCH_MAX);
         let mut allowance =
             self.allowance(read.log.table, Reading::Page, self.read_deadline()).await?;
-        let (members, mut is_raised, mut pause) = (stream.asked.len().max(1), false, PAUSES.0);
+        let (members, mut may_grow, mut pause) = (stream.asked.len().max(1), true, PAUSES.0);
+        let usual = allowance.coordinator().bytes_max() / members;
+        let mut limits = PageLimits { usual, large: BTreeMap::new() };
         loop {
-            let bytes_max = allowance.coordinator().bytes_max() / members;
-            let found = self.ask_logs(&mut stream, Some(&position), bytes_max).await?;
-            let wanted =
-                if is_raised { 0 } else { found.wanted_bytes.min(PAGES_BYTES_MAX / members) };
-            let wanted = wanted.max(found.needed_bytes);
-            if wanted > bytes_max {
-                allowance.raise(wanted * members).await?;
-                is_raised = true;
+            let mut found = self.ask_logs(&mut stream, Some(&position), &limits).await?;
+            if may_grow && limits.grow(&mut found, members) {
+                let bytes = limits.usual * members + limits.large.values().sum::<usize>();
+                if bytes > allowance.coordinator().bytes_max() {
+                    allowance.raise(bytes).await?;
+                }
+                may_grow = false;
                 continue;
             }
             let before = position.clone();
@@ -93,15 +116,18 @@ impl Coordinator {
             if page.is_at_end && stream.unread.is_empty() && are_losses_old {
                 snapshot.value.forget_ended_stores(&mut position);
             }
-            let is_over = !page.is_waiting && (page.is_at_end || position == before);
+            let is_over = page.is_at_end && !page.is_waiting;
             if !page.events.is_empty() || is_over || self.clock.now() >= until {
-                return Ok(ChangesPage { events: page.events, position, unread: stream.unread });
+                let (events, unread) = (page.events, stream.unread);
+                let is_caught_up = is_over && unread.len() < usize::from(log.copies);
+                let is_pending = events.is_empty() && !is_caught_up;
+                return Ok(ChangesPage { events, position, is_pending, unread });
             }
-            if page.is_waiting {
-                // An empty page would tell the consumer that it has caught up.
+            if page.is_waiting || position == before {
                 sleep(pause).await;
                 pause = (2 * pause).min(PAUSES.1);
             }
+            may_grow = true;
         }
     }
 
@@ -112,8 +138,12 @@ impl Coordinator {
         };
         let members = snapshot.value.logging_members().filter(|it| !is_skipped(it));
         // Behind a cut link, a live member would make every page wait for its timeout.
-        let (asked, unread): (Vec<_>, Vec<_>) = members
-            .partition(|it| alive.contains(&it.host) && self.cluster.relay_to(it.host).is_none());
+        let is_reachable = |host| alive.contains(&host) && self.cluster.relay_to(host).is_none();
+        let (mut slow, now) = (lock(&self.streams.skipped), self.clock.now());
+        slow.retain(|_, until| now < *until);
+        let is_slow = |host| read.position.is_some() && slow.contains_key(&host);
+        let (asked, unread): (Vec<_>, Vec<_>) =
+            members.partition(|it| is_reachable(it.host) && !is_slow(it.host));
         StreamRead { read, snapshot, asked, unread: unread.iter().map(|it| it.host).collect() }
     }
 
@@ -123,7 +153,7 @@ impl Coordinator {
         is_confirmed: bool,
     ) -> Result<ChangesPage, ChangesError> {
         let (snapshot, now_us) = (stream.snapshot, self.now_us());
-        let found = self.ask_logs(&mut stream, None, 0).await?;
+        let found = self.ask_logs(&mut stream, None, &PageLimits::default()).await?;
         let StreamRead { asked, unread, .. } = stream;
         if !is_confirmed && !unread.is_empty() {
             let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
@@ -135,7 +165,7 @@ impl Coordinator {
         let known = found.pages.iter().map(|(store, page)| (*store, Cursor::after(page.until)));
         let cursors = unknown.chain(known).collect();
         let position = ChangePosition { epoch: snapshot.epoch(), cursors };
-        Ok(ChangesPage { events: Vec::new(), position, unread })
+        Ok(ChangesPage { events: Vec::new(), position, is_pending: false, unread })
     }
 
     /// Asks each member for one page. A member that does not respond is not asked again.
@@ -143,7 +173,7 @@ impl Coordinator {
         &self,
         stream: &mut StreamRead<'_>,
         position: Option<&ChangePosition>,
-        bytes_max: usize,
+        limits: &PageLimits,
     ) -> Result<Responses, ChangesError> {
         let StreamRead { read, snapshot, .. } = *stream;
         let cursors = || position.iter().flat_map(|it| &it.cursors);
@@ -162,10 +192,15 @@ impl Coordinator {
                 passed: passed.clone(),
                 tokens: (read.tokens.start().value(), read.tokens.end().value()),
                 entries_max,
-                bytes_max,
+                bytes_max: limits.of(member.host),
                 now_us: self.now_us(),
             };
-            self.ask_log(snapshot, member, query, deadline)
+            let answer = self.ask_log(snapshot, member, query, deadline);
+            answer.inspect(move |answer| {
+                if matches!(answer, Ok(None)) && self.clock.now() >= deadline {
+                    lock(&self.streams.skipped).insert(member.host, deadline + SKIP_FOR);
+                }
+            })
         });
         let (answers, mut found) = (join_all(answers).await, Responses::default());
         for (member, answer) in std::mem::take(&mut stream.asked).into_iter().zip(answers) {
@@ -176,10 +211,17 @@ impl Coordinator {
                 }
                 Some(LogAnswer::RolledBack) => return Err(ChangesError::LogsLost),
                 Some(LogAnswer::Page { page, next_bytes }) => {
-                    if page.entries.is_empty() {
-                        found.needed_bytes = found.needed_bytes.max(next_bytes);
+                    if page.entries.is_empty() && next_bytes > 0 {
+                        found.blocked.push((
+                            Reverse(page.age_us(page.until)),
+                            member.host,
+                            next_bytes,
+                        ));
                     }
-                    let mean = bytes_max.checked_div(page.entries.len()).unwrap_or(next_bytes);
+                    let mean = limits
+                        .of(member.host)
+                        .checked_div(page.entries.len())
+                        .unwrap_or(next_bytes);
                     let wanted = if next_bytes > 0 { mean.saturating_mul(entries_max) } else { 0 };
                     found.wanted_bytes = found.wanted_bytes.max(wanted);
                     found.pages.push((member.store, page));
@@ -221,7 +263,7 @@ impl Coordinator {
     /// timed out. Only then does reading all other logs to their end make up for that store.
     fn are_losses_old(&self, last_change: u64) -> bool {
         let now = self.clock.now();
-        let mut known = self.last_loss.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = lock(&self.streams.last_loss);
         known.take_if(|(epoch, _)| *epoch < last_change);
         let (_, since) = *known.get_or_insert((last_change, now));
         now >= since + 3 * self.timeouts.write
@@ -229,6 +271,27 @@ impl Coordinator {
 
     fn now_us(&self) -> u64 {
         self.clock.wall_us().try_into().unwrap_or(0)
+    }
+}
+
+impl PageLimits {
+    fn of(&self, host: HostId) -> usize {
+        self.large.get(&host).copied().unwrap_or(self.usual)
+    }
+
+    /// Raises the limits that have cut the pages short. Returns whether there were any.
+    fn grow(&mut self, found: &mut Responses, members: usize) -> bool {
+        let usual = self.usual.max(found.wanted_bytes.min(PAGES_BYTES_MAX / members));
+        found.blocked.sort_unstable();
+        let oldest =
+            found.blocked.iter().filter(|(.., bytes)| *bytes > usual).take(LARGE_PAGES_MAX);
+        let share = PAGES_BYTES_MAX / LARGE_PAGES_MAX;
+        let large: BTreeMap<_, _> = oldest.map(|(_, host, it)| (*host, share.max(*it))).collect();
+        let has_grown = usual > self.usual || !large.is_empty();
+        if has_grown {
+            *self = Self { usual, large };
+        }
+        has_grown
     }
 }
 
@@ -243,6 +306,10 @@ impl StreamRead<'_> {
         let replicas = keyspace.placement.replicas(snapshot.ring.partition_of(token));
         asked.iter().any(|it| replicas.contains(&it.host) && !holders.contains(&it.store))
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// For a planted bug: whether `host` is a replica of any row that the consumer reads.

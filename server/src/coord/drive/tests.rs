@@ -331,7 +331,7 @@ impl Restarted {
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
-            last_loss: LastLoss::default(),
+            streams: StreamHistory::default(),
             heavy: None,
             faults: Faults::NONE,
         });

@@ -152,7 +152,7 @@ fn front() -> Arc<Front> {
         background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
         latencies: Arc::default(),
         plans: ReplicaPlanCache::default(),
-        last_loss: crate::coord::LastLoss::default(),
+        streams: crate::coord::StreamHistory::default(),
         heavy: None,
         faults: config.faults(),
     });

@@ -18,12 +18,9 @@ use crate::replica::{FetchFailure, Reader, Replica};
 use crate::store::change_log::{LocalLogId, StoredEntry};
 use crate::store::engine::Family;
 
-/// For this long, a page waits until all replicas have logged a write.
-const RECENT_US: u64 = 150_000;
-
 /// A store that was down when a position was taken is read from this much earlier, in case its
 /// clock has been corrected since.
-const MARGIN_US: u64 = 600_000_000;
+const MARGIN_US: u64 = 60_000_000;
 
 /// What an entry takes in a message and in memory, apart from its key and value.
 const ENTRY_BYTES: usize = 128;
@@ -149,7 +146,6 @@ impl Reader<'_> {
 struct PageBuilder<'a> {
     query: &'a LogQuery,
     delivered: BTreeSet<u64>,
-    now_us: u64,
     page: LogPage,
     bytes: usize,
     skipped_bytes: usize,
@@ -159,8 +155,8 @@ struct PageBuilder<'a> {
 impl<'a> PageBuilder<'a> {
     fn new(query: &'a LogQuery, last: u64, now_us: u64) -> Self {
         let delivered = query.cursor.iter().flat_map(Cursor::delivered).collect();
-        let page = LogPage { until: last, ..LogPage::default() };
-        Self { query, delivered, now_us, page, bytes: 0, skipped_bytes: 0, next_bytes: 0 }
+        let page = LogPage { until: last, now_us, ..LogPage::default() };
+        Self { query, delivered, page, bytes: 0, skipped_bytes: 0, next_bytes: 0 }
     }
 
     fn add(&mut self, entry: &StoredEntry<'_>) -> ControlFlow<()> {
@@ -183,7 +179,6 @@ impl<'a> PageBuilder<'a> {
             number,
             id: ChangeId::of(row.is_repair, row.key, row.value),
             is_repair: row.is_repair,
-            is_recent: self.now_us.checked_sub(number).is_some_and(|age| age < RECENT_US),
             is_inherited: row.origin.is_some(),
             key: Bytes::copy_from_slice(row.key),
             value: Bytes::copy_from_slice(row.value),

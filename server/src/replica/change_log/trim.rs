@@ -9,6 +9,9 @@ use crate::store::change_log::{LocalLogId, LogHead, StoredEntry};
 use crate::store::commit::{CommitError, TrimLog};
 use crate::store::engine::{EngineError, Family};
 
+/// Fewer removed bytes are not worth a search for whole `SSTables`, which takes an fsync.
+const FILE_BYTES_MIN: u64 = 1 << 20;
+
 /// What a store has of a table's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogStats {
@@ -74,13 +77,17 @@ impl Replica {
         id: LocalLogId,
         through: Option<TrimPoint>,
     ) -> Result<(), CommitError> {
+        let head = self.commits.logs().head(id);
         self.commits.commit(TrimLog { id, through }).await?;
-        let range = id.range(0, through.map_or(u64::MAX, |(number, _)| number));
-        // Most of the space is in whole SSTables. Compactions free the rest.
-        if let Err(error) = self.engine.reclaim_range(Family::Changes, &range) {
+        let (number, end) = through.unwrap_or((u64::MAX, head.end));
+        let range = id.range(0, number);
+        if end.saturating_sub(head.start) >= FILE_BYTES_MIN
+            && let Err(error) = self.engine.reclaim_range(Family::Changes, &range)
+        {
             tracing::debug!(%error, "could not delete the files of a change log");
         }
-        if through.is_none() {
+        // Otherwise later entries cause the compactions that free the rest.
+        if through.is_none() || self.engine.room().is_err() {
             self.garbage.add_emptied(Family::Changes, range);
         }
         Ok(())

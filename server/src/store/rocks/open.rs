@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
-    DEFAULT_COLUMN_FAMILY_NAME, ErrorKind, InfoLogger, LogLevel, Options, WriteBufferManager,
+    ErrorKind, InfoLogger, LogLevel, Options, WriteBufferManager,
 };
 
 use super::{RocksOptions, leave_out, read_error};
@@ -129,7 +129,7 @@ fn families_to_open(path: &Path, is_read_only: bool) -> Vec<String> {
     let needed = Family::ALL.into_iter().filter(|family| !is_read_only || family.is_required());
     let mut names: Vec<String> = needed.map(|family| family.name().to_owned()).collect();
     for name in stored {
-        if name != DEFAULT_COLUMN_FAMILY_NAME && !names.contains(&name) {
+        if !names.contains(&name) {
             names.push(name);
         }
     }

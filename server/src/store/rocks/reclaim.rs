@@ -46,11 +46,11 @@ const WORTH_BYTES: u64 = 1 << 20;
 const EMPTIED_BYTES_MIN: u64 = 32 << 10;
 
 impl RocksEngine {
-    /// The most that the next compactions of rows and of index entries may write before they delete
+    /// The most that the next compactions of rows, index entries and logs may write before they delete
     /// their input: all of level 0 and level 1. Compactions of lower levels involve fewer `SSTables`.
     pub(super) fn compaction_bytes(&self) -> u64 {
-        self.compaction_bytes_of(Family::Rows)
-            .saturating_add(self.compaction_bytes_of(Family::Marks))
+        let families = [Family::Rows, Family::Marks, Family::Changes].into_iter();
+        families.map(|family| self.compaction_bytes_of(family)).fold(0, u64::saturating_add)
     }
 
     fn compaction_bytes_of(&self, family: Family) -> u64 {

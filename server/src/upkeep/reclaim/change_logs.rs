@@ -7,11 +7,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::TryFutureExt as _;
+use futures::future::try_join_all;
+use tokio::time::Instant;
+
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::CdcConfig;
 use crate::replica::{Replica, TrimPoint};
 use crate::store::change_log::{LocalLogId, LogHead};
+use crate::store::engine::EngineError;
 use crate::upkeep::steady_time::SteadyTime;
 
 /// The interval between checks of the size.
@@ -21,8 +26,13 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// with a node that was down.
 const GRACE: Duration = Duration::from_hours(1);
 
-/// On a full disk, the logs are halved in each round until they have this size.
+/// On a full disk, the logs are halved until they have this size. The pause lets compactions free
+/// the space of each cut before the next one.
 const FULL_DISK_BYTES: u64 = 16 << 20;
+const FULL_DISK_PAUSE: Duration = Duration::from_secs(30);
+
+/// The cuts of this many logs share one commit.
+const TOGETHER: usize = 256;
 
 /// The retention job.
 pub struct LogRetention {
@@ -43,11 +53,13 @@ impl LogRetention {
         let retention_us = u64::try_from(retention.as_micros()).unwrap_or(u64::MAX);
         let mut time = SteadyTime::new(clock.wall_us(), clock.now());
         let mut expires_at = clock.now() + retention.min(GRACE);
+        let mut halves_at = clock.now();
         loop {
             tokio::time::sleep(PAUSE).await;
             let now_us = u64::try_from(time.advance(clock.wall_us(), clock.now())).unwrap_or(0);
             let is_due = clock.now() >= expires_at;
-            match self.round(is_due.then(|| now_us.saturating_sub(retention_us))).await {
+            let expired_us = is_due.then(|| now_us.saturating_sub(retention_us));
+            match self.round(expired_us, &mut halves_at).await {
                 Ok(()) if is_due => expires_at = clock.now() + (retention / 24).min(GRACE),
                 Ok(()) => {}
                 Err(error) => tracing::debug!(%error, "could not trim the change logs, will retry"),
@@ -55,21 +67,20 @@ impl LogRetention {
         }
     }
 
-    async fn round(&self, expired_us: Option<u64>) -> anyhow::Result<()> {
+    async fn round(&self, expired_us: Option<u64>, halves_at: &mut Instant) -> anyhow::Result<()> {
         let (replica, counters) = (&self.replica, self.replica.counters());
         let logs = replica.commits().logs();
         self.remove_ended().await?;
         if let Some(expired_us) = expired_us {
-            for log in logs.all() {
-                if let Some(point) = replica.last_entry_until(log, expired_us)? {
-                    self.trim(log, point, &counters.change_bytes_expired).await?;
-                }
-            }
+            let point = |log| replica.last_entry_until(log, expired_us);
+            self.trim(&logs.all(), point, &counters.change_bytes_expired).await?;
         }
-        let all = logs.all();
+        let mut all = logs.all();
         let sizes: Vec<u64> = all.iter().map(|(_, head)| head.bytes()).collect();
         let (bytes, bytes_max) = (sizes.iter().sum::<u64>(), self.limits.bytes_max.bytes());
-        let wanted = if bytes > FULL_DISK_BYTES && replica.engine().room().is_err() {
+        let may_halve = bytes > FULL_DISK_BYTES && self.clock.now() >= *halves_at;
+        let wanted = if may_halve && replica.engine().room().is_err() {
+            *halves_at = self.clock.now() + FULL_DISK_PAUSE;
             bytes.min(bytes_max) / 2
         } else if bytes > bytes_max {
             bytes_max - bytes_max / 8
@@ -77,11 +88,9 @@ impl LogRetention {
             return Ok(());
         };
         let share = fair_share(sizes, wanted);
-        for log in all.into_iter().filter(|(_, head)| head.bytes() > share) {
-            let point = replica.entry_before_last_bytes(log, share)?;
-            self.trim(log, point, &counters.change_bytes_evicted).await?;
-        }
-        Ok(())
+        all.retain(|(_, head)| head.bytes() > share);
+        let point = |log| replica.entry_before_last_bytes(log, share).map(Some);
+        self.trim(&all, point, &counters.change_bytes_evicted).await
     }
 
     /// Removes the logs of earlier store ids, and those that the metadata no longer has.
@@ -102,14 +111,23 @@ impl LogRetention {
         Ok(())
     }
 
+    /// Cuts each log at its `point`, and adds the bytes to `removed`.
     async fn trim(
         &self,
-        (id, head): (LocalLogId, LogHead),
-        point: TrimPoint,
+        logs: &[(LocalLogId, LogHead)],
+        point: impl Fn((LocalLogId, LogHead)) -> Result<Option<TrimPoint>, EngineError>,
         removed: &AtomicU64,
     ) -> anyhow::Result<()> {
-        self.replica.trim_log(id, Some(point)).await?;
-        removed.fetch_add(point.1.saturating_sub(head.start), Ordering::Relaxed);
+        for logs in logs.chunks(TOGETHER) {
+            let mut cuts = Vec::new();
+            for &(id, head) in logs {
+                let Some((number, end)) = point((id, head))? else { continue };
+                cuts.push(self.replica.trim_log(id, Some((number, end))).map_ok(move |()| {
+                    removed.fetch_add(end.saturating_sub(head.start), Ordering::Relaxed);
+                }));
+            }
+            try_join_all(cuts).await?;
+        }
         Ok(())
     }
 }

@@ -67,7 +67,7 @@ impl Replica {
 
     fn answer(&self, selections: &str, entries: &[LogEntry]) -> Result<LocalRows, PlanError> {
         let text = format!("SELECT change_kind(), {selections} FROM x USING CHANGES AFTER null");
-        stream(self.fixture.plan(&text)).answer(entries, &progress())
+        stream(self.fixture.plan(&text)).answer(entries, &progress(), false)
     }
 
     /// Returns the rows of entries, each beginning with its kind.
@@ -90,7 +90,7 @@ impl Replica {
 
 fn entry(key: Bytes, value: Bytes) -> LogEntry {
     let (number, id) = (NOW_US.cast_unsigned() + 500, ChangeId::of(false, &key, &value));
-    LogEntry { number, id, is_repair: false, is_recent: false, is_inherited: false, key, value }
+    LogEntry { number, id, is_repair: false, is_inherited: false, key, value }
 }
 
 #[test]
