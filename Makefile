@@ -76,8 +76,9 @@ endif
 # Each proof is a file with its figures. It is kept until the program changes.
 PROVED := $(TARGET)/prove
 SIM := $(PROVED)/sim
-# The seeds from 1000001 test conditional statements, and those from 2000001 secondary indexes.
-SIM_FIRST := $(shell seq 1 500 9501; seq 1000001 500 1009501; seq 2000001 500 2009501)
+# The seeds from 1000001 test conditional statements, those from 2000001 secondary indexes, and
+# those from 3000001 the change stream.
+SIM_FIRST := $(shell seq 1 500 9501; for m in 1 2 3; do seq $${m}000001 500 $${m}009501; done)
 SIM_PROOFS := $(PROVED)/sim-planted.txt $(SIM_FIRST:%=$(PROVED)/sim-from-%.txt)
 NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(PROVED)/copy.txt $(PROVED)/growth.txt \
     $(PROVED)/merge.txt $(PROVED)/counters.txt $(PROVED)/conditional.txt $(PROVED)/changes.txt
@@ -108,8 +109,9 @@ $(PROVED)/sim-from-%.txt: $(SIM)
 
 $(PROVED)/sim-planted.txt: $(SIM)
 	for bug in $$($(SIM) --bugs); do \
+	    million=$$(sed -En "s/^$$bug ([0-9])[0-9]{6}$$/\1/p" tests/sim/planted.txt); \
 	    seeds=1-1000; \
-	    if grep -Eq "^$$bug [0-9]{7}" tests/sim/planted.txt; then seeds=1000001-1000500; fi; \
+	    if [ -n "$$million" ]; then seeds=$${million}000001-$${million}000500; fi; \
 	    found=$$($(SIM) --seeds $$seeds --search --planted $$bug | head -n 1) || found='NOT FOUND'; \
 	    printf '%s: %s\n' "$$bug" "$$found"; \
 	done >$@

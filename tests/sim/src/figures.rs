@@ -3,6 +3,7 @@
 //! Only CPU time and memory differ between two runs of a seed.
 
 use std::fmt;
+use std::ops::Add;
 use std::time::Duration;
 
 /// The statistics of one run, or the sum of many.
@@ -19,6 +20,17 @@ pub(crate) struct RunStats {
     pub(crate) cost: Duration,
     /// Peak resident memory of the process, in MiB.
     pub(crate) memory_mib: u64,
+    pub(crate) stream: StreamStats,
+}
+
+/// The statistics of the consumers of the change stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct StreamStats {
+    pub(crate) events: u32,
+    /// The errors that have ended a position.
+    pub(crate) errors: u32,
+    /// The writes whose events were required and found.
+    pub(crate) checked: u32,
 }
 
 impl RunStats {
@@ -34,6 +46,8 @@ impl RunStats {
         let numbers: Vec<u64> = numbers.map(|it| it?.parse().ok()).collect::<Option<_>>()?;
         let [acknowledged, statements, faults, simulated, settled, cost, memory_mib] =
             *numbers.first_chunk()?;
+        let [events, errors, checked] =
+            [7, 8, 9].map(|at| numbers.get(at).and_then(|it| (*it).try_into().ok()).unwrap_or(0));
         Some(Self {
             acknowledged: acknowledged.try_into().ok()?,
             statements: statements.try_into().ok()?,
@@ -42,21 +56,45 @@ impl RunStats {
             settled: Duration::from_millis(settled),
             cost: Duration::from_millis(cost),
             memory_mib,
+            stream: StreamStats { events, errors, checked },
         })
     }
 }
 
 impl fmt::Display for RunStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { acknowledged, statements, faults, memory_mib, .. } = self;
+        let Self { acknowledged, statements, faults, memory_mib, stream, .. } = self;
         write!(
             f,
             "{acknowledged} writes acknowledged, {statements} statements, {faults} faults, \
-             {} ms simulated, {} ms until all were equal, {} ms of CPU, {memory_mib} MiB",
+             {} ms simulated, {} ms until all were equal, {} ms of CPU, {memory_mib} MiB{stream}",
             self.simulated.as_millis(),
             self.settled.as_millis(),
             self.cost.as_millis(),
         )
+    }
+}
+
+impl Add for StreamStats {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            events: self.events + other.events,
+            errors: self.errors + other.errors,
+            checked: self.checked + other.checked,
+        }
+    }
+}
+
+/// Continues a list of figures. It is empty for runs without consumers.
+impl fmt::Display for StreamStats {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { events, errors, checked } = self;
+        if *self == Self::default() {
+            return Ok(());
+        }
+        write!(f, ", {events} events, {errors} ended positions, {checked} writes found in events")
     }
 }
 

@@ -321,6 +321,9 @@ impl Host {
         if plan == Plan::Purges && Plan::merges(self.seed) {
             config.counters.receipt_age = RECEIPT_AGE;
         }
+        if let Plan::Changes(focus) = plan {
+            config.cdc = focus.config();
+        }
         if self.seed.is_multiple_of(2) && !Plan::deletes_ranges(self.seed) {
             // The row cache would hide a row that vanishes from the disk. This also turns off the
             // range index.

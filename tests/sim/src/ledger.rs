@@ -14,6 +14,7 @@ use tests::checkers::merged::MergedRow;
 use tests::checkers::siblings::SiblingRow;
 use tokio::time::sleep;
 
+use crate::figures::StreamStats;
 use crate::record::Tracer;
 use crate::tables::Table;
 
@@ -41,6 +42,7 @@ pub(crate) struct Ledger {
     pub(crate) done: Cell<u8>,
     pub(crate) acknowledged: Cell<u32>,
     pub(crate) statements: Cell<u32>,
+    pub(crate) stream: Cell<StreamStats>,
     pub(crate) wrong: RefCell<Vec<String>>,
     siblings: RefCell<BTreeMap<RowId, SiblingRow>>,
     latest: RefCell<BTreeMap<RowId, LatestRow>>,
@@ -54,7 +56,7 @@ pub(crate) struct Ledger {
     pub(crate) batches: RefCell<BTreeMap<String, WriteOutcome>>,
     /// Whether each map element with a known outcome must be present, by name.
     pub(crate) elements: RefCell<BTreeMap<String, bool>>,
-    /// The ring partition of all keys, in a run with conditional statements.
+    /// The ring partition that faults aim at, in a run with conditional statements or consumers.
     pub(crate) contended: Cell<Option<PartitionId>>,
     /// Rows of which a replica has lost its copy.
     damaged: RefCell<BTreeSet<RowId>>,
@@ -71,6 +73,7 @@ impl Ledger {
             done: Cell::default(),
             acknowledged: Cell::default(),
             statements: Cell::default(),
+            stream: Cell::default(),
             wrong: RefCell::default(),
             siblings: RefCell::default(),
             latest: RefCell::default(),

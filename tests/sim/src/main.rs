@@ -8,6 +8,7 @@
 //!      │          writer    : a client, through the CQL port
 //!      │          conditional : the clients of the runs with conditional statements
 //!      │          indexed   : the clients of the runs with secondary indexes
+//!      │          changes   : the clients of the runs with the change stream
 //!      │          session   : the connections of such clients
 //!      │          tables    : the tables and their guarantees
 //!      │          form      : regular or static columns
@@ -28,6 +29,7 @@
 //!
 //! Invariant: two runs of one seed produce the same trace, byte for byte.
 
+mod changes;
 mod chaos;
 mod client;
 mod conditional;

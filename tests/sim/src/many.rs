@@ -89,6 +89,7 @@ impl Outcomes {
         self.sum.acknowledged += run.acknowledged;
         self.sum.statements += run.statements;
         self.sum.faults += run.faults;
+        self.sum.stream = self.sum.stream + run.stream;
         self.sum.simulated += run.simulated;
         self.sum.cost += run.cost;
         false
@@ -98,12 +99,13 @@ impl Outcomes {
         let Self { runs, found, sum, most, most_mib, most_settled, .. } = self;
         let mean = sum.cost.checked_div(runs - found).unwrap_or_default();
         format!(
-            "{runs} seeds, {found} found something: {} writes acknowledged, {} statements, {} faults, \
+            "{runs} seeds, {found} found something: {} writes acknowledged, {} statements, {} faults{}, \
              {} s simulated, all equal within {} ms; a seed costs {} ms of CPU, {} at most, \
              and {most_mib} MiB at most",
             sum.acknowledged,
             sum.statements,
             sum.faults,
+            sum.stream,
             sum.simulated.as_secs(),
             most_settled.as_millis(),
             mean.as_millis(),

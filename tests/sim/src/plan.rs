@@ -50,11 +50,13 @@
 //!
 //! The seeds from 1 000 001 test conditional statements instead; see [`crate::conditional`].
 //! Those from 2 000 001 test secondary indexes; see [`crate::indexed`].
+//! Those from 3 000 001 test the change stream; see [`crate::changes`].
 
 use std::time::Duration;
 
 use server::clock::Random;
 
+use crate::changes::ChangeFocus;
 use crate::conditional::Focus;
 use crate::host::NODES;
 use crate::indexed::IndexFocus;
@@ -86,6 +88,8 @@ pub(crate) enum Plan {
     Conditional(Focus),
     /// Queries with secondary indexes.
     Indexed(IndexFocus),
+    /// Consumers of the change stream.
+    Changes(ChangeFocus),
 }
 
 /// The cause of a ring partition move.
@@ -104,6 +108,9 @@ pub(crate) enum MoveCause {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
+        if let Some(focus) = ChangeFocus::of(seed) {
+            return Self::Changes(focus);
+        }
         if let Some(focus) = IndexFocus::of(seed) {
             return Self::Indexed(focus);
         }
@@ -156,7 +163,7 @@ impl Plan {
     /// statements that other nodes forward.
     pub(crate) fn has_skewed_clocks(self, seed: u64) -> bool {
         let may_differ = !self.is_scenario() && self.purge_age().is_none();
-        matches!(self, Self::Conditional(_)) && may_differ && seed % 4 < 2
+        matches!(self, Self::Conditional(_) | Self::Changes(_)) && may_differ && seed % 4 < 2
     }
 
     /// Whether replicas store no hints.
@@ -166,6 +173,7 @@ impl Plan {
                 !matches!(scenario, Scenario::LeftFirst | Scenario::Securing)
             }
             Self::Conditional(_) | Self::Indexed(_) => self.is_scenario() || seed % 5 < 2,
+            Self::Changes(_) => seed % 5 < 2,
             _ => matches!(self, Self::Unhinted | Self::Moves),
         }
     }
@@ -198,7 +206,12 @@ impl Plan {
 
     /// Whether the run has only a scenario's faults and no random ones.
     pub(crate) fn is_scenario(self) -> bool {
-        matches!(self, Self::Scenario(_) | Self::Conditional(Focus::Scenario(_)))
+        matches!(
+            self,
+            Self::Scenario(_)
+                | Self::Conditional(Focus::Scenario(_))
+                | Self::Changes(ChangeFocus::Scenario(_))
+        )
     }
 
     /// Returns the maximum number of membership and replication changes in the run.
@@ -208,6 +221,7 @@ impl Plan {
             | Self::LastCopies
             | Self::StandIns
             | Self::Indexed(IndexFocus::Stable | IndexFocus::Purges)
+            | Self::Changes(ChangeFocus::Stable)
             | Self::Scenario(
                 Scenario::SpareRepair
                 | Scenario::DeadCells
@@ -223,7 +237,8 @@ impl Plan {
             ) => 0,
             Self::Moves => 60,
             Self::Conditional(Focus::Factors | Focus::Weights | Focus::Members)
-            | Self::Indexed(IndexFocus::Moves) => 6,
+            | Self::Indexed(IndexFocus::Moves)
+            | Self::Changes(_) => 6,
             Self::Conditional(focus) => {
                 u32::from(focus == Focus::Scenario(ConditionalScenario::MovedProposal))
             }

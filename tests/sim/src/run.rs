@@ -13,6 +13,7 @@ use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 
 use crate::Options;
+use crate::changes;
 use crate::chaos::Chaos;
 use crate::conditional;
 use crate::copies;
@@ -117,6 +118,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
             sim.client(writer::ADDRESS, conditional::lead(plan, testbed));
         }
         Plan::Indexed(_) => sim.client(writer::ADDRESS, indexed::lead(seed, testbed)),
+        Plan::Changes(focus) => sim.client(writer::ADDRESS, changes::lead(seed, focus, testbed)),
         _ => {
             sim.client(
                 writer::ADDRESS,
@@ -167,6 +169,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         acknowledged: ledger.acknowledged.get(),
         statements: ledger.statements.get(),
         faults: chaos.count,
+        stream: ledger.stream.get(),
         simulated: sim.elapsed(),
         settled: settling.map(|settling| settling.took).unwrap_or_default(),
         ..RunStats::default()

@@ -10,6 +10,7 @@ mod client_order;
 mod conditional;
 mod dead_cells;
 mod dropped_and_back;
+mod ended_logs;
 mod expired_winner;
 mod fewer_and_more;
 mod fewer_copies;
@@ -66,6 +67,7 @@ const ACTS_MAX: usize = 6;
 const FIRST_KEY: usize = 100;
 
 pub(crate) use self::conditional::ConditionalScenario;
+pub(crate) use self::ended_logs::EndedLogs;
 pub(crate) use self::purged::PURGE_AGE;
 
 /// A scripted fault sequence.

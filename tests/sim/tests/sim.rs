@@ -24,6 +24,7 @@ struct Seeds {
 const PLAIN: Seeds = Seeds { first: 1, quick: 40, all: 300 };
 const CONDITIONAL: Seeds = Seeds { first: 1_000_001, quick: 12, all: 72 };
 const INDEXED: Seeds = Seeds { first: 2_000_001, quick: 12, all: 60 };
+const CHANGES: Seeds = Seeds { first: 3_000_001, quick: 9, all: 54 };
 
 /// A planted bug must be found by one of this many seeds.
 const SEARCHED: usize = 1_000;
@@ -74,6 +75,11 @@ fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
 }
 
 #[test]
+fn consumers_get_every_change_under_all_faults() -> Result<()> {
+    CHANGES.check_first()
+}
+
+#[test]
 fn two_runs_of_a_seed_leave_one_trace_with_logs_and_without() -> Result<()> {
     repeated_trace(3).map(drop)
 }
@@ -97,8 +103,14 @@ mod long {
     }
 
     #[test]
+    fn consumers_get_every_change_under_all_faults() -> Result<()> {
+        CHANGES.check_rest()
+    }
+
+    #[test]
     fn each_seed_has_a_trace_of_its_own() -> Result<()> {
-        let traces = [11, 29, 42, CONDITIONAL.first, INDEXED.first].map(repeated_trace);
+        let traces =
+            [11, 29, 42, CONDITIONAL.first, INDEXED.first, CHANGES.first].map(repeated_trace);
         let traces = traces.into_iter().collect::<Result<Vec<_>>>()?;
         ensure!(traces[0] != traces[1], "different seeds produced the same trace");
         Ok(())
@@ -167,8 +179,8 @@ fn find(bug: &str) -> Result<Option<String>> {
     let mut first = 1;
     if let Some(seed) = recorded(bug)? {
         let number: usize = seed.parse()?;
-        first =
-            [INDEXED.first, CONDITIONAL.first].into_iter().find(|it| *it <= number).unwrap_or(1);
+        let firsts = [CHANGES.first, INDEXED.first, CONDITIONAL.first];
+        first = firsts.into_iter().find(|it| *it <= number).unwrap_or(1);
         let outcome = sim(&["--seed", seed, "--planted", bug])?;
         if !outcome.is_good && outcome.last().contains("promises broken") {
             return Ok(Some(outcome.last().to_owned()));
