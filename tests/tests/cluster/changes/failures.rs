@@ -51,6 +51,12 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
         client.run(&insert("late", node, "v"))?;
         cluster.replace_disk(node)?;
         late.expect(&mut client, &[upsert(node, "v")])?;
+        let with_lost_cursor = late.position.len();
+        settle("the position to forget the first loss", || {
+            late.page(&mut client)?;
+            ensure!(node == 1 || late.position.len() < with_lost_cursor);
+            Ok(())
+        })?;
     }
     consumer.expect_refusal(&mut client, "change position has lost its logs")?;
     cluster.finish()
