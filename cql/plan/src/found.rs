@@ -67,6 +67,12 @@ impl FoundRows {
         Ok(())
     }
 
+    /// Whether [`Self::apply`] has merged one of these rows, or any range tombstone.
+    pub fn has_written_any(&self, rows: &[RowKey]) -> bool {
+        !self.written_ranges.is_empty()
+            || rows.iter().any(|row| self.written.contains_key(row.as_bytes()))
+    }
+
     /// Returns one encoded value per key for everything that [`Self::apply`] has merged.
     pub fn written(&self) -> Vec<(Bytes, Bytes)> {
         let ranges = self.written_ranges.iter().map(|(key, ranges)| (key, ranges.encode()));

@@ -227,7 +227,7 @@ impl Serial {
     }
 
     /// Evaluates statements in order, and merges what they write into `found`. Also returns the
-    /// statements for which the proposal has no room.
+    /// statements that must wait for the next proposal.
     fn evaluate(
         &self,
         group: &Group,
@@ -237,8 +237,12 @@ impl Serial {
     ) -> (Vec<Evaluated>, Vec<Waiting>) {
         let (now, mut bytes) = (self.clock.now(), 0);
         let (mut evaluated, mut rest) = (Vec::with_capacity(statements.len()), Vec::new());
+        let is_logged = group.snapshot.value.change_logs.of(group.table.id).is_some();
         for waiting in statements {
-            if bytes > SHARED_BYTES_MAX {
+            // A proposal has one value for each row, and each write needs an event of its own.
+            let plan = waiting.statement.plan().filter(|_| is_logged);
+            let may_overwrite = plan.is_some_and(|plan| found.has_written_any(plan.rows()));
+            if bytes > SHARED_BYTES_MAX || may_overwrite || !rest.is_empty() {
                 rest.push(waiting);
             } else if waiting.claim(now) {
                 let verdict = match waiting.statement.plan() {
