@@ -43,8 +43,9 @@ pub(crate) fn chosen_bytes(host: &Host) -> Option<Bytes> {
 }
 
 /// Lists what has not converged after healing: rows that differ between replicas, rows on
-/// non-replicas, hints, batch logs, unfinished moves and outdated metadata.
-pub(crate) fn open_repairs(hosts: &[Rc<Host>]) -> Vec<String> {
+/// non-replicas, hints, batch logs, unfinished moves and outdated metadata. Rows on non-replicas
+/// count only if `awaits_cleanup`.
+pub(crate) fn open_repairs(hosts: &[Rc<Host>], awaits_cleanup: bool) -> Vec<String> {
     let Some(metadata) = metadata(hosts) else { return Vec::new() };
     let mut open: Vec<_> = differing_metadata(hosts).into_iter().collect();
     open.extend(moving(&metadata));
@@ -53,7 +54,9 @@ pub(crate) fn open_repairs(hosts: &[Rc<Host>]) -> Vec<String> {
         for (key, row) in rows(host) {
             let Some((name, replicas)) = placed(&metadata, hosts, &key) else { continue };
             if !replicas.contains(&node) {
-                open.push(format!("node {node} has {name} but is not its replica"));
+                if awaits_cleanup {
+                    open.push(format!("node {node} has {name} but is not its replica"));
+                }
                 continue;
             }
             let copies: &mut BTreeMap<String, Copy> = groups.entry(replicas.clone()).or_default();

@@ -99,9 +99,9 @@ impl Outcomes {
         let Self { runs, found, sum, most, most_mib, most_settled, .. } = self;
         let mean = sum.cost.checked_div(runs - found).unwrap_or_default();
         format!(
-            "{runs} seeds, {found} found something: {} writes acknowledged, {} statements, {} faults{}, \
-             {} s simulated, all equal within {} ms; a seed costs {} ms of CPU, {} at most, \
-             and {most_mib} MiB at most",
+            "{runs} seeds, {found} found something: {} writes acknowledged, {} statements, \
+             {} faults{}, {} s simulated, all equal within {} ms; a seed costs {} ms of CPU, \
+             {} at most, and {most_mib} MiB at most",
             sum.acknowledged,
             sum.statements,
             sum.faults,

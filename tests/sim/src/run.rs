@@ -139,9 +139,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
                 }
                 None => {
                     chaos.end(&mut sim);
-                    let moves = Plan::of(seed).moves(seed) > 0;
-                    let settle = if moves { SETTLE_OF_MOVES } else { SETTLE };
-                    settling = Some(Settling::since(sim.elapsed(), settle));
+                    settling = Some(Settling::since(sim.elapsed(), seed));
                 }
                 Some(settling) => {
                     let is_settled = chaos.is_settled(&mut sim);
@@ -182,11 +180,16 @@ struct Settling {
     next_look: Duration,
     /// Time until the replicas converged.
     took: Duration,
+    /// Whether non-replicas must drop their rows. That can take longer than the rest of a run.
+    awaits_cleanup: bool,
 }
 
 impl Settling {
-    fn since(now: Duration, settle: Duration) -> Self {
-        Self { since: now, next_look: now + settle, took: Duration::ZERO }
+    fn since(now: Duration, seed: u64) -> Self {
+        let plan = Plan::of(seed);
+        let awaits_cleanup = !matches!(plan, Plan::Changes(_));
+        let settle = if plan.moves(seed) > 0 && awaits_cleanup { SETTLE_OF_MOVES } else { SETTLE };
+        Self { since: now, next_look: now + settle, took: Duration::ZERO, awaits_cleanup }
     }
 
     /// Returns whether the phase is over. At the deadline, records what has not converged.
@@ -203,7 +206,7 @@ impl Settling {
         }
         self.next_look = now + LOOK_EVERY;
         self.took = now.saturating_sub(self.since);
-        let mut open = copies::open_repairs(hosts);
+        let mut open = copies::open_repairs(hosts, self.awaits_cleanup);
         if !is_settled {
             open.push("a member removal is pending".to_owned());
         }

@@ -113,6 +113,10 @@ impl Table {
         matches!(self, Self::Flock | Self::Crowd | Self::Echo)
     }
 
+    pub(crate) fn is_lww(self) -> bool {
+        matches!(self, Self::Latest | Self::Drift)
+    }
+
     pub(crate) fn merges(self) -> bool {
         Self::MERGING.contains(&self)
     }

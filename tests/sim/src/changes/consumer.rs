@@ -34,7 +34,7 @@ const QUORUM: usize = 2;
 const IDLE_PAUSE: Duration = Duration::from_millis(200);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// A consumer that lags pauses before one page in this many, and returns to an old position as often.
+/// A consumer that lags pauses before one page in this many, and goes back as often.
 const LAG_EVERY: usize = 16;
 
 /// After healing, the time that a consumer has to catch up.
@@ -159,11 +159,13 @@ impl<'a> Consumer<'a> {
             self.wrong(&format!("the mirror has {:?}, and the table {table:?}", self.mirror));
         }
         let Chain { first_write, events, .. } = self.chain.as_ref().context("no position")?;
-        match self.workload.history.borrow().check(*first_write, |it| self.follows(it), events) {
+        let (history, ledger) = (self.workload.history.borrow(), &self.testbed.ledger);
+        let is_strict = |k| usize::try_from(k).is_ok_and(|k| ledger.is_held_to((self.table, k)));
+        match history.check(*first_write, events, |it| self.follows(it), is_strict) {
             Ok(checked) => self.stats.checked = checked,
             Err(error) => self.wrong(&error.to_string()),
         }
-        self.testbed.ledger.stream.update(|sum| sum + self.stats);
+        ledger.stream.update(|sum| sum + self.stats);
         Ok(())
     }
 
@@ -184,7 +186,8 @@ impl<'a> Consumer<'a> {
         let after = last.map_or_else(|| "null".to_owned(), |(it, _)| blob_literal(it));
         let (table, limit) = (self.table.name(), LIMITS[self.random.below(LIMITS.len())]);
         let select = format!(
-            "SELECT {SELECTORS} FROM {KEYSPACE}.{table} USING CHANGES AFTER {after} {} LIMIT {limit}",
+            "SELECT {SELECTORS} FROM {KEYSPACE}.{table} USING CHANGES AFTER {after} {} \
+             LIMIT {limit}",
             self.tokens()
         );
         let Some(node) = self.session.connect().await else { return Ok(None) };

@@ -113,23 +113,27 @@ impl History {
     /// Checks that `events` has an event for each write that is promised, has the id `first` or a
     /// later one, and whose target passes `is_followed`. Returns the number of these writes.
     ///
+    /// `is_strict` tells whether a quorum of a partition key has every promised write.
+    ///
     /// # Errors
     /// Names the first write without an event.
     pub(super) fn check(
         &self,
         first: usize,
-        is_followed: impl Fn(Target) -> bool,
         events: &[Event],
+        is_followed: impl Fn(Target) -> bool,
+        is_strict: impl Fn(i32) -> bool,
     ) -> Result<u32> {
         let own = events.iter().filter(|event| !event.is_repair);
         let distinct: BTreeMap<_, _> = own.map(|event| (&event.id, event)).collect();
         let (mut matching, mut checked) = (Matching::default(), 0);
         for (id, write) in self.writes.iter().enumerate().skip(first) {
-            let Write { target: target @ Target { table, c, .. }, value, .. } = *write;
-            // Only an LWW table has range tombstones. Other tables delete the rows that they find.
-            let is_lww = !table.keeps_siblings() && !table.merges();
-            let Some(promised) = write.promised else { continue };
-            if !is_followed(target) || c.is_none() && !is_lww {
+            let Write { target, value, promised: Some(promised), .. } = *write else { continue };
+            // Only an LWW table stores a delete that finds no row.
+            let has_written = value.is_some()
+                || target.table.is_lww()
+                || is_strict(target.k) && self.has_found_row(first, id, promised);
+            if !is_followed(target) || !has_written {
                 continue;
             }
             let may_be_own = |event: &Event| {
@@ -137,22 +141,32 @@ impl History {
                 let shows_write = match value {
                     Some(_) => event.shown.contains(&id),
                     // The siblings that a delete has not seen remain.
-                    None => event.shown.is_empty() || table.keeps_siblings(),
+                    None => event.shown.is_empty() || target.table.keeps_siblings(),
                 };
                 event.target == target && is_in_time && shows_write
             };
             let events = distinct.values().enumerate();
-            let candidates: Vec<_> = events.filter(|it| may_be_own(it.1)).map(|it| it.0).collect();
-            // Two deletes may leave a row of a merge table the same, and then share a change id.
-            let is_found = if value.is_none() && table.merges() {
-                !candidates.is_empty()
-            } else {
-                matching.add(candidates)
-            };
-            ensure!(is_found, "no event is for write {id}: {write:?}");
+            let candidates = events.filter(|it| may_be_own(it.1)).map(|it| it.0).collect();
+            ensure!(matching.add(candidates), "no event is for write {id}: {write:?}");
             checked += 1;
         }
         Ok(checked)
+    }
+
+    /// Whether the delete `id` of one row began after a promised write of that row, which no other
+    /// delete can have removed. Writes before `first` may have been truncated.
+    fn has_found_row(&self, first: usize, id: usize, promised: usize) -> bool {
+        let target = self.writes[id].target;
+        let is_delete = |write: &Write| {
+            write.value.is_none()
+                && write.outcome != WriteOutcome::Refused
+                && [target, Target { c: None, ..target }].contains(&write.target)
+        };
+        let others = self.writes[..promised].iter().enumerate().filter(|(other, _)| *other != id);
+        let ends = others.filter(|it| is_delete(it.1)).map(|it| it.1.promised.unwrap_or(id));
+        let first = ends.fold(first, usize::max);
+        let mut later = self.values_of(target).filter(|(write, _)| *write >= first);
+        later.any(|(write, _)| self.writes[write].promised.is_some_and(|end| end <= id))
     }
 
     fn values_of(&self, target: Target) -> impl Iterator<Item = (usize, i64)> {

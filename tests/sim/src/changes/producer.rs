@@ -163,10 +163,10 @@ impl Producer {
         self.workload.history.borrow_mut().end(id, outcome, QUORUMS.contains(&level));
     }
 
-    /// Returns the USING clause of the next write. Two deletes in an LWW table would be one event if
-    /// they had the same timestamp.
+    /// Returns the USING clause of the next write. Two deletes in an LWW table would be one event
+    /// if they had the same timestamp.
     fn timestamp(&self, table: Table) -> String {
-        if table.keeps_siblings() || table.merges() {
+        if !table.is_lww() {
             return String::new();
         }
         let elapsed_us =

@@ -123,7 +123,7 @@ async fn until_converged(testbed: &Testbed) -> Option<()> {
     for _ in 0..CONVERGED_MAX.as_millis() / LOOK_EVERY.as_millis() {
         sleep(LOOK_EVERY).await;
         let is_complete = testbed.metadata()?.value.members.len() == testbed.hosts.len();
-        if is_complete && copies::open_repairs(&testbed.hosts).is_empty() {
+        if is_complete && copies::open_repairs(&testbed.hosts, false).is_empty() {
             return Some(());
         }
     }
