@@ -154,16 +154,19 @@ impl History {
     }
 
     /// Whether the delete `id` of one row began after a promised write of that row, which no other
-    /// delete can have removed. Writes before `first` may have been truncated.
+    /// write can have removed. Writes before `first` may have been truncated.
     fn has_found_row(&self, first: usize, id: usize, promised: usize) -> bool {
         let target = self.writes[id].target;
-        let is_delete = |write: &Write| {
-            write.value.is_none()
+        let may_remove = |write: &Write| {
+            // A concurrent write with a context can replace the siblings that the delete has read.
+            let may_replace =
+                target.table.keeps_siblings() && write.promised.is_none_or(|end| end > id);
+            (write.value.is_none() || may_replace)
                 && write.outcome != WriteOutcome::Refused
                 && [target, Target { c: None, ..target }].contains(&write.target)
         };
         let others = self.writes[..promised].iter().enumerate().filter(|(other, _)| *other != id);
-        let ends = others.filter(|it| is_delete(it.1)).map(|it| it.1.promised.unwrap_or(id));
+        let ends = others.filter(|it| may_remove(it.1)).map(|it| it.1.promised.unwrap_or(id));
         let first = ends.fold(first, usize::max);
         let mut later = self.values_of(target).filter(|(write, _)| *write >= first);
         later.any(|(write, _)| self.writes[write].promised.is_some_and(|end| end <= id))

@@ -38,7 +38,10 @@ pub(super) fn count(workload: &Workload, testbed: &Testbed) -> usize {
         losses.epoch = metadata.epoch();
         for (store, (host, was_leaving)) in std::mem::replace(&mut losses.stores, stores) {
             let has_left = was_leaving && metadata.member(host).is_none();
-            if !losses.stores.contains_key(&store) && (!has_left || workload.focus.trims()) {
+            let has_ended = !losses.stores.contains_key(&store);
+            // A node that proposes to leave before the first log begins reports no handover.
+            let is_early = value.change_logs.is_empty() && is_leaving(host);
+            if is_early || has_ended && (!has_left || workload.focus.trims()) {
                 testbed.record.note(format_args!("the log of {store:?} is lost"));
                 losses.lost.insert(store);
             }
