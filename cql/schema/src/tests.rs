@@ -426,6 +426,6 @@ fn invalid_metadata_bytes_are_refused() {
     }
     let longer = [&bytes[..], &[0]].concat();
     assert!(ClusterMetadata::decode(&longer).is_err());
-    let newer = [&[9], &bytes[1..]].concat();
-    assert_eq!(ClusterMetadata::decode(&newer), Err(DecodeError::Newer { found: 9 }));
+    let newer = [&[FORMAT + 1], &bytes[1..]].concat();
+    assert_eq!(ClusterMetadata::decode(&newer), Err(DecodeError::Newer { found: FORMAT + 1 }));
 }

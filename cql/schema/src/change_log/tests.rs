@@ -114,7 +114,7 @@ fn lost_entries_of_many_logs_are_an_upper_bound() {
 
 #[test]
 fn a_position_from_before_the_listed_stores_is_refused() {
-    let disks: Vec<_> = (100..=164).map(|store| new_disk(3, store)).collect();
+    let disks: Vec<_> = (200..=264).map(|store| new_disk(3, store)).collect();
     let value = after(logged(), &disks);
     assert_eq!(value.change_logs.ended.len(), ENDED_MAX);
     assert_eq!(value.change_logs.forgotten_epoch, logged().epoch + 1);
