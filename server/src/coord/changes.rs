@@ -51,6 +51,16 @@ pub enum ChangesError {
         /// The number that have responded.
         alive: u32,
     },
+    /// The members that have not responded could have all logs of a later write.
+    #[error("too few nodes have responded for a new change position: start {nodes}, or try again")]
+    TooFewLogs {
+        /// The names of the members that have not responded.
+        nodes: String,
+        /// The number of members that must respond.
+        required: u32,
+        /// The number that have responded.
+        alive: u32,
+    },
     /// The page needs too much memory, or the table has changed.
     #[error(transparent)]
     Read(#[from] ReadError),

@@ -109,6 +109,9 @@ fn reply_of(error: &ChangesError) -> ErrorReply {
         ChangesError::Unconfirmed { required, alive, .. } => {
             ErrorKind::Unavailable { consistency: Consistency::All, required, alive }
         }
+        ChangesError::TooFewLogs { required, alive, .. } => {
+            ErrorKind::Unavailable { consistency: Consistency::Quorum, required, alive }
+        }
     };
     ErrorReply::new(kind, error.to_string())
 }

@@ -5,6 +5,8 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 use repair::changes::{ChangePosition, Cursor, LogEntry, LogPage, cut};
 use ring::{HostId, StoreId};
-use schema::{LogRead, Member, RowKey, Snapshot};
+use schema::{ChangeLog, LogRead, Member, RowKey, Snapshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{ChangesError, ChangesPage};
@@ -48,6 +50,9 @@ pub struct StreamHistory {
     last_loss: Mutex<Option<(u64, Instant)>>,
     /// The members that have timed out, and until when they are skipped.
     skipped: Mutex<BTreeMap<HostId, Instant>>,
+    /// The limit for a member's next page, by table id modulo their number. It saves a busy consumer
+    /// the round that finds the size.
+    page_bytes: [AtomicUsize; 32],
 }
 
 /// One request of a client.
@@ -67,6 +72,8 @@ struct Responses {
     blocked: Vec<(Reverse<u64>, HostId, usize)>,
     /// The limit with which all pages would be full, or 0 if they are.
     wanted_bytes: usize,
+    /// The size of the largest page.
+    largest_bytes: usize,
 }
 
 /// The size limits of the members' pages.
@@ -87,7 +94,7 @@ impl Coordinator {
         let log = logs.get(read.log).ok_or(ReadError::Outdated)?;
         let mut stream = self.begin_stream_read(read, &snapshot);
         let Some(position) = &read.position else {
-            return self.take_position(stream, log.is_confirmed).await;
+            return self.take_position(stream, log).await;
         };
         if logs.may_have_lost(log, position) && !self.faults.on(Fault::LossesNotCounted) {
             return Err(ChangesError::LogsLost);
@@ -97,7 +104,13 @@ impl Coordinator {
         let mut allowance =
             self.allowance(read.log.table, Reading::Page, self.read_deadline()).await?;
         let (members, mut may_grow, mut pause) = (stream.asked.len().max(1), true, PAUSES.0);
-        let usual = allowance.coordinator().bytes_max() / members;
+        let sizes = &self.streams.page_bytes;
+        let expected = &sizes[read.log.table.0 as usize % sizes.len()];
+        let expected_bytes = PAGES_BYTES_MAX.min(expected.load(Relaxed) * members);
+        if expected_bytes > allowance.coordinator().bytes_max() {
+            allowance.raise(expected_bytes).await?;
+        }
+        let usual = allowance.coordinator().bytes_max().min(PAGES_BYTES_MAX) / members;
         let mut limits = PageLimits { usual, large: BTreeMap::new() };
         loop {
             let mut found = self.ask_logs(&mut stream, Some(&position), &limits).await?;
@@ -109,6 +122,7 @@ impl Coordinator {
                 may_grow = false;
                 continue;
             }
+            expected.store(2 * found.largest_bytes, Relaxed);
             let before = position.clone();
             let page = cut(&mut position, &found.pages, read.limit, |entry, holders| {
                 stream.lacks(entry, holders)
@@ -150,16 +164,22 @@ impl Coordinator {
     async fn take_position(
         &self,
         mut stream: StreamRead<'_>,
-        is_confirmed: bool,
+        log: &ChangeLog,
     ) -> Result<ChangesPage, ChangesError> {
         let (snapshot, now_us) = (stream.snapshot, self.now_us());
         let found = self.ask_logs(&mut stream, None, &PageLimits::default()).await?;
         let StreamRead { asked, unread, .. } = stream;
-        if !is_confirmed && !unread.is_empty() {
-            let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-            let (required, alive) = (count(asked.len() + unread.len()), count(asked.len()));
+        let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+        let (members, alive) = (count(asked.len() + unread.len()), count(asked.len()));
+        if !log.is_confirmed && !unread.is_empty() {
             let nodes = snapshot.node_names(unread);
-            return Err(ChangesError::Unconfirmed { nodes, required, alive });
+            return Err(ChangesError::Unconfirmed { nodes, required: members, alive });
+        }
+        // The cursors of silent members depend on clocks, so no quorum may consist of them alone.
+        let required = (members + 1).saturating_sub(log.copies.into());
+        if alive < required {
+            let nodes = snapshot.node_names(unread);
+            return Err(ChangesError::TooFewLogs { nodes, required, alive });
         }
         let unknown = snapshot.value.logging_members().map(|it| (it.store, Cursor::Since(now_us)));
         let known = found.pages.iter().map(|(store, page)| (*store, Cursor::after(page.until)));
@@ -224,6 +244,8 @@ impl Coordinator {
                         .unwrap_or(next_bytes);
                     let wanted = if next_bytes > 0 { mean.saturating_mul(entries_max) } else { 0 };
                     found.wanted_bytes = found.wanted_bytes.max(wanted);
+                    let bytes = page.entries.iter().map(|it| LogQuery::size_of(&it.key, &it.value));
+                    found.largest_bytes = found.largest_bytes.max(bytes.sum());
                     found.pages.push((member.store, page));
                     stream.asked.push(member);
                 }
