@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use bytes::Bytes;
 use ring::HostId;
-use schema::{ClusterMetadata, Conflict, RowCopy, RowKey, Snapshot, TableId};
+use schema::{ClusterMetadata, Conflict, RowCopy, RowKey, Snapshot, TableEpoch, TableId};
 use server::store::engine::Family;
 use server::store::memory::MemoryDisk;
 use tests::checkers::WriteOutcome;
@@ -103,7 +103,9 @@ fn moving(metadata: &Snapshot) -> Option<String> {
 /// Returns the name and the replica set of the row at `key`, or `None` for any other key.
 fn placed(metadata: &Snapshot, hosts: &[Rc<Host>], key: &Bytes) -> Option<(String, Vec<usize>)> {
     let key = RowKey::read(key.clone()).ok()?;
-    let table = metadata.table_by_id(TableId(key.table_epoch().table))?;
+    let TableEpoch { table, epoch } = key.table_epoch();
+    // A write that was in flight during a TRUNCATE stays on the disk for minutes.
+    let table = metadata.table_by_id(TableId(table)).filter(|table| table.epoch == epoch)?;
     let number = i32::from_be_bytes(key.partition_key().try_into().ok()?);
     let partition = metadata.ring.partition_of(key.token());
     let replicas = metadata.keyspaces.get(KEYSPACE)?.placement.replicas(partition);
