@@ -70,6 +70,13 @@ pub enum LogAnswer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LogUnavailable;
 
+impl LogQuery {
+    /// What an entry counts towards [`Self::bytes_max`].
+    pub fn size_of(key: &[u8], value: &[u8]) -> usize {
+        ENTRY_BYTES + key.len() + value.len()
+    }
+}
+
 impl Replica {
     /// Reads a change log. A store that is recovering its rows does so too: its own log is whole.
     ///
@@ -161,7 +168,7 @@ impl<'a> PageBuilder<'a> {
 
     fn add(&mut self, entry: &StoredEntry<'_>) -> ControlFlow<()> {
         let (StoredEntry { number, row, .. }, query) = (*entry, self.query);
-        let bytes = ENTRY_BYTES + row.key.len() + row.value.len();
+        let bytes = LogQuery::size_of(row.key, row.value);
         if !self.is_needed(entry) {
             self.skipped_bytes += bytes;
             let is_over = self.skipped_bytes > SKIPPED_BYTES_MAX;
