@@ -119,7 +119,8 @@ impl ChangeLogs {
             ended.epoch > position.epoch
                 && position.cursor(ended.store).number() < ended.lost.until(log.id)
         };
-        let missed: BTreeSet<_> = self.ended.iter().filter(is_missed).map(|it| it.store).collect();
+        let missed = self.ended.iter().filter(is_missed).map(|it| &it.store);
+        let missed: BTreeSet<_> = missed.chain(&position.guessed).collect();
         let (changed, lowest) = log.earlier_copies;
         let copies = if position.epoch < changed { lowest } else { log.copies };
         position.epoch < self.forgotten_epoch || missed.len() >= usize::from(copies)
@@ -142,6 +143,7 @@ impl ClusterMetadata {
     /// have ended so far no longer concern it.
     pub fn forget_ended_stores(&self, position: &mut ChangePosition) {
         position.epoch = position.epoch.max(self.epoch);
+        position.guessed.clear();
         for EndedStore { store, .. } in &self.change_logs.ended {
             // The removal of a member can be cancelled.
             if !self.members.iter().any(|member| member.store == *store) {

@@ -1,6 +1,6 @@
 //! How far a consumer has read the log of each store.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ring::StoreId;
 use serde::{Deserialize, Serialize};
@@ -12,6 +12,9 @@ pub struct ChangePosition {
     pub epoch: u64,
     /// A store that is absent is read from the beginning of its log.
     pub cursors: BTreeMap<StoreId, Cursor>,
+    /// The stores whose cursors began as [`Cursor::Since`]. A wrong clock may have put such a cursor
+    /// too late, so their logs count as lost.
+    pub guessed: BTreeSet<StoreId>,
 }
 
 /// The progress in the log of one store.

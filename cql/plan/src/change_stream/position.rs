@@ -62,15 +62,15 @@ mod tests {
         let scoped = ScopedPosition {
             log: LogId { table: TableId(3), since: 7 },
             tokens: Token::new(-2)..=Token::new(4),
-            position: ChangePosition { epoch: 8, cursors },
+            position: ChangePosition { epoch: 8, cursors, guessed: [StoreId(2)].into() },
         };
         let secrets = Secrets { current: Secret { id: 2, key: [2; 32] }, previous: None };
         let sealed = scoped.seal(&secrets.current, 1_000_000);
         let (head, scope, cursors) =
-            ("010200000000000f4240", "0103070308", "08020100ac02020205020109");
+            ("010200000000000f4240", "0103070308", "08020100ac020202050201090102");
         assert_eq!(
             hex(&sealed),
-            [head, scope, cursors, "84898cf95aa03e51ac7cafc041cb5b06"].concat()
+            [head, scope, cursors, "2f1c5c5646ee1d4883a28be941af6908"].concat()
         );
         assert_eq!(ScopedPosition::open(&secrets, &sealed), Ok(scoped));
         let later = seal(&secrets.current, Purpose::ChangePosition, &[], 0, &[FORMAT + 1]);

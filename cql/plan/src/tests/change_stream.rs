@@ -36,7 +36,11 @@ fn stream(plan: Result<Plan, PlanError>) -> ChangeStreamPlan {
 }
 
 fn progress() -> ChangePosition {
-    ChangePosition { epoch: 3, cursors: [(StoreId(1), Cursor::after(7))].into() }
+    ChangePosition {
+        epoch: 3,
+        cursors: [(StoreId(1), Cursor::after(7))].into(),
+        guessed: [].into(),
+    }
 }
 
 /// Returns the position that a statement gives after null.

@@ -89,6 +89,13 @@ fn a_quorum_of_lost_logs_is_refused_unless_the_others_were_read_in_between() {
 }
 
 #[test]
+fn a_store_that_was_silent_for_a_new_position_counts_as_one_lost_log() {
+    let position = ChangePosition { guessed: [member(3).store].into(), ..position(&logged()) };
+    let is_lost = |disk| may_have_lost(&after(logged(), &[disk]), &position);
+    assert_eq!([new_disk(3, 33), new_disk(2, 22)].map(is_lost), [false, true]);
+}
+
+#[test]
 fn a_log_that_was_handed_over_is_lost_only_up_to_its_trimmed_entries() {
     let (host, store) = (host(4), member(4).store);
     let leaving = MetadataChange::SetLeaving { host, leaving: Some(Leaving::Decommissioning) };

@@ -184,7 +184,9 @@ impl Coordinator {
         let unknown = snapshot.value.logging_members().map(|it| (it.store, Cursor::Since(now_us)));
         let known = found.pages.iter().map(|(store, page)| (*store, Cursor::after(page.until)));
         let cursors = unknown.chain(known).collect();
-        let position = ChangePosition { epoch: snapshot.epoch(), cursors };
+        let guessed =
+            unread.iter().filter_map(|host| Some(snapshot.member(*host)?.store)).collect();
+        let position = ChangePosition { epoch: snapshot.epoch(), cursors, guessed };
         Ok(ChangesPage { events: Vec::new(), position, is_pending: false, unread })
     }
 

@@ -122,6 +122,7 @@ impl Reader<'_> {
             Cursor::After { number, .. } => (number, number),
             Cursor::Since(taken_us) => {
                 let taken_us = taken_us.saturating_sub(query.now_us.saturating_sub(now_us));
+                let taken_us = taken_us.min(now_us);
                 (taken_us, taken_us.saturating_sub(MARGIN_US))
             }
         };

@@ -73,6 +73,8 @@ enum Pace {
 struct Chain {
     /// The id of the first write that began after the first position was returned.
     first_write: usize,
+    /// Whether some member did not respond for the first position.
+    is_guessed: bool,
     /// Each position, with the number of events before it.
     positions: Vec<(Vec<u8>, usize)>,
     events: Vec<Event>,
@@ -204,7 +206,7 @@ impl<'a> Consumer<'a> {
         ensure!(count <= limit, "LIMIT {limit} gave {count} events");
         let Some(chain) = &mut self.chain else {
             ensure!(is_empty, "AFTER null gave events");
-            return Ok(self.start(position).await.map(|()| false));
+            return Ok(self.start(position, !response.warnings.is_empty()).await.map(|()| false));
         };
         self.stats.events += u32::try_from(count)?;
         self.stale.extend(events.iter().map(|event| event.target));
@@ -218,12 +220,16 @@ impl<'a> Consumer<'a> {
     }
 
     /// Scans the table, and begins a chain at a position that was just returned.
-    async fn start(&mut self, position: Vec<u8>) -> Option<()> {
+    async fn start(&mut self, position: Vec<u8>, is_guessed: bool) -> Option<()> {
         let first_write = self.workload.history.borrow().now();
         self.mirror = self.read(&self.tokens()).await?;
         self.stale.clear();
-        self.chain =
-            Some(Chain { first_write, positions: vec![(position, 0)], events: Vec::new() });
+        self.chain = Some(Chain {
+            first_write,
+            is_guessed,
+            positions: vec![(position, 0)],
+            events: Vec::new(),
+        });
         Some(())
     }
 
@@ -293,6 +299,7 @@ impl<'a> Consumer<'a> {
         if (UNAVAILABLE..=READ_TIMEOUT).contains(&error.code) || says("unconfigured table") {
             return Ok(());
         }
+        let guessed = usize::from(self.chain.as_ref().is_some_and(|chain| chain.is_guessed));
         let has_position = self.chain.take().is_some();
         self.stats.errors += u32::from(has_position);
         let is_justified = if !has_position {
@@ -302,7 +309,7 @@ impl<'a> Consumer<'a> {
             focus.trims() || is_truncated.get() && self.table == tables[0]
         } else {
             says("change position has lost its logs")
-                && losses::count(self.workload, self.testbed) >= QUORUM
+                && losses::count(self.workload, self.testbed) + guessed >= QUORUM
         };
         ensure!(is_justified, "nothing justifies the error {error:?}");
         Ok(())
