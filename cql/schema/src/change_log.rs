@@ -3,7 +3,7 @@
 //! A write that was acknowledged at QUORUM is in as many logs as make a quorum. A consumer that has
 //! missed parts of fewer logs has therefore missed no such write.
 //!
-//! Invariant: while any table is logged, every store that stops being a member's is recorded.
+//! Invariant: while any table is logged, every store that leaves the cluster is recorded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -60,7 +60,7 @@ pub struct ChangeLog {
     earlier_copies: (u64, u16),
 }
 
-/// A store that is no member's any more.
+/// A store whose node has left, was removed or has taken a new store id.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct EndedStore {
     store: StoreId,

@@ -290,7 +290,7 @@ pub enum PeerRequest {
     /// Announces a range delete in a merge table. Needs `Feature::ClientOrder`. Body: a
     /// [`RangeDelete`](crate::replica::RangeDelete). The response is [`PeerAnswer::Applied`].
     AnnounceDelete,
-    /// Like [`PeerRequest::Apply`], for rows that are no client's write. Like the next two, it is
+    /// Like [`PeerRequest::Apply`], for repairs, restores and purges. Like the next two, it is
     /// sent only if a change log exists, which needs `Feature::ChangeLogs`.
     ApplyOther {
         /// When the sender read the rows, by its wall clock, in microseconds.

@@ -7,7 +7,7 @@
 //! | cells of an LWW table | a `delete` for a row tombstone, then an `upsert` for the cells |
 //! | range tombstones | one `range_delete` for each range |
 //!
-//! Values are shown as of their write, so expiry is no event.
+//! Values are shown as of their write. Expiry produces no event.
 //!
 //! Invariant: every entry gives at least one row, because a page without events means that the
 //! consumer has caught up.

@@ -19,7 +19,7 @@ use crate::store::engine::Family;
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
 
-/// A store with one logged table, of which it is no replica.
+/// A store with one logged table. Its node is not a replica of that table.
 struct Lab {
     replica: Arc<Replica>,
     log: LogId,
