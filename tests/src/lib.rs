@@ -5,6 +5,7 @@
 //! tests/*.rs --> Cluster --> Node: a child process, a data directory and a log
 //!            \-> Client: one connection to one node, so a test chooses its coordinator
 //!            \-> python, scylla: unmodified drivers
+//!            \-> cassandra: a real Cassandra node, as the source of an import
 //!            \-> terminal: an interactive shell
 //!            \-> compose: five nodes in containers
 //!            \-> machines: network namespaces with addresses that are not loopback
@@ -19,6 +20,7 @@
 pub mod address_map;
 pub mod admin;
 pub mod browser;
+pub mod cassandra;
 pub mod changes;
 pub mod checkers;
 pub mod cluster;

@@ -1,0 +1,99 @@
+//! One real Cassandra node, as the source of an import.
+//!
+//! The script `../shared/cassandra/start` beside the checkout starts it. `tests/runnable` leaves out
+//! the tests with `from_cassandra` in their names if that script or Java is missing.
+
+use std::net::{IpAddr, TcpStream};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use driver::Session;
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::place::{self, CQL_PORT, Network};
+use crate::{Client, wait};
+
+/// The script itself waits for three minutes.
+const START_LIMIT: Duration = Duration::from_mins(5);
+
+/// The features that Cassandra disables by default.
+const FEATURES: [&str; 4] =
+    ["dynamic_data_masking", "materialized_views", "sasi_indexes", "user_defined_functions"];
+
+/// A running node. It is killed when this value is dropped.
+#[derive(Debug)]
+pub struct Cassandra {
+    process: Pid,
+    is_secured: bool,
+    network: Network,
+    _home: TempDir,
+}
+
+impl Cassandra {
+    /// The superuser of a secured node.
+    pub const USER: &str = "cassandra";
+    /// Its password.
+    pub const PASSWORD: &str = "cassandra";
+
+    /// Starts a node that needs no login.
+    pub fn start() -> Result<Self> {
+        Self::launch(false)
+    }
+
+    /// Starts a node with passwords and permissions.
+    pub fn start_secured() -> Result<Self> {
+        Self::launch(true)
+    }
+
+    /// The address, on which the node has the standard ports.
+    pub fn address(&self) -> IpAddr {
+        self.network.address(0)
+    }
+
+    /// Returns a connection with all rights.
+    pub fn client(&self) -> Result<Client> {
+        if self.is_secured {
+            Client::log_in(self.address(), Self::USER, Self::PASSWORD)
+        } else {
+            Client::connect(self.address())
+        }
+    }
+
+    /// Returns a session with all rights.
+    pub async fn session(&self) -> Result<Session> {
+        let builder = Session::builder().contact(self.address().to_string());
+        Ok(builder.user(Self::USER, Self::PASSWORD).connect().await?)
+    }
+
+    fn launch(is_secured: bool) -> Result<Self> {
+        let (network, home) = (Network::take()?, place::scratch("cassandra")?);
+        let features = FEATURES.map(|name| format!("-Dcassandra.settings.{name}_enabled=true"));
+        let options = format!(
+            "-Dcassandra.skip_wait_for_gossip_to_settle=0 -Dcassandra.unsafesystem=true \
+             -Dcassandra.config.allow_system_properties=true {}",
+            features.join(" ")
+        );
+        let mut start = Command::new(place::repository().join("../shared/cassandra/start"));
+        start.arg(home.path()).args(["1", "periodic", "1G"]).env("JAVA_TOOL_OPTIONS", options);
+        start.env("NET", network.address(0).to_string().trim_end_matches(".1"));
+        let outcome = wait::run(start.env("AUTH", if is_secured { "1" } else { "" }), START_LIMIT)?;
+        ensure!(outcome.status.success(), "Cassandra did not start: {}", outcome.stderr);
+        let process = outcome.stdout.trim().parse().ok().and_then(Pid::from_raw);
+        let process = process.with_context(|| format!("no process id in {outcome:?}"))?;
+        let node = Self { process, is_secured, network, _home: home };
+        // Cassandra creates its superuser after it has opened its port.
+        wait::until_ok("a connection to Cassandra", START_LIMIT, || node.client())?;
+        Ok(node)
+    }
+}
+
+impl Drop for Cassandra {
+    fn drop(&mut self) {
+        let _ = kill_process(self.process, Signal::KILL);
+        // The node is not a child of this process, so only its port shows that it has ended.
+        let is_closed = || Ok(TcpStream::connect((self.address(), CQL_PORT)).err());
+        let _ = wait::until("Cassandra to end", Duration::from_secs(10), is_closed);
+    }
+}
