@@ -63,7 +63,7 @@ impl Cassandra {
 
     /// Returns a session with all rights.
     pub async fn session(&self) -> Result<Session> {
-        let builder = Session::builder().contact(self.address().to_string());
+        let builder = Session::builder().without_tables().contact(self.address().to_string());
         Ok(builder.user(Self::USER, Self::PASSWORD).connect().await?)
     }
 

@@ -53,6 +53,7 @@ pub struct Builder {
     request_limit: Duration,
     pub(crate) policies: Policies,
     stays: bool,
+    caches_tables: bool,
 }
 
 impl Builder {
@@ -65,6 +66,7 @@ impl Builder {
             request_limit: REQUEST_LIMIT,
             policies: Policies::default(),
             stays: false,
+            caches_tables: true,
         }
     }
 
@@ -132,6 +134,18 @@ impl Builder {
         Self { stays: true, ..self }
     }
 
+    /// Caches no definitions of tables, so [`Session::schema`] and [`Session::table_key`] find none.
+    ///
+    /// The `scylla` crate cannot read a Cassandra schema in which the name of a type needs quotes.
+    /// Without this option, a session with such a cluster knows only its contact points.
+    ///
+    /// ```
+    /// let builder = starling_driver::Session::builder().contact("db1.example").without_tables();
+    /// ```
+    pub fn without_tables(self) -> Self {
+        Self { caches_tables: false, ..self }
+    }
+
     /// Connects to the cluster.
     ///
     /// ```no_run
@@ -167,6 +181,7 @@ impl Builder {
         };
         let mut builder = SessionBuilder::new()
             .known_nodes(contacts)
+            .fetch_schema_metadata(self.caches_tables)
             .connection_timeout(CONNECT_LIMIT)
             .keepalive_interval(SIGN_INTERVAL)
             .keepalive_timeout(SIGN_LIMIT)
