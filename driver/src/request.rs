@@ -11,7 +11,7 @@ use scylla::statement::{Consistency as Theirs, SerialConsistency};
 use types::{Consistency, Value};
 
 use crate::condition::is_conditional;
-use crate::values::Values;
+use crate::values::{Cell, Values};
 use crate::{BindError, Column, kind};
 
 /// A statement to execute once; see [`Session::execute`](crate::Session::execute).
@@ -290,6 +290,31 @@ impl Prepared {
     pub fn bind_raw(&self, values: Vec<Option<Bytes>>) -> Result<Request, BindError> {
         self.check(values.len())?;
         Ok(self.request(values.into()))
+    }
+
+    /// Binds serialized values to the markers at these indexes. `None` binds null. The other
+    /// markers are left unset, so their columns keep their values.
+    ///
+    /// ```no_run
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let write = session.prepare("INSERT INTO app.pets (age, owner) VALUES (?, ?)").await?;
+    ///     session.execute(write.bind_sparse([(1, Some("alice".into()))])?).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    pub fn bind_sparse(
+        &self,
+        values: impl IntoIterator<Item = (usize, Option<Bytes>)>,
+    ) -> Result<Request, BindError> {
+        let wanted = self.markers.len();
+        let mut cells = vec![Cell::Unset; wanted];
+        for (marker, value) in values {
+            let missing = BindError::Count { wanted, given: marker.saturating_add(1) };
+            *cells.get_mut(marker).ok_or(missing)? = value.map_or(Cell::Null, Cell::Value);
+        }
+        Ok(self.request(Values(cells)))
     }
 
     pub(crate) fn request(&self, values: Values) -> Request {

@@ -467,6 +467,39 @@ impl Pages<'_> {
         self.place.is_some()
     }
 
+    /// Returns the server's paging state, which says where the next page begins. Returns `None`
+    /// before the first page and after the last.
+    ///
+    /// ```no_run
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session) -> Result<Option<Vec<u8>>, ExecuteError> {
+    ///     let mut pages = session.pages("SELECT owner, age FROM app.pets");
+    ///     pages.next().await?;
+    ///     Ok(pages.paging_state().map(<[u8]>::to_vec))
+    /// }
+    /// ```
+    pub fn paging_state(&self) -> Option<&[u8]> {
+        self.place.as_ref()?.as_bytes_slice().map(|bytes| &**bytes)
+    }
+
+    /// Continues at the [paging state](Self::paging_state) of an earlier execution of the same
+    /// statement with the same values.
+    ///
+    /// ```no_run
+    /// use starling_driver::{ExecuteError, Session};
+    ///
+    /// async fn example(session: &Session, state: &[u8]) -> Result<(), ExecuteError> {
+    ///     let mut pages = session.pages("SELECT owner, age FROM app.pets");
+    ///     pages.resume_at(state);
+    ///     let second = pages.next().await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    pub fn resume_at(&mut self, paging_state: &[u8]) {
+        self.place = Some(PagingState::new_from_raw_bytes(paging_state));
+    }
+
     /// Fetches the next page, or returns `None` after the last one. The first call executes the
     /// statement.
     ///

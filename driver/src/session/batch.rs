@@ -1,4 +1,4 @@
-//! Bulk writes: one prepared statement with many rows of values, sent as one request.
+//! Bulk writes: many prepared statements, sent as one request.
 //!
 //! Used by programs that load tables, such as the shell's COPY.
 
@@ -38,20 +38,46 @@ impl Session {
         prepared: &Prepared,
         rows: Vec<Vec<Option<Bytes>>>,
     ) -> Result<(), ExecuteError> {
-        if prepared.is_conditional {
-            let why = "a conditional statement needs Session::execute, which returns its outcome";
-            return Err(ExecuteError::Unsent { why: why.to_owned() });
-        }
+        let writes = rows.into_iter().map(|row| prepared.bind_raw(row).map(Request::idempotent));
+        let writes = writes.collect::<Result<_, _>>();
+        self.execute_batch(writes.map_err(|error| unsent(&error.to_string()))?).await
+    }
+
+    /// Executes prepared writes as one unlogged batch, at the session's consistency level.
+    ///
+    /// The batch is routed to a replica of its first write. It is retried on another node only if
+    /// all writes are [idempotent](Request::idempotent). Their other options are ignored. Statement
+    /// text and conditional statements are refused.
+    ///
+    /// ```no_run
+    /// use starling_driver::Session;
+    ///
+    /// async fn example(session: &Session) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let insert = session.prepare("INSERT INTO app.pets (owner, age) VALUES (?, ?)").await?;
+    ///     let delete = session.prepare("DELETE FROM app.pets WHERE owner = ?").await?;
+    ///     let writes = vec![insert.bind_values(("alice", 7))?, delete.bind_values(("bob",))?];
+    ///     session.execute_batch(writes).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn execute_batch(&self, writes: Vec<Request>) -> Result<(), ExecuteError> {
         let asked = Arc::new(AttemptLog::default());
         let mut batch = Batch::new(BatchType::Unlogged);
         batch.set_consistency(theirs(self.consistency()));
-        batch.set_is_idempotent(true);
+        batch.set_is_idempotent(writes.iter().all(|write| write.is_idempotent));
         batch.set_history_listener(Arc::<AttemptLog>::clone(&asked));
         batch.set_load_balancing_policy(Some(Arc::new(DefaultPolicy::default())));
-        let mut values = Vec::with_capacity(rows.len());
-        for row in rows {
-            let (statement, row) = bound(prepared, row)?;
-            batch.append_statement(statement);
+        let mut values = Vec::with_capacity(writes.len());
+        for write in writes {
+            if write.is_conditional {
+                return Err(unsent(
+                    "a conditional statement needs Session::execute, which returns its outcome",
+                ));
+            }
+            let What::Prepared(statement, row) = write.what else {
+                return Err(unsent("a batch needs prepared statements"));
+            };
+            batch.append_statement(*statement);
             values.push(row);
         }
         let answered = self.theirs.batch(&batch, values).await;
@@ -77,7 +103,11 @@ impl Session {
         prepared: &Prepared,
         row: &[Option<Bytes>],
     ) -> Vec<Uuid> {
-        let Ok((statement, row)) = bound(prepared, row.to_vec()) else { return Vec::new() };
+        let Ok(Request { what: What::Prepared(statement, row), .. }) =
+            prepared.bind_raw(row.to_vec())
+        else {
+            return Vec::new();
+        };
         let Ok(Some(token)) = statement.calculate_token(&row) else { return Vec::new() };
         let state = self.theirs.get_cluster_state();
         let replicas = state.get_token_endpoints(keyspace, table, token);
@@ -87,12 +117,6 @@ impl Session {
     }
 }
 
-type Bound = (scylla::statement::prepared::PreparedStatement, crate::values::Values);
-
-fn bound(prepared: &Prepared, row: Vec<Option<Bytes>>) -> Result<Bound, ExecuteError> {
-    match prepared.bind_raw(row) {
-        Ok(Request { what: What::Prepared(statement, values), .. }) => Ok((*statement, values)),
-        Ok(_) => unreachable!("binding returns a prepared request"),
-        Err(error) => Err(ExecuteError::Unsent { why: error.to_string() }),
-    }
+fn unsent(why: &str) -> ExecuteError {
+    ExecuteError::Unsent { why: why.to_owned() }
 }
