@@ -12,6 +12,7 @@
 
 mod cql;
 mod password;
+mod source;
 
 use std::env;
 use std::io;
@@ -29,6 +30,7 @@ use crate::screen::note;
 use crate::{Exit, clock};
 
 pub(crate) use password::{PASSWORD_VARIABLE, Password};
+pub(crate) use source::SourceAccessArgs;
 
 /// The secret file of a node that was installed as documented.
 const SECRET_FILE: &str = "/etc/starling/secret";
@@ -89,6 +91,9 @@ pub(crate) struct Access {
     allows_plain_password: bool,
     /// Whether the role's password is sent without TLS.
     sends_plain_password: bool,
+    /// Whether the cluster is the source of an import, to which this machine's secret file does not
+    /// apply.
+    is_source: bool,
 }
 
 /// Why a command cannot connect or log in.
@@ -126,9 +131,31 @@ pub(crate) enum AccessError {
 impl AccessArgs {
     /// Reads the files and the environment, and prompts for the password if necessary.
     pub(crate) fn resolve(&self) -> Result<Access, AccessError> {
+        let ca = self.ca.clone().or_else(|| variable("STARLING_CA").map(PathBuf::from));
+        let access = self.transport(ca)?;
+        if self.cert.is_some() {
+            return Ok(access);
+        }
+        let from_environment = || variable("STARLING_USER").map(|it| it.to_string_lossy().into());
+        let has_password = self.password_file.is_some() || env::var_os(PASSWORD_VARIABLE).is_some();
+        match self.user.clone().or_else(from_environment) {
+            // The variable may be set for another cluster, or for another purpose.
+            Some(user) if self.user.is_none() && !has_password && access.tls.is_none() => {
+                Ok(Access { ambient_user: Some(user), ..access })
+            }
+            Some(user) => {
+                let password = Password::of(&user, self.password_file.as_deref(), PASSWORD_VARIABLE)?;
+                Ok(access.as_role(user, password))
+            }
+            None if self.password_file.is_some() => Err(AccessError::NoUser),
+            None => Ok(access),
+        }
+    }
+
+    /// Returns an access with the TLS options and without a role. `ca` replaces `--ca`.
+    fn transport(&self, ca: Option<PathBuf>) -> Result<Access, AccessError> {
         let mut access =
             Access { allows_plain_password: self.allow_plain_password, ..Access::default() };
-        let ca = self.ca.clone().or_else(|| variable("STARLING_CA").map(PathBuf::from));
         if let Some(path) = &self.secret_file {
             access = access.trusting(path, &read_secret_file(path)?)?;
         } else if ca.is_some() || self.tls || self.tls_name.is_some() || self.cert.is_some() {
@@ -144,23 +171,9 @@ impl AccessArgs {
                 let dates = Validity::of_file(chain).and_then(|it| it.warning(clock::wall_time()));
                 warn(dates.map(|it| format!("the certificate in {} {it}", chain.display())));
                 warn(exposure("the key of the client certificate", key));
-                return Ok(access);
             }
         }
-        let from_environment = || variable("STARLING_USER").map(|it| it.to_string_lossy().into());
-        let has_password = self.password_file.is_some() || env::var_os(PASSWORD_VARIABLE).is_some();
-        match self.user.clone().or_else(from_environment) {
-            // The variable may be set for another cluster, or for another purpose.
-            Some(user) if self.user.is_none() && !has_password && access.tls.is_none() => {
-                Ok(Access { ambient_user: Some(user), ..access })
-            }
-            Some(user) => {
-                let password = Password::of(&user, self.password_file.as_deref())?;
-                Ok(access.as_role(user, password))
-            }
-            None if self.password_file.is_some() => Err(AccessError::NoUser),
-            None => Ok(access),
-        }
+        Ok(access)
     }
 }
 
@@ -236,7 +249,7 @@ impl Access {
     /// Prompts for the password of the role in `STARLING_USER`, if that was put off.
     fn with_ambient_user(&self) -> Result<Option<Self>, AccessError> {
         let Some(user) = &self.ambient_user else { return Ok(None) };
-        Ok(Some(self.as_role(user.clone(), Password::of(user, None)?)))
+        Ok(Some(self.as_role(user.clone(), Password::of(user, None, PASSWORD_VARIABLE)?)))
     }
 
     /// The role and its password, if they are to be sent.
@@ -246,6 +259,12 @@ impl Access {
 
     /// Switches from plain text to TLS under this machine's secret file, as `node` needs it.
     fn with_local_secret(&self, node: String) -> Result<Self, AccessError> {
+        if self.is_source {
+            return Err(match self.role {
+                Some(_) => AccessError::PlainPassword { node },
+                None => AccessError::LoginRequired { node, unusable: None },
+            });
+        }
         let path = default_secret_file();
         match SecretFile::read(&path) {
             Ok(secrets) => self.trusting(&path, &secrets),

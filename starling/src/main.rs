@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use shell::{
-    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, Exit, HintsArgs, LeaveArgs, LockArgs,
+    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, Exit, HintsArgs, ImportArgs, LeaveArgs, LockArgs,
     PlaygroundArgs, RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs,
     SeedArgs, SessionsArgs, ShellArgs, StatusArgs, StayArgs, ViewArgs,
 };
@@ -44,6 +44,8 @@ enum Command {
     Lock(LockArgs),
     /// Write the changes of a table to standard output, as one JSON object per line.
     Changes(ChangesArgs),
+    /// Copy schema and rows from Cassandra, ScyllaDB or Starling, or compare both sides.
+    Import(Box<ImportArgs>),
     /// Show cluster members and their state.
     Status(StatusArgs),
     /// Show which node owns each ring partition.
@@ -92,6 +94,7 @@ fn main() -> ExitCode {
         Command::Bench(args) => shell::bench(&args),
         Command::Lock(args) => shell::lock(&args),
         Command::Changes(args) => shell::changes(&args),
+        Command::Import(args) => shell::import(&args),
         Command::Status(args) => shell::status(&args),
         Command::Ring(args) => shell::ring(&args),
         Command::Hints(args) => shell::hints(&args),
@@ -139,6 +142,9 @@ mod tests {
             "starling lock backup -- true",
             "starling lock a --ttl 1m --wait 0s --table k.t --host a --host b -u me -- ls --all",
             "starling changes k.t --position-file p --snapshot --debezium --host a -u me",
+            "starling import --from a --keyspace k --keyspace l --host b --conflict merge --roles",
+            "starling import --from a --from-user me --from-ca ca.pem -u you --keyspace k --verify",
+            "starling import --table k.t --into k.u --rate 100 --parallel 2 --state-file s",
             "starling ring --json",
             "starling status 127.0.0.2",
             "starling shell --host 127.0.0.2",
@@ -206,6 +212,11 @@ mod tests {
             "starling lock backup --ttl 30 -- true",
             "starling changes k.t",
             "starling changes t --position-file p",
+            "starling import --from a",
+            "starling import --keyspace k",
+            "starling import --from a --keyspace k --into k.u",
+            "starling import --from a --keyspace k --verify --dry-run",
+            "starling import --table k.t --into k.u --from-user me",
             "starling remove",
             "starling leave --dry-run --wait",
             "starling seed replace old",

@@ -27,13 +27,13 @@ const DELETE: u8 = 0x7f;
 pub(crate) struct Password(pub(crate) String);
 
 impl Password {
-    /// Returns the password of `user` from `file`, from the environment or from a prompt.
-    pub(super) fn of(user: &str, file: Option<&Path>) -> Result<Self, AccessError> {
+    /// Returns the password of `user` from `file`, from an environment variable or from a prompt.
+    pub(super) fn of(user: &str, file: Option<&Path>, variable: &str) -> Result<Self, AccessError> {
         if let Some(path) = file {
             let failed = |error| AccessError::Password { from: path.display().to_string(), error };
             return first_line(path).map(Self).map_err(failed);
         }
-        match env::var_os(PASSWORD_VARIABLE) {
+        match env::var_os(variable) {
             Some(password) => Ok(Self(password.to_string_lossy().into_owned())),
             None => Self::ask(user)?.ok_or(AccessError::NoPassword { user: user.to_owned() }),
         }

@@ -1,4 +1,4 @@
-//! The progress bar and the final summary of a COPY.
+//! The progress bar and the final summary of a COPY or an import.
 //!
 //! All clock reads in `copy` go through this module.
 
@@ -16,7 +16,7 @@ const SPINNER: &str = "{spinner} {msg}";
 
 /// The monotonic clock.
 #[expect(clippy::disallowed_methods, reason = "the rate is measured in real time")]
-pub(super) fn now() -> Instant {
+pub(crate) fn now() -> Instant {
     Instant::now()
 }
 
@@ -25,21 +25,21 @@ pub(super) fn now() -> Instant {
     clippy::disallowed_methods,
     reason = "write timestamps are based on the COPY's start time"
 )]
-pub(super) fn wall_us() -> i64 {
+pub(crate) fn wall_us() -> i64 {
     let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     i64::try_from(since_epoch.as_micros()).unwrap_or(i64::MAX)
 }
 
 /// A progress bar on standard error. It is hidden if that is not a terminal.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     bar: ProgressBar,
     began: Instant,
 }
 
 impl Progress {
     /// Creates a bar of this length, or a spinner if the length is unknown.
-    pub(super) fn new(len: Option<u64>) -> Self {
+    pub(crate) fn new(len: Option<u64>) -> Self {
         let bar = len.map_or_else(ProgressBar::new_spinner, ProgressBar::new);
         let style = if len.is_some() { BAR } else { SPINNER };
         bar.set_style(ProgressStyle::with_template(style).expect("the template is valid"));
@@ -47,7 +47,7 @@ impl Progress {
     }
 
     /// Updates the bar's position and the number of rows copied since it started.
-    pub(super) fn at(&self, position: u64, rows: u64) {
+    pub(crate) fn at(&self, position: u64, rows: u64) {
         if self.bar.is_hidden() {
             return;
         }
@@ -55,7 +55,7 @@ impl Progress {
         self.bar.set_message(Rate { rows, took: self.took() }.to_string());
     }
 
-    pub(super) fn took(&self) -> Duration {
+    pub(crate) fn took(&self) -> Duration {
         self.began.elapsed()
     }
 }
@@ -68,9 +68,9 @@ impl Drop for Progress {
 
 /// A row count and the elapsed time.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rate {
-    pub(super) rows: u64,
-    pub(super) took: Duration,
+pub(crate) struct Rate {
+    pub(crate) rows: u64,
+    pub(crate) took: Duration,
 }
 
 impl fmt::Display for Rate {

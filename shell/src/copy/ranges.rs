@@ -4,16 +4,21 @@
 //! adjusts the width of the next ones. An empty table takes few requests, and a large one is never
 //! read by a sequence of long requests.
 
+use serde::{Deserialize, Serialize};
+
 /// The token range `(after, last]`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct TokenRange {
-    pub(super) after: i64,
-    pub(super) last: i64,
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct TokenRange {
+    pub(crate) after: i64,
+    pub(crate) last: i64,
 }
 
 impl TokenRange {
+    /// The whole ring.
+    pub(crate) const RING: Self = Self { after: i64::MIN, last: i64::MAX };
+
     /// Returns the number of tokens.
-    pub(super) fn width(self) -> u64 {
+    pub(crate) fn width(self) -> u64 {
         self.last.wrapping_sub(self.after).cast_unsigned()
     }
 }
@@ -28,7 +33,7 @@ const FACTOR_MAX: u64 = 4;
 
 /// An iterator over adaptively sized ranges.
 #[derive(Debug, Clone)]
-pub(super) struct TokenRanges {
+pub(crate) struct TokenRanges {
     rest: TokenRange,
     width: u64,
     /// The target number of rows per range.
@@ -37,12 +42,12 @@ pub(super) struct TokenRanges {
 
 impl TokenRanges {
     /// Splits `whole` into ranges of about `rows` rows each.
-    pub(super) fn new(whole: TokenRange, rows: u64) -> Self {
+    pub(crate) fn new(whole: TokenRange, rows: u64) -> Self {
         Self { rest: whole, width: u64::MAX / PARTS, rows: rows.max(1) }
     }
 
     /// Adjusts the width, given that a range of `width` tokens had `rows` rows.
-    pub(super) fn learn(&mut self, width: u64, rows: u64) {
+    pub(crate) fn learn(&mut self, width: u64, rows: u64) {
         let wanted = u128::from(width) * u128::from(self.rows) / u128::from(rows.max(1));
         let narrowest = self.width / FACTOR_MAX;
         let widest = self.width.saturating_mul(FACTOR_MAX).min(u64::MAX / PARTS_MIN);

@@ -12,29 +12,29 @@ const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// The retry policy.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Retries {
+pub(crate) struct Retries {
     attempts_max: NonZeroU32,
 }
 
 /// The retry state of one request.
 #[derive(Debug, Clone)]
-pub(super) struct Attempts {
+pub(crate) struct Attempts {
     left: u32,
     pause: Duration,
 }
 
 impl Retries {
-    pub(super) fn new(attempts_max: NonZeroU32) -> Self {
+    pub(crate) const fn new(attempts_max: NonZeroU32) -> Self {
         Self { attempts_max }
     }
 
     /// Starts counting the attempts of a request.
-    pub(super) fn begin(self) -> Attempts {
+    pub(crate) fn begin(self) -> Attempts {
         Attempts { left: self.attempts_max.get() - 1, pause: PAUSE }
     }
 
     /// Runs an idempotent request, retrying transient errors.
-    pub(super) async fn of<T, F: Future<Output = Result<T, ExecuteError>>>(
+    pub(crate) async fn of<T, F: Future<Output = Result<T, ExecuteError>>>(
         self,
         mut ask: impl FnMut() -> F,
     ) -> Result<T, ExecuteError> {
@@ -50,7 +50,7 @@ impl Retries {
 
 impl Attempts {
     /// Returns whether to retry after this error. If so, it sleeps first.
-    pub(super) async fn again(&mut self, error: &ExecuteError) -> bool {
+    pub(crate) async fn again(&mut self, error: &ExecuteError) -> bool {
         if self.left == 0 || !may_pass(error) {
             return false;
         }
@@ -62,7 +62,7 @@ impl Attempts {
 }
 
 /// Whether the error is transient.
-pub(super) fn may_pass(error: &ExecuteError) -> bool {
+pub(crate) fn may_pass(error: &ExecuteError) -> bool {
     match error {
         ExecuteError::Server(error) => matches!(
             error.kind,

@@ -9,29 +9,29 @@ use super::retry::{Retries, may_pass};
 
 /// A table as the server describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Table {
-    pub(super) keyspace: String,
-    pub(super) name: String,
+pub(crate) struct Table {
+    pub(crate) keyspace: String,
+    pub(crate) name: String,
     /// Distinguishes the table from a later one with the same name.
-    pub(super) id: Uuid,
+    pub(crate) id: Uuid,
     /// All columns in cqlsh's order: the partition key, the clustering key, the others by name.
-    pub(super) columns: Vec<Column>,
-    pub(super) mode: ConflictMode,
+    pub(crate) columns: Vec<Column>,
+    pub(crate) mode: ConflictMode,
     /// The names of the counters. Their type in `columns` is `bigint`.
-    pub(super) counters: Vec<String>,
+    pub(crate) counters: Vec<String>,
 }
 
 /// One column.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Column {
-    pub(super) name: String,
-    pub(super) kind: CqlType,
-    pub(super) role: Role,
+pub(crate) struct Column {
+    pub(crate) name: String,
+    pub(crate) kind: CqlType,
+    pub(crate) role: Role,
 }
 
 /// The role of a column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Role {
+pub(crate) enum Role {
     Partition,
     Clustering,
     Static,
@@ -39,7 +39,7 @@ pub(super) enum Role {
 }
 
 impl Role {
-    pub(super) fn is_key(self) -> bool {
+    pub(crate) fn is_key(self) -> bool {
         self <= Self::Clustering
     }
 
@@ -51,7 +51,7 @@ impl Role {
 
 /// What a statement reads or writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     Rows,
     /// The static columns of CQL partitions. In a siblings table they have their own versions.
     Statics,
@@ -59,11 +59,11 @@ pub(super) enum Scope {
 
 impl Scope {
     /// The last role that belongs to the key.
-    pub(super) fn key(self) -> Role {
+    pub(crate) fn key(self) -> Role {
         if self == Self::Rows { Role::Clustering } else { Role::Partition }
     }
 
-    fn select(self) -> &'static str {
+    pub(crate) fn select(self) -> &'static str {
         if self == Self::Rows { "SELECT" } else { "SELECT DISTINCT" }
     }
 }
@@ -74,7 +74,7 @@ const ID: &str = "SELECT id FROM system_schema.tables WHERE keyspace_name = ? AN
 
 impl Table {
     /// Fetches the table's schema from the server.
-    pub(super) async fn describe(
+    pub(crate) async fn describe(
         session: &Session,
         (keyspace, name): (String, String),
         retries: Retries,
@@ -98,11 +98,11 @@ impl Table {
         Ok(table)
     }
 
-    pub(super) fn keeps_siblings(&self) -> bool {
+    pub(crate) fn keeps_siblings(&self) -> bool {
         self.mode == ConflictMode::Siblings
     }
 
-    pub(super) fn is_counter(&self, column: &Column) -> bool {
+    pub(crate) fn is_counter(&self, column: &Column) -> bool {
         self.counters.contains(&column.name)
     }
 
@@ -124,10 +124,15 @@ impl Table {
         let untyped =
             |it: &Described| Column { name: it.name.clone(), kind: CqlType::Blob, role: it.role };
         let inserted: Vec<_> = found.iter().filter(|it| !it.is_counter()).map(untyped).collect();
-        let insert = self.insert(&inserted, None, None);
-        let markers = match session.prepare(&insert).await {
+        let text = if inserted.len() < found.len() && inserted.iter().all(|it| it.role.is_key()) {
+            // A table of counters refuses an INSERT, but its other columns can all be restricted.
+            Self { columns: inserted.clone(), ..self.clone() }.select_row(&inserted, Scope::Rows)
+        } else {
+            self.insert(&inserted, None, None)
+        };
+        let markers = match session.prepare(&text).await {
             Ok(prepared) => prepared.markers().to_vec(),
-            // Some tables refuse an INSERT, such as the views and counter tables of Cassandra.
+            // Some tables refuse an INSERT, such as the views of Cassandra.
             Err(error @ ExecuteError::Server(_)) if !may_pass(&error) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
@@ -183,22 +188,22 @@ impl Table {
     }
 
     /// Returns the columns with a role up to `last`, which is a role of the primary key.
-    pub(super) fn key(&self, last: Role) -> &[Column] {
+    pub(crate) fn key(&self, last: Role) -> &[Column] {
         &self.columns[..self.columns.iter().take_while(|column| column.role <= last).count()]
     }
 
     /// The qualified name, for messages.
-    pub(super) fn shown(&self) -> String {
+    pub(crate) fn shown(&self) -> String {
         format!("{}.{}", self.keyspace, self.name)
     }
 
     /// The quoted and qualified name, for statements.
-    fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         format!("{}.{}", quoted(&self.keyspace), quoted(&self.name))
     }
 
     /// The expression for a row's token.
-    pub(super) fn token(&self) -> String {
+    pub(crate) fn token(&self) -> String {
         format!("token({})", list(self.key(Role::Partition)))
     }
 
@@ -229,7 +234,7 @@ impl Table {
         format!("UPDATE {} USING IDEMPOTENCY KEY ? SET {additions} WHERE {key}", self.path())
     }
 
-    fn key_relations(&self, scope: Scope) -> String {
+    pub(crate) fn key_relations(&self, scope: Scope) -> String {
         let key = self.key(scope.key()).iter().map(|it| format!("{} = ?", quoted(&it.name)));
         key.collect::<Vec<_>>().join(" AND ")
     }
@@ -271,7 +276,7 @@ impl Table {
 
 /// Returns a read level that sees all writes made at `written`. Below a quorum, any single replica
 /// might be the only one that has the write, so the read needs ALL.
-pub(super) fn seeing(written: Consistency) -> Consistency {
+pub(crate) fn seeing(written: Consistency) -> Consistency {
     match written {
         Consistency::Quorum
         | Consistency::LocalQuorum
@@ -306,11 +311,11 @@ fn first(rows: &[Row]) -> Option<Value> {
 }
 
 /// Returns the quoted names of the columns, separated by commas.
-pub(super) fn list(columns: &[Column]) -> String {
+pub(crate) fn list(columns: &[Column]) -> String {
     columns.iter().map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ")
 }
 
-fn quoted(name: &str) -> String {
+pub(crate) fn quoted(name: &str) -> String {
     format!("\"{}\"", name.replace('"', "\"\""))
 }
 
@@ -353,11 +358,11 @@ fn described(rows: &[Row], table: &str) -> Result<Vec<Described>, CopyError> {
 }
 
 #[cfg(test)]
-pub(super) mod example {
+pub(crate) mod example {
     use super::*;
 
     /// `k.t` with columns of these names and types, the first of which is the key.
-    pub(in crate::copy) fn of(columns: &[(String, &str)]) -> Table {
+    pub(crate) fn of(columns: &[(String, &str)]) -> Table {
         let column = |(place, (name, kind)): (usize, &(String, &str))| Column {
             name: name.clone(),
             kind: kind.parse().unwrap(),
