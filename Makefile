@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-growth prove-merge prove-counters prove-conditional prove-changes prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-changes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-import prove-growth prove-merge prove-counters prove-conditional prove-changes prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-changes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -135,6 +135,10 @@ prove-network: deps build
 prove-copy: deps build
 	COPY_ROWS=1000000 $(PROCESSES) --profile prove \
 	    -E 'test(/^copy::.*(makes_the_same_table_again|rates_are_compared)/)'
+
+prove-import: deps build
+	IMPORT_ROWS=1000000 $(PROCESSES) --profile prove \
+	    -E 'test(/^import::cassandra::/)'
 
 prove-growth: deps build
 	GROWTH_ROWS=1000000 $(PROCESSES) --profile prove \

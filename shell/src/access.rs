@@ -144,7 +144,8 @@ impl AccessArgs {
                 Ok(Access { ambient_user: Some(user), ..access })
             }
             Some(user) => {
-                let password = Password::of(&user, self.password_file.as_deref(), PASSWORD_VARIABLE)?;
+                let password =
+                    Password::of(&user, self.password_file.as_deref(), PASSWORD_VARIABLE)?;
                 Ok(access.as_role(user, password))
             }
             None if self.password_file.is_some() => Err(AccessError::NoUser),

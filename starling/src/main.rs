@@ -11,9 +11,9 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
 use shell::{
-    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, Exit, HintsArgs, ImportArgs, LeaveArgs, LockArgs,
-    PlaygroundArgs, RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs,
-    SeedArgs, SessionsArgs, ShellArgs, StatusArgs, StayArgs, ViewArgs,
+    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, Exit, HintsArgs, ImportArgs, LeaveArgs,
+    LockArgs, PlaygroundArgs, RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs,
+    SecureArgs, SeedArgs, SessionsArgs, ShellArgs, StatusArgs, StayArgs, ViewArgs,
 };
 
 use generate::{CompletionsArgs, ManArgs};

@@ -245,7 +245,10 @@ impl<'a> Reader<'a> {
             match rows.last_mut() {
                 Some(row) if row.key == key => row.versions.push(version),
                 _ => rows.push(Row {
-                    token: result.raw(0).and_then(|it| number(it)).ok_or_else(|| malformed("a key"))?,
+                    token: result
+                        .raw(0)
+                        .and_then(|it| number(it))
+                        .ok_or_else(|| malformed("a key"))?,
                     key,
                     versions: vec![version],
                     context: result.raw(end).cloned(),

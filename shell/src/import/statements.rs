@@ -98,7 +98,10 @@ impl Statement {
         let (text, using_at) = if verb == Verb::Insert {
             let markers = vec!["?"; key_at + key.len()].join(", ");
             let columns = [clauses, vec![list(key)]].concat().join(", ");
-            (format!("INSERT INTO {table} ({columns}) VALUES ({markers}) {using}"), key_at + key.len())
+            (
+                format!("INSERT INTO {table} ({columns}) VALUES ({markers}) {using}"),
+                key_at + key.len(),
+            )
         } else {
             let (set, key) = (clauses.join(", "), layout.target.key_relations(layout.scope));
             (format!("UPDATE {table} {using} SET {set} WHERE {key}"), 0)

@@ -73,7 +73,8 @@ impl<'a> Transfer<'a> {
     ) -> Result<(Tally, Rate), ImportError> {
         let ranges = RefCell::new(throttle.ranges(self.checkpoint.borrow().rest));
         let progress = Progress::new(Some(u64::MAX));
-        let workers = (0..throttle.workers).map(|_| self.work(&ranges, writer, throttle, &progress));
+        let workers =
+            (0..throttle.workers).map(|_| self.work(&ranges, writer, throttle, &progress));
         let outcome = try_join_all(workers).await;
         outcome.and(self.store())?;
         let tally = self.checkpoint.borrow().tally;

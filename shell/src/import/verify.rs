@@ -196,7 +196,8 @@ impl Cursor {
             return Ok(0);
         }
         let page = side.page(range, self.paging_state.as_deref()).await?;
-        *self = Self { unmatched: page.rows, is_at_end: page.next.is_none(), paging_state: page.next };
+        *self =
+            Self { unmatched: page.rows, is_at_end: page.next.is_none(), paging_state: page.next };
         Ok(self.unmatched.len())
     }
 

@@ -146,7 +146,8 @@ impl<'a> Writer<'a> {
             }
         }
         // No request is abandoned after an error, because a retry must come after all of them.
-        let (batch, sequences) = futures::join!(self.send(batch), futures::future::join_all(sequences));
+        let (batch, sequences) =
+            futures::join!(self.send(batch), futures::future::join_all(sequences));
         sequences.into_iter().chain([batch]).collect::<Result<(), _>>().map(|()| replaced)
     }
 
@@ -189,7 +190,8 @@ impl<'a> Writer<'a> {
                 let Some(only) = written.filter(|it| it.versions.len() == 1) else { break };
                 context = only.context;
             }
-            let request = self.statements.bind(edit, &row.key, context.take().as_ref(), wall_us())?;
+            let request =
+                self.statements.bind(edit, &row.key, context.take().as_ref(), wall_us())?;
             self.session.execute(request).await.map_err(ImportError::Write)?;
         }
         Ok(())

@@ -34,6 +34,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("README.md", &["sh"], ".ci/run"),
     ("docs/from-cassandra.md", &["sh"], GENERAL),
     ("docs/from-cassandra.md", &["java", "go"], JAVA_AND_GO),
+    ("docs/how-to/change-conflict-mode.md", &["sh"], GENERAL),
     ("docs/how-to/containers.md", &["sh"], "tests/tests/long/containers.rs"),
     ("docs/how-to/install.md", &["sh", "toml", "ini"], "package/prove"),
     ("docs/how-to/leaked-password.md", &["sh"], "tests/tests/cluster/security/sessions.rs"),

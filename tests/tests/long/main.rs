@@ -22,6 +22,7 @@ mod fuzz;
 mod growth;
 mod guarantees;
 mod idle;
+mod import;
 mod install;
 mod langchain;
 mod line_editing;
