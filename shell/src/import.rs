@@ -164,7 +164,8 @@ async fn connect(args: &ImportArgs) -> Result<(Option<Session>, Session), Import
     let target_access = args.access.resolve()?;
     let mut source = None;
     if !args.from.is_empty() {
-        let connected = source_access.connect(Session::builder(), &contacts(&args.from)).await;
+        let builder = Session::builder().without_tables();
+        let connected = source_access.connect(builder, &contacts(&args.from)).await;
         let (session, access) = connected.map_err(ImportError::SourceAccess)?;
         access.warn_if_anonymous(&session);
         source = Some(session);
