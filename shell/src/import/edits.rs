@@ -194,7 +194,9 @@ impl Edits {
         let times = found.iter().map(|(stamp, _)| stamp.time_us).filter(|it| raised.contains(it));
         let time_us = times.max().unwrap_or(newest).saturating_add(1);
         self.clear(index, Stamp { time_us, ..cell.stamp });
-        wanted.iter_mut().for_each(|(stamp, _)| stamp.time_us = time_us.saturating_add(gap));
+        for (stamp, _) in &mut wanted {
+            stamp.time_us = time_us.saturating_add(gap);
+        }
         self.add_runs(index, &wanted);
         Ok(())
     }

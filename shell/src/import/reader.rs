@@ -189,10 +189,14 @@ impl<'a> Reader<'a> {
 
     /// Reads one row.
     pub(super) async fn row(&self, key: &[Bytes]) -> Result<Option<Row>, ImportError> {
-        self.row_at(key, self.endpoint.level).await
+        match self.row_at(key, self.endpoint.level).await {
+            // Starling refuses a few keys that Cassandra accepts, and so has no such row.
+            Err(ImportError::Target(error)) if is_invalid(&error) => Ok(None),
+            found => found,
+        }
     }
 
-    /// Reads one row at another consistency level.
+    /// Reads one row at another consistency level. An invalid key is an error.
     pub(super) async fn row_at(
         &self,
         key: &[Bytes],
@@ -204,12 +208,8 @@ impl<'a> Reader<'a> {
             let read_us = wall_us();
             Ok((self.endpoint.session.execute(request.clone()).await?, read_us))
         };
-        match RETRIES.of(read).await {
-            Ok((answer, read_us)) => Ok(self.parse(&answer.rows, read_us)?.pop()),
-            // Starling refuses a few keys that Cassandra accepts, and so has no such row.
-            Err(error) if !self.endpoint.is_source && is_invalid(&error) => Ok(None),
-            Err(error) => Err(self.endpoint.failure(error)),
-        }
+        let (answer, read_us) = RETRIES.of(read).await.map_err(|it| self.endpoint.failure(it))?;
+        Ok(self.parse(&answer.rows, read_us)?.pop())
     }
 
     fn range_request(&self, range: TokenRange) -> Result<Request, ImportError> {
@@ -258,7 +258,9 @@ impl<'a> Reader<'a> {
             }
         }
         if self.endpoint.is_source {
-            rows.iter_mut().for_each(|row| row.fit(self.layout));
+            for row in &mut rows {
+                row.fit(self.layout);
+            }
         }
         Ok(rows)
     }

@@ -160,10 +160,11 @@ impl Row {
 
     /// Estimates the memory of the row. Its statements are smaller.
     pub(super) fn bytes(&self) -> usize {
-        let key = self.key.iter().map(|value| CELL_BYTES + value.len()).sum::<usize>();
-        let cell = |it: &Cell| CELL_BYTES + it.value.len() + it.elements.len() * key;
+        // Each cell may need a statement of its own, which repeats the key.
+        let overhead = CELL_BYTES + self.key.iter().map(Bytes::len).sum::<usize>();
+        let cell = |it: &Cell| it.value.len() + it.elements.len() * overhead;
         let columns = self.versions.iter().map(Vec::len).sum::<usize>();
-        key + columns * CELL_BYTES + self.cells().map(cell).sum::<usize>()
+        (1 + columns) * overhead + self.cells().map(cell).sum::<usize>()
     }
 
     fn cells(&self) -> impl Iterator<Item = &Cell> {
