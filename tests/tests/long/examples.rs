@@ -29,7 +29,7 @@ const FILES: [(&str, &str); 4] = [
     ("schema.cql", "CREATE TABLE shop.scripted (k int PRIMARY KEY);\n"),
 ];
 
-/// The data that `docs/from-cassandra.md` moves. A careless export would change each value.
+/// The data that `docs/how-to/import.md` moves. A careless copy would change each value.
 const STORE: [&str; 4] = [
     "CREATE KEYSPACE store WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
     "CREATE TABLE store.orders (id int PRIMARY KEY, note text, price double) WITH conflict = 'lww'",
@@ -56,7 +56,7 @@ const RESULTS: [(&str, &[&str]); 3] = [
 #[test]
 fn the_examples_of_the_manual_run_after_those_of_the_readme() -> Result<()> {
     let cluster = Cluster::builder("examples").start()?;
-    // The commands that export from Cassandra work on Starling too, so no JVM is needed.
+    // The commands that import from Cassandra can also read Starling, so no JVM is needed.
     let source = Cluster::builder("examples-source").nodes(1).start()?;
     source.define(&STORE)?;
     cluster.define(&APP)?;
@@ -126,14 +126,9 @@ impl<'a> Reader<'a> {
         for line in command_lines(block).iter().filter(|line| !secured.contains(line)) {
             let line = match line.split(' ').next() {
                 Some("starling") => self.pointed_here(line, "127.0.0.1")?,
-                Some("cqlsh") => {
-                    let cqlsh = Python::with(python::CQLSH)?.command("cqlsh");
-                    let rest = line.strip_prefix("cqlsh cassandra1").context("unknown host")?;
-                    format!("'{}' {}{rest}", cqlsh.get_program().display(), source.addresses()[0])
-                }
                 _ => line.clone(),
             };
-            self.sh(&line)?;
+            self.sh(&line.replace("cassandra1", &source.addresses()[0].to_string()))?;
         }
         Ok(())
     }

@@ -3,6 +3,8 @@
 mod cassandra;
 mod interrupted;
 mod modes;
+mod roles;
+mod schema;
 
 use std::fs;
 use std::net::IpAddr;
