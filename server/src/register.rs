@@ -18,5 +18,6 @@ mod propose;
 
 pub use acceptor::{Vote, VoteError};
 pub use delta::{DeltaBase, Deltas};
+pub(crate) use metadata_cache::CHOSEN;
 pub use metadata_cache::{EpochRecord, LoadError, MetadataCache};
 pub use propose::{ProposalQueue, Proposals, ProposeFailure, Proposed};

@@ -251,8 +251,8 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         &["GRANT"],
         "GRANT permission ON ALL KEYSPACES | KEYSPACE name | TABLE name | ALL ROLES | ROLE name TO \
          role;  GRANT role TO role;",
-        "gives a role a permission (ALL, SELECT, MODIFY, CREATE, ALTER, DROP, AUTHORIZE, DESCRIBE), \
-         or all permissions of another role",
+        "gives a role a permission (ALL, SELECT, MODIFY, CREATE, ALTER, DROP, AUTHORIZE, DESCRIBE, \
+         BACKUP), or all permissions of another role",
     ),
     topic(
         &["INSERT"],

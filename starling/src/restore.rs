@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use schema::access::ADMIN;
 use schema::{ColumnIds, Table};
 use server::backup::Parts;
 use server::peer::RowList;
@@ -36,6 +37,18 @@ impl StoredRows for Backup {
 
     fn metadata(&self) -> Vec<u8> {
         self.0.metadata().encode().into()
+    }
+
+    fn metadata_with_passwords(&self) -> Result<Vec<u8>, String> {
+        Ok(self.0.metadata_with_passwords().map_err(|error| error.to_string())?.encode().into())
+    }
+
+    fn role_count(&self) -> usize {
+        self.0.metadata().access.roles.keys().filter(|name| *name != ADMIN).count()
+    }
+
+    fn has_keyspaces(&self) -> bool {
+        !self.0.metadata().schema.keyspaces.is_empty()
     }
 
     fn tables(&self) -> Vec<(String, String)> {

@@ -130,7 +130,9 @@ impl RoleCommand {
             return Ok(Self::Void(format!("nothing was changed: {NO_SUCH_RESOURCES}")));
         };
         // As in Cassandra, the permissions that do not apply are left out.
-        let permissions = named(&grant.permissions).intersection(resource.applicable());
+        let is_grant_all = is_granted && grant.permissions.is_empty();
+        let possible = if is_grant_all { resource.applicable() } else { resource.grantable() };
+        let permissions = named(&grant.permissions).intersection(possible);
         if permissions.is_empty() {
             return Err(RoleError::Inapplicable { resource }.into());
         }
@@ -218,6 +220,8 @@ fn repeated_grant(change: &RoleChange, access: &Access) -> Option<String> {
     let held = access.roles.get(role)?.grants.get(resource).copied().unwrap_or_default();
     let (state, repeated) = match change {
         RoleChange::Grant { .. } => ("already", permissions.intersection(held)),
+        // REVOKE ALL includes BACKUP, but its warning has only Cassandra's permissions.
+        _ if *permissions == resource.grantable() => ("not", resource.applicable().without(held)),
         _ => ("not", permissions.without(held)),
     };
     (!repeated.is_empty())

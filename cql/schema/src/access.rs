@@ -15,6 +15,7 @@ mod change;
 mod error;
 mod needs;
 mod resource;
+mod restored;
 mod rights;
 mod stage;
 
@@ -27,6 +28,7 @@ pub use change::{RoleChange, RoleOptions};
 pub use error::AccessError;
 pub(crate) use needs::{apply_as, remove_dangling_grants};
 pub use resource::{Permission, Permissions, Resource, is_system_keyspace};
+pub use restored::RestoredRoles;
 pub use rights::{Actor, Rights, RightsByRole};
 pub use stage::{SecureStep, Stage};
 
@@ -84,6 +86,13 @@ pub struct Role {
     pub member_of: BTreeSet<String>,
     /// The permissions that were granted to this role itself. No set is empty.
     pub grants: BTreeMap<Resource, Permissions>,
+}
+
+impl Role {
+    /// Whether [`Permission::Backup`] was granted to this role itself.
+    pub fn has_backup_grant(&self) -> bool {
+        self.grants.get(&Resource::AllKeyspaces).is_some_and(|it| it.contains(Permission::Backup))
+    }
 }
 
 /// How a role's password is checked.
@@ -158,6 +167,11 @@ impl Access {
             pending.extend(members.remove(name).unwrap_or_default());
         }
         found
+    }
+
+    /// Whether any role has [`Permission::Backup`], which earlier releases do not know.
+    pub fn has_backup_grants(&self) -> bool {
+        self.roles.values().any(Role::has_backup_grant)
     }
 
     /// Returns a copy in which no role has a password hash.

@@ -12,7 +12,7 @@ use types::UserType;
 use uuid::Uuid;
 
 pub use self::error::ChangeError;
-use super::access::{self, Access, Actor, RoleChange, SecureStep};
+use super::access::{self, Access, Actor, Permission, RestoredRoles, Role, RoleChange, SecureStep};
 use super::alter::{Alteration, truncate};
 use super::change_log::{self, ChangeLogs, LogId, LostEntries};
 use super::index_change::{self, IndexSpec};
@@ -234,6 +234,8 @@ pub enum MetadataChange {
         /// What retention had removed from them.
         lost: LostEntries,
     },
+    /// Creates the missing roles of a backup. This change is never sent to another node.
+    RestoreRoles(RestoredRoles),
 }
 
 /// The default weight of a member.
@@ -391,6 +393,20 @@ impl MetadataChange {
             Self::Role(RoleChange::AddIdentity { .. } | RoleChange::DropIdentity { .. }) => true,
             Self::OnBehalfOf { change, .. } => change.names_identity(),
             Self::WithProof { change, .. } => Self::Role(change.clone()).names_identity(),
+            Self::RestoreRoles(restored) => !restored.identities.is_empty(),
+            _ => false,
+        }
+    }
+
+    /// Whether the change grants BACKUP. Earlier releases would store it without any check.
+    pub fn grants_backup(&self) -> bool {
+        match self {
+            Self::Role(RoleChange::Grant { permissions, .. })
+            | Self::WithProof { change: RoleChange::Grant { permissions, .. }, .. } => {
+                permissions.contains(Permission::Backup)
+            }
+            Self::OnBehalfOf { change, .. } => change.grants_backup(),
+            Self::RestoreRoles(restored) => restored.roles.values().any(Role::has_backup_grant),
             _ => false,
         }
     }
@@ -430,6 +446,7 @@ impl MetadataChange {
             | Self::WithProof { .. }
             | Self::ConfirmLog(_)
             | Self::LeftWithLogs { .. }
+            | Self::RestoreRoles(_)
             | Self::Role(_) => false,
             Self::OnBehalfOf { change, .. } | Self::WithLog(change) => change.may_grow_schema(),
         }
@@ -519,6 +536,7 @@ impl MetadataChange {
             }
             Self::Secure(step) => Ok(step.apply(next)?),
             Self::Role(change) => Ok(change.apply(next)?),
+            Self::RestoreRoles(restored) => Ok(restored.apply(next)?),
             Self::OnBehalfOf { actor, change } => access::apply_as(actor, change, next),
             Self::WithProof { actor, proof, change } => {
                 next.access.require_proof(actor, proof)?;

@@ -15,6 +15,7 @@
 //! 7  adds secondary indexes and the next index id, after the fields of version 6
 //! 8  adds identities, after the fields of version 7; the indexes become optional
 //! 9  adds the change logs, after the fields of version 8
+//! 10 adds the permission BACKUP; the fields are those of version 9
 //! ```
 //!
 //! Metadata is written in the oldest version, from 3 on, that can represent it. Nodes of earlier
@@ -39,7 +40,10 @@ use super::tables::{Column, Conflict, Keyspace, Schema, Table, TableId};
 use super::value::{ClusterMetadata, Member, Secrets};
 
 /// The newest format version.
-pub const FORMAT: u8 = 9;
+pub const FORMAT: u8 = 10;
+
+/// The newest format version without the permission BACKUP.
+const WITHOUT_BACKUP: u8 = 9;
 
 /// The newest format version without change logs.
 const WITHOUT_LOGS: u8 = 8;
@@ -84,8 +88,10 @@ impl ClusterMetadata {
         let fourth = || self.stored(self.schema.as_ref(), Plans::of(self));
         let (indexes, identities) = (StoredIndexes::of(&self.schema), &self.access.identities);
         let eighth = || (fourth(), self.access.as_ref(), &indexes, identities);
-        let bytes = if !self.change_logs.is_empty() {
+        let bytes = if self.access.has_backup_grants() {
             postcard::to_stdvec(&(FORMAT, eighth(), &self.change_logs))
+        } else if !self.change_logs.is_empty() {
+            postcard::to_stdvec(&(WITHOUT_BACKUP, eighth(), &self.change_logs))
         } else if !identities.is_empty() {
             postcard::to_stdvec(&(WITHOUT_LOGS, eighth()))
         } else if let Some(indexes) = &indexes {
@@ -146,7 +152,7 @@ impl ClusterMetadata {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
-            FORMAT => whole(rest).and_then(|(eighth, change_logs)| {
+            WITHOUT_BACKUP | FORMAT => whole(rest).and_then(|(eighth, change_logs)| {
                 Some(Self { change_logs, ..with_identities(eighth)? })
             }),
             WITHOUT_LOGS => whole(rest).and_then(with_identities),

@@ -6,7 +6,7 @@ use crate::mask::MASK;
 use crate::{Literal, Name, Qualified, TypeName};
 
 /// The keywords of the permissions.
-pub const PERMISSIONS: [&str; 10] = [
+pub const PERMISSIONS: [&str; 11] = [
     "CREATE",
     "ALTER",
     "DROP",
@@ -17,6 +17,7 @@ pub const PERMISSIONS: [&str; 10] = [
     "EXECUTE",
     "UNMASK",
     "SELECT_MASKED",
+    "BACKUP",
 ];
 
 /// A statement about roles or permissions.

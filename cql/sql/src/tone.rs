@@ -31,12 +31,13 @@ pub enum Tone {
 }
 
 /// The non-reserved keywords, sorted.
-const KEYWORDS: [&str; 49] = [
+const KEYWORDS: [&str; 50] = [
     "access",
     "aggregate",
     "all",
     "any",
     "as",
+    "backup",
     "cast",
     "clustering",
     "compact",

@@ -5,7 +5,7 @@
 //! | caller | GET | other requests |
 //! | --- | --- | --- |
 //! | anonymous, until clients are secured | allowed | only from the node's own machine |
-//! | a role | with SELECT on `system_views` | only superusers |
+//! | a role | with SELECT on `system_views` | superusers; backups also with BACKUP |
 //! | the admin token | allowed | allowed |
 //!
 //! The check is a layer around all routes, so it covers new routes too. It runs before a body is
@@ -193,11 +193,17 @@ fn authorize(
         let checked = snapshot.value.access.require_proof(actor, proof);
         checked.map_err(|error| forbidden(error.to_string()))?;
     }
-    if asked.only_inspects() {
+    if asked.is_for_backup() && rights.has(Permission::Backup, &Resource::AllKeyspaces) {
+        Ok(())
+    } else if asked.only_inspects() {
         let views = Resource::AllTables("system_views".to_owned());
         rights.require(Permission::Select, &views).map_err(|error| forbidden(error.to_string()))
     } else if rights.is_superuser() {
         Ok(())
+    } else if asked.is_for_backup() {
+        Err(forbidden(format!(
+            "this command needs a superuser or the BACKUP permission, and {user} has neither"
+        )))
     } else {
         Err(forbidden(format!("this command needs a superuser, and {user} is none")))
     }
@@ -205,7 +211,9 @@ fn authorize(
 
 fn authorize_anonymous(state: &AdminState, caller: &Caller, asked: &Asked) -> Result<(), Refusal> {
     let stage = state.security.as_deref().map(Security::stage);
-    if stage == Some(Stage::Clients) || (stage.is_some() && asked.path.starts_with("/api/secure/"))
+    if stage == Some(Stage::Clients)
+        || (stage.is_some() && asked.path.starts_with("/api/secure/"))
+        || (stage == Some(Stage::Nodes) && asked.path.starts_with("/api/restore/roles"))
     {
         let why = "this needs a login over https: a role with its password, the secret file, or a \
                    client certificate if cql.tls_client_ca is set";
@@ -229,6 +237,12 @@ fn token_holder() -> Actor {
 impl Asked {
     fn only_inspects(&self) -> bool {
         [Method::GET, Method::HEAD].contains(&self.method)
+    }
+
+    /// Whether the request takes, lists or exports a backup.
+    fn is_for_backup(&self) -> bool {
+        let Some(rest) = self.path.strip_prefix("/api/backup") else { return false };
+        ["", "/list", "/export"].contains(&rest) || rest.starts_with("/export/")
     }
 
     fn is_probe(&self, state: &AdminState) -> bool {

@@ -171,7 +171,7 @@ async fn merge(State(state): State<AdminState>, Query(into): Query<Rows>, rows: 
     }
 }
 
-fn refused(error: &RestoreError) -> Response {
+pub(super) fn refused(error: &RestoreError) -> Response {
     let status =
         if error.is_temporary() { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::CONFLICT };
     (status, format!("{error}\n")).into_response()

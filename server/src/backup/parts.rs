@@ -196,6 +196,14 @@ impl Parts {
         &self.metadata
     }
 
+    /// Like [`Self::metadata`], with the password hashes of the roles.
+    ///
+    /// # Errors
+    /// [`PartsError`] if the metadata in a copy of a store cannot be read.
+    pub fn metadata_with_passwords(&self) -> Result<ClusterMetadata, PartsError> {
+        super::roles::with_passwords(&self.metadata, &self.opened)
+    }
+
     /// When the first copy was made, in microseconds since the Unix epoch.
     pub fn taken_us(&self) -> i64 {
         self.opened.iter().map(|part| part.manifest.taken_us).min().unwrap_or(0)

@@ -19,6 +19,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use repair::cells::{Kind, kind_of};
 use repair::is_sound;
 use ring::{Strategy, Token};
+use schema::access::AccessError;
 use schema::{
     ClusterMetadata, Column, ColumnIds, Conflict, MetadataChange, RowKey, SchemaMismatch, Snapshot,
     Table, TableEpoch, TableId,
@@ -157,11 +158,14 @@ pub enum RestoreError {
     /// The schema could not be changed.
     #[error("cannot create {what}: {why}")]
     NotMade {
-        /// The keyspace, the type or the table.
+        /// The keyspace, the type, the table or the roles.
         what: String,
         /// The error from the metadata register.
         why: ProposeFailure,
     },
+    /// The cluster cannot have the roles of the backup.
+    #[error("cannot create the roles of the backup: {0}")]
+    Roles(AccessError),
     /// The table was truncated or dropped.
     #[error("the table was truncated or dropped during the restore")]
     Ended,
@@ -233,7 +237,7 @@ impl Restore {
         Ok(RestorePlan { tables, warnings })
     }
 
-    fn snapshot(&self) -> Result<Arc<Snapshot>, RestoreError> {
+    pub(super) fn snapshot(&self) -> Result<Arc<Snapshot>, RestoreError> {
         self.parts.cluster.snapshot().ok_or(RestoreError::Write(WriteError::NotReady))
     }
 
@@ -246,7 +250,11 @@ impl Restore {
         Err(RestoreError::TooOld { into, days: age_us / DAY_US })
     }
 
-    async fn propose(&self, change: MetadataChange, what: String) -> Result<(), RestoreError> {
+    pub(super) async fn propose(
+        &self,
+        change: MetadataChange,
+        what: String,
+    ) -> Result<(), RestoreError> {
         let deadline = self.parts.clock.now() + CHANGE_MAX;
         let proposed = self.parts.proposals.propose_restored(change, deadline).await;
         proposed.map(drop).map_err(|why| RestoreError::NotMade { what, why })

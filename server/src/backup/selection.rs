@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use ring::Strategy;
 use schema::{ClusterMetadata, Keyspace, MetadataChange, Snapshot, Table};
+use serde::Deserialize;
 use types::UserType;
 
 use super::replication::as_cql;
@@ -15,7 +16,8 @@ pub(super) const KEYSPACE_BYTES_MAX: usize = 48;
 pub(super) const TABLE_BYTES_MAX: usize = 222;
 
 /// Which tables of a backup are restored, and under which names.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub struct Selection {
     /// Only this keyspace.
     pub keyspace: Option<String>,
@@ -107,7 +109,10 @@ impl Selection {
         Ok(planned)
     }
 
-    fn keyspaces<'a>(&self, stored: &'a ClusterMetadata) -> impl Iterator<Item = &'a Keyspace> {
+    pub(super) fn keyspaces<'a>(
+        &self,
+        stored: &'a ClusterMetadata,
+    ) -> impl Iterator<Item = &'a Keyspace> {
         let is_meant = |it: &&Keyspace| match &self.keyspace {
             Some(name) => *name == it.name,
             None => self.into.is_none() || !it.tables.is_empty(),
@@ -117,7 +122,7 @@ impl Selection {
 
     /// Returns the target keyspace for a keyspace of the backup, and the new name of the table if
     /// one is given.
-    fn target_of<'a>(&'a self, keyspace: &'a str) -> (&'a str, Option<&'a str>) {
+    pub(super) fn target_of<'a>(&'a self, keyspace: &'a str) -> (&'a str, Option<&'a str>) {
         let into = self.into.as_deref().unwrap_or(keyspace);
         match into.split_once('.') {
             Some((keyspace, table)) if self.table.is_some() => (keyspace, Some(table)),

@@ -60,6 +60,8 @@ pub enum Feature {
     UncheckedAdd,
     /// Metadata format 8, with the identities of client certificates.
     Identities,
+    /// Metadata format 10, with the permission BACKUP.
+    BackupPermission,
     /// Metadata format 9, with change logs, and the requests of the change stream.
     ChangeLogs,
 }
@@ -81,7 +83,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -103,6 +105,7 @@ impl Feature {
         Self::Sessions,
         Self::UncheckedAdd,
         Self::Identities,
+        Self::BackupPermission,
         Self::ChangeLogs,
     ];
 
@@ -131,6 +134,7 @@ impl Feature {
             Self::Sessions => ("sessions", "1"),
             Self::UncheckedAdd => ("unchecked_add", "1"),
             Self::Identities => ("identities", "1"),
+            Self::BackupPermission => ("backup_grant", "1"),
             Self::ChangeLogs => ("changes", "1"),
         }
     }
@@ -159,6 +163,7 @@ impl Feature {
             Self::Sessions => "ending sessions",
             Self::UncheckedAdd => "an increment that reveals nothing",
             Self::Identities => "login by certificate",
+            Self::BackupPermission => "the BACKUP permission",
             Self::ChangeLogs => "the change stream (cdc = true)",
         }
     }

@@ -28,8 +28,8 @@ use crate::peer::{Pool, Target};
 use crate::store::commit::{CommitError, CommitHandle, Mutation, View};
 use crate::store::engine::{Engine, EngineError, Family};
 
-/// The key of the newest chosen value.
-pub(super) const CHOSEN: &[u8] = b"chosen";
+/// The key of the newest chosen value. A restore reads it from the backups of all releases.
+pub(crate) const CHOSEN: &[u8] = b"chosen";
 
 const EPOCH_PREFIX: &[u8] = b"epoch/";
 

@@ -378,6 +378,7 @@ impl Proposals {
                     && (!change.names_index() || supports(Feature::Indexes))
                     && (!change.concerns_sessions() || supports(Feature::Sessions))
                     && (!change.names_identity() || supports(Feature::Identities))
+                    && (!change.grants_backup() || supports(Feature::BackupPermission))
                     && (!change.names_log() || supports(Feature::ChangeLogs))
             }
         };
@@ -425,6 +426,7 @@ impl Proposals {
         let needs_feature = (change.names_merge() && !known.schema.uses_merge())
             || (change.names_index() && !known.schema.uses_indexes())
             || change.names_identity()
+            || change.grants_backup()
             || (change.names_log() && known.change_logs.is_empty());
         if needs_new_nodes || needs_feature {
             // A node that was just upgraded does not know yet which peers run an older release.
@@ -442,6 +444,9 @@ impl Proposals {
                 }
                 if !next.access.identities.is_empty() && current.access.identities.is_empty() {
                     self.require(Feature::Identities, &next.members)?;
+                }
+                if next.access.has_backup_grants() && !current.access.has_backup_grants() {
+                    self.require(Feature::BackupPermission, &next.members)?;
                 }
                 if !next.change_logs.is_empty() && current.change_logs.is_empty() {
                     self.require(Feature::ChangeLogs, &next.members)?;

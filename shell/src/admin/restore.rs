@@ -4,6 +4,7 @@
 //! unpack    tar archives go into a temporary directory
 //! check     read all rows before sending any, so that a corrupt backup changes nothing
 //! tables    the node creates missing tables and rejects incompatible ones
+//! roles     with --roles, the node creates the missing roles
 //! rows      sent in chunks; a progress file next to the backup records the position
 //! ```
 //!
@@ -12,6 +13,7 @@
 //! [`StoredRows`].
 
 mod archive;
+mod roles;
 mod scratch;
 
 use std::collections::BTreeMap;
@@ -65,6 +67,9 @@ pub struct RestoreArgs {
     /// Restore the keyspace or table under this name instead of its original one.
     #[arg(long, value_name = "NAME")]
     into: Option<String>,
+    /// Also restore the roles that the cluster lacks, with their passwords, grants and identities.
+    #[arg(long)]
+    roles: bool,
     /// Continue even if the parts of some nodes are missing. Writes that only those nodes had will
     /// not be restored.
     #[arg(long)]
@@ -90,6 +95,18 @@ pub trait StoredRows {
 
     /// The serialized table metadata that the node needs.
     fn metadata(&self) -> Vec<u8>;
+
+    /// Like [`Self::metadata`], with the password hashes of the roles.
+    ///
+    /// # Errors
+    /// Returns a message if they cannot be read.
+    fn metadata_with_passwords(&self) -> Result<Vec<u8>, String>;
+
+    /// The number of roles other than `admin`.
+    fn role_count(&self) -> usize;
+
+    /// Whether the backup has any keyspace.
+    fn has_keyspaces(&self) -> bool;
 
     /// Keyspace and name of each table.
     fn tables(&self) -> Vec<(String, String)>;
@@ -274,6 +291,7 @@ impl RestoreArgs {
 
     /// Restores an opened backup. The progress file is kept in `folder`.
     fn run(&self, backup: &dyn StoredRows, folder: &Path) -> Result<String, RestoreError> {
+        let roles = self.read_roles(backup)?;
         if self.dry_run {
             let counts = self.check(backup)?;
             let is_whole = self.table.is_none() && self.keyspace.is_none();
@@ -284,6 +302,9 @@ impl RestoreArgs {
                 counts.iter().map(|((keyspace, name), rows)| (format!("{keyspace}.{name}"), *rows)),
             ));
         }
+        if roles.is_some() && !backup.has_keyspaces() && self.selection().is_empty() {
+            return self.send_roles(roles.as_deref()).map(|()| self.shown([].into_iter()));
+        }
         let path = self.note_path(folder);
         let noted = Progress::read(&path).filter(|noted| noted.backup == backup.name());
         // A resumed restore has already verified the backup.
@@ -292,6 +313,7 @@ impl RestoreArgs {
         }
         let targets = self.targets(backup)?;
         warn(&targets.warnings);
+        self.send_roles(roles.as_deref())?;
         let mut progress = Progress {
             backup: backup.name(),
             cluster: targets.cluster_id,
@@ -339,9 +361,8 @@ impl RestoreArgs {
         }
     }
 
-    /// Asks the node to create the missing tables.
-    fn targets(&self, backup: &dyn StoredRows) -> Result<Targets, RestoreError> {
-        let mut query = vec![("taken_us", backup.taken_us().to_string())];
+    /// Returns the query parameters that select and rename tables.
+    fn selection(&self) -> Vec<(&'static str, String)> {
         let table = self.table.as_ref();
         let keyspace = table.map(|(keyspace, _)| keyspace).or(self.keyspace.as_ref());
         let words = [
@@ -349,7 +370,13 @@ impl RestoreArgs {
             ("table", table.map(|(_, table)| table)),
             ("into", self.into.as_ref()),
         ];
-        query.extend(words.into_iter().filter_map(|(name, word)| Some((name, word?.clone()))));
+        words.into_iter().filter_map(|(name, word)| Some((name, word?.clone()))).collect()
+    }
+
+    /// Asks the node to create the missing tables.
+    fn targets(&self, backup: &dyn StoredRows) -> Result<Targets, RestoreError> {
+        let mut query = vec![("taken_us", backup.taken_us().to_string())];
+        query.extend(self.selection());
         let answer = Answer::post_bytes(
             &self.admin,
             "/api/restore/tables",

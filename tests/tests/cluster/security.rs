@@ -2,6 +2,7 @@
 
 mod admin_port;
 mod audit;
+mod backups;
 mod certificates;
 mod driver;
 mod identities;

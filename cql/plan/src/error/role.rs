@@ -24,7 +24,7 @@ pub enum RoleError {
     #[error(
         "Resource type {} does not support any of the requested permissions: {resource} supports {}",
         kind_of(resource),
-        resource.applicable()
+        resource.grantable()
     )]
     Inapplicable {
         /// The resource.

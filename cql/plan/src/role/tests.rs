@@ -160,6 +160,37 @@ fn an_open_cluster_has_no_roles() {
 }
 
 #[test]
+fn only_a_superuser_hands_out_the_backup_permission() {
+    let mut fixture = secured();
+    let grant = "GRANT BACKUP ON ALL KEYSPACES TO b";
+    let revoke_all = "REVOKE ALL ON ALL KEYSPACES FROM b";
+    let (grants, manages) = ("Only superusers can grant or revoke BACKUP", "can manage a role");
+    for (role, text, answer) in [
+        ("admin", "CREATE USER a", "ok"),
+        ("admin", "CREATE USER b", "ok"),
+        ("admin", "GRANT ALL ON ALL KEYSPACES TO a", "ok"),
+        ("admin", "GRANT ALL ON ALL ROLES TO a", "ok"),
+        ("admin", "LIST BACKUP", "ok"),
+        ("admin", "GRANT BACKUP ON KEYSPACE app TO b", "does not support"),
+        ("a", grant, grants),
+        ("a", revoke_all, "SELECT_MASKED on <all keyspaces>"),
+        ("admin", grant, "ok"),
+        ("admin", "LIST ALL OF b", "<all keyspaces> | BACKUP"),
+        ("a", "GRANT b TO a", manages),
+        ("a", "ALTER ROLE b WITH PASSWORD = 'x'", manages),
+        ("a", "ADD IDENTITY 'spiffe://x' TO ROLE b", manages),
+        ("a", revoke_all, grants),
+        ("b", "ALTER ROLE b WITH PASSWORD = 'x'", "ok"),
+        ("admin", revoke_all, "was not granted"),
+        ("admin", "LIST BACKUP", "ok"),
+    ] {
+        let found = fixture.answer(role, text);
+        let is_right = if answer == "ok" { found == answer } else { found.contains(answer) };
+        assert!(is_right, "{role}: {text}: {found}");
+    }
+}
+
+#[test]
 fn the_parser_knows_every_permission() {
     assert_eq!(Permission::ALL.map(Permission::name), sql::PERMISSIONS);
 }

@@ -121,7 +121,12 @@ impl RoleChange {
             }
             Err(AccessError::NoPrivilege { user: me.to_owned(), permission, resource })
         };
-        let on_role = |permission, name: &String| require(permission, Resource::Role(name.clone()));
+        // A role that could alter or grant such a role could take backups too.
+        let on_role = |permission, name: &String| {
+            require(permission, Resource::Role(name.clone()))?;
+            let may_back_up = access.with_inherited(name).into_values().any(Role::has_backup_grant);
+            superuser_only(may_back_up, "Only superusers can manage a role with BACKUP permission")
+        };
         match self {
             Self::Create { options, .. } => {
                 require(Permission::Create, Resource::AllRoles)?;
@@ -160,10 +165,16 @@ impl RoleChange {
                 let why = "Only superusers can grant or revoke a role with superuser status";
                 superuser_only(access.is_superuser(role), why)
             }
-            Self::Grant { permissions, resource, .. }
-            | Self::Revoke { permissions, resource, .. } => {
+            Self::Grant { permissions, resource, role }
+            | Self::Revoke { permissions, resource, role } => {
                 rights.require(Permission::Authorize, resource)?;
-                permissions.iter().try_for_each(|permission| rights.require(permission, resource))
+                // REVOKE ALL includes BACKUP, but needs no superuser if the role lacks it.
+                let has_effect = matches!(self, Self::Grant { .. })
+                    || access.roles.get(role).is_some_and(Role::has_backup_grant);
+                let why = "Only superusers can grant or revoke BACKUP permission";
+                superuser_only(permissions.contains(Permission::Backup) && has_effect, why)?;
+                let others = permissions.without(Permission::Backup.into());
+                others.iter().try_for_each(|permission| rights.require(permission, resource))
             }
             Self::AddIdentity { role, .. } => {
                 require(Permission::Create, Resource::AllRoles)?;
@@ -288,7 +299,7 @@ impl Access {
         Ok(())
     }
 
-    fn create(&mut self, name: &str) -> Result<&mut Role, AccessError> {
+    pub(super) fn create(&mut self, name: &str) -> Result<&mut Role, AccessError> {
         if !(1..=ROLE_NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) {
             return Err(AccessError::InvalidName);
         }
@@ -298,7 +309,7 @@ impl Access {
         Ok(self.role_or_new(name))
     }
 
-    fn add_identity(&mut self, identity: &str, role: &str) -> Result<(), AccessError> {
+    pub(super) fn add_identity(&mut self, identity: &str, role: &str) -> Result<(), AccessError> {
         if !(1..=IDENTITY_BYTES_MAX).contains(&identity.len())
             || identity.contains(char::is_control)
         {

@@ -69,6 +69,7 @@ impl MetadataChange {
             | Self::WithLog(_)
             | Self::ConfirmLog(_)
             | Self::LeftWithLogs { .. }
+            | Self::RestoreRoles(_)
             | Self::OnBehalfOf { .. } => return None,
         })
     }

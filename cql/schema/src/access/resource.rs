@@ -43,11 +43,13 @@ pub enum Permission {
     Unmask,
     /// Filter by masked columns. Starling has none, but accepts the grant.
     SelectMasked,
+    /// Take, list and export backups. It applies only to all keyspaces.
+    Backup,
 }
 
 impl Permission {
     /// All permissions, in the order in which they are listed.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Create,
         Self::Alter,
         Self::Drop,
@@ -58,6 +60,7 @@ impl Permission {
         Self::Execute,
         Self::Unmask,
         Self::SelectMasked,
+        Self::Backup,
     ];
 
     /// The CQL keyword.
@@ -73,6 +76,7 @@ impl Permission {
             Self::Execute => "EXECUTE",
             Self::Unmask => "UNMASK",
             Self::SelectMasked => "SELECT_MASKED",
+            Self::Backup => "BACKUP",
         }
     }
 }
@@ -185,7 +189,7 @@ impl Resource {
         }
     }
 
-    /// The permissions that can be granted on the resource.
+    /// The permissions that `GRANT ALL` gives on the resource, and that its creator gets.
     pub fn applicable(&self) -> Permissions {
         use Permission::{
             Alter, Authorize, Create, Describe, Drop, Modify, Select, SelectMasked, Unmask,
@@ -198,6 +202,14 @@ impl Resource {
             Self::Table(..) => of_table.into_iter().collect(),
             Self::AllRoles => [Create, Alter, Drop, Authorize, Describe].into_iter().collect(),
             Self::Role(_) => [Alter, Drop, Authorize, Describe].into_iter().collect(),
+        }
+    }
+
+    /// The permissions that can be granted on the resource by name.
+    pub fn grantable(&self) -> Permissions {
+        match self {
+            Self::AllKeyspaces => self.applicable().union(Permission::Backup.into()),
+            _ => self.applicable(),
         }
     }
 

@@ -178,7 +178,7 @@ fn format_5_is_stable() {
     let mut changes = vec![create_keyspace("app", false), create_table(false)];
     changes.extend([create("a"), create("b"), create("c"), grant_role("b", "a")]);
     changes.push(alter("a", RoleOptions { password, ..RoleOptions::default() }));
-    let each = Permission::ALL.into_iter().zip(resources().into_iter().cycle());
+    let each = Permission::ALL.into_iter().take(10).zip(resources().into_iter().cycle());
     changes.extend(each.map(|(permission, resource)| grant(permission, resource, "b")));
     let value = after(secured(), &changes);
     let golden = golden(include_str!("../../golden/metadata-5.hex"));
@@ -223,6 +223,20 @@ fn identities_are_limited_and_a_reset_removes_those_of_admin() {
     assert_eq!(apply(&full, &admin, add("x".into())), refusal(AccessError::TooManyIdentities));
     let reset = after(full, &[MetadataChange::Secure(SecureStep::ResetAdmin)]);
     assert!(reset.access.identities.is_empty());
+}
+
+#[test]
+fn format_10_is_written_only_while_a_role_may_take_backups() {
+    let backup =
+        |change: fn(_, _, &str) -> _| change(Permission::Backup, Resource::AllKeyspaces, "a");
+    let value = after(secured(), &[create("a"), backup(grant)]);
+    let bytes = value.encode();
+    assert_eq!((bytes[0], ClusterMetadata::decode(&bytes)), (10, Ok(value.clone())));
+    assert_eq!(postcard::to_stdvec(&Permissions::from(Permission::Backup)).unwrap(), [0x80, 8]);
+    let ninth = golden(include_str!("../../golden/metadata-9.hex"));
+    let tenth = ClusterMetadata::decode(&[&[10], &ninth[1..]].concat()).unwrap();
+    assert_eq!(tenth.encode(), ninth, "format 10 has the fields of format 9");
+    assert_eq!(after(value, &[backup(revoke)]).encode()[0], 5);
 }
 
 fn resources() -> Vec<Resource> {

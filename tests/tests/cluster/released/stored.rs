@@ -51,6 +51,22 @@ fn a_backup_of_a_secured_cluster_is_restored_whole() -> Result<()> {
     restore("3c78638-secured")
 }
 
+#[test]
+fn a_backup_of_a_secured_cluster_has_its_passwords_and_grants() -> Result<()> {
+    let archive = unpack("3c78638-secured")?;
+    let cluster = Cluster::builder("released-roles").nodes(1).secured().start()?;
+    let directory = archive.path().to_str().context("the path is not UTF-8")?;
+    let secret = cluster.secret_file().display().to_string();
+    let (backup, options) = (format!("{directory}/backup"), ["--roles", "--secret-file", &secret]);
+    cluster.command(0, &[&["restore", &backup, "--work-dir", directory], &options[..]].concat())?;
+    let mut queries = queries(&archive)?;
+    // The grants of the new cluster's `admin` are not those in the backup.
+    queries.retain(|query| query["role"].is_string() && query["cql"] != "LIST ALL PERMISSIONS");
+    ensure!(!queries.is_empty(), "expected.json has no query of a role");
+    queries.iter().try_for_each(|query| check(&cluster, true, query))?;
+    cluster.finish()
+}
+
 fn open_data(name: &str) -> Result<()> {
     let archive = unpack(name)?;
     let secret = archive.path().join("secret");

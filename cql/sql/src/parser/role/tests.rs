@@ -28,6 +28,8 @@ const PRINTED: &[(&str, &str)] = &[
     ("REVOKE MODIFY ON role FROM r", "REVOKE MODIFY ON TABLE role FROM r"),
     ("REVOKE MODIFY ON all.roles FROM r", "REVOKE MODIFY ON TABLE all.roles FROM r"),
     ("GRANT CREATE ON ALL KEYSPACES TO r", ""),
+    ("GRANT BACKUP ON ALL KEYSPACES TO backup", ""),
+    ("GRANT backup TO r", ""),
     ("GRANT CREATE ON KEYSPACE k TO r", ""),
     ("GRANT CREATE ON ALL TABLES IN KEYSPACE k TO r", ""),
     ("GRANT DESCRIBE ON ALL ROLES TO r", ""),
