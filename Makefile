@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-import prove-growth prove-merge prove-counters prove-conditional prove-changes prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-changes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-import prove-growth prove-merge prove-counters prove-conditional prove-changes prove-backup prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-changes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -162,6 +162,10 @@ prove-conditional: deps build
 prove-changes: deps build
 	CHANGES_WRITES=100000 $(PROCESSES) --profile prove \
 	    -E 'binary(=long) and test(/^changes::/)'
+
+# docs/reference/object-storage.md has the results.
+prove-backup: deps build
+	BACKUP_ROWS=5000000 $(PROCESSES) --profile prove -E 'test(/^backup::objects::/)'
 
 prove-soak: deps build
 	SOAK_S=$(or $(SOAK_S),1800) $(PROCESSES) --profile prove \

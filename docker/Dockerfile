@@ -15,7 +15,7 @@ RUN cd /all && mkdir /manifests \
 
 FROM ${BUILD_IMAGE} AS build
 RUN apt-get update \
-    && apt-get install --yes --no-install-recommends g++ libclang-dev make \
+    && apt-get install --yes --no-install-recommends ca-certificates g++ libclang-dev make \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /build
 COPY --from=manifests /manifests .

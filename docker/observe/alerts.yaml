@@ -100,6 +100,11 @@ groups:
         for: 10m
         annotations:
           summary: "logins to {{ $labels.instance }} keep failing: its audit log names the clients"
+      # For daily backups. The age is NaN until the first one. A node that was down reports too much.
+      - alert: BackupOld
+        expr: min by (job, namespace) (starling_backup_age_seconds) > 36 * 3600
+        annotations:
+          summary: "the last complete backup is {{ $value | humanizeDuration }} old"
       - alert: CertificateExpires
         expr: starling_certificate_expiry_seconds < starling_certificate_notice_seconds > 0
         for: 5m

@@ -227,6 +227,24 @@ tests:
         exp_samples:
           - {labels: '{alertname="CertificateExpires", instance="a", certificate="tls_cert"}', value: 1}
           - {labels: '{alertname="CertificateExpired", instance="b", certificate="tls_cert"}', value: 1}
+  - name: a backup is reported as old only if no node knows a newer one
+    interval: 1m
+    input_series:
+      - series: 'starling_backup_age_seconds{job="late", instance="a"}'
+        values: 129000+60x30
+      - series: 'starling_backup_age_seconds{job="late", instance="b"}'
+        values: NaNx30
+      - series: 'starling_backup_age_seconds{job="fresh", instance="a"}'
+        values: 500000+60x30
+      - series: 'starling_backup_age_seconds{job="fresh", instance="b"}'
+        values: 0+60x30
+      - series: 'starling_backup_age_seconds{job="never", instance="a"}'
+        values: NaNx30
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="BackupOld", job="late"}', value: 1}
   - name: change logs that are cut early are reported, and those that expire are not
     interval: 1m
     input_series:

@@ -3,6 +3,7 @@
 //! ```text
 //! take     each node hard-links its SSTables into a local directory   DIR/node-HOST (a "part")
 //! export   `starling backup` reads all parts through one node         a tar stream
+//! upload   or each node sends its new files to an object store        a repository
 //! parts    the restore tool reads all parts side by side              one merged row per key
 //! restore  a target node has all replicas of each row merge it        in its stored form
 //! ```
@@ -45,6 +46,7 @@ mod catalog;
 mod error;
 mod exports;
 mod files;
+mod last_backup;
 mod logged_rows;
 mod manifest;
 mod part_writer;
@@ -55,6 +57,7 @@ mod roles;
 mod selection;
 mod steps;
 mod take;
+mod uploads;
 
 pub use catalog::StoredPart;
 pub use error::BackupError;
@@ -66,3 +69,4 @@ pub use restore::{Restore, RestoreError, RestoreParts, RestorePlan, RestoreTarge
 pub use roles::RolesReport;
 pub use selection::Selection;
 pub use take::{BackupParts, BackupRequest, Backups, Copied, TakenBackup};
+pub use uploads::{UploadOrder, UploadState};

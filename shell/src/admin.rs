@@ -19,6 +19,7 @@ mod secure;
 mod seed;
 mod sessions;
 mod status;
+mod throttle;
 mod view;
 
 use std::sync::{Arc, Mutex};
@@ -39,7 +40,8 @@ pub use hints::{HintsArgs, hints};
 pub use members::{LeaveArgs, RemoveArgs, StayArgs, leave, remove, stay};
 pub use repair::{RepairArgs, repair};
 pub use restore::{
-    OpenBackup, RestoreArgs, StoredPiece, StoredRows, remove_abandoned_restores, restore,
+    FetchTable, OpenBackup, RestoreArgs, StoredPiece, StoredRows, remove_abandoned_restores,
+    restore,
 };
 pub use ring::{RingArgs, ring};
 pub use secure::{SecureArgs, secure};

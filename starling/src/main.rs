@@ -58,7 +58,7 @@ enum Command {
     Cancel(CancelArgs),
     /// Run anti-entropy repair between a node and the other replicas now.
     Repair(RepairArgs),
-    /// Back up all nodes into a directory or a tar archive. Also lists, fetches and deletes backups.
+    /// Back up all nodes into an object store, a tar archive or a directory. Also manages backups.
     Backup(BackupArgs),
     /// Restore a backup, or a part of it, into any cluster.
     Restore(RestoreArgs),
@@ -159,6 +159,10 @@ mod tests {
             "starling backup --list",
             "starling backup --fetch /b --accept-missing",
             "starling backup --delete /b --json",
+            "starling backup --to s3://b/p --keep 30d --rate 50 --node-credentials",
+            "starling backup --to s3://b/p --verify name",
+            "starling backup --to s3://b/p --delete --keep 7",
+            "starling restore --from s3://b/p",
             "starling restore - --work-dir /w",
             "starling restore /b --dry-run",
             "starling restore /b/node-1 /b/node-2 --table k.t --into k.u --accept-missing",
@@ -204,6 +208,9 @@ mod tests {
             "starling backup",
             "starling backup --delete",
             "starling backup /b --fetch --delete",
+            "starling backup /b --keep 7",
+            "starling backup /b --verify",
+            "starling backup --to s3://b --list --keep 7",
             "starling restore",
             "starling restore /b --table t",
             "starling restore /b --table k.t --keyspace k",

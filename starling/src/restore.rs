@@ -13,9 +13,9 @@ struct Backup(Parts);
 
 /// Runs `starling restore`.
 pub(crate) fn restore(args: &RestoreArgs) -> Exit {
-    shell::restore(args, |folders: &[PathBuf], accepts_missing| {
-        let parts = Parts::open(folders, accepts_missing).map_err(|error| error.to_string())?;
-        Ok(Box::new(Backup(parts)))
+    shell::restore(args, |folders: &[PathBuf], accepts_missing, fetch| {
+        let parts = Parts::open_with(folders, accepts_missing, fetch);
+        Ok(Box::new(Backup(parts.map_err(|error| error.to_string())?)))
     })
 }
 
@@ -52,7 +52,9 @@ impl StoredRows for Backup {
     }
 
     fn tables(&self) -> Vec<(String, String)> {
-        self.tables().map(|table| (table.keyspace.clone(), table.name.clone())).collect()
+        let mut tables: Vec<_> = self.tables().collect();
+        tables.sort_by_key(|table| table.id.0);
+        tables.into_iter().map(|table| (table.keyspace.clone(), table.name.clone())).collect()
     }
 
     fn piece(

@@ -11,6 +11,7 @@
 //!            \-> machines: network namespaces with addresses that are not loopback
 //!            \-> browser: the admin page in Chromium
 //!            \-> proxy: the internode network, with injected faults
+//!            \-> s3: an S3 server, with outages
 //!            \-> power: a disk that loses unsynced data
 //! ```
 //!
@@ -44,6 +45,7 @@ pub mod python;
 pub mod random;
 pub mod recorder;
 pub mod reorder;
+pub mod s3;
 pub mod secret;
 pub mod terminal;
 pub mod trace;

@@ -1,7 +1,7 @@
 //! The audit log's lines for an admin command: what it was applied to, and how it has ended.
 //!
-//! The target is the path, the query and the fields of a JSON body. Other bodies hold rows or the
-//! metadata of a backup, and are never logged.
+//! The target is the path, the query and the fields of a JSON object in the body. Other bodies hold
+//! rows, the metadata of a backup or the key of an object store, and are never logged.
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
@@ -15,7 +15,8 @@ use serde_json::{Map, Value};
 use crate::auth::{Audit, Event};
 
 /// Requests that a backup repeats for every piece. Only their failures are logged.
-const REPEATED: [&str; 2] = ["/api/backup/export/read", "/api/backup/export/renew"];
+const REPEATED: [&str; 3] =
+    ["/api/backup/export/read", "/api/backup/export/renew", "/api/backup/export/progress"];
 
 /// The request for each piece of a restore. Only its end is logged.
 const RESTORED_PIECE: &str = "/api/restore/rows";

@@ -18,7 +18,7 @@ use uuid::Uuid;
 use super::audited::Effect;
 use super::status::AdminState;
 use crate::backup::{
-    BackupError, BackupRequest, FilesRequest, RestoreError, RestorePlan, Selection,
+    BackupError, BackupRequest, FilesRequest, RestoreError, RestorePlan, Selection, UploadOrder,
 };
 
 /// The limit on a request body. A chunk of restored rows is about 1 MiB, but a single row can be as
@@ -38,6 +38,9 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/api/backup/export", post(export))
         .route("/api/backup/export/read", post(read))
         .route("/api/backup/export/renew", post(renew))
+        .route("/api/backup/export/upload", post(upload))
+        .route("/api/backup/export/progress", post(progress))
+        .route("/api/backup/export/succeeded", post(succeeded))
         .route("/api/backup/export/release", post(release))
         .route("/api/restore/tables", post(begin))
         .route("/api/restore/rows", post(merge))
@@ -79,7 +82,7 @@ async fn read(State(state): State<AdminState>, Json(chunk): Json<Chunk>) -> Resp
     }
 }
 
-/// The body of the requests that renew and release an export.
+/// The body of the requests that renew, watch and release an export.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Lease {
@@ -96,6 +99,47 @@ async fn renew(State(state): State<AdminState>, Json(lease): Json<Lease>) {
 async fn release(State(state): State<AdminState>, Json(lease): Json<Lease>) {
     let hosts: Vec<_> = lease.hosts.into_iter().map(HostId).collect();
     state.backups.release(lease.export, &hosts).await;
+}
+
+/// The query of `/api/backup/export/upload`. The body has the settings for the store, or `null`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Destination {
+    export: Uuid,
+    /// The nodes that have parts in the export, separated by commas.
+    hosts: String,
+    url: String,
+    /// The limit of each node, in bytes per second.
+    rate: Option<u64>,
+}
+
+async fn upload(
+    State(state): State<AdminState>,
+    Query(Destination { export, hosts, url, rate }): Query<Destination>,
+    settings: Bytes,
+) -> Response {
+    let hosts: Result<Vec<_>, _> = hosts.split(',').map(|it| it.parse().map(HostId)).collect();
+    // The error of the JSON parser could quote a credential.
+    let (Ok(hosts), Ok(settings)) = (hosts, serde_json::from_slice(&settings)) else {
+        return (StatusCode::BAD_REQUEST, "invalid hosts or settings\n").into_response();
+    };
+    respond(state.backups.upload(export, &hosts, UploadOrder { url, rate, settings }).await)
+}
+
+async fn progress(State(state): State<AdminState>, Json(lease): Json<Lease>) -> Response {
+    let hosts: Vec<_> = lease.hosts.into_iter().map(HostId).collect();
+    respond(state.backups.progress(lease.export, &hosts).await)
+}
+
+/// The body of `/api/backup/export/succeeded`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Success {
+    taken_us: i64,
+}
+
+async fn succeeded(State(state): State<AdminState>, Json(success): Json<Success>) {
+    state.backups.record_success(success.taken_us).await;
 }
 
 fn respond(outcome: Result<impl Serialize, BackupError>) -> Response {

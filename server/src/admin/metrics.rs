@@ -40,6 +40,9 @@ pub(super) async fn render(state: &AdminState) -> String {
     clients(&mut registry, state);
     memory::register(&mut registry, &state.front.memory_use());
     audit(&mut registry, state);
+    let age = state.backups.last_age().map_or(f64::NAN, |age| age.as_secs_f64().floor());
+    let help = "Age of the last complete backup of all nodes; NaN if this node knows of none";
+    registry.register("backup_age_seconds", help, ConstGauge::new(age));
     certificates::register(&mut registry, state.security.as_deref());
     let mut text = String::new();
     encode(&mut text, &registry).expect("writing to a string does not fail");

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use repository::RepositoryError;
+
 use super::exports::EXPORTS_MAX;
 use super::manifest::PartError;
 use crate::cluster::UnsupportedFeature;
@@ -121,8 +123,19 @@ pub enum BackupError {
     #[error("the node has restarted or has given up this backup: run the command again")]
     NoExport,
     /// The node has too many exports.
-    #[error("{EXPORTS_MAX} backups are being written as archives: wait until one has ended")]
+    #[error(
+        "{EXPORTS_MAX} backups are being uploaded or written as archives: wait until one has ended"
+    )]
     TooManyExports,
+    /// The object store cannot be used.
+    #[error(transparent)]
+    Repository(#[from] RepositoryError),
+    /// The upload of this node's part has failed.
+    #[error("{0}")]
+    Upload(String),
+    /// A command has passed settings that would be used with the node's own credentials.
+    #[error("the settings for the object store contain no key")]
+    NoKey,
     /// A node did not respond to a request for its files.
     #[error("{node}: {why}")]
     Unreachable {

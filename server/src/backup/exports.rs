@@ -1,5 +1,5 @@
 //! The parts that this node offers to a running `starling backup`, which writes them as a tar
-//! stream.
+//! stream, or has them [uploaded](super::uploads).
 //!
 //! An *export* offers either the part of an existing backup, or a temporary part that was made for
 //! it in `DATA/export-ID.tmp`. The command holds a lease on the export and renews it.
@@ -20,10 +20,12 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
+use uuid::Uuid;
 
 use super::error::BackupError;
 use super::manifest::{Manifest, NodeName, PartError, failed, places};
 use super::steps::SESSION_MAX;
+use super::uploads::{RunningUpload, UploadOrder, UploadState};
 use crate::clock::Clock;
 
 /// How long an export lives after it was opened or renewed.
@@ -70,6 +72,16 @@ struct Lease {
     expires: Instant,
     /// The path and size of each file. It is empty until the export is opened.
     files: Vec<(PathBuf, u64)>,
+    upload: Option<RunningUpload>,
+}
+
+/// Ends all leases on drop, so that a node that stops does not wait for its uploads.
+struct EndsLeases<'a>(&'a Exports);
+
+impl Drop for EndsLeases<'_> {
+    fn drop(&mut self) {
+        self.0.leases().clear();
+    }
 }
 
 impl Exports {
@@ -116,6 +128,27 @@ impl Exports {
         Ok(chunk.into())
     }
 
+    /// Starts to upload the temporary part, unless that has been done.
+    pub(super) fn upload(
+        &self,
+        export: u128,
+        host: Uuid,
+        order: UploadOrder,
+    ) -> Result<(), BackupError> {
+        let [part, _] = places(&self.temporary(export), &host.to_string());
+        let mut leases = self.leases();
+        let lease = leases.get_mut(&export).ok_or(BackupError::NoExport)?;
+        lease.upload.get_or_insert_with(|| RunningUpload::start(host, part, order));
+        Ok(())
+    }
+
+    /// Renews a lease, and returns the state of its upload.
+    pub(super) fn progress(&self, export: u128) -> Result<UploadState, BackupError> {
+        self.renew(export)?;
+        let leases = self.leases();
+        leases.get(&export).and_then(|it| it.upload.as_ref()).ok_or(BackupError::NoExport)?.state()
+    }
+
     pub(super) fn renew(&self, export: u128) -> Result<(), BackupError> {
         let mut leases = self.leases();
         leases.get_mut(&export).ok_or(BackupError::NoExport)?.expires = self.clock.now() + LEASE;
@@ -131,6 +164,7 @@ impl Exports {
     /// Removes the temporary parts of an earlier run, and then those of expired leases. Never
     /// returns.
     pub(super) async fn run(self: Arc<Self>) {
+        let _ends_leases = EndsLeases(&self);
         self.sweep_in_background().await;
         self.granted.notified().await;
         loop {
@@ -172,7 +206,7 @@ impl Exports {
         if leases.len() >= EXPORTS_MAX && !leases.contains_key(&export) {
             return Err(BackupError::TooManyExports);
         }
-        leases.insert(export, Lease { expires: self.clock.now() + lease, files });
+        leases.insert(export, Lease { expires: self.clock.now() + lease, files, upload: None });
         self.granted.notify_one();
         Ok(())
     }

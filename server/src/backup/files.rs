@@ -1,5 +1,5 @@
-//! Lists, deletes and exports the backup files of all nodes, through the node that the operator has
-//! contacted. That node keeps no state: [`super::exports`] has the leases on each node.
+//! Lists, deletes, exports and uploads the backup files of all nodes, through the node that the
+//! operator has contacted. That node keeps no state: [`super::exports`] has the leases on each node.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,6 +19,7 @@ use super::exports::ExportedPart;
 use super::part_writer::checked;
 use super::steps::encode;
 use super::take::{Backups, NodeChoice, Storage, decode};
+use super::uploads::{UploadOrder, UploadState};
 use crate::cluster::Feature;
 use crate::peer::{Class, PeerRequest};
 
@@ -52,6 +53,10 @@ pub struct Export {
     pub parts: Vec<ExportedPart>,
     /// The reasons why a logged batch may be restored only in part.
     pub warnings: Vec<String>,
+    /// The name of the cluster.
+    pub cluster: String,
+    /// The id of the cluster.
+    pub cluster_id: Uuid,
 }
 
 /// The parts that were listed or deleted.
@@ -89,6 +94,12 @@ enum FileOrder {
     List { folder: Option<String> },
     /// `Vec<StoredPart>`.
     Delete { folder: String, only_own: bool },
+    /// `()`.
+    Upload { export: u128, order: UploadOrder },
+    /// `UploadState`.
+    Progress { export: u128 },
+    /// `()`.
+    Succeeded { taken_us: i64 },
 }
 
 impl Backups {
@@ -126,6 +137,41 @@ impl Backups {
         let member = snapshot.member(host).ok_or(BackupError::NoExport)?;
         let order = FileOrder::Read { export: export.as_u128(), file, offset };
         self.ask(member, &order, CHUNK_MAX).await
+    }
+
+    /// Has these nodes start to upload their temporary parts. Repeating this changes nothing.
+    ///
+    /// # Errors
+    /// [`BackupError::Unreachable`] if a retry may succeed, or another [`BackupError`].
+    pub async fn upload(
+        &self,
+        export: Uuid,
+        hosts: &[HostId],
+        order: UploadOrder,
+    ) -> Result<Vec<()>, BackupError> {
+        self.ask_uploaders(hosts, FileOrder::Upload { export: export.as_u128(), order }).await
+    }
+
+    /// Extends the leases of an export, and returns the state of each node's upload.
+    ///
+    /// # Errors
+    /// As for [`Self::upload`], also if an upload has failed.
+    pub async fn progress(
+        &self,
+        export: Uuid,
+        hosts: &[HostId],
+    ) -> Result<Vec<UploadState>, BackupError> {
+        self.ask_uploaders(hosts, FileOrder::Progress { export: export.as_u128() }).await
+    }
+
+    /// Tells the live members that a backup of all members is complete, for their metrics.
+    pub async fn record_success(&self, taken_us: i64) {
+        let cluster = &self.parts.cluster;
+        let Some(snapshot) = cluster.snapshot() else { return };
+        let (mut live, _) = self.members(&snapshot, false);
+        live.retain(|member| cluster.require(Feature::BackupUploads, [*member]).is_ok());
+        let order = FileOrder::Succeeded { taken_us: taken_us.min(self.parts.clock.wall_us()) };
+        self.ask_all::<()>(&live, order, CHUNK_MAX).await;
     }
 
     /// Extends the leases of an export. A node that has lost its lease reports that when it is read.
@@ -204,7 +250,8 @@ impl Backups {
         if !nodes.is_empty() && !this_node && !accept_missing {
             return Err(BackupError::MissingParts { nodes });
         }
-        Ok(Export { export: Uuid::from_u128(export), parts, warnings })
+        let (cluster, cluster_id) = (snapshot.value.name.clone(), snapshot.value.cluster_id);
+        Ok(Export { export: Uuid::from_u128(export), parts, warnings, cluster, cluster_id })
     }
 
     /// Asks one node after the other, because nodes on one machine share their directories.
@@ -237,6 +284,18 @@ impl Backups {
         }
         found.parts.sort_by_key(|it| (it.part.backup.clone(), it.node.clone()));
         Ok(found)
+    }
+
+    async fn ask_uploaders<T: DeserializeOwned>(
+        &self,
+        hosts: &[HostId],
+        order: FileOrder,
+    ) -> Result<Vec<T>, BackupError> {
+        let snapshot = self.snapshot().await?;
+        let members = hosts.iter().map(|host| snapshot.member(*host).ok_or(BackupError::Moved));
+        let members = members.collect::<Result<Vec<_>, _>>()?;
+        self.parts.cluster.require(Feature::BackupUploads, members.iter().copied())?;
+        self.ask_all(&members, order, CHUNK_MAX).await.into_iter().collect()
     }
 
     async fn tell(&self, hosts: &[HostId], order: FileOrder) {
@@ -275,7 +334,8 @@ impl Backups {
     /// Executes an order on this node, and returns the encoded result.
     async fn execute(&self, order: FileOrder) -> Bytes {
         let (exports, data_dir) = (Arc::clone(&self.exports), self.parts.data_dir.clone());
-        let host = self.parts.cluster.me().to_string();
+        let (HostId(me), last) = (self.parts.cluster.me(), Arc::clone(&self.last));
+        let host = me.to_string();
         let path = |folder: Option<String>| folder.as_deref().map(checked).transpose();
         let executed = tokio::task::spawn_blocking(move || match order {
             FileOrder::Open { export, folder } => {
@@ -292,6 +352,9 @@ impl Backups {
                 let host = only_own.then_some(host.as_str());
                 respond(checked(&folder).and_then(|folder| catalog::delete(&folder, host)))
             }
+            FileOrder::Upload { export, order } => respond(exports.upload(export, me, order)),
+            FileOrder::Progress { export } => respond(exports.progress(export)),
+            FileOrder::Succeeded { taken_us } => respond(last.record(taken_us).map_err(Into::into)),
         });
         executed.await.unwrap_or_else(|_| respond::<()>(Err(BackupError::Stopping)))
     }
@@ -308,6 +371,7 @@ mod tests {
 
     #[test]
     fn orders_and_their_responses_keep_their_bytes() {
+        let order = UploadOrder { url: String::new(), rate: None, settings: None };
         let orders = [
             (FileOrder::Open { export: 7, folder: Some("/".into()) }, &b"\0\x07\x01\x01/"[..]),
             (FileOrder::Read { export: 7, file: 2, offset: 3 }, &[1, 7, 2, 3]),
@@ -315,6 +379,9 @@ mod tests {
             (FileOrder::Release { export: 7 }, &[3, 7]),
             (FileOrder::List { folder: None }, &[4, 0]),
             (FileOrder::Delete { folder: "/".into(), only_own: true }, b"\x05\x01/\x01"),
+            (FileOrder::Upload { export: 7, order }, &[6, 7, 0, 0, 0]),
+            (FileOrder::Progress { export: 7 }, &[7, 7]),
+            (FileOrder::Succeeded { taken_us: 4 }, &[8, 8]),
         ];
         for (order, bytes) in orders {
             assert_eq!(encode(&order), bytes, "{order:?}");

@@ -273,8 +273,18 @@ impl Manifest {
     /// # Errors
     /// [`PartError`] if a file is missing or has changed.
     pub(super) fn read(part: &Path) -> Result<(Self, ClusterMetadata), PartError> {
+        Self::read_with(part, true)
+    }
+
+    /// Like [`Self::read`]. Unless `has_tables` is set, the `SSTables` need not be there.
+    pub(super) fn read_with(
+        part: &Path,
+        has_tables: bool,
+    ) -> Result<(Self, ClusterMetadata), PartError> {
         let manifest = Self::read_unverified(part)?;
-        manifest.files.iter().try_for_each(|(name, mark)| mark.check(part, name))?;
+        let mut files =
+            manifest.files.iter().filter(|(_, mark)| has_tables || mark.blake3.is_some());
+        files.try_for_each(|(name, mark)| mark.check(part, name))?;
         let path = part.join(METADATA);
         let metadata = ClusterMetadata::decode(&read_small(&path)?);
         Ok((manifest, metadata.map_err(|source| PartError::Metadata { path, source })?))

@@ -14,6 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::{Kind, Row, kind_of, merge_counted};
@@ -24,7 +25,7 @@ use schema::{ClusterMetadata, ColumnIds, Conflict, KeyRange, Table, TableEpoch};
 use super::logged_rows::LoggedRows;
 use super::manifest::{Manifest, NodeName, PartError, ROWS, parts_in};
 use crate::store::engine::{EngineError, Family};
-use crate::store::rocks::CheckpointReader;
+use crate::store::rocks::{CheckpointReader, FetchTable};
 
 /// The bounds of the bytes that are read from each part at a time. A piece becomes a file on each of
 /// its replicas, so the pieces of a large table are large.
@@ -153,6 +154,19 @@ impl Parts {
     /// # Errors
     /// [`PartsError`] if a part is incomplete or the parts do not belong together.
     pub fn open(folders: &[PathBuf], accepts_missing: bool) -> Result<Self, PartsError> {
+        Self::open_with(folders, accepts_missing, None)
+    }
+
+    /// Like [`Self::open`]. With `fetch`, the parts have no `SSTables`, and reads fetch them. Each
+    /// is fetched once if the tables are read in the order of their ids.
+    ///
+    /// # Errors
+    /// As for [`Self::open`].
+    pub fn open_with(
+        folders: &[PathBuf],
+        accepts_missing: bool,
+        fetch: Option<&FetchTable>,
+    ) -> Result<Self, PartsError> {
         let mut found = BTreeSet::new();
         for folder in folders {
             let parts = parts_in(folder)?;
@@ -162,7 +176,7 @@ impl Parts {
             found.extend(parts);
         }
         let read = |folder: PathBuf| {
-            let (manifest, metadata) = Manifest::read(&folder)?;
+            let (manifest, metadata) = Manifest::read_with(&folder, fetch.is_none())?;
             Ok((folder, manifest, metadata))
         };
         let read = found.into_iter().map(read).collect::<Result<Vec<_>, PartError>>()?;
@@ -176,8 +190,11 @@ impl Parts {
             return Err(PartsError::Moved);
         }
         let open = |(folder, manifest, _): (PathBuf, Manifest, _)| {
-            let rows = CheckpointReader::open(&folder.join(ROWS))
-                .map_err(|source| PartsError::Store { part: folder.clone(), source })?;
+            let rows = match fetch {
+                Some(fetch) => CheckpointReader::fetching(&folder.join(ROWS), Arc::clone(fetch)),
+                None => CheckpointReader::open(&folder.join(ROWS)),
+            };
+            let rows = rows.map_err(|source| PartsError::Store { part: folder.clone(), source })?;
             Ok(Part { folder, manifest, rows })
         };
         let parts = read.into_iter().map(open).collect::<Result<Vec<_>, PartsError>>()?;

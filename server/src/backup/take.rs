@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
 use super::exports::Exports;
+use super::last_backup::LastBackup;
 use super::part_writer::{CopyOrder, checked, name_of};
 use super::steps::{
     Coverage, PAUSE_MAX, Participant, RETAINED_BYTES_MAX, Step, StepOutcome, encode,
@@ -58,6 +59,7 @@ pub struct BackupParts {
 pub struct Backups {
     pub(super) parts: BackupParts,
     pub(super) exports: Arc<Exports>,
+    pub(super) last: Arc<LastBackup>,
     participant: Participant,
 }
 
@@ -134,7 +136,8 @@ impl Backups {
         let clock = Arc::clone(&parts.clock);
         let participant =
             Participant::new(cluster, replica, clock, parts.gc_age, Arc::clone(&exports));
-        Self { parts, exports, participant }
+        let last = Arc::new(LastBackup::load(&parts.data_dir));
+        Self { parts, exports, last, participant }
     }
 
     /// Has all members, or only this node, copy their stores into a directory on their own
@@ -148,7 +151,19 @@ impl Backups {
         let snapshot = self.snapshot().await?;
         let members = self.live_members(&snapshot, NodeChoice { this_node, accept_missing })?;
         let backup = self.parts.random.next_u128();
-        self.take_at(&snapshot, &members, backup, Storage::Folder { folder, resume }).await
+        let storage = Storage::Folder { folder, resume };
+        let taken = self.take_at(&snapshot, &members, backup, storage).await?;
+        let taken_us = taken.parts.iter().map(|part| part.taken_us).min();
+        if let Some(taken_us) = taken_us.filter(|_| members.len() == snapshot.value.members.len()) {
+            self.record_success(taken_us).await;
+        }
+        Ok(taken)
+    }
+
+    /// The age of the last complete backup of all members, if this node knows of one.
+    pub fn last_age(&self) -> Option<Duration> {
+        let age_us = self.parts.clock.wall_us().saturating_sub(self.last.taken_us()?);
+        Some(Duration::from_micros(age_us.try_into().unwrap_or(0)))
     }
 
     /// Executes a [`PeerRequest::BackupStep`] and returns the body for [`PeerAnswer::Copied`].

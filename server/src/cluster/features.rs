@@ -64,6 +64,8 @@ pub enum Feature {
     BackupPermission,
     /// Metadata format 9, with change logs, and the requests of the change stream.
     ChangeLogs,
+    /// Uploading backups to an object store, and recording the time of the last backup.
+    BackupUploads,
 }
 
 /// The features of one node.
@@ -83,7 +85,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 24] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -107,6 +109,7 @@ impl Feature {
         Self::Identities,
         Self::BackupPermission,
         Self::ChangeLogs,
+        Self::BackupUploads,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -136,6 +139,7 @@ impl Feature {
             Self::Identities => ("identities", "1"),
             Self::BackupPermission => ("backup_grant", "1"),
             Self::ChangeLogs => ("changes", "1"),
+            Self::BackupUploads => ("uploads", "1"),
         }
     }
 
@@ -165,6 +169,7 @@ impl Feature {
             Self::Identities => "login by certificate",
             Self::BackupPermission => "the BACKUP permission",
             Self::ChangeLogs => "the change stream (cdc = true)",
+            Self::BackupUploads => "a backup to an object store",
         }
     }
 }

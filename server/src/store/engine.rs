@@ -136,6 +136,12 @@ pub enum EngineError {
         /// The engine's message.
         reason: String,
     },
+    /// A file of a backup could not be fetched from its object store.
+    #[error("{reason}")]
+    Unfetched {
+        /// The object and the cause.
+        reason: String,
+    },
     /// The WAL could not be written or synced. Its state on disk is unknown, even if a retry
     /// succeeds. The process must exit.
     #[error("the log could not be synced: {reason}")]

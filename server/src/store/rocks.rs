@@ -52,7 +52,7 @@ use crate::clock::Stopwatch;
 use crate::durations::Durations;
 use crate::memory::MemoryUse;
 use chains::Chains;
-pub use checkpoint::{CheckpointPage, CheckpointReader};
+pub use checkpoint::{CheckpointPage, CheckpointReader, FetchTable};
 use log_padding::LogPadding;
 use open::ReplayMode;
 use read_time::ReadTime;

@@ -1,11 +1,14 @@
-//! `starling backup`: makes each node copy its store into a new directory, writes the copies as a
-//! tar archive, and lists and deletes them.
+//! `starling backup`: makes each node copy its store into a new directory or an object store,
+//! writes the copies as a tar archive, and lists and deletes them.
 
 mod export;
+mod remote;
 mod stored;
+mod upload;
 
 use std::time::Duration;
 
+use repository::Keep;
 use serde::{Deserialize, Serialize};
 
 use super::http::Answer;
@@ -25,9 +28,19 @@ pub struct BackupArgs {
     admin: AdminArgs,
     /// A new directory, which each node creates on its own machine. It must be on the same mount as
     /// the node's data directory. With `-`, the backup of all nodes is written to standard output
-    /// as a tar archive instead.
-    #[arg(value_name = "DIR", required_unless_present = "list")]
+    /// as a tar archive instead. With --to, the name of a backup for --verify or --delete.
+    #[arg(value_name = "DIR", required_unless_present_any = ["list", "to"])]
     folder: Option<String>,
+    /// Use the object store at this URL: `s3://`, `gs://`, `az://` or `file://`. Each node uploads
+    /// the files that are not there yet. Credentials come from the environment.
+    #[arg(long, value_name = "URL", conflicts_with = "fetch")]
+    to: Option<String>,
+    /// With --to, delete the cluster's older backups afterwards, and keep this many (7) or those of
+    /// this age (30d). With --delete, no backup is taken first.
+    #[arg(long, value_name = "N|AGE", requires = "to", conflicts_with_all = ["list", "verify"], value_parser = remote::keep)]
+    keep: Option<Keep>,
+    #[command(flatten)]
+    upload: upload::UploadArgs,
     /// Use only the contacted node. With --delete, the snapshots of other nodes stay.
     #[arg(long)]
     this_node: bool,
@@ -35,16 +48,19 @@ pub struct BackupArgs {
     #[arg(long)]
     accept_missing: bool,
     /// Finish an interrupted backup in DIR. Nodes keep their completed parts, and the other nodes
-    /// write theirs.
+    /// write theirs. With --to, every backup resumes.
     #[arg(long, group = "action")]
     resume: bool,
     /// Write the existing backup in DIR to standard output as a tar archive.
     #[arg(long, group = "action")]
     fetch: bool,
-    /// List the backups in DIR [default: the data directory of each node].
+    /// List the backups at the URL, or in DIR [default: the data directory of each node].
     #[arg(long, group = "action")]
     list: bool,
-    /// Delete the backup in DIR on all nodes.
+    /// With --to, read all files of the named backup, or of all backups, and check their hashes.
+    #[arg(long, group = "action", requires = "to")]
+    verify: bool,
+    /// Delete the backup in DIR on all nodes, or the named backup at the URL.
     #[arg(long, group = "action")]
     delete: bool,
 }
@@ -84,6 +100,9 @@ struct Part {
 
 /// Runs `starling backup`.
 pub fn backup(args: &BackupArgs) -> Exit {
+    if let Some(url) = &args.to {
+        return remote::run(args, url);
+    }
     let BackupArgs { this_node, accept_missing, resume, .. } = *args;
     let (admin, folder) = (&args.admin, args.folder.as_deref());
     let files = FilesRequest { folder, this_node, accept_missing };

@@ -1,7 +1,7 @@
 //! `starling restore`: sends the rows of a backup to a node, which has all replicas merge them.
 //!
 //! ```text
-//! unpack    tar archives go into a temporary directory
+//! unpack    tar archives go into a temporary directory, and so do the files of an object store
 //! check     read all rows before sending any, so that a corrupt backup changes nothing
 //! tables    the node creates missing tables and rejects incompatible ones
 //! roles     with --roles, the node creates the missing roles
@@ -13,6 +13,7 @@
 //! [`StoredRows`].
 
 mod archive;
+mod remote;
 mod roles;
 mod scratch;
 
@@ -20,15 +21,17 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
+use repository::{Location, Repository};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::http::{AdminError, Answer, retry};
+use super::throttle::Throttle;
 use super::{AdminArgs, ended, warn};
 use crate::Exit;
-use crate::clock;
 use crate::print::Table;
 use crate::screen::{data, note};
 
@@ -40,9 +43,6 @@ const STDIN: &str = "-";
 /// How long a node may be unreachable or busy before the command gives up.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// How often progress is printed.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
-
 /// The header that tells the node that this program obeys [`Target::columns`].
 const RENUMBERS: (&str, &str) = ("starling-renumbers-columns", "1");
 
@@ -52,10 +52,15 @@ pub struct RestoreArgs {
     #[command(flatten)]
     admin: AdminArgs,
     /// A backup directory that contains the parts of all nodes, or the directory of each part. A
-    /// file is read as a tar archive, and `-` reads one from standard input.
-    #[arg(value_name = "BACKUP", required = true)]
+    /// file is read as a tar archive, and `-` reads one from standard input. With --from, the name
+    /// of a backup; the default is the newest.
+    #[arg(value_name = "BACKUP", required_unless_present = "from")]
     sources: Vec<PathBuf>,
-    /// Unpack archives into a temporary directory in DIR. It needs as much space as they have.
+    /// Read the backup from the object store at this URL, as `starling backup --to` wrote it.
+    #[arg(long, value_name = "URL")]
+    from: Option<String>,
+    /// Keep temporary files in DIR. Archives need as much space as they have, and --from needs that
+    /// of a few SSTables per node.
     #[arg(long, value_name = "DIR", default_value = ".")]
     work_dir: PathBuf,
     /// Restore only this keyspace.
@@ -108,7 +113,7 @@ pub trait StoredRows {
     /// Whether the backup has any keyspace.
     fn has_keyspaces(&self) -> bool;
 
-    /// Keyspace and name of each table.
+    /// Keyspace and name of each table, in the order in which they are stored.
     fn tables(&self) -> Vec<(String, String)>;
 
     /// Reads the next chunk of a table's rows. `from` is the `rest` of the previous chunk.
@@ -181,13 +186,20 @@ enum RestoreError {
     #[error("{0}")]
     Backup(String),
     #[error("{0}")]
+    Usage(String),
+    #[error("{0}")]
     Node(#[from] AdminError),
     #[error("{0}. Run the same command again to finish the restore")]
     Interrupted(AdminError),
 }
 
-/// Opens the parts in some directories. The flag allows missing parts.
-pub type OpenBackup = fn(&[PathBuf], bool) -> Result<Box<dyn StoredRows>, String>;
+/// Writes the absent SSTable with this path, or says why it cannot.
+pub type FetchTable = Arc<dyn Fn(&Path) -> Result<(), String> + Send + Sync>;
+
+/// Opens the parts in some directories. The flag allows missing parts. With a [`FetchTable`], the
+/// parts have no SSTables.
+pub type OpenBackup =
+    fn(&[PathBuf], bool, Option<&FetchTable>) -> Result<Box<dyn StoredRows>, String>;
 
 /// Runs `starling restore`.
 pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
@@ -197,8 +209,10 @@ pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
     {
         return ended(Err(error));
     }
-    let restored = if args.sources.iter().any(|source| is_archive(source)) {
-        args.restore_archives(open)
+    let restored = if let Some(url) = args.from.clone() {
+        args.with_scratch(move |args, scratch| args.restore_remote(&url, scratch, open))
+    } else if args.sources.iter().any(|source| is_archive(source)) {
+        args.with_scratch(move |args, scratch| args.unpack_and_restore(scratch, open))
     } else {
         args.restore_folders(&args.sources, open)
     };
@@ -212,6 +226,7 @@ pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
             note(&error.to_string());
             match error {
                 RestoreError::Interrupted(error) => error.exit(),
+                RestoreError::Usage(_) => Exit::Usage,
                 _ => Exit::Failed,
             }
         }
@@ -245,9 +260,12 @@ fn unpack(source: &Path, folder: &Path) -> Result<(), Box<dyn std::error::Error>
 }
 
 impl RestoreArgs {
-    fn restore_archives(&self, open: OpenBackup) -> Result<String, RestoreError> {
+    fn with_scratch(
+        &self,
+        work: impl FnOnce(&Self, &Path) -> Result<String, RestoreError> + Send + 'static,
+    ) -> Result<String, RestoreError> {
         let args = self.clone();
-        let work = move |scratch: &Path| args.unpack_and_restore(scratch, open);
+        let work = move |scratch: &Path| work(&args, scratch);
         let failed = |why| Err(RestoreError::Backup(why));
         match scratch::with_scratch(&self.work_dir, work) {
             Ok(Some(restored)) => restored,
@@ -280,12 +298,41 @@ impl RestoreArgs {
         })
     }
 
+    fn restore_remote(
+        &self,
+        url: &str,
+        scratch: &Path,
+        open: OpenBackup,
+    ) -> Result<String, RestoreError> {
+        let location = url.parse::<Location>().map_err(|it| RestoreError::Usage(it.to_string()))?;
+        if self.sources.len() > 1 {
+            return Err(RestoreError::Usage("--from takes the name of one backup".to_owned()));
+        }
+        let (name, url) =
+            (self.sources.first().map(|it| it.to_string_lossy()), location.to_string());
+        let fetch = Repository::connect(location).map_err(Into::into).and_then(|repository| {
+            remote::lay_out(repository, name.as_deref(), scratch, self.accept_missing)
+        });
+        let fetch = fetch.map_err(|error| RestoreError::Backup(error.to_string()))?;
+        let backup = open(&[scratch.to_owned()], self.accept_missing, Some(&fetch));
+        let restored =
+            backup.map_err(RestoreError::Backup).and_then(|it| self.run(&*it, &self.work_dir));
+        // A message begins with the directory of a part, which is gone when the user reads it.
+        restored.map_err(|error| match error {
+            RestoreError::Backup(why) => match why.strip_prefix(&*scratch.to_string_lossy()) {
+                Some(rest) => RestoreError::Backup(format!("{url}{rest}")),
+                None => RestoreError::Backup(why),
+            },
+            error => error,
+        })
+    }
+
     fn restore_folders(
         &self,
         folders: &[PathBuf],
         open: OpenBackup,
     ) -> Result<String, RestoreError> {
-        let backup = open(folders, self.accept_missing).map_err(RestoreError::Backup)?;
+        let backup = open(folders, self.accept_missing, None).map_err(RestoreError::Backup)?;
         self.run(backup.as_ref(), &folders[0])
     }
 
@@ -311,7 +358,11 @@ impl RestoreArgs {
         if noted.is_none() {
             self.check(backup)?;
         }
-        let targets = self.targets(backup)?;
+        let mut targets = self.targets(backup)?;
+        let stored = backup.tables();
+        let place =
+            |it: &Target| stored.iter().position(|own| own.0 == it.keyspace && own.1 == it.name);
+        targets.tables.sort_by_cached_key(place);
         warn(&targets.warnings);
         self.send_roles(roles.as_deref())?;
         let mut progress = Progress {
@@ -438,6 +489,9 @@ impl RestoreArgs {
     }
 
     fn shown(&self, tables: impl Iterator<Item = (String, u64)>) -> String {
+        let mut tables: Vec<_> = tables.collect();
+        tables.sort_by(|one, other| one.0.cmp(&other.0));
+        let tables = tables.into_iter();
         if self.admin.json {
             let tables = tables.map(|(table, rows)| json!({ "table": table, "rows": rows }));
             return format!("{}\n", json!({ "tables": tables.collect::<Vec<_>>() }));
@@ -479,24 +533,6 @@ impl Progress {
         }
         self.rows[at] += piece.count;
         self.from = piece.rest;
-    }
-}
-
-/// Rate-limits progress messages.
-struct Throttle {
-    printed_at: Instant,
-}
-
-impl Throttle {
-    fn new() -> Self {
-        Self { printed_at: clock::now() }
-    }
-
-    fn tell(&mut self, what: impl FnOnce() -> String) {
-        if self.printed_at.elapsed() >= PROGRESS_INTERVAL {
-            self.printed_at = clock::now();
-            note(&what());
-        }
     }
 }
 

@@ -34,6 +34,11 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("README.md", &["sh"], ".ci/run"),
     ("docs/from-cassandra.md", &["java", "go"], JAVA_AND_GO),
     ("docs/how-to/change-conflict-mode.md", &["sh"], GENERAL),
+    (
+        "docs/how-to/back-up-to-object-storage.md",
+        &["sh", "ini", "yaml"],
+        "tests/tests/long/backup/objects/faults.rs",
+    ),
     ("docs/how-to/containers.md", &["sh"], "tests/tests/long/containers.rs"),
     ("docs/how-to/import.md", &["sh"], GENERAL),
     ("docs/how-to/install.md", &["sh", "toml", "ini"], "package/prove"),

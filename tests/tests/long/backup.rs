@@ -3,6 +3,7 @@
 
 mod archives;
 mod batches;
+mod objects;
 mod schema;
 
 use std::fs::{self, File};

@@ -2,7 +2,7 @@
 //!
 //! `SIZE_ROWS` sets the rows per node. Costs and rates are printed, never asserted.
 
-mod clients;
+pub(crate) mod clients;
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -23,6 +23,7 @@ const CRATES: &[&str] = &[
     "cql/schema",
     "cql/plan",
     "security",
+    "repository",
     "server",
     "driver",
     "shell",

@@ -4,19 +4,26 @@
 //! whatever the size of the store, and uses no space until the store rewrites those rows. Memtables
 //! are flushed first. Block checksums are verified when the checkpoint is read, as in any store.
 
+mod fetched;
+
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use ring::StoreId;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{DB, ReadOptions};
+use rocksdb::{ColumnFamily, DB, ReadOptions};
 use schema::KeyRange;
 
+use self::fetched::{FetchedTables, open_incomplete, tables_of};
 use super::{RocksEngine, RocksOptions, read_error, uncached};
 use crate::store::engine::{Engine as _, EngineError, Family};
 use crate::store::identity;
+
+pub use fetched::FetchTable;
 
 /// The block cache for reading a checkpoint. It is small because each row is read once.
 const CACHE_BYTES: usize = 8 << 20;
@@ -58,8 +65,12 @@ impl RocksEngine {
 }
 
 /// A read-only checkpoint. It reads the device, not the page cache.
-pub struct CheckpointReader {
+pub struct CheckpointReader(Mutex<Opened>);
+
+struct Opened {
     db: DB,
+    /// `None` if all `SSTables` are on disk.
+    tables: Option<FetchedTables>,
 }
 
 impl CheckpointReader {
@@ -68,12 +79,30 @@ impl CheckpointReader {
     /// # Errors
     /// [`EngineError::Corrupt`] if it is incomplete.
     pub fn open(folder: &Path) -> Result<Self, EngineError> {
-        let options = RocksOptions {
-            cache_bytes: CACHE_BYTES,
-            open_files_max: OPEN_FILES_MAX,
-            ..RocksOptions::default()
-        };
-        Ok(Self { db: uncached::open(folder, &options).map_err(read_error)? })
+        let db = uncached::open(folder, &options()).map_err(read_error)?;
+        Ok(Self(Mutex::new(Opened { db, tables: None })))
+    }
+
+    /// Opens a checkpoint that has no `SSTables`. Reads fetch those that they need.
+    ///
+    /// # Errors
+    /// [`EngineError::Corrupt`] if another file is missing.
+    pub fn fetching(folder: &Path, fetch: FetchTable) -> Result<Self, EngineError> {
+        let db = open_incomplete(folder)?;
+        let tables = Some(FetchedTables::new(&db, folder, fetch)?);
+        Ok(Self(Mutex::new(Opened { db, tables })))
+    }
+
+    /// Returns the file names of a checkpoint's `SSTables` that a restore does not read: those of
+    /// hints, index entries and change logs.
+    ///
+    /// # Errors
+    /// [`EngineError::Corrupt`] if the checkpoint cannot be opened.
+    pub fn unread_tables(folder: &Path) -> Result<BTreeSet<String>, EngineError> {
+        let unread = [Family::Hints, Family::Marks, Family::Changes].map(Family::name);
+        let mut tables = tables_of(&open_incomplete(folder)?)?;
+        tables.retain(|_, file| unread.contains(&file.column_family_name.as_str()));
+        Ok(tables.into_keys().collect())
     }
 
     /// Returns the id of the store that was copied, or `None` if it has no valid identity record.
@@ -81,16 +110,16 @@ impl CheckpointReader {
     /// # Errors
     /// [`EngineError::Corrupt`] if a block is corrupt.
     pub fn store_id(&self) -> Result<Option<StoreId>, EngineError> {
-        let family = self.db.cf_handle(Family::Local.name()).expect("a required family is opened");
-        let record = self.db.get_cf(family, identity::NAME).map_err(read_error)?;
+        let record =
+            self.opened().read(|db| db.get_cf(handle(db, Family::Local), identity::NAME))?;
         Ok(identity::store_in(record.as_deref()))
     }
 
     /// The approximate size on disk of the rows in a range that has an end.
     pub fn bytes_of(&self, range: &KeyRange) -> u64 {
-        let family = self.db.cf_handle(Family::Rows.name()).expect("a required family is opened");
+        let db = &self.opened().db;
         let range = range.end().map(|end| rocksdb::Range::new(range.start(), end));
-        self.db.get_approximate_sizes_cf(family, range.as_slice()).iter().sum()
+        db.get_approximate_sizes_cf(handle(db, Family::Rows), range.as_slice()).iter().sum()
     }
 
     /// Returns about `bytes_max` bytes of rows from the start of a range, and at least one row
@@ -104,27 +133,67 @@ impl CheckpointReader {
         range: &KeyRange,
         bytes_max: usize,
     ) -> Result<CheckpointPage, EngineError> {
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        options.set_readahead_size(READAHEAD_BYTES);
-        options.set_iterate_lower_bound(range.start().to_vec());
-        if let Some(end) = range.end() {
-            options.set_iterate_upper_bound(end.to_vec());
+        let opened = &mut *self.opened();
+        if let Some(tables) = opened.tables.as_mut().filter(|_| family == Family::Rows) {
+            tables.move_to(&mut opened.db, range.start())?;
         }
-        let family = self.db.cf_handle(family.name()).expect("a required family is opened");
-        let mut found = self.db.raw_iterator_cf_opt(family, options);
-        found.seek_to_first();
-        let (mut rows, mut bytes) = (Vec::new(), 0);
-        while let Some((key, row)) = found.item() {
-            if bytes >= bytes_max {
-                return Ok((rows, true));
-            }
-            bytes += key.len() + row.len();
-            rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
-            found.next();
-        }
-        // Only the status shows whether the iterator reached the end or an unreadable row.
-        found.status().map_err(read_error)?;
-        Ok((rows, false))
+        opened.read(|db| read_page(db, family, range, bytes_max))
     }
+
+    fn opened(&self) -> MutexGuard<'_, Opened> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Opened {
+    /// Repeats a read until it has all the `SSTables` that it needs.
+    fn read<T>(
+        &mut self,
+        read: impl Fn(&DB) -> Result<T, rocksdb::Error>,
+    ) -> Result<T, EngineError> {
+        loop {
+            match (read(&self.db), &mut self.tables) {
+                (Err(error), Some(tables)) => tables.fetch_for(error)?,
+                (outcome, _) => return outcome.map_err(read_error),
+            }
+        }
+    }
+}
+
+fn options() -> RocksOptions {
+    RocksOptions {
+        cache_bytes: CACHE_BYTES,
+        open_files_max: OPEN_FILES_MAX,
+        ..RocksOptions::default()
+    }
+}
+
+fn handle(db: &DB, family: Family) -> &ColumnFamily {
+    db.cf_handle(family.name()).expect("a required family is opened")
+}
+
+fn read_page(
+    db: &DB,
+    family: Family,
+    range: &KeyRange,
+    bytes_max: usize,
+) -> Result<CheckpointPage, rocksdb::Error> {
+    let mut options = ReadOptions::default();
+    options.fill_cache(false);
+    options.set_readahead_size(READAHEAD_BYTES);
+    options.set_iterate_lower_bound(range.start().to_vec());
+    if let Some(end) = range.end() {
+        options.set_iterate_upper_bound(end.to_vec());
+    }
+    let mut found = db.raw_iterator_cf_opt(handle(db, family), options);
+    found.seek_to_first();
+    let (mut rows, mut bytes) = (Vec::new(), 0);
+    while let Some((key, row)) = found.item().filter(|_| bytes < bytes_max) {
+        bytes += key.len() + row.len();
+        rows.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(row)));
+        found.next();
+    }
+    // Only the status shows whether the iterator reached the end or an unreadable row.
+    found.status()?;
+    Ok((rows, found.valid()))
 }

@@ -29,6 +29,8 @@ pub(super) enum ReplayMode {
     SalvageReadOnly,
     /// Like [`ReplayMode::SalvageReadOnly`], but reads `SSTables` with `O_DIRECT`.
     DirectReadOnly,
+    /// Like [`ReplayMode::SalvageReadOnly`], but an absent SSTable fails only the reads that need it.
+    IncompleteReadOnly,
     /// Replays every readable record, except in the rest of a damaged block, because the later
     /// writes were acknowledged too. Some rows may then be stale, which a new store id and
     /// anti-entropy correct. Batches stay atomic.
@@ -105,6 +107,10 @@ pub(super) fn open_db(
     set_log(&mut whole, options, reading);
     set_db_options(&mut whole, options);
     whole.set_use_direct_reads(reading == ReplayMode::DirectReadOnly);
+    if reading == ReplayMode::IncompleteReadOnly {
+        whole.set_paranoid_checks(false);
+        whole.set_skip_stats_update_on_db_open(true);
+    }
     let is_read_only = !matches!(reading, ReplayMode::Strict | ReplayMode::Salvage);
     let families = families_to_open(path, is_read_only).into_iter().map(|name| {
         let family = Family::ALL.into_iter().find(|family| family.name() == name);
@@ -146,9 +152,10 @@ fn set_log(whole: &mut Options, options: &RocksOptions, reading: ReplayMode) {
     whole.set_wal_recovery_mode(match reading {
         ReplayMode::Strict => DBRecoveryMode::TolerateCorruptedTailRecords,
         ReplayMode::UpToDamage => DBRecoveryMode::PointInTime,
-        ReplayMode::Salvage | ReplayMode::SalvageReadOnly | ReplayMode::DirectReadOnly => {
-            DBRecoveryMode::SkipAnyCorruptedRecord
-        }
+        ReplayMode::Salvage
+        | ReplayMode::SalvageReadOnly
+        | ReplayMode::DirectReadOnly
+        | ReplayMode::IncompleteReadOnly => DBRecoveryMode::SkipAnyCorruptedRecord,
     });
 }
 

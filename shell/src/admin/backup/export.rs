@@ -18,6 +18,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
+use uuid::Uuid;
 
 use super::super::http::{AdminError, Answer, Connection, retry};
 use super::super::{AdminArgs, ended, warn};
@@ -40,16 +41,22 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// The files that the nodes offer.
 #[derive(Debug, Deserialize)]
-struct Export {
+pub(super) struct Export {
     #[serde(rename = "export")]
-    id: String,
-    parts: Vec<Part>,
-    warnings: Vec<String>,
+    pub(super) id: String,
+    pub(super) parts: Vec<Part>,
+    pub(super) warnings: Vec<String>,
+    /// Nodes of earlier releases send neither the name nor the id of the cluster.
+    #[serde(default)]
+    pub(super) cluster: String,
+    #[serde(default)]
+    pub(super) cluster_id: Uuid,
 }
 
 #[derive(Debug, Deserialize)]
-struct Part {
-    node: Node,
+pub(super) struct Part {
+    pub(super) node: Node,
+    members: Vec<Node>,
     taken_us: i64,
     /// The name of its directory.
     name: String,
@@ -58,8 +65,9 @@ struct Part {
 }
 
 #[derive(Debug, Deserialize)]
-struct Node {
-    host: String,
+pub(super) struct Node {
+    pub(super) host: Uuid,
+    pub(super) address: String,
 }
 
 /// Reads one file of a part, chunk by chunk.
@@ -93,6 +101,7 @@ pub(super) fn export(admin: &AdminArgs, request: &FilesRequest<'_>) -> Exit {
     warn(&export.warnings);
     let export = Arc::new(export);
     let Err(error) = export.write_to_stdout(admin) else {
+        export.report_success(admin);
         let files = export.parts.iter().flat_map(|part| &part.files);
         let (nodes, bytes) = (export.parts.len(), files.map(|(_, bytes)| bytes).sum::<u64>());
         let summary = format!("wrote {bytes} bytes from {nodes} node(s)");
@@ -137,10 +146,38 @@ fn write_watched(
 }
 
 impl Export {
+    /// When the first node took its snapshot.
+    pub(super) fn taken_us(&self) -> i64 {
+        self.parts.iter().map(|part| part.taken_us).min().unwrap_or(0)
+    }
+
+    /// The number of members at the time of the backup.
+    pub(super) fn member_count(&self) -> usize {
+        self.parts.iter().map(|part| part.members.len()).max().unwrap_or(0)
+    }
+
+    /// The body of the requests that concern the leases.
+    pub(super) fn lease(&self) -> Value {
+        let hosts: Vec<_> = self.parts.iter().map(|part| part.node.host).collect();
+        json!({ "export": self.id, "hosts": hosts })
+    }
+
+    /// Ends the leases. If this fails, they expire.
+    pub(super) fn release(&self, admin: &AdminArgs) {
+        let _ = Answer::post(admin, "/api/backup/export/release", &self.lease());
+    }
+
+    /// Reports a backup of all members for the nodes' metrics. Earlier releases refuse this.
+    pub(super) fn report_success(&self, admin: &AdminArgs) {
+        if self.parts.len() >= self.member_count() {
+            let success = json!({ "taken_us": self.taken_us() });
+            let _ = Answer::post(admin, "/api/backup/export/succeeded", &success);
+        }
+    }
+
     /// Writes the archive, and holds the lease meanwhile.
     fn write_to_stdout(self: &Arc<Self>, admin: &AdminArgs) -> io::Result<()> {
-        let hosts: Vec<_> = self.parts.iter().map(|part| &part.node.host).collect();
-        let lease = &json!({ "export": self.id, "hosts": hosts });
+        let lease = &self.lease();
         // A lease that is lost fails the next read.
         let renew = || drop(Answer::post(admin, "/api/backup/export/renew", lease));
         let (export, reader) = (Arc::clone(self), admin.clone());
@@ -148,8 +185,7 @@ impl Export {
         let stdout = io::stdout().as_fd().try_clone_to_owned();
         let outcome =
             stdout.and_then(|it| write_watched(it.into(), work, renew, RENEW_EVERY, STALL_MAX));
-        // If this fails, the lease expires.
-        let _ = Answer::post(admin, "/api/backup/export/release", lease);
+        self.release(admin);
         outcome
     }
 

@@ -40,12 +40,16 @@ pub(super) fn show(admin: &AdminArgs, path: &str, request: &FilesRequest<'_>) ->
     if found.failures.is_empty() { exit } else { Exit::Failed }
 }
 
+/// Formats the time of a backup in UTC.
+pub(super) fn time_text(taken_us: i64) -> Option<String> {
+    Some(DateTime::from_timestamp_micros(taken_us)?.format("%Y-%m-%d %H:%M:%S").to_string())
+}
+
 impl FoundParts {
     fn text(&self) -> String {
         let mut table = Table::new(["backup", "node", "bytes", "taken (UTC)"]);
         for FoundPart { backup, node, bytes, taken_us } in &self.parts {
-            let taken = taken_us.and_then(DateTime::from_timestamp_micros);
-            let taken = taken.map(|taken| taken.format("%Y-%m-%d %H:%M:%S").to_string());
+            let taken = taken_us.and_then(time_text);
             table.line([
                 backup,
                 node,

@@ -1,5 +1,6 @@
-//! The clients of the size tests, on the `scylla` driver with its default settings.
+//! The clients of the size and backup tests, on the `scylla` driver with its default settings.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
@@ -15,7 +16,7 @@ use scylla::statement::prepared::PreparedStatement;
 use starling_tests::place::CQL_PORT;
 use tokio::runtime::{Builder, Runtime};
 
-pub(super) const TABLE: &str =
+pub(crate) const TABLE: &str =
     "CREATE TABLE app.t (p bigint, n int, c int, v blob, PRIMARY KEY (p, n)) WITH conflict = 'lww'";
 
 /// The rows of a CQL partition. The table is filled with one batch for each.
@@ -24,16 +25,19 @@ const PARTITION_ROWS: u32 = 50;
 /// The size of a value. It cannot be compressed.
 const VALUE_BYTES: usize = 96;
 
+/// Multiplying by this scatters consecutive numbers.
+const SCATTER: u32 = 0x9E37_79B1;
+
 const IN_FLIGHT_MAX: usize = 256;
 
-pub(super) struct Clients {
+pub(crate) struct Clients {
     session: Session,
     insert: PreparedStatement,
     runtime: Runtime,
 }
 
 impl Clients {
-    pub(super) fn connect(node: IpAddr) -> Result<Self> {
+    pub(crate) fn connect(node: IpAddr) -> Result<Self> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         let builder = SessionBuilder::new().known_node_addr(SocketAddr::new(node, CQL_PORT));
         let session = runtime.block_on(builder.build())?;
@@ -42,7 +46,7 @@ impl Clients {
     }
 
     /// Writes the first `rows` rows.
-    pub(super) fn fill(&self, rows: u32) -> Result<()> {
+    pub(crate) fn fill(&self, rows: u32) -> Result<()> {
         let statements = vec![self.insert.clone().into(); PARTITION_ROWS as usize];
         let batch = &Batch::new_with_statements(BatchType::Unlogged, statements);
         let firsts = stream::iter((0..rows).step_by(PARTITION_ROWS as usize)).map(Ok);
@@ -53,19 +57,40 @@ impl Clients {
         }))
     }
 
+    /// Gives `count` scattered ones of the first `rows` rows a new version.
+    pub(crate) fn change(&self, rows: u32, count: u32, version: u32) -> Result<()> {
+        let numbers = (0..count).map(|at| Ok((version * count + at).wrapping_mul(SCATTER) % rows));
+        let write = async |number| {
+            Ok(self.session.execute_unpaged(&self.insert, row(number, version)).await.map(drop)?)
+        };
+        self.runtime.block_on(stream::iter(numbers).try_for_each_concurrent(IN_FLIGHT_MAX, &write))
+    }
+
+    /// Returns the number of rows, and a hash of their values and write times.
+    pub(crate) fn fingerprint(&self) -> Result<(u32, u64)> {
+        self.runtime.block_on(async {
+            let select = "SELECT p, n, c, v, writetime(v) FROM app.t";
+            let pager = self.session.query_iter(select, ()).await?;
+            let rows = pager.rows_stream::<(i64, i32, i32, Vec<u8>, i64)>()?;
+            let hasher = &BuildHasherDefault::<DefaultHasher>::new();
+            let add = async |(count, hash), row| Ok((count + 1, hasher.hash_one((hash, row))));
+            Ok(rows.try_fold((0, 0), add).await?)
+        })
+    }
+
     /// Runs `happens` while random ones of the first `rows` rows are written at `ONE`.
-    pub(super) fn overwriting(
+    pub(crate) fn overwriting(
         &self,
         rows: u32,
         per_second: u32,
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        let chosen = |count: u32| count.wrapping_mul(0x9E37_79B1) % rows;
+        let chosen = |count: u32| count.wrapping_mul(SCATTER) % rows;
         self.writing(Consistency::One, per_second, chosen, happens).map(drop)
     }
 
     /// Runs `happens` while new CQL partitions of one row are written. Returns their number.
-    pub(super) fn inserting(
+    pub(crate) fn inserting(
         &self,
         per_second: u32,
         happens: impl FnOnce() -> Result<()>,

@@ -1,0 +1,140 @@
+//! The URL of a repository, and the client for its store.
+
+use std::fmt;
+use std::fs::DirBuilder;
+use std::io::ErrorKind;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::str::FromStr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{BackoffConfig, ObjectStore, RetryConfig};
+use url::Url;
+
+use crate::error::{RepositoryError, failed};
+use crate::settings::Settings;
+
+/// The longest pause between two attempts of a request.
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+
+/// A valid URL of a repository. It contains no credential.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Location {
+    url: Url,
+    pub(crate) service: Service,
+}
+
+/// The kind of a store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Service {
+    S3,
+    Google,
+    Azure,
+    Directory(PathBuf),
+}
+
+impl FromStr for Location {
+    type Err = RepositoryError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let invalid = RepositoryError::Url;
+        let url = Url::parse(text).map_err(|_| invalid("it cannot be parsed"))?;
+        let has_user = !url.username().is_empty() || url.password().is_some();
+        if has_user || url.port().is_some() || url.query().is_some() || url.fragment().is_some() {
+            return Err(invalid("credentials, endpoints and options belong in the environment"));
+        }
+        let service = match (url.scheme(), url.host_str()) {
+            ("s3", Some(_)) => Service::S3,
+            ("gs", Some(_)) => Service::Google,
+            ("az", Some(_)) => Service::Azure,
+            ("s3" | "gs" | "az", None) => return Err(invalid("it names no bucket")),
+            ("file", _) => Service::Directory(
+                url.to_file_path().map_err(|()| invalid("its path is not absolute"))?,
+            ),
+            _ => return Err(invalid("its scheme is unknown")),
+        };
+        Path::from_url_path(url.path()).map_err(|_| invalid("its path has an invalid segment"))?;
+        Ok(Self { url, service })
+    }
+}
+
+impl fmt::Display for Location {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.url.as_str().trim_end_matches('/'))
+    }
+}
+
+impl Location {
+    /// Creates the directory of a `file://` URL if it is missing. Its parent must exist, so that a
+    /// volume that is not mounted is noticed.
+    ///
+    /// # Errors
+    /// [`RepositoryError::Io`].
+    pub fn create_directory(&self) -> Result<(), RepositoryError> {
+        let Service::Directory(path) = &self.service else { return Ok(()) };
+        match DirBuilder::new().mode(0o700).create(path) {
+            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
+            created => created.map_err(failed("create", path)),
+        }
+    }
+
+    /// Returns a client that retries a failed or throttled request for `patience`.
+    pub(crate) fn client(
+        &self,
+        settings: &Settings,
+        patience: Duration,
+    ) -> object_store::Result<Arc<dyn ObjectStore>> {
+        let backoff = BackoffConfig { max_backoff: BACKOFF_MAX, ..BackoffConfig::default() };
+        let retry = RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: patience };
+        let prefix = Path::from_url_path(self.url.path())?;
+        macro_rules! client {
+            ($builder:ty) => {{
+                let builder = <$builder>::new().with_url(self.url.as_str()).with_retry(retry);
+                let known =
+                    settings.options().filter_map(|(key, it)| Some((key.parse().ok()?, it)));
+                let builder = known.fold(builder, |it, (key, value)| it.with_config(key, value));
+                Arc::new(PrefixStore::new(builder.build()?, prefix))
+            }};
+        }
+        Ok(match &self.service {
+            Service::S3 => client!(AmazonS3Builder),
+            Service::Google => client!(GoogleCloudStorageBuilder),
+            Service::Azure => client!(MicrosoftAzureBuilder),
+            Service::Directory(path) => {
+                Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true))
+            }
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_names_a_store_and_nothing_else() {
+        for text in ["s3://b", "s3://b/p/q", "gs://b/p", "az://c/p", "file:///var/a%20b"] {
+            assert_eq!(format!("{text}/").parse::<Location>().unwrap().to_string(), text);
+        }
+        for (text, why) in [
+            ("/var/backups", "cannot be parsed"),
+            ("https://b/p", "scheme is unknown"),
+            ("s3:///p", "names no bucket"),
+            ("s3://b/p//q", "invalid segment"),
+            ("file://backups/p", "not absolute"),
+            ("s3://id:hidden@b/p", "in the environment"),
+            ("az://c/p?sig=hidden", "in the environment"),
+            ("s3://b:9000/p", "in the environment"),
+        ] {
+            let refusal = text.parse::<Location>().unwrap_err().to_string();
+            assert!(refusal.contains(why) && !refusal.contains("hidden"), "{text}: {refusal}");
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The environment variables that configure a store's client, including its credentials.
+//!
+//! A command that has a fixed key passes it to the nodes, so that they need no configuration. The
+//! nodes then ignore their own environment. A request can therefore neither make a node read a
+//! credential file, nor send the node's own credentials to another endpoint.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::location::{Location, Service};
+
+/// The variables that hold a fixed key.
+const KEYS: &[&str] = &[
+    "AWS_ACCESS_KEY_ID",
+    "AZURE_STORAGE_ACCESS_KEY",
+    "AZURE_STORAGE_ACCOUNT_KEY",
+    "AZURE_STORAGE_SAS_KEY",
+    "AZURE_STORAGE_SAS_TOKEN",
+    "GOOGLE_SERVICE_ACCOUNT_KEY",
+];
+
+/// The variables that are passed on with a key, without the prefix of their service. None names a
+/// file or selects other credentials.
+const PASSED_WITH_KEYS: &[&str] = &[
+    "ALLOW_HTTP",
+    "BASE_URL",
+    "CHECKSUM_ALGORITHM",
+    "CONNECT_TIMEOUT",
+    "DEFAULT_REGION",
+    "ENDPOINT",
+    "ENDPOINT_URL",
+    "ENDPOINT_URL_S3",
+    "PROXY_CA_CERTIFICATE",
+    "PROXY_EXCLUDES",
+    "PROXY_URL",
+    "REGION",
+    "REQUEST_PAYER",
+    "S3_EXPRESS",
+    "SECRET_ACCESS_KEY",
+    "SERVER_SIDE_ENCRYPTION",
+    "SESSION_TOKEN",
+    "SSE_BUCKET_KEY_ENABLED",
+    "SSE_CUSTOMER_KEY_BASE64",
+    "SSE_KMS_KEY_ID",
+    "STORAGE_ACCOUNT_NAME",
+    "STORAGE_ENCRYPTION_KEY",
+    "STORAGE_ENDPOINT",
+    "TIMEOUT",
+    "TOKEN",
+    "UNSIGNED_PAYLOAD",
+    "USE_DUALSTACK_ENDPOINT",
+    "VIRTUAL_HOSTED_STYLE_REQUEST",
+];
+
+/// The value of a variable is hidden in errors if its name contains one of these.
+const SECRET_WORDS: &[&str] = &["KEY", "SECRET", "TOKEN", "PROXY_URL"];
+
+/// The variables of one service, by name. `Debug` does not show them. They are serialized as a
+/// list, because the audit log shows the fields of a JSON object.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Settings(Vec<(String, String)>);
+
+impl fmt::Debug for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Settings")
+    }
+}
+
+impl Settings {
+    /// Reads the variables of the location's service from the environment of this process.
+    pub fn from_environment(location: &Location) -> Self {
+        let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+            name.into_string().ok().zip(value.into_string().ok())
+        };
+        Self::of(location, std::env::vars_os().filter_map(text))
+    }
+
+    /// Returns what a command passes to the nodes, or `None` if it has no fixed key.
+    pub fn for_nodes(&self, location: &Location) -> Option<Self> {
+        let is_key = |name: &str| KEYS.contains(&name);
+        let is_option =
+            |name: &str| name.split_once('_').is_some_and(|it| PASSED_WITH_KEYS.contains(&it.1));
+        let Self(mut passed) = Self::of(location, self.0.iter().cloned());
+        passed.retain(|(name, _)| is_key(name) || is_option(name));
+        passed.iter().any(|(name, _)| is_key(name)).then_some(Self(passed))
+    }
+
+    fn of(location: &Location, variables: impl Iterator<Item = (String, String)>) -> Self {
+        let prefix = match location.service {
+            Service::S3 => "AWS_",
+            Service::Google => "GOOGLE_",
+            Service::Azure => "AZURE_",
+            Service::Directory(_) => return Self::default(),
+        };
+        let own = variables.filter(|(name, value)| name.starts_with(prefix) && !value.is_empty());
+        Self(own.collect::<BTreeMap<_, _>>().into_iter().collect())
+    }
+
+    /// The names and values as `object_store` spells its options.
+    pub(crate) fn options(&self) -> impl Iterator<Item = (String, &str)> {
+        self.0.iter().map(|(name, value)| (name.to_ascii_lowercase(), value.as_str()))
+    }
+
+    /// Describes an error of the store, without credentials.
+    pub(crate) fn describe(&self, error: &dyn std::error::Error) -> String {
+        let mut text = error.to_string();
+        // The last cause says why a connection has failed.
+        let cause = std::iter::successors(error.source(), |it| it.source()).last();
+        if let Some(cause) = cause.map(ToString::to_string).filter(|it| !text.contains(it)) {
+            text = format!("{text}: {cause}");
+        }
+        self.redact(&text)
+    }
+
+    fn redact(&self, text: &str) -> String {
+        // The other elements of an XML response can repeat the request with its session token.
+        let element = |name: &str| {
+            let (_, rest) = text.split_once(&format!("<{name}>"))?;
+            rest.split('<').next()
+        };
+        let before = text.split('<').next().unwrap_or_default();
+        let code = element("Code").map(|code| format!("{code}:"));
+        let parts = [Some(before), code.as_deref(), element("Message")];
+        let mut text = parts.into_iter().flatten().collect::<Vec<_>>().join(" ");
+        let is_secret = |name: &str| SECRET_WORDS.iter().any(|word| name.contains(word));
+        for (_, value) in self.0.iter().filter(|(name, _)| is_secret(name)) {
+            text = text.replace(value, "*****");
+        }
+        // The query of a URL can contain a signature.
+        let words = text.split_whitespace().filter_map(|word| word.split('?').next());
+        words.collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(variables: &[(&str, &str)]) -> Settings {
+        Settings(variables.iter().map(|&(name, it)| (name.to_owned(), it.to_owned())).collect())
+    }
+
+    #[test]
+    fn only_a_fixed_key_and_its_options_reach_the_nodes() {
+        let passed =
+            |url: &str, variables: &[_]| settings(variables).for_nodes(&url.parse().unwrap());
+        let (key, endpoint) = (("AWS_ACCESS_KEY_ID", "k"), ("AWS_ENDPOINT", "e"));
+        let file = ("AWS_WEB_IDENTITY_TOKEN_FILE", "/etc/starling/secret");
+        assert_eq!(passed("s3://b", &[key, endpoint, file]), Some(settings(&[key, endpoint])));
+        assert_eq!(passed("s3://b", &[endpoint, file]), None);
+        assert_eq!(passed("s3://b", &[endpoint, ("AWS_ACCESS_KEY_ID", "")]), None);
+        assert_eq!(passed("s3://b", &[endpoint, ("AWS_STORAGE_SAS_KEY", "k")]), None);
+        assert_eq!(passed("gs://b", &[key, ("GOOGLE_BASE_URL", "e")]), None);
+        let (key, kind) = (("AZURE_STORAGE_SAS_KEY", "k"), ("AZURE_CREDENTIAL_TYPE", "azure_cli"));
+        assert_eq!(passed("az://c", &[key, kind]), Some(settings(&[key])));
+    }
+
+    #[test]
+    fn an_error_keeps_its_cause_and_loses_all_credentials() {
+        let settings = settings(&[("AWS_ACCESS_KEY_ID", "AKIA1"), ("AWS_REGION", "north")]);
+        let error = "GET https://north/b?sig=abc - 403: <?xml version=\"1.0\"?>\n<Error><Code>Denied\
+                     </Code><Message>no AKIA1</Message><Request>token:xyz</Request></Error>";
+        assert_eq!(settings.redact(error), "GET https://north/b - 403: Denied: no *****");
+        assert_eq!(format!("{settings:?}"), "Settings");
+    }
+}
