@@ -169,7 +169,10 @@ impl Repository {
         // A name begins with the time.
         let is_newer = |name: &String| backups.last().is_none_or(|newest| *name > newest.name);
         if unreadable.iter().any(|(name, _)| is_newer(name)) {
-            return Err(RepositoryError::Ambiguous { url, why: "a newest backup that is damaged" });
+            return Err(RepositoryError::Ambiguous {
+                url,
+                why: "a newest backup that cannot be read",
+            });
         }
         if backups.iter().any(|it| it.cluster_id != backups[0].cluster_id) {
             return Err(RepositoryError::Ambiguous { url, why: "backups of several clusters" });

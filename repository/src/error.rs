@@ -30,7 +30,7 @@ pub enum RepositoryError {
     #[error("{0} is damaged")]
     Damaged(String),
     /// A later release wrote a record.
-    #[error("{0} was written by a later release")]
+    #[error("{0} was written by a later release: use that release's command")]
     Newer(String),
     /// The repository has no backup of that name, or none at all.
     #[error("{url} has no {wanted}: see `starling backup --to {url} --list`")]

@@ -62,6 +62,14 @@ impl Keep {
     }
 }
 
+/// Explains why a backup that cannot be read prevents a sweep.
+fn unreadable_backup(name: &str, error: RepositoryError) -> RepositoryError {
+    if !error.is_damage() {
+        return error;
+    }
+    RepositoryError::Unreadable { name: name.to_owned(), source: error.into() }
+}
+
 impl Repository {
     /// Deletes the backups with these names, and then all objects that no backup needs.
     ///
@@ -82,7 +90,7 @@ impl Repository {
     fn sweep(&self, lock: &Lock<'_>) -> Result<u64, RepositoryError> {
         let Listing { backups, unreadable } = self.backups()?;
         if let Some((name, error)) = unreadable.into_iter().next() {
-            return Err(RepositoryError::Unreadable { name, source: error.into() });
+            return Err(unreadable_backup(&name, error));
         }
         let (by_host, nodes, mut bytes) = (Backup::parts_by_host(&backups), NODES.into(), 0);
         let listed = self.runtime.block_on(self.store.list_with_delimiter(Some(&nodes)));
@@ -109,12 +117,7 @@ impl Repository {
     ) -> Result<BTreeMap<String, u64>, RepositoryError> {
         let mut objects = self.runtime.block_on(self.objects_of(host))?;
         for (name, part) in parts {
-            let index = self.index(part).map_err(|error| {
-                if !error.is_damage() {
-                    return error;
-                }
-                RepositoryError::Unreadable { name: (*name).to_owned(), source: error.into() }
-            })?;
+            let index = self.index(part).map_err(|error| unreadable_backup(name, error))?;
             for object in index.files.iter().map(|file| &file.object).chain([&part.index]) {
                 objects.remove(&object.name);
             }

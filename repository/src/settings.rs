@@ -55,7 +55,7 @@ const PASSED_WITH_KEYS: &[&str] = &[
 ];
 
 /// The value of a variable is hidden in errors if its name contains one of these.
-const SECRET_WORDS: &[&str] = &["KEY", "SECRET", "TOKEN", "PROXY_URL"];
+const SECRET_WORDS: &[&str] = &["CREDENTIALS", "KEY", "SECRET", "SERVICE_ACCOUNT", "TOKEN"];
 
 /// The variables of one service, by name. `Debug` does not show them. They are serialized as a
 /// list, because the audit log shows the fields of a JSON object.
@@ -87,6 +87,13 @@ impl Settings {
         passed.iter().any(|(name, _)| is_key(name)).then_some(Self(passed))
     }
 
+    /// Returns the endpoints and proxies, without credentials, for the audit log.
+    pub fn endpoints(&self) -> Vec<String> {
+        let is_endpoint = |name: &str| name.contains("ENDPOINT") || name.ends_with("_URL");
+        let endpoints = self.0.iter().filter(|(name, _)| is_endpoint(name));
+        endpoints.map(|(_, value)| self.redact(value)).collect()
+    }
+
     fn of(location: &Location, variables: impl Iterator<Item = (String, String)>) -> Self {
         let prefix = match location.service {
             Service::S3 => "AWS_",
@@ -115,6 +122,11 @@ impl Settings {
     }
 
     fn redact(&self, text: &str) -> String {
+        let mut text = text.to_owned();
+        let is_secret = |name: &str| SECRET_WORDS.iter().any(|word| name.contains(word));
+        for (_, value) in self.0.iter().filter(|(name, _)| is_secret(name)) {
+            text = text.replace(value, "*****");
+        }
         // The other elements of an XML response can repeat the request with its session token.
         let element = |name: &str| {
             let (_, rest) = text.split_once(&format!("<{name}>"))?;
@@ -123,15 +135,18 @@ impl Settings {
         let before = text.split('<').next().unwrap_or_default();
         let code = element("Code").map(|code| format!("{code}:"));
         let parts = [Some(before), code.as_deref(), element("Message")];
-        let mut text = parts.into_iter().flatten().collect::<Vec<_>>().join(" ");
-        let is_secret = |name: &str| SECRET_WORDS.iter().any(|word| name.contains(word));
-        for (_, value) in self.0.iter().filter(|(name, _)| is_secret(name)) {
-            text = text.replace(value, "*****");
-        }
-        // The query of a URL can contain a signature.
-        let words = text.split_whitespace().filter_map(|word| word.split('?').next());
-        words.collect::<Vec<_>>().join(" ")
+        let words = parts.into_iter().flatten().flat_map(str::split_whitespace);
+        words.map(without_login).collect::<Vec<_>>().join(" ")
     }
+}
+
+/// Removes the user, the password and the query, which can be a signature, if a word is a URL.
+fn without_login(word: &str) -> String {
+    let word = word.split('?').next().unwrap_or_default();
+    let Some((login, rest)) = word.rsplit_once('@') else { return word.to_owned() };
+    login
+        .split_once("://")
+        .map_or_else(|| rest.to_owned(), |(scheme, _)| format!("{scheme}://{rest}"))
 }
 
 #[cfg(test)]
@@ -160,9 +175,11 @@ mod tests {
     #[test]
     fn an_error_keeps_its_cause_and_loses_all_credentials() {
         let settings = settings(&[("AWS_ACCESS_KEY_ID", "AKIA1"), ("AWS_REGION", "north")]);
-        let error = "GET https://north/b?sig=abc - 403: <?xml version=\"1.0\"?>\n<Error><Code>Denied\
+        let error = "GET https://me:pw@north/b?sig=abc - 403: <?xml version=\"1.0\"?>\n<Error><Code>Denied\
                      </Code><Message>no AKIA1</Message><Request>token:xyz</Request></Error>";
         assert_eq!(settings.redact(error), "GET https://north/b - 403: Denied: no *****");
         assert_eq!(format!("{settings:?}"), "Settings");
+        let misplaced = Settings(vec![("GOOGLE_APPLICATION_CREDENTIALS".into(), "{<key>}".into())]);
+        assert_eq!(misplaced.redact("cannot open {<key>}"), "cannot open *****");
     }
 }

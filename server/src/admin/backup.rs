@@ -123,7 +123,12 @@ async fn upload(
     let (Ok(hosts), Ok(settings)) = (hosts, serde_json::from_slice(&settings)) else {
         return (StatusCode::BAD_REQUEST, "invalid hosts or settings\n").into_response();
     };
-    respond(state.backups.upload(export, &hosts, UploadOrder { url, rate, settings }).await)
+    let order = UploadOrder { url, rate, settings };
+    let effect = Effect(match &order.settings {
+        Some(settings) => format!("uploading with the caller's key to {:?}", settings.endpoints()),
+        None => "uploading with the nodes' credentials".to_owned(),
+    });
+    (Extension(effect), respond(state.backups.upload(export, &hosts, order).await)).into_response()
 }
 
 async fn progress(State(state): State<AdminState>, Json(lease): Json<Lease>) -> Response {

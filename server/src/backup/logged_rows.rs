@@ -22,7 +22,7 @@ use schema::KeyRange;
 use super::parts::{Part, PartsError, merged};
 use crate::peer::RowList;
 use crate::replica::BatchRecord;
-use crate::store::engine::Family;
+use crate::store::engine::{EngineError, Family};
 use crate::store::rocks::CheckpointPage;
 
 /// The format version of the file.
@@ -54,9 +54,16 @@ impl LoggedRows {
     pub(super) fn add_part(&mut self, part: &Part) -> Result<(), PartsError> {
         let unreadable = |why: String| PartsError::BatchLog { part: part.folder.clone(), why };
         let damaged = || unreadable("a record is damaged or has an unknown format".to_owned());
-        let own_store = part.rows.store_id().map_err(|error| unreadable(error.to_string()))?;
+        // A failed download says nothing about the part, so `--accept-missing` does not skip it.
+        let failed = |source: EngineError| match source {
+            EngineError::Unfetched { .. } => {
+                PartsError::Store { part: part.folder.clone(), source }
+            }
+            source => unreadable(source.to_string()),
+        };
+        let own_store = part.rows.store_id().map_err(failed)?;
         let page = part.rows.page(Family::Local, &BatchRecord::keys(), usize::MAX);
-        let (mut records, _) = page.map_err(|error| unreadable(error.to_string()))?;
+        let (mut records, _) = page.map_err(failed)?;
         if let Some(file) = part.manifest.read_batches(&part.folder)? {
             records.extend(decode_cut(&file.into()).ok_or_else(damaged)?);
         }

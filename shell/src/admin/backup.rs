@@ -33,7 +33,7 @@ pub struct BackupArgs {
     folder: Option<String>,
     /// Use the object store at this URL: `s3://`, `gs://`, `az://` or `file://`. Each node uploads
     /// the files that are not there yet. Credentials come from the environment.
-    #[arg(long, value_name = "URL", conflicts_with = "fetch")]
+    #[arg(long, value_name = "URL", conflicts_with_all = ["fetch", "this_node"])]
     to: Option<String>,
     /// With --to, delete the cluster's older backups afterwards, and keep this many (7) or those of
     /// this age (30d). With --delete, no backup is taken first.

@@ -18,6 +18,7 @@ mod roles;
 mod scratch;
 
 use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use repository::{Location, Repository};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -175,6 +177,8 @@ struct Progress {
     rows: Vec<u64>,
     /// The position at which the last table continues.
     from: Option<Vec<u8>>,
+    /// The URL of the object store and the name of the backup, if it is in one.
+    remote: Option<(String, String)>,
 }
 
 /// Keyspace and name of a table, and how many rows it has.
@@ -209,6 +213,9 @@ pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
     {
         return ended(Err(error));
     }
+    // RocksDB keeps up to 64 files of each part open. If this fails, an error names the limit.
+    let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     let restored = if let Some(url) = args.from.clone() {
         args.with_scratch(move |args, scratch| args.restore_remote(&url, scratch, open))
     } else if args.sources.iter().any(|source| is_archive(source)) {
@@ -308,15 +315,20 @@ impl RestoreArgs {
         if self.sources.len() > 1 {
             return Err(RestoreError::Usage("--from takes the name of one backup".to_owned()));
         }
-        let (name, url) =
-            (self.sources.first().map(|it| it.to_string_lossy()), location.to_string());
-        let fetch = Repository::connect(location).map_err(Into::into).and_then(|repository| {
-            remote::lay_out(repository, name.as_deref(), scratch, self.accept_missing)
-        });
-        let fetch = fetch.map_err(|error| RestoreError::Backup(error.to_string()))?;
+        let url = location.to_string();
+        // An interrupted restore continues with its backup, even if there is a newer one by now.
+        let begun = Progress::read(&self.note_path(&self.work_dir)).and_then(|it| it.remote);
+        let begun = begun.filter(|(own, _)| *own == url).map(|(_, name)| name);
+        let name = self.sources.first().map(|it| it.to_string_lossy().into_owned()).or(begun);
+        let failed = |error: &dyn Display| RestoreError::Backup(error.to_string());
+        let repository = Repository::connect(location).map_err(|it| failed(&it))?;
+        let stored = repository.backup(name.as_deref()).map_err(|it| failed(&it))?;
+        let fetch = remote::lay_out(repository, &stored, scratch, self.accept_missing);
+        let (fetch, remote) = (fetch.map_err(|it| failed(&it))?, (url.clone(), stored.name));
         let backup = open(&[scratch.to_owned()], self.accept_missing, Some(&fetch));
-        let restored =
-            backup.map_err(RestoreError::Backup).and_then(|it| self.run(&*it, &self.work_dir));
+        let restored = backup
+            .map_err(RestoreError::Backup)
+            .and_then(|it| self.run(&*it, &self.work_dir, Some(remote)));
         // A message begins with the directory of a part, which is gone when the user reads it.
         restored.map_err(|error| match error {
             RestoreError::Backup(why) => match why.strip_prefix(&*scratch.to_string_lossy()) {
@@ -333,11 +345,16 @@ impl RestoreArgs {
         open: OpenBackup,
     ) -> Result<String, RestoreError> {
         let backup = open(folders, self.accept_missing, None).map_err(RestoreError::Backup)?;
-        self.run(backup.as_ref(), &folders[0])
+        self.run(backup.as_ref(), &folders[0], None)
     }
 
-    /// Restores an opened backup. The progress file is kept in `folder`.
-    fn run(&self, backup: &dyn StoredRows, folder: &Path) -> Result<String, RestoreError> {
+    /// Restores an opened backup. The progress file is kept in `folder`, and records `remote`.
+    fn run(
+        &self,
+        backup: &dyn StoredRows,
+        folder: &Path,
+        remote: Option<(String, String)>,
+    ) -> Result<String, RestoreError> {
         let roles = self.read_roles(backup)?;
         if self.dry_run {
             let counts = self.check(backup)?;
@@ -371,6 +388,7 @@ impl RestoreArgs {
             tables: targets.tables,
             rows: Vec::new(),
             from: None,
+            remote,
         };
         if let Some(noted) = noted.filter(|noted| noted.is_of(&progress)) {
             note(&format!("resuming after {} rows", noted.rows.iter().sum::<u64>()));
@@ -549,7 +567,8 @@ mod tests {
     #[test]
     fn a_restore_goes_from_piece_to_piece_and_from_table_to_table() {
         let (backup, tables) = ("b".to_owned(), vec![target("a"), target("b")]);
-        let mut progress = Progress { backup, cluster: None, tables, rows: vec![], from: None };
+        let mut progress =
+            Progress { backup, cluster: None, tables, rows: vec![], from: None, remote: None };
         let mut walk = Vec::new();
         for rest in [Some(vec![1]), None, None] {
             let at = progress.next_table().unwrap();
@@ -565,8 +584,14 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let path = home.path().join("restored-all.json");
         let (backup, tables) = ("b".to_owned(), vec![target("a")]);
-        let progress =
-            Progress { backup, cluster: None, tables, rows: vec![7], from: Some(vec![0, 255]) };
+        let progress = Progress {
+            backup,
+            cluster: None,
+            tables,
+            rows: vec![7],
+            from: Some(vec![0, 255]),
+            remote: None,
+        };
         progress.write(&path).unwrap();
         assert_eq!(Progress::read(&path), Some(progress.clone()));
         let mut emptied = progress.clone();

@@ -109,6 +109,10 @@ fn either_release_takes_and_reads_the_backup_of_a_mixed_cluster() -> Result<()> 
             ensure!(read.stdout.trim_end().ends_with(" 30"), "{}: {read:?}", program.display());
         }
     }
+    let url = format!("file://{}/store", directory.path().display());
+    let refusal = format!("{:#}", cluster.command(0, &["backup", "--to", &url]).unwrap_err());
+    let old = format!("upgrade {}:{}", cluster.addresses()[2], place::INTERNODE_PORT);
+    ensure!(refusal.contains(&old), "{refusal}");
     cluster.finish()
 }
 

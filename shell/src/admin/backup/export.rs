@@ -157,7 +157,7 @@ impl Export {
     }
 
     /// The body of the requests that concern the leases.
-    pub(super) fn lease(&self) -> Value {
+    fn lease(&self) -> Value {
         let hosts: Vec<_> = self.parts.iter().map(|part| part.node.host).collect();
         json!({ "export": self.id, "hosts": hosts })
     }

@@ -73,9 +73,10 @@ impl BackupArgs {
                 None => self.surplus(&repository, |_| true)?,
             };
             let pruned = prune(&repository, names)?;
-            Ok(if self.admin.json {
-                data(&format!("{}\n", json!(pruned)))?
-            })
+            if self.admin.json {
+                data(&format!("{}\n", json!(pruned)))?;
+            }
+            Ok(())
         } else {
             location.create_directory()?;
             self.take(&Repository::connect(location)?)
@@ -83,8 +84,8 @@ impl BackupArgs {
     }
 
     fn take(&self, repository: &Repository) -> Result<(), RemoteError> {
-        let Self { this_node, accept_missing, .. } = *self;
-        let request = FilesRequest { folder: None, this_node, accept_missing };
+        let accept_missing = self.accept_missing;
+        let request = FilesRequest { folder: None, this_node: false, accept_missing };
         let backup = upload(&self.admin, &self.upload, &request, repository)?;
         self.show(std::slice::from_ref(&backup))?;
         if self.keep.is_some() {

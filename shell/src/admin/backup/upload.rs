@@ -93,32 +93,30 @@ fn start(
     retry(PATIENCE, || Answer::post_bytes(admin, path, &query, &[], body.as_bytes())).map(drop)
 }
 
-/// Waits until all nodes have uploaded their parts.
+/// Waits until all nodes have uploaded their parts. A node that has finished may then restart.
 fn wait(admin: &AdminArgs, export: &Export) -> Result<Vec<Part>, AdminError> {
-    let (mut pace, mut pause, lease) = (Throttle::new(), POLL_PAUSE.0, export.lease());
-    loop {
-        let answer =
-            retry(PATIENCE, || Answer::post(admin, "/api/backup/export/progress", &lease))?;
-        let (states, _): (Vec<UploadState>, _) = answer.read_as()?;
-        let parts = export.parts.iter().zip(&states).filter_map(|(part, state)| {
-            Some(Part {
-                host: part.node.host,
-                node: part.node.address.clone(),
-                index: state.index.clone()?,
-                bytes: state.progress.done_bytes,
-                uploaded_bytes: state.progress.sent_bytes,
-            })
-        });
-        let parts: Vec<_> = parts.collect();
-        if parts.len() == export.parts.len() {
-            return Ok(parts);
-        }
-        pace.tell(|| {
-            let sent: u64 = states.iter().map(|state| state.progress.sent_bytes).sum();
-            let (done, nodes) = (parts.len(), export.parts.len());
-            format!("{} MiB uploaded; {done} of {nodes} node(s) have finished", sent >> 20)
-        });
+    let (mut pace, mut pause) = (Throttle::new(), POLL_PAUSE.0);
+    let (mut running, mut parts): (Vec<_>, Vec<Part>) = (export.parts.iter().collect(), Vec::new());
+    while !running.is_empty() {
         thread::sleep(pause);
         pause = (pause * 2).min(POLL_PAUSE.1);
+        let hosts: Vec<_> = running.iter().map(|part| part.node.host).collect();
+        let lease = json!({ "export": export.id, "hosts": hosts });
+        let poll = || Answer::post(admin, "/api/backup/export/progress", &lease);
+        let (states, _): (Vec<UploadState>, _) = retry(PATIENCE, poll)?.read_as()?;
+        let mut sent: u64 = parts.iter().map(|part| part.uploaded_bytes).sum();
+        for (part, UploadState { progress, index }) in running.iter().zip(states) {
+            sent += progress.sent_bytes;
+            parts.extend(index.map(|index| Part {
+                host: part.node.host,
+                node: part.node.address.clone(),
+                index,
+                bytes: progress.done_bytes,
+                uploaded_bytes: progress.sent_bytes,
+            }));
+        }
+        running.retain(|part| parts.iter().all(|done| done.host != part.node.host));
+        pace.tell(|| format!("{} MiB uploaded; {} node(s) left", sent >> 20, running.len()));
     }
+    Ok(parts)
 }

@@ -7,20 +7,19 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use repository::{Repository, StoredFile};
+use repository::{Backup, Repository, StoredFile};
 
 use super::FetchTable;
 use crate::screen::note;
 
-/// Downloads the small files of a backup into `folder`. The default is the newest backup. With
-/// `accepts_missing`, a part that lacks an object is left out.
+/// Downloads the small files of a backup into `folder`. With `accepts_missing`, a part that lacks
+/// an object is left out.
 pub(super) fn lay_out(
     repository: Repository,
-    name: Option<&str>,
+    backup: &Backup,
     folder: &Path,
     accepts_missing: bool,
 ) -> Result<FetchTable, Box<dyn Error>> {
-    let backup = repository.backup(name)?;
     note(&format!("reading backup {}", backup.name));
     let mut tables = BTreeMap::new();
     for part in &backup.parts {

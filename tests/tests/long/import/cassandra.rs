@@ -214,7 +214,8 @@ async fn load_orders(cassandra: &Cassandra, rows: usize) -> Result<()> {
     let insert = &session.prepare(insert).await?;
     let order = |row: i32| {
         let (who, ttl) = (row / 10, if row / 10 % 3 == 0 { 1_000_000 } else { 0 });
-        let (cents, note) = (i64::from(row) * 7_919, format!("order {row}, to be left at the door"));
+        let (cents, note) =
+            (i64::from(row) * 7_919, format!("order {row}, to be left at the door"));
         let (items, tags) = (vec![row, 7, 7], vec!["gift".to_owned(), format!("t{}", row % 50)]);
         insert.bind_values((who, row % 10, cents, note, f64::from(row) / 7.0, items, tags, ttl))
     };
