@@ -1,7 +1,7 @@
 //! One real Cassandra node, as the source of an import.
 //!
-//! The script `../shared/cassandra/start` beside the checkout starts it. `tests/runnable` leaves out
-//! the tests with `from_cassandra` in their names if that script or Java is missing.
+//! The script `../shared/cassandra/start` beside the checkout starts it. `tests/runnable` leaves
+//! out the tests with `from_cassandra` in their names if that script or Java is missing.
 
 use std::net::{IpAddr, TcpStream};
 use std::process::Command;

@@ -8,7 +8,8 @@ use super::{Importer, ensure_says};
 
 /// Definitions that Starling has. The names of the types are not in the order of their use.
 const SHOP: [&str; 12] = [
-    "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'datacenter1': 1}",
+    "CREATE KEYSPACE shop WITH replication = \
+     {'class': 'NetworkTopologyStrategy', 'datacenter1': 1}",
     "CREATE TYPE shop.\"Zip\" (code int, \"from\" text)",
     "CREATE TYPE shop.address (zip frozen<\"Zip\">, lines frozen<list<text>>)",
     "CREATE TABLE shop.\"Orders\" (b text, a int, day date, \"Id\" timeuuid, owner text STATIC, \
@@ -30,7 +31,8 @@ const SHOP: [&str; 12] = [
 
 /// Definitions that Starling lacks.
 const LEGACY: [&str; 9] = [
-    "CREATE KEYSPACE legacy WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
+    "CREATE KEYSPACE legacy WITH replication = \
+     {'class': 'SimpleStrategy', 'replication_factor': 1}",
     "CREATE TABLE legacy.t (k int PRIMARY KEY, v text, card text MASKED WITH DEFAULT)",
     "CREATE TABLE legacy.custom (k int PRIMARY KEY, v 'org.apache.cassandra.db.marshal.EmptyType')",
     "CREATE TABLE legacy.compact (k int PRIMARY KEY, a int, b int) WITH COMPACT STORAGE",
