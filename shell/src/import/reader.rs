@@ -120,7 +120,7 @@ impl<'a> Reader<'a> {
             is_timed.push(has_times);
         }
         if !endpoint.is_source && table.keeps_siblings() {
-            selectors.push("context()".to_owned());
+            selectors.push("context(), sibling_count()".to_owned());
         }
         let select =
             format!("{} {} FROM {}", layout.scope.select(), selectors.join(", "), table.path());
@@ -239,7 +239,10 @@ impl<'a> Reader<'a> {
             // A partition with only static columns is returned without clustering columns.
             let Some(key) = key else { continue };
             let (version, end) = self.version(result, 1 + key_len, read_us).map_err(malformed)?;
-            if self.layout.scope == Scope::Statics && version.iter().all(Option::is_none) {
+            // With `context()`, a row that does not exist is returned with no siblings.
+            let is_absent = result.raw(end + 1).is_some_and(|count| count[..] == [0; 4]);
+            let is_static = self.layout.scope == Scope::Statics;
+            if is_absent || (is_static && version.iter().all(Option::is_none)) {
                 continue;
             }
             match rows.last_mut() {
