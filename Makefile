@@ -165,7 +165,8 @@ prove-changes: deps build
 
 # docs/reference/object-storage.md has the results.
 prove-backup: deps build
-	BACKUP_ROWS=5000000 $(PROCESSES) --profile prove -E 'test(/^backup::objects::/)'
+	BACKUP_ROWS=5000000 BACKUP_NODES=1 $(PROCESSES) --profile prove \
+	    -E 'test(/^backup::objects::backups_are/)'
 
 prove-soak: deps build
 	SOAK_S=$(or $(SOAK_S),1800) $(PROCESSES) --profile prove \

@@ -1,7 +1,8 @@
-//! Backups in a real S3 server. `make prove-backup` sets `BACKUP_ROWS` to five million.
+//! Backups in a real S3 server. `BACKUP_ROWS` and `BACKUP_NODES` set the size of the source.
 
 mod faults;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -78,6 +79,25 @@ fn bytes_in(path: &Path) -> u64 {
     }
 }
 
+/// Waits until the compactions of the initial load have ended. They rewrite unchanged rows.
+fn wait_compacted(cluster: &Cluster) -> Result<()> {
+    // A snapshot flushes the memtables.
+    let home = place::scratch("backup-flush")?;
+    cluster.command(0, &["backup", &format!("{}/snapshot", home.path().display())])?;
+    let tables = || -> BTreeSet<_> {
+        let folders =
+            cluster.nodes().iter().flat_map(|it| fs::read_dir(it.data_dir().join("rows")));
+        let paths = folders.flatten().flatten().map(|entry| entry.path());
+        let tables = paths.filter(|path| path.extension().is_some_and(|it| it == "sst"));
+        tables.map(|path| (bytes_in(&path), path)).collect()
+    };
+    wait::until("the compactions to end", LIMIT, || {
+        let before = tables();
+        thread::sleep(Duration::from_secs(3));
+        Ok((tables() == before).then_some(()))
+    })
+}
+
 /// Restores the only backup at `url`, and returns the fingerprint of its rows.
 fn restored(target: Operator<'_>, url: &str) -> Result<(u32, u64)> {
     let (line, begun, mut peak) = (format!("restore --from {url}"), wait::now(), 0);
@@ -100,11 +120,13 @@ fn restored(target: Operator<'_>, url: &str) -> Result<(u32, u64)> {
 fn backups_are_incremental_and_each_restores_alone_into_another_cluster() -> Result<()> {
     let rows = u32::try_from(wait::count_of("BACKUP_ROWS", 50_000)?)?;
     let (store, home) = (S3Server::start()?, place::scratch("backup-objects")?);
-    let source = Cluster::builder("uploaded").start_app(&[TABLE])?;
+    let nodes = wait::count_of("BACKUP_NODES", 3)?;
+    let source = Cluster::builder("uploaded").nodes(nodes).start_app(&[TABLE])?;
     let operator =
         Operator { node: &source.nodes()[0], endpoint: store.endpoint(), home: home.path() };
     let clients = Clients::connect(operator.node.address())?;
     clients.fill(rows)?;
+    wait_compacted(&source)?;
     let (mut fingerprints, mut uploaded) = (Vec::new(), Vec::new());
     for round in 0..5 {
         if round > 0 {
