@@ -11,7 +11,7 @@ use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use starling_tests::manual::examples::{self, Example};
 use starling_tests::manual::{Manual, command_lines};
 use starling_tests::python::{self, Python};
