@@ -118,7 +118,7 @@ impl Settings {
         if let Some(cause) = cause.map(ToString::to_string).filter(|it| !text.contains(it)) {
             text = format!("{text}: {cause}");
         }
-        self.redact(&text)
+        shorten(&self.redact(&text))
     }
 
     fn redact(&self, text: &str) -> String {
@@ -138,6 +138,15 @@ impl Settings {
         let words = parts.into_iter().flatten().flat_map(str::split_whitespace);
         words.map(without_login).collect::<Vec<_>>().join(" ")
     }
+}
+
+/// Puts the cause of a failed request first, and drops the client's own description of it.
+fn shorten(text: &str) -> String {
+    let parts = text.split_once("Error performing ").and_then(|(_, rest)| rest.split_once(" - "));
+    let Some((request, cause)) = parts else { return text.to_owned() };
+    let cause = cause.trim_start_matches("Server returned non-2xx status code: ");
+    let cause = cause.replace("URL scheme is not allowed", "http needs AWS_ALLOW_HTTP=true");
+    format!("{cause} ({})", request.split(", max_retries").next().unwrap_or_default())
 }
 
 /// Removes the user, the password and the query, which can be a signature, if a word is a URL.
@@ -179,6 +188,8 @@ mod tests {
                      </Code><Message>no AKIA1</Message><Request>token:xyz</Request></Error>";
         assert_eq!(settings.redact(error), "GET https://north/b - 403: Denied: no *****");
         assert_eq!(format!("{settings:?}"), "Settings");
+        let error = "Generic: Error performing GET u in 5s, after 9 retries, max_retries: 99 - no";
+        assert_eq!(shorten(error), "no (GET u in 5s, after 9 retries)");
         let misplaced = Settings(vec![("GOOGLE_APPLICATION_CREDENTIALS".into(), "{<key>}".into())]);
         assert_eq!(misplaced.redact("cannot open {<key>}"), "cannot open *****");
     }
