@@ -184,8 +184,8 @@ mod tests {
     #[test]
     fn an_error_keeps_its_cause_and_loses_all_credentials() {
         let settings = settings(&[("AWS_ACCESS_KEY_ID", "AKIA1"), ("AWS_REGION", "north")]);
-        let error = "GET https://me:pw@north/b?sig=abc - 403: <?xml version=\"1.0\"?>\n<Error><Code>Denied\
-                     </Code><Message>no AKIA1</Message><Request>token:xyz</Request></Error>";
+        let error = "GET https://me:pw@north/b?sig=abc - 403: <?xml version=\"1.0\"?>\n\
+                     <Error><Code>Denied</Code><Message>no AKIA1</Message><Request>xyz</Request>";
         assert_eq!(settings.redact(error), "GET https://north/b - 403: Denied: no *****");
         assert_eq!(format!("{settings:?}"), "Settings");
         let error = "Generic: Error performing GET u in 5s, after 9 retries, max_retries: 99 - no";

@@ -134,7 +134,7 @@ impl Builder {
         Self { stays: true, ..self }
     }
 
-    /// Caches no definitions of tables, so [`Session::schema`] and [`Session::table_key`] find none.
+    /// Caches no table definitions, so [`Session::schema`] and [`Session::table_key`] find none.
     ///
     /// The `scylla` crate cannot read a Cassandra schema in which the name of a type needs quotes.
     /// Without this option, a session with such a cluster knows only its contact points.

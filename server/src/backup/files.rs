@@ -1,5 +1,5 @@
 //! Lists, deletes, exports and uploads the backup files of all nodes, through the node that the
-//! operator has contacted. That node keeps no state: [`super::exports`] has the leases on each node.
+//! operator has contacted. That node keeps no state: [`super::exports`] has each node's leases.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

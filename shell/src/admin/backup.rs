@@ -37,7 +37,8 @@ pub struct BackupArgs {
     to: Option<String>,
     /// With --to, delete the cluster's older backups afterwards, and keep this many (7) or those of
     /// this age (30d). With --delete, no backup is taken first.
-    #[arg(long, value_name = "N|AGE", requires = "to", conflicts_with_all = ["list", "verify"], value_parser = remote::keep)]
+    #[arg(long, value_name = "N|AGE", requires = "to", value_parser = remote::keep)]
+    #[arg(conflicts_with_all = ["list", "verify"])]
     keep: Option<Keep>,
     #[command(flatten)]
     upload: upload::UploadArgs,

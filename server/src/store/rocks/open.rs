@@ -29,7 +29,7 @@ pub(super) enum ReplayMode {
     SalvageReadOnly,
     /// Like [`ReplayMode::SalvageReadOnly`], but reads `SSTables` with `O_DIRECT`.
     DirectReadOnly,
-    /// Like [`ReplayMode::SalvageReadOnly`], but an absent SSTable fails only the reads that need it.
+    /// Like [`ReplayMode::SalvageReadOnly`], but an absent SSTable fails only the reads of it.
     IncompleteReadOnly,
     /// Replays every readable record, except in the rest of a damaged block, because the later
     /// writes were acknowledged too. Some rows may then be stale, which a new store id and

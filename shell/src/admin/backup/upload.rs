@@ -33,7 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(45);
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct UploadArgs {
     /// With --to, limit the upload of each node to this many MiB per second.
-    #[arg(long, value_name = "MIB", requires = "to", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "MIB", requires = "to")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// With --to, do not pass this command's key for the store to the nodes. They use the
     /// variables in their own environment.

@@ -266,6 +266,10 @@ impl<'a> Planner<'a> {
         if obstacle.is_some() || !pair.masks.contains_key(&name.table) {
             return Ok(obstacle);
         }
+        if self.source.has_unknown_role().await? {
+            let why = "a certificate's role may read masked values; log in with --from-user";
+            return Ok(Some(why.to_owned()));
+        }
         let Some(role) = self.source.limited_role().await?.map(identifier) else { return Ok(None) };
         let grants =
             self.source.optional(&format!("LIST UNMASK ON TABLE {name} OF {role}")).await?;

@@ -60,6 +60,21 @@ impl<'a> Side<'a> {
         Ok((!roles.iter().any(|row| flag(row, "super"))).then_some(role))
     }
 
+    /// Whether the session has logged in without a password. Anonymous clients cannot list roles.
+    pub(super) async fn has_unknown_role(self) -> Result<bool, SchemaError> {
+        if self.session.user().is_some() {
+            return Ok(false);
+        }
+        match self.optional("LIST ROLES").await {
+            Err(SchemaError::Read { error: ExecuteError::Server(error), .. })
+                if error.kind == ServerErrorKind::Unauthorized =>
+            {
+                Ok(false)
+            }
+            roles => Ok(roles?.is_some()),
+        }
+    }
+
     /// Returns the host id and the data center of each node.
     pub(super) fn nodes(self) -> BTreeMap<Uuid, String> {
         let state = self.session.scylla().get_cluster_state();
