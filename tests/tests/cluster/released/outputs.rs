@@ -23,13 +23,18 @@ const PINNED: &str = include_str!("../../../data/outputs.txt");
 
 /// The routes whose response is not JSON.
 const NOT_JSON: &str = "/ /live /ready /metrics /console/{*path} /api/backup/export/read \
-                        /api/backup/export/renew /api/backup/export/release";
+                        /api/backup/export/renew /api/backup/export/release \
+                        /api/backup/export/succeeded /api/restore/roles/check";
 
 /// The routes whose response this test gets from the command that prints it.
 const PRINTED_BY_COMMANDS: &str = "/api/members/leave /api/members/remove /api/members/stay \
     /api/seed/replace /api/seed/reform /api/secure/nodes /api/secure/clients \
     /api/secure/reset-admin /api/cancel /api/backup /api/backup/list /api/backup/delete \
     /api/sessions/end";
+
+/// The routes whose response only a command reads. Other tests run those commands.
+const READ_BY_COMMANDS: &str =
+    "/api/backup/export/upload /api/backup/export/progress /api/restore/roles";
 
 /// The statements other than `SELECT *` that return rows with fixed columns.
 const STATEMENTS: [&str; 6] = [
@@ -195,6 +200,7 @@ impl Outputs {
         self.note_post(&format!("restore/rows?table={table}&epoch={epoch}"), b"")?;
         self.note_post("backup/export", format!(r#"{{"folder": "{folder}"}}"#).as_bytes())?;
         self.note_command_with("backup --delete", &[&folder])?;
+        self.note_command_with("backup --to", &[&format!("file://{folder}")])?;
         let host = self.node.to_string();
         starling(&[
             "bench",
@@ -288,7 +294,8 @@ impl Outputs {
     /// Checks that this test has used every route, and every command with `--json`.
     fn check_complete(&self) -> Result<()> {
         let is_exempt = |route: &&String| {
-            let mut paths = NOT_JSON.split(' ').chain(PRINTED_BY_COMMANDS.split(' '));
+            let lists = [NOT_JSON, PRINTED_BY_COMMANDS, READ_BY_COMMANDS];
+            let mut paths = lists.into_iter().flat_map(|list| list.split(' '));
             paths.any(|path| route.ends_with(&format!(" {path}")))
         };
         let routes = routes()?;
