@@ -233,13 +233,13 @@ tests:
       - series: 'starling_backup_age_seconds{job="late", instance="a"}'
         values: 129000+60x30
       - series: 'starling_backup_age_seconds{job="late", instance="b"}'
-        values: NaNx30
+        values: _x28 NaN NaN NaN
       - series: 'starling_backup_age_seconds{job="fresh", instance="a"}'
         values: 500000+60x30
       - series: 'starling_backup_age_seconds{job="fresh", instance="b"}'
         values: 0+60x30
       - series: 'starling_backup_age_seconds{job="never", instance="a"}'
-        values: NaNx30
+        values: _x28 NaN NaN NaN
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m

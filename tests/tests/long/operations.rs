@@ -143,7 +143,7 @@ impl Operator {
 
         run_documented("starling backup - ")?;
         run_documented("starling restore monday.tar --dry-run")?;
-        run("restore - --keyspace app --dry-run --work-dir /var/lib < monday.tar")?;
+        run("restore - --keyspace app --roles --dry-run --work-dir /var/lib < monday.tar")?;
         self.cql("TRUNCATE app.carts")?;
         run_documented("starling restore monday.tar --host")?;
         self.expect_rows("app.carts")

@@ -113,7 +113,7 @@ impl Operator {
         let backup = self.manual.command("starling backup")?;
         self.run_as("alice", &backup, "")?;
         let afar = "--host 10.0.0.2 --ca ca.pem -u";
-        let restore = format!("starling restore monday.tar --into copy {afar} alice");
+        let restore = format!("starling restore monday.tar --into copy --roles {afar} alice");
         self.run_as("alice", &restore, "")?;
         let copied = "CONSISTENCY ALL; SELECT who FROM copy.carts;";
         let shown = self.run_as("alice", "starling shell 10.0.0.3 --ca ca.pem -u alice", copied)?;
