@@ -72,7 +72,11 @@ fn the_same_program_gives_the_same_packages_that_say_what_they_need() -> Result<
     assert_eq!(ask("--field", "Architecture")?, architecture());
     let needed = ask("--field", "Depends")?;
     let names: Vec<_> = needed.split(", ").filter_map(|it| it.split(' ').next()).collect();
-    assert_eq!(names, ["adduser", "libc6", "libgcc-s1", "libstdc++6"], "{needed}");
+    assert_eq!(
+        names,
+        ["adduser", "ca-certificates", "libc6", "libgcc-s1", "libstdc++6"],
+        "{needed}"
+    );
     assert_eq!(ask("--info", "conffiles")?, "/etc/starling/starling.toml");
     Ok(())
 }
