@@ -153,7 +153,7 @@ impl Repository {
         Ok(listed.filter(|(name, _)| is_object(name)).map(|(name, it)| (name, it.size)).collect())
     }
 
-    /// Deletes objects. One that is already gone is no error.
+    /// Deletes objects, and ignores those that do not exist.
     pub(crate) async fn delete(&self, paths: Vec<Path>) -> Result<(), RepositoryError> {
         let Some(first) = paths.first().cloned() else { return Ok(()) };
         let deleted = self.store.delete_stream(futures::stream::iter(paths).map(Ok).boxed());

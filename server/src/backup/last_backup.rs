@@ -1,7 +1,8 @@
 //! The time of the last complete backup of the cluster, for the metrics.
 //!
-//! Every node is told, and keeps the time in a file of its data directory, as decimal microseconds
-//! since the Unix epoch. A node that misses or loses it only reports an older backup, or none.
+//! The contacted node sends the time to all live nodes. Each keeps it in a file of its data
+//! directory, as decimal microseconds since the Unix epoch. A node that misses or loses it reports
+//! an older backup, or none.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -18,7 +18,7 @@ const EFFECTIVE_OPTIONS: [(&str, &str); 4] = [
     ("speculative_retry", "'99p'"),
 ];
 
-/// The columns of `system_schema.tables` that are no options.
+/// The columns of `system_schema.tables` that are not table options.
 const NOT_OPTIONS: [&str; 5] = ["extensions", "flags", "id", "keyspace_name", "table_name"];
 
 /// A table of the source or the target.
