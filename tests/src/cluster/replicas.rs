@@ -12,9 +12,11 @@ impl Cluster {
     pub fn replicas_of(&self, key: &[u8]) -> Result<Vec<usize>> {
         let ring = admin::ring(self.nodes()[0].address())?;
         let placement = Placement::new(&ring, Strategy::Simple { replication_factor: 3 });
-        let hosts = self.nodes().iter().map(|node| Ok(HostId(admin::status(node.address())?.host)));
-        let hosts: Vec<_> = hosts.collect::<Result<_>>()?;
-        let index = |host| hosts.iter().position(|known| known == host).context("unknown");
+        let statuses = self.nodes().iter().map(|node| admin::status(node.address()).ok());
+        let hosts: Vec<_> = statuses.map(|status| Some(HostId(status?.host))).collect();
+        let index = |host: &HostId| {
+            hosts.iter().position(|known| *known == Some(*host)).context("a replica is unreachable")
+        };
         placement.replicas(ring.partition_of(Token::of_key(key))).iter().map(index).collect()
     }
 }

@@ -83,11 +83,11 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
         load.wait_progress()
     })?;
     let actors = load.check(&cluster)?;
-    ensure!(actors.iter().any(|count| *count > 3), "no row has moved: {actors:?} actors");
+    ensure!(actors.iter().any(|row| row.len() > 3), "no row has moved: {actors:?}");
     load.run_with_kills(&mut cluster, kills - kills / 2, &mut random)?;
 
     let repeated = load.repeated.load(Relaxed);
-    eprintln!("{kills} kills; {repeated} uncertain increments were repeated; {actors:?} actors");
+    eprintln!("{kills} kills; {repeated} uncertain increments were repeated; {actors:?}");
     ensure!(repeated > 0, "no kill interrupted an increment");
     cluster.finish()
 }
@@ -115,7 +115,8 @@ impl Load {
         // Only a move can make a key useless. A kill must not.
         let lost = sum(&self.keyed, |it| &it.uncertain) - uncertain;
         ensure!(lost == 0, "the outcome of {lost} increments with keys is unknown");
-        let after = self.check(cluster)?;
+        let (actors, after) =
+            (of_replicas(cluster, actors)?, of_replicas(cluster, self.check(cluster)?)?);
         ensure!(after == actors, "the kills changed the actors from {actors:?} to {after:?}");
         Ok(())
     }
@@ -186,8 +187,8 @@ impl Load {
         wait::until("increments", READY_LIMIT, || Ok((acknowledged() >= wanted).then_some(())))
     }
 
-    /// Compares the counters with the tallies. Returns the number of actors of each row.
-    fn check(&self, cluster: &Cluster) -> Result<Vec<usize>> {
+    /// Compares the counters with the tallies. Returns the actors of each row.
+    fn check(&self, cluster: &Cluster) -> Result<Vec<Vec<String>>> {
         cluster.wait_alive()?;
         // Each replica stamps each row, so its current actor is in the version vector.
         for node in cluster.running() {
@@ -211,7 +212,9 @@ impl Load {
                 ensure!(is_allowed, "{} of row {row} is {count}: {tally:?}", found.columns[column]);
                 counted[column] += count;
             }
-            actors.push(found.text(0, "version_vector()")?.split(' ').count());
+            let dots = found.text(0, "version_vector()")?;
+            let of_row = dots.split(' ').filter_map(|dot| Some(dot.rsplit_once(':')?.0.to_owned()));
+            actors.push(of_row.collect());
         }
         for ((name, tallies), count) in
             [("plain", &self.plain), ("keyed", &self.keyed)].into_iter().zip(counted)
@@ -259,6 +262,18 @@ impl Session {
         *connection = result.is_ok().then_some(client);
         Ok(result)
     }
+}
+
+/// Keeps the actors of each row's replicas. A former replica adds an actor if a write reaches it
+/// after its cleanup, and passes that on at any later time.
+fn of_replicas(cluster: &Cluster, mut actors: Vec<Vec<String>>) -> Result<Vec<Vec<String>>> {
+    for (row, actors) in (0_i32..).zip(&mut actors) {
+        let replicas = cluster.replicas_of(&row.to_be_bytes())?;
+        let name = |node: &usize| format!("({},", cluster.nodes()[*node].address());
+        actors.retain(|actor| replicas.iter().any(|node| actor.starts_with(&name(node))));
+        ensure!(actors.len() >= replicas.len(), "row {row} has only the actors {actors:?}");
+    }
+    Ok(actors)
 }
 
 fn plain_increment(row: usize) -> String {
