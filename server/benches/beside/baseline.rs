@@ -13,7 +13,7 @@ const ROUNDS: usize = 5;
 const SECONDS: [&str; 2] = ["--seconds", "5"];
 
 /// The workloads that every release supports.
-const WORKLOADS: [&str; 5] = ["write", "read", "siblings", "partition", "scan"];
+const WORKLOADS: [&str; 6] = ["write", "read", "siblings", "partition", "partition-mixed", "scan"];
 
 /// Prints this build's cost as a share of the baseline's.
 pub(super) fn compare(starling: &str, baseline: &str, home: &Path) -> Result<()> {

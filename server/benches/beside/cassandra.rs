@@ -12,10 +12,11 @@ use starling_server::clock::Stopwatch;
 use super::{Cost, Costs, bench, median};
 
 /// The workloads that need no feature of Starling, and the names under which they are recorded.
-const WORKLOADS: [(&str, &str); 5] = [
+const WORKLOADS: [(&str, &str); 6] = [
     ("write", "cassandra write"),
     ("read", "cassandra read"),
     ("partition", "cassandra partition"),
+    ("partition-mixed", "cassandra mixed"),
     ("scan", "cassandra scan"),
     ("cas", "cassandra cas"),
 ];

@@ -40,6 +40,8 @@ pub(crate) enum Workload {
     Partition,
     /// Write rows of those partitions.
     PartitionWrite,
+    /// Half writes, half reads of the newest ten rows, on the same partitions.
+    PartitionMixed,
     /// Write a single row of a last-write-wins table repeatedly.
     Hot,
     /// Overwrite rows of a merge table.
@@ -71,13 +73,18 @@ impl Workload {
         matches!(self, Self::Cas | Self::HotCas)
     }
 
+    /// Whether the workload uses the table with clustering columns.
+    fn has_partitions(self) -> bool {
+        matches!(self, Self::Partition | Self::PartitionWrite | Self::PartitionMixed)
+    }
+
     /// The workload that writes the rows that this one reads, on the client or on the replicas.
     pub(super) fn filled_by(self) -> Option<Self> {
         match self {
             Self::Write | Self::Hot | Self::HotIncrement | Self::HotCas | Self::PartitionWrite => {
                 None
             }
-            Self::Partition => Some(Self::PartitionWrite),
+            Self::Partition | Self::PartitionMixed => Some(Self::PartitionWrite),
             Self::Read | Self::Mixed | Self::Scan => Some(Self::Write),
             Self::MergeWrite | Self::MergeRead => Some(Self::MergeWrite),
             Self::Siblings | Self::Increment | Self::Cas => Some(self),
@@ -95,6 +102,7 @@ impl fmt::Display for Workload {
             Self::Scan => "scan",
             Self::Partition => "partition",
             Self::PartitionWrite => "partition-write",
+            Self::PartitionMixed => "partition-mixed",
             Self::Hot => "hot",
             Self::MergeWrite => "merge-write",
             Self::MergeRead => "merge-read",
@@ -168,7 +176,7 @@ impl Tables {
             create("counters", "k bigint PRIMARY KEY, n counter", None).await?;
             increment = Some(prepare("UPDATE counters SET n = n + 1 WHERE k = ?").await?);
         }
-        if workloads.iter().any(|it| matches!(it, Workload::Partition | Workload::PartitionWrite)) {
+        if workloads.iter().any(|it| it.has_partitions()) {
             let columns = "k bigint, at bigint, v blob, PRIMARY KEY (k, at)";
             create("series", columns, (!plain).then_some("lww")).await?;
             let read = prepare("SELECT at, v FROM series WHERE k = ? ORDER BY at DESC LIMIT 10");
@@ -240,17 +248,19 @@ impl Tables {
         let (partition, at) = (i64::from(key / PARTITION_ROWS), i64::from(key % PARTITION_ROWS));
         let key = bytes(key.into());
         let writes = match workload {
-            Workload::Mixed => choice.is_multiple_of(2),
-            workload => workload == Workload::Write,
+            Workload::Mixed | Workload::PartitionMixed => choice.is_multiple_of(2),
+            workload => matches!(workload, Workload::Write | Workload::PartitionWrite),
         };
         let merge = || self.merge.as_ref().ok_or("there is no merge table");
         let increment = || self.increment.as_ref().ok_or("there is no counter table");
         let series = || self.series.as_ref().ok_or("there is no table with partitions");
         match workload {
-            Workload::Partition => self.send(&series()?.0, vec![bytes(partition)]).await?,
-            Workload::PartitionWrite => {
+            _ if workload.has_partitions() && writes => {
                 let values = vec![bytes(partition), bytes(at), Some(value.clone())];
                 self.send(&series()?.1, values).await?
+            }
+            _ if workload.has_partitions() => {
+                self.send(&series()?.0, vec![bytes(partition)]).await?
             }
             Workload::MergeRead => self.send(&merge()?.0, vec![key]).await?,
             Workload::MergeWrite => self.send(&merge()?.1, vec![key, Some(value.clone())]).await?,
