@@ -73,6 +73,18 @@ impl SearchOp {
     }
 }
 
+/// Returns how many of `keys_max` keys a node is asked for, given the ascending numbers of its
+/// pieces.
+///
+/// Frequent matches fill the page from the first few pieces, and rare ones from all. The node gets
+/// twice its largest share of any such run of pieces. With less, its frontier would cut off the
+/// keys of the other nodes, and the search would need further rounds.
+pub(super) fn key_quota(keys_max: u32, pieces: &[usize]) -> u32 {
+    let share = |(own, piece): (usize, &usize)| (keys_max as usize * own).div_ceil(piece + 1);
+    let largest = (1..).zip(pieces).map(share).max().unwrap_or(0);
+    u32::try_from(2 * largest).unwrap_or(u32::MAX).min(keys_max)
+}
+
 /// Adds the result of one node to those of the others.
 pub(super) fn merge(all: &mut Candidates, more: Candidates) {
     all.keys.extend(more.keys);

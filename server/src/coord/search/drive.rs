@@ -26,7 +26,7 @@ use crate::coord::range::page::MergedPage;
 use crate::coord::range::scan::{Piece, cut};
 use crate::coord::read::drive::speculation::SLOW_PART;
 use crate::coord::read::gather::Hosts;
-use crate::coord::search::{Requests, SearchOp, Selection, merge, with_static_row};
+use crate::coord::search::{Requests, SearchOp, Selection, key_quota, merge, with_static_row};
 use crate::faults::Fault;
 use crate::replica::{Candidates, LocalSearch, SearchQuery};
 
@@ -254,12 +254,9 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<Option<Candidates>, ReplicaError> {
         let pieces = numbers.iter().map(|number| &placed.pieces[*number].0);
-        // Each node is asked for its share of the keys. The best vectors may all be on one node.
-        let share = (placed.keys_max as usize * numbers.len()).div_ceil(placed.pieces.len());
         let keys_max = match **placed.query {
-            SearchQuery::Terms(_) => {
-                u32::try_from(2 * share).unwrap_or(u32::MAX).min(placed.keys_max)
-            }
+            SearchQuery::Terms(_) => key_quota(placed.keys_max, numbers),
+            // The best vectors may all be on one node.
             SearchQuery::Nearest(_) => placed.keys_max,
         };
         let request = SearchRequest::new(

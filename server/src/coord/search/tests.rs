@@ -42,6 +42,23 @@ fn each_node_gets_one_request_and_a_failure_is_replaced_in_each_piece() {
     assert_eq!(op.unmet(), None);
 }
 
+#[test]
+fn one_round_fills_the_page_however_frequent_the_matches_are() {
+    let (keys_max, nodes, pieces) = (100, 9, 256);
+    for per_piece in [1, 3, 20, 100, 10_000] {
+        // Each piece contributes its matches until the page is full.
+        let taken = |piece: usize| per_piece.min(100_usize.saturating_sub(piece * per_piece));
+        let mut asked = 0;
+        for node in 0..nodes {
+            let own: Vec<_> = (node..pieces).step_by(nodes).collect();
+            let quota = key_quota(keys_max, &own) as usize;
+            assert!(quota >= own.iter().copied().map(taken).sum(), "{per_piece} {node}");
+            asked += quota;
+        }
+        assert!(asked <= 500, "{asked}");
+    }
+}
+
 proptest! {
     /// Two replicas return different keys, a few at a time.
     #[test]
