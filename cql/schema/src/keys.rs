@@ -90,6 +90,14 @@ impl PartitionPrefix {
         Self(key.into())
     }
 
+    /// Returns the prefix of a stored key. Returns `None` for a static row and a malformed key.
+    #[inline]
+    pub fn of_key(key: &[u8]) -> Option<&[u8]> {
+        let mut rest = key.get(HEAD..)?;
+        skip_bytes(&mut rest).ok()?;
+        Some(&key[..key.len() - rest.len()])
+    }
+
     /// Returns the key of the row with the encoded clustering key `clustering`, which is empty if
     /// the table has no clustering columns.
     pub fn row(&self, clustering: &[u8]) -> RowKey {

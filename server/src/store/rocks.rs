@@ -23,6 +23,7 @@ mod leave_out;
 mod log_padding;
 mod memtable_size;
 mod open;
+mod partition_filter;
 mod read_time;
 mod reclaim;
 mod reread;
@@ -330,16 +331,19 @@ impl RocksEngine {
         family: Family,
         range: &KeyRange,
         order: Order,
-        options: ReadOptions,
+        mut options: ReadOptions,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         if range.is_empty() {
             return Ok(());
         }
+        let prefix = partition_filter::shared_prefix(range).filter(|_| family == Family::Rows);
+        options.set_prefix_same_as_start(prefix.is_some());
         let mut rows = self.iterator(family, range, options);
-        match order {
-            Order::Forward => rows.seek_to_first(),
-            Order::Reverse => rows.seek_to_last(),
+        match (order, prefix) {
+            (Order::Forward, _) => rows.seek_to_first(),
+            (Order::Reverse, None) => rows.seek_to_last(),
+            (Order::Reverse, Some(it)) => partition_filter::seek_to_last(&mut rows, range, it),
         }
         while let Some((key, value)) = rows.item() {
             self.reads.count_row(family);

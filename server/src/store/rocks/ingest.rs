@@ -13,7 +13,7 @@ use rocksdb::{
 use schema::KeyRange;
 
 use super::open::BLOOM_BITS;
-use super::{RocksEngine, read_error};
+use super::{RocksEngine, partition_filter, read_error};
 use crate::store::engine::{Batch, Engine, EngineError, Family, SortedFile, SortedRows};
 
 const FOLDER: &str = "ingest";
@@ -42,6 +42,9 @@ impl RocksEngine {
         blocks.set_bloom_filter(BLOOM_BITS, false);
         options.set_block_based_table_factory(&blocks);
         options.set_compression_type(DBCompressionType::Lz4);
+        if family == Family::Rows {
+            partition_filter::enable(&mut options);
+        }
         let mut writer = SstFileWriter::create(&options);
         writer.open(&path).map_err(read_error)?;
         for (key, value) in rows {

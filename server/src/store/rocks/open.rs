@@ -13,7 +13,7 @@ use rocksdb::{
     ErrorKind, InfoLogger, LogLevel, Options, WriteBufferManager,
 };
 
-use super::{RocksOptions, leave_out, read_error};
+use super::{RocksOptions, leave_out, partition_filter, read_error};
 use crate::store::engine::{EngineError, Family};
 use crate::store::merge::{MergeCounters, OPERATOR};
 use crate::store::watermark::Watermark;
@@ -102,7 +102,7 @@ pub(super) fn open_db(
         false,
         cache.clone(),
     );
-    let mut whole = Options::default();
+    let mut whole = options_from(partition_filter::TOTAL_ORDER_BY_DEFAULT);
     whole.set_write_buffer_manager(&memtables);
     set_log(&mut whole, options, reading);
     set_db_options(&mut whole, options);
@@ -118,6 +118,7 @@ pub(super) fn open_db(
         let mut own = family_options(family.unwrap_or(Family::Local), options, &cache);
         if family == Some(Family::Rows) {
             set_merge(&mut own, merges);
+            partition_filter::enable(&mut own);
         }
         ColumnFamilyDescriptor::new(name, own)
     });
@@ -196,8 +197,7 @@ fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Opti
     }
     blocks.set_cache_index_and_filter_blocks(true);
     blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-    let own = Options::default().get_options_from_string(REMOVED_RANGES_MAX);
-    let mut own = own.expect("RocksDB knows the option");
+    let mut own = options_from(REMOVED_RANGES_MAX);
     own.set_block_based_table_factory(&blocks);
     own.set_compression_type(DBCompressionType::Lz4);
     own.set_bottommost_compression_type(if is_log {
@@ -219,6 +219,11 @@ fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Opti
         own.set_target_file_size_multiplier(2);
     }
     own
+}
+
+/// Returns the default options with one for which the Rust bindings have no setter.
+fn options_from(assignment: &str) -> Options {
+    Options::default().get_options_from_string(assignment).expect("RocksDB knows the option")
 }
 
 /// Each range deletion in a memtable makes the next read sort all of them. This limit forces a
