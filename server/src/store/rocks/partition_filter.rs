@@ -56,7 +56,7 @@ pub(super) fn seek_to_last(rows: &mut DBRawIterator<'_>, range: &KeyRange, prefi
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::BTreeSet;
     use std::ops::{Bound, ControlFlow};
 
     use bytes::Bytes;
@@ -109,7 +109,7 @@ mod tests {
     fn scans_find_the_same_keys_as_without_filters() {
         let folder = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
-        let (mut random, mut model) = (StdRng::seed_from_u64(1), BTreeMap::new());
+        let (mut random, mut model) = (StdRng::seed_from_u64(1), BTreeSet::new());
         for step in 0..300 {
             let (chosen, mut batch) = (partition(random.random_range(0..12)), Batch::default());
             let row = CLUSTERINGS.get(random.random_range(0..=CLUSTERINGS.len()));
@@ -118,7 +118,7 @@ mod tests {
                 0 => {
                     let end = partition(random.random_range(0..12)).range().end().cloned();
                     let range = KeyRange::new(key, end);
-                    model.retain(|key: &Bytes, ()| !range.contains(key));
+                    model.retain(|key: &Bytes| !range.contains(key));
                     batch.remove_range(Family::Rows, range);
                 }
                 1 | 2 => {
@@ -127,11 +127,11 @@ mod tests {
                 }
                 3 => {
                     ingest_without_prefixes(&engine, &key);
-                    model.insert(key, ());
+                    model.insert(key);
                 }
                 _ => {
                     batch.put(Family::Rows, key.clone(), Bytes::new());
-                    model.insert(key, ());
+                    model.insert(key);
                 }
             }
             engine.commit(&batch, Durability::Unsynced).unwrap();
@@ -147,7 +147,7 @@ mod tests {
             };
             for range in (0..12).map(partition).flat_map(of_partition) {
                 let mut wanted: Vec<_> =
-                    model.keys().filter(|key| range.contains(key)).cloned().collect();
+                    model.iter().filter(|key| range.contains(key)).cloned().collect();
                 for order in [Order::Forward, Order::Reverse] {
                     let found = keys_in(&engine, Tier::Disk, &range, order).unwrap();
                     assert_eq!(found, wanted, "step {step}, {range:?}, {order:?}");
