@@ -5,7 +5,7 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-import prove-growth prove-merge prove-counters prove-conditional prove-changes prove-backup prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-changes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-import prove-growth prove-merge prove-counters prove-conditional prove-changes prove-backup prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-changes bench-lanes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
@@ -223,6 +223,9 @@ bench-indexes: shipped
 
 bench-changes: shipped
 	STARLING=$(abspath $(SHIPPED)) $(BENCH) changes
+
+bench-lanes: shipped
+	STARLING=$(abspath $(SHIPPED)) $(BENCH) lanes
 
 bench-parts: build-deps
 	cargo bench --profile release --locked --workspace --bench parts

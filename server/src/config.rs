@@ -668,6 +668,8 @@ pub struct StoreConfig {
     pub memtable_bytes: Option<ByteSize>,
     /// The number of concurrent flushes and compactions. 0 means that [`Self::sizes`] chooses it.
     pub background_jobs: u16,
+    /// The number of threads that commit writes. 0 means that [`Self::sizes`] chooses it.
+    pub commit_lanes: u8,
     /// The disk space to keep free. Below it, writes are refused. Below a quarter of it, deletes
     /// are refused too.
     pub reserve_bytes: ByteSize,
@@ -681,6 +683,7 @@ impl Default for StoreConfig {
             cache_bytes: None,
             memtable_bytes: None,
             background_jobs: 0,
+            commit_lanes: 0,
             reserve_bytes: ByteSize::mib(64),
             queue_max: 16_384,
         }

@@ -61,6 +61,12 @@ planted_bugs! {
     DropSkipped = "drop_skipped",
     /// A write does not outdate the cached pages of its CQL partition.
     KeepStalePage = "keep_stale_page",
+    /// A write's commit lane does not depend on its token.
+    LaneByArrival = "lane_by_arrival",
+    /// An exclusive group does not wait for the groups that other commit lanes are running.
+    ExclusiveBesideLanes = "exclusive_beside_lanes",
+    /// The coordinator uses one replica's filtered page although the other replicas differ.
+    TrustOneReplica = "trust_one_replica",
     /// A tombstone is purged although some replica may not have it.
     PurgeEarly = "purge_early",
     /// A seed whose store has lost its promises still votes on the metadata.

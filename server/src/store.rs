@@ -28,6 +28,7 @@ pub mod exchanged;
 pub mod identity;
 pub mod index;
 pub mod joined;
+mod lane_records;
 pub mod marks;
 pub mod memory;
 mod merge;

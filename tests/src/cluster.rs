@@ -118,6 +118,12 @@ impl Builder {
         self
     }
 
+    /// Gives each node several commit lanes, as on a large machine.
+    #[must_use]
+    pub fn with_lanes(self) -> Self {
+        self.set("store.commit_lanes=3")
+    }
+
     /// Gives each node a disk whose power can be cut.
     pub fn on_power_disks(mut self) -> Self {
         self.has_power_disks = true;

@@ -49,7 +49,7 @@ pub fn binary() -> Result<PathBuf> {
 
 /// The options that give a node the same store sizes on every machine. Later options override them.
 pub const STORE_SIZES: &str = "--set store.cache_bytes=256MiB --set store.memtable_bytes=64MiB \
-                               --set store.background_jobs=2";
+                               --set store.background_jobs=2 --set store.commit_lanes=1";
 
 /// The directory under target/ that all tests share.
 pub fn shared() -> Result<PathBuf> {

@@ -35,10 +35,17 @@ const DISK_PART: u64 = 256;
 /// One job flushes and one compacts.
 const JOBS_MIN: u16 = 2;
 
-/// All writes pass through one commit loop, and each concurrent compaction needs free disk space.
+/// Each concurrent compaction needs free disk space.
 const JOBS_MAX: u16 = 8;
 
 const CORES_PER_JOB: usize = 2;
+
+/// Committing is less than half of a node's work for a write, and a machine with fewer than twice
+/// this many cores gains nothing from smaller groups.
+const CORES_PER_LANE: usize = 3;
+
+/// More lanes would wait for the work that RocksDB does for one batch at a time.
+const LANES_MAX: u8 = 8;
 
 /// More memory for requests only lengthens queues, so a 16th counts as at most this much for each
 /// core, and for at least [`CORES_MIN`] cores.
@@ -74,6 +81,8 @@ pub struct StoreSizes {
     pub wal: ByteSize,
     /// The number of concurrent flushes and compactions.
     pub background_jobs: u16,
+    /// The number of commit lanes.
+    pub commit_lanes: u8,
 }
 
 /// The limits of the parts of the memory budget beside the store's, in bytes. [`crate::memory`]
@@ -149,9 +158,14 @@ impl StoreConfig {
             0 => jobs.clamp(JOBS_MIN, JOBS_MAX),
             configured => configured,
         };
+        let lanes = u8::try_from(machine.cores / CORES_PER_LANE).unwrap_or(u8::MAX);
+        let commit_lanes = match self.commit_lanes {
+            0 => lanes.clamp(1, LANES_MAX),
+            configured => configured,
+        };
         // A smaller WAL would force flushes before the memtables are full.
         let wal = memtables.max(mib(MEMTABLE_STANDARD_MIB));
-        StoreSizes { cache, memtables, wal, background_jobs }
+        StoreSizes { cache, memtables, wal, background_jobs, commit_lanes }
     }
 
     /// Sets all sizes, so that they no longer depend on the machine.
@@ -159,6 +173,7 @@ impl StoreConfig {
         self.cache_bytes = Some(sizes.cache);
         self.memtable_bytes = Some(sizes.memtables);
         self.background_jobs = sizes.background_jobs;
+        self.commit_lanes = sizes.commit_lanes;
     }
 }
 
@@ -178,7 +193,7 @@ mod tests {
 
     /// Returns the cache, the memtables and the WAL in MiB, and the background jobs.
     fn figures(config: &StoreConfig, machine: Machine) -> ([u64; 3], u16) {
-        let StoreSizes { cache, memtables, wal, background_jobs } = config.sizes(machine);
+        let StoreSizes { cache, memtables, wal, background_jobs, .. } = config.sizes(machine);
         ([cache, memtables, wal].map(|size| size.bytes() >> 20), background_jobs)
     }
 
@@ -226,6 +241,12 @@ mod tests {
     fn a_small_disk_limits_the_memtables() {
         let memtables = |disk| figures(&StoreConfig::default(), machine(24 * GIB, 8, disk)).0[1];
         assert_eq!([GIB, 16 * GIB, 32 * GIB, 64 * GIB].map(memtables), [64, 64, 128, 256]);
+    }
+
+    #[test]
+    fn commit_lanes_follow_the_cores() {
+        let lanes = |cores| StoreConfig::default().sizes(machine(GIB, cores, GIB)).commit_lanes;
+        assert_eq!([1, 5, 6, 16, 1_000].map(lanes), [1, 1, 2, 5, 8]);
     }
 
     #[test]

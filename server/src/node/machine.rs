@@ -22,7 +22,7 @@ pub(super) fn size_store(config: &mut Config) -> StoreSizes {
     tracing::info!(
         memory_mib = machine.memory_bytes >> 20, cores = machine.cores,
         cache = %sizes.cache, memtables = %sizes.memtables, wal = %sizes.wal,
-        background_jobs = sizes.background_jobs, "store sizes"
+        background_jobs = sizes.background_jobs, commit_lanes = sizes.commit_lanes, "store sizes"
     );
     sizes
 }

@@ -603,6 +603,7 @@ fn memory_limits(config: &Config, threads: &Threads) -> (Arc<Memory>, QueueLimit
     let (sizes, large_bytes) =
         (memory_sizes(config, threads), config.large_bytes().unwrap_or(LARGE_BYTES));
     let queue = QueueLimits {
+        lanes: config.store.commit_lanes,
         queue_max: config.store.queue_max as usize,
         queue_bytes_max: sizes.coordinator,
         large_bytes,

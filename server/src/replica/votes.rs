@@ -28,7 +28,7 @@ use super::faults::Rule;
 use super::{Apply, Replica, WriteFailure};
 use crate::faults::Fault;
 use crate::row_list::RowList;
-use crate::store::commit::{CommitError, Lane, Listener, Mutation, View};
+use crate::store::commit::{CommitError, Listener, Mutation, Route, View};
 use crate::store::engine::{EngineError, Family};
 
 const PREFIX: &[u8] = b"serial/";
@@ -155,7 +155,7 @@ impl Replica {
             Voting { group, cache: cache.clone(), vote, apply, is_current, replaces_damage };
         let is_early = self.faults.on(Fault::AcceptBeforeFsync);
         let voted = Voted { group, cache, sender: Some(sender), is_early };
-        self.commits.submit_with_callback(Lane::Ordered, voting, voted);
+        self.commits.submit_with_callback(Route::ORDERED, voting, voted);
         receiver.await.unwrap_or(Err(VoteFailure::Write(WriteFailure::Store)))
     }
 

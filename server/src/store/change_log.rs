@@ -211,6 +211,13 @@ impl LocalLogs {
         self.source.get()?.0.snapshot().filter(|it| !it.value.change_logs.is_empty())
     }
 
+    /// Whether a table has a log. `None` stands for any table.
+    pub(super) fn may_log(&self, table: Option<TableId>) -> bool {
+        let has_log =
+            |it: Arc<Snapshot>| table.is_none_or(|id| it.value.change_logs.of(id).is_some());
+        self.snapshot().is_some_and(has_log)
+    }
+
     /// The wall time, on the scale of the numbers.
     pub fn now_us(&self) -> u64 {
         self.source.get().map_or(0, |(_, clock)| clock.wall_us().try_into().unwrap_or(0))

@@ -9,6 +9,9 @@
 //!           bounded  bounded            View        └─> output may be sent     one fsync
 //! ```
 //!
+//! On a large machine, several such loops run in parallel. Each of these *lanes* has its own tokens,
+//! and the engine shares an fsync among their batches. `lanes` decides when they may run.
+//!
 //! Invariant: no mutation is acknowledged before its group's fsync. This includes a mutation that
 //! wrote nothing, because it may have read what the group is about to write.
 //!
@@ -20,46 +23,47 @@
 //! core of the loop, which tests run without a queue or thread.
 
 mod change_log;
+mod commit_loop;
+mod handle;
 mod index;
 mod ingest;
 mod job;
+mod lanes;
 mod queue;
 mod removal;
+mod request;
 mod schedule;
+mod view;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use bytes::Bytes;
-use repair::bucket::Slice;
-use repair::forecast::Garbage;
-use repair::journal::{Changes, hash_of};
-use ring::{HostId, StoreId};
-use schema::{Snapshot, TableEpoch};
+use ring::StoreId;
 
 pub use change_log::TrimLog;
+pub use commit_loop::{CommitLoop, queue};
+pub use handle::CommitHandle;
 pub use index::{BuildIndex, CleanIndex, CreateIndex, DropIndex};
 pub use ingest::{IngestEntries, IngestRows};
-pub use job::{Job, Listener};
-pub use queue::{CommitHandle, CommitLoop, Pending, QueueLimits, queue};
+pub use job::{Job, Listener, Pending};
+pub use queue::QueueLimits;
 pub use removal::Removal;
-pub use schedule::Lane;
+pub use request::Route;
+pub use view::View;
 
 use super::OpenStore;
-use super::backlog::{Backlog, WrittenGarbage};
-use super::change_log::{Heads, LocalLogs};
-use super::engine::{Batch, Durability, Engine, EngineError, Family, StoreOp};
-use super::identity::{EpochError, Identity, RenewalReason, StoreIdentity};
+use super::backlog::Backlog;
+use super::change_log::LocalLogs;
+use super::engine::{Batch, Durability, Engine, EngineError};
+use super::identity::{Identity, RenewalReason, StoreIdentity};
 use super::index::Indexes;
 use super::marks::Marks;
 use super::peer_epochs::PeerEpochs;
 use super::recent::RecentChanges;
 use crate::faults::{Fault, Faults};
 use crate::memory::LARGE_BYTES;
-
-/// A write of more rows than this is charged for each, as if it had that many bytes.
-const BULK_ROWS: usize = 16;
-const BULK_ROW_BYTES: usize = 1 << 10;
+use lanes::Turn;
+use view::{Effects, StampingState};
 
 /// An atomic change to the store.
 pub trait Mutation: Send + 'static {
@@ -79,193 +83,6 @@ pub trait Mutation: Send + 'static {
     ///
     /// Writes are not rolled back, whatever the result. So do all checks before the first write.
     fn run(self, view: &mut View<'_>) -> Self::Answer;
-}
-
-/// The store as a mutation sees it: the pending batch on top of the committed data.
-pub struct View<'a> {
-    /// Injected faults.
-    pub faults: Faults,
-    /// A stored row above this size is decoded only as far as a change needs it.
-    pub large_bytes: usize,
-    engine: &'a dyn Engine,
-    batch: &'a mut Batch,
-    identity: &'a mut Identity,
-    peers: &'a mut PeerEpochs,
-    counters: &'a CommitCounters,
-    marks: &'a Marks,
-    indexes: &'a Indexes,
-    recent: &'a RecentChanges,
-    logs: &'a LocalLogs,
-    /// The metadata, if any table has a change log.
-    snapshot: Option<Arc<Snapshot>>,
-    effects: &'a mut Effects,
-    sequence: u64,
-}
-
-/// What background work learns about the pending group once that is committed.
-#[derive(Default)]
-struct Effects {
-    /// The slices that its range deletions cover.
-    emptied: Vec<(TableEpoch, Slice)>,
-    /// Its changes to single rows. [`View`] records them, so no mutation can omit one.
-    changes: Changes,
-    garbage: Vec<WrittenGarbage>,
-    log_heads: Heads,
-    /// The size of the rows that the current mutation has handled.
-    cost: usize,
-}
-
-impl View<'_> {
-    /// Returns the value of `key`, including this group's pending changes.
-    pub fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        match self.batch.get(family, key) {
-            None => self.engine.get(family, key),
-            Some(StoreOp::Put(value)) => Ok(Some(value.clone())),
-            Some(StoreOp::Delete) => Ok(None),
-            Some(merge @ StoreOp::Merge(_)) => {
-                Ok(merge.applied_to(self.engine.get(family, key)?.as_deref()))
-            }
-        }
-    }
-
-    /// Like [`View::get`], but bypasses the row cache for keys that this group has not changed. A
-    /// cached row may be missing on disk, so it is not a reason to skip a write.
-    pub fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        match self.batch.get(family, key) {
-            None => self.engine.get_stored(family, key),
-            Some(_) => self.get(family, key),
-        }
-    }
-
-    /// Whether a row is certain to be as it was after the commit numbered `finished`; see
-    /// [`super::write_tracker`].
-    pub fn is_unwritten_since(&self, key: &[u8], finished: u64) -> bool {
-        self.batch.get(Family::Rows, key).is_none()
-            && self.engine.write_tracker().is_some_and(|it| it.is_key_unwritten(key, finished))
-    }
-
-    /// Sets the value of `key`.
-    pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        let (key, value) = (key.into(), value.into());
-        self.record(family, &key, &value);
-        self.batch.put(family, key, value);
-    }
-
-    /// Merges `operand` into the value of `key` without reading the disk.
-    pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
-        let (key, operand) = (key.into(), operand.into());
-        if !self.faults.on(Fault::OperandsUnjournaled) {
-            self.record(family, &key, &operand);
-        }
-        if let Some(known) = self.engine.known(family, &key)
-            && self.batch.get(family, &key).is_none()
-        {
-            match known {
-                Some(value) => self.batch.put(family, key.clone(), value),
-                None => self.batch.delete(family, key.clone()),
-            }
-        }
-        self.batch.merge(family, key, operand);
-    }
-
-    /// Deletes `key` unconditionally. Use [`View::delete_if`] if other writers may change it.
-    pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
-        let key = key.into();
-        self.record(family, &key, &[]);
-        self.batch.delete(family, key);
-    }
-
-    /// Deletes `key` if its value still equals `seen` (compare-and-delete). Returns whether it did.
-    pub fn delete_if(
-        &mut self,
-        family: Family,
-        key: impl Into<Bytes>,
-        seen: &[u8],
-    ) -> Result<bool, EngineError> {
-        let key = key.into();
-        let is_as_seen = self.get(family, &key)?.is_some_and(|value| value == seen);
-        if is_as_seen {
-            self.delete(family, key);
-        }
-        Ok(is_as_seen)
-    }
-
-    /// Counts bytes that were read and not written towards the cost of this mutation.
-    pub fn charge(&mut self, bytes: usize) {
-        self.effects.cost += bytes;
-    }
-
-    /// Counts the rows of a bulk write towards its cost. Small rows take far longer than their bytes
-    /// suggest. Ordinary writes are not charged, so that they still fill a group.
-    pub fn charge_rows(&mut self, rows: usize) {
-        if rows > BULK_ROWS {
-            self.charge(rows * BULK_ROW_BYTES);
-        }
-    }
-
-    /// Reports the garbage in a written row of `len` bytes, so that a scan for it is scheduled.
-    pub fn note_garbage(&mut self, key: &[u8], len: usize, garbage: Option<Garbage>) {
-        self.effects.garbage.extend(WrittenGarbage::new(key, len, garbage));
-    }
-
-    fn record(&mut self, family: Family, key: &[u8], value: &[u8]) {
-        if family == Family::Rows {
-            self.effects.cost += value.len();
-            let value = if self.faults.on(Fault::JournalKeysOnly) { &[] } else { value };
-            self.effects.changes.push(key, hash_of(key, value));
-        }
-    }
-
-    /// This node's host id.
-    pub fn host(&self) -> HostId {
-        self.identity.store_identity().host
-    }
-
-    /// The store id under which dots are minted.
-    pub fn store(&self) -> StoreId {
-        self.identity.store_identity().store
-    }
-
-    /// Whether the store may mint dots. After a restart, a peer must first confirm the store.
-    pub fn is_confirmed(&self) -> bool {
-        self.identity.store_identity().is_confirmed
-    }
-
-    /// Whether the store accepts rows. It does not while the node is about to leave its cluster.
-    pub fn is_open(&self) -> bool {
-        !self.identity.is_closed
-    }
-
-    /// Sets whether later mutations may write rows.
-    pub fn set_open(&mut self, is_open: bool) {
-        self.identity.is_closed = !is_open;
-    }
-
-    /// Issues a new actor epoch of [`View::store`].
-    pub fn next_epoch(&mut self) -> Result<u64, EpochError> {
-        let epoch = self.identity.next_epoch();
-        count(&self.counters.lease_waits, u64::from(epoch == Err(EpochError::LeaseUsedUp)));
-        epoch
-    }
-
-    /// Records on disk that a dot with this store id and actor epoch was seen.
-    pub fn note_epoch(&mut self, store: StoreId, epoch: u64) {
-        if store != self.store() {
-            self.peers.note(store, epoch);
-        }
-    }
-
-    /// The first actor epoch of this store under which a row's counter may still be incremented.
-    pub fn first_safe_epoch(&self) -> u64 {
-        self.identity.first_safe_epoch()
-    }
-
-    /// The sequence number of this group's writes. It is greater than that of every earlier group,
-    /// and greater than any value that [`Engine::sequence`] returned before this group was
-    /// committed.
-    pub fn sequence(&self) -> u64 {
-        self.sequence
-    }
 }
 
 /// Why a mutation has no result.
@@ -367,17 +184,29 @@ struct Group {
     was_sent_early: bool,
 }
 
-/// The core of the commit loop, without queue or thread. Commits one group at a time.
+/// The state that all lanes of a store share.
+struct Shared {
+    identity: Mutex<Identity>,
+    counters: CommitCounters,
+    marks: Arc<Marks>,
+    indexes: Indexes,
+    recent: RecentChanges,
+    logs: Arc<LocalLogs>,
+    backlog: Backlog,
+}
+
+impl Shared {
+    fn identity(&self) -> MutexGuard<'_, Identity> {
+        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The core of one lane, without queue or thread. Commits one group at a time.
 pub struct Committer {
     engine: Arc<dyn Engine>,
-    identity: Identity,
+    shared: Arc<Shared>,
+    lane: u8,
     peers: PeerEpochs,
-    counters: Arc<CommitCounters>,
-    marks: Arc<Marks>,
-    indexes: Arc<Indexes>,
-    recent: Arc<RecentChanges>,
-    logs: Arc<LocalLogs>,
-    backlog: Arc<Backlog>,
     effects: Effects,
     faults: Faults,
     large_bytes: usize,
@@ -389,39 +218,35 @@ impl Committer {
     pub fn new(opened: OpenStore, faults: Faults) -> Result<Self, EngineError> {
         let OpenStore { engine, identity, .. } = opened;
         let peers = PeerEpochs::load(engine.as_ref())?;
-        let (counters, marks, recent, backlog, effects) = Default::default();
-        let indexes = Arc::new(Indexes::load(engine.as_ref())?);
+        let (counters, marks, recent, backlog, effects, failure) = Default::default();
+        let indexes = Indexes::load(engine.as_ref())?;
         let logs = Arc::new(LocalLogs::load(engine.as_ref())?);
-        Ok(Self {
-            engine,
-            identity,
-            peers,
-            counters,
-            marks,
-            indexes,
-            recent,
-            logs,
-            backlog,
-            effects,
-            faults,
-            large_bytes: LARGE_BYTES,
-            failure: None,
-        })
+        let identity = Mutex::new(identity);
+        let shared = Arc::new(Shared { identity, counters, marks, indexes, recent, logs, backlog });
+        let large_bytes = LARGE_BYTES;
+        Ok(Self { engine, shared, lane: 0, peers, effects, faults, large_bytes, failure })
+    }
+
+    /// Creates the committer of a lane of the same store.
+    fn for_lane(&self, lane: u8) -> Self {
+        let (engine, shared) = (Arc::clone(&self.engine), Arc::clone(&self.shared));
+        let (peers, effects) = (self.peers.clone(), Effects::default());
+        Self { engine, shared, lane, peers, effects, failure: None, ..*self }
     }
 
     /// The store's current identity.
     pub fn store_identity(&self) -> StoreIdentity {
-        self.identity.store_identity()
+        self.shared.identity().store_identity()
     }
 
     /// The commit metrics.
-    pub fn counters(&self) -> &Arc<CommitCounters> {
-        &self.counters
+    pub fn counters(&self) -> &CommitCounters {
+        &self.shared.counters
     }
 
     /// The sequence number of the last write to each slice.
     pub fn marks(&self) -> &Arc<Marks> {
-        &self.marks
+        &self.shared.marks
     }
 
     /// Runs and commits a single mutation.
@@ -439,7 +264,7 @@ impl Committer {
     /// jobs are refused.
     pub fn run_group(&mut self, jobs: impl IntoIterator<Item = Job>) -> Result<(), EngineError> {
         let mut jobs = jobs.into_iter();
-        let group = self.make_group(|_| jobs.next())?;
+        let group = self.make_group(Turn::Exclusive, |_| jobs.next())?;
         self.commit_group(group)
     }
 
@@ -449,6 +274,7 @@ impl Committer {
     /// The WAL failed earlier: every job was refused.
     fn make_group(
         &mut self,
+        turn: Turn,
         mut next: impl FnMut(usize) -> Option<Job>,
     ) -> Result<Group, EngineError> {
         if let Some(failure) = &self.failure {
@@ -458,16 +284,29 @@ impl Committer {
         let shortage = self.engine.room().err();
         let mut batch = Batch::default();
         let (mut done, mut was_sent_early) = (Vec::new(), false);
+        let stamping = StampingState::of(&self.shared.identity());
+        let mut view = View {
+            faults: self.faults,
+            large_bytes: self.large_bytes,
+            engine: self.engine.as_ref(),
+            batch: &mut batch,
+            shared: &self.shared,
+            stamping,
+            peers: &mut self.peers,
+            snapshot: self.shared.logs.snapshot().filter(|_| turn == Turn::Exclusive),
+            effects: &mut self.effects,
+            sequence: self.engine.sequence().saturating_add(1),
+        };
         let mut size = 0;
-        while let Some(mut job) = next(size.max(std::mem::take(&mut self.effects.cost))) {
+        while let Some(mut job) = next(size.max(std::mem::take(&mut view.effects.cost))) {
             size = job.0.size();
             match &shortage {
                 Some(shortage) if !job.0.may_use_reserve() => {
-                    count(&self.counters.refusals_for_space, 1);
+                    count(&self.shared.counters.refusals_for_space, 1);
                     job.refuse(refusal(shortage));
                 }
                 _ => {
-                    was_sent_early |= job.0.run(&mut self.view(&mut batch));
+                    was_sent_early |= job.0.run(&mut view);
                     done.push(job);
                 }
             }
@@ -494,7 +333,7 @@ impl Committer {
         match made {
             Ok(()) => Ok(()),
             Err(EngineError::NoSpace { .. }) => {
-                self.identity.forget_stamped();
+                self.shared.identity().forget_stamped();
                 Ok(())
             }
             Err(failure) => {
@@ -507,92 +346,73 @@ impl Committer {
     /// Checks `store` against the highest actor epoch that a peer has seen; see
     /// [`Identity::confirm`].
     pub fn confirm(
-        &mut self,
+        &self,
         store: StoreId,
         seen: Option<u64>,
         fresh: StoreId,
     ) -> Result<StoreIdentity, EngineError> {
-        self.identity.confirm(self.engine.as_ref(), store, seen, fresh)?;
+        self.shared.identity().confirm(self.engine.as_ref(), store, seen, fresh)?;
         Ok(self.store_identity())
     }
 
     /// Replaces the store id with `fresh`; see [`Identity::renew`].
-    pub fn renew(&mut self, fresh: StoreId) -> Result<StoreIdentity, EngineError> {
-        self.identity.renew(self.engine.as_ref(), RenewalReason::Asked, fresh)?;
+    pub fn renew(&self, fresh: StoreId) -> Result<StoreIdentity, EngineError> {
+        self.shared.identity().renew(self.engine.as_ref(), RenewalReason::Asked, fresh)?;
         Ok(self.store_identity())
     }
 
     /// Records a clean shutdown. This is the loop's last action.
     fn finish(&self) -> Result<(), EngineError> {
-        if self.failure.is_some() {
-            return Ok(());
-        }
-        match self.identity.stop(self.engine.as_ref()) {
+        let stopped = self.shared.identity().stop(self.engine.as_ref());
+        match stopped {
             // The next start assumes a crash, which only costs some actor epochs.
             Err(EngineError::NoSpace { .. }) => self.engine.sync(),
             stopped => stopped,
         }
     }
 
-    fn view<'a>(&'a mut self, batch: &'a mut Batch) -> View<'a> {
-        View {
-            faults: self.faults,
-            large_bytes: self.large_bytes,
-            sequence: self.engine.sequence().saturating_add(1),
-            engine: self.engine.as_ref(),
-            identity: &mut self.identity,
-            peers: &mut self.peers,
-            counters: &self.counters,
-            marks: &self.marks,
-            indexes: &self.indexes,
-            recent: &self.recent,
-            logs: &self.logs,
-            snapshot: self.logs.snapshot(),
-            effects: &mut self.effects,
-            batch,
-        }
-    }
-
     fn make_durable(&mut self, batch: &mut Batch) -> Result<(), EngineError> {
+        let Shared { counters, marks, indexes, recent, logs, backlog, .. } = &*self.shared;
         let mut durability = Durability::Synced;
         if self.faults.on(Fault::AcknowledgeBeforeSync) {
             // This sync covers earlier groups, which were acknowledged long ago.
-            if self.counters.groups.load(Ordering::Relaxed).is_multiple_of(PLANTED_SYNC_EVERY) {
+            if counters.groups.load(Ordering::Relaxed).is_multiple_of(PLANTED_SYNC_EVERY) {
                 self.engine.sync()?;
             }
             durability = Durability::Unsynced;
         }
-        self.indexes.stage(batch, self.faults);
+        indexes.stage(batch, self.faults);
         self.effects.log_heads.stage(batch);
-        self.peers.stage(batch);
-        self.identity.stage(batch);
+        self.peers.stage(self.lane, batch);
+        let epochs = self.shared.identity().stage(self.lane, batch);
         if batch.is_empty() {
             return Ok(());
         }
         let committed = self.engine.commit(batch, durability);
         // Raise the marks after a failed commit too, because the batch may have been applied.
         let sequence = self.engine.sequence();
-        self.marks.raise(batch, self.effects.emptied.drain(..), sequence);
-        self.indexes.committed(batch);
+        marks.raise(batch, self.effects.emptied.drain(..), sequence);
+        indexes.committed(batch);
         if committed.is_ok() {
-            self.recent.publish(&mut self.effects.changes);
-            self.logs.committed(&mut self.effects.log_heads);
-            self.backlog.add(&self.effects.garbage);
+            recent.publish(&mut self.effects.changes);
+            logs.committed(&mut self.effects.log_heads);
+            backlog.add(&self.effects.garbage);
             self.effects.garbage.clear();
         } else {
             self.effects = Effects::default();
+            self.shared.identity().abandon(epochs);
         }
         committed?;
-        self.indexes.forget_dropped(batch);
+        indexes.forget_dropped(batch);
         self.peers.committed();
-        if self.identity.committed()? {
-            count(&self.counters.lease_renewals, 1);
+        if self.shared.identity().committed(epochs)? {
+            count(&counters.lease_renewals, 1);
         }
         Ok(())
     }
 
     fn count_group(&self, size: usize, batch: &Batch) {
-        let counters = &self.counters;
+        let counters = self.counters();
         if let Some(bucket) = size.checked_ilog2() {
             let last = counters.group_sizes.len() - 1;
             count(&counters.groups, 1);

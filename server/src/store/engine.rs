@@ -10,7 +10,8 @@
 //!   since its last put or delete, regardless of their order.
 //!
 //! Any thread may read. Once the node has started, writes come from the commit loop, except for
-//! [`Engine::remove_range`]. All calls block, but none waits for another reader.
+//! [`Engine::remove_range`]. Its lanes commit at the same time, but never to the same CQL partition.
+//! All calls block, but none waits for another reader.
 
 mod batch;
 mod sorted_file;
@@ -280,8 +281,8 @@ pub trait Engine: Send + Sync + 'static {
     }
 
     /// Returns the cached state of `key` if a merge should be folded into it right away.
-    /// `Some(None)` means that the key is known to be absent. Only for the commit loop, between
-    /// commits.
+    /// `Some(None)` means that the key is known to be absent. Only for the key's commit lane, between
+    /// its commits.
     fn known(&self, _family: Family, _key: &[u8]) -> Option<Option<Bytes>> {
         None
     }

@@ -171,7 +171,7 @@ pub struct StoreIdentity {
     pub is_confirmed: bool,
 }
 
-/// The identity of a store and its lease of actor epochs. The commit loop owns it.
+/// The identity of a store and its lease of actor epochs. The commit lanes share it.
 pub struct Identity {
     files: Box<dyn Directory>,
     current: StoreIdentity,
@@ -184,11 +184,19 @@ pub struct Identity {
     noted_end: u64,
     /// The first epoch under which a row's counter may still be incremented.
     first_safe_epoch: u64,
-    /// The new lease end in the pending batch, if any.
-    staged_end: Option<u64>,
+    /// Whether a pending batch has a lease extension.
+    is_renewing: bool,
     is_lease_failing: bool,
     /// Whether the store refuses rows because the node is about to leave its cluster.
     pub(super) is_closed: bool,
+}
+
+/// What a pending batch records of the epochs.
+#[derive(Clone, Copy)]
+pub(super) struct StagedEpochs {
+    issued_end: u64,
+    /// The end of the extended lease, if the batch has one.
+    lease_end: Option<u64>,
 }
 
 /// The identity record on disk.
@@ -286,7 +294,7 @@ impl Identity {
             issued_end: used.issued_end,
             noted_end: used.issued_end,
             first_safe_epoch: used.first_safe_epoch,
-            staged_end: None,
+            is_renewing: false,
             is_lease_failing: false,
             is_closed: false,
         })
@@ -387,26 +395,34 @@ impl Identity {
         Ok(())
     }
 
-    /// Records in `batch` the epochs issued since the last batch. Also adds a lease extension if
-    /// less than half a block is left.
-    pub(super) fn stage(&mut self, batch: &mut Batch) {
+    /// Records in a lane's `batch` the epochs that are not on disk yet. Also adds a lease extension
+    /// if less than half a block is left, and no other lane is committing one.
+    pub(super) fn stage(&mut self, lane: u8, batch: &mut Batch) -> StagedEpochs {
         if self.issued_end != self.noted_end {
-            issued::note(batch, self.current.store, self.issued_end);
+            issued::note(batch, lane, self.current.store, self.issued_end);
         }
         let is_low = self.lease_end.saturating_sub(self.next_epoch) < LEASE_BLOCK / 2;
-        self.staged_end = is_low.then_some(self.lease_end + LEASE_BLOCK);
-        if let Some(end) = self.staged_end {
+        let lease_end = (is_low && !self.is_renewing).then_some(self.lease_end + LEASE_BLOCK);
+        if let Some(end) = lease_end {
+            self.is_renewing = true;
             batch.put(Family::Local, NAME, self.record(end).encode());
         }
+        StagedEpochs { issued_end: self.issued_end, lease_end }
+    }
+
+    /// Called when the commit of a batch has failed.
+    pub(super) fn abandon(&mut self, staged: StagedEpochs) {
+        self.is_renewing &= staged.lease_end.is_none();
     }
 
     /// Called when the batch is on disk. A lease extension takes effect once the file has it too.
     ///
     /// Returns whether the lease was renewed. If the file cannot be written, this is retried after
     /// the next batch, and the old lease is used meanwhile.
-    pub(super) fn committed(&mut self) -> Result<bool, EngineError> {
-        self.noted_end = self.issued_end;
-        let Some(end) = self.staged_end.take() else { return Ok(false) };
+    pub(super) fn committed(&mut self, staged: StagedEpochs) -> Result<bool, EngineError> {
+        self.noted_end = self.noted_end.max(staged.issued_end);
+        let Some(end) = staged.lease_end else { return Ok(false) };
+        self.is_renewing = false;
         match self.files.replace(NAME, &self.record(end).encode()) {
             Ok(()) => {
                 self.lease_end = end;
@@ -475,7 +491,7 @@ fn persist(
         // After a restart, nothing else would show that this store has lost no rows.
         recovered::note_new(&mut batch, record.store);
     }
-    issued::note(&mut batch, record.store, used.issued_end);
+    issued::note(&mut batch, 0, record.store, used.issued_end);
     let since = record.lease_end - LEASE_BLOCK;
     let left = ShutdownState { in_use: true, since, first_safe_epoch: used.first_safe_epoch };
     stop::note(&mut batch, record.store, left);

@@ -4,31 +4,31 @@
 //! a disk that lost synced writes. It would issue the same epochs and mint the same dots again. So
 //! every commit that stores a peer's dot records the dot's epoch in the same batch. After a
 //! restart, a node asks its peers before it mints any dot ([`super::identity::Identity::confirm`]),
-//! and they respond with [`peer_epoch`].
+//! and they respond with [`peer_epoch`]. Each commit lane has [its own copies](lane_records).
 //!
 //! ```text
 //! local: "peer-epoch/" store id (16 bytes) -> version 1 (u8), epoch u64
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use ring::StoreId;
-use schema::{KeyRange, Order};
 
 use super::engine::{Batch, Engine, EngineError, Family};
+use super::lane_records;
 
 const PREFIX: &[u8] = b"peer-epoch/";
 const VERSION: u8 = 1;
 
 /// Returns the highest epoch of `store` that this node has committed.
 pub fn peer_epoch(engine: &dyn Engine, store: StoreId) -> Result<Option<u64>, EngineError> {
-    engine.get(Family::Local, &key(store))?.map(|value| decode(&value)).transpose()
+    let copies = lane_records::read(engine, &key(store))?;
+    copies.iter().try_fold(None, |highest, (_, value)| Ok(highest.max(Some(decode(value)?))))
 }
 
-/// The highest epoch of each peer store, and which of them are not on disk yet.
-#[derive(Debug, Default)]
+/// The highest epoch of each peer store that one lane knows, and which are not on disk yet.
+#[derive(Debug, Clone, Default)]
 pub(super) struct PeerEpochs {
     highest: BTreeMap<StoreId, u64>,
     raised: BTreeSet<StoreId>,
@@ -37,24 +37,12 @@ pub(super) struct PeerEpochs {
 impl PeerEpochs {
     /// Loads the epochs from disk.
     pub(super) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
-        let mut loaded = Ok(BTreeMap::new());
-        engine.scan(
-            Family::Local,
-            &KeyRange::prefix(PREFIX),
-            Order::Forward,
-            &mut |key, value| match (&mut loaded, entry(key, value)) {
-                (Ok(highest), Ok((store, epoch))) => {
-                    highest.insert(store, epoch);
-                    ControlFlow::Continue(())
-                }
-                (_, Err(error)) => {
-                    loaded = Err(error);
-                    ControlFlow::Break(())
-                }
-                (Err(_), Ok(_)) => ControlFlow::Break(()),
-            },
-        )?;
-        Ok(Self { highest: loaded?, raised: BTreeSet::new() })
+        let mut highest = BTreeMap::<StoreId, u64>::new();
+        for (key, value) in lane_records::read(engine, PREFIX)? {
+            let (store, epoch) = entry(&key, &value)?;
+            highest.entry(store).and_modify(|it| *it = epoch.max(*it)).or_insert(epoch);
+        }
+        Ok(Self { highest, raised: BTreeSet::new() })
     }
 
     /// Records that a dot of `store` with this epoch was seen.
@@ -66,10 +54,11 @@ impl PeerEpochs {
         }
     }
 
-    /// Adds the epochs that are not on disk yet to `batch`.
-    pub(super) fn stage(&self, batch: &mut Batch) {
+    /// Adds the epochs that are not on disk yet to a lane's `batch`.
+    pub(super) fn stage(&self, lane: u8, batch: &mut Batch) {
         for store in &self.raised {
-            batch.put(Family::Local, key(*store), encode(self.highest[store]));
+            let key = lane_records::key(&key(*store), lane);
+            batch.put(Family::Local, key, encode(self.highest[store]));
         }
     }
 
@@ -115,7 +104,7 @@ mod tests {
 
     fn committed(epochs: &mut PeerEpochs, engine: &dyn Engine) {
         let mut batch = Batch::default();
-        epochs.stage(&mut batch);
+        epochs.stage(0, &mut batch);
         engine.commit(&batch, Durability::Synced).unwrap();
         epochs.committed();
     }
@@ -147,12 +136,12 @@ mod tests {
         epochs.note(PEER, 5);
         for _ in 0..2 {
             let mut batch = Batch::default();
-            epochs.stage(&mut batch);
+            epochs.stage(0, &mut batch);
             assert_eq!(batch.len(), 1);
         }
         epochs.committed();
         let mut batch = Batch::default();
-        epochs.stage(&mut batch);
+        epochs.stage(0, &mut batch);
         assert!(batch.is_empty());
     }
 

@@ -18,7 +18,7 @@ mod spans;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
 use repair::cells::Ranges;
@@ -47,8 +47,9 @@ pub struct RangeIndex {
     state: Mutex<State>,
     /// Notified when a commit has been applied to `state`.
     applied: Condvar,
-    /// Held during a commit, so that the engine and the index apply commits in the same order.
-    writer: Mutex<()>,
+    /// A commit that changes an indexed partition holds this exclusively. The engine's sequence
+    /// number then tells whether a snapshot has that commit. All other commits share the lock.
+    writer: RwLock<()>,
     /// Whether any partition is indexed. If none is, reads take no lock.
     is_used: AtomicBool,
     bytes_max: usize,
@@ -65,6 +66,11 @@ struct State {
     applied_sequence: u64,
     /// The engine's sequence number before the running commit, if there is one.
     committing_after: Option<u64>,
+    /// The number of entries that were ever created.
+    created: u64,
+    /// The value of `created` at the start of each running commit that shares the lock, in ascending
+    /// order. A later entry may lack that commit, and is not used before it has ended.
+    sharing: Vec<u64>,
     /// Counts lookups. Eviction removes the partitions that were looked up least recently.
     uses: u64,
 }
@@ -121,20 +127,27 @@ impl RangeIndex {
         batch: &Batch,
         commit: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
+        let shared = self.writer.read().unwrap_or_else(PoisonError::into_inner);
+        let created = self.state().start_sharing(batch);
+        if let Some(created) = created {
+            let committed = commit();
+            let (after, mut state) = (engine.sequence(), self.state());
+            if state.created > created {
+                self.apply(&mut state, batch, &committed, after);
+            }
+            let at = state.sharing.partition_point(|it| *it < created);
+            state.sharing.remove(at);
+            self.is_used.store(!state.partitions.is_empty(), Ordering::Relaxed);
+            return committed;
+        }
+        drop(shared);
+        let _writer = self.writer.write().unwrap_or_else(PoisonError::into_inner);
         let before = engine.sequence();
         self.state().committing_after = Some(before);
         let committed = commit();
-        let after = engine.sequence();
-        let mut state = self.state();
-        match committed {
-            Ok(()) => self.apply(&mut state, batch),
-            Err(EngineError::NoSpace { .. }) => {}
-            // The batch may or may not have been applied.
-            Err(_) => state.retain(|_, _| false),
-        }
-        (state.applied_sequence, state.committing_after) = (after, None);
-        self.is_used.store(!state.partitions.is_empty(), Ordering::Relaxed);
+        let (after, mut state) = (engine.sequence(), self.state());
+        self.apply(&mut state, batch, &committed, after);
+        state.committing_after = None;
         drop(state);
         self.applied.notify_all();
         committed
@@ -149,13 +162,15 @@ impl RangeIndex {
     /// or too large.
     pub fn load(&self, engine: &dyn Engine, prefix: &[u8]) {
         // The entry is created first, so that it collects the commits that run during the read.
-        let entry = IndexedPartition::default();
+        let mut entry = IndexedPartition::default();
         let identity = Arc::clone(&entry.readers);
         {
             let mut state = self.state();
             if state.partitions.contains_key(prefix) {
                 return;
             }
+            state.created += 1;
+            entry.number = state.created;
             state.bytes += entry.bytes(prefix);
             state.partitions.insert(Bytes::copy_from_slice(prefix), entry);
             self.is_used.store(true, Ordering::Relaxed);
@@ -184,8 +199,9 @@ impl RangeIndex {
             return None;
         }
         let mut state = self.state_at(engine.sequence());
-        let used = state.next_use();
-        let partition = state.partitions.get_mut(prefix).filter(|it| it.loaded_at.is_some())?;
+        let (used, complete) = (state.next_use(), state.complete_up_to());
+        let partition = state.partitions.get_mut(prefix);
+        let partition = partition.filter(|it| it.loaded_at.is_some() && it.number <= complete)?;
         partition.used = used;
         Some(RangeDeletion { timestamp: partition.ranges.at(clustering) })
     }
@@ -219,12 +235,12 @@ impl RangeIndex {
         let mut state = self.state();
         let is_current = sequence >= state.applied_sequence && !state.is_behind(sequence);
         let first = state.prefix_of(range.start()).unwrap_or_else(|| range.start().clone());
-        let used = state.next_use();
+        let (used, complete) = (state.next_use(), state.complete_up_to());
         let overlapping = state.partitions.range_mut(first..).take(VIEWS_MAX);
         let overlapping =
             overlapping.take_while(|(prefix, _)| range.end().is_none_or(|end| *prefix < end));
         let mut views = Vec::new();
-        for (prefix, partition) in overlapping {
+        for (prefix, partition) in overlapping.filter(|(_, it)| it.number <= complete) {
             let Some(loaded_at) = partition.loaded_at else { continue };
             if !is_current || sequence < loaded_at {
                 return None;
@@ -242,9 +258,20 @@ impl RangeIndex {
         Some(views)
     }
 
-    fn apply(&self, state: &mut State, batch: &Batch) {
-        if state.partitions.is_empty() {
-            return;
+    /// Applies a batch whose commit has ended, with the engine at `sequence`.
+    fn apply(
+        &self,
+        state: &mut State,
+        batch: &Batch,
+        committed: &Result<(), EngineError>,
+        sequence: u64,
+    ) {
+        state.applied_sequence = state.applied_sequence.max(sequence);
+        match committed {
+            Ok(()) => {}
+            Err(EngineError::NoSpace { .. }) => return,
+            // The batch may or may not have been applied.
+            Err(_) => return state.retain(|_, _| false),
         }
         for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
             state.retain(|prefix, _| !range.contains(prefix));
@@ -323,6 +350,23 @@ impl PartitionRanges<'_> {
 }
 
 impl State {
+    /// Registers the commit of a batch that changes no indexed partition, and returns `created`.
+    /// Returns `None` for any other batch.
+    fn start_sharing(&mut self, batch: &Batch) -> Option<u64> {
+        let is_related = !self.partitions.is_empty()
+            && (batch.removed().any(|(family, _)| family == Family::Rows)
+                || batch.keys(Family::Rows).any(|key| self.prefix_of(key).is_some()));
+        (!is_related).then(|| {
+            self.sharing.push(self.created);
+            self.created
+        })
+    }
+
+    /// The entries up to this number lack no commit that shares the lock.
+    fn complete_up_to(&self) -> u64 {
+        self.sharing.first().copied().unwrap_or(u64::MAX)
+    }
+
     /// Whether the engine at `sequence` includes a commit that the index does not.
     fn is_behind(&self, sequence: u64) -> bool {
         self.committing_after.is_some_and(|before| before < sequence)

@@ -12,8 +12,8 @@
 //! The rows use the merge operator in [`super::merge`]. RocksDB does not check that the rows were
 //! written with the same operator, so each value carries its format.
 //!
-//! All column families share one block cache and one memtable budget. Commits come from one thread,
-//! and reads run on the caller's thread.
+//! All column families share one block cache and one memtable budget. Commits and reads run on the
+//! caller's thread.
 
 mod chains;
 mod checkpoint;
@@ -24,44 +24,41 @@ mod log_padding;
 mod memtable_size;
 mod open;
 mod partition_filter;
+mod read;
 mod read_time;
 mod reclaim;
 mod reread;
 mod room;
 mod snapshot;
 mod uncached;
+mod write;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
-use rocksdb::{
-    ColumnFamily, DB, ErrorKind, Range, ReadOptions, ReadTier, WriteBatch, WriteOptions, properties,
-};
+use rocksdb::{ColumnFamily, DB, ErrorKind, Range, ReadOptions, properties};
 use schema::{KeyRange, Order, TableEpoch};
 use tokio::sync::watch;
 
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, Seek, SortedFile, SortedRows, Space, StoreOp, Tier, Visitor,
+    RowSnapshot, Seek, SortedFile, SortedRows, Space, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use super::salvage;
 use super::watermark::Watermark;
-use crate::clock::Stopwatch;
 use crate::durations::Durations;
 use crate::memory::MemoryUse;
 use chains::Chains;
 pub use checkpoint::{CheckpointPage, CheckpointReader, FetchTable};
-use log_padding::LogPadding;
 use open::ReplayMode;
+use read::options_for;
 use read_time::ReadTime;
 use reclaim::ReclaimState;
-use room::{FreeSpaceCheck, disk_bytes, free_bytes, is_out_of_room};
-
-/// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
-const REMOVAL_PART: u64 = 8;
+use room::{FreeSpaceCheck, disk_bytes, free_bytes};
+use write::Log;
 
 /// The number of level 0 `SSTables` at which the store is congested. RocksDB delays all writes at 20.
 const CONGESTED_TABLES: usize = 14;
@@ -107,6 +104,9 @@ pub struct RocksEngine {
     options: RocksOptions,
     recovery: Mutex<Recovery>,
     log: Mutex<Log>,
+    /// Synced commits share this lock; see [`RocksEngine::pause_commits`].
+    commits: RwLock<()>,
+    chains: Chains,
     room: FreeSpaceCheck,
     reclaimed: ReclaimState,
     reads: ReadCounters,
@@ -117,16 +117,6 @@ pub struct RocksEngine {
     salvages: u64,
     /// The number of sorted files so far, which names the next one.
     files_written: AtomicU64,
-}
-
-/// The write-side state, which one commit at a time may access.
-struct Log {
-    watermark: Watermark,
-    chains: Chains,
-    padding: LogPadding,
-    /// Why the WAL can no longer be trusted.
-    failure: Option<String>,
-    stats: EngineStats,
 }
 
 impl RocksEngine {
@@ -183,13 +173,9 @@ impl RocksEngine {
             path: path.to_owned(),
             options,
             recovery: Mutex::new(recovery),
-            log: Mutex::new(Log {
-                watermark,
-                chains: Chains::default(),
-                padding: LogPadding::default(),
-                failure: None,
-                stats: EngineStats::default(),
-            }),
+            log: Mutex::new(Log::new(watermark)),
+            commits: RwLock::default(),
+            chains: Chains::default(),
             room: FreeSpaceCheck::default(),
             reclaimed: ReclaimState::default(),
             reads: ReadCounters::default(),
@@ -242,143 +228,14 @@ impl RocksEngine {
         self.db.cf_handle(family.name()).expect("every family was opened with the database")
     }
 
-    fn write_batch(&self, batch: &Batch, chains: &mut Chains) -> Result<WriteBatch, EngineError> {
-        let mut out = WriteBatch::with_capacity_bytes(batch.bytes() + 16 * batch.len());
-        for (family, range) in batch.removed() {
-            let end =
-                range.end().map_or_else(|| self.behind_all(family), |end| Ok(end.to_vec()))?;
-            if *range.start() < end {
-                out.delete_range_cf(self.family(family), range.start().as_ref(), end.as_slice());
-            }
-        }
-        for of in Family::ALL {
-            let family = self.family(of);
-            for (key, change) in batch.changes(of) {
-                match change {
-                    StoreOp::Put(value) => out.put_cf(family, key, value),
-                    StoreOp::Merge(operand) if chains.is_full(key) => {
-                        match self.joined(family, key, operand, chains) {
-                            Some(value) => {
-                                chains.note_joined(key, value.len());
-                                out.put_cf(family, key, value);
-                            }
-                            None => out.merge_cf(family, key, operand),
-                        }
-                    }
-                    StoreOp::Merge(operand) => out.merge_cf(family, key, operand),
-                    StoreOp::Delete => out.delete_cf(family, key),
-                }
-            }
-        }
-        Ok(out)
-    }
-
-    /// Returns the value of `key` with `operand` merged in. Returns `None` if the value is
-    /// unreadable, and leaves it to a later read to report that. All writes wait for this read, so a
-    /// slow disk is used only for rows that are written often.
-    fn joined(
-        &self,
-        family: &ColumnFamily,
-        key: &[u8],
-        operand: &[u8],
-        chains: &mut Chains,
-    ) -> Option<Vec<u8>> {
-        let read = |tier| self.db.get_pinned_cf_opt(family, key, &options_for(tier));
-        let value = match self.is_disk_slow().then(|| read(Tier::Cache)) {
-            Some(Ok(value)) => value,
-            Some(Err(_)) if chains.put_off(key) => return None,
-            _ => read(Tier::Disk).ok()?,
-        };
-        Some(self.merges.merge(value.as_deref(), [operand]))
-    }
-
-    /// Returns a key that is greater than every key in the family.
-    fn behind_all(&self, family: Family) -> Result<Vec<u8>, EngineError> {
-        let last = self.rows(family, &KeyRange::all(), Order::Reverse, 1)?;
-        Ok(last.first().map_or_else(Vec::new, |(key, _)| [key.as_ref(), &[0]].concat()))
-    }
-
     /// Checks that `kept_bytes` of the disk stay free after writing `bytes`.
     fn room_for(&self, bytes: usize, kept_bytes: u64) -> Result<(), EngineError> {
         self.room.check(&self.path, bytes, kept_bytes, || 0)
     }
 
-    /// Handles a failed write. Any cause other than a full disk makes all later writes fail too.
-    fn refused(&self, log: &mut Log, error: &rocksdb::Error) -> EngineError {
-        if is_out_of_room(error.as_ref()) {
-            let free_bytes = free_bytes(&self.path).unwrap_or(0);
-            return EngineError::NoSpace { free_bytes, kept_bytes: self.options.floor_bytes };
-        }
-        self.noted(log.fail(error))
-    }
-
-    fn read(
-        &self,
-        tier: Tier,
-        family: Family,
-        key: &[u8],
-        options: &ReadOptions,
-    ) -> Result<Option<Bytes>, EngineError> {
-        let get = || self.db.get_pinned_cf_opt(self.family(family), key, options);
-        let found = self.read_time.measure_get(tier, family, get);
-        let found = found.map_err(|error| self.noted(read_error(error)))?;
-        self.reads.count_get(family);
-        Ok(found.map(|value| Bytes::copy_from_slice(&value)))
-    }
-
-    fn show(
-        &self,
-        family: Family,
-        range: &KeyRange,
-        order: Order,
-        mut options: ReadOptions,
-        visit: &mut Visitor<'_>,
-    ) -> Result<(), EngineError> {
-        if range.is_empty() {
-            return Ok(());
-        }
-        let prefix = partition_filter::shared_prefix(range).filter(|_| family == Family::Rows);
-        options.set_prefix_same_as_start(prefix.is_some());
-        let mut rows = self.iterator(family, range, options);
-        match (order, prefix) {
-            (Order::Forward, _) => rows.seek_to_first(),
-            (Order::Reverse, None) => rows.seek_to_last(),
-            (Order::Reverse, Some(it)) => partition_filter::seek_to_last(&mut rows, range, it),
-        }
-        while let Some((key, value)) = rows.item() {
-            self.reads.count_row(family);
-            if visit(key, value).is_break() {
-                return Ok(());
-            }
-            match order {
-                Order::Forward => rows.next(),
-                Order::Reverse => rows.prev(),
-            }
-        }
-        // Only the status shows whether the iterator reached the end or an unreadable row.
-        rows.status().map_err(|error| self.noted(read_error(error)))
-    }
-
-    fn iterator(
-        &self,
-        family: Family,
-        range: &KeyRange,
-        mut options: ReadOptions,
-    ) -> rocksdb::DBRawIterator<'_> {
-        options.set_iterate_lower_bound(range.start().to_vec());
-        if let Some(end) = range.end() {
-            options.set_iterate_upper_bound(end.to_vec());
-        }
-        self.db.raw_iterator_cf_opt(self.family(family), options)
-    }
-
     fn property_of_rows(&self, name: &properties::PropName) -> usize {
         let value = self.db.property_int_value_cf(self.family(Family::Rows), name).ok().flatten();
         value.and_then(|value| usize::try_from(value).ok()).unwrap_or(0)
-    }
-
-    fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -423,19 +280,7 @@ impl Engine for RocksEngine {
         range: &KeyRange,
         visit: &mut dyn FnMut(&[u8]) -> Seek,
     ) -> Result<(), EngineError> {
-        if range.is_empty() {
-            return Ok(());
-        }
-        let mut keys = self.iterator(family, range, ReadOptions::default());
-        keys.seek_to_first();
-        while let Some(key) = keys.key() {
-            match visit(key) {
-                Seek::Next => keys.next(),
-                Seek::To(key) => keys.seek(key),
-                Seek::Stop => return Ok(()),
-            }
-        }
-        keys.status().map_err(|error| self.noted(read_error(error)))
+        self.show_keys(family, range, visit)
     }
 
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
@@ -472,29 +317,7 @@ impl Engine for RocksEngine {
     }
 
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
-        let mut log = self.log();
-        log.check()?;
-        let removed = batch.removed().count();
-        let part = if removed == batch.len() { REMOVAL_PART } else { 1 };
-        self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
-        let mut how = WriteOptions::default();
-        how.set_sync(durability == Durability::Synced);
-        let stopwatch = Stopwatch::start();
-        let record = self.write_batch(batch, &mut log.chains)?;
-        log.padding.before_write(&self.path, record.size_in_bytes());
-        let written = self.db.write_opt(record, &how);
-        written.map_err(|error| self.refused(&mut log, &error))?;
-        if removed > 0 {
-            self.reclaimed.note_removed();
-        }
-        log.stats.commits += 1;
-        log.stats.log_bytes += batch.bytes() as u64;
-        self.merges.note_unreadable(batch.unreadable());
-        if durability == Durability::Synced {
-            self.sync_times.note(stopwatch.elapsed());
-            log.synced_up_to(self.db.latest_sequence_number())?;
-        }
-        Ok(())
+        self.write(batch, durability)
     }
 
     fn reclaim_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
@@ -519,10 +342,7 @@ impl Engine for RocksEngine {
     }
 
     fn sync(&self) -> Result<(), EngineError> {
-        let mut log = self.log();
-        log.check()?;
-        self.db.flush_wal(true).map_err(|error| self.noted(log.fail(&error)))?;
-        log.synced_up_to(self.db.latest_sequence_number())
+        self.sync_log()
     }
 
     fn sequence(&self) -> u64 {
@@ -592,42 +412,6 @@ impl Engine for RocksEngine {
             Family::ALL.into_iter().filter_map(|family| pending(family).ok().flatten()).sum();
         stats
     }
-}
-
-impl Log {
-    /// Fails after any earlier failure, because the next sync could succeed without the lost pages.
-    fn check(&self) -> Result<(), EngineError> {
-        match &self.failure {
-            Some(reason) => Err(EngineError::SyncFailed { reason: reason.clone() }),
-            None => Ok(()),
-        }
-    }
-
-    /// Makes all later writes fail. RocksDB also refuses writes after a compaction has hit
-    /// corruption. In that case nothing of the current batch was written.
-    fn fail(&mut self, error: &rocksdb::Error) -> EngineError {
-        let reason = error.to_string();
-        self.failure = Some(reason.clone());
-        match error.kind() {
-            ErrorKind::Corruption => EngineError::Corrupt { reason },
-            _ => EngineError::SyncFailed { reason },
-        }
-    }
-
-    fn synced_up_to(&mut self, sequence: u64) -> Result<(), EngineError> {
-        self.stats.log_syncs += 1;
-        self.watermark.raise(sequence).inspect_err(|error| {
-            self.failure = Some(error.to_string());
-        })
-    }
-}
-
-fn options_for(tier: Tier) -> ReadOptions {
-    let mut options = ReadOptions::default();
-    if tier == Tier::Cache {
-        options.set_read_tier(ReadTier::BlockCache);
-    }
-    options
 }
 
 fn read_error(error: rocksdb::Error) -> EngineError {

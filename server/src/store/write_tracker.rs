@@ -10,7 +10,7 @@
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, fence};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use schema::KeyRange;
 
@@ -26,11 +26,18 @@ pub struct WriteTracker {
     slots: Box<[AtomicU64]>,
     /// The number of the last commit with a range deletion, which may affect any slot.
     removed: AtomicU64,
-    /// The number of the last commit that has finished.
+    /// All commits up to this number have finished.
     finished: AtomicU64,
-    /// Held during a commit, so that commits finish in the order of their numbers.
-    writer: Mutex<()>,
+    commits: Mutex<Commits>,
     faults: Faults,
+}
+
+#[derive(Debug, Default)]
+struct Commits {
+    /// The number of the last commit that has started.
+    last: u64,
+    /// The numbers of those that have not finished, in ascending order.
+    running: Vec<u64>,
 }
 
 /// The state of one token of one table, noted before its rows are read.
@@ -45,25 +52,31 @@ impl WriteTracker {
     /// Creates a tracker with this many slots, or with one if `slots` is 0.
     pub fn new(slots: usize, faults: Faults) -> Self {
         let slots = (0..slots.max(1)).map(|_| AtomicU64::new(0)).collect();
-        let (removed, finished, writer) = Default::default();
-        Self { slots, removed, finished, writer, faults }
+        let (removed, finished, commits) = Default::default();
+        Self { slots, removed, finished, commits, faults }
     }
 
     /// Records the writes of `batch`, which `commit` applies to the engine.
     pub fn commit<T>(&self, batch: &Batch, commit: impl FnOnce() -> T) -> T {
-        let _writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner);
-        let number = self.finished.load(SeqCst) + 1;
+        let number = {
+            let Commits { last, running } = &mut *self.commits();
+            *last += 1;
+            running.push(*last);
+            *last
+        };
         if batch.removed().any(|(family, _)| family == Family::Rows) {
-            self.removed.store(number, SeqCst);
+            self.removed.fetch_max(number, SeqCst);
         }
         if !self.faults.on(Fault::KeepStalePage) {
             for head in batch.keys(Family::Rows).filter_map(|key| key.first_chunk()) {
-                self.slots[self.slot_of(head)].store(number, Relaxed);
+                self.slots[self.slot_of(head)].fetch_max(number, Relaxed);
             }
         }
         fence(SeqCst);
         let outcome = commit();
-        self.finished.store(number, SeqCst);
+        let Commits { last, running } = &mut *self.commits();
+        running.retain(|it| *it != number);
+        self.finished.store(running.first().map_or(*last, |oldest| oldest - 1), SeqCst);
         outcome
     }
 
@@ -80,7 +93,7 @@ impl WriteTracker {
         self.slots[point.slot].load(SeqCst).max(self.removed.load(SeqCst)) <= point.finished
     }
 
-    /// Returns the number of the last commit that has finished, for [`Self::is_key_unwritten`].
+    /// Returns the number up to which all commits have finished, for [`Self::is_key_unwritten`].
     pub fn finished(&self) -> u64 {
         self.finished.load(SeqCst)
     }
@@ -89,6 +102,10 @@ impl WriteTracker {
     pub fn is_key_unwritten(&self, key: &[u8], finished: u64) -> bool {
         let point = key.first_chunk().map(|head| ReadPoint { slot: self.slot_of(head), finished });
         point.is_some_and(|point| self.is_unwritten_since(point))
+    }
+
+    fn commits(&self) -> MutexGuard<'_, Commits> {
+        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn slot_of(&self, head: &[u8; HEAD_BYTES]) -> usize {
@@ -127,6 +144,16 @@ mod tests {
         let are_current =
             [before, during, point(1), other].map(|it| tracker.is_unwritten_since(it));
         assert_eq!(are_current, [false, false, true, true]);
+    }
+
+    #[test]
+    fn a_commit_that_overtakes_another_does_not_count_for_it() {
+        let tracker = WriteTracker::new(1_024, Faults::NONE);
+        let during = tracker.commit(&write_to(1), || {
+            tracker.commit(&write_to(2), || ());
+            tracker.point(&partition(1).range()).unwrap()
+        });
+        assert_eq!((tracker.is_unwritten_since(during), tracker.finished()), (false, 2));
     }
 
     #[test]

@@ -329,6 +329,7 @@ impl Host {
             // range index.
             config.store.cache_bytes = Some(ByteSize::mib(0));
         }
+        config.store.commit_lanes = if self.seed % 13 < 6 { 3 } else { 1 };
         config.testing.forget_hints = plan.forgets_hints(self.seed);
         // The rows are tiny, so some seeds make most of them count as large.
         config.testing.large_bytes = (self.seed % 7 == 2).then_some(64);

@@ -73,7 +73,7 @@ fn the_python_driver_misses_no_write_through_kills_moves_and_a_lost_disk() -> Re
 
 /// Also fills the table `quiet`, which gets no write after the consumer has started.
 fn start_three_of_six() -> Result<Cluster> {
-    let builder = Cluster::builder("changes-faults").nodes(6).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("changes-faults").nodes(6).with_lanes().listed(log::PEER_LOSS);
     let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=500ms").build()?;
     (0..3).try_for_each(|node| cluster.node(node).start())?;
     cluster.wait_ready()?;

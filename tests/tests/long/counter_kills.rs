@@ -66,7 +66,7 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("hits");
     let folder = folder.to_str().context("the path is not UTF-8")?;
-    let builder = Cluster::builder("counter-kills").nodes(4).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("counter-kills").nodes(4).with_lanes().listed(log::PEER_LOSS);
     let builder = builder.set("cluster.nodes_min=3").set("cluster.partitions=16");
     let mut cluster = builder.set("moves.settle=200ms").build()?;
     (0..3).try_for_each(|node| cluster.node(node).start())?;

@@ -12,7 +12,6 @@ use ring::HostId;
 use schema::{RowKey, removes_only};
 use tokio::sync::oneshot;
 
-use super::large_tables::table_of;
 use super::stamp::{Epochs, put_row};
 use crate::faults::Fault;
 use crate::replica::change_log::log_row;
@@ -20,7 +19,7 @@ use crate::replica::faults::{Rule, is_unlucky, static_row_tombstones};
 use crate::replica::repair::hints::{Missed, put_hints};
 use crate::replica::repair::repair_rows::{Local, local_row, stored_row};
 use crate::replica::{Replica, ReplicaCounters, WriteFailure};
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, Mutation, Route, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
 
@@ -268,8 +267,9 @@ impl Replica {
         missed: &[HostId],
         then: impl FnOnce(Result<(), WriteFailure>) + Send + 'static,
     ) {
-        let bytes = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
-        let lane = self.lane(table_of(rows.first().map(|(key, _)| key)), bytes);
+        let bytes: usize = rows.iter().map(|(key, value)| key.len() + value.len()).sum();
+        let route =
+            Route::of_rows(rows.iter().map(|(key, _)| key), bytes > self.memory.large_bytes);
         let apply = match self.to_apply(rows, cause, missed) {
             Ok(Some(apply)) => apply,
             Ok(None) => return then(Ok(())),
@@ -280,10 +280,10 @@ impl Replica {
         };
         let read = apply.rows.iter().filter(|row| matches!(row, IncomingRow::Siblings { .. }));
         let Some(prefetch) = self.prefetch(read.map(IncomingRow::key)) else {
-            return self.commits.submit_with_callback(lane, apply, listener);
+            return self.commits.submit_with_callback(route, apply, listener);
         };
         let commits = self.commits.clone();
-        prefetch.then(apply.size(), move || commits.submit_with_callback(lane, apply, listener));
+        prefetch.then(apply.size(), move || commits.submit_with_callback(route, apply, listener));
     }
 
     /// Builds the mutation for the commit loop. Returns `None` if an injected fault drops the

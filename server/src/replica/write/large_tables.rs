@@ -11,7 +11,6 @@ use bytes::Bytes;
 use schema::{RowKey, TableEpoch, TableId};
 
 use crate::replica::Replica;
-use crate::store::commit::Lane;
 
 /// Tables whose ids are equal modulo this number count as one.
 const SLOTS: usize = 64;
@@ -67,11 +66,6 @@ impl Replica {
         while self.engine.is_congested() {
             tokio::time::sleep(CONGESTION_PAUSE).await;
         }
-    }
-
-    /// Returns the lane of a write to `table` that handles up to `bytes`.
-    pub(super) fn lane(&self, table: u32, bytes: usize) -> Lane {
-        if bytes > self.memory.large_bytes { Lane::Large } else { Lane::Table(table) }
     }
 }
 

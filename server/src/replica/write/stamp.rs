@@ -23,7 +23,7 @@ use crate::replica::change_log::log_row;
 use crate::replica::faults::{Rule, with_stamp_bugs, without_found_cells};
 use crate::replica::repair::hints::{Missed, put_hints};
 use crate::replica::{FetchFailure, IncomingRow, Replica, ReplicaCounters, WriteFailure};
-use crate::store::commit::{CommitError, Lane, Listener, Mutation, View};
+use crate::store::commit::{CommitError, Listener, Mutation, Route, View};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
 
@@ -340,13 +340,14 @@ impl Replica {
         let sends_early =
             !changes.iter().any(has_counters) || self.faults.on(Fault::SendBeforeFsync);
         let table = table_of(changes.first().map(ReplicaMutation::key));
-        let lane = self.lane(table, bytes_max);
-        let large_tables = (lane != Lane::Large).then(|| Arc::clone(&self.large_tables));
+        let is_large = bytes_max > self.memory.large_bytes;
+        let route = Route::of_rows(changes.iter().map(ReplicaMutation::key), is_large);
+        let large_tables = (!is_large).then(|| Arc::clone(&self.large_tables));
         let checks = large_tables.as_ref().is_some_and(|tables| tables.take_check(table));
         let checked = if checks { self.check_size(&changes, bytes_max) } else { Ok(()) };
         let writer = Writer { listener, sends_early, table, large_tables };
         match checked.and_then(|()| self.to_stamp(changes, missed, bytes_max)) {
-            Ok(stamp) => self.commits.submit_with_callback(lane, stamp, writer),
+            Ok(stamp) => self.commits.submit_with_callback(route, stamp, writer),
             Err(refused) => writer.on_ended(Ok(Err(refused))),
         }
     }

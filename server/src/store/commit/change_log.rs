@@ -28,8 +28,8 @@ impl Mutation for TrimLog {
     fn run(self, view: &mut View<'_>) {
         let pending = (&mut view.effects.log_heads, &mut *view.batch);
         match self.through {
-            Some(through) => view.logs.trim(pending, self.id, through),
-            None => view.logs.remove(pending, self.id),
+            Some(through) => view.shared.logs.trim(pending, self.id, through),
+            None => view.shared.logs.remove(pending, self.id),
         }
     }
 }
@@ -37,8 +37,8 @@ impl Mutation for TrimLog {
 impl View<'_> {
     /// Returns the log of a row's table, if it has one, and the metadata that says so.
     ///
-    /// The metadata is read when the mutation runs. After a barrier that follows its installation,
-    /// every write is therefore either committed or logged.
+    /// The metadata is read after all mutations of the group were queued. After a barrier that
+    /// follows its installation, every write is therefore either committed or logged.
     pub fn log_of(&self, key: &[u8]) -> Option<(LogId, &Snapshot)> {
         let snapshot = self.snapshot.as_deref()?;
         let TableEpoch { table, epoch } = TableEpoch::of_key(key)?;
@@ -49,6 +49,6 @@ impl View<'_> {
     /// Appends an entry to a log.
     pub fn append(&mut self, log: LogId, row: &LoggedRow<'_>) {
         let id = LocalLogId::new(log, self.store());
-        self.logs.append((&mut self.effects.log_heads, self.batch), id, row);
+        self.shared.logs.append((&mut self.effects.log_heads, self.batch), id, row);
     }
 }

@@ -56,7 +56,7 @@ impl Mutation for CreateIndex {
     fn run(self, view: &mut View<'_>) {
         let Self(index, progress) = self;
         view.put(Family::Marks, Definition::key(index.id()), index.definition.encode(&progress));
-        view.indexes.add(index);
+        view.shared.indexes.add(index);
     }
 }
 
@@ -75,7 +75,7 @@ impl Mutation for DropIndex {
         // A batch of only range deletions is accepted on a full disk.
         view.batch.remove_range(Family::Marks, KeyRange::single(&Definition::key(self.0)));
         view.batch.remove_range(Family::Marks, entry::range(self.0));
-        view.indexes.retire(self.0);
+        view.shared.indexes.retire(self.0);
     }
 }
 

@@ -48,15 +48,17 @@ impl Mutation for IngestRows {
         let has_rows = view.batch.keys(Family::Rows).any(|key| file.range.contains(key))
             || !view.engine.rows(Family::Rows, &file.range, Order::Forward, 1)?.is_empty();
         // Only a merge gives the rows their index entries, or a fresh actor epoch of this store.
-        let needs_merge = view.indexes.has_table(table_epoch) || epochs.contains_key(&view.store());
+        let needs_merge =
+            view.shared.indexes.has_table(table_epoch) || epochs.contains_key(&view.store());
         let is_removing = view.batch.removed().next().is_some();
         if has_rows || needs_merge || is_removing || !view.is_open() {
             return Ok(false);
         }
         view.engine.ingest(&file)?;
+        view.sequence = view.engine.sequence() + 1;
         let slices = slices_of(&tokens).map(|slice| (table_epoch, slice));
-        view.marks.raise(&Batch::default(), slices, view.engine.sequence() + 1);
-        view.recent.publish(&mut changes);
+        view.shared.marks.raise(&Batch::default(), slices, view.sequence);
+        view.shared.recent.publish(&mut changes);
         for (store, epoch) in epochs {
             view.note_epoch(store, epoch);
         }

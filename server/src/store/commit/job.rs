@@ -3,11 +3,14 @@
 //! Invariant: a listener receives the outcome of its mutation exactly once, even if the loop ends
 //! unexpectedly.
 
+use std::future::Future;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::Pin;
+use std::task::{Context, Poll};
 
 use tokio::sync::oneshot;
 
-use super::{CommitError, Mutation, Pending, View};
+use super::{CommitError, Mutation, View};
 
 /// Callbacks for a mutation. They run in the commit loop, so they must be fast and must not block
 /// or panic.
@@ -29,6 +32,31 @@ pub trait Listener<A>: Send + 'static {
 impl<A, T: FnOnce(Result<A, CommitError>) + Send + 'static> Listener<A> for T {
     fn on_ended(self, outcome: Result<A, CommitError>) {
         self(outcome);
+    }
+}
+
+/// A future for the result of a mutation. The mutation runs even if this is dropped.
+#[derive(Debug)]
+pub struct Pending<A>(oneshot::Receiver<Result<A, CommitError>>);
+
+impl<A> Pending<A> {
+    /// Returns the result of a mutation whose group has already run.
+    pub(super) fn into_ready(mut self) -> Result<A, CommitError> {
+        self.0.try_recv().unwrap_or(Err(CommitError::Lost))
+    }
+
+    /// Blocks the current thread until the result is available.
+    pub fn wait(self) -> Result<A, CommitError> {
+        self.0.blocking_recv().unwrap_or(Err(CommitError::Lost))
+    }
+}
+
+impl<A> Future for Pending<A> {
+    type Output = Result<A, CommitError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let answer = Pin::new(&mut self.0).poll(context);
+        answer.map(|answer| answer.unwrap_or(Err(CommitError::Lost)))
     }
 }
 
@@ -63,7 +91,7 @@ impl<M: Mutation, T: Listener<M::Answer>> ErasedJob for TypedJob<M, T> {
     fn run(&mut self, view: &mut View<'_>) -> bool {
         self.answer = self.mutation.take().map(|mutation| mutation.run(view));
         match (&mut self.listener, &self.answer) {
-            (Some(listener), Some(answer)) if view.identity.may_send_early() => {
+            (Some(listener), Some(answer)) if view.stamping.may_send_early => {
                 listener.on_made(answer)
             }
             _ => false,
@@ -116,7 +144,7 @@ impl Job {
             // The caller may have stopped waiting.
             let _ = reply.send(answer);
         });
-        (job, Pending::new(answer))
+        (job, Pending(answer))
     }
 
     /// Creates a job that reports to `listener`.

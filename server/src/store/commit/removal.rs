@@ -42,7 +42,7 @@ impl Mutation for Removal {
         let range = table_epoch.range_of_tokens(&tokens);
         // The writes of the pending group have not raised their marks yet.
         let is_being_written = view.batch.keys(Family::Rows).any(|key| range.contains(key));
-        if is_being_written || view.marks.newest(table_epoch, &tokens) != mark {
+        if is_being_written || view.shared.marks.newest(table_epoch, &tokens) != mark {
             return false;
         }
         view.batch.remove_range(Family::Rows, range);

@@ -13,7 +13,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use super::queue::{Control, Request};
+use super::request::{Class, Control, Request, Work};
 use super::{Job, QueueLimits};
 
 /// The smallest quantum, in bytes.
@@ -23,84 +23,63 @@ const QUANTUM_MIN: usize = 128 << 10;
 /// not spend its time on fsyncs.
 const QUANTUM_PER_US: usize = 100;
 
-/// The loop counts as shared for this many groups after writes of two lanes have arrived.
+/// A lane counts as shared for this many groups after writes of two classes have arrived.
 const SHARED_GROUPS: u32 = 16;
 
-/// Decides which mutations a mutation may overtake.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Lane {
-    /// None.
-    Ordered,
-    /// A write of small rows to the table with this id.
-    Table(u32),
-    /// A write of large rows.
-    Large,
-}
-
-/// The requests that have arrived and not run, in order of arrival.
+/// What one lane remembers of its recent groups.
 #[derive(Default)]
 pub(super) struct Schedule {
-    waiting: VecDeque<Request>,
-    /// How many of them are in the lanes of tables, and in that of large rows.
-    small: usize,
-    large: usize,
-    last_write: Option<Lane>,
+    /// The number of the newest request that it has seen.
+    newest: u64,
+    last_write: Option<Class>,
     shared_groups: u32,
     was_large: bool,
     quantum: usize,
 }
 
-/// The choice of one group. Dropping it returns what it has passed over to the schedule.
+/// The choice of one group.
 pub(super) struct Choice<'a> {
-    schedule: &'a mut Schedule,
+    schedule: &'a Schedule,
     limits: &'a QueueLimits,
+    waiting: &'a mut VecDeque<Request>,
     passed: Vec<Request>,
-    /// The lane of the last job.
-    lane: Lane,
-    spent: BTreeMap<Lane, usize>,
+    /// The class of the last job.
+    class: Class,
+    spent: BTreeMap<Class, usize>,
     jobs: usize,
     bytes: usize,
-    /// The request that has ended the group.
-    pub(super) control: Option<Control>,
+    control: Option<Control>,
 }
 
 impl Schedule {
-    pub(super) fn push(&mut self, request: Request) {
-        if let Request::Run(_, lane @ (Lane::Table(_) | Lane::Large)) = request {
-            *self.count_of(lane) += 1;
-            if self.last_write.replace(lane).is_some_and(|last| last != lane) {
-                self.shared_groups = SHARED_GROUPS;
-            }
-        }
-        self.waiting.push_back(request);
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.waiting.is_empty()
-    }
-
-    /// Removes all requests.
-    pub(super) fn take_all(&mut self) -> VecDeque<Request> {
-        std::mem::take(self).waiting
-    }
-
     /// Sets the time of an fsync with little data.
     pub(super) fn set_sync_time(&mut self, time: Duration) {
         self.quantum = usize::try_from(time.as_micros()).map_or(0, |us| us * QUANTUM_PER_US);
     }
 
-    /// Begins the next group.
-    pub(super) fn choose<'a>(&'a mut self, limits: &'a QueueLimits) -> Choice<'a> {
-        let is_first_large = matches!(self.waiting.front(), Some(Request::Run(_, Lane::Large)));
-        self.was_large = self.large > 0 && (!self.was_large || (self.small == 0 && is_first_large));
+    /// Begins to choose a group from `waiting`, which is in order of arrival.
+    pub(super) fn choose<'a>(
+        &'a mut self,
+        waiting: &'a mut VecDeque<Request>,
+        limits: &'a QueueLimits,
+    ) -> Choice<'a> {
+        let (mut has_small, mut has_large) = (false, false);
+        for request in waiting.iter().filter(|it| it.work.class() != Class::Ordered) {
+            let class = request.work.class();
+            *(if class == Class::Large { &mut has_large } else { &mut has_small }) = true;
+            if request.number > self.newest {
+                self.newest = request.number;
+                if self.last_write.replace(class).is_some_and(|last| last != class) {
+                    self.shared_groups = SHARED_GROUPS;
+                }
+            }
+        }
+        let is_first_large = waiting.front().is_some_and(|it| it.work.class() == Class::Large);
+        self.was_large = has_large && (!self.was_large || (!has_small && is_first_large));
         self.shared_groups = self.shared_groups.saturating_sub(1);
         let (passed, spent, control) = Default::default();
-        let lane = Lane::Ordered;
-        Choice { schedule: self, limits, passed, lane, spent, jobs: 0, bytes: 0, control }
-    }
-
-    fn count_of(&mut self, lane: Lane) -> &mut usize {
-        if lane == Lane::Large { &mut self.large } else { &mut self.small }
+        let class = Class::Ordered;
+        Choice { schedule: self, limits, waiting, passed, class, spent, jobs: 0, bytes: 0, control }
     }
 }
 
@@ -109,45 +88,47 @@ impl Choice<'_> {
     pub(super) fn next_job(&mut self, cost: usize) -> Option<Job> {
         self.bytes += cost;
         if self.schedule.shared_groups > 0 {
-            *self.spent.entry(self.lane).or_default() += cost;
+            *self.spent.entry(self.class).or_default() += cost;
         }
         if self.jobs >= self.limits.group_max || self.bytes >= self.limits.group_bytes_max {
             return None;
         }
         loop {
-            match self.schedule.waiting.pop_front()? {
-                Request::Run(job, lane) if self.admits(lane) => {
-                    if lane != Lane::Ordered {
-                        *self.schedule.count_of(lane) -= 1;
-                    }
-                    (self.lane, self.jobs) = (lane, self.jobs + 1);
+            let request = self.waiting.pop_front()?;
+            if !self.admits(request.work.class()) {
+                self.passed.push(request);
+                continue;
+            }
+            match request.work {
+                Work::Run(job, class) => {
+                    (self.class, self.jobs) = (class, self.jobs + 1);
                     return Some(job);
                 }
-                Request::Control(control) if self.admits(Lane::Ordered) => {
+                Work::Control(control) => {
                     self.control = Some(control);
                     return None;
                 }
-                request => self.passed.push(request),
             }
         }
     }
 
-    fn admits(&self, lane: Lane) -> bool {
-        let quantum = self.schedule.quantum.max(QUANTUM_MIN);
-        match lane {
-            Lane::Ordered => self.passed.is_empty(),
-            Lane::Table(_) | Lane::Large => {
-                (lane == Lane::Large) == self.schedule.was_large
-                    && self.spent.get(&lane).is_none_or(|spent| *spent < quantum)
-            }
-        }
-    }
-}
-
-impl Drop for Choice<'_> {
-    fn drop(&mut self) {
+    /// Returns what was passed over to the waiting requests. The result is the control request that
+    /// has ended the group.
+    pub(super) fn finish(mut self) -> Option<Control> {
         while let Some(request) = self.passed.pop() {
-            self.schedule.waiting.push_front(request);
+            self.waiting.push_front(request);
+        }
+        self.control
+    }
+
+    fn admits(&self, class: Class) -> bool {
+        let quantum = self.schedule.quantum.max(QUANTUM_MIN);
+        match class {
+            Class::Ordered => self.passed.is_empty(),
+            Class::Table(_) | Class::Large => {
+                (class == Class::Large) == self.schedule.was_large
+                    && self.spent.get(&class).is_none_or(|spent| *spent < quantum)
+            }
         }
     }
 }
@@ -174,17 +155,20 @@ mod tests {
     /// Table `b` writes half a quantum each time.
     fn groups(arrived: &str) -> String {
         let (mut schedule, limits) = (Schedule::default(), QueueLimits::default());
-        for name in arrived.bytes() {
-            let lane = match name {
-                b'L' => Lane::Large,
-                b'|' => Lane::Ordered,
-                table => Lane::Table(table.into()),
+        let mut waiting = VecDeque::new();
+        for (name, number) in arrived.bytes().zip(1..) {
+            let class = match name {
+                b'L' => Class::Large,
+                b'|' => Class::Ordered,
+                table => Class::Table(table.into()),
             };
-            schedule.push(Request::Run(Job::new(Named(name)).0, lane));
+            let work = Work::Run(Job::new(Named(name)).0, class);
+            waiting.push_back(Request { number, lane: None, work });
         }
         let mut groups = Vec::new();
-        while !schedule.is_empty() {
-            let (mut choice, mut group, mut cost) = (schedule.choose(&limits), String::new(), 0);
+        while !waiting.is_empty() {
+            let mut choice = schedule.choose(&mut waiting, &limits);
+            let (mut group, mut cost) = (String::new(), 0);
             while let Some(job) = choice.next_job(cost) {
                 let name = u8::try_from(job.0.size()).unwrap();
                 group.push(name.into());
@@ -193,6 +177,7 @@ mod tests {
                     .find_map(|(it, cost)| (it == name).then_some(cost))
                     .unwrap_or(1);
             }
+            choice.finish();
             groups.push(group);
         }
         groups.join(" ")

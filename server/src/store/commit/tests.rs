@@ -2,9 +2,11 @@ use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::thread;
 
+use bytes::Bytes;
 use proptest::prelude::*;
 use schema::KeyRange;
 
+use super::super::engine::Family;
 use super::super::identity::{EARLY_MAX, LEASE_BLOCK, Origin};
 use super::super::memory::{MemoryDisk, Room};
 use super::super::peer_epochs::peer_epoch;
@@ -184,11 +186,11 @@ fn writes_are_sent_before_the_fsync_and_epochs_of_failed_ones_are_not_reused() {
     };
     assert_eq!(run(&mut committer, Op::Mint(1)), [("made", 0), ("durable", 1)]);
     assert_eq!(run(&mut committer, Op::Mint(1 + EARLY_MAX)), [("durable", 1)]);
-    assert!(committer.identity.first_safe_epoch() <= 1);
+    assert!(committer.shared.identity().first_safe_epoch() <= 1);
     disk.set_room(Room::None);
     assert_eq!(run(&mut committer, Op::DeleteIf(K, 0)), [("made", 0), ("durable", 0)]);
     assert_eq!(run(&mut committer, Op::Forget(K)), [("made", 0), ("refused", 0)]);
-    assert!(committer.identity.first_safe_epoch() > 2 + EARLY_MAX);
+    assert!(committer.shared.identity().first_safe_epoch() > 2 + EARLY_MAX);
 }
 
 #[test]
@@ -354,6 +356,56 @@ fn groups_are_bounded_by_count_and_by_bytes() {
         while commit_loop.step().unwrap() {}
         assert_eq!(handle.counters().groups.load(Ordering::Relaxed), 3);
     }
+}
+
+#[test]
+fn epochs_survive_a_crash_although_lanes_commit_out_of_order() {
+    let (disk, peer) = (MemoryDisk::new(), StoreId(500));
+    let first = committer(&disk, Faults::NONE);
+    let store = first.store_identity().store;
+    let mut lanes = [0, 1].map(|lane| first.for_lane(lane));
+    let batches = [(0, 3), (1, 3 * EARLY_MAX)].map(|(lane, epoch)| {
+        let mut group = jobs([Op::Mint(epoch), Op::Note(peer, epoch)]).0.into_iter();
+        let committer = &mut lanes[usize::from(lane)];
+        let mut batch = committer.make_group(Turn::Own, |_| group.next()).unwrap().batch;
+        committer.peers.stage(lane, &mut batch);
+        committer.shared.identity().stage(lane, &mut batch);
+        batch
+    });
+    for batch in batches.iter().rev() {
+        first.engine.commit(batch, Durability::Synced).unwrap();
+    }
+    disk.crash(0);
+    let restarted = committer(&disk, Faults::NONE);
+    assert_eq!(peer_epoch(restarted.engine.as_ref(), peer), Ok(Some(3 * EARLY_MAX)));
+    let confirmed = restarted.confirm(store, Some(3 + 3 * EARLY_MAX), StoreId(9));
+    assert_eq!(confirmed.unwrap().store, store);
+}
+
+#[test]
+fn lanes_on_a_real_disk_lose_nothing_and_ordered_mutations_see_all_earlier_writes() {
+    const WRITES: u64 = 2_000;
+    const KEYS: [&[u8]; 3] = [b"table---token--1", b"table---token--2", b"table---token--3"];
+    let home = tempfile::tempdir().unwrap();
+    let opened = open(home.path(), &RocksOptions::default(), &mut || 7).unwrap();
+    let limits = QueueLimits { lanes: 3, group_max: 16, ..QueueLimits::default() };
+    let (handle, commit_loop) = queue(opened, limits, Faults::NONE).unwrap();
+    let thread = commit_loop.spawn(|failure| panic!("{failure}")).unwrap();
+    let write = |key: &'static [u8]| {
+        let route = Route::of_rows([&Bytes::from_static(key)].into_iter(), false);
+        for count in 1..=WRITES {
+            handle.submit_with_callback(route, Op::Add(key), drop);
+            if count % 250 == 0 {
+                assert_eq!(handle.submit(Op::Read(key)).unwrap().wait(), Ok(count));
+            }
+        }
+    };
+    thread::scope(|scope| _ = KEYS.map(|key| scope.spawn(move || write(key))));
+    drop(handle);
+    thread.join().unwrap();
+    let engine = open(home.path(), &RocksOptions::default(), &mut || 8).unwrap().engine;
+    let kept = KEYS.map(|key| read_number(&engine.get(Family::Rows, key).unwrap().unwrap()));
+    assert_eq!(kept, [WRITES; 3]);
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! A copy that was restored within one lease has the same lease as the store that it replaces. It
 //! lacks only the most recently issued epochs. So this record is written in the batch that uses
 //! those epochs. Peers can be ahead of it by at most [`super::EARLY_MAX`] epochs, unless the store
-//! was rolled back.
+//! was rolled back. Each commit lane has [its own copy](lane_records) of the record.
 //!
 //! ```text
 //! local: "dealt-epochs" -> version 1 (u8), store 16 bytes, first epoch not issued u64
@@ -13,14 +13,15 @@ use bytes::{BufMut, Bytes};
 use ring::StoreId;
 
 use crate::store::engine::{Batch, Engine, EngineError, Family};
+use crate::store::lane_records;
 
 const KEY: &str = "dealt-epochs";
 const VERSION: u8 = 1;
 const RECORD_BYTES: usize = 1 + 16 + 8;
 
-/// Records in `batch` that `store` has issued the epochs below `end`.
-pub(super) fn note(batch: &mut Batch, store: StoreId, end: u64) {
-    batch.put(Family::Local, KEY, encode(store, end));
+/// Records in a lane's `batch` that `store` has issued the epochs below `end`.
+pub(super) fn note(batch: &mut Batch, lane: u8, store: StoreId, end: u64) {
+    batch.put(Family::Local, lane_records::key(KEY.as_bytes(), lane), encode(store, end));
 }
 
 /// Returns the first epoch that `store` has not issued. Returns `None` if it has no record, because
@@ -29,12 +30,14 @@ pub(super) fn note(batch: &mut Batch, store: StoreId, end: u64) {
 /// An unreadable record is treated as "no epoch issued". If a peer has seen any epoch, the store
 /// then gets a new id, which is safe.
 pub(super) fn read(engine: &dyn Engine, store: StoreId) -> Result<Option<u64>, EngineError> {
-    let Some(record) = engine.get(Family::Local, KEY.as_bytes())? else { return Ok(None) };
-    let Some((noted, end)) = decode(&record) else {
-        tracing::error!("the record of used write epochs cannot be read");
-        return Ok(Some(0));
+    let end_in = |(_, record): &(Bytes, Bytes)| {
+        let Some((noted, end)) = decode(record) else {
+            tracing::error!("the record of used write epochs cannot be read");
+            return Some(0);
+        };
+        (noted == store).then_some(end)
     };
-    Ok((noted == store).then_some(end))
+    Ok(lane_records::read(engine, KEY.as_bytes())?.iter().filter_map(end_in).max())
 }
 
 fn encode(store: StoreId, end: u64) -> Bytes {

@@ -38,9 +38,9 @@ impl Lab {
 
     fn commit(&self, identity: &mut Identity) -> Result<bool, EngineError> {
         let mut batch = Batch::default();
-        identity.stage(&mut batch);
+        let staged = identity.stage(0, &mut batch);
         self.engine.commit(&batch, Durability::Synced)?;
-        identity.committed()
+        identity.committed(staged)
     }
 
     fn set_record(&self, bytes: Option<Bytes>) {
@@ -282,10 +282,10 @@ fn failed_sync_of_the_file_is_fatal() {
     let mut identity = lab.boot().unwrap();
     take(&mut identity, LEASE_BLOCK);
     let mut batch = Batch::default();
-    identity.stage(&mut batch);
+    let staged = identity.stage(0, &mut batch);
     lab.engine.commit(&batch, Durability::Synced).unwrap();
     lab.disk.set_syncs_fail(true);
-    assert!(matches!(identity.committed(), Err(EngineError::SyncFailed { .. })));
+    assert!(matches!(identity.committed(staged), Err(EngineError::SyncFailed { .. })));
     assert_eq!(identity.next_epoch(), Err(EpochError::LeaseUsedUp));
 }
 

@@ -32,6 +32,8 @@ pub struct RangeTombstones {
 /// What the index knows about a CQL partition.
 #[derive(Default)]
 pub(super) struct IndexedPartition {
+    /// Its place in the order in which the entries were created.
+    pub(super) number: u64,
     pub(super) ranges: RangeTombstones,
     pub(super) spans: Spans,
     /// The engine's sequence number after the stored tombstones were read, or `None` until then.

@@ -42,6 +42,23 @@ fn with_deleted_partition() -> RowCache {
 }
 
 #[test]
+fn a_partition_that_is_loaded_during_a_commit_is_used_only_after_it() {
+    let (engine, index) = (engine(0), RangeIndex::new(1 << 20, Faults::NONE));
+    merge(&engine, "p", deleted(b"", None, 5));
+    let mut batch = Batch::default();
+    batch.merge(Family::Rows, "p", deleted(b"", None, 7));
+    let deletion = || index.deletion_at(&engine, b"p", b"c").map(|it| it.timestamp);
+    let commit = || {
+        index.load(&engine, b"p");
+        engine.commit(&batch, Durability::Synced)?;
+        assert_eq!(deletion(), None);
+        Ok(())
+    };
+    index.commit(&engine, &batch, commit).unwrap();
+    assert_eq!(deletion(), Some(Some(7)));
+}
+
+#[test]
 fn a_span_is_not_recorded_if_a_newer_row_was_written_into_it_during_the_scan() {
     let engine = with_deleted_partition();
     let scanning = view(&engine);

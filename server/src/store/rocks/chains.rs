@@ -10,7 +10,10 @@
 //! WAL. So larger rows are collapsed less often, and adding an element costs the same in a map of
 //! any size.
 //!
-//! The counts use 384 KiB.
+//! The counts use 384 KiB. Commit lanes update them without a lock, and may lose an update.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU16, AtomicUsize};
 
 /// The chain length at which a small row is collapsed.
 pub(super) const CHAIN_MAX: u8 = 32;
@@ -27,56 +30,59 @@ const MERGES_KEPT: usize = PLACES * 4;
 /// Counts operands by row.
 pub(super) struct Chains {
     chains: Box<[Chain]>,
-    merges: usize,
+    merges: AtomicUsize,
 }
 
 /// The operand count and the limit of one slot.
-#[derive(Clone, Copy)]
+#[derive(Default)]
 struct Chain {
-    length: u16,
-    max: u16,
+    length: AtomicU16,
+    /// The operands that the chain may have beyond [`CHAIN_MAX`].
+    extra: AtomicU16,
     /// A fingerprint of the row whose collapse was last put off, or 0.
-    put_off: u16,
+    put_off: AtomicU16,
 }
 
 impl Default for Chains {
     fn default() -> Self {
-        let none = Chain { length: 0, max: CHAIN_MAX.into(), put_off: 0 };
-        Self { chains: vec![none; PLACES].into(), merges: 0 }
+        Self { chains: (0..PLACES).map(|_| Chain::default()).collect(), merges: 0.into() }
     }
 }
 
 impl Chains {
     /// Counts an operand for `key`. Returns whether the row should be collapsed now.
-    pub(super) fn is_full(&mut self, key: &[u8]) -> bool {
-        self.merges += 1;
-        if self.merges > MERGES_KEPT {
-            *self = Self::default();
-        }
+    pub(super) fn is_full(&self, key: &[u8]) -> bool {
         let chain = self.chain(key);
-        chain.length += 1;
-        let is_full = chain.length >= chain.max;
-        if is_full {
-            chain.length = 0;
-        }
+        let length = chain.length.load(Relaxed) + 1;
+        let is_full = length >= chain.extra.load(Relaxed).saturating_add(CHAIN_MAX.into());
+        chain.length.store(if is_full { 0 } else { length }, Relaxed);
         is_full
     }
 
+    /// Records the number of operands in a batch, and resets all counts if that is due.
+    pub(super) fn note_batch(&self, merges: usize) {
+        if self.merges.fetch_add(merges, Relaxed) + merges > MERGES_KEPT {
+            self.merges.store(0, Relaxed);
+            let counts = self.chains.iter().flat_map(|it| [&it.length, &it.extra, &it.put_off]);
+            counts.for_each(|it| it.store(0, Relaxed));
+        }
+    }
+
     /// Records that the row under `key` was collapsed into a value of this size.
-    pub(super) fn note_joined(&mut self, key: &[u8], bytes: usize) {
-        let max = usize::from(CHAIN_MAX).saturating_add(bytes / BYTES_PER_OPERAND);
-        self.chain(key).max = u16::try_from(max).unwrap_or(u16::MAX);
+    pub(super) fn note_joined(&self, key: &[u8], bytes: usize) {
+        let extra = u16::try_from(bytes / BYTES_PER_OPERAND).unwrap_or(u16::MAX);
+        self.chain(key).extra.store(extra, Relaxed);
     }
 
     /// Puts off the collapse of a row that is not cached. Returns `false` if that row was also the
     /// last to be put off: it is then written often enough to be worth a read from the disk.
-    pub(super) fn put_off(&mut self, key: &[u8]) -> bool {
+    pub(super) fn put_off(&self, key: &[u8]) -> bool {
         let fingerprint = (crc32fast::hash(key) >> 16) as u16 | 1;
-        std::mem::replace(&mut self.chain(key).put_off, fingerprint) != fingerprint
+        self.chain(key).put_off.swap(fingerprint, Relaxed) != fingerprint
     }
 
-    fn chain(&mut self, key: &[u8]) -> &mut Chain {
-        &mut self.chains[crc32fast::hash(key) as usize % PLACES]
+    fn chain(&self, key: &[u8]) -> &Chain {
+        &self.chains[crc32fast::hash(key) as usize % PLACES]
     }
 }
 
@@ -86,8 +92,8 @@ mod tests {
 
     #[test]
     fn larger_rows_are_collapsed_less_often() {
-        let mut chains = Chains::default();
-        let mut joined = |bytes: usize| {
+        let chains = Chains::default();
+        let joined = |bytes: usize| {
             let mut count = 0;
             for _ in 0..10_000 {
                 if chains.is_full(b"k") {

@@ -60,6 +60,7 @@ impl RocksEngine {
 
     /// See [`Engine::ingest`].
     pub(super) fn ingest_table(&self, file: &SortedFile) -> Result<(), EngineError> {
+        let _paused = self.pause_commits();
         let mut log = self.log();
         log.check()?;
         let mut how = IngestExternalFileOptions::default();

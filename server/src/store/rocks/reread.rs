@@ -30,7 +30,7 @@ impl RocksEngine {
     ) -> Result<(), EngineError> {
         // Flush first, because opening the second instance replays the WAL.
         self.flush()?;
-        headers::repair_open(&self.path, || self.log())?;
+        headers::repair_open(&self.path, || self.pause_commits())?;
         let (mut place, mut tries) = (from.to_vec(), 0);
         loop {
             let before = place.clone();

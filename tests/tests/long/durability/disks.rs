@@ -41,7 +41,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
 -> Result<()> {
     let builder = Cluster::builder("disk-full").nodes(1).seeds(0).set("cluster.nodes_min=1");
     let builder = builder.set("store.reserve_bytes=16MiB").set("store.memtable_bytes=4MiB");
-    let mut cluster = builder.set("store.cache_bytes=8MiB").build()?;
+    let mut cluster = builder.set("store.cache_bytes=8MiB").with_lanes().build()?;
     let data = cluster.node(0).data_dir();
     let mounted = Mounted::tmpfs(&data, DISK_BYTES)?;
     let ballast = data.join("ballast");
@@ -166,7 +166,7 @@ fn truncate_frees_space_on_a_full_disk() -> Result<()> {
 /// Unsynced data stays in the page cache, so a power cut reveals whether the node relied on it.
 #[test]
 fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged() -> Result<()> {
-    let builder = Cluster::builder("disk-sync").nodes(1).seeds(0);
+    let builder = Cluster::builder("disk-sync").nodes(1).seeds(0).with_lanes();
     let mut cluster = builder.on_power_disks().listed(&["sync", "rocksdb", "No such"]).start()?;
     define(&cluster, 1)?;
     let promises = write_while(&mut cluster, |cluster, writers| {

@@ -49,7 +49,8 @@ fn nodes_of_three_killed_20_times_in_turn_keep_every_acknowledged_write() -> Res
 #[test]
 fn random_nodes_killed_20_times_under_a_mixed_load_lose_nothing() -> Result<()> {
     let mut chance = TestRng::new("the nodes that are killed");
-    let mut cluster = Cluster::builder("kill-random").listed(log::PEER_LOSS).start()?;
+    let mut cluster =
+        Cluster::builder("kill-random").with_lanes().listed(log::PEER_LOSS).start()?;
     define(&cluster, 3)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
         for _ in 0..KILLS {

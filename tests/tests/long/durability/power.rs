@@ -1,4 +1,4 @@
-//! Power cuts under the load of sixty-four writers. Unsynced data is lost or torn.
+//! Power cuts under the load of sixty-four writers on several commit lanes. Unsynced data is lost or torn.
 //!
 //! The single-node test checks one disk's durability, because no other replica exists.
 //! `POWER_CUTS` raises the number of cuts in both tests, as `make prove-power` does.
@@ -26,7 +26,7 @@ const PLANTED_BUG: &str = "testing.planted=acknowledge_before_sync";
 fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> {
     in_clusters("power-cuts-of-one", wait::count_of("POWER_CUTS", CUTS_OF_ONE)?, |cuts| {
         let mut chance = TestRng::new("the moments of the cuts");
-        let builder = Cluster::builder("power-one").nodes(1).seeds(0);
+        let builder = Cluster::builder("power-one").nodes(1).seeds(0).with_lanes();
         let mut cluster = builder.on_power_disks().start()?;
         define(&cluster, 1)?;
         let promises = write_while(&mut cluster, |cluster, writers| {
@@ -47,7 +47,7 @@ fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> 
 fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
     in_clusters("power-cuts-of-three", wait::count_of("POWER_CUTS", CUTS_OF_THREE)?, |cuts| {
         let mut chance = TestRng::new("the moments and the victims of the cuts");
-        let builder = Cluster::builder("power-three").listed(log::PEER_LOSS);
+        let builder = Cluster::builder("power-three").with_lanes().listed(log::PEER_LOSS);
         let mut cluster = builder.on_power_disks().start()?;
         define(&cluster, 3)?;
         let promises = write_while(&mut cluster, |cluster, writers| {
@@ -71,7 +71,7 @@ fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
 #[test]
 fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Result<()> {
     let mut chance = TestRng::new("the moments of the cuts");
-    let builder = Cluster::builder("power-bug").nodes(1).seeds(0).set(PLANTED_BUG);
+    let builder = Cluster::builder("power-bug").nodes(1).seeds(0).with_lanes().set(PLANTED_BUG);
     let mut cluster = builder.on_power_disks().listed(&["testing.planted"]).start()?;
     define(&cluster, 1)?;
     let promises = write_while(&mut cluster, |cluster, writers| {

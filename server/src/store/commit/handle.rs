@@ -1,0 +1,165 @@
+//! The handle through which a node submits mutations and reads the state that commits maintain.
+
+use std::sync::Arc;
+
+use ring::StoreId;
+use tokio::sync::{oneshot, watch};
+
+use super::queue::Queue;
+use super::request::{Control, Reply, Route};
+use super::{CommitCounters, CommitError, Job, Listener, Mutation, Pending, Shared, count};
+use crate::store::backlog::Backlog;
+use crate::store::change_log::LocalLogs;
+use crate::store::identity::StoreIdentity;
+use crate::store::index::Indexes;
+use crate::store::marks::Marks;
+use crate::store::recent::RecentChanges;
+
+/// Submits mutations to the commit loop. Clones share one queue, and the loop ends when all of them
+/// are dropped.
+#[derive(Clone)]
+pub struct CommitHandle {
+    queue: Arc<StopOnDrop>,
+    shared: Arc<Shared>,
+    store_identity: watch::Receiver<StoreIdentity>,
+}
+
+struct StopOnDrop(Arc<Queue>);
+
+impl Drop for StopOnDrop {
+    fn drop(&mut self) {
+        self.0.push_control(Control::Stop);
+    }
+}
+
+impl std::fmt::Debug for CommitHandle {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("CommitHandle").field("queued", &self.queued()).finish_non_exhaustive()
+    }
+}
+
+impl CommitHandle {
+    pub(super) fn new(
+        queue: Arc<Queue>,
+        shared: Arc<Shared>,
+        store_identity: watch::Receiver<StoreIdentity>,
+    ) -> Self {
+        Self { queue: Arc::new(StopOnDrop(queue)), shared, store_identity }
+    }
+
+    /// Queues a mutation with [`Route::ORDERED`], without waiting.
+    ///
+    /// # Errors
+    /// [`CommitError::Overloaded`] or [`CommitError::Stopped`]: the mutation was not queued.
+    pub fn submit<M: Mutation>(&self, mutation: M) -> Result<Pending<M::Answer>, CommitError> {
+        let (job, answer) = Job::new(mutation);
+        self.push(job, Route::ORDERED).map(|()| answer).map_err(|(_, refused)| refused)
+    }
+
+    /// Queues a mutation and waits until it is durable. Dropping the future does not cancel it.
+    ///
+    /// # Errors
+    /// [`CommitError::may_have_applied`] returns whether the change may be on disk.
+    pub async fn commit<M: Mutation>(&self, mutation: M) -> Result<M::Answer, CommitError> {
+        self.submit(mutation)?.await
+    }
+
+    /// Queues a mutation that reports to `listener`. If the mutation cannot be queued, the listener
+    /// is called on this thread.
+    pub fn submit_with_callback<M: Mutation>(
+        &self,
+        route: Route,
+        mutation: M,
+        listener: impl Listener<M::Answer>,
+    ) {
+        if let Err((job, refused)) = self.push(Job::with_callback(mutation, listener), route) {
+            job.refuse(refused);
+        }
+    }
+
+    /// Checks `store` against `seen`, the highest of its actor epochs that a peer has seen. A store
+    /// that kept its id across a restart mints no dots before this. A single-node cluster confirms
+    /// itself with `None`.
+    ///
+    /// If the peer has seen an epoch that this store has not issued, `fresh` becomes the store id.
+    pub async fn confirm(
+        &self,
+        store: StoreId,
+        seen: Option<u64>,
+        fresh: StoreId,
+    ) -> Result<StoreIdentity, CommitError> {
+        self.control(|reply| Control::Confirm { store, seen, fresh, reply }).await
+    }
+
+    /// Replaces the store id with `fresh`. Used if no peer can confirm the store, or if its rows
+    /// are known to be damaged.
+    pub async fn renew(&self, fresh: StoreId) -> Result<StoreIdentity, CommitError> {
+        self.control(|reply| Control::Renew { fresh, reply }).await
+    }
+
+    /// Stops the loop after the mutations that are already queued. Later mutations are refused.
+    pub fn stop(&self) {
+        self.queue.0.push_control(Control::Stop);
+    }
+
+    /// The store's current identity.
+    pub fn store_identity(&self) -> StoreIdentity {
+        *self.store_identity.borrow()
+    }
+
+    /// Subscribes to changes of [`CommitHandle::store_identity`].
+    pub fn watch_store_identity(&self) -> watch::Receiver<StoreIdentity> {
+        self.store_identity.clone()
+    }
+
+    /// The commit metrics.
+    pub fn counters(&self) -> &CommitCounters {
+        &self.shared.counters
+    }
+
+    /// The sequence number of the last write to each slice.
+    pub fn marks(&self) -> &Arc<Marks> {
+        &self.shared.marks
+    }
+
+    /// The secondary indexes that the loop maintains.
+    pub fn indexes(&self) -> &Indexes {
+        &self.shared.indexes
+    }
+
+    /// The committed changes that anti-entropy has not taken yet.
+    pub fn recent(&self) -> &RecentChanges {
+        &self.shared.recent
+    }
+
+    /// The change logs that the loop appends to.
+    pub fn logs(&self) -> &LocalLogs {
+        &self.shared.logs
+    }
+
+    /// The garbage that the commits have left.
+    pub fn backlog(&self) -> &Backlog {
+        &self.shared.backlog
+    }
+
+    /// The number of queued mutations.
+    pub fn queued(&self) -> usize {
+        self.queue.0.count()
+    }
+
+    fn push(&self, job: Job, route: Route) -> Result<(), (Job, CommitError)> {
+        self.queue.0.push(job, route).inspect_err(|(_, refused)| {
+            let is_overload = matches!(refused, CommitError::Overloaded { .. });
+            count(&self.shared.counters.overloads, is_overload.into());
+        })
+    }
+
+    async fn control(
+        &self,
+        ask: impl FnOnce(Reply) -> Control,
+    ) -> Result<StoreIdentity, CommitError> {
+        let (reply, answer) = oneshot::channel();
+        self.queue.0.push_control(ask(reply));
+        answer.await.unwrap_or(Err(CommitError::Lost))
+    }
+}

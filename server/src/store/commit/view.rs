@@ -1,0 +1,230 @@
+//! The store as a mutation sees it while it runs in a group.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use repair::bucket::Slice;
+use repair::forecast::Garbage;
+use repair::journal::{Changes, hash_of};
+use ring::{HostId, StoreId};
+use schema::{Snapshot, TableEpoch};
+
+use super::{Shared, count};
+use crate::faults::{Fault, Faults};
+use crate::store::backlog::WrittenGarbage;
+use crate::store::change_log::Heads;
+use crate::store::engine::{Batch, Engine, EngineError, Family, StoreOp};
+use crate::store::identity::{EpochError, Identity, StoreIdentity};
+use crate::store::peer_epochs::PeerEpochs;
+
+/// A write of more rows than this is charged for each, as if it had that many bytes.
+const BULK_ROWS: usize = 16;
+const BULK_ROW_BYTES: usize = 1 << 10;
+
+/// The store as a mutation sees it: the pending batch on top of the committed data.
+pub struct View<'a> {
+    /// Injected faults.
+    pub faults: Faults,
+    /// A stored row above this size is decoded only as far as a change needs it.
+    pub large_bytes: usize,
+    pub(super) engine: &'a dyn Engine,
+    pub(super) batch: &'a mut Batch,
+    pub(super) shared: &'a Shared,
+    pub(super) stamping: StampingState,
+    pub(super) peers: &'a mut PeerEpochs,
+    /// The metadata, if the group is exclusive and any table has a change log.
+    pub(super) snapshot: Option<Arc<Snapshot>>,
+    pub(super) effects: &'a mut Effects,
+    pub(super) sequence: u64,
+}
+
+/// A group's copy of the store's identity, which saves a lock for each mutation. Other lanes change
+/// nothing in it that affects the rows of this group.
+pub(super) struct StampingState {
+    current: StoreIdentity,
+    is_closed: bool,
+    first_safe_epoch: u64,
+    /// See [`Identity::may_send_early`].
+    pub(super) may_send_early: bool,
+}
+
+/// What background work learns about the pending group once that is committed.
+#[derive(Default)]
+pub(super) struct Effects {
+    /// The slices that its range deletions cover.
+    pub(super) emptied: Vec<(TableEpoch, Slice)>,
+    /// Its changes to single rows. [`View`] records them, so no mutation can omit one.
+    pub(super) changes: Changes,
+    pub(super) garbage: Vec<WrittenGarbage>,
+    pub(super) log_heads: Heads,
+    /// The size of the rows that the current mutation has handled.
+    pub(super) cost: usize,
+}
+
+impl StampingState {
+    pub(super) fn of(identity: &Identity) -> Self {
+        Self {
+            current: identity.store_identity(),
+            is_closed: identity.is_closed,
+            first_safe_epoch: identity.first_safe_epoch(),
+            may_send_early: identity.may_send_early(),
+        }
+    }
+}
+
+impl View<'_> {
+    /// Returns the value of `key`, including this group's pending changes.
+    pub fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        match self.batch.get(family, key) {
+            None => self.engine.get(family, key),
+            Some(StoreOp::Put(value)) => Ok(Some(value.clone())),
+            Some(StoreOp::Delete) => Ok(None),
+            Some(merge @ StoreOp::Merge(_)) => {
+                Ok(merge.applied_to(self.engine.get(family, key)?.as_deref()))
+            }
+        }
+    }
+
+    /// Like [`View::get`], but bypasses the row cache for keys that this group has not changed. A
+    /// cached row may be missing on disk, so it is not a reason to skip a write.
+    pub fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        match self.batch.get(family, key) {
+            None => self.engine.get_stored(family, key),
+            Some(_) => self.get(family, key),
+        }
+    }
+
+    /// Whether a row is certain to be as it was after the commit numbered `finished`; see
+    /// [`crate::store::write_tracker`].
+    pub fn is_unwritten_since(&self, key: &[u8], finished: u64) -> bool {
+        self.batch.get(Family::Rows, key).is_none()
+            && self.engine.write_tracker().is_some_and(|it| it.is_key_unwritten(key, finished))
+    }
+
+    /// Sets the value of `key`.
+    pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
+        let (key, value) = (key.into(), value.into());
+        self.record(family, &key, &value);
+        self.batch.put(family, key, value);
+    }
+
+    /// Merges `operand` into the value of `key` without reading the disk.
+    pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
+        let (key, operand) = (key.into(), operand.into());
+        if !self.faults.on(Fault::OperandsUnjournaled) {
+            self.record(family, &key, &operand);
+        }
+        if let Some(known) = self.engine.known(family, &key)
+            && self.batch.get(family, &key).is_none()
+        {
+            match known {
+                Some(value) => self.batch.put(family, key.clone(), value),
+                None => self.batch.delete(family, key.clone()),
+            }
+        }
+        self.batch.merge(family, key, operand);
+    }
+
+    /// Deletes `key` unconditionally. Use [`View::delete_if`] if other writers may change it.
+    pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
+        let key = key.into();
+        self.record(family, &key, &[]);
+        self.batch.delete(family, key);
+    }
+
+    /// Deletes `key` if its value still equals `seen` (compare-and-delete). Returns whether it did.
+    pub fn delete_if(
+        &mut self,
+        family: Family,
+        key: impl Into<Bytes>,
+        seen: &[u8],
+    ) -> Result<bool, EngineError> {
+        let key = key.into();
+        let is_as_seen = self.get(family, &key)?.is_some_and(|value| value == seen);
+        if is_as_seen {
+            self.delete(family, key);
+        }
+        Ok(is_as_seen)
+    }
+
+    /// Counts bytes that were read and not written towards the cost of this mutation.
+    pub fn charge(&mut self, bytes: usize) {
+        self.effects.cost += bytes;
+    }
+
+    /// Counts the rows of a bulk write towards its cost. Small rows take far longer than their bytes
+    /// suggest. Ordinary writes are not charged, so that they still fill a group.
+    pub fn charge_rows(&mut self, rows: usize) {
+        if rows > BULK_ROWS {
+            self.charge(rows * BULK_ROW_BYTES);
+        }
+    }
+
+    /// Reports the garbage in a written row of `len` bytes, so that a scan for it is scheduled.
+    pub fn note_garbage(&mut self, key: &[u8], len: usize, garbage: Option<Garbage>) {
+        self.effects.garbage.extend(WrittenGarbage::new(key, len, garbage));
+    }
+
+    fn record(&mut self, family: Family, key: &[u8], value: &[u8]) {
+        if family == Family::Rows {
+            self.effects.cost += value.len();
+            let value = if self.faults.on(Fault::JournalKeysOnly) { &[] } else { value };
+            self.effects.changes.push(key, hash_of(key, value));
+        }
+    }
+
+    /// This node's host id.
+    pub fn host(&self) -> HostId {
+        self.stamping.current.host
+    }
+
+    /// The store id under which dots are minted.
+    pub fn store(&self) -> StoreId {
+        self.stamping.current.store
+    }
+
+    /// Whether the store may mint dots. After a restart, a peer must first confirm the store.
+    pub fn is_confirmed(&self) -> bool {
+        self.stamping.current.is_confirmed
+    }
+
+    /// Whether the store accepts rows. It does not while the node is about to leave its cluster.
+    pub fn is_open(&self) -> bool {
+        !self.stamping.is_closed
+    }
+
+    /// Sets whether later mutations may write rows.
+    pub fn set_open(&mut self, is_open: bool) {
+        self.shared.identity().is_closed = !is_open;
+        self.stamping.is_closed = !is_open;
+    }
+
+    /// Issues a new actor epoch of [`View::store`].
+    pub fn next_epoch(&mut self) -> Result<u64, EpochError> {
+        let mut identity = self.shared.identity();
+        let epoch = identity.next_epoch();
+        self.stamping.may_send_early = identity.may_send_early();
+        if epoch == Err(EpochError::LeaseUsedUp) {
+            count(&self.shared.counters.lease_waits, 1);
+        }
+        epoch
+    }
+
+    /// Records on disk that a dot with this store id and actor epoch was seen.
+    pub fn note_epoch(&mut self, store: StoreId, epoch: u64) {
+        if store != self.store() {
+            self.peers.note(store, epoch);
+        }
+    }
+
+    /// The first actor epoch of this store under which a row's counter may still be incremented.
+    pub fn first_safe_epoch(&self) -> u64 {
+        self.stamping.first_safe_epoch
+    }
+
+    /// The sequence number of this group's writes. It is greater than that of every earlier group
+    /// that has written any of the same keys.
+    pub fn sequence(&self) -> u64 {
+        self.sequence
+    }
+}

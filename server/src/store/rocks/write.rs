@@ -1,0 +1,181 @@
+//! The commits of the RocksDB engine.
+//!
+//! Several threads may commit at once. RocksDB writes the batches that are waiting as one WAL record
+//! with one fsync. Their threads then fill the memtable concurrently, unless a batch has a merge.
+//!
+//! Invariant: while a synced commit runs, every batch that becomes visible is durable. The commit can
+//! therefore raise the watermark to the latest sequence number.
+
+use std::sync::{MutexGuard, PoisonError, RwLockWriteGuard};
+
+use rocksdb::{ColumnFamily, ErrorKind, WriteBatch, WriteOptions};
+use schema::{KeyRange, Order};
+
+use super::log_padding::LogPadding;
+use super::room::{free_bytes, is_out_of_room};
+use super::{RocksEngine, options_for};
+use crate::clock::Stopwatch;
+use crate::store::engine::{
+    Batch, Durability, Engine as _, EngineError, EngineStats, Family, StoreOp, Tier,
+};
+use crate::store::watermark::Watermark;
+
+/// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
+const REMOVAL_PART: u64 = 8;
+
+/// What the engine knows about its WAL.
+pub(super) struct Log {
+    pub(super) watermark: Watermark,
+    padding: LogPadding,
+    /// Why the WAL can no longer be trusted.
+    failure: Option<String>,
+    pub(super) stats: EngineStats,
+}
+
+impl RocksEngine {
+    /// See [`Engine::commit`](crate::store::engine::Engine::commit).
+    pub(super) fn write(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
+        let is_synced = durability == Durability::Synced;
+        let _shared =
+            is_synced.then(|| self.commits.read().unwrap_or_else(PoisonError::into_inner));
+        let _paused = (!is_synced).then(|| self.pause_commits());
+        self.log().check()?;
+        let removed = batch.removed().count();
+        let part = if removed == batch.len() { REMOVAL_PART } else { 1 };
+        self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
+        let mut how = WriteOptions::default();
+        how.set_sync(is_synced);
+        let stopwatch = Stopwatch::start();
+        let record = self.write_batch(batch)?;
+        self.log().padding.before_write(&self.path, record.size_in_bytes());
+        let written = self.db.write_opt(record, &how);
+        let mut log = self.log();
+        written.map_err(|error| self.refused(&mut log, &error))?;
+        // Another commit may have failed meanwhile.
+        log.check()?;
+        if removed > 0 {
+            self.reclaimed.note_removed();
+        }
+        log.stats.commits += 1;
+        log.stats.log_bytes += batch.bytes() as u64;
+        self.merges.note_unreadable(batch.unreadable());
+        if is_synced {
+            self.sync_times.note(stopwatch.elapsed());
+            log.synced_up_to(self.db.latest_sequence_number())?;
+        }
+        Ok(())
+    }
+
+    /// See [`Engine::sync`](crate::store::engine::Engine::sync).
+    pub(super) fn sync_log(&self) -> Result<(), EngineError> {
+        let _paused = self.pause_commits();
+        let mut log = self.log();
+        log.check()?;
+        self.db.flush_wal(true).map_err(|error| self.noted(log.fail(&error)))?;
+        log.synced_up_to(self.db.latest_sequence_number())
+    }
+
+    /// Waits for the running commits, and holds up all others. Take this before [`Self::log`].
+    pub(super) fn pause_commits(&self) -> RwLockWriteGuard<'_, ()> {
+        self.commits.write().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn log(&self) -> MutexGuard<'_, Log> {
+        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn write_batch(&self, batch: &Batch) -> Result<WriteBatch, EngineError> {
+        let mut out = WriteBatch::with_capacity_bytes(batch.bytes() + 16 * batch.len());
+        for (family, range) in batch.removed() {
+            let end =
+                range.end().map_or_else(|| self.behind_all(family), |end| Ok(end.to_vec()))?;
+            if *range.start() < end {
+                out.delete_range_cf(self.family(family), range.start().as_ref(), end.as_slice());
+            }
+        }
+        let (chains, mut merges) = (&self.chains, 0);
+        for of in Family::ALL {
+            let family = self.family(of);
+            for (key, change) in batch.changes(of) {
+                merges += usize::from(matches!(change, StoreOp::Merge(_)));
+                match change {
+                    StoreOp::Put(value) => out.put_cf(family, key, value),
+                    StoreOp::Merge(operand) if chains.is_full(key) => {
+                        match self.joined(family, key, operand) {
+                            Some(value) => {
+                                chains.note_joined(key, value.len());
+                                out.put_cf(family, key, value);
+                            }
+                            None => out.merge_cf(family, key, operand),
+                        }
+                    }
+                    StoreOp::Merge(operand) => out.merge_cf(family, key, operand),
+                    StoreOp::Delete => out.delete_cf(family, key),
+                }
+            }
+        }
+        chains.note_batch(merges);
+        Ok(out)
+    }
+
+    /// Returns the value of `key` with `operand` merged in. Returns `None` if the value is
+    /// unreadable, and leaves it to a later read to report that. The whole lane waits for this read,
+    /// so a slow disk is used only for rows that are written often.
+    fn joined(&self, family: &ColumnFamily, key: &[u8], operand: &[u8]) -> Option<Vec<u8>> {
+        let read = |tier| self.db.get_pinned_cf_opt(family, key, &options_for(tier));
+        let value = match self.is_disk_slow().then(|| read(Tier::Cache)) {
+            Some(Ok(value)) => value,
+            Some(Err(_)) if self.chains.put_off(key) => return None,
+            _ => read(Tier::Disk).ok()?,
+        };
+        Some(self.merges.merge(value.as_deref(), [operand]))
+    }
+
+    /// Returns a key that is greater than every key in the family.
+    fn behind_all(&self, family: Family) -> Result<Vec<u8>, EngineError> {
+        let last = self.rows(family, &KeyRange::all(), Order::Reverse, 1)?;
+        Ok(last.first().map_or_else(Vec::new, |(key, _)| [key.as_ref(), &[0]].concat()))
+    }
+
+    /// Handles a failed write. Any cause other than a full disk makes all later writes fail too.
+    fn refused(&self, log: &mut Log, error: &rocksdb::Error) -> EngineError {
+        if is_out_of_room(error.as_ref()) {
+            let free_bytes = free_bytes(&self.path).unwrap_or(0);
+            return EngineError::NoSpace { free_bytes, kept_bytes: self.options.floor_bytes };
+        }
+        self.noted(log.fail(error))
+    }
+}
+
+impl Log {
+    pub(super) fn new(watermark: Watermark) -> Self {
+        let (padding, failure, stats) = Default::default();
+        Self { watermark, padding, failure, stats }
+    }
+
+    /// Fails after any earlier failure, because the next sync could succeed without the lost pages.
+    pub(super) fn check(&self) -> Result<(), EngineError> {
+        match &self.failure {
+            Some(reason) => Err(EngineError::SyncFailed { reason: reason.clone() }),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes all later writes fail. RocksDB also refuses writes after a compaction has hit
+    /// corruption. In that case nothing of the current batch was written.
+    fn fail(&mut self, error: &rocksdb::Error) -> EngineError {
+        let reason = error.to_string();
+        self.failure = Some(reason.clone());
+        match error.kind() {
+            ErrorKind::Corruption => EngineError::Corrupt { reason },
+            _ => EngineError::SyncFailed { reason },
+        }
+    }
+
+    fn synced_up_to(&mut self, sequence: u64) -> Result<(), EngineError> {
+        self.stats.log_syncs += 1;
+        self.watermark.raise(sequence).inspect_err(|error| {
+            self.failure = Some(error.to_string());
+        })
+    }
+}
