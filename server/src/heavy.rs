@@ -23,6 +23,10 @@ const SLICE: Duration = Duration::from_millis(1);
 /// A task that has run for a whole slice is heavy if its requests took this long on average.
 const REQUEST_COST: Duration = Duration::from_micros(100);
 
+/// Cheap requests save up what they leave of [`REQUEST_COST`], up to this time. A busy connection
+/// then stays where it is after one slow poll, such as one in which the hypervisor took the CPU.
+const CREDIT_MAX: Duration = Duration::from_millis(20);
+
 /// How long a task counts as heavy, and how long its CPU time is measured after a long poll.
 const REMEMBERED: Duration = Duration::from_secs(3);
 
@@ -51,6 +55,8 @@ struct Metered {
     /// Reading the CPU time is a system call, so it is done only after a long poll.
     measured_until: Instant,
     heavy_until: Instant,
+    /// See [`CREDIT_MAX`].
+    credit: Duration,
 }
 
 /// Lowers the priority of the calling thread. Each thread for expensive requests begins with this.
@@ -68,7 +74,8 @@ pub async fn run_by_cost(
     clock: Arc<dyn Clock>,
 ) {
     let now = clock.now();
-    let mut task = Metered { work, load, clock, measured_until: now, heavy_until: now };
+    let credit = Duration::ZERO;
+    let mut task = Metered { work, load, clock, measured_until: now, heavy_until: now, credit };
     while let Some(cheap) = task.run_while(false).await {
         // Dropping the set ends the task.
         let mut moved = JoinSet::new();
@@ -134,17 +141,20 @@ impl Metered {
                 return Poll::Ready(false);
             }
             let now = self.clock.now();
+            let requests = self.load.requests.load(Ordering::Relaxed).wrapping_sub(before);
+            let (allowed, mut took) = (self.credit + REQUEST_COST * requests, now - begun);
             if self.load.is_announced.load(Ordering::Relaxed) {
                 self.load.is_announced.store(false, Ordering::Relaxed);
                 (self.heavy_until, self.measured_until) = (now + REMEMBERED, now + REMEMBERED);
-            } else if now - begun >= SLICE {
+            } else if took >= SLICE {
                 self.measured_until = now + REMEMBERED;
-                let requests = self.load.requests.load(Ordering::Relaxed).wrapping_sub(before);
-                let took = cpu.map(|cpu| self.clock.thread_cpu_time().saturating_sub(cpu));
-                if took >= Some(SLICE.max(REQUEST_COST * requests)) {
+                let used = cpu.map(|cpu| self.clock.thread_cpu_time().saturating_sub(cpu));
+                took = used.unwrap_or_default();
+                if took >= SLICE.max(allowed) {
                     self.heavy_until = now + REMEMBERED;
                 }
             }
+            self.credit = allowed.saturating_sub(took).min(CREDIT_MAX);
             Poll::Pending
         });
         goes_on.await.then_some(self)
@@ -184,8 +194,10 @@ mod tests {
         let (requests, places) = (Arc::<Workload>::default(), Arc::new(Mutex::new(Vec::new())));
         let (time, counted, seen) = (clock.clone(), requests.clone(), places.clone());
         let work = async move {
-            // The elapsed time, the CPU time and the requests: busy, interrupted, heavy and idle.
-            for (ms, cpu_ms, count) in [(5, 5, 500), (5, 0, 1), (5, 5, 1), (2_000, 0, 1)] {
+            // The elapsed time, the CPU time and the requests: busy, interrupted, slow within the
+            // credit, heavy and idle.
+            let phases = [(5, 5, 500), (5, 0, 1), (5, 5, 1), (5, 5, 1), (2_000, 0, 1)];
+            for (ms, cpu_ms, count) in phases {
                 for _ in 0..3 {
                     let (now, cpu) = (time.now(), time.thread_cpu_time());
                     let [elapsed, worked] = [ms, cpu_ms].map(Duration::from_millis);
@@ -198,6 +210,6 @@ mod tests {
         };
         let here = tokio::runtime::Builder::new_current_thread().build().unwrap();
         here.block_on(run_by_cost(Box::pin(work), requests, heavy.handle().clone(), clock));
-        assert_eq!(*places.lock().unwrap(), [false, false, true, false]);
+        assert_eq!(*places.lock().unwrap(), [false, false, false, true, false]);
     }
 }
