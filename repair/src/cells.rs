@@ -34,7 +34,7 @@ mod stamp;
 #[cfg(test)]
 pub(crate) mod samples;
 
-pub use codec::DecodeError;
+pub use codec::{DecodeError, RowPart};
 pub use merge::{
     Kind, Merged, SalvagedValue, kind_of, merge_counted, merge_encoded, poison, salvage,
 };

@@ -116,8 +116,13 @@ impl<'a> Reader<'a> {
     /// Reads a length-prefixed byte string without copying. `whole` must contain the reader's
     /// input.
     pub(crate) fn bytes(&mut self, whole: &Bytes) -> Result<Bytes, Malformed> {
+        Ok(whole.slice_ref(self.slice()?))
+    }
+
+    /// Reads a length-prefixed byte string.
+    pub(crate) fn slice(&mut self) -> Result<&'a [u8], Malformed> {
         let length = self.number()?;
-        Ok(whole.slice_ref(self.take(length)?))
+        self.take(length)
     }
 
     pub(crate) fn finish(self) -> Result<(), Malformed> {

@@ -50,7 +50,7 @@ pub use error::{BatchError, ReadError, RowError, WriteError};
 pub use placement::availability::{ClusterView, Extent};
 pub use placement::drive::plan_cache::ReplicaPlanCache;
 pub use placement::latency::{Kind, Latencies};
-pub use range::drive::page_codec::{PageForm, page_answer, selected_ranges};
+pub use range::drive::page_codec::{PageForm, evaluated_answer, page_answer, selected_ranges};
 pub use range::page::{MergedPage, merge_pages};
 pub use range::scan::{Piece, ScanOp, ScanStep, ScanSteps, cut};
 pub use read::drive::local_read::{DigestListener, DigestRequest, LocalRead};

@@ -18,7 +18,7 @@ mod pump;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -30,7 +30,7 @@ use tokio::time::timeout;
 pub use condition::Condition;
 
 use self::condition::Role;
-use self::pump::{ConnectionEnd, Pump};
+use self::pump::{ConnectionEnd, Counts, Pump};
 use crate::place::INTERNODE_PORT;
 
 /// Timeout for a proxy to connect to its node.
@@ -66,7 +66,7 @@ struct Net {
     proxies: Vec<ProxyAddresses>,
     /// Indexed by sender, then by receiver. The last index stands for all non-nodes.
     links: Vec<Vec<watch::Sender<State>>>,
-    flips: Arc<AtomicU64>,
+    counts: Arc<Counts>,
 }
 
 impl Links {
@@ -75,7 +75,7 @@ impl Links {
         let parties = proxies.len() + 1;
         let row = || (0..parties).map(|_| watch::Sender::default()).collect();
         let links = (0..parties).map(|_| row()).collect();
-        let net = Arc::new(Net { proxies, links, flips: Arc::default() });
+        let net = Arc::new(Net { proxies, links, counts: Arc::default() });
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).thread_name("links").enable_all().build()?;
         for (index, proxy) in net.proxies.iter().enumerate() {
@@ -133,7 +133,12 @@ impl Links {
 
     /// How many bits were flipped.
     pub fn flips(&self) -> u64 {
-        self.net.flips.load(Ordering::Relaxed)
+        self.net.counts.flips.load(Ordering::Relaxed)
+    }
+
+    /// How many bytes have passed the proxies.
+    pub fn bytes(&self) -> u64 {
+        self.net.counts.bytes.load(Ordering::Relaxed)
     }
 
     fn pairs(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
@@ -177,8 +182,8 @@ async fn connect(mut dialler: TcpStream, from: usize, to: usize, net: &Net) -> s
             let ended = {
                 let (dialler_reads, dialler_writes) = dialler.split();
                 let (node_reads, node_writes) = node.split();
-                let requests = Pump::new(there, Role::Request, Arc::clone(&net.flips));
-                let answers = Pump::new(back, Role::Answer, Arc::clone(&net.flips));
+                let requests = Pump::new(there, Role::Request, Arc::clone(&net.counts));
+                let answers = Pump::new(back, Role::Answer, Arc::clone(&net.counts));
                 tokio::select! {
                     ended = requests.run(dialler_reads, node_writes) => ended,
                     ended = answers.run(node_reads, dialler_writes) => ended,

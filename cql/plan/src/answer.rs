@@ -16,6 +16,7 @@ mod conditional;
 mod evaluate;
 mod group;
 mod nearest;
+mod pushdown;
 mod static_row;
 
 use std::collections::BTreeMap;
@@ -33,6 +34,7 @@ pub(super) use self::conditional::FormatInputs;
 pub(crate) use self::evaluate::assembled;
 use self::evaluate::{Execution, KeyValues, ResultRow, RowCells, View};
 pub(super) use self::group::Group;
+pub use self::pushdown::SelectPushdown;
 use super::bind::BoundValues;
 use super::budget::Budget;
 use super::column::order_of;
@@ -258,9 +260,7 @@ impl ResultFormat {
         most: usize,
     ) -> Result<(), PlanError> {
         if self.execution.projection.is_count() {
-            let count = self.count(key, row)?;
-            totals.has_row |= count > 0;
-            totals.counts().for_each(|running| running.add_rows(count.min(most)));
+            totals.add_count(self.count(key, row)?.min(most));
             return Ok(());
         }
         let cells = self.row_cells(&row_key(key)?, row)?;
@@ -429,6 +429,12 @@ impl ResultFormat {
 }
 
 impl AggregateRow {
+    /// Adds result rows to aggregates that are all `count(*)`.
+    pub(super) fn add_count(&mut self, count: usize) {
+        self.has_row |= count > 0;
+        self.counts().for_each(|running| running.add_rows(count));
+    }
+
     fn counts(&mut self) -> impl Iterator<Item = &mut AggregateState> {
         self.items.iter_mut().filter_map(|item| match item {
             RunningItem::Aggregate(running) => Some(running),

@@ -2,7 +2,8 @@
 //!
 //! Values are compared by their order-preserving encoding, so 1.5 equals 1.50. Types without an
 //! ordering support only equality. Null fails every predicate but IS NULL, as in SQL. Filters run
-//! on the coordinator after rows are merged, because a single replica may hold stale values.
+//! on the coordinator after rows are merged, because a single replica may hold stale values. If the
+//! replicas agree, one of them may have run the filter before (`answer/pushdown`).
 //!
 //! If a predicate has an index, text is folded as in that index. If the index splits text into
 //! tokens, a value passes if one of its tokens does.
@@ -11,6 +12,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use schema::{Analyzer, IndexId};
+use serde::{Deserialize, Serialize};
 use types::collection::elements;
 use types::key::encode_comparable;
 use types::{CqlType, ValueError};
@@ -39,8 +41,9 @@ pub(super) struct RowTest {
     pub(super) analyzer: Analyzer,
 }
 
-/// The condition of a predicate. All values are in their [comparable] form.
-#[derive(Debug, Clone)]
+/// The condition of a predicate. All values are in their [comparable] form. Nodes send it to each
+/// other, so variants may only be appended, and an older node then sends the whole page.
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum Predicate {
     /// Equal to one of these values.
     Among(BTreeSet<Vec<u8>>),

@@ -76,7 +76,7 @@ mod fixture;
 #[cfg(test)]
 mod tests;
 
-pub use answer::ResultFormat;
+pub use answer::{ResultFormat, SelectPushdown};
 pub use batch_request::bind_batch;
 pub use budget::{Budget, PLAN_BYTES_MAX};
 pub use change_stream::ChangeStreamPlan;

@@ -4,8 +4,10 @@
 //! the first occurrence of a piece leaves the most text for the others, so no match is missed. The
 //! time is linear in the length of the text.
 
+use serde::{Deserialize, Serialize};
+
 /// A pattern with at least one wildcard.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct LikePattern {
     start: String,
     /// None of these is empty.

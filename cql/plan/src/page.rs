@@ -29,6 +29,7 @@ mod nearest;
 mod output;
 mod partition_limit;
 mod place;
+mod pushdown;
 mod static_row;
 
 use std::collections::VecDeque;
@@ -101,6 +102,8 @@ pub struct PageOp {
     deleted: usize,
     /// The number of stored rows that were examined.
     rows_read: u64,
+    /// How many of them the replica has left out of the current round.
+    omitted: usize,
     guard: PageGuard,
     cells: Output,
     totals: Option<AggregateRow>,
@@ -206,6 +209,7 @@ impl PageOp {
             has_grown: false,
             deleted: 0,
             rows_read: 0,
+            omitted: 0,
             guard,
             cells,
             shown: 0,
@@ -298,8 +302,8 @@ impl PageOp {
         let Some((rows, resume_after)) = self.with_static_row((rows, resume_after))? else {
             return Ok(());
         };
-        let (shown, count) = (self.shown, rows.len());
-        let (mut deleted, mut passed) = (0, 0);
+        let (mut deleted, mut passed) = (0, std::mem::take(&mut self.omitted));
+        let (shown, count) = (self.shown, rows.len() + passed);
         self.guard.meet(self.row_ranges.front(), &rows)?;
         for (key, mut row) in rows {
             self.rows_read += 1;

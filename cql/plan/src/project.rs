@@ -18,6 +18,7 @@ mod change;
 mod expression;
 mod write_time;
 
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -51,6 +52,8 @@ pub(super) struct Projection {
     pub(super) counters: Vec<u32>,
     /// The ids of the columns whose `conflicts()` are selected.
     pub(super) conflicts: BTreeSet<u32>,
+    /// In an LWW table, the ids of the non-frozen collections that no item uses.
+    pub(super) unused: Vec<u32>,
     /// The constants and markers among the items.
     terms: Vec<Expression>,
 }
@@ -246,7 +249,34 @@ impl Projection {
         let dropped = table.dropped().map(|id| id.0).collect();
         let statics = table.statics().map(|column| column.id.0).collect();
         let (table, terms, conflicts) = (Arc::clone(table), resolver.terms, resolver.conflicts);
-        Ok(Self { table, columns, items, user_types, dropped, statics, counters, conflicts, terms })
+        let mut projection = Self {
+            table,
+            columns,
+            items,
+            user_types,
+            dropped,
+            statics,
+            counters,
+            conflicts,
+            unused: Vec::new(),
+            terms,
+        };
+        if projection.table.conflict == Conflict::Lww {
+            projection.unused = projection.unused_collections();
+        }
+        Ok(projection)
+    }
+
+    fn unused_collections(&self) -> Vec<u32> {
+        let regular = self.table.columns.iter().filter(|it| !it.kind.is_key());
+        let ids = regular.filter(|it| is_collection(&it.ty)).map(|it| it.id.0);
+        let unused = RefCell::new(ids.collect::<BTreeSet<_>>());
+        // No selector matches, so all are visited.
+        self.shows(&|of| {
+            of.column().inspect(|id| _ = unused.borrow_mut().remove(id));
+            false
+        });
+        unused.into_inner().into_iter().collect()
     }
 
     /// Whether any item is an aggregate.
@@ -313,6 +343,38 @@ impl Item {
         match self {
             Self::Each(shown) | Self::Made(shown, _) => shown.kind.clone(),
             Self::Aggregate(total, shown) => total.kind(shown.as_ref().map(|shown| &shown.kind)),
+        }
+    }
+}
+
+impl ValueSource {
+    /// The id of the regular or static column that it reads directly.
+    pub(super) fn column(&self) -> Option<u32> {
+        match self {
+            Self::Regular(id)
+            | Self::Conflicts(id)
+            | Self::WriteTime(id)
+            | Self::Ttl(id)
+            | Self::ElementTime(id, _)
+            | Self::ElementTtl(id, _)
+            | Self::ElementTimes(id, _)
+            | Self::ElementTtls(id, _) => Some(*id),
+            Self::Partition(_)
+            | Self::Clustering(_)
+            | Self::Context
+            | Self::SiblingCount
+            | Self::Token
+            | Self::VersionTime
+            | Self::WriteNode
+            | Self::WriteDot
+            | Self::VersionVector
+            | Self::Change(_)
+            | Self::Term(_)
+            | Self::Call(..)
+            | Self::Cast(..)
+            | Self::Element(..)
+            | Self::Part(_)
+            | Self::Field(..) => None,
         }
     }
 }

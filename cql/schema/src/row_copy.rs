@@ -4,7 +4,7 @@
 //! any order and any number of times.
 
 use bytes::Bytes;
-use repair::cells::{Kind, kind_of};
+use repair::cells::{Kind, RowPart, kind_of};
 use repair::version::{RowConflicts, Siblings};
 use repair::{cells, is_sound, version};
 
@@ -80,8 +80,20 @@ impl RowCopy {
     /// # Errors
     /// [`CopyError`] if the bytes are not a valid row for this conflict mode.
     pub fn decode(conflict: Conflict, bytes: &Bytes) -> Result<Self, CopyError> {
+        Self::decode_part(conflict, bytes, &RowPart::default())
+    }
+
+    /// Like [`RowCopy::decode`], but decodes only `part` of an LWW row.
+    ///
+    /// # Errors
+    /// The same as [`RowCopy::decode`].
+    pub fn decode_part(
+        conflict: Conflict,
+        bytes: &Bytes,
+        part: &RowPart,
+    ) -> Result<Self, CopyError> {
         Ok(match conflict {
-            Conflict::Lww => Self::Cells(cells::Row::decode(bytes)?),
+            Conflict::Lww => Self::Cells(cells::Row::decode_part(bytes, part)?),
             _ => Self::Siblings(Siblings::decode(bytes)?),
         })
     }

@@ -51,6 +51,19 @@ const NULL: u64 = 0;
 const FOR_EVER: u64 = 1;
 const ENDS: u64 = 2;
 
+/// The part of a row that a reader uses.
+///
+/// Of an unused collection, only the newest live element is decoded. That element keeps the row live
+/// whenever the whole collection would, even after a later [`Row::delete`]. Such a row must never be
+/// stored or merged.
+#[derive(Debug, Clone, Default)]
+pub struct RowPart {
+    /// The ids of the unused collections, in ascending order.
+    pub unused: Vec<u32>,
+    /// The time of the read.
+    pub now: i64,
+}
+
 /// Why a value cannot be decoded. No partial result is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -152,12 +165,20 @@ impl Row {
     /// # Errors
     /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
+        Self::decode_part(bytes, &RowPart::default())
+    }
+
+    /// Like [`Self::decode`], but only checks what lies outside `part`.
+    ///
+    /// # Errors
+    /// The same as [`Self::decode`].
+    pub fn decode_part(bytes: &Bytes, part: &RowPart) -> Result<Self, DecodeError> {
         let mut reader = content(bytes, ROW)?;
         let holds = reader.holds(DELETION | MARKER)?;
         let deletion = (holds & DELETION != 0).then(|| reader.instant()).transpose()?;
         let mut decoder = Decoder::new(reader, deletion, bytes)?;
         let marker = (holds & MARKER != 0).then(|| decoder.marker()).transpose()?;
-        let columns = decoder.columns()?;
+        let columns = decoder.columns(part)?;
         if !decoder.is_used.iter().all(|is_used| *is_used) {
             return Err(DecodeError::Stamps);
         }
@@ -287,6 +308,21 @@ impl Reader<'_> {
     }
 }
 
+/// A [`Cell`] that borrows its value.
+#[derive(Clone, Copy)]
+struct RawCell<'a> {
+    stamp: WriteStamp,
+    expiry: Expiry,
+    value: Option<&'a [u8]>,
+}
+
+impl RawCell<'_> {
+    fn within(self, whole: &Bytes) -> Cell {
+        let Self { stamp, expiry, value } = self;
+        Cell { stamp, expiry, value: value.map(|value| whole.slice_ref(value)) }
+    }
+}
+
 struct Decoder<'a> {
     reader: Reader<'a>,
     whole: &'a Bytes,
@@ -316,45 +352,64 @@ impl<'a> Decoder<'a> {
         Ok(Self { reader, whole, stamps, is_used })
     }
 
-    fn columns(&mut self) -> Result<LiteMap<u32, Column>, DecodeError> {
+    fn columns(&mut self, part: &RowPart) -> Result<LiteMap<u32, Column>, DecodeError> {
         let mut columns = Vec::new();
         while !self.reader.is_empty() {
             let id = u32::try_from(self.reader.number()?).map_err(|_| DecodeError::Number)?;
-            ascend(&columns, &id)?;
-            columns.push((id, self.column()?));
+            if columns.last().is_some_and(|(last, _)| *last >= id) {
+                return Err(DecodeError::OutOfOrder);
+            }
+            let unused_at = part.unused.binary_search(&id).is_ok().then_some(part.now);
+            columns.push((id, self.column(unused_at)?));
         }
         Ok(LiteMap::from_sorted_store_unchecked(columns))
     }
 
-    fn column(&mut self) -> Result<Column, DecodeError> {
+    /// `unused_at` is the time of the read, if the column is an unused collection.
+    fn column(&mut self, unused_at: Option<i64>) -> Result<Column, DecodeError> {
         let holds = self.reader.holds(CELL | RESET | ELEMENTS)?;
         if holds == 0 {
             return Err(DecodeError::UnknownContent { holds });
         }
         let cell = (holds & CELL != 0).then(|| self.cell()).transpose()?;
+        let cell = cell.map(|cell| cell.within(self.whole));
         let reset = (holds & RESET != 0).then(|| self.reset()).transpose()?;
-        let elements = (holds & ELEMENTS != 0).then(|| self.elements(reset)).transpose()?;
-        Ok(Column { cell, reset, elements: elements.unwrap_or_default() })
+        let elements = (holds & ELEMENTS != 0).then(|| self.elements(reset, unused_at));
+        Ok(Column { cell, reset, elements: elements.transpose()?.unwrap_or_default() })
     }
 
     fn elements(
         &mut self,
         reset: Option<WriteStamp>,
+        unused_at: Option<i64>,
     ) -> Result<BTreeMap<Bytes, Cell>, DecodeError> {
         let count = self.reader.number()?;
         if count == 0 {
             return Err(DecodeError::UnknownContent { holds: ELEMENTS });
         }
-        let mut elements = Vec::new();
+        let whole = self.whole;
+        let element = |path, cell: RawCell<'_>| (whole.slice_ref(path), cell.within(whole));
+        let (mut elements, mut previous) = (Vec::new(), None);
+        let mut kept: Option<(&[u8], RawCell<'_>)> = None;
         for _ in 0..count {
-            let path = self.reader.bytes(self.whole)?;
-            ascend(&elements, &path)?;
+            let path = self.reader.slice()?;
+            if previous.replace(path).is_some_and(|previous| previous >= path) {
+                return Err(DecodeError::OutOfOrder);
+            }
             let cell = self.cell()?;
             if reset.is_some_and(|reset| cell.stamp < reset) {
                 return Err(DecodeError::Covered);
             }
-            elements.push((path, cell));
+            // A column is never empty, so it keeps a dead element if it has no live one.
+            let rank =
+                |it: RawCell<'_>, now| (it.value.is_some() && !it.expiry.is_over(now), it.stamp);
+            match unused_at {
+                None => elements.push(element(path, cell)),
+                Some(now) if kept.is_some_and(|(_, it)| rank(it, now) >= rank(cell, now)) => {}
+                Some(_) => kept = Some((path, cell)),
+            }
         }
+        elements.extend(kept.map(|(path, cell)| element(path, cell)));
         Ok(elements.into_iter().collect())
     }
 
@@ -370,10 +425,10 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn cell(&mut self) -> Result<Cell, DecodeError> {
+    fn cell(&mut self) -> Result<RawCell<'a>, DecodeError> {
         let (stamp, expiry) = self.life()?;
-        let value = expiry.map(|_| self.reader.bytes(self.whole)).transpose()?;
-        Ok(Cell { stamp, expiry: expiry.unwrap_or(Expiry::Never), value })
+        let value = expiry.map(|_| self.reader.slice()).transpose()?;
+        Ok(RawCell { stamp, expiry: expiry.unwrap_or(Expiry::Never), value })
     }
 
     fn life(&mut self) -> Result<(WriteStamp, Option<Expiry>), DecodeError> {
@@ -394,12 +449,6 @@ impl<'a> Decoder<'a> {
         self.is_used[place] = true;
         Ok(stamp)
     }
-}
-
-/// Checks that `next` is greater than the last key in `read`.
-fn ascend<K: Ord, V>(read: &[(K, V)], next: &K) -> Result<(), DecodeError> {
-    let ascends = read.last().is_none_or(|(last, _)| last < next);
-    if ascends { Ok(()) } else { Err(DecodeError::OutOfOrder) }
 }
 
 #[cfg(test)]

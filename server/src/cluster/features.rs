@@ -66,6 +66,8 @@ pub enum Feature {
     ChangeLogs,
     /// Uploading backups to an object store, and recording the time of the last backup.
     BackupUploads,
+    /// Counting and filtering the rows of a page on a replica.
+    Pushdown,
 }
 
 /// The features of one node.
@@ -85,7 +87,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -110,6 +112,7 @@ impl Feature {
         Self::BackupPermission,
         Self::ChangeLogs,
         Self::BackupUploads,
+        Self::Pushdown,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -140,6 +143,7 @@ impl Feature {
             Self::BackupPermission => ("backup_grant", "1"),
             Self::ChangeLogs => ("changes", "1"),
             Self::BackupUploads => ("uploads", "1"),
+            Self::Pushdown => ("pushdown", "1"),
         }
     }
 
@@ -170,6 +174,7 @@ impl Feature {
             Self::BackupPermission => "the BACKUP permission",
             Self::ChangeLogs => "the change stream (cdc = true)",
             Self::BackupUploads => "a backup to an object store",
+            Self::Pushdown => "filtering on a replica",
         }
     }
 }

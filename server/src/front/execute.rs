@@ -8,8 +8,8 @@ use plan::{
     ChangeStreamPlan, ChangesRead, ConditionalPlan, ConflictsOp, NodeQuery, ReadPartitionPlan,
     ReadRowPlan, RolePlan, SchemaPlan, TruncatePlan, WritePlan,
 };
-use schema::MetadataChange;
 use schema::access::Proof;
+use schema::{MetadataChange, Pushdown};
 use tokio::time::Instant;
 use wire::ErrorReply;
 
@@ -176,6 +176,7 @@ impl Front {
         }
         let (clock, mut deadline) = (self.parts.clock.as_ref(), coordinator.read_deadline());
         let mut slice = TimeSlice::new(clock.now());
+        let pushdown = plan.page.pushdown().map(|it| Arc::new(it) as Arc<dyn Pushdown>);
         let mut previous = None;
         while let Some(round) = plan.page.next_round() {
             if previous.replace(*round.tokens.start()) != Some(*round.tokens.start()) {
@@ -193,14 +194,19 @@ impl Front {
                 let merged = if let Some(it) = search.as_ref().filter(|_| may_search) {
                     Box::pin(coordinator.read_matching(&read, it, deadline)).await
                 } else {
-                    let found = coordinator.read_range_or_stand_ins(&read, deadline).await;
+                    let found = coordinator
+                        .read_range_or_stand_ins(&read, pushdown.as_ref(), deadline)
+                        .await;
                     found.map(|(merged, warning)| {
                         *stood_in = warning.or(stood_in.take());
                         Some(merged)
                     })
                 };
                 match merged {
-                    Ok(Some(merged)) => page.on_rows(merged.rows, merged.resume_after)?,
+                    Ok(Some(merged)) => {
+                        page.on_omitted(&merged.omitted);
+                        page.on_rows(merged.rows, merged.resume_after)?;
+                    }
                     // The rest of the page is scanned.
                     Ok(None) => searches.clear(),
                     Err(ReadError::Timeout { .. } | ReadError::Overloaded) if page.on_late() => {

@@ -6,6 +6,7 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use bytes::Bytes;
 use plan::ReadRowPlan;
 use schema::{RowCopy, RowRead};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -24,6 +25,8 @@ use crate::outbox::Outbox;
 struct LocalRow {
     plan: Box<ReadRowPlan>,
     row: RowCopy,
+    /// See [`LocalRead::whole`].
+    whole: Option<Bytes>,
 }
 
 /// A read that waits for a digest.
@@ -55,8 +58,10 @@ impl Front {
         let coordinator = self.coordinator(traced.as_deref());
         let is_one_row = plan.at_least.is_none() && plan.answer.static_row_of(&plan.key).is_none();
         let is_direct = is_one_row && plan.level != Consistency::Serial;
-        let local = is_direct.then(|| coordinator.read_locally(&plan.table, &plan.key, plan.level));
-        let LocalRead { row, digest_request } = match local.flatten() {
+        let local = is_direct.then(|| {
+            coordinator.read_locally(&plan.table, &plan.key, plan.level, &plan.answer.row_part())
+        });
+        let LocalRead { row, whole, digest_request } = match local.flatten() {
             Some(Ok(local)) => local,
             other => {
                 if let Some(Err(large)) = other {
@@ -65,7 +70,7 @@ impl Front {
                 return self.defer(request, Work::ReadRow(plan, None));
             }
         };
-        let local = LocalRow { plan, row };
+        let local = LocalRow { plan, row, whole };
         let Some(digest_request) = digest_request else { return self.answer_with(request, local) };
         let key = local.plan.key.clone();
         let read = Arc::new(PendingRead {
@@ -111,7 +116,7 @@ impl Front {
     }
 
     fn answer_with(&self, request: Box<InFlightRequest>, local: LocalRow) -> Dispatch {
-        let LocalRow { plan, row } = local;
+        let LocalRow { plan, row, .. } = local;
         self.coordinator(request.context.traced.as_deref()).note_merged(&row);
         let outcome = Outcome::Row { answer: plan.answer, key: plan.key, row };
         Dispatch::Done((request, Ok(outcome.into())))
@@ -137,8 +142,11 @@ impl PendingRead {
             self.front.answer_with(request, local)
         } else {
             let digest_request = Arc::clone(&self.digest_request);
-            let first = FirstRound { row: local.row, digest_request };
-            self.front.defer(request, Work::ReadRow(local.plan, Some(Box::new(first))))
+            let LocalRow { plan, row, whole } = local;
+            // Merges and repairs need the whole row.
+            let row = whole.map_or(Ok(row), |it| RowCopy::decode(plan.table.conflict, &it));
+            let first = row.ok().map(|row| Box::new(FirstRound { row, digest_request }));
+            self.front.defer(request, Work::ReadRow(plan, first))
         });
     }
 }

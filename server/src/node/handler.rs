@@ -198,6 +198,7 @@ impl PeerHandler {
             PeerRequest::ReadRow { .. }
             | PeerRequest::ReadRange(_)
             | PeerRequest::SeekRange { .. }
+            | PeerRequest::EvaluateRange { .. }
             | PeerRequest::ReadSelected(_) => self.read_small(from.host, &received).await,
             PeerRequest::ReadLarge { bytes_max, ref known, ref read } => {
                 self.read_large(from.host, &received, bytes_max, known, read).await
@@ -310,6 +311,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::ReadRow { .. }
         | PeerRequest::ReadRange(_)
         | PeerRequest::SeekRange { .. }
+        | PeerRequest::EvaluateRange { .. }
         | PeerRequest::Search
         | PeerRequest::ReadSelected(_)
         | PeerRequest::Hint { .. }
@@ -366,7 +368,9 @@ fn work(received: &ReceivedRequest) -> String {
         }
         PeerRequest::ReadRow { digest: true, .. } => "a digest of a row".to_owned(),
         PeerRequest::ReadRow { .. } => "a row".to_owned(),
-        PeerRequest::ReadRange(range) | PeerRequest::SeekRange { range, .. } => {
+        PeerRequest::ReadRange(range)
+        | PeerRequest::SeekRange { range, .. }
+        | PeerRequest::EvaluateRange { range, .. } => {
             let digest = if range.digest { "a digest of " } else { "" };
             format!("{digest}up to {} rows of a range", range.rows_max)
         }
@@ -388,7 +392,9 @@ fn done(answer: &PeerAnswer, body: &Body) -> String {
         PeerAnswer::Row if bytes == 0 => "There is no such row here".to_owned(),
         PeerAnswer::Row => format!("Read the row here: {bytes} bytes"),
         PeerAnswer::Digest(_) => "Read a digest here".to_owned(),
-        PeerAnswer::Rows { .. } | PeerAnswer::AbridgedRows { .. } => {
+        PeerAnswer::Rows { .. }
+        | PeerAnswer::AbridgedRows { .. }
+        | PeerAnswer::EvaluatedRows { .. } => {
             format!("Read rows of a range here: {bytes} bytes")
         }
         PeerAnswer::Refused(refusal) => format!("Refused: {refusal}"),

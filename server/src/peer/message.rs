@@ -307,6 +307,19 @@ pub enum PeerRequest {
     /// Hands change log entries over. Body: [`HandedEntries`](crate::replica::HandedEntries). The
     /// response is [`PeerAnswer::Applied`].
     InheritChanges,
+    /// Reads a page and evaluates a part of a statement on it. Needs `Feature::Pushdown`. Body: a
+    /// [`Pushdown`](schema::Pushdown), and the body of [`PeerRequest::ReadRange`]. The response is
+    /// [`PeerAnswer::EvaluatedRows`], or the page if the receiver cannot evaluate it.
+    EvaluateRange {
+        /// The page.
+        range: RangeRequest,
+        /// Whether the page is that of [`PeerRequest::SeekRange`].
+        seeks: bool,
+        /// The length of the pushdown in the body.
+        pushdown_len: u32,
+        /// The epoch of the metadata whose table the pushdown refers to.
+        metadata_epoch: u64,
+    },
 }
 
 /// The parameters of a request for a page of rows.
@@ -405,6 +418,13 @@ pub enum PeerAnswer {
     Candidates,
     /// Body: a [`LogAnswer`](crate::replica::LogAnswer).
     Changes,
+    /// Body: what a pushdown has left of a page; see `coord/range/evaluate`.
+    EvaluatedRows {
+        /// The digest of the whole page.
+        digest: [u8; 16],
+        /// The size of its rows.
+        page_bytes: u32,
+    },
 }
 
 /// Why a node rejected a request. Nothing was done.
@@ -562,6 +582,7 @@ impl PeerRequest {
             Self::ReadRow { .. }
                 | Self::ReadRange(_)
                 | Self::SeekRange { .. }
+                | Self::EvaluateRange { .. }
                 | Self::ReadSelected(_)
         )
     }

@@ -149,6 +149,6 @@ impl Serial {
         };
         let decode = |(key, row)| Some((key, RowCopy::decode(conflict, &row).ok()?));
         let rows = rows.into_iter().map(decode).collect::<Option<_>>().ok_or_else(damaged)?;
-        Ok(MergedPage { rows, resume_after })
+        Ok(MergedPage::new(rows, resume_after))
     }
 }

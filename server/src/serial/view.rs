@@ -29,7 +29,7 @@ impl PartitionView {
         mut covered: Vec<KeyRange>,
         order: Order,
         rows_max: u32,
-        MergedPage { rows, resume_after: cut }: MergedPage,
+        MergedPage { rows, resume_after: cut, .. }: MergedPage,
     ) -> Self {
         if let Some(cut) = &cut {
             for range in &mut covered {
@@ -74,7 +74,7 @@ impl PartitionView {
         if self.order == Order::Reverse {
             rows.reverse();
         }
-        Some(MergedPage { rows, resume_after })
+        Some(MergedPage::new(rows, resume_after))
     }
 }
 
@@ -97,10 +97,10 @@ mod tests {
         for (order, ranges, read, unread) in cases {
             let keys = [partition.static_row().into()].into_iter().chain(read.map(key));
             let rows = keys.map(|key| (key, RowCopy::new(Conflict::Lww))).collect();
-            let page = MergedPage { rows, resume_after: Some(key(read[2])) };
+            let page = MergedPage::new(rows, Some(key(read[2])));
             let view = PartitionView::new(&partition, ranges.to_vec(), order, 3, page);
             let keys_of = |range| {
-                let MergedPage { rows, resume_after } = view.read(range).unwrap();
+                let MergedPage { rows, resume_after, .. } = view.read(range).unwrap();
                 (rows.into_iter().map(|(key, _)| key).collect::<Vec<_>>(), resume_after)
             };
             assert_eq!(keys_of(&ranges[0]), (vec![key(read[0]), key(read[1])], None));

@@ -52,12 +52,19 @@ pub(super) struct Pump {
     has_ended: bool,
     /// The corruption rate, and the number of bytes until the next flip at that rate.
     next_flip: Option<(u32, u64)>,
-    flips: Arc<AtomicU64>,
+    counts: Arc<Counts>,
     chance: TestRng,
 }
 
+/// What all pumps of a cluster have done.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    pub(super) bytes: AtomicU64,
+    pub(super) flips: AtomicU64,
+}
+
 impl Pump {
-    pub(super) fn new(link: watch::Receiver<State>, role: Role, flips: Arc<AtomicU64>) -> Self {
+    pub(super) fn new(link: watch::Receiver<State>, role: Role, counts: Arc<Counts>) -> Self {
         let resets = link.borrow().resets;
         Self {
             link,
@@ -69,7 +76,7 @@ impl Pump {
             has_lost: false,
             has_ended: false,
             next_flip: None,
-            flips,
+            counts,
             chance: TestRng::of(wait::wall_us().cast_unsigned()),
         }
     }
@@ -142,6 +149,7 @@ impl Pump {
 
     fn on_written(&mut self, count: usize) {
         self.count -= count;
+        self.counts.bytes.fetch_add(count as u64, Ordering::Relaxed);
         let chunk = self.on_the_way.front_mut().expect("written bytes belong to a queued chunk");
         chunk.written += count;
         if chunk.written == chunk.bytes.len() {
@@ -158,7 +166,7 @@ impl Pump {
         };
         while let Some(byte) = usize::try_from(at).ok().and_then(|at| bytes.get_mut(at)) {
             *byte ^= 1 << self.chance.below(8);
-            self.flips.fetch_add(1, Ordering::Relaxed);
+            self.counts.flips.fetch_add(1, Ordering::Relaxed);
             at += 1 + self.distance(one_in);
         }
         self.next_flip = Some((one_in, at - bytes.len() as u64));

@@ -21,6 +21,7 @@ mod lww;
 mod merge;
 mod prepared;
 mod protocol;
+mod pushdown;
 mod reference;
 mod released;
 mod restarts;

@@ -56,18 +56,30 @@ impl PageGuard {
         row_range: Option<&RowRange>,
         rows: &[(Bytes, RowCopy)],
     ) -> Result<(), PlanError> {
-        let Some(RowRange::Partition { partition, .. }) = row_range else { return Ok(()) };
+        let sized = if self.partition_bytes.is_on() { rows } else { &[] };
+        let bytes = sized.iter().map(|(key, row)| key.len() + row.bytes());
+        if !self.add(row_range, rows.len(), bytes) {
+            return Ok(());
+        }
+        self.partition_rows.refuse(self.rows, || self.read(self.rows, "rows"))?;
+        self.partition_bytes.refuse(self.bytes, || self.read(self.bytes, "bytes"))
+    }
+
+    /// Counts rows without a check. Returns `false` for a scan.
+    pub(super) fn add(
+        &mut self,
+        row_range: Option<&RowRange>,
+        rows: usize,
+        bytes: impl IntoIterator<Item = usize>,
+    ) -> bool {
+        let Some(RowRange::Partition { partition, .. }) = row_range else { return false };
         if self.partition.as_ref() != Some(partition) {
             self.leave_partition();
             self.partition = Some(partition.clone());
         }
-        self.rows = self.rows.saturating_add(rows.len());
-        if self.partition_bytes.is_on() {
-            let bytes = rows.iter().map(|(key, row)| key.len() + row.bytes());
-            self.bytes = self.bytes.saturating_add(bytes.sum());
-        }
-        self.partition_rows.refuse(self.rows, || self.read(self.rows, "rows"))?;
-        self.partition_bytes.refuse(self.bytes, || self.read(self.bytes, "bytes"))
+        self.rows = self.rows.saturating_add(rows);
+        self.bytes = bytes.into_iter().fold(self.bytes, usize::saturating_add);
+        true
     }
 
     /// Fails if the page has read too many deleted rows.

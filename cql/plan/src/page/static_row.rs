@@ -57,6 +57,10 @@ impl StaticRows {
         Self { read, partition: None, unread: None, waiting: None, resumed: None, deferred: None }
     }
 
+    pub(super) fn is_ignored(&self) -> bool {
+        self.read == StaticRead::Ignore
+    }
+
     pub(super) fn take_deferred(&mut self) -> Option<RoundResult> {
         self.deferred.take()
     }

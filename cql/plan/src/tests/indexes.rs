@@ -3,6 +3,7 @@
 mod equivalence;
 mod nearest;
 mod planning;
+mod pushdown;
 mod rounds;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,10 +41,18 @@ struct Server {
     repeats_static: bool,
     /// Whether a round resumes after a key that is not a row.
     stops_between_rows: bool,
+    /// Whether the page's pushdown is evaluated on each round.
+    evaluates: bool,
 }
 
-const PLAIN: Server =
-    Server { step: 100, search: None, stale: 0, repeats_static: false, stops_between_rows: false };
+const PLAIN: Server = Server {
+    step: 100,
+    search: None,
+    stale: 0,
+    repeats_static: false,
+    stops_between_rows: false,
+    evaluates: false,
+};
 const SEARCHING: Server = Server { search: Some(0), ..PLAIN };
 
 struct FirstEpoch;
@@ -195,12 +204,15 @@ impl Indexed {
 
     /// Executes the rounds of a page. If `is_late` is set, the page ends as early as it can.
     fn read(&self, plan: ReadPartitionPlan, server: Server, is_late: bool) -> PageOp {
-        let ReadPartitionPlan { mut page, searches, .. } = plan;
+        let ReadPartitionPlan { mut page, searches, table, .. } = plan;
         let search = server.search.and_then(|at| searches.get(at.checked_rem(searches.len())?));
         let matches = search.map(|search| self.matches(search));
         for _ in 0..1_000 {
             let Some(round) = page.next_round() else { return page };
-            let (rows, resume_after) = self.answer(&round, matches.as_ref(), server);
+            let (mut rows, resume_after) = self.answer(&round, matches.as_ref(), server);
+            if server.evaluates {
+                pushdown::evaluate(&table, &mut page, &mut rows);
+            }
             page.on_rows(rows, resume_after).unwrap();
             if is_late && page.is_searching() {
                 page.on_late();

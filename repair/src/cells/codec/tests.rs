@@ -222,6 +222,22 @@ proptest! {
     }
 
     #[test]
+    fn a_part_of_a_row_is_live_whenever_the_row_is(
+        mut row in row(), now in 0..4_i64, deleted_at in -3..6_i64,
+    ) {
+        let part = RowPart { unused: vec![0, 2, u32::MAX], now };
+        let mut decoded = Row::decode_part(&row.encode().into(), &part).unwrap();
+        prop_assert!(Row::decode(&decoded.encode().into()).is_ok());
+        for _ in 0..2 {
+            prop_assert_eq!(decoded.is_living_without(&[], now), row.is_living_without(&[], now));
+            prop_assert_eq!(decoded.columns.get(&1), row.columns.get(&1));
+            prop_assert!(decoded.elements(0, now).count() <= 1);
+            decoded.delete(deleted_at);
+            row.delete(deleted_at);
+        }
+    }
+
+    #[test]
     fn ranges_round_trip(ranges in ranges()) {
         prop_assert_eq!(Ranges::decode(&ranges.encode().into()), Ok(ranges));
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::changes::Cause;
 use ring::HostId;
-use schema::{Conflict, ReadDigest, RowCopy, RowKey};
+use schema::{Conflict, Pushdown, ReadDigest, RowCopy, RowKey};
 use tokio::time::Instant;
 
 use super::Coordinator;
@@ -16,7 +16,8 @@ use crate::cluster::Feature;
 use crate::coord::placement::drive::replica_plan::{PlanEpoch, ReplicaPlan, Span};
 use crate::coord::range::drive::page_codec::{PageForm, page_request, parse_page};
 use crate::coord::range::drive::{PieceRead, RangeRequestKind};
-use crate::coord::range::page::PageResponse;
+use crate::coord::range::evaluate::{decode_evaluated, evaluate};
+use crate::coord::range::page::{PageResponse, merge_pages};
 use crate::coord::search::drive::search_codec::SearchRequest;
 use crate::coord::write::drive::in_flight::row_list;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
@@ -51,6 +52,10 @@ impl ReplicaClient<'_> {
     /// Returns the local replica if the target is this node.
     fn here(&self) -> Option<&Arc<Replica>> {
         (self.host == self.coordinator.cluster.me()).then_some(&self.coordinator.replica)
+    }
+
+    fn supports(&self, feature: Feature) -> bool {
+        self.coordinator.cluster.supports(self.host, feature) == Some(true)
     }
 
     fn ask(
@@ -122,7 +127,7 @@ impl ReplicaClient<'_> {
     pub(in crate::coord) async fn announce(&self, delete: &RangeDelete) {
         if let Some(replica) = self.here() {
             _ = replica.announce_delete(delete.clone()).await;
-        } else if self.coordinator.cluster.supports(self.host, Feature::ClientOrder) == Some(true) {
+        } else if self.supports(Feature::ClientOrder) {
             let body = postcard::to_stdvec(delete).expect("serializing to memory cannot fail");
             _ = self.ask(PeerRequest::AnnounceDelete, Body::from_iter([Bytes::from(body)])).await;
         }
@@ -186,15 +191,21 @@ impl ReplicaClient<'_> {
             let query =
                 form.query(conflict, piece_read.piece.range.clone(), order, piece_read.rows_max);
             let selected = piece_read.selected.clone();
+            let helps = |it: &&Arc<dyn Pushdown>| {
+                wanted == RangeRequestKind::Evaluated && it.helps_locally()
+            };
+            let pushdown = piece_read.pushdown.filter(helps).cloned();
             let read = move |reader: &Reader<'_>| {
                 let page = match &selected {
                     Some(ranges) => Arc::new(reader.select(conflict, ranges, query.rows_max)?),
                     None => reader.page(&query)?,
                 };
-                let found = match wanted {
-                    RangeRequestKind::Digest => PageResponse::Digest(page.digest()),
-                    _ => PageResponse::Page(reader.decode(&query, &page)?, Arc::clone(&page)),
-                };
+                let found =
+                    match (wanted, pushdown.as_ref().and_then(|it| evaluate(&page, it.as_ref()))) {
+                        (RangeRequestKind::Digest, _) => PageResponse::Digest(page.digest()),
+                        (_, Some(evaluated)) => PageResponse::Abridged(evaluated, page.digest()),
+                        _ => PageResponse::Page(reader.decode(&query, &page)?, Arc::clone(&page)),
+                    };
                 Ok((page.row_count(), page.rows().len(), found))
             };
             let found = self.read_here(replica, read).await?;
@@ -213,7 +224,13 @@ impl ReplicaClient<'_> {
             let both = page.and_then(|page| Some((page.decode(conflict).ok()?, page)));
             both.ok_or(ReplicaError::Failed)
         };
-        let (request, body) = page_request(piece_read, wanted, form);
+        let wanted = match wanted {
+            RangeRequestKind::Evaluated if !self.supports(Feature::Pushdown) => {
+                RangeRequestKind::Page
+            }
+            wanted => wanted,
+        };
+        let (request, body) = page_request(piece_read, wanted, form, snapshot.epoch());
         match self.ask(request, body).await {
             Ok(reply @ PeerReply { answer: PeerAnswer::Rows { heads, more }, .. }) => {
                 self.check_epoch(plan_epoch, &reply).await?;
@@ -225,6 +242,16 @@ impl ReplicaClient<'_> {
             {
                 self.check_epoch(plan_epoch, &reply).await?;
                 let (page, _) = decode(&reply.body, 0, more)?;
+                Ok(PageResponse::Abridged(merge_pages(vec![page], order), ReadDigest(digest)))
+            }
+            Ok(
+                reply @ PeerReply {
+                    answer: PeerAnswer::EvaluatedRows { digest, page_bytes }, ..
+                },
+            ) if wanted == RangeRequestKind::Evaluated => {
+                self.check_epoch(plan_epoch, &reply).await?;
+                self.coordinator.expect_bytes(page_bytes as usize);
+                let page = decode_evaluated(conflict, &reply.body).ok_or(ReplicaError::Failed)?;
                 Ok(PageResponse::Abridged(page, ReadDigest(digest)))
             }
             Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. })

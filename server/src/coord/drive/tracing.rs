@@ -144,6 +144,7 @@ fn asked(request: &PeerRequest) -> &'static str {
             "Asking for a digest of a range of rows:"
         }
         PeerRequest::ReadRange(_) | PeerRequest::SeekRange { .. } => "Asking for a range of rows:",
+        PeerRequest::EvaluateRange { .. } => "Asking to filter a range of rows:",
         PeerRequest::ReadLarge { .. } => "Asking for large rows:",
         PeerRequest::Write { .. } => "Forwarding the write to be stamped:",
         PeerRequest::Apply { as_stand_in: true, .. } => "Sending rows to a stand-in:",
@@ -162,7 +163,9 @@ fn heard(reply: &Result<PeerReply, CallError>) -> String {
             PeerAnswer::Row if reply.body.is_empty() => "has no such row".to_owned(),
             PeerAnswer::Row => format!("has sent the row ({} bytes)", reply.body.len()),
             PeerAnswer::Digest(_) => "has sent a digest".to_owned(),
-            PeerAnswer::Rows { .. } | PeerAnswer::AbridgedRows { .. } => {
+            PeerAnswer::Rows { .. }
+            | PeerAnswer::AbridgedRows { .. }
+            | PeerAnswer::EvaluatedRows { .. } => {
                 format!("has sent rows ({} bytes)", reply.body.len())
             }
             PeerAnswer::Refused(refusal) => format!("refuses: {refusal}"),

@@ -14,7 +14,7 @@ use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
 use ring::{HostId, Token};
-use schema::{Conflict, KeyRange, RangeRead, Snapshot, Table, TableEpoch};
+use schema::{Conflict, KeyRange, Pushdown, RangeRead, Snapshot, Table, TableEpoch};
 use tokio::time::{Instant, timeout_at};
 
 use self::page_codec::PageForm;
@@ -34,6 +34,7 @@ use crate::coord::placement::latency::Kind;
 use crate::coord::read::drive::encoded;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
 use crate::coord::{CoordCounters, Coordinator};
+use crate::faults::Fault;
 use crate::replica::ReplicaPage;
 
 /// A scan returns a partial page after half of the read timeout.
@@ -48,12 +49,28 @@ pub(in crate::coord) struct PieceRead<'a> {
     pub(in crate::coord) selected: Option<Arc<[KeyRange]>>,
     /// A plan whose tally already counts the stand-ins that the level needs (`sloppy_reads`).
     pub(in crate::coord) sloppy: Option<&'a ReplicaPlan>,
+    /// What may be left out of the page if all replicas agree.
+    pub(in crate::coord) pushdown: Option<&'a Arc<dyn Pushdown>>,
+}
+
+impl<'a> PieceRead<'a> {
+    /// Creates a strict read of all rows of a piece.
+    fn new(read: &'a RangeRead, piece: Piece, rows_max: u32) -> Self {
+        Self { read, piece, rows_max, selected: None, sloppy: None, pushdown: None }
+    }
+
+    fn of_partition(read: &'a RangeRead) -> Self {
+        let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
+        Self::new(read, piece, read.rows_max)
+    }
 }
 
 /// What a range request asks a node for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::coord) enum RangeRequestKind {
     Page,
+    /// The page, or the result of the pushdown on it.
+    Evaluated,
     Digest,
     /// The page of rows that the node holds as a stand-in.
     HeldPage,
@@ -84,29 +101,38 @@ impl Coordinator {
         read: &RangeRead,
         deadline: Instant,
     ) -> Result<MergedPage, ReadError> {
+        self.read_range_with(read, None, deadline).await
+    }
+
+    async fn read_range_with(
+        &self,
+        read: &RangeRead,
+        pushdown: Option<&Arc<dyn Pushdown>>,
+        deadline: Instant,
+    ) -> Result<MergedPage, ReadError> {
         let attempt = || async {
             if read.tokens.start() != read.tokens.end() {
-                return self.scan(read, deadline).await;
+                return self.scan(read, pushdown, deadline).await;
             }
-            let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
-            let piece_read =
-                PieceRead { read, piece, rows_max: read.rows_max, selected: None, sloppy: None };
+            let piece_read = PieceRead { pushdown, ..PieceRead::of_partition(read) };
             self.read_piece(&self.metadata(), &piece_read, deadline).await
         };
         self.with_restarts(deadline, attempt).await
     }
 
-    /// Like [`Self::read_range`]. If too few replicas of a CQL partition are live and the table has
-    /// `sloppy_reads`, stand-ins count instead. The client's warning is then returned too.
+    /// Like [`Self::read_range`], but the result may lack what `pushdown` allows. If too few replicas
+    /// of a CQL partition are live and the table has `sloppy_reads`, stand-ins count instead. The
+    /// client's warning is then returned too.
     ///
     /// # Errors
     /// [`ReadError`].
     pub async fn read_range_or_stand_ins(
         &self,
         read: &RangeRead,
+        pushdown: Option<&Arc<dyn Pushdown>>,
         deadline: Instant,
     ) -> Result<(MergedPage, Option<String>), ReadError> {
-        match self.read_range(read, deadline).await {
+        match self.read_range_with(read, pushdown, deadline).await {
             Err(ReadError::Unavailable { .. })
                 if read.tokens.start() == read.tokens.end() && read.table.has_sloppy_reads() =>
             {
@@ -130,15 +156,18 @@ impl Coordinator {
         for host in needed.iter().copied().filter(stands_in) {
             counted.targets.tally.acknowledge(host);
         }
-        let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
-        let (rows_max, sloppy) = (read.rows_max, Some(&counted));
-        let piece_read = PieceRead { read, piece, rows_max, selected: None, sloppy };
+        let piece_read = PieceRead { sloppy: Some(&counted), ..PieceRead::of_partition(read) };
         let page = self.read_piece(&plan.snapshot, &piece_read, deadline).await?;
         CoordCounters::count(&self.counters.sloppy_reads);
         Ok((page, count.warning(&plan.stand_in_names(count))))
     }
 
-    async fn scan(&self, read: &RangeRead, deadline: Instant) -> Result<MergedPage, AttemptError> {
+    async fn scan(
+        &self,
+        read: &RangeRead,
+        pushdown: Option<&Arc<dyn Pushdown>>,
+        deadline: Instant,
+    ) -> Result<MergedPage, AttemptError> {
         let snapshot = self.metadata();
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
         let pieces = cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range);
@@ -150,13 +179,9 @@ impl Coordinator {
             for step in steps {
                 match step {
                     ScanStep::Ask { piece: number, rows_max } => {
-                        let piece_read = PieceRead {
-                            read,
-                            piece: op.piece(number).clone(),
-                            rows_max,
-                            selected: None,
-                            sloppy: None,
-                        };
+                        let piece = op.piece(number).clone();
+                        let piece_read =
+                            PieceRead { pushdown, ..PieceRead::new(read, piece, rows_max) };
                         let is_ahead = op.is_ahead(number);
                         asked.push(async move {
                             let page = if is_ahead {
@@ -235,12 +260,18 @@ impl Coordinator {
         let at_last = wait.speculation.at_last();
         let stand_ins = self.range_stand_ins(plan, &read.table, &piece_read.piece.tokens);
         let form = self.page_form(piece_read, &nearest, &stand_ins);
+        // The rows of stand-ins must be merged with whole rows.
+        let may_evaluate = piece_read.pushdown.is_some()
+            && stand_ins.is_empty()
+            && snapshot.table_by_id(read.table.id) == Some(&read.table);
+        let first = if may_evaluate { RangeRequestKind::Evaluated } else { RangeRequestKind::Page };
         let ask = async |of| {
             self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage, form).await
         };
         // A stand-in that does not respond needs a timeout of its own.
         let held = stand_ins.into_iter().map(|of| timeout_at(at_last, ask(of)));
-        let asked = self.ask_replicas(plan, nearest, (piece_read, form), &mut wait, deadline);
+        let asked =
+            self.ask_replicas(plan, nearest, (piece_read, first, form), &mut wait, deadline);
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
@@ -266,22 +297,24 @@ impl Coordinator {
         &self,
         plan: &ReplicaPlan,
         nearest: Hosts,
-        (piece_read, form): (&PieceRead<'_>, PageForm),
+        (piece_read, first, form): (&PieceRead<'_>, RangeRequestKind, PageForm),
         wait: &mut ReplicaWait,
         deadline: Instant,
     ) -> Result<(PageResponses, ReplicaSelector), AttemptError> {
-        let (mut gather, first) = ReplicaSelector::begin(&nearest, plan.tally().clone());
+        let (mut gather, hosts) = ReplicaSelector::begin(&nearest, plan.tally().clone());
         let ask = |of, wanted, form| async move {
             (of, self.client(plan, of, deadline).page(piece_read, wanted, form).await)
         };
         let fetch = |of| ask(of, RangeRequestKind::Page, form.unabridged());
-        let wanted =
-            iter::once(RangeRequestKind::Page).chain(iter::repeat(RangeRequestKind::Digest));
+        let wanted = iter::once(first).chain(iter::repeat(RangeRequestKind::Digest));
         let mut asked: FuturesUnordered<_> =
-            first.into_iter().zip(wanted).map(|(of, wanted)| ask(of, wanted, form)).collect();
+            hosts.into_iter().zip(wanted).map(|(of, wanted)| ask(of, wanted, form)).collect();
         let mut answers = PageResponses::default();
         loop {
             if gather.is_met() {
+                if self.faults.on(Fault::TrustOneReplica) {
+                    answers.trust_abridged();
+                }
                 let different = gather.on_different(answers.take_different());
                 if different.is_empty() {
                     return Ok((answers, gather));
@@ -313,15 +346,16 @@ impl Coordinator {
     fn merge(
         &self,
         piece_read: &PieceRead<'_>,
-        answers: PageResponses,
+        mut answers: PageResponses,
         held: Vec<ReplicaPage>,
     ) -> (MergedPage, Vec<MissingRows>) {
         let order = piece_read.read.order;
+        let abridged = answers.take_abridged();
         let pages = answers.into_pages();
-        if held.is_empty() && pages.len() == 1 {
+        if abridged.is_some() || (held.is_empty() && pages.len() == 1) {
             self.note(|| "All answers are equal".to_owned());
-            let pages = pages.into_iter().map(|(_, page)| page).collect();
-            return (merge_pages(pages, order), Vec::new());
+            let whole = || merge_pages(pages.into_iter().map(|(_, page)| page).collect(), order);
+            return (abridged.unwrap_or_else(whole), Vec::new());
         }
         let all: Vec<_> = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
         let heads = merge_heads(all.iter().flat_map(|page| page.heads.clone()));

@@ -18,12 +18,13 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::ops::Bound::{Included, Unbounded};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::Ranges;
 use ring::{HOSTS_INLINE, HostId};
-use schema::{Conflict, KeyRange, Order, ReadDigest, RowCopy};
+use schema::{Conflict, KeyRange, Omitted, Order, ReadDigest, RowCopy};
 use smallvec::SmallVec;
 
 use crate::coord::read::gather::Hosts;
@@ -36,6 +37,15 @@ pub struct MergedPage {
     pub rows: Vec<(Bytes, RowCopy)>,
     /// The key after which the next round starts. `None` at the end of the range.
     pub resume_after: Option<Bytes>,
+    /// What a [pushdown](schema::Pushdown) has left out.
+    pub omitted: Omitted,
+}
+
+impl MergedPage {
+    /// Creates a page from which nothing was left out.
+    pub fn new(rows: Vec<(Bytes, RowCopy)>, resume_after: Option<Bytes>) -> Self {
+        Self { rows, resume_after, omitted: Omitted::default() }
+    }
 }
 
 /// One replica's response to a range request.
@@ -43,9 +53,9 @@ pub struct MergedPage {
 pub(in crate::coord) enum PageResponse {
     /// A page, and the same page as it was read.
     Page(ReplicaPage, Arc<EncodedPage>),
-    /// A page without its range tombstones, and the digest of the page with them. It cannot be merged
-    /// with other pages.
-    Abridged(ReplicaPage, ReadDigest),
+    /// A page without its range tombstones, or without what a pushdown has left out, and the digest of
+    /// the whole page. It cannot be merged with other pages.
+    Abridged(MergedPage, ReadDigest),
     Digest(ReadDigest),
 }
 
@@ -57,8 +67,8 @@ pub(super) struct PageResponses {
     /// The same pages as they were read, for their digests.
     encoded: SmallVec<[Arc<EncodedPage>; 1]>,
     digests: SmallVec<[(HostId, ReadDigest); HOSTS_INLINE]>,
-    /// The abridged page, if there is one. Its digest is in `digests`.
-    abridged: Option<ReplicaPage>,
+    /// The abridged page, unless a replica disagrees with it. Its digest is in `digests`.
+    abridged: Option<MergedPage>,
 }
 
 impl PageResponses {
@@ -89,13 +99,11 @@ impl PageResponses {
         if self.digests.is_empty() {
             return different;
         }
-        if let Some(page) = self.abridged.take()
-            && self.pages.is_empty()
-            && self.digests.iter().all(|(_, digest)| *digest == self.digests[0].1)
-        {
-            self.pages.push((self.digests.drain(..).map(|(host, _)| host).collect(), page));
+        let are_equal = self.digests.iter().all(|(_, digest)| *digest == self.digests[0].1);
+        if self.abridged.is_some() && self.pages.is_empty() && are_equal {
             return different;
         }
+        self.abridged = None;
         for (host, digest) in self.digests.drain(..) {
             match self.encoded.iter().position(|page| page.digest() == digest) {
                 Some(at) => self.pages[at].0.push(host),
@@ -103,6 +111,18 @@ impl PageResponses {
             }
         }
         different
+    }
+
+    /// Returns the abridged page, if [`Self::take_different`] has found that all replicas have it.
+    pub(super) fn take_abridged(&mut self) -> Option<MergedPage> {
+        self.abridged.take()
+    }
+
+    /// Fault injection: ignores the digests, if there is an abridged page.
+    pub(super) fn trust_abridged(&mut self) {
+        if self.abridged.is_some() {
+            self.digests.clear();
+        }
     }
 
     /// Returns each distinct page, with the replicas that have it.
@@ -140,7 +160,7 @@ pub fn merge_pages(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     for (key, row) in &mut rows {
         cover(key, row, &heads);
     }
-    MergedPage { rows, resume_after: known_to }
+    MergedPage::new(rows, known_to)
 }
 
 /// Merges range tombstones by CQL partition.
@@ -204,13 +224,16 @@ fn last_key(page: &ReplicaPage) -> Option<Bytes> {
 
 /// Applies the range tombstone that covers the row, if there is one.
 fn cover(key: &Bytes, row: &mut RowCopy, heads: &BTreeMap<Bytes, Ranges>) {
-    let RowCopy::Cells(row) = row else { return };
-    // Partition prefixes are prefix-free, so only the last head before the row can be the row's.
-    let head = heads.range::<Bytes, _>(..=key).next_back();
-    let Some((prefix, ranges)) = head.filter(|(prefix, _)| key.starts_with(prefix)) else { return };
-    if let Some(timestamp) = ranges.at(&key[prefix.len()..]) {
+    if let (RowCopy::Cells(row), Some(timestamp)) = (row, range_deletion(key, heads)) {
         row.delete(timestamp);
     }
+}
+
+/// Returns the timestamp of the range tombstone that covers a key, if there is one.
+pub(super) fn range_deletion(key: &[u8], heads: &BTreeMap<Bytes, Ranges>) -> Option<i64> {
+    // Partition prefixes are prefix-free, so only the last head before the row can be the row's.
+    let (prefix, ranges) = heads.range::<[u8], _>((Unbounded, Included(key))).next_back()?;
+    ranges.at(key.strip_prefix(&prefix[..])?)
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ring::{HostId, Placement, Ring, Token};
-use schema::{KeyRange, RowCopy, TableEpoch};
+use schema::{KeyRange, Omitted, RowCopy, TableEpoch};
 use smallvec::{SmallVec, smallvec};
 
 use super::page::MergedPage;
@@ -72,6 +72,8 @@ pub struct ScanOp {
     width: usize,
     rows_max: u32,
     rows: Vec<(Bytes, RowCopy)>,
+    /// What was left out of the pieces. Those rows count towards `rows_max`.
+    omitted: Omitted,
     /// The approximate memory of `rows`.
     bytes: usize,
     /// The last key that the scan has covered. It is a row's key if there was a row.
@@ -131,6 +133,7 @@ impl ScanOp {
             width: 1,
             rows_max: rows_max.max(1),
             rows: Vec::new(),
+            omitted: Omitted::default(),
             bytes: 0,
             last: None,
             is_late: false,
@@ -198,16 +201,18 @@ impl ScanOp {
 
     /// Appends a page of the front piece. Returns a request for the rest of the piece, if needed.
     fn join(&mut self, page: MergedPage) -> Option<ScanStep> {
-        if let Some((key, _)) = page.rows.last() {
+        if let Some(key) = page.omitted.last.as_ref().or(page.rows.last().map(|(key, _)| key)) {
             self.last = Some(key.clone());
         }
         let bytes: usize = page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum();
         self.bytes += bytes;
+        let is_small = bytes + page.omitted.bytes < LARGE_BYTES / 2;
         self.rows.extend(page.rows);
+        self.omitted.add(page.omitted);
         let Some(last) = page.resume_after else {
             self.front += 1;
             // The piece is exhausted. If it was small, rows are sparse: double the concurrency.
-            self.width = if bytes < LARGE_BYTES / 2 { (self.width * 2).min(WIDTH_MAX) } else { 1 };
+            self.width = if is_small { (self.width * 2).min(WIDTH_MAX) } else { 1 };
             return None;
         };
         let piece = &mut self.pieces[self.front];
@@ -229,20 +234,20 @@ impl ScanOp {
     }
 
     fn wanted(&self) -> u32 {
-        let have = u32::try_from(self.rows.len()).unwrap_or(u32::MAX);
+        let have = u32::try_from(self.rows.len() + self.omitted.rows).unwrap_or(u32::MAX);
         self.rows_max.saturating_sub(have).max(1)
     }
 
     fn is_enough(&self) -> bool {
-        self.rows.len() >= self.rows_max as usize
+        self.rows.len() + self.omitted.rows >= self.rows_max as usize
             || self.bytes >= BYTES_MAX
             || (self.is_late && self.last.is_some())
     }
 
     fn answer(&mut self, resume_after: Option<Bytes>) -> ScanSteps {
         self.is_answered = true;
-        let rows = std::mem::take(&mut self.rows);
-        smallvec![ScanStep::Answer(Ok(MergedPage { rows, resume_after }))]
+        let (rows, omitted) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.omitted));
+        smallvec![ScanStep::Answer(Ok(MergedPage { rows, resume_after, omitted }))]
     }
 }
 

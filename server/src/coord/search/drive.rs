@@ -299,7 +299,14 @@ impl Coordinator {
                 let rows_max =
                     read.rows_max.saturating_add(u32::try_from(inside).unwrap_or(u32::MAX));
                 let selected = Some(selected.into());
-                reads.push(PieceRead { read, piece, rows_max, selected, sloppy: None });
+                reads.push(PieceRead {
+                    read,
+                    piece,
+                    rows_max,
+                    selected,
+                    sloppy: None,
+                    pushdown: None,
+                });
             }
         }
         let (mut rows, mut bytes) = (Vec::new(), 0);
@@ -318,9 +325,9 @@ impl Coordinator {
             let last =
                 || rows.last().filter(|_| bytes >= ROUND_BYTES_MAX).map(|(key, _)| key.clone());
             if let Some(last) = page.resume_after.or_else(last) {
-                return Ok(MergedPage { rows, resume_after: Some(last) });
+                return Ok(MergedPage::new(rows, Some(last)));
             }
         }
-        Ok(MergedPage { rows, resume_after: selection.resume_after.clone() })
+        Ok(MergedPage::new(rows, selection.resume_after.clone()))
     }
 }

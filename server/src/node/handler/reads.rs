@@ -7,14 +7,15 @@ use std::future::ready;
 use std::time::Duration;
 
 use bytes::Bytes;
+use plan::SelectPushdown;
 use repair::version::VersionVector;
 use ring::{HostId, Token};
-use schema::{Conflict, KeyRange, Order, ReadDigest, RowKey, TableEpoch};
+use schema::{Conflict, KeyRange, Order, ReadDigest, RowKey, TableEpoch, TableId};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Outcome, PeerHandler};
 use crate::cluster::Feature;
-use crate::coord::{PageForm, page_answer, selected_ranges};
+use crate::coord::{PageForm, evaluated_answer, page_answer, selected_ranges};
 use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest, Refusal};
 use crate::replica::{FetchFailure, OverLimit, PageQuery, Reader};
 
@@ -33,6 +34,7 @@ enum Read {
         query: PageQuery,
         form: PageForm,
         digest: bool,
+        pushdown: Option<SelectPushdown>,
     },
     Selected {
         conflict: Conflict,
@@ -128,9 +130,24 @@ impl PeerHandler {
                 let (key, table) = self.row(received.body.clone(), as_stand_in)?;
                 Ok(Read::Row { conflict: table.conflict, key, digest, known: None })
             }
-            PeerRequest::ReadRange(range) => self.page(received, range, PageForm::Stored),
+            PeerRequest::ReadRange(range) => {
+                self.page(&received.body, range, PageForm::Stored, None)
+            }
             PeerRequest::SeekRange { range, may_abridge } => {
-                self.page(received, range, PageForm::Unshadowed { may_abridge })
+                self.page(&received.body, range, PageForm::Unshadowed { may_abridge }, None)
+            }
+            PeerRequest::EvaluateRange { range, seeks, pushdown_len, metadata_epoch } => {
+                let (pushdown, keys) = received.split_body(pushdown_len).ok_or(Refusal::Damaged)?;
+                let snapshot = self.cluster.snapshot().filter(|it| it.epoch() == metadata_epoch);
+                let pushdown = snapshot.and_then(|it| {
+                    SelectPushdown::decode(it.table_by_id(TableId(range.table))?, pushdown)
+                });
+                let form = if seeks {
+                    PageForm::Unshadowed { may_abridge: true }
+                } else {
+                    PageForm::Stored
+                };
+                self.page(&keys, range, form, pushdown)
             }
             PeerRequest::ReadSelected(request @ RangeRequest { rows_max, digest, .. }) => {
                 let (conflict, owned) = self.owned_keys(request)?;
@@ -146,11 +163,13 @@ impl PeerHandler {
 
     fn page(
         &self,
-        received: &ReceivedRequest,
+        keys: &Bytes,
         request: RangeRequest,
         form: PageForm,
+        pushdown: Option<SelectPushdown>,
     ) -> Result<Read, Refusal> {
-        let (start, end) = received.split_body(request.start_len).ok_or(Refusal::Damaged)?;
+        let start = keys.get(..request.start_len as usize).ok_or(Refusal::Damaged)?;
+        let (start, end) = (keys.slice_ref(start), keys.slice(start.len()..));
         let asked =
             if end.is_empty() { KeyRange::from(start) } else { KeyRange::between(start, end) };
         let (conflict, owned) = self.owned_keys(request)?;
@@ -160,7 +179,7 @@ impl PeerHandler {
         }
         let order = if request.is_reverse { Order::Reverse } else { Order::Forward };
         let query = form.query(conflict, range, order, request.rows_max);
-        Ok(Read::Page { query, form, digest: request.digest })
+        Ok(Read::Page { query, form, digest: request.digest, pushdown })
     }
 
     /// Returns the table's conflict mode, and the keys of the request's tokens. Other rows may belong
@@ -187,8 +206,10 @@ impl Read {
                 let row = reader.fetch(*conflict, key)?;
                 (PeerAnswer::Row, row.iter().map(|row| Bytes::from(row.encode())).collect())
             }
-            Self::Page { query, form, digest } => {
-                page_answer(&*reader.page(query)?, *digest, *form)
+            Self::Page { query, form, digest, pushdown } => {
+                let page = reader.page(query)?;
+                let evaluated = pushdown.as_ref().and_then(|it| evaluated_answer(&page, it));
+                evaluated.unwrap_or_else(|| page_answer(&page, *digest, *form))
             }
             Self::Selected { conflict, ranges, rows_max, digest } => page_answer(
                 &reader.select(*conflict, ranges, *rows_max)?,

@@ -110,6 +110,10 @@ fn requests_keep_their_bytes() {
         ),
         (R::ReadChanges, ""),
         (R::InheritChanges, ""),
+        (
+            R::EvaluateRange { range, seeks: true, pushdown_len: 7, metadata_epoch: 9 },
+            "01 02 01 06 04 05 01 00 00 01 07 09",
+        ),
     ]);
 }
 
@@ -142,6 +146,7 @@ fn responses_keep_their_bytes() {
         (A::Paxos, ""),
         (A::Candidates, ""),
         (A::Changes, ""),
+        (A::EvaluatedRows { digest: [1; 16], page_bytes: 1 }, &"01 ".repeat(17)),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use repair::cells::{Kind, Ranges, kind_of};
+use repair::cells::{Kind, Ranges, Row, RowPart, kind_of};
 use repair::version::{Siblings, VersionVector};
 use schema::{Conflict, CopyError, KeyRange, Order, ReadDigest, RowCopy, RowKey};
 
@@ -25,48 +25,22 @@ impl Reader<'_> {
     /// # Errors
     /// [`FetchFailure`] if the row is unreadable or the replica is fenced.
     pub fn fetch(&self, conflict: Conflict, key: &RowKey) -> Result<Option<RowCopy>, FetchFailure> {
-        if self.replica.is_fenced() {
-            return Err(FetchFailure);
-        }
-        let row = self.read(key.as_bytes(), |value| RowCopy::decode(conflict, value))?;
-        if conflict != Conflict::Lww || key.clustering().is_empty() {
-            return Ok(row);
-        }
-        let Some(deletion) = self.range_deletion(key)? else {
-            return Ok(row);
-        };
-        let mut row = row.and_then(RowCopy::into_cells).unwrap_or_default();
-        row.delete(deletion);
-        Ok(Some(RowCopy::Cells(row)))
+        Ok(self.fetch_part(conflict, key, &RowPart::default())?.map(|(row, _)| row))
     }
 
-    /// Reads the local copy of a row and its digest. A missing row is returned as an empty row.
+    /// Like [`Reader::fetch`], but decodes only `part`. Also returns the encoding of the whole row.
     ///
     /// # Errors
     /// As [`Reader::fetch`].
-    pub fn fetch_with_digest(
+    pub fn fetch_part(
         &self,
         conflict: Conflict,
         key: &RowKey,
-    ) -> Result<(RowCopy, ReadDigest), FetchFailure> {
-        if conflict == Conflict::Lww && !key.clustering().is_empty() {
-            // A range tombstone may cover it.
-            let row = self.fetch(conflict, key)?.unwrap_or_else(|| RowCopy::new(conflict));
-            let digest = row.digest();
-            return Ok((row, digest));
-        }
-        if self.replica.is_fenced() {
-            return Err(FetchFailure);
-        }
-        let both = self.read(key.as_bytes(), |value| {
-            let digest = RowCopy::digest_of(conflict, value)?;
-            RowCopy::decode(conflict, value).map(|row| (row, digest))
-        })?;
-        Ok(both.unwrap_or_else(|| {
-            let row = RowCopy::new(conflict);
-            let digest = row.digest();
-            (row, digest)
-        }))
+        part: &RowPart,
+    ) -> Result<Option<(RowCopy, Bytes)>, FetchFailure> {
+        let Some(encoded) = self.encoded(conflict, key)? else { return Ok(None) };
+        let row = RowCopy::decode_part(conflict, &encoded, part);
+        Ok(Some((row.map_err(|it| self.replica.counters.damaged(key.as_ref(), &it))?, encoded)))
     }
 
     /// Returns the digest of the local copy of a row. A missing row has the digest of an empty row.
@@ -74,16 +48,11 @@ impl Reader<'_> {
     /// # Errors
     /// As [`Reader::fetch`].
     pub fn digest(&self, conflict: Conflict, key: &RowKey) -> Result<ReadDigest, FetchFailure> {
-        if conflict == Conflict::Lww && !key.clustering().is_empty() {
-            // A range tombstone may cover it.
-            let row = self.fetch(conflict, key)?;
-            return Ok(row.unwrap_or_else(|| RowCopy::new(conflict)).digest());
-        }
-        if self.replica.is_fenced() {
-            return Err(FetchFailure);
-        }
-        let digest = self.read(key.as_bytes(), |value| RowCopy::digest_of(conflict, value))?;
-        Ok(digest.unwrap_or_else(|| RowCopy::new(conflict).digest()))
+        let Some(row) = self.encoded(conflict, key)? else {
+            return Ok(RowCopy::new(conflict).digest());
+        };
+        RowCopy::digest_of(conflict, &row)
+            .map_err(|it| self.replica.counters.damaged(key.as_ref(), &it))
     }
 
     /// Returns the version vector of a row of a siblings table or a merge table.
@@ -158,6 +127,23 @@ impl Reader<'_> {
             self.add_hidden_head(range, order, &mut page)?;
         }
         Ok(page.finish())
+    }
+
+    /// Returns the encoding of a row with its range tombstone applied. The caller verifies it.
+    fn encoded(&self, conflict: Conflict, key: &RowKey) -> Result<Option<Bytes>, FetchFailure> {
+        if self.replica.is_fenced() {
+            return Err(FetchFailure);
+        }
+        let stored = self.get(key.as_bytes())?;
+        if conflict != Conflict::Lww || key.clustering().is_empty() {
+            return Ok(stored);
+        }
+        let Some(deletion) = self.range_deletion(key)? else { return Ok(stored) };
+        let row = stored.as_ref().map(Row::decode).transpose();
+        let row = row.map_err(|error| self.replica.counters.damaged(key.as_ref(), &error))?;
+        let mut row = row.unwrap_or_default();
+        row.delete(deletion);
+        Ok(Some(row.encode().into()))
     }
 
     /// Returns the timestamp of the range tombstone that covers a row, if any.

@@ -1,4 +1,4 @@
-//! Invariant: the rows that a search selects give the same pages as all rows.
+//! Invariant: the rows that a search selects, or that a pushdown leaves, give the same pages as all rows.
 
 use std::collections::BTreeSet;
 
@@ -241,6 +241,9 @@ fn query() -> impl Strategy<Value = Query> {
     const FORMS: &[(&str, &str)] = &[
         ("k, c, n, s", ""),
         ("k, c, n", ""),
+        ("k, c, v", "PER PARTITION LIMIT 1"),
+        ("count(*)", ""),
+        ("k, count(*)", "GROUP BY PARTITION_KEY"),
         ("k, c, n, s", "LIMIT 3"),
         ("k, c, n, s", "PER PARTITION LIMIT 2"),
         ("count(*), count(c), max(s)", ""),
@@ -249,7 +252,7 @@ fn query() -> impl Strategy<Value = Query> {
     ];
     let server = (1..6_usize, 0..4_usize, prop_oneof![Just(0), any::<u8>()], any::<[bool; 2]>());
     let server = server.prop_map(|(step, search, stale, [repeats_static, stops_between_rows])| {
-        Server { step, search: Some(search), stale, repeats_static, stops_between_rows }
+        Server { step, search: Some(search), stale, repeats_static, stops_between_rows, ..PLAIN }
     });
     (0..8_u8, any::<[Pick; 2]>(), select(RESTRICTIONS), select(FORMS), 0..4_u32, server).prop_map(
         |(operator, values, restriction, form, page_size, server)| Query {
@@ -289,8 +292,11 @@ proptest! {
             prop_assert!(is_searched || text.contains("k IN"), "{}", text);
             let pages = |server, is_late| table.pages(&text, query.page_size, server, is_late);
             let scanned = pages(PLAIN, false);
-            prop_assert_eq!(&pages(query.server, false), &scanned, "{}", text);
-            prop_assert_eq!(pages(query.server, true).concat(), scanned.concat(), "{}", text);
+            let evaluating = Server { step: query.server.step, evaluates: true, ..PLAIN };
+            for server in [query.server, evaluating] {
+                prop_assert_eq!(&pages(server, false), &scanned, "{}", text);
+                prop_assert_eq!(pages(server, true).concat(), scanned.concat(), "{}", text);
+            }
         }
     }
 }

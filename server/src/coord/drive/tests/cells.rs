@@ -1,5 +1,6 @@
 //! Tests of LWW writes, and of requests whose replicas have newer metadata.
 
+use repair::cells::RowPart;
 use repair::cells::{Row, WriteStamp};
 
 use super::*;
@@ -182,7 +183,7 @@ async fn a_write_ends_at_its_deadline() {
 async fn a_local_read_contacts_at_most_one_other_replica() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let (coordinator, key) = (&restarted.coordinator, restarted.cells_key());
-    let read = |level| coordinator.read_locally(&restarted.cells, &key, level);
+    let read = |level| coordinator.read_locally(&restarted.cells, &key, level, &RowPart::default());
     assert!(read(Consistency::One).is_some_and(|read| read.unwrap().digest_request.is_none()));
     assert!(read(Consistency::Quorum).is_some_and(|read| read.unwrap().digest_request.is_some()));
     assert!(read(Consistency::All).is_none(), "two others are needed");

@@ -1,5 +1,6 @@
 //! Tests of read repair for a row that this node has and its two peers lack.
 
+use repair::cells::RowPart;
 use repair::changes::Cause;
 use schema::{Order, RangeRead};
 
@@ -105,7 +106,8 @@ async fn a_read_continues_after_a_digest_mismatch_without_asking_for_the_digest_
         speculative_retry: SpeculativeRetry::Never,
         ..Table::clone(&ahead.table)
     });
-    let local = ahead.coordinator.read_locally(&table, &key, level).unwrap().unwrap();
+    let local =
+        ahead.coordinator.read_locally(&table, &key, level, &RowPart::default()).unwrap().unwrap();
     let (request, mismatch) = (local.digest_request.unwrap(), Arc::new(Mismatch(Notify::new())));
     let listener = Arc::downgrade(&mismatch);
     ahead.coordinator.request_digest(&request, &key, listener);

@@ -3,10 +3,11 @@
 //! The encoding and the decoding are both here, so that they stay in step; `node` calls the encoder.
 
 use bytes::Bytes;
-use schema::{Conflict, KeyRange, Order, TableEpoch};
+use schema::{Conflict, KeyRange, Order, Pushdown, TableEpoch};
 
 use super::{PieceRead, RangeRequestKind, table_epoch};
 use crate::coord::drive::len;
+use crate::coord::range::evaluate::{encode_evaluated, evaluate};
 use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, RowList};
 use crate::replica::{EncodedPage, PageQuery};
 
@@ -52,8 +53,9 @@ pub(in crate::coord) fn page_request(
     piece_read: &PieceRead<'_>,
     wanted: RangeRequestKind,
     form: PageForm,
+    metadata_epoch: u64,
 ) -> (PeerRequest, Body) {
-    let PieceRead { read, piece, rows_max, selected, .. } = piece_read;
+    let PieceRead { read, piece, rows_max, selected, pushdown, .. } = piece_read;
     let tokens = &piece.tokens;
     let TableEpoch { table, epoch } = table_epoch(read);
     let start = piece.range.start().clone();
@@ -77,11 +79,17 @@ pub(in crate::coord) fn page_request(
         let request = PeerRequest::ReadSelected(RangeRequest { start_len: 0, ..range });
         return (request, Body::from_iter([list.into_body()]));
     }
+    let end = piece.range.end().cloned().unwrap_or_default();
+    if let Some(pushdown) = pushdown.filter(|_| wanted == RangeRequestKind::Evaluated) {
+        let (seeks, pushdown) = (form != PageForm::Stored, pushdown.message().clone());
+        let pushdown_len = len(&pushdown);
+        let request = PeerRequest::EvaluateRange { range, seeks, pushdown_len, metadata_epoch };
+        return (request, Body::from_iter([pushdown, start, end]));
+    }
     let request = match form {
         PageForm::Stored => PeerRequest::ReadRange(range),
         PageForm::Unshadowed { may_abridge } => PeerRequest::SeekRange { range, may_abridge },
     };
-    let end = piece.range.end().cloned().unwrap_or_default();
     (request, Body::from_iter([start, end]))
 }
 
@@ -91,6 +99,14 @@ pub fn selected_ranges(body: Bytes) -> Option<Vec<KeyRange>> {
         if end.is_empty() { KeyRange::single(&start) } else { KeyRange::between(start, end) }
     };
     Some(RowList::read(body)?.into_iter().map(range).collect())
+}
+
+/// Encodes the result of a pushdown on a page as a response, unless it cannot be evaluated.
+pub fn evaluated_answer(page: &EncodedPage, pushdown: &dyn Pushdown) -> Option<(PeerAnswer, Body)> {
+    let body = encode_evaluated(evaluate(page, pushdown)?)?;
+    let answer =
+        PeerAnswer::EvaluatedRows { digest: page.digest().0, page_bytes: len(page.rows()) };
+    Some((answer, Body::from_iter([body])))
 }
 
 /// Encodes a page, or its digest, as a response.

@@ -96,7 +96,7 @@ fn a_range_tombstone_covers_no_other_partition() {
 fn a_forward_page_with_only_range_tombstones_resumes_after_them() {
     let page = ReplicaPage { has_more: true, ..covered(&[], Some(6)) };
     let merged = merge_pages(vec![page, covered(&[("qb", 5)], None)], Order::Forward);
-    assert_eq!(merged, MergedPage { rows: Vec::new(), resume_after: Some(Bytes::from("p")) });
+    assert_eq!(merged, MergedPage::new(Vec::new(), Some(Bytes::from("p"))));
 }
 
 #[test]
@@ -191,15 +191,16 @@ fn a_replica_is_sent_the_range_tombstones_that_it_lacks_and_no_row_that_it_shado
 fn an_abridged_page_is_used_only_if_all_responses_agree() {
     let (whole, abridged) = (covered(&[("pa", 5)], Some(6)), covered(&[("pa", 5)], None));
     let both = hosts(&[1, 2]);
+    let merged = merge_pages(vec![abridged.clone()], Order::Forward);
     let with = |other| {
         let mut responses = PageResponses::default();
-        responses.add(both[0], PageResponse::Abridged(abridged.clone(), digest(&whole)));
+        responses.add(both[0], PageResponse::Abridged(merged.clone(), digest(&whole)));
         responses.add(both[1], other);
-        (responses.take_different(), responses.into_pages())
+        (responses.take_different(), responses.take_abridged(), responses.into_pages())
     };
     let agreed = with(PageResponse::Digest(digest(&whole)));
-    assert_eq!(agreed, (Hosts::new(), vec![(both.clone(), abridged.clone())]));
-    assert_eq!(with(PageResponse::Digest(digest(&abridged))), (both.clone(), Vec::new()));
+    assert_eq!(agreed, (Hosts::new(), Some(merged.clone()), Vec::new()));
+    assert_eq!(with(PageResponse::Digest(digest(&abridged))), (both.clone(), None, Vec::new()));
     let other = covered(&[("pb", 5)], None);
-    assert_eq!(with(response(&other)), (hosts(&[1]), vec![(hosts(&[2]), other)]));
+    assert_eq!(with(response(&other)), (hosts(&[1]), None, vec![(hosts(&[2]), other)]));
 }

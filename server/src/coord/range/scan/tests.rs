@@ -57,7 +57,7 @@ fn key(piece: i64, row: &[u8]) -> Bytes {
 
 fn page(keys: &[Bytes], resume_after: Option<&Bytes>) -> MergedPage {
     let rows = keys.iter().map(|key| (key.clone(), RowCopy::Cells(Row::default()))).collect();
-    MergedPage { rows, resume_after: resume_after.cloned() }
+    MergedPage::new(rows, resume_after.cloned())
 }
 
 fn ask(piece: usize, rows_max: u32) -> ScanStep {

@@ -16,7 +16,9 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::task::AtomicWaker;
+use repair::cells::RowPart;
 use ring::{HostId, Tally};
 use schema::{ReadDigest, RowCopy, RowKey, SpeculativeRetry, Table};
 use tokio::time::Instant;
@@ -36,8 +38,10 @@ const RANKING_TTL: Duration = Duration::from_millis(10);
 /// The local copy of a row.
 #[derive(Debug)]
 pub struct LocalRead {
-    /// The row. It is empty if it was never written.
+    /// The requested part of the row. It is empty if it was never written.
     pub row: RowCopy,
+    /// The encoding of the whole row, if `row` may lack something.
+    pub whole: Option<Bytes>,
     /// The request that must confirm the row. `None` if this node meets the level alone.
     pub digest_request: Option<Arc<DigestRequest>>,
 }
@@ -90,29 +94,28 @@ impl Coordinator {
         table: &Table,
         key: &RowKey,
         level: Consistency,
+        part: &RowPart,
     ) -> Option<Result<LocalRead, OverLimit>> {
         let plan = self.replica_plan([table], key.token(), level).ok()?;
         let candidates = plan.digest_candidates.as_deref()?;
         if !candidates.is_enough && candidates.hosts.is_empty() {
             return None;
         }
-        let read = |reader: &Reader<'_>| {
-            if candidates.is_enough {
-                let row = reader.fetch(table.conflict, key)?;
-                return Ok((row.unwrap_or_else(|| RowCopy::new(table.conflict)), None));
-            }
-            reader.fetch_with_digest(table.conflict, key).map(|(row, digest)| (row, Some(digest)))
-        };
-        let (row, digest) =
+        let read = |reader: &Reader<'_>| reader.fetch_part(table.conflict, key, part);
+        let (row, encoded) =
             match self.replica.read_now(|it| it.within(self.bytes_max(), read))?.ok()? {
-                Ok(found) => found,
+                Ok(found) => found.unzip(),
                 Err(large) => return Some(Err(large)),
             };
+        let row = row.unwrap_or_else(|| RowCopy::new(table.conflict));
         self.note_read(table.conflict, Ok(Some(&row)));
         self.check_local_epoch(plan.plan_epoch()).ok()?;
-        let Some(local_digest) = digest else {
-            return Some(Ok(LocalRead { row, digest_request: None }));
-        };
+        if candidates.is_enough {
+            return Some(Ok(LocalRead { row, whole: None, digest_request: None }));
+        }
+        let local_digest =
+            encoded.as_ref().map_or_else(|| row.digest(), |it| blake3::hash(it).into());
+        let whole = encoded.filter(|_| !part.unused.is_empty());
         let now = self.clock.now();
         let (host, retry_delay) =
             self.choose_digest_replica(candidates, table.speculative_retry, now);
@@ -125,7 +128,7 @@ impl Coordinator {
             response: Mutex::new(None),
             waker: AtomicWaker::new(),
         };
-        Some(Ok(LocalRead { row, digest_request: Some(Arc::new(request)) }))
+        Some(Ok(LocalRead { row, whole, digest_request: Some(Arc::new(request)) }))
     }
 
     /// Sends a digest request. The caller keeps `listener` alive, and calls [`Self::continue_read`]

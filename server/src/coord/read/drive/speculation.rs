@@ -174,7 +174,9 @@ impl Speculation {
 pub(in crate::coord) fn kind_of(request: &PeerRequest) -> Option<Kind> {
     match request {
         PeerRequest::ReadRow { .. } => Some(Kind::Row),
-        PeerRequest::ReadRange(_) | PeerRequest::SeekRange { .. } => Some(Kind::Range),
+        PeerRequest::ReadRange(_)
+        | PeerRequest::SeekRange { .. }
+        | PeerRequest::EvaluateRange { .. } => Some(Kind::Range),
         PeerRequest::Search => Some(Kind::Search),
         _ => None,
     }

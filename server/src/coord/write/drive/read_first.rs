@@ -119,7 +119,7 @@ impl Coordinator {
             }
         }
         let read = RangeRead { level, ..read };
-        self.read_range_or_stand_ins(&read, self.read_deadline()).await
+        self.read_range_or_stand_ins(&read, None, self.read_deadline()).await
     }
 
     /// Merges the copies of the nearby replicas and of the stand-ins that respond in time.

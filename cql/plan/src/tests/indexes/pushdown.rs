@@ -1,0 +1,68 @@
+//! What a replica leaves out of a page. `equivalence` checks that the result stays the same.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use schema::{Pushdown as _, RowCopy, StoredRow, Table};
+
+use super::{Indexed, PLAIN, Server, texts};
+use crate::fixture::{NOW_US, hex};
+use crate::{PageOp, SelectPushdown};
+
+/// Treats the rows of a round as a replica on another node does.
+pub(super) fn evaluate(table: &Arc<Table>, page: &mut PageOp, rows: &mut Vec<(Bytes, RowCopy)>) {
+    let Some(pushdown) = page.pushdown() else { return };
+    let pushdown = SelectPushdown::decode(table, pushdown.message().clone()).unwrap();
+    let store = |(key, row): (Bytes, RowCopy)| StoredRow {
+        key,
+        value: row.encode().into(),
+        deletion: None,
+    };
+    let (kept, omitted) = pushdown.evaluate(&mut rows.drain(..).map(store)).unwrap();
+    *rows = kept;
+    page.on_omitted(&omitted);
+}
+
+/// Has two rows that only their sets keep alive, a row with `n = 1`, and a deleted row.
+fn table() -> Indexed {
+    let columns = "k int, c int, n int, s set<int>, PRIMARY KEY (k, c)";
+    let mut table = Indexed::new(columns, "WITH conflict = 'lww'");
+    table.write("UPDATE x SET s = {1, 2, 3} WHERE k = 1 AND c = 1");
+    table.write("UPDATE x SET s = {4, 5} WHERE k = 1 AND c = 2");
+    table.write("UPDATE x SET n = 1 WHERE k = 1 AND c = 3");
+    table.write("DELETE FROM x WHERE k = 1 AND c = 4");
+    table
+}
+
+#[test]
+fn a_replica_sends_only_the_rows_and_elements_that_the_statement_needs() {
+    let table = table();
+    let set = table.table().column("s").unwrap().id.0;
+    for (text, rows_sent, elements_sent) in [
+        ("SELECT * FROM x", 4, 5),
+        ("SELECT n FROM x", 4, 2),
+        ("SELECT writetime(s) FROM x", 4, 5),
+        ("SELECT count(*) FROM x", 0, 0),
+        ("SELECT count(*) FROM x WHERE k = 1 AND s CONTAINS 1 ALLOW FILTERING", 0, 0),
+        ("SELECT count(n) FROM x", 4, 2),
+        ("SELECT n FROM x WHERE n = 1 ALLOW FILTERING", 2, 0),
+        ("SELECT n FROM x WHERE s CONTAINS 1 ALLOW FILTERING", 2, 3),
+    ] {
+        let (mut plan, mut rows) = (table.plan(text), Vec::from_iter(table.rows.clone()));
+        evaluate(&plan.table, &mut plan.page, &mut rows);
+        let elements =
+            rows.iter().flat_map(|(_, row)| row.as_cells().unwrap().elements(set, NOW_US));
+        assert_eq!((rows.len(), elements.count()), (rows_sent, elements_sent), "{text}");
+        let [evaluated, plain] = [true, false].map(|evaluates| {
+            let page = table.read(table.plan(text), Server { evaluates, ..PLAIN }, false);
+            (page.rows_read(), page.deleted(), texts(page))
+        });
+        assert_eq!(evaluated, plain, "{text}");
+    }
+}
+
+#[test]
+fn the_encoding_of_a_pushdown_is_stable() {
+    let plan = table().plan("SELECT count(*) FROM x WHERE n > 1 ALLOW FILTERING");
+    assert_eq!(hex(plan.page.pushdown().unwrap().message()), "GOLDEN");
+}
