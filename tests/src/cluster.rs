@@ -119,7 +119,6 @@ impl Builder {
     }
 
     /// Gives each node several commit lanes, as on a large machine.
-    #[must_use]
     pub fn with_lanes(self) -> Self {
         self.set("store.commit_lanes=3")
     }

@@ -80,10 +80,11 @@ impl RowCopy {
     /// # Errors
     /// [`CopyError`] if the bytes are not a valid row for this conflict mode.
     pub fn decode(conflict: Conflict, bytes: &Bytes) -> Result<Self, CopyError> {
-        Self::decode_part(conflict, bytes, &RowPart::default())
+        Ok(Self::decode_part(conflict, bytes, &RowPart::default())?.0)
     }
 
-    /// Like [`RowCopy::decode`], but decodes only `part` of an LWW row.
+    /// Like [`RowCopy::decode`], but decodes only `part` of an LWW row. Also returns by how much that
+    /// reduces [`RowCopy::bytes`].
     ///
     /// # Errors
     /// The same as [`RowCopy::decode`].
@@ -91,11 +92,12 @@ impl RowCopy {
         conflict: Conflict,
         bytes: &Bytes,
         part: &RowPart,
-    ) -> Result<Self, CopyError> {
-        Ok(match conflict {
-            Conflict::Lww => Self::Cells(cells::Row::decode_part(bytes, part)?),
-            _ => Self::Siblings(Siblings::decode(bytes)?),
-        })
+    ) -> Result<(Self, usize), CopyError> {
+        if conflict != Conflict::Lww {
+            return Ok((Self::Siblings(Siblings::decode(bytes)?), 0));
+        }
+        let (row, skipped_bytes) = cells::Row::decode_part(bytes, part)?;
+        Ok((Self::Cells(row), skipped_bytes))
     }
 
     /// Encodes the row for storage or for sending.

@@ -28,7 +28,7 @@ use litemap::LiteMap;
 use smallvec::{SmallVec, smallvec};
 
 use super::ranges::Step;
-use super::row::{Column, Marker};
+use super::row::{CELL_BYTES, Column, Marker};
 use super::{Cell, Expiry, Ranges, Row, WriteStamp};
 use crate::codec::{Malformed, Reader, put_bytes, put_number, seal, unseal};
 
@@ -165,14 +165,15 @@ impl Row {
     /// # Errors
     /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
     pub fn decode(bytes: &Bytes) -> Result<Self, DecodeError> {
-        Self::decode_part(bytes, &RowPart::default())
+        Ok(Self::decode_part(bytes, &RowPart::default())?.0)
     }
 
-    /// Like [`Self::decode`], but only checks what lies outside `part`.
+    /// Like [`Self::decode`], but only checks what lies outside `part`. Also returns by how much
+    /// that reduces [`Self::bytes`].
     ///
     /// # Errors
     /// The same as [`Self::decode`].
-    pub fn decode_part(bytes: &Bytes, part: &RowPart) -> Result<Self, DecodeError> {
+    pub fn decode_part(bytes: &Bytes, part: &RowPart) -> Result<(Self, usize), DecodeError> {
         let mut reader = content(bytes, ROW)?;
         let holds = reader.holds(DELETION | MARKER)?;
         let deletion = (holds & DELETION != 0).then(|| reader.instant()).transpose()?;
@@ -182,7 +183,7 @@ impl Row {
         if !decoder.is_used.iter().all(|is_used| *is_used) {
             return Err(DecodeError::Stamps);
         }
-        Ok(Self { deletion, marker, columns })
+        Ok((Self { deletion, marker, columns }, decoder.skipped_bytes))
     }
 
     /// Returns the stamps of the marker and of all cells and resets.
@@ -328,6 +329,7 @@ struct Decoder<'a> {
     whole: &'a Bytes,
     stamps: Stamps,
     is_used: SmallVec<[bool; 4]>,
+    skipped_bytes: usize,
 }
 
 impl<'a> Decoder<'a> {
@@ -349,7 +351,7 @@ impl<'a> Decoder<'a> {
             stamps.push(stamp);
         }
         let is_used = smallvec![false; stamps.len()];
-        Ok(Self { reader, whole, stamps, is_used })
+        Ok(Self { reader, whole, stamps, is_used, skipped_bytes: 0 })
     }
 
     fn columns(&mut self, part: &RowPart) -> Result<LiteMap<u32, Column>, DecodeError> {
@@ -403,10 +405,14 @@ impl<'a> Decoder<'a> {
             // A column is never empty, so it keeps a dead element if it has no live one.
             let rank =
                 |it: RawCell<'_>, now| (it.value.is_some() && !it.expiry.is_over(now), it.stamp);
-            match unused_at {
-                None => elements.push(element(path, cell)),
-                Some(now) if kept.is_some_and(|(_, it)| rank(it, now) >= rank(cell, now)) => {}
-                Some(_) => kept = Some((path, cell)),
+            let Some(now) = unused_at else {
+                elements.push(element(path, cell));
+                continue;
+            };
+            let is_worse = kept.is_some_and(|(_, it)| rank(it, now) >= rank(cell, now));
+            let skipped = if is_worse { Some((path, cell)) } else { kept.replace((path, cell)) };
+            if let Some((path, cell)) = skipped {
+                self.skipped_bytes += CELL_BYTES + path.len() + cell.value.map_or(0, <[u8]>::len);
             }
         }
         elements.extend(kept.map(|(path, cell)| element(path, cell)));

@@ -22,7 +22,7 @@ use litemap::LiteMap;
 use super::{Expiry, WriteStamp};
 
 /// The maximum size of a cell in bytes, excluding its path and its value.
-const CELL_BYTES: usize = 48;
+pub(super) const CELL_BYTES: usize = 48;
 
 /// The value that one statement wrote to one column or collection element.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]

@@ -350,6 +350,8 @@ impl Identity {
         let left =
             ShutdownState { in_use: false, since: 0, first_safe_epoch: self.first_safe_epoch };
         stop::note(&mut batch, self.current.store, left);
+        // An earlier release reads only the record of lane 0.
+        issued::note(&mut batch, 0, self.current.store, self.issued_end);
         engine.commit(&batch, Durability::Synced)
     }
 

@@ -73,12 +73,13 @@ impl Marks {
         marks
     }
 
-    /// Returns the highest mark of the slices that overlap `tokens`. It rises whenever one of them
-    /// is written.
-    pub fn newest(&self, table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> u64 {
+    /// Returns the sum of the marks of the slices that overlap `tokens`. It changes whenever one of
+    /// them is written. Their maximum would not: two commit lanes can raise marks to the same number,
+    /// one after the other.
+    pub fn total(&self, table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> u64 {
         let tables = self.tables();
         let marks = mark_ranges(&tables, table_epoch, tokens).flat_map(|(_, part)| part);
-        marks.copied().max().unwrap_or(0)
+        marks.copied().fold(0, u64::wrapping_add)
     }
 
     /// Drops the marks of tables for which `is_kept` returns false.

@@ -147,10 +147,9 @@ impl Pushdown for SelectPushdown {
         let part = RowPart { unused: unused.clone(), now: now_us };
         let (mut kept, mut omitted) = (Vec::new(), Omitted::default());
         for StoredRow { key, value, deletion } in rows {
-            let mut row = RowCopy::decode_part(self.table.conflict, &value, &part).ok()?;
-            if !unused.is_empty() {
-                omitted.bytes += value.len().saturating_sub(row.bytes());
-            }
+            let (mut row, skipped) =
+                RowCopy::decode_part(self.table.conflict, &value, &part).ok()?;
+            omitted.bytes += skipped;
             if let (RowCopy::Cells(row), Some(timestamp)) = (&mut row, deletion) {
                 row.delete(timestamp);
             }

@@ -226,7 +226,8 @@ proptest! {
         mut row in row(), now in 0..4_i64, deleted_at in -3..6_i64,
     ) {
         let part = RowPart { unused: vec![0, 2, u32::MAX], now };
-        let mut decoded = Row::decode_part(&row.encode().into(), &part).unwrap();
+        let (mut decoded, skipped) = Row::decode_part(&row.encode().into(), &part).unwrap();
+        prop_assert_eq!(decoded.bytes() + skipped, row.bytes());
         prop_assert!(Row::decode(&decoded.encode().into()).is_ok());
         for _ in 0..2 {
             prop_assert_eq!(decoded.is_living_without(&[], now), row.is_living_without(&[], now));

@@ -74,7 +74,8 @@ pub struct ScanOp {
     rows: Vec<(Bytes, RowCopy)>,
     /// What was left out of the pieces. Those rows count towards `rows_max`.
     omitted: Omitted,
-    /// The approximate memory of `rows`.
+    /// The approximate memory of `rows`. It includes what was left out, because the rows of a local
+    /// page keep its whole buffer alive.
     bytes: usize,
     /// The last key that the scan has covered. It is a row's key if there was a row.
     last: Option<Bytes>,
@@ -205,14 +206,14 @@ impl ScanOp {
             self.last = Some(key.clone());
         }
         let bytes: usize = page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum();
+        let bytes = bytes + page.omitted.bytes;
         self.bytes += bytes;
-        let is_small = bytes + page.omitted.bytes < LARGE_BYTES / 2;
         self.rows.extend(page.rows);
         self.omitted.add(page.omitted);
         let Some(last) = page.resume_after else {
             self.front += 1;
             // The piece is exhausted. If it was small, rows are sparse: double the concurrency.
-            self.width = if is_small { (self.width * 2).min(WIDTH_MAX) } else { 1 };
+            self.width = if bytes < LARGE_BYTES / 2 { (self.width * 2).min(WIDTH_MAX) } else { 1 };
             return None;
         };
         let piece = &mut self.pieces[self.front];

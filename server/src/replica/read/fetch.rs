@@ -40,7 +40,8 @@ impl Reader<'_> {
     ) -> Result<Option<(RowCopy, Bytes)>, FetchFailure> {
         let Some(encoded) = self.encoded(conflict, key)? else { return Ok(None) };
         let row = RowCopy::decode_part(conflict, &encoded, part);
-        Ok(Some((row.map_err(|it| self.replica.counters.damaged(key.as_ref(), &it))?, encoded)))
+        let (row, _) = row.map_err(|error| self.replica.counters.damaged(key.as_ref(), &error))?;
+        Ok(Some((row, encoded)))
     }
 
     /// Returns the digest of the local copy of a row. A missing row has the digest of an empty row.

@@ -73,7 +73,7 @@ impl Replica {
             return Ok(None);
         }
         // Read the mark first: a row and hint that are written after the hint check will raise it.
-        let mark = self.commits.marks().newest(table_epoch, tokens);
+        let mark = self.commits.marks().total(table_epoch, tokens);
         for owner in owners {
             if self.has_hints_for(*owner, &table_epoch.range_of_tokens(tokens))? {
                 return Ok(None);

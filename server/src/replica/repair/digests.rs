@@ -92,7 +92,7 @@ pub struct Digests {
 /// The cache entry of a ring partition.
 struct CachedPartition {
     holding: PartitionTree,
-    /// The newest write mark of its slices, read before the digests were refreshed.
+    /// The sum of the write marks of its slices, read before the digests were refreshed.
     mark: u64,
     /// The age of its oldest digest.
     oldest: Option<Age>,
@@ -129,7 +129,7 @@ impl CachedPartition {
         Self { holding, mark, oldest: Some(age), expires: None, buckets: Vec::new(), unreadable: 0 }
     }
 
-    /// Whether all digests can be trusted, given the ring partition's newest write mark.
+    /// Whether all digests can be trusted, given the ring partition's current sum of marks.
     fn is_current(&self, mark: u64, now: Instant) -> bool {
         self.mark == mark && self.expires.is_some_and(|expires| now < expires)
     }
@@ -209,7 +209,7 @@ impl Digests {
         let _lane = self.lane.lock().await;
         drop(in_a_hurry);
         // Read the mark first, so that any write during the scan raises it.
-        let mark = self.marks.newest(table_epoch, tokens);
+        let mark = self.marks.total(table_epoch, tokens);
         let count = slices_of(tokens).len();
         let known = self.known().remove(&(table_epoch, partition));
         let mut known = match known.filter(|known| known.holding.tree.buckets() == count) {
@@ -487,7 +487,7 @@ impl Digests {
         tokens: &RangeInclusive<Token>,
         age_max: Duration,
     ) -> Option<PartitionTree> {
-        let (now, mark) = (self.clock.now(), self.marks.newest(table_epoch, tokens));
+        let (now, mark) = (self.clock.now(), self.marks.total(table_epoch, tokens));
         let held = self.known();
         let known = held.get(&(table_epoch, partition))?;
         let age = now.saturating_duration_since(known.oldest?.at);

@@ -33,7 +33,7 @@ pub(super) enum Turn {
 
 /// The requests that have not run, and the lanes that are running.
 pub(super) struct Lanes {
-    lanes: Vec<LaneState>,
+    states: Vec<LaneState>,
     exclusive: VecDeque<Request>,
     /// The number of requests so far.
     arrived: u64,
@@ -52,12 +52,12 @@ struct LaneState {
 
 impl Lanes {
     pub(super) fn new(count: u8, faults: Faults) -> Self {
-        let lanes = (0..count.max(1)).map(|_| LaneState::default()).collect();
-        Self { lanes, exclusive: VecDeque::new(), arrived: 0, faults }
+        let states = (0..count.max(1)).map(|_| LaneState::default()).collect();
+        Self { states, exclusive: VecDeque::new(), arrived: 0, faults }
     }
 
     pub(super) fn count(&self) -> usize {
-        self.lanes.len()
+        self.states.len()
     }
 
     /// Queues a request, which is exclusive unless it has a `token`. Returns the lane to wake.
@@ -66,7 +66,7 @@ impl Lanes {
         let lane = token.map(|token| {
             let is_scattered = self.faults.on(Fault::LaneByArrival);
             let hash = if is_scattered { self.arrived } else { token.value().cast_unsigned() };
-            usize::try_from(hash % self.lanes.len() as u64).expect("it is below a length")
+            usize::try_from(hash % self.states.len() as u64).expect("it is below a length")
         });
         let request = Request { number: self.arrived, lane, work };
         self.queue_of(lane).push_back(request);
@@ -75,12 +75,12 @@ impl Lanes {
 
     /// Returns what a lane may run now.
     pub(super) fn turn_of(&self, lane: usize) -> Option<Turn> {
-        let own = &self.lanes[lane];
-        if own.turn.is_some() || self.lanes.iter().any(|it| it.turn == Some(Turn::Exclusive)) {
+        let own = &self.states[lane];
+        if own.turn.is_some() || self.states.iter().any(|it| it.turn == Some(Turn::Exclusive)) {
             return None;
         }
         if self.is_exclusive_due() {
-            let are_idle = self.lanes.iter().all(|it| it.turn.is_none());
+            let are_idle = self.states.iter().all(|it| it.turn.is_none());
             return (are_idle || self.faults.on(Fault::ExclusiveBesideLanes))
                 .then_some(Turn::Exclusive);
         }
@@ -91,15 +91,15 @@ impl Lanes {
     /// not in order of arrival if they come from several queues.
     pub(super) fn start(&mut self, lane: usize, taken: &mut VecDeque<Request>) -> Option<Turn> {
         let turn = self.turn_of(lane)?;
-        self.lanes[lane].turn = Some(turn);
+        self.states[lane].turn = Some(turn);
         match turn {
             Turn::Own => {
-                self.lanes[lane].taken_ahead = self.ahead_in(&self.lanes[lane]);
-                taken.append(&mut self.lanes[lane].waiting);
+                self.states[lane].taken_ahead = self.ahead_in(&self.states[lane]);
+                taken.append(&mut self.states[lane].waiting);
             }
             Turn::Exclusive => {
                 taken.append(&mut self.exclusive);
-                self.lanes.iter_mut().for_each(|it| taken.append(&mut it.waiting));
+                self.states.iter_mut().for_each(|it| taken.append(&mut it.waiting));
             }
         }
         Some(turn)
@@ -107,7 +107,7 @@ impl Lanes {
 
     /// Takes back the requests that a lane's group had no room for. They are in order of arrival.
     pub(super) fn put_back(&mut self, lane: usize, rest: &mut VecDeque<Request>) {
-        self.lanes[lane].taken_ahead = 0;
+        self.states[lane].taken_ahead = 0;
         while let Some(request) = rest.pop_back() {
             self.queue_of(request.lane).push_front(request);
         }
@@ -115,17 +115,17 @@ impl Lanes {
 
     /// Ends a lane's turn.
     pub(super) fn end(&mut self, lane: usize) {
-        self.lanes[lane].turn = None;
+        self.states[lane].turn = None;
     }
 
     /// Removes all waiting requests.
     pub(super) fn take_all(&mut self) -> Vec<Request> {
-        let own = self.lanes.iter_mut().flat_map(|it| it.waiting.drain(..));
+        let own = self.states.iter_mut().flat_map(|it| it.waiting.drain(..));
         self.exclusive.drain(..).chain(own).collect()
     }
 
     fn is_exclusive_due(&self) -> bool {
-        let ahead = self.lanes.iter().map(|it| it.taken_ahead + self.ahead_in(it));
+        let ahead = self.states.iter().map(|it| it.taken_ahead + self.ahead_in(it));
         !self.exclusive.is_empty() && ahead.sum::<usize>() <= AHEAD_MAX
     }
 
@@ -137,7 +137,7 @@ impl Lanes {
 
     fn queue_of(&mut self, lane: Option<usize>) -> &mut VecDeque<Request> {
         match lane {
-            Some(lane) => &mut self.lanes[lane].waiting,
+            Some(lane) => &mut self.states[lane].waiting,
             None => &mut self.exclusive,
         }
     }
@@ -202,7 +202,9 @@ mod tests {
                         open.insert(lanes.arrived, token);
                     }
                 } else if let Some(group) = running[lane].take() {
-                    group.iter().for_each(|it| _ = open.remove(&it.number));
+                    for request in group {
+                        open.remove(&request.number);
+                    }
                     lanes.end(lane);
                 } else if let Some(group) = start(&mut lanes, lane, count) {
                     let tokens: std::collections::BTreeSet<_> =

@@ -1,6 +1,6 @@
 //! Deletes all rows in a token range, unless one was written after the caller examined them.
 //!
-//! This is a compare-and-delete for a whole range. It compares the newest mark of the range's
+//! This is a compare-and-delete for a whole range. It compares the marks of the range's
 //! slices, which only the commit loop raises. It writes one WAL record, whatever the number of
 //! rows. `replica::reclaim::cleanup` uses it.
 
@@ -20,7 +20,7 @@ pub struct Removal {
     pub table_epoch: TableEpoch,
     /// The token range.
     pub tokens: RangeInclusive<Token>,
-    /// The range's [newest mark](crate::store::marks::Marks::newest), read before the rows were
+    /// The range's [sum of marks](crate::store::marks::Marks::total), read before the rows were
     /// examined.
     pub mark: u64,
 }
@@ -42,7 +42,7 @@ impl Mutation for Removal {
         let range = table_epoch.range_of_tokens(&tokens);
         // The writes of the pending group have not raised their marks yet.
         let is_being_written = view.batch.keys(Family::Rows).any(|key| range.contains(key));
-        if is_being_written || view.shared.marks.newest(table_epoch, &tokens) != mark {
+        if is_being_written || view.shared.marks.total(table_epoch, &tokens) != mark {
             return false;
         }
         view.batch.remove_range(Family::Rows, range);
@@ -96,7 +96,7 @@ mod tests {
         for token in [-1, 0, (1 << 56) - 1, 1 << 56] {
             committer.run(Put(token)).unwrap();
         }
-        let mark = committer.marks().newest(TABLE, &tokens());
+        let mark = committer.marks().total(TABLE, &tokens());
         (committer, Removal { table_epoch: TABLE, tokens: tokens(), mark })
     }
 

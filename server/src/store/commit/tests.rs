@@ -160,7 +160,7 @@ fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
         Job::with_callback(Op::Mint(1), Witness(tell, Arc::clone(&committer.engine)));
     let (other, answer) = Job::new(Op::Add(K));
     let mut jobs = [with_callback, other].into_iter();
-    let group = committer.make_group(|_| jobs.next()).unwrap();
+    let group = committer.make_group(Turn::Exclusive, |_| jobs.next()).unwrap();
     disk.set_room(Room::None);
     committer.commit_group(group).unwrap();
     assert_eq!(
@@ -298,7 +298,7 @@ fn issued_epoch_is_recorded_with_the_group_that_used_it() {
     assert_eq!(syncs(&committer), before + 1);
     disk.crash(0);
     let store_on = |disk: &MemoryDisk| {
-        let mut restarted = self::committer(disk, Faults::NONE);
+        let restarted = self::committer(disk, Faults::NONE);
         restarted.confirm(store, Some(4 + EARLY_MAX), StoreId(8)).unwrap().store
     };
     assert_eq!(store_on(&disk), store);

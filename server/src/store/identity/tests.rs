@@ -39,7 +39,7 @@ impl Lab {
     fn commit(&self, identity: &mut Identity) -> Result<bool, EngineError> {
         let mut batch = Batch::default();
         let staged = identity.stage(0, &mut batch);
-        self.engine.commit(&batch, Durability::Synced)?;
+        self.engine.commit(&batch, Durability::Synced).inspect_err(|_| identity.abandon(staged))?;
         identity.committed(staged)
     }
 

@@ -234,8 +234,8 @@ fn every_slice_has_its_own_mark() {
     assert_eq!(marked, [(0, &10), (63, &20), (64, &30), (200, &40), (16_383, &50)]);
     for (from, to) in [(0, 0), (1, 62), (62, 65), (63, 63), (64, 200), (65, 300), (201, 16_383)] {
         assert_eq!(of(TABLE_EPOCH, from, to), all[from..=to]);
-        let newest = marks.newest(TABLE_EPOCH, &(first(from)..=first(to)));
-        assert_eq!(Some(&newest), all[from..=to].iter().max());
+        let total = marks.total(TABLE_EPOCH, &(first(from)..=first(to)));
+        assert_eq!(total, all[from..=to].iter().sum::<u64>());
     }
     assert_eq!(of(ENDED, 0, 16_383), vec![0; 16_384]);
     marks.retain(|table_epoch| table_epoch != TABLE_EPOCH);

@@ -28,7 +28,7 @@ pub(super) struct Log {
     pub(super) watermark: Watermark,
     padding: LogPadding,
     /// Why the WAL can no longer be trusted.
-    failure: Option<String>,
+    failure: Option<EngineError>,
     pub(super) stats: EngineStats,
 }
 
@@ -155,27 +155,24 @@ impl Log {
 
     /// Fails after any earlier failure, because the next sync could succeed without the lost pages.
     pub(super) fn check(&self) -> Result<(), EngineError> {
-        match &self.failure {
-            Some(reason) => Err(EngineError::SyncFailed { reason: reason.clone() }),
-            None => Ok(()),
-        }
+        self.failure.clone().map_or(Ok(()), Err)
     }
 
     /// Makes all later writes fail. RocksDB also refuses writes after a compaction has hit
     /// corruption. In that case nothing of the current batch was written.
     fn fail(&mut self, error: &rocksdb::Error) -> EngineError {
         let reason = error.to_string();
-        self.failure = Some(reason.clone());
-        match error.kind() {
+        let failure = match error.kind() {
             ErrorKind::Corruption => EngineError::Corrupt { reason },
             _ => EngineError::SyncFailed { reason },
-        }
+        };
+        self.failure.insert(failure).clone()
     }
 
     fn synced_up_to(&mut self, sequence: u64) -> Result<(), EngineError> {
         self.stats.log_syncs += 1;
         self.watermark.raise(sequence).inspect_err(|error| {
-            self.failure = Some(error.to_string());
+            self.failure = Some(EngineError::SyncFailed { reason: error.to_string() });
         })
     }
 }

@@ -241,7 +241,7 @@ fn query() -> impl Strategy<Value = Query> {
     const FORMS: &[(&str, &str)] = &[
         ("k, c, n, s", ""),
         ("k, c, n", ""),
-        ("k, c, v", "PER PARTITION LIMIT 1"),
+        ("k, c, n", "PER PARTITION LIMIT 1"),
         ("count(*)", ""),
         ("k, count(*)", "GROUP BY PARTITION_KEY"),
         ("k, c, n, s", "LIMIT 3"),

@@ -13,12 +13,18 @@ use crate::{PageOp, SelectPushdown};
 pub(super) fn evaluate(table: &Arc<Table>, page: &mut PageOp, rows: &mut Vec<(Bytes, RowCopy)>) {
     let Some(pushdown) = page.pushdown() else { return };
     let pushdown = SelectPushdown::decode(table, pushdown.message().clone()).unwrap();
+    let size = |rows: &[(Bytes, RowCopy)]| -> usize {
+        let as_stored = |row: &RowCopy| RowCopy::decode(table.conflict, &row.encode().into());
+        rows.iter().map(|(key, row)| key.len() + as_stored(row).unwrap().bytes()).sum()
+    };
+    let whole_bytes = size(rows);
     let store = |(key, row): (Bytes, RowCopy)| StoredRow {
         key,
         value: row.encode().into(),
         deletion: None,
     };
     let (kept, omitted) = pushdown.evaluate(&mut rows.drain(..).map(store)).unwrap();
+    assert_eq!(size(&kept) + omitted.bytes, whole_bytes, "the guardrails count whole rows");
     *rows = kept;
     page.on_omitted(&omitted);
 }
@@ -64,5 +70,8 @@ fn a_replica_sends_only_the_rows_and_elements_that_the_statement_needs() {
 #[test]
 fn the_encoding_of_a_pushdown_is_stable() {
     let plan = table().plan("SELECT count(*) FROM x WHERE n > 1 ALLOW FILTERING");
-    assert_eq!(hex(plan.page.pushdown().unwrap().message()), "GOLDEN");
+    assert_eq!(
+        hex(plan.page.pushdown().unwrap().message()),
+        "8080f281838985068080802001010401010201050180000001000000000000"
+    );
 }
