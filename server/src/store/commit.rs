@@ -184,9 +184,8 @@ struct Group {
     was_sent_early: bool,
 }
 
-/// The state that all lanes of a store share.
+/// The state that all lanes of a store share with its handles.
 struct Shared {
-    identity: Mutex<Identity>,
     counters: CommitCounters,
     marks: Arc<Marks>,
     indexes: Indexes,
@@ -195,9 +194,14 @@ struct Shared {
     backlog: Backlog,
 }
 
-impl Shared {
-    fn identity(&self) -> MutexGuard<'_, Identity> {
-        self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+/// The identity holds the lock of the data directory. Only the lanes have it, so that the directory
+/// is free once they have ended.
+#[derive(Clone)]
+struct SharedIdentity(Arc<Mutex<Identity>>);
+
+impl SharedIdentity {
+    fn lock(&self) -> MutexGuard<'_, Identity> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -205,6 +209,7 @@ impl Shared {
 pub struct Committer {
     engine: Arc<dyn Engine>,
     shared: Arc<Shared>,
+    identity: SharedIdentity,
     lane: u8,
     peers: PeerEpochs,
     effects: Effects,
@@ -221,22 +226,23 @@ impl Committer {
         let (counters, marks, recent, backlog, effects, failure) = Default::default();
         let indexes = Indexes::load(engine.as_ref())?;
         let logs = Arc::new(LocalLogs::load(engine.as_ref())?);
-        let identity = Mutex::new(identity);
-        let shared = Arc::new(Shared { identity, counters, marks, indexes, recent, logs, backlog });
+        let identity = SharedIdentity(Arc::new(Mutex::new(identity)));
+        let shared = Arc::new(Shared { counters, marks, indexes, recent, logs, backlog });
         let large_bytes = LARGE_BYTES;
-        Ok(Self { engine, shared, lane: 0, peers, effects, faults, large_bytes, failure })
+        Ok(Self { engine, shared, identity, lane: 0, peers, effects, faults, large_bytes, failure })
     }
 
     /// Creates the committer of a lane of the same store.
     fn for_lane(&self, lane: u8) -> Self {
         let (engine, shared) = (Arc::clone(&self.engine), Arc::clone(&self.shared));
-        let (peers, effects) = (self.peers.clone(), Effects::default());
-        Self { engine, shared, lane, peers, effects, failure: None, ..*self }
+        let (identity, peers, effects) =
+            (self.identity.clone(), self.peers.clone(), Effects::default());
+        Self { engine, shared, identity, lane, peers, effects, failure: None, ..*self }
     }
 
     /// The store's current identity.
     pub fn store_identity(&self) -> StoreIdentity {
-        self.shared.identity().store_identity()
+        self.identity.lock().store_identity()
     }
 
     /// The commit metrics.
@@ -284,13 +290,14 @@ impl Committer {
         let shortage = self.engine.room().err();
         let mut batch = Batch::default();
         let (mut done, mut was_sent_early) = (Vec::new(), false);
-        let stamping = StampingState::of(&self.shared.identity());
+        let stamping = StampingState::of(&self.identity.lock());
         let mut view = View {
             faults: self.faults,
             large_bytes: self.large_bytes,
             engine: self.engine.as_ref(),
             batch: &mut batch,
             shared: &self.shared,
+            identity: &self.identity,
             stamping,
             peers: &mut self.peers,
             snapshot: self.shared.logs.snapshot().filter(|_| turn == Turn::Exclusive),
@@ -333,7 +340,7 @@ impl Committer {
         match made {
             Ok(()) => Ok(()),
             Err(EngineError::NoSpace { .. }) => {
-                self.shared.identity().forget_stamped();
+                self.identity.lock().forget_stamped();
                 Ok(())
             }
             Err(failure) => {
@@ -351,19 +358,19 @@ impl Committer {
         seen: Option<u64>,
         fresh: StoreId,
     ) -> Result<StoreIdentity, EngineError> {
-        self.shared.identity().confirm(self.engine.as_ref(), store, seen, fresh)?;
+        self.identity.lock().confirm(self.engine.as_ref(), store, seen, fresh)?;
         Ok(self.store_identity())
     }
 
     /// Replaces the store id with `fresh`; see [`Identity::renew`].
     pub fn renew(&self, fresh: StoreId) -> Result<StoreIdentity, EngineError> {
-        self.shared.identity().renew(self.engine.as_ref(), RenewalReason::Asked, fresh)?;
+        self.identity.lock().renew(self.engine.as_ref(), RenewalReason::Asked, fresh)?;
         Ok(self.store_identity())
     }
 
     /// Records a clean shutdown. This is the loop's last action.
     fn finish(&self) -> Result<(), EngineError> {
-        let stopped = self.shared.identity().stop(self.engine.as_ref());
+        let stopped = self.identity.lock().stop(self.engine.as_ref());
         match stopped {
             // The next start assumes a crash, which only costs some actor epochs.
             Err(EngineError::NoSpace { .. }) => self.engine.sync(),
@@ -372,7 +379,7 @@ impl Committer {
     }
 
     fn make_durable(&mut self, batch: &mut Batch) -> Result<(), EngineError> {
-        let Shared { counters, marks, indexes, recent, logs, backlog, .. } = &*self.shared;
+        let Shared { counters, marks, indexes, recent, logs, backlog } = &*self.shared;
         let mut durability = Durability::Synced;
         if self.faults.on(Fault::AcknowledgeBeforeSync) {
             // This sync covers earlier groups, which were acknowledged long ago.
@@ -384,7 +391,7 @@ impl Committer {
         indexes.stage(batch, self.faults);
         self.effects.log_heads.stage(batch);
         self.peers.stage(self.lane, batch);
-        let epochs = self.shared.identity().stage(self.lane, batch);
+        let epochs = self.identity.lock().stage(self.lane, batch);
         if batch.is_empty() {
             return Ok(());
         }
@@ -400,12 +407,12 @@ impl Committer {
             self.effects.garbage.clear();
         } else {
             self.effects = Effects::default();
-            self.shared.identity().abandon(epochs);
+            self.identity.lock().abandon(epochs);
         }
         committed?;
         indexes.forget_dropped(batch);
         self.peers.committed();
-        if self.shared.identity().committed(epochs)? {
+        if self.identity.lock().committed(epochs)? {
             count(&counters.lease_renewals, 1);
         }
         Ok(())

@@ -9,7 +9,7 @@ use starling_tests::{Client, Cluster, Consistency, Reply, admin, commands, wait}
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// So many scans share one connection that none of them ends during the test.
+/// So many scans share one connection that the last of them does not end during the test.
 const SCANS: i16 = 1_000;
 
 /// Sends a statement many times, without waiting.
@@ -34,15 +34,18 @@ fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> 
     let mut listed = || operator.rows("SELECT id, statement FROM system_views.cluster_statements");
     let id = wait::until("a listed scan", LIMIT, || {
         let rows = listed()?;
-        let at = rows.texts("statement")?.iter().position(|it| it.contains("count(*)"));
+        let at = rows.texts("statement")?.iter().rposition(|it| it.contains("count(*)"));
         at.map(|at| Ok(rows.text(at, "id")?.to_owned())).transpose()
     })?;
     cluster.nodes()[0].client()?.rows("SELECT c FROM app.t WHERE p = 0 AND n = 0")?;
     ensure!(admin::is_ready(cluster.addresses()[0]));
 
     ensure!(cluster.command(2, &["cancel", &id])?.contains("cancelled the statement"));
-    let (reply, _) = read_reply(&scanner.receive()?)?;
-    let Reply::Refused(refusal) = reply else { anyhow::bail!("{reply:?}") };
+    let refusal = loop {
+        if let (Reply::Refused(refusal), _) = read_reply(&scanner.receive()?)? {
+            break refusal;
+        }
+    };
     assert_eq!(
         (refusal.code, &*refusal.message),
         (code::INVALID, "an operator has cancelled the statement")

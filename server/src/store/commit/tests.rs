@@ -186,11 +186,11 @@ fn writes_are_sent_before_the_fsync_and_epochs_of_failed_ones_are_not_reused() {
     };
     assert_eq!(run(&mut committer, Op::Mint(1)), [("made", 0), ("durable", 1)]);
     assert_eq!(run(&mut committer, Op::Mint(1 + EARLY_MAX)), [("durable", 1)]);
-    assert!(committer.shared.identity().first_safe_epoch() <= 1);
+    assert!(committer.identity.lock().first_safe_epoch() <= 1);
     disk.set_room(Room::None);
     assert_eq!(run(&mut committer, Op::DeleteIf(K, 0)), [("made", 0), ("durable", 0)]);
     assert_eq!(run(&mut committer, Op::Forget(K)), [("made", 0), ("refused", 0)]);
-    assert!(committer.shared.identity().first_safe_epoch() > 2 + EARLY_MAX);
+    assert!(committer.identity.lock().first_safe_epoch() > 2 + EARLY_MAX);
 }
 
 #[test]
@@ -369,7 +369,7 @@ fn epochs_survive_a_crash_although_lanes_commit_out_of_order() {
         let committer = &mut lanes[usize::from(lane)];
         let mut batch = committer.make_group(Turn::Own, |_| group.next()).unwrap().batch;
         committer.peers.stage(lane, &mut batch);
-        committer.shared.identity().stage(lane, &mut batch);
+        committer.identity.lock().stage(lane, &mut batch);
         batch
     });
     for batch in batches.iter().rev() {

@@ -9,7 +9,7 @@ use repair::journal::{Changes, hash_of};
 use ring::{HostId, StoreId};
 use schema::{Snapshot, TableEpoch};
 
-use super::{Shared, count};
+use super::{Shared, SharedIdentity, count};
 use crate::faults::{Fault, Faults};
 use crate::store::backlog::WrittenGarbage;
 use crate::store::change_log::Heads;
@@ -30,6 +30,7 @@ pub struct View<'a> {
     pub(super) engine: &'a dyn Engine,
     pub(super) batch: &'a mut Batch,
     pub(super) shared: &'a Shared,
+    pub(super) identity: &'a SharedIdentity,
     pub(super) stamping: StampingState,
     pub(super) peers: &'a mut PeerEpochs,
     /// The metadata, if the group is exclusive and any table has a change log.
@@ -195,13 +196,13 @@ impl View<'_> {
 
     /// Sets whether later mutations may write rows.
     pub fn set_open(&mut self, is_open: bool) {
-        self.shared.identity().is_closed = !is_open;
+        self.identity.lock().is_closed = !is_open;
         self.stamping.is_closed = !is_open;
     }
 
     /// Issues a new actor epoch of [`View::store`].
     pub fn next_epoch(&mut self) -> Result<u64, EpochError> {
-        let mut identity = self.shared.identity();
+        let mut identity = self.identity.lock();
         let epoch = identity.next_epoch();
         self.stamping.may_send_early = identity.may_send_early();
         if epoch == Err(EpochError::LeaseUsedUp) {

@@ -28,7 +28,7 @@ fn a_row_that_is_too_large_to_send_says_so_until_its_elements_expire() -> Result
         let update = format!("UPDATE app.t USING TTL 8 SET m[{at}] = '{value}' WHERE k = 1");
         clients[0].run_at(&update, Consistency::All)?;
     }
-    let selects = ["SELECT name FROM app.t WHERE k = 1", "SELECT name FROM app.t"];
+    let selects = ["SELECT name FROM app.t WHERE k = 1", "SELECT name, m FROM app.t"];
     for select in selects {
         // The two replicas serve their own copy. The third node needs the row to be sent.
         let refusals = clients.iter_mut().filter_map(|client| client.refusal(select).ok());
@@ -40,6 +40,11 @@ fn a_row_that_is_too_large_to_send_says_so_until_its_elements_expire() -> Result
                 "{refusal:?}"
             );
         }
+    }
+    for client in &mut clients {
+        // A replica leaves the map out of its page.
+        let rows = client.rows_at("SELECT name FROM app.t", Consistency::One)?;
+        ensure!(rows.texts("name")? == ["alice"]);
     }
     let total = |name| cluster.running().map(|node| admin::counter(node.address(), name)).sum();
     settle("both replicas to purge the elements", || {
