@@ -20,8 +20,9 @@ use crate::clock::Clock;
 /// A task should yield after this time.
 const SLICE: Duration = Duration::from_millis(1);
 
-/// A task that has run for a whole slice is heavy if its requests took this long on average.
-const REQUEST_COST: Duration = Duration::from_micros(100);
+/// A task that has run for a whole slice is heavy if its requests took this long on average. A read of
+/// a few rows of a CQL partition can take a third of it.
+const REQUEST_COST: Duration = Duration::from_micros(300);
 
 /// Cheap requests save up what they leave of [`REQUEST_COST`], up to this time. A busy connection
 /// then stays where it is after one slow poll, such as one in which the hypervisor took the CPU.
