@@ -158,6 +158,11 @@ impl RangeIndex {
         value_len >= VALUE_BYTES_MIN && self.can_hold(value_len)
     }
 
+    /// Whether the partition with this prefix is indexed.
+    pub fn contains(&self, prefix: &[u8]) -> bool {
+        self.is_used.load(Ordering::Relaxed) && self.state().partitions.contains_key(prefix)
+    }
+
     /// Adds a partition to the index. Does nothing if its range tombstones are missing, unreadable
     /// or too large.
     pub fn load(&self, engine: &dyn Engine, prefix: &[u8]) {
@@ -195,7 +200,7 @@ impl RangeIndex {
         prefix: &[u8],
         clustering: &[u8],
     ) -> Option<RangeDeletion> {
-        if !self.is_used.load(Ordering::Relaxed) || !self.state().partitions.contains_key(prefix) {
+        if !self.contains(prefix) {
             return None;
         }
         let mut state = self.state_at(engine.sequence());

@@ -17,8 +17,9 @@ use schema::{Conflict, CopyError, KeyRange, Order, RowCopy, RowKey};
 
 use super::page::PageBuilder;
 use crate::replica::{EncodedPage, FetchFailure, Reader};
-use crate::store::engine::{Engine, EngineError, Tier};
+use crate::store::engine::{Engine, EngineError, Family, Tier};
 use crate::store::range_index::{IndexedSnapshot, PartitionRanges, RangeIndex};
+use crate::store::write_tracker::{ReadPoint, WriteTracker};
 use partition::PartitionScan;
 
 /// A page ends after it has scanned this many shadowed rows, with the last of them as a tombstone.
@@ -119,7 +120,11 @@ impl<'a> PageRequest<'a> {
     fn read(&self, engine: &dyn Engine, tier: Tier) -> Result<(EncodedPage, usize), SeekError> {
         let mut index = engine.range_index();
         loop {
+            let point = self.point_if_without_tombstones(engine, tier)?;
             let snapshot = RangeIndex::snapshot(engine, tier, self.range)?;
+            let is_current =
+                |(tracker, point): (&WriteTracker, _)| tracker.is_unwritten_since(point);
+            let has_no_tombstones = engine.write_tracker().zip(point).is_some_and(is_current);
             let (partition, page, bytes, scanned) = Default::default();
             let mut scan = PageScan {
                 request: self,
@@ -130,7 +135,9 @@ impl<'a> PageRequest<'a> {
                 bytes,
                 scanned,
             };
-            let Step::Index(prefix) = scan.run()? else { return Ok(scan.finish()) };
+            let Step::Index(prefix) = scan.run(has_no_tombstones)? else {
+                return Ok(scan.finish());
+            };
             drop(scan);
             drop(snapshot);
             if let Some(index) = index.take() {
@@ -138,14 +145,36 @@ impl<'a> PageRequest<'a> {
             }
         }
     }
+
+    /// Returns a point after which the first partition was found without range tombstones.
+    ///
+    /// The row cache can answer this. A lookup in the snapshot would read a block of every `SSTable`
+    /// that has the partition, because its key is the prefix that is in their Bloom filters.
+    fn point_if_without_tombstones(
+        &self,
+        engine: &dyn Engine,
+        tier: Tier,
+    ) -> Result<Option<ReadPoint>, EngineError> {
+        let is_indexed =
+            |prefix: &Bytes| engine.range_index().is_some_and(|it| it.contains(prefix));
+        let Some(prefix) = self.first_partition.as_ref().filter(|it| !is_indexed(it)) else {
+            return Ok(None);
+        };
+        let Some(point) = engine.write_tracker().and_then(|it| it.point(self.range)) else {
+            return Ok(None);
+        };
+        Ok(engine.get_in(tier, Family::Rows, prefix)?.is_none().then_some(point))
+    }
 }
 
 impl<'a> PageScan<'a> {
-    /// Scans until the page is complete or a partition should be indexed.
-    fn run(&mut self) -> Result<Step, SeekError> {
+    /// Scans until the page is complete or a partition should be indexed. The flag says that the
+    /// first partition is known to have no range tombstones.
+    fn run(&mut self, has_no_tombstones: bool) -> Result<Step, SeekError> {
         let (order, snapshot) = (self.request.order, self.snapshot);
         let mut rest = self.request.range.clone();
-        let mut step = self.enter_first_partition()?;
+        let mut step =
+            if has_no_tombstones { Step::Continue } else { self.enter_first_partition()? };
         loop {
             match step {
                 Step::Continue => {}
