@@ -27,16 +27,8 @@ impl Projection {
     /// Whether `of` reads a static column.
     pub(crate) fn is_of_static(&self, of: &ValueSource) -> bool {
         match of {
-            ValueSource::Regular(id)
-            | ValueSource::Conflicts(id)
-            | ValueSource::WriteTime(id)
-            | ValueSource::Ttl(id)
-            | ValueSource::ElementTimes(id, _)
-            | ValueSource::ElementTtls(id, _)
-            | ValueSource::ElementTime(id, _)
-            | ValueSource::ElementTtl(id, _) => self.statics.contains(id),
             ValueSource::Field(shown, _) => self.is_of_static(&shown.of),
-            _ => false,
+            _ => of.column().is_some_and(|id| self.statics.contains(&id)),
         }
     }
 }
