@@ -171,6 +171,8 @@ planted_bugs! {
     DeleteUnannounced = "delete_unannounced",
     /// A DELETE in a siblings table reads only as many replicas as its level requires.
     DeleteAsksOne = "delete_asks_one",
+    /// A write to a merge table is stamped although its row has moved away since its read.
+    StampAfterCleanup = "stamp_after_cleanup",
     /// A write to a merge table takes only the version vector of the row that it has read.
     VectorWithoutCells = "vector_without_cells",
     /// All cells of a statement get the same dot.

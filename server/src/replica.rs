@@ -66,7 +66,7 @@ pub use write::apply::{Apply, IncomingRow};
 pub use write::failure::WriteFailure;
 pub use write::range_deletes::{RangeDelete, RangeDeletes};
 pub use write::receipts::ReceiptError;
-pub use write::stamp::{Stamp, StampListener, StampedRows};
+pub use write::stamp::{PlacementCheck, Stamp, StampListener, StampedRows};
 pub use write::stand_in_quota::StandInQuota;
 pub use write::throttle::GarbageThrottle;
 

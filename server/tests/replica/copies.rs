@@ -48,6 +48,7 @@ fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
             Job::new(Stamp {
                 bytes_max: usize::MAX,
                 range_deletes: Arc::default(),
+                is_placed: None,
                 changes,
                 missed: Missed::new(),
                 rule: SafeRule,

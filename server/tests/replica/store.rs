@@ -93,6 +93,7 @@ impl Store {
             changes,
             bytes_max: usize::MAX,
             range_deletes: Arc::default(),
+            is_placed: None,
             missed: Missed::new(),
             rule,
             counters: Arc::clone(&self.counters),

@@ -51,6 +51,8 @@ struct State {
     breaks: BTreeMap<(IpAddr, IpAddr), u64>,
     /// The directions in which messages are duplicated and reordered.
     meddled: BTreeSet<(IpAddr, IpAddr)>,
+    /// The directions in which only the responses to reads and writes of rows are blocked.
+    held: BTreeSet<(IpAddr, IpAddr)>,
     /// Wakers of the blocked connection halves.
     waiting: BTreeMap<u64, Waker>,
     last_half: u64,
@@ -151,6 +153,16 @@ impl Fabric {
         }
     }
 
+    /// Blocks or unblocks the responses to reads and writes of rows from one node to another.
+    pub(crate) fn hold_responses(&self, from: IpAddr, to: IpAddr, is_on: bool) {
+        self.record.note(format_args!("hold responses {from}>{to}: {is_on}"));
+        if is_on {
+            self.lock().held.insert((from, to));
+        } else if self.lock().held.remove(&(from, to)) {
+            self.wake_all();
+        }
+    }
+
     /// Decides what happens to the next message from one host to another.
     fn meddling(&self, from: IpAddr, to: IpAddr) -> FrameAction {
         if !self.lock().meddled.contains(&(from, to)) {
@@ -211,6 +223,7 @@ impl Fabric {
             local: local.ip(),
             remote: remote.ip(),
             name: Arc::clone(&name),
+            requests_rows: carries.ends_with("rows"),
             born,
         };
         let (reading, writing) = (end(state.next_half()), end(state.next_half()));
@@ -285,6 +298,8 @@ struct End {
     remote: IpAddr,
     /// The connection's addresses and purpose, for the trace.
     name: Arc<str>,
+    /// Whether the local node opened the connection to read and write rows.
+    requests_rows: bool,
     /// The reset count of the two hosts when this connection was opened.
     born: u64,
 }
@@ -325,7 +340,8 @@ impl AsyncRead for TracedReader {
         let Self { end, inner } = &mut *self;
         let state = end.fabric.lock();
         end.check(&state)?;
-        let is_cut = state.is_cut(end.remote, end.local);
+        let is_held = end.requests_rows && state.held.contains(&(end.remote, end.local));
+        let is_cut = is_held || state.is_cut(end.remote, end.local);
         drop(state);
         let before = buffer.filled().len();
         let polled =

@@ -305,7 +305,10 @@ impl Host {
         config.listen.address = address(self.node);
         config.listen.insecure = true;
         config.store.set_sizes(config.store.sizes(Machine::STANDARD));
-        let is_slow = Plan::of(self.seed) == Plan::Scenario(Scenario::LateAnswer);
+        let is_slow = matches!(
+            Plan::of(self.seed),
+            Plan::Scenario(Scenario::LateAnswer | Scenario::EmptiedReplica)
+        );
         config.timeouts.write = WRITE_TIMEOUT * if is_slow { 4 } else { 1 };
         config.timeouts.read = Duration::from_secs(1);
         config.timeouts.metadata = Duration::from_secs(3);

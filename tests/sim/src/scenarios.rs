@@ -10,6 +10,7 @@ mod client_order;
 mod conditional;
 mod dead_cells;
 mod dropped_and_back;
+mod emptied_replica;
 mod ended_logs;
 mod expired_winner;
 mod fewer_and_more;
@@ -117,6 +118,8 @@ pub(crate) enum Scenario {
     ReusedCounter,
     /// A replica stamps writes to rows whose other writes it has not received.
     UnseenWrites,
+    /// A replica loses its rows to a cleanup while its writes wait for their reads.
+    EmptiedReplica,
     /// One client writes through all coordinators without waiting.
     ClientOrder,
 }
@@ -133,12 +136,13 @@ impl Scenario {
     ];
 
     /// The scenarios that need merge tables.
-    const MERGING: [Self; 5] = [
+    const MERGING: [Self; 6] = [
         Self::LostShard,
         Self::LostAnswer,
         Self::ExpiredWinner,
         Self::UnseenWrites,
         Self::ReusedCounter,
+        Self::EmptiedReplica,
     ];
 
     /// Returns the scenario of merge tables for a number. The sequence repeats.
@@ -195,6 +199,7 @@ impl Testbed {
             Scenario::ExpiredWinner => expired_winner::run(self, clients).await,
             Scenario::ReusedCounter => reused_counter::run(self, clients).await,
             Scenario::UnseenWrites => unseen_writes::run(self, clients).await,
+            Scenario::EmptiedReplica => emptied_replica::run(self, clients).await,
             Scenario::ClientOrder => client_order::run(self).await,
         };
         self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));

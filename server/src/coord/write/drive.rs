@@ -205,7 +205,7 @@ impl Coordinator {
                 let stand_ins = plan.stand_in_names(ack_count);
                 return self.respond(request, Ok(WriteResult { written, ack_count, stand_ins }));
             }
-            Err(error @ WriteError::NotReady) if request.needs_stamp() => {
+            Err(error @ WriteError::NotReady) if request.needs_stamp() && newer.is_none() => {
                 return self.stamp_elsewhere(Arc::clone(plan), request, error);
             }
             Err(error) if error.may_have_applied() => error,

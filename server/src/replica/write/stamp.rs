@@ -28,7 +28,6 @@ use crate::store::engine::Family;
 use crate::store::identity::EpochError;
 
 /// A mutation that atomically executes a client's write to one CQL partition.
-#[derive(Debug)]
 pub struct Stamp<R = SafeRule> {
     /// The changes, in order. A later change to a row has the earlier ones in its causal context.
     pub changes: Vec<ReplicaMutation>,
@@ -42,7 +41,13 @@ pub struct Stamp<R = SafeRule> {
     pub bytes_max: usize,
     /// The range deletes that may overtake the changes.
     pub range_deletes: Arc<RangeDeletes>,
+    /// The stamp fails if this returns `false`.
+    pub is_placed: Option<PlacementCheck>,
 }
+
+/// Returns whether the replica set of a write is unchanged. It runs in the commit loop, so no cleanup
+/// can remove the write's rows between the check and the stamp.
+pub type PlacementCheck = Box<dyn FnOnce() -> bool + Send>;
 
 /// The result of a write on the replica that stamped it.
 #[derive(Debug, PartialEq)]
@@ -59,6 +64,9 @@ pub struct StampedRows {
 
 /// Callbacks for the progress of a write. They run in the commit loop, so they must be fast.
 pub trait StampListener: Send + 'static {
+    /// Returns the check for a write that relies on the local rows being those of a replica.
+    fn placement_check(&self) -> Option<PlacementCheck>;
+
     /// The rows are stamped, and may be sent to other replicas during the fsync. Not always called.
     fn on_made(&mut self, made: &Arc<StampedRows>);
 
@@ -107,6 +115,9 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
     fn run(self, view: &mut View<'_>) -> Self::Answer {
         if !view.is_open() {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
+        }
+        if self.is_placed.is_some_and(|is_placed| !is_placed()) {
+            return Err(WriteFailure::Epoch(EpochError::Moved));
         }
         let size = RowsSize::new(&self.changes, self.bytes_max)?;
         let Self { changes, missed, rule, counters, range_deletes, .. } = self;
@@ -345,9 +356,12 @@ impl Replica {
         let large_tables = (!is_large).then(|| Arc::clone(&self.large_tables));
         let checks = large_tables.as_ref().is_some_and(|tables| tables.take_check(table));
         let checked = if checks { self.check_size(&changes, bytes_max) } else { Ok(()) };
+        let is_placed = listener.placement_check();
         let writer = Writer { listener, sends_early, table, large_tables };
         match checked.and_then(|()| self.to_stamp(changes, missed, bytes_max)) {
-            Ok(stamp) => self.commits.submit_with_callback(route, stamp, writer),
+            Ok(stamp) => {
+                self.commits.submit_with_callback(route, Stamp { is_placed, ..stamp }, writer);
+            }
             Err(refused) => writer.on_ended(Ok(Err(refused))),
         }
     }
@@ -384,7 +398,7 @@ impl Replica {
             return Err(WriteFailure::Epoch(EpochError::Fenced));
         }
         let (rule, range_deletes) = (Rule(self.faults), Arc::clone(&self.range_deletes));
-        Ok(Stamp { changes, missed, rule, counters, bytes_max, range_deletes })
+        Ok(Stamp { changes, missed, rule, counters, bytes_max, range_deletes, is_placed: None })
     }
 }
 

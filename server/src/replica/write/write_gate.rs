@@ -67,6 +67,7 @@ mod tests {
             changes: vec![],
             bytes_max: usize::MAX,
             range_deletes: Arc::default(),
+            is_placed: None,
             missed: Missed::new(),
             rule: SafeRule,
             counters: Arc::default(),

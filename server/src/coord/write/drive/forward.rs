@@ -75,9 +75,13 @@ impl Coordinator {
             }
             Ok(plan) => {
                 let request = |done| WriteRequest::new(write, WriteOrigin::Peer, deadline, done);
-                match wait_for_write(|done| self.attempt_with(plan, request(done))).await {
+                let attempt = |done| self.attempt_with(Arc::clone(&plan), request(done));
+                match wait_for_write(attempt).await {
                     Err(WriteError::NotReady | WriteError::KeyReplicaDown { .. }) => {
-                        return Err(Refusal::NotReady);
+                        return Err(match self.check_local_epoch(plan.plan_epoch()) {
+                            Ok(()) => Refusal::NotReady,
+                            Err(_) => Refusal::NotReplica { epoch: self.cluster.epoch() },
+                        });
                     }
                     outcome => outcome,
                 }

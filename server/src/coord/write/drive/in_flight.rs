@@ -28,6 +28,7 @@ use crate::coord::write::{WriteOp, WriteStep, WriteSteps};
 use crate::coord::{CoordCounters, Coordinator};
 use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
 use crate::replica::{StampedRows, WriteFailure};
+use crate::store::identity::EpochError;
 use crate::trace::Component;
 
 /// Keys, and the values that are merged into them.
@@ -125,8 +126,19 @@ impl WriteInFlight {
 
     /// Records that this node has synced the write to disk.
     pub(super) fn on_local_sync(self: &Arc<Self>) {
-        let checked = self.coordinator.check_local_epoch(self.plan.plan_epoch());
-        self.on_response(self.coordinator.cluster.me(), &of_acknowledgement(checked));
+        let response = of_acknowledgement(self.check_local_epoch());
+        self.on_response(self.coordinator.cluster.me(), &response);
+    }
+
+    /// Records that the stamp has not run, because the replica set has changed.
+    pub(super) fn on_moved(self: &Arc<Self>) {
+        self.state().newer = self.check_local_epoch().err().and_then(ReplicaError::newer_epoch);
+        self.event(|op| op.on_stamp_failed(&WriteFailure::Epoch(EpochError::Moved)));
+    }
+
+    /// Fails if this node has learned of another replica set than that of the attempt.
+    pub(super) fn check_local_epoch(&self) -> Result<(), ReplicaError> {
+        self.coordinator.check_local_epoch(self.plan.plan_epoch())
     }
 
     /// Applies an event to the state machine and executes the resulting steps.

@@ -1,7 +1,10 @@
 //! The steps of a write up to its stamp: read first, fetch missing history, and stamp.
 //!
-//! Invariant: a stamp that is already queued cannot be withdrawn. If it runs after the deadline,
-//! its rows are still sent to the other replicas.
+//! Invariants:
+//! - A stamp that is already queued cannot be withdrawn. If it runs after the deadline, its rows are
+//!   still sent to the other replicas.
+//! - The read before a write to a merge table leaves the local row to the stamp. That stamp runs only
+//!   if the replica set is unchanged, because a cleanup could otherwise have removed the row.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +25,10 @@ use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::drive::ReadPurpose;
 use crate::coord::write::WriteOp;
 use crate::coord::{Coordinator, RequestCoordinator};
+use crate::faults::Fault;
 use crate::memory::{Permit, Reservation};
-use crate::replica::{StampListener, StampedRows, WriteFailure};
+use crate::replica::{PlacementCheck, StampListener, StampedRows, WriteFailure};
+use crate::store::identity::EpochError;
 use crate::trace::Component;
 
 /// How many rows of one write are read at once.
@@ -138,7 +143,11 @@ impl WriteInFlight {
         let count = changes.len();
         coordinator.trace.note(Component::Replica, || format!("Stamping here: {count} changes"));
         let bytes_max = permit.as_deref().map_or(coordinator.memory().large_bytes, Permit::bytes);
-        let listener = PendingStamp { write: Arc::clone(self), is_sent: false, _permit: permit };
+        let has_read = |it: &ReplicaMutation| it.cell_write().is_some_and(|it| it.found.is_some());
+        let ends_read =
+            changes.iter().any(has_read) && !coordinator.faults.on(Fault::StampAfterCleanup);
+        let listener =
+            PendingStamp { write: Arc::clone(self), ends_read, is_sent: false, _permit: permit };
         coordinator.replica.write_with_callback(changes, &missed, bytes_max, listener);
     }
 }
@@ -146,11 +155,18 @@ impl WriteInFlight {
 /// Passes the commit loop's progress on to a write.
 struct PendingStamp {
     write: Arc<WriteInFlight>,
+    /// Whether the stamp's row counts as this node's response to the read before the write.
+    ends_read: bool,
     is_sent: bool,
     _permit: Option<Arc<Permit>>,
 }
 
 impl StampListener for PendingStamp {
+    fn placement_check(&self) -> Option<PlacementCheck> {
+        let write = self.ends_read.then(|| Arc::clone(&self.write))?;
+        Some(Box::new(move || write.check_local_epoch().is_ok()))
+    }
+
     fn on_made(&mut self, stamped: &Arc<StampedRows>) {
         self.is_sent = true;
         self.write = self.write.send_stamped(stamped);
@@ -172,6 +188,7 @@ impl StampListener for PendingStamp {
             Err(WriteFailure::OverLimit { bytes }) => {
                 self.write.stamp_with_memory(self.write.coordinator.for_request(None, 0), bytes);
             }
+            Err(WriteFailure::Epoch(EpochError::Moved)) => self.write.on_moved(),
             Err(failure) => self.write.event(|op| op.on_stamp_failed(&failure)),
         }
     }
