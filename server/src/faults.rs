@@ -59,7 +59,7 @@ planted_bugs! {
     LargeMeansAbsent = "large_means_absent",
     /// A merge into a large row loses the versions that it has left encoded.
     DropSkipped = "drop_skipped",
-    /// A write does not outdate the cached pages of its CQL partition.
+    /// A write does not update the cached pages of its CQL partition.
     KeepStalePage = "keep_stale_page",
     /// A write's commit lane does not depend on its token.
     LaneByArrival = "lane_by_arrival",

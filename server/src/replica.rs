@@ -105,7 +105,7 @@ pub struct Replica {
     /// Without a pool, all reads block their caller.
     disk_pool: Option<Arc<DiskPool>>,
     vector_searches: Arc<Semaphore>,
-    partitions: Option<PartitionCache>,
+    partitions: Option<Arc<PartitionCache>>,
     faults: Faults,
 }
 
@@ -231,7 +231,7 @@ impl Replica {
         self.engine
             .memory()
             .into_iter()
-            .chain(self.partitions.as_ref().map(PartitionCache::part))
+            .chain(self.partitions.as_deref().map(PartitionCache::part))
             .collect()
     }
 
@@ -247,10 +247,13 @@ impl Replica {
         Self { disk_pool: Some(Arc::new(pool)), ..self }
     }
 
-    /// Adds a cache of `bytes_max` bytes for the pages of single CQL partitions.
+    /// Adds a cache of `bytes_max` bytes for the pages of single CQL partitions. An engine has at
+    /// most one, and only if it has a write tracker.
     #[must_use]
     pub fn with_partition_cache(self, bytes_max: usize) -> Self {
-        Self { partitions: Some(PartitionCache::new(bytes_max)), ..self }
+        let cache = Arc::new(PartitionCache::new(bytes_max));
+        let is_updated = self.engine.write_tracker().is_some_and(|it| it.observe(cache.clone()));
+        Self { partitions: is_updated.then_some(cache), ..self }
     }
 
     /// Injects faults.

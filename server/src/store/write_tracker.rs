@@ -6,22 +6,28 @@
 //!
 //! Invariant: a commit marks its slots before the engine can show its rows, and counts as finished
 //! only after the engine shows them. So data that was read after a [`ReadPoint`] is current for as
-//! long as its slot has no later commit.
+//! long as its slot has no later commit. A [`CommitObserver`] sees the commit before it counts as
+//! finished.
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, fence};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use schema::KeyRange;
 
 use super::engine::{Batch, Family};
 use crate::faults::{Fault, Faults};
 
-/// The length of the table id, the table epoch and the token at the start of a row key.
-const HEAD_BYTES: usize = 16;
+/// The table id, the table epoch and the token at the start of a row key.
+pub type KeyHead = [u8; 16];
+
+/// Keeps data that is derived from rows up to date.
+pub trait CommitObserver: Send + Sync {
+    /// Called after each commit. A batch that has failed may have been applied too.
+    fn on_commit(&self, batch: &Batch, is_committed: bool);
+}
 
 /// The write history of one engine. All commits to it must go through [`WriteTracker::commit`].
-#[derive(Debug)]
 pub struct WriteTracker {
     slots: Box<[AtomicU64]>,
     /// The number of the last commit with a range deletion, which may affect any slot.
@@ -29,6 +35,7 @@ pub struct WriteTracker {
     /// All commits up to this number have finished.
     finished: AtomicU64,
     commits: Mutex<Commits>,
+    observer: OnceLock<Arc<dyn CommitObserver>>,
     faults: Faults,
 }
 
@@ -43,8 +50,7 @@ struct Commits {
 /// The state of one token of one table, noted before its rows are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadPoint {
-    /// The token's slot.
-    pub slot: usize,
+    slot: usize,
     finished: u64,
 }
 
@@ -52,12 +58,22 @@ impl WriteTracker {
     /// Creates a tracker with this many slots, or with one if `slots` is 0.
     pub fn new(slots: usize, faults: Faults) -> Self {
         let slots = (0..slots.max(1)).map(|_| AtomicU64::new(0)).collect();
-        let (removed, finished, commits) = Default::default();
-        Self { slots, removed, finished, commits, faults }
+        let (removed, finished, commits, observer) = Default::default();
+        Self { slots, removed, finished, commits, observer, faults }
+    }
+
+    /// Shows all later commits to `observer`. Returns `false` if there already is one.
+    #[must_use]
+    pub fn observe(&self, observer: Arc<dyn CommitObserver>) -> bool {
+        self.observer.set(observer).is_ok()
     }
 
     /// Records the writes of `batch`, which `commit` applies to the engine.
-    pub fn commit<T>(&self, batch: &Batch, commit: impl FnOnce() -> T) -> T {
+    pub fn commit<T, E>(
+        &self,
+        batch: &Batch,
+        commit: impl FnOnce() -> Result<T, E>,
+    ) -> Result<T, E> {
         let number = {
             let Commits { last, running } = &mut *self.commits();
             *last += 1;
@@ -67,13 +83,16 @@ impl WriteTracker {
         if batch.removed().any(|(family, _)| family == Family::Rows) {
             self.removed.fetch_max(number, SeqCst);
         }
-        if !self.faults.on(Fault::KeepStalePage) {
-            for head in batch.keys(Family::Rows).filter_map(|key| key.first_chunk()) {
-                self.slots[self.slot_of(head)].fetch_max(number, Relaxed);
-            }
+        for head in batch.keys(Family::Rows).filter_map(|key| key.first_chunk()) {
+            self.slots[self.slot_of(head)].fetch_max(number, Relaxed);
         }
         fence(SeqCst);
         let outcome = commit();
+        if let Some(observer) =
+            self.observer.get().filter(|_| !self.faults.on(Fault::KeepStalePage))
+        {
+            observer.on_commit(batch, outcome.is_ok());
+        }
         let Commits { last, running } = &mut *self.commits();
         running.retain(|it| *it != number);
         self.finished.store(running.first().map_or(*last, |oldest| oldest - 1), SeqCst);
@@ -82,7 +101,7 @@ impl WriteTracker {
 
     /// Returns the current point for a range, or `None` if the range spans several tokens.
     pub fn point(&self, range: &KeyRange) -> Option<ReadPoint> {
-        let head = range.start().first_chunk()?;
+        let head: &KeyHead = range.start().first_chunk()?;
         let is_one_token = range.end()?.starts_with(head);
         is_one_token
             .then(|| ReadPoint { slot: self.slot_of(head), finished: self.finished.load(SeqCst) })
@@ -91,6 +110,13 @@ impl WriteTracker {
     /// Whether every commit that may affect the point's token had finished before that point.
     pub fn is_unwritten_since(&self, point: ReadPoint) -> bool {
         self.slots[point.slot].load(SeqCst).max(self.removed.load(SeqCst)) <= point.finished
+    }
+
+    /// Whether the observer has seen every change of the point's token since that point as a change of
+    /// single keys. That does not hold after a range deletion, or while a commit writes the token.
+    pub fn is_observed_since(&self, point: ReadPoint) -> bool {
+        self.slots[point.slot].load(SeqCst) <= self.finished()
+            && self.removed.load(SeqCst) <= point.finished
     }
 
     /// Returns the number up to which all commits have finished, for [`Self::is_key_unwritten`].
@@ -108,7 +134,7 @@ impl WriteTracker {
         self.commits.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn slot_of(&self, head: &[u8; HEAD_BYTES]) -> usize {
+    fn slot_of(&self, head: &KeyHead) -> usize {
         crc32fast::hash(head) as usize % self.slots.len()
     }
 }
@@ -132,25 +158,30 @@ mod tests {
         batch
     }
 
+    fn commit<T>(tracker: &WriteTracker, batch: &Batch, during: impl FnOnce() -> T) -> T {
+        tracker.commit(batch, || Ok::<_, ()>(during())).unwrap()
+    }
+
     #[test]
     fn a_commit_outdates_the_points_of_its_token_from_before_its_end() {
         let tracker = WriteTracker::new(1_024, Faults::NONE);
         let point = |token| tracker.point(&partition(token).range()).unwrap();
         let (before, other) = (point(1), point(2));
-        let during = tracker.commit(&write_to(1), || {
-            assert!(!tracker.is_unwritten_since(before));
+        let during = commit(&tracker, &write_to(1), || {
+            assert!(!tracker.is_unwritten_since(before) && !tracker.is_observed_since(before));
             point(1)
         });
         let are_current =
             [before, during, point(1), other].map(|it| tracker.is_unwritten_since(it));
         assert_eq!(are_current, [false, false, true, true]);
+        assert!(tracker.is_observed_since(before));
     }
 
     #[test]
     fn a_commit_that_overtakes_another_does_not_count_for_it() {
         let tracker = WriteTracker::new(1_024, Faults::NONE);
-        let during = tracker.commit(&write_to(1), || {
-            tracker.commit(&write_to(2), || ());
+        let during = commit(&tracker, &write_to(1), || {
+            commit(&tracker, &write_to(2), || ());
             tracker.point(&partition(1).range()).unwrap()
         });
         assert_eq!((tracker.is_unwritten_since(during), tracker.finished()), (false, 2));
@@ -162,8 +193,8 @@ mod tests {
         let before = tracker.point(&partition(1).range()).unwrap();
         let mut batch = Batch::default();
         batch.remove_range(Family::Rows, TABLE.range());
-        tracker.commit(&batch, || ());
-        assert!(!tracker.is_unwritten_since(before));
+        commit(&tracker, &batch, || ());
+        assert!(!tracker.is_unwritten_since(before) && !tracker.is_observed_since(before));
     }
 
     #[test]

@@ -1,11 +1,14 @@
 //! A cache of small pages of single CQL partitions, such as the newest rows of a time series.
 //!
 //! Reading such a page from the engine takes an iterator and a seek in the memtable and in every
-//! level. A hit is one lookup, and the page's digest is computed only once.
+//! level. A hit is one lookup. Commits update the cached pages (`update`), so the cache also serves
+//! partitions that are being written.
 //!
-//! Invariant: a page is served only if no commit has touched its CQL partition since before the
-//! page was read; see [`WriteTracker`]. Writes do not update or evict pages, so they cost the same
-//! whatever is cached. An outdated page stays until it is read again or evicted.
+//! Invariant: a page that is served equals the page that the engine would return. It is added only if
+//! no commit has touched its token during its read, and it is not served while one does; see
+//! [`WriteTracker`].
+
+mod update;
 
 use std::hash::RandomState;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,15 +18,24 @@ use quick_cache::Weighter;
 use quick_cache::unsync::{Cache, DefaultLifecycle};
 use schema::{Conflict, KeyRange, Order};
 
+use self::update::{PageUpdate, RowChange, update};
 use crate::memory::MemoryUse;
 use crate::replica::{EncodedPage, FetchFailure, Reader, ReplicaCounters, ReplicaPage};
-use crate::store::write_tracker::{ReadPoint, WriteTracker};
+use crate::store::engine::{Batch, Family};
+use crate::store::write_tracker::{CommitObserver, KeyHead, ReadPoint, WriteTracker};
 
 /// Larger pages are not cached, so that paging through a long partition evicts nothing.
 const CACHED_BYTES_MAX: usize = 32 << 10;
 
-/// The approximate overhead of an entry, in addition to its bounds and its rows.
-const ENTRY_BYTES: usize = 384;
+/// The number of pages that are cached for one token. Each write of that token checks all of them.
+const PAGES_MAX: usize = 4;
+
+/// A page is evicted if more commits than this change it between two reads. Further updates would
+/// cost more than a read from the engine.
+const UNREAD_UPDATES_MAX: u8 = 8;
+
+/// The approximate overhead of a page, in addition to its bounds and its rows.
+const ENTRY_BYTES: usize = 512;
 
 const SHARDS: usize = 32;
 
@@ -47,12 +59,16 @@ pub(in crate::replica) struct PartitionCache {
     shards: [Mutex<Shard>; SHARDS],
 }
 
-type Shard = Cache<PageKey, CachedPage, PageWeight, RandomState>;
+/// The pages of each token, least recently added first.
+type Shard = Cache<KeyHead, Vec<CachedPage>, PageWeight, RandomState>;
 
-/// A [`PageQuery`] in one buffer, which is shared with no request.
-type PageKey = Vec<u8>;
-
-type CachedPage = (ReadPoint, Arc<EncodedPage>);
+struct CachedPage {
+    query: PageQuery,
+    page: Arc<EncodedPage>,
+    /// The point before the page was read from the engine.
+    point: ReadPoint,
+    unread_updates: u8,
+}
 
 #[derive(Clone)]
 struct PageWeight;
@@ -76,11 +92,11 @@ impl Reader<'_> {
         else {
             return read().map(Arc::new);
         };
-        let Some(point) = tracker.point(range).filter(|_| !replica.is_fenced()) else {
+        let point = tracker.point(range).filter(|_| !replica.is_fenced());
+        let Some((point, head)) = point.zip(range.start().first_chunk()) else {
             return read().map(Arc::new);
         };
-        let key = query.key();
-        if let Some(page) = cache.get(point.slot, &key, tracker) {
+        if let Some(page) = cache.get(head, query, tracker) {
             ReplicaCounters::count(&replica.counters.partition_cache_hits, 1);
             return Ok(page);
         }
@@ -91,7 +107,7 @@ impl Reader<'_> {
         }
         page.shrink();
         let page = Arc::new(page);
-        cache.shard(point.slot).insert(key, (point, Arc::clone(&page)));
+        cache.insert(head, CachedPage::new(query, &page, point), tracker);
         Ok(page)
     }
 
@@ -106,15 +122,6 @@ impl Reader<'_> {
     ) -> Result<ReplicaPage, FetchFailure> {
         let decoded = page.decode(query.conflict);
         decoded.map_err(|error| self.replica.counters.damaged(query.range.start(), &error))
-    }
-}
-
-impl PageQuery {
-    /// The conflict mode is left out, because the range names the table.
-    fn key(&self) -> PageKey {
-        let (start, end) = (self.range.start(), self.range.end().map_or(&[][..], Bytes::as_ref));
-        let flags = [u8::from(self.order == Order::Reverse), u8::from(self.omits_shadowed)];
-        [&flags, &self.rows_max.to_be_bytes()[..], &start.len().to_be_bytes(), start, end].concat()
     }
 }
 
@@ -136,21 +143,108 @@ impl PartitionCache {
         MemoryUse::of_cache("partition_cache", sum(Shard::weight), sum(Shard::capacity))
     }
 
-    fn get(&self, slot: usize, key: &PageKey, tracker: &WriteTracker) -> Option<Arc<EncodedPage>> {
-        let shard = self.shard(slot);
-        let (point, page) = shard.get(key)?;
-        tracker.is_unwritten_since(*point).then(|| Arc::clone(page))
+    fn get(
+        &self,
+        head: &KeyHead,
+        query: &PageQuery,
+        tracker: &WriteTracker,
+    ) -> Option<Arc<EncodedPage>> {
+        let mut shard = self.shard_of(head);
+        let mut pages = shard.get_mut(head)?;
+        let cached = pages.iter_mut().find(|it| it.query == *query)?;
+        cached.unread_updates = 0;
+        tracker.is_observed_since(cached.point).then(|| Arc::clone(&cached.page))
     }
 
-    fn shard(&self, slot: usize) -> MutexGuard<'_, Shard> {
-        self.shards[slot % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+    fn insert(&self, head: &KeyHead, cached: CachedPage, tracker: &WriteTracker) {
+        let mut shard = self.shard_of(head);
+        // A commit that starts after this check needs the lock, so it will find the page.
+        if !tracker.is_unwritten_since(cached.point) {
+            return;
+        }
+        let mut pages = take_pages(&mut shard, head).unwrap_or_default();
+        pages.retain(|it| it.query != cached.query);
+        pages.drain(..pages.len().saturating_sub(PAGES_MAX - 1));
+        pages.reserve_exact(1);
+        pages.push(cached);
+        shard.insert(*head, pages);
+    }
+
+    /// Applies all changes that one commit has made to a token.
+    fn apply(&self, head: &KeyHead, changes: &[RowChange<'_>], is_committed: bool) {
+        let mut shard = self.shard_of(head);
+        let Some(mut pages) = take_pages(&mut shard, head) else { return };
+        pages.retain_mut(|cached| is_committed && cached.apply(changes));
+        // Unlike a change in place, this evicts other entries if the pages have grown.
+        if pages.is_empty() || shard.replace(*head, pages, true).is_err() {
+            shard.remove(head);
+        }
+    }
+
+    fn shard_of(&self, head: &KeyHead) -> MutexGuard<'_, Shard> {
+        let [.., low_token_byte] = *head;
+        self.shard(usize::from(low_token_byte) % SHARDS)
+    }
+
+    fn shard(&self, at: usize) -> MutexGuard<'_, Shard> {
+        self.shards[at].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Weighter<PageKey, CachedPage> for PageWeight {
-    fn weight(&self, key: &PageKey, (_, page): &CachedPage) -> u64 {
-        (ENTRY_BYTES + key.len() + page.rows().len()) as u64
+impl CommitObserver for PartitionCache {
+    fn on_commit(&self, batch: &Batch, is_committed: bool) {
+        fn head_of<'a>((key, _): &RowChange<'a>) -> Option<&'a KeyHead> {
+            key.first_chunk()
+        }
+        let changes: Vec<_> = batch.changes(Family::Rows).collect();
+        for changes in changes.chunk_by(|one, next| head_of(one) == head_of(next)) {
+            if let Some(head) = head_of(&changes[0]) {
+                self.apply(head, changes, is_committed);
+            }
+        }
     }
+}
+
+impl CachedPage {
+    fn new(query: &PageQuery, page: &Arc<EncodedPage>, point: ReadPoint) -> Self {
+        // The bounds may share the buffer of a request.
+        let copy = |bound: &Bytes| Bytes::copy_from_slice(bound);
+        let range = KeyRange::new(copy(query.range.start()), query.range.end().map(copy));
+        let query = PageQuery { range, ..*query };
+        Self { query, page: Arc::clone(page), point, unread_updates: 0 }
+    }
+
+    /// Returns whether the page stays in the cache.
+    fn apply(&mut self, changes: &[RowChange<'_>]) -> bool {
+        match update(&self.query, &self.page, changes) {
+            PageUpdate::Unchanged => true,
+            PageUpdate::Changed(page) => {
+                self.page = Arc::new(page);
+                self.unread_updates += 1;
+                self.unread_updates <= UNREAD_UPDATES_MAX
+            }
+            PageUpdate::Evict => false,
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let range = &self.query.range;
+        ENTRY_BYTES
+            + range.start().len()
+            + range.end().map_or(0, Bytes::len)
+            + self.page.rows().len()
+    }
+}
+
+impl Weighter<KeyHead, Vec<CachedPage>> for PageWeight {
+    fn weight(&self, _: &KeyHead, pages: &Vec<CachedPage>) -> u64 {
+        pages.iter().map(CachedPage::bytes).sum::<usize>().max(1) as u64
+    }
+}
+
+/// Takes the pages out of their entry, which keeps its place in the eviction order.
+fn take_pages(shard: &mut Shard, head: &KeyHead) -> Option<Vec<CachedPage>> {
+    shard.peek_mut(head).map(|mut pages| std::mem::take(&mut *pages))
 }
 
 #[cfg(test)]

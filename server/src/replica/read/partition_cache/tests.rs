@@ -54,29 +54,91 @@ fn hits(replica: &Replica) -> u64 {
     replica.counters().partition_cache_hits.load(Ordering::Relaxed)
 }
 
+/// Two CQL partitions share each token.
+fn random_partition(random: &mut StdRng) -> PartitionPrefix {
+    let name = if random.random_ratio(1, 4) { b"q" } else { b"p" };
+    PartitionPrefix::new(TABLE, Token::new(random.random_range(0..2)), name)
+}
+
+fn random_query(random: &mut StdRng) -> PageQuery {
+    let of = random_partition(random);
+    let token = Token::new(random.random_range(0..2));
+    let range = match random.random_range(0..4) {
+        0 => of.range(),
+        1 => of.range_with_static(),
+        2 => KeyRange::between(of.row(&[2]), of.row(&[6])),
+        _ => TABLE.range_of_tokens(&(token..=token)),
+    };
+    let order = if random.random() { Order::Forward } else { Order::Reverse };
+    let (rows_max, omits_shadowed) = (random.random_range(1..5), random.random());
+    PageQuery { conflict: Conflict::Lww, range, order, rows_max, omits_shadowed }
+}
+
+fn add_random_change(batch: &mut Batch, random: &mut StdRng) {
+    let (of, clustering) = (random_partition(random), random.random_range(0..9));
+    let key = if clustering == 8 { of.static_row() } else { of.row(&[clustering]) };
+    let (timestamp, mut row) = (random.random_range(0..50), Row::default());
+    let stamp = WriteStamp { timestamp, operation: 0 };
+    row.set(random.random_range(0..3), stamp, Expiry::Never, Some("v".into()));
+    match random.random_range(0..60) {
+        0 => {
+            let mut ranges = Ranges::default();
+            ranges.cover(vec![clustering].into(), Some(vec![clustering + 2].into()), timestamp);
+            batch.merge(Family::Rows, of.as_bytes().clone(), ranges.encode());
+        }
+        1 => batch.delete(Family::Rows, of.as_bytes().clone()),
+        2..5 => batch.delete(Family::Rows, key),
+        5..10 => batch.put(Family::Rows, key, row.encode()),
+        _ => batch.merge(Family::Rows, key, row.encode()),
+    }
+}
+
 #[test]
 fn a_page_equals_the_stored_rows_after_any_writes_and_deletions() {
     let (replica, mut random) = (replica(), StdRng::seed_from_u64(1));
-    for now in 0..5_000 {
-        let of = random.random_range(0..4);
-        match random.random_range(0..100) {
-            0 => commit(&replica, |batch| batch.remove_range(Family::Rows, TABLE.range())),
-            1 => {
-                let (mut ranges, prefix) = (Ranges::default(), partition(of).as_bytes().clone());
-                ranges.cover(Bytes::new(), None, now);
-                commit(&replica, |batch| batch.merge(Family::Rows, prefix, ranges.encode()));
+    for round in 0..500 {
+        let queries = [(); 3].map(|()| random_query(&mut random));
+        commit(&replica, |batch| batch.remove_range(Family::Rows, TABLE.range()));
+        for _ in 0..20 {
+            for query @ PageQuery { conflict, range, order, rows_max, .. } in &queries {
+                let stored = if query.omits_shadowed {
+                    replica.reader().seek_range(range, *order, *rows_max)
+                } else {
+                    replica.reader().scan_range(*conflict, range, *order, *rows_max)
+                };
+                let page = replica.reader().page(query).unwrap();
+                assert_eq!(page.digest(), stored.unwrap().digest(), "{round} {query:?}");
             }
-            2..20 => insert(&replica, of, random.random_range(0..8), now),
-            _ => {
-                let order = if random.random() { Order::Forward } else { Order::Reverse };
-                let query = query(of, order, random.random_range(1..3));
-                let page = replica.reader().page(&query).unwrap();
-                let stored = replica.reader().seek_range(&query.range, order, query.rows_max);
-                assert_eq!(page.digest(), stored.unwrap().digest(), "{now}");
-            }
+            let count = random.random_range(1..4);
+            commit(&replica, |batch| {
+                (0..count).for_each(|_| add_random_change(batch, &mut random))
+            });
         }
     }
-    assert!(hits(&replica) > 500, "{}", hits(&replica));
+    assert!(hits(&replica) > 15_000, "{}", hits(&replica));
+}
+
+#[test]
+fn a_page_is_updated_only_while_it_is_read() {
+    let (replica, query) = (replica(), query(0, Order::Reverse, 10));
+    let mut rows = 0..;
+    let mut is_hit_after = |writes: u8| {
+        rows.by_ref().take(writes.into()).for_each(|row| insert(&replica, 0, row, 1));
+        let before = hits(&replica);
+        replica.reader().page(&query).unwrap();
+        hits(&replica) > before
+    };
+    let writes = [0, UNREAD_UPDATES_MAX, UNREAD_UPDATES_MAX, UNREAD_UPDATES_MAX + 1, 1];
+    assert_eq!(writes.map(&mut is_hit_after), [false, true, true, false, true]);
+}
+
+#[test]
+fn a_failed_commit_evicts_the_pages_of_its_tokens() {
+    let (replica, query, mut batch) = (replica(), query(0, Order::Forward, 10), Batch::default());
+    replica.reader().page(&query).unwrap();
+    batch.put(Family::Rows, partition(0).row(b"c"), Row::default().encode());
+    replica.engine().write_tracker().unwrap().commit(&batch, || Err::<(), _>(())).unwrap_err();
+    assert_eq!((replica.reader().page(&query).unwrap().row_count(), hits(&replica)), (0, 0));
 }
 
 #[test]
@@ -102,9 +164,10 @@ fn a_page_never_lacks_a_row_that_the_engine_has_shown() {
 fn the_cache_stays_within_its_size_and_keeps_no_long_page() {
     let replica = replica();
     for of in 0..20_000 {
-        insert(&replica, of, 0, 1);
         replica.reader().page(&query(of, Order::Forward, 10)).unwrap();
     }
+    // The cached pages grow.
+    (0..20_000).for_each(|of| insert(&replica, of, 0, 1));
     let cache = replica.partitions.as_ref().unwrap();
     let bytes: u64 = (0..SHARDS).map(|shard| cache.shard(shard).weight()).sum();
     assert!((CACHE_BYTES as u64 / 2..=CACHE_BYTES as u64).contains(&bytes), "{bytes}");
