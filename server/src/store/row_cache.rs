@@ -197,13 +197,16 @@ impl RowCache {
         commit: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let hashes = self.mark(batch);
-        let commit = || self.range_index.commit(self.engine.as_ref(), batch, commit);
-        let committed = self.write_tracker.commit(batch, commit);
-        for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
-            for shard in &self.shards {
-                shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);
+        let committed = self.write_tracker.commit(batch, || {
+            let committed = self.range_index.commit(self.engine.as_ref(), batch, commit);
+            // Once the commit counts as finished, a page could be cached that relies on these rows.
+            for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
+                for shard in &self.shards {
+                    shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);
+                }
             }
-        }
+            committed
+        });
         self.unmark(batch, &hashes, committed.is_ok());
         committed
     }

@@ -112,8 +112,8 @@ impl WriteTracker {
         self.slots[point.slot].load(SeqCst).max(self.removed.load(SeqCst)) <= point.finished
     }
 
-    /// Whether the observer has seen every change of the point's token since that point as a change of
-    /// single keys. That does not hold after a range deletion, or while a commit writes the token.
+    /// Whether the observer has seen each changed key of the point's token since that point. That
+    /// does not hold after a range deletion, or while a commit writes the token.
     pub fn is_observed_since(&self, point: ReadPoint) -> bool {
         self.slots[point.slot].load(SeqCst) <= self.finished()
             && self.removed.load(SeqCst) <= point.finished

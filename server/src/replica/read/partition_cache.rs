@@ -4,8 +4,8 @@
 //! level. A hit is one lookup. Commits update the cached pages (`update`), so the cache also serves
 //! partitions that are being written.
 //!
-//! Invariant: a page that is served equals the page that the engine would return. It is added only if
-//! no commit has touched its token during its read, and it is not served while one does; see
+//! Invariant: a page that is served equals the page that the engine would return. It is added only
+//! if no commit has touched its token during its read, and it is not served while one does; see
 //! [`WriteTracker`].
 
 mod update;
@@ -19,6 +19,7 @@ use quick_cache::unsync::{Cache, DefaultLifecycle};
 use schema::{Conflict, KeyRange, Order};
 
 use self::update::{PageUpdate, RowChange, update};
+use super::seek::can_seek;
 use crate::memory::MemoryUse;
 use crate::replica::{EncodedPage, FetchFailure, Reader, ReplicaCounters, ReplicaPage};
 use crate::store::engine::{Batch, Family};
@@ -30,9 +31,10 @@ const CACHED_BYTES_MAX: usize = 32 << 10;
 /// The number of pages that are cached for one token. Each write of that token checks all of them.
 const PAGES_MAX: usize = 4;
 
-/// A page is evicted if more commits than this change it between two reads. Further updates would
-/// cost more than a read from the engine.
-const UNREAD_UPDATES_MAX: u8 = 8;
+/// A page is evicted once the commits since its last read have cost more than this. A read from the
+/// engine is then cheaper. Checking a page costs 1, and changing it costs [`UPDATE_COST`].
+const UNREAD_COST_MAX: u8 = 64;
+const UPDATE_COST: u8 = 8;
 
 /// The approximate overhead of a page, in addition to its bounds and its rows.
 const ENTRY_BYTES: usize = 512;
@@ -59,7 +61,7 @@ pub(in crate::replica) struct PartitionCache {
     shards: [Mutex<Shard>; SHARDS],
 }
 
-/// The pages of each token, least recently added first.
+/// The pages of each token, least recently used first.
 type Shard = Cache<KeyHead, Vec<CachedPage>, PageWeight, RandomState>;
 
 struct CachedPage {
@@ -67,7 +69,8 @@ struct CachedPage {
     page: Arc<EncodedPage>,
     /// The point before the page was read from the engine.
     point: ReadPoint,
-    unread_updates: u8,
+    /// See [`UNREAD_COST_MAX`].
+    unread_cost: u8,
 }
 
 #[derive(Clone)]
@@ -125,6 +128,13 @@ impl Reader<'_> {
     }
 }
 
+impl PageQuery {
+    /// Whether the page is one that only [`Reader::seek_range`] returns.
+    fn seeks(&self) -> bool {
+        self.omits_shadowed && can_seek(&self.range, self.order)
+    }
+}
+
 impl PartitionCache {
     /// Creates a cache that uses about `bytes_max` bytes at most.
     pub(in crate::replica) fn new(bytes_max: usize) -> Self {
@@ -151,8 +161,10 @@ impl PartitionCache {
     ) -> Option<Arc<EncodedPage>> {
         let mut shard = self.shard_of(head);
         let mut pages = shard.get_mut(head)?;
-        let cached = pages.iter_mut().find(|it| it.query == *query)?;
-        cached.unread_updates = 0;
+        let at = pages.iter().position(|it| it.query == *query)?;
+        pages[at..].rotate_left(1);
+        let cached = pages.last_mut()?;
+        cached.unread_cost = 0;
         tracker.is_observed_since(cached.point).then(|| Arc::clone(&cached.page))
     }
 
@@ -211,20 +223,20 @@ impl CachedPage {
         let copy = |bound: &Bytes| Bytes::copy_from_slice(bound);
         let range = KeyRange::new(copy(query.range.start()), query.range.end().map(copy));
         let query = PageQuery { range, ..*query };
-        Self { query, page: Arc::clone(page), point, unread_updates: 0 }
+        Self { query, page: Arc::clone(page), point, unread_cost: 0 }
     }
 
     /// Returns whether the page stays in the cache.
     fn apply(&mut self, changes: &[RowChange<'_>]) -> bool {
-        match update(&self.query, &self.page, changes) {
-            PageUpdate::Unchanged => true,
+        self.unread_cost += match update(&self.query, &self.page, changes) {
+            PageUpdate::Unchanged => 1,
             PageUpdate::Changed(page) => {
                 self.page = Arc::new(page);
-                self.unread_updates += 1;
-                self.unread_updates <= UNREAD_UPDATES_MAX
+                UPDATE_COST
             }
-            PageUpdate::Evict => false,
-        }
+            PageUpdate::Evict => return false,
+        };
+        self.unread_cost <= UNREAD_COST_MAX
     }
 
     fn bytes(&self) -> usize {

@@ -53,6 +53,11 @@ impl Reader<'_> {
     }
 }
 
+/// Whether [`Reader::seek_range`] supports a read. Otherwise it returns all stored rows.
+pub(super) fn can_seek(range: &KeyRange, order: Order) -> bool {
+    order == Order::Forward || PageRequest::new(range, order, 1, 0).is_some()
+}
+
 /// Why a page cannot be read.
 #[derive(Debug, thiserror::Error)]
 enum SeekError {

@@ -45,8 +45,8 @@ pub struct Stamp<R = SafeRule> {
     pub is_placed: Option<PlacementCheck>,
 }
 
-/// Returns whether the replica set of a write is unchanged. It runs in the commit loop, so no cleanup
-/// can remove the write's rows between the check and the stamp.
+/// Returns whether the replica set of a write is unchanged. It runs in the commit loop, so no
+/// cleanup can remove the write's rows between the check and the stamp.
 pub type PlacementCheck = Box<dyn FnOnce() -> bool + Send>;
 
 /// The result of a write on the replica that stamped it.

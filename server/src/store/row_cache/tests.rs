@@ -1,10 +1,12 @@
 use std::collections::BTreeMap;
+use std::sync::Weak;
 
 use proptest::prelude::*;
 use repair::cells::{Expiry, Row, WriteStamp};
 
 use super::super::memory::MemoryDisk;
 use super::*;
+use crate::store::write_tracker::CommitObserver;
 
 fn cached(disk: &MemoryDisk, bytes_max: usize) -> RowCache {
     RowCache::before(Arc::new(disk.open()), bytes_max, Faults::NONE)
@@ -48,6 +50,23 @@ fn a_row_is_read_from_the_engine_once_and_reflects_the_last_write() {
     commit(&cache, |batch| batch.put(Family::Rows, "k", row(4)));
     cache.remove_range(Family::Rows, &KeyRange::all()).unwrap();
     assert_eq!(get(&cache, "k"), None);
+}
+
+#[test]
+fn a_removed_row_leaves_the_cache_before_its_commit_counts_as_finished() {
+    struct Reading(Weak<RowCache>, Mutex<Vec<Option<Bytes>>>);
+    impl CommitObserver for Reading {
+        fn on_commit(&self, _: &Batch, _: bool) {
+            self.1.lock().unwrap().push(get(&*self.0.upgrade().unwrap(), "k"));
+        }
+    }
+    let cache = Arc::new(cached(&MemoryDisk::new(), 1 << 20));
+    commit(&*cache, |batch| batch.put(Family::Rows, "k", row(1)));
+    assert_eq!(get(&*cache, "k"), Some(row(1)));
+    let reading = Arc::new(Reading(Arc::downgrade(&cache), Mutex::default()));
+    assert!(cache.write_tracker.observe(reading.clone()));
+    cache.remove_range(Family::Rows, &KeyRange::all()).unwrap();
+    assert_eq!(*reading.1.lock().unwrap(), [None]);
 }
 
 #[test]

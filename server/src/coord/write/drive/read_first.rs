@@ -130,7 +130,9 @@ impl Coordinator {
         purpose: ReadPurpose,
         deadline: Instant,
     ) -> Result<Siblings, ReadError> {
-        let (me, is_stamped_here) = (self.cluster.me(), purpose == ReadPurpose::Stamp);
+        let me = self.cluster.me();
+        // A stand-in reads its own row now, because hinted handoff may remove it before the stamp.
+        let is_stamped_here = purpose == ReadPurpose::Stamp && plan.is_stamping_replica(me);
         let replicas = self.near_replicas(plan).into_iter().map(|host| (host, false));
         let targets = replicas.chain(plan.stand_ins().into_iter().map(|host| (host, true)));
         let ask = |(host, as_stand_in): (HostId, bool)| async move {

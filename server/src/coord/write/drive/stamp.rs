@@ -1,10 +1,10 @@
 //! The steps of a write up to its stamp: read first, fetch missing history, and stamp.
 //!
 //! Invariants:
-//! - A stamp that is already queued cannot be withdrawn. If it runs after the deadline, its rows are
-//!   still sent to the other replicas.
-//! - The read before a write to a merge table leaves the local row to the stamp. That stamp runs only
-//!   if the replica set is unchanged, because a cleanup could otherwise have removed the row.
+//! - A stamp that is already queued cannot be withdrawn. If it runs after the deadline, its rows
+//!   are still sent to the other replicas.
+//! - The read before a write to a merge table leaves the local row to the stamp. That stamp runs
+//!   only if the replica set is unchanged, because a cleanup could otherwise have removed the row.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -188,7 +188,11 @@ impl StampListener for PendingStamp {
             Err(WriteFailure::OverLimit { bytes }) => {
                 self.write.stamp_with_memory(self.write.coordinator.for_request(None, 0), bytes);
             }
-            Err(WriteFailure::Epoch(EpochError::Moved)) => self.write.on_moved(),
+            Err(WriteFailure::Epoch(EpochError::Moved)) => {
+                // The next attempt's read may need a permit itself.
+                self.write.with_request(|request| request.permit = None);
+                self.write.on_moved();
+            }
             Err(failure) => self.write.event(|op| op.on_stamp_failed(&failure)),
         }
     }

@@ -63,11 +63,12 @@ fn random_partition(random: &mut StdRng) -> PartitionPrefix {
 fn random_query(random: &mut StdRng) -> PageQuery {
     let of = random_partition(random);
     let token = Token::new(random.random_range(0..2));
+    let [first, second] = [b"p", b"q"].map(|name| PartitionPrefix::new(TABLE, token, name));
     let range = match random.random_range(0..4) {
         0 => of.range(),
         1 => of.range_with_static(),
         2 => KeyRange::between(of.row(&[2]), of.row(&[6])),
-        _ => TABLE.range_of_tokens(&(token..=token)),
+        _ => KeyRange::between(first.static_row(), second.row(&[6])),
     };
     let order = if random.random() { Order::Forward } else { Order::Reverse };
     let (rows_max, omits_shadowed) = (random.random_range(1..5), random.random());
@@ -111,25 +112,37 @@ fn a_page_equals_the_stored_rows_after_any_writes_and_deletions() {
             }
             let count = random.random_range(1..4);
             commit(&replica, |batch| {
-                (0..count).for_each(|_| add_random_change(batch, &mut random))
+                (0..count).for_each(|_| add_random_change(batch, &mut random));
             });
         }
     }
-    assert!(hits(&replica) > 15_000, "{}", hits(&replica));
+    assert!(hits(&replica) > 20_000, "{}", hits(&replica));
 }
 
 #[test]
 fn a_page_is_updated_only_while_it_is_read() {
-    let (replica, query) = (replica(), query(0, Order::Reverse, 10));
-    let mut rows = 0..;
-    let mut is_hit_after = |writes: u8| {
-        rows.by_ref().take(writes.into()).for_each(|row| insert(&replica, 0, row, 1));
-        let before = hits(&replica);
-        replica.reader().page(&query).unwrap();
-        hits(&replica) > before
-    };
-    let writes = [0, UNREAD_UPDATES_MAX, UNREAD_UPDATES_MAX, UNREAD_UPDATES_MAX + 1, 1];
-    assert_eq!(writes.map(&mut is_hit_after), [false, true, true, false, true]);
+    // Appended rows change only the page of the newest rows.
+    for (order, cost) in [(Order::Reverse, UPDATE_COST), (Order::Forward, 1)] {
+        let (replica, query, mut rows) = (replica(), query(0, order, 1), 0..);
+        let mut is_hit_after = |writes: u8| {
+            rows.by_ref().take(writes.into()).for_each(|row| insert(&replica, 0, row, 1));
+            let before = hits(&replica);
+            replica.reader().page(&query).unwrap();
+            hits(&replica) > before
+        };
+        let most = UNREAD_COST_MAX / cost;
+        let are_hits = [1, most, most, most + 1, 1].map(&mut is_hit_after);
+        assert_eq!(are_hits, [false, true, true, false, true]);
+    }
+}
+
+#[test]
+fn a_repeated_query_stays_cached_beside_others_of_its_partition() {
+    let replica = replica();
+    for rows_max in (2..12).flat_map(|other| [1, other]) {
+        replica.reader().page(&query(0, Order::Forward, rows_max)).unwrap();
+    }
+    assert_eq!(hits(&replica), 9);
 }
 
 #[test]

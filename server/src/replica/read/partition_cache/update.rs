@@ -52,8 +52,8 @@ pub(super) fn update(
     merged.map_or(PageUpdate::Evict, PageUpdate::Changed)
 }
 
-/// Merges changes, given in read order, into the rows of a page. Returns `None` if the result is too
-/// large or has an unreadable row.
+/// Merges changes, given in read order, into the rows of a page. Returns `None` if the result is
+/// too large or has an unreadable row.
 fn merge<'a>(
     query: &PageQuery,
     page: &EncodedPage,
@@ -85,7 +85,7 @@ fn merge<'a>(
         push(&mut merged, key, &row)?;
     }
     // A read that omits shadowed rows does not look beyond a full page.
-    let is_cut = query.omits_shadowed && merged.row_count() == rows_max;
+    let is_cut = merged.row_count() == rows_max && query.seeks();
     merged.has_more =
         page.has_more() || is_cut || rows.peek().is_some() || changes.peek().is_some();
     let mut merged = merged.finish();
