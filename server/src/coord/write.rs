@@ -205,7 +205,7 @@ impl WriteOp {
                 None => return self.give_up(),
             },
             WriteFailure::Receipt(error) => WriteError::Invalid(RowError::Receipt(*error)),
-            WriteFailure::Epoch(_) => WriteError::NotReady,
+            WriteFailure::Epoch(_) | WriteFailure::Moved => WriteError::NotReady,
             WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => WriteError::Overloaded,
             WriteFailure::NoSpace => WriteError::NoSpace,
             // A timeout is how the protocol says that a write may have been applied.

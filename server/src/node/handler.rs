@@ -405,7 +405,7 @@ fn done(answer: &PeerAnswer, body: &Body) -> String {
 fn refusal(failure: &WriteFailure) -> Refusal {
     match failure {
         WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => Refusal::Damaged,
-        WriteFailure::Epoch(_) => Refusal::NotReady,
+        WriteFailure::Epoch(_) | WriteFailure::Moved => Refusal::NotReady,
         WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => Refusal::Overloaded,
         WriteFailure::NoSpace => Refusal::NoSpace,
         WriteFailure::Store | WriteFailure::NoSpaceAfterSending => Refusal::StoreFailed,

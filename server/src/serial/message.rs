@@ -129,7 +129,7 @@ impl From<WriteFailure> for Failure {
             WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => {
                 Self::Damaged
             }
-            WriteFailure::Epoch(_) => Self::NotReady,
+            WriteFailure::Epoch(_) | WriteFailure::Moved => Self::NotReady,
             WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => Self::Overloaded,
             WriteFailure::NoSpace => Self::NoSpace,
             WriteFailure::Store | WriteFailure::NoSpaceAfterSending => Self::Uncertain,

@@ -95,9 +95,6 @@ pub enum EpochError {
     /// The node no longer accepts rows, because it is leaving its cluster.
     #[error("about to leave the cluster")]
     Leaving,
-    /// The row's replica set has changed since the read that preceded the write.
-    #[error("the replica set of the row has changed")]
-    Moved,
 }
 
 /// Why a new store id was generated.

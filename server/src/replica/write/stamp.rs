@@ -117,7 +117,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
         }
         if self.is_placed.is_some_and(|is_placed| !is_placed()) {
-            return Err(WriteFailure::Epoch(EpochError::Moved));
+            return Err(WriteFailure::Moved);
         }
         let size = RowsSize::new(&self.changes, self.bytes_max)?;
         let Self { changes, missed, rule, counters, range_deletes, .. } = self;

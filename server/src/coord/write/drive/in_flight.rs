@@ -28,7 +28,6 @@ use crate::coord::write::{WriteOp, WriteStep, WriteSteps};
 use crate::coord::{CoordCounters, Coordinator};
 use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
 use crate::replica::{StampedRows, WriteFailure};
-use crate::store::identity::EpochError;
 use crate::trace::Component;
 
 /// Keys, and the values that are merged into them.
@@ -133,7 +132,7 @@ impl WriteInFlight {
     /// Records that the stamp has not run, because the replica set has changed.
     pub(super) fn on_moved(self: &Arc<Self>) {
         self.state().newer = self.check_local_epoch().err().and_then(ReplicaError::newer_epoch);
-        self.event(|op| op.on_stamp_failed(&WriteFailure::Epoch(EpochError::Moved)));
+        self.event(|op| op.on_stamp_failed(&WriteFailure::Moved));
     }
 
     /// Fails if this node has learned of another replica set than that of the attempt.
@@ -370,7 +369,7 @@ fn of_local_failure(failure: &WriteFailure) -> TargetResponse {
         WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => {
             WriteError::Damaged
         }
-        WriteFailure::Epoch(_) => WriteError::NotReady,
+        WriteFailure::Epoch(_) | WriteFailure::Moved => WriteError::NotReady,
         WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => WriteError::Overloaded,
         WriteFailure::NoSpace => WriteError::NoSpace,
     };

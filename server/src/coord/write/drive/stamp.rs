@@ -28,7 +28,6 @@ use crate::coord::{Coordinator, RequestCoordinator};
 use crate::faults::Fault;
 use crate::memory::{Permit, Reservation};
 use crate::replica::{PlacementCheck, StampListener, StampedRows, WriteFailure};
-use crate::store::identity::EpochError;
 use crate::trace::Component;
 
 /// How many rows of one write are read at once.
@@ -188,7 +187,7 @@ impl StampListener for PendingStamp {
             Err(WriteFailure::OverLimit { bytes }) => {
                 self.write.stamp_with_memory(self.write.coordinator.for_request(None, 0), bytes);
             }
-            Err(WriteFailure::Epoch(EpochError::Moved)) => {
+            Err(WriteFailure::Moved) => {
                 // The next attempt's read may need a permit itself.
                 self.write.with_request(|request| request.permit = None);
                 self.write.on_moved();
