@@ -23,14 +23,16 @@ mod leave_out;
 mod log_padding;
 mod memtable_size;
 mod open;
+mod pacing;
 mod partition_filter;
 mod read;
 mod read_time;
 mod reclaim;
 mod reread;
 mod room;
-mod snapshot;
+mod table_format;
 mod uncached;
+mod visibility;
 mod write;
 
 use std::path::{Path, PathBuf};
@@ -38,7 +40,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
-use rocksdb::{ColumnFamily, DB, ErrorKind, Range, ReadOptions, properties};
+use rocksdb::{ColumnFamily, DB, ErrorKind, Range, properties};
 use schema::{KeyRange, Order, TableEpoch};
 use tokio::sync::watch;
 
@@ -54,13 +56,15 @@ use crate::memory::MemoryUse;
 use chains::Chains;
 pub use checkpoint::{CheckpointPage, CheckpointReader, FetchTable};
 use open::ReplayMode;
-use read::options_for;
+use pacing::Pacing;
+use read::RocksSnapshot;
 use read_time::ReadTime;
 use reclaim::ReclaimState;
 use room::{FreeSpaceCheck, disk_bytes, free_bytes};
+use visibility::Visibility;
 use write::Log;
 
-/// The number of level 0 `SSTables` at which the store is congested. RocksDB delays all writes at 20.
+/// The number of level 0 `SSTables` at which the store is congested. All writes are delayed at 20.
 const CONGESTED_TABLES: usize = 14;
 
 /// Memory and disk limits for RocksDB.
@@ -99,13 +103,15 @@ impl Default for RocksOptions {
 
 /// RocksDB behind the [`Engine`] trait.
 pub struct RocksEngine {
-    db: DB,
+    db: Arc<DB>,
+    visibility: Visibility,
     path: PathBuf,
     options: RocksOptions,
     recovery: Mutex<Recovery>,
     log: Mutex<Log>,
     /// Synced commits share this lock; see [`RocksEngine::pause_commits`].
     commits: RwLock<()>,
+    pacing: Pacing,
     chains: Chains,
     room: FreeSpaceCheck,
     reclaimed: ReclaimState,
@@ -168,13 +174,16 @@ impl RocksEngine {
         watermark: Watermark,
         recovery: Recovery,
     ) -> Self {
+        let db = Arc::new(db);
         Self {
+            visibility: Visibility::new(Arc::clone(&db)),
             db,
             path: path.to_owned(),
             options,
             recovery: Mutex::new(recovery),
             log: Mutex::new(Log::new(watermark)),
             commits: RwLock::default(),
+            pacing: Pacing::default(),
             chains: Chains::default(),
             room: FreeSpaceCheck::default(),
             reclaimed: ReclaimState::default(),
@@ -241,7 +250,7 @@ impl RocksEngine {
 
 impl Engine for RocksEngine {
     fn get_in(&self, tier: Tier, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        self.read(tier, family, key, &options_for(tier))
+        RocksSnapshot::take(self, tier).get_of(family, key)
     }
 
     fn is_disk_slow(&self) -> bool {
@@ -269,9 +278,7 @@ impl Engine for RocksEngine {
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        let scan =
-            |visit: &mut Visitor<'_>| self.show(family, range, order, options_for(tier), visit);
-        self.read_time.measure_scan(tier, family, visit, scan)
+        RocksSnapshot::take(self, tier).scan_of(family, range, order, visit)
     }
 
     fn seek_keys(
@@ -280,11 +287,11 @@ impl Engine for RocksEngine {
         range: &KeyRange,
         visit: &mut dyn FnMut(&[u8]) -> Seek,
     ) -> Result<(), EngineError> {
-        self.show_keys(family, range, visit)
+        RocksSnapshot::take(self, Tier::Disk).seek_keys(family, range, visit)
     }
 
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
-        Ok(Box::new(snapshot::RocksSnapshot::take(self, tier)))
+        Ok(Box::new(RocksSnapshot::take(self, tier)))
     }
 
     fn scan_once(
@@ -294,9 +301,7 @@ impl Engine for RocksEngine {
         order: Order,
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
-        let mut options = ReadOptions::default();
-        options.fill_cache(false);
-        self.show(family, range, order, options, visit)
+        RocksSnapshot::take(self, Tier::Disk).scan_once(family, range, order, visit)
     }
 
     fn reread(&self, from: &[u8], rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
@@ -346,7 +351,7 @@ impl Engine for RocksEngine {
     }
 
     fn sequence(&self) -> u64 {
-        self.db.latest_sequence_number()
+        self.visibility.snapshot().sequence()
     }
 
     fn recovery(&self) -> Recovery {
@@ -358,7 +363,7 @@ impl Engine for RocksEngine {
     }
 
     fn settle(&self) -> Result<(), EngineError> {
-        self.log().watermark.settle(self.db.latest_sequence_number())?;
+        self.log().watermark.settle(self.sequence())?;
         *self.recovery.lock().unwrap_or_else(PoisonError::into_inner) = Recovery::Whole;
         Ok(())
     }

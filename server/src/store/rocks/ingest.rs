@@ -7,13 +7,10 @@ use std::fs;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
-use rocksdb::{
-    BlockBasedOptions, DBCompressionType, IngestExternalFileOptions, Options, SstFileWriter,
-};
+use rocksdb::{DBCompressionType, IngestExternalFileOptions, Options, SstFileWriter};
 use schema::KeyRange;
 
-use super::open::BLOOM_BITS;
-use super::{RocksEngine, partition_filter, read_error};
+use super::{RocksEngine, partition_filter, read_error, table_format};
 use crate::store::engine::{Batch, Engine, EngineError, Family, SortedFile, SortedRows};
 
 const FOLDER: &str = "ingest";
@@ -38,9 +35,8 @@ impl RocksEngine {
         let path =
             folder.join(format!("{}.part", self.files_written.fetch_add(1, Ordering::Relaxed)));
         let file = SortedFile { family, range, path: Some(path.clone()), batch: Batch::default() };
-        let (mut options, mut blocks) = (Options::default(), BlockBasedOptions::default());
-        blocks.set_bloom_filter(BLOOM_BITS, false);
-        options.set_block_based_table_factory(&blocks);
+        let mut options = Options::default();
+        options.set_block_based_table_factory(&table_format::block_options(true));
         options.set_compression_type(DBCompressionType::Lz4);
         if family == Family::Rows {
             partition_filter::enable(&mut options);
@@ -66,8 +62,8 @@ impl RocksEngine {
         let mut how = IngestExternalFileOptions::default();
         how.set_move_files(true);
         let paths = file.path.iter().collect();
-        let ingested = self.db.ingest_external_file_cf_opts(self.family(file.family), &how, paths);
-        ingested.map_err(read_error)?;
+        let ingest = || self.db.ingest_external_file_cf_opts(self.family(file.family), &how, paths);
+        self.visibility.ingest(ingest).map_err(read_error)?;
         // The watermark must cover the manifest's record of the file.
         log.watermark.raise(0)
     }

@@ -99,7 +99,7 @@ fn adopt_if_ingested(
         return Ok(());
     }
     clear(donor)?;
-    let db = open_db(donor, options, &Arc::default(), ReplayMode::Strict).map_err(read_error)?;
+    let db = open_db(donor, options, &Arc::default(), ReplayMode::Salvage).map_err(read_error)?;
     let family = db.cf_handle(Family::Rows.name()).expect("it was opened with the database");
     let is_row = |(key, _): (Box<[u8]>, _)| !entry::is_entry(&key);
     let has_rows = db.ingest_external_file_cf(family, vec![table]).is_ok()

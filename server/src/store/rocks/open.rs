@@ -9,11 +9,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
-    ErrorKind, InfoLogger, LogLevel, Options, WriteBufferManager,
+    Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, ErrorKind, InfoLogger,
+    LogLevel, Options, WriteBufferManager,
 };
 
-use super::{RocksOptions, leave_out, partition_filter, read_error};
+use super::{RocksOptions, leave_out, partition_filter, read_error, table_format};
 use crate::store::engine::{EngineError, Family};
 use crate::store::merge::{MergeCounters, OPERATOR};
 use crate::store::watermark::Watermark;
@@ -106,6 +106,8 @@ pub(super) fn open_db(
     whole.set_write_buffer_manager(&memtables);
     set_log(&mut whole, options, reading);
     set_db_options(&mut whole, options);
+    // `visibility` and `pacing` restore what this gives up.
+    whole.set_unordered_write(true);
     whole.set_use_direct_reads(reading == ReplayMode::DirectReadOnly);
     if reading == ReplayMode::IncompleteReadOnly {
         whole.set_paranoid_checks(false);
@@ -115,7 +117,7 @@ pub(super) fn open_db(
     let families = families_to_open(path, is_read_only).into_iter().map(|name| {
         let family = Family::ALL.into_iter().find(|family| family.name() == name);
         // A family of another release is left alone, so it gets the options of a small one.
-        let mut own = family_options(family.unwrap_or(Family::Local), options, &cache);
+        let mut own = family_options(family.unwrap_or(Family::Local), options, &cache, reading);
         if family == Some(Family::Rows) {
             set_merge(&mut own, merges);
             partition_filter::enable(&mut own);
@@ -187,16 +189,17 @@ fn log_line(level: LogLevel, line: &str) {
     }
 }
 
-fn family_options(family: Family, options: &RocksOptions, cache: &Cache) -> Options {
-    let mut blocks = BlockBasedOptions::default();
-    blocks.set_block_cache(cache);
+fn family_options(
+    family: Family,
+    options: &RocksOptions,
+    cache: &Cache,
+    reading: ReplayMode,
+) -> Options {
     // A change log is only scanned, and is removed before strong compression would pay off.
     let is_log = family == Family::Changes;
-    if !is_log {
-        blocks.set_bloom_filter(BLOOM_BITS, false);
-    }
-    blocks.set_cache_index_and_filter_blocks(true);
-    blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    // A damaged filter keeps its `SSTable` from opening, and salvages and restores only scan.
+    let mut blocks = table_format::block_options(!is_log && reading == ReplayMode::Strict);
+    blocks.set_block_cache(cache);
     let mut own = options_from(REMOVED_RANGES_MAX);
     own.set_block_based_table_factory(&blocks);
     own.set_compression_type(DBCompressionType::Lz4);
@@ -229,9 +232,6 @@ fn options_from(assignment: &str) -> Options {
 /// Each range deletion in a memtable makes the next read sort all of them. This limit forces a
 /// flush, which ends that cost and lets their disk space be reclaimed.
 const REMOVED_RANGES_MAX: &str = "memtable_max_range_deletions=256";
-
-/// The size of the Bloom filters, in bits per key.
-pub(super) const BLOOM_BITS: f64 = 10.0;
 
 /// RocksDB starts a new manifest at this size, or at a few times the size of a fresh one.
 const MANIFEST_BYTES: usize = 1 << 20;
@@ -272,11 +272,13 @@ mod tests {
     /// A store with one row, as another release would leave it: without one of this release's
     /// families, and with one that this release does not know.
     fn store_of_another_release(path: &Path) {
-        let mut engine = RocksEngine::open(path, RocksOptions::default()).unwrap();
+        let engine = RocksEngine::open(path, RocksOptions::default()).unwrap();
         let mut batch = Batch::default();
         batch.put(Family::Rows, "key", "row");
         engine.commit(&batch, Durability::Synced).unwrap();
-        let db = &mut engine.db;
+        let db = Arc::clone(&engine.db);
+        drop(engine);
+        let mut db = Arc::into_inner(db).unwrap();
         db.drop_cf(Family::Marks.name()).unwrap();
         db.create_cf("later", &Options::default()).unwrap();
         let later = db.cf_handle("later").unwrap();

@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
     use crate::store::engine::{Batch, Durability, Engine, EngineError, Family, Tier};
-    use crate::store::rocks::open::BLOOM_BITS;
+    use crate::store::rocks::table_format::BLOOM_BITS;
     use crate::store::rocks::{RocksEngine, RocksOptions};
 
     const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 0 };
@@ -102,7 +102,8 @@ mod tests {
         writer.open(&path).unwrap();
         writer.put(key, b"").unwrap();
         writer.finish().unwrap();
-        engine.db.ingest_external_file_cf(engine.family(Family::Rows), vec![path]).unwrap();
+        let ingest = || engine.db.ingest_external_file_cf(engine.family(Family::Rows), vec![path]);
+        engine.visibility.ingest(ingest).unwrap();
     }
 
     #[test]

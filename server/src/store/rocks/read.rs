@@ -1,28 +1,81 @@
-//! Point reads and scans of the RocksDB engine.
+//! Point reads and scans of the RocksDB engine. Each reads a published snapshot.
 
 use bytes::Bytes;
-use rocksdb::{ReadOptions, ReadTier};
+use rocksdb::{DBRawIterator, ReadOptions, ReadTier};
 use schema::{KeyRange, Order};
 
+use super::visibility::SharedSnapshot;
 use super::{RocksEngine, partition_filter, read_error};
-use crate::store::engine::{EngineError, Family, Seek, Tier, Visitor};
+use crate::store::engine::{EngineError, Family, RowSnapshot, Seek, Tier, Visitor};
 
-impl RocksEngine {
-    pub(super) fn read(
-        &self,
-        tier: Tier,
-        family: Family,
-        key: &[u8],
-        options: &ReadOptions,
-    ) -> Result<Option<Bytes>, EngineError> {
-        let get = || self.db.get_pinned_cf_opt(self.family(family), key, options);
-        let found = self.read_time.measure_get(tier, family, get);
-        let found = found.map_err(|error| self.noted(read_error(error)))?;
-        self.reads.count_get(family);
+/// The keys of an engine at one point in time.
+pub(super) struct RocksSnapshot<'a> {
+    engine: &'a RocksEngine,
+    snapshot: SharedSnapshot,
+    tier: Tier,
+}
+
+impl<'a> RocksSnapshot<'a> {
+    pub(super) fn take(engine: &'a RocksEngine, tier: Tier) -> Self {
+        Self { engine, snapshot: engine.visibility.snapshot(), tier }
+    }
+
+    pub(super) fn get_of(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        let (engine, options) = (self.engine, self.options());
+        let get = || engine.db.get_pinned_cf_opt(engine.family(family), key, &options);
+        let found = engine.read_time.measure_get(self.tier, family, get);
+        let found = found.map_err(|error| engine.noted(read_error(error)))?;
+        engine.reads.count_get(family);
         Ok(found.map(|value| Bytes::copy_from_slice(&value)))
     }
 
-    pub(super) fn show(
+    pub(super) fn scan_of(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        let scan = |visit: &mut Visitor<'_>| self.show(family, range, order, self.options(), visit);
+        self.engine.read_time.measure_scan(self.tier, family, visit, scan)
+    }
+
+    /// See [`Engine::scan_once`](crate::store::engine::Engine::scan_once).
+    pub(super) fn scan_once(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        let mut options = self.options();
+        options.fill_cache(false);
+        self.show(family, range, order, options, visit)
+    }
+
+    /// See [`Engine::seek_keys`](crate::store::engine::Engine::seek_keys).
+    pub(super) fn seek_keys(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]) -> Seek,
+    ) -> Result<(), EngineError> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        let mut keys = self.iterator(family, range, self.options());
+        keys.seek_to_first();
+        while let Some(key) = keys.key() {
+            match visit(key) {
+                Seek::Next => keys.next(),
+                Seek::To(key) => keys.seek(key),
+                Seek::Stop => return Ok(()),
+            }
+        }
+        keys.status().map_err(|error| self.engine.noted(read_error(error)))
+    }
+
+    fn show(
         &self,
         family: Family,
         range: &KeyRange,
@@ -42,7 +95,7 @@ impl RocksEngine {
             (Order::Reverse, Some(it)) => partition_filter::seek_to_last(&mut rows, range, it),
         }
         while let Some((key, value)) = rows.item() {
-            self.reads.count_row(family);
+            self.engine.reads.count_row(family);
             if visit(key, value).is_break() {
                 return Ok(());
             }
@@ -52,29 +105,7 @@ impl RocksEngine {
             }
         }
         // Only the status shows whether the iterator reached the end or an unreadable row.
-        rows.status().map_err(|error| self.noted(read_error(error)))
-    }
-
-    /// See [`Engine::seek_keys`](crate::store::engine::Engine::seek_keys).
-    pub(super) fn show_keys(
-        &self,
-        family: Family,
-        range: &KeyRange,
-        visit: &mut dyn FnMut(&[u8]) -> Seek,
-    ) -> Result<(), EngineError> {
-        if range.is_empty() {
-            return Ok(());
-        }
-        let mut keys = self.iterator(family, range, ReadOptions::default());
-        keys.seek_to_first();
-        while let Some(key) = keys.key() {
-            match visit(key) {
-                Seek::Next => keys.next(),
-                Seek::To(key) => keys.seek(key),
-                Seek::Stop => return Ok(()),
-            }
-        }
-        keys.status().map_err(|error| self.noted(read_error(error)))
+        rows.status().map_err(|error| self.engine.noted(read_error(error)))
     }
 
     fn iterator(
@@ -82,12 +113,37 @@ impl RocksEngine {
         family: Family,
         range: &KeyRange,
         mut options: ReadOptions,
-    ) -> rocksdb::DBRawIterator<'_> {
+    ) -> DBRawIterator<'_> {
         options.set_iterate_lower_bound(range.start().to_vec());
         if let Some(end) = range.end() {
             options.set_iterate_upper_bound(end.to_vec());
         }
-        self.db.raw_iterator_cf_opt(self.family(family), options)
+        self.engine.db.raw_iterator_cf_opt(self.engine.family(family), options)
+    }
+
+    fn options(&self) -> ReadOptions {
+        let mut options = options_for(self.tier);
+        options.set_snapshot(self.snapshot.get());
+        options
+    }
+}
+
+impl RowSnapshot for RocksSnapshot<'_> {
+    fn sequence(&self) -> u64 {
+        self.snapshot.sequence()
+    }
+
+    fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        self.get_of(Family::Rows, key)
+    }
+
+    fn scan(
+        &self,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        self.scan_of(Family::Rows, range, order, visit)
     }
 }
 

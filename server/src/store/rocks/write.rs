@@ -1,19 +1,20 @@
 //! The commits of the RocksDB engine.
 //!
 //! Several threads may commit at once. RocksDB writes the batches that are waiting as one WAL record
-//! with one fsync. Their threads then fill the memtable concurrently, unless a batch has a merge.
+//! with one fsync. Their threads then fill the memtable concurrently; see [`super::visibility`].
 //!
 //! Invariant: while a synced commit runs, every batch that becomes visible is durable. The commit can
 //! therefore raise the watermark to the latest sequence number.
 
 use std::sync::{MutexGuard, PoisonError, RwLockWriteGuard};
 
-use rocksdb::{ColumnFamily, ErrorKind, WriteBatch, WriteOptions};
+use rocksdb::{ColumnFamily, ErrorKind, WaitForCompactOptions, WriteBatch, WriteOptions};
 use schema::{KeyRange, Order};
 
+use super::RocksEngine;
 use super::log_padding::LogPadding;
+use super::read::options_for;
 use super::room::{free_bytes, is_out_of_room};
-use super::{RocksEngine, options_for};
 use crate::clock::Stopwatch;
 use crate::store::engine::{
     Batch, Durability, Engine as _, EngineError, EngineStats, Family, StoreOp, Tier,
@@ -29,6 +30,10 @@ pub(super) struct Log {
     padding: LogPadding,
     /// Why the WAL can no longer be trusted.
     failure: Option<EngineError>,
+    /// How often RocksDB has refused a write because the disk was full.
+    refusals: u64,
+    /// How many of these refusals came before a write that has succeeded.
+    refusals_overcome: u64,
     pub(super) stats: EngineStats,
 }
 
@@ -39,7 +44,7 @@ impl RocksEngine {
         let _shared =
             is_synced.then(|| self.commits.read().unwrap_or_else(PoisonError::into_inner));
         let _paused = (!is_synced).then(|| self.pause_commits());
-        self.log().check()?;
+        let refusals = self.check_log()?;
         let removed = batch.removed().count();
         let part = if removed == batch.len() { REMOVAL_PART } else { 1 };
         self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
@@ -47,12 +52,18 @@ impl RocksEngine {
         how.set_sync(is_synced);
         let stopwatch = Stopwatch::start();
         let record = self.write_batch(batch)?;
+        self.pacing.wait(&self.db, record.size_in_bytes());
         self.log().padding.before_write(&self.path, record.size_in_bytes());
-        let written = self.db.write_opt(record, &how);
+        // A failure is recorded before any snapshot can include its sequence numbers.
+        self.visibility.write(record.len(), || {
+            self.db.write_opt(record, &how).map_err(|error| self.refused(&mut self.log(), &error))
+        })?;
         let mut log = self.log();
-        written.map_err(|error| self.refused(&mut log, &error))?;
         // Another commit may have failed meanwhile.
         log.check()?;
+        if !batch.is_empty() {
+            log.refusals_overcome = log.refusals_overcome.max(refusals);
+        }
         if removed > 0 {
             self.reclaimed.note_removed();
         }
@@ -61,7 +72,7 @@ impl RocksEngine {
         self.merges.note_unreadable(batch.unreadable());
         if is_synced {
             self.sync_times.note(stopwatch.elapsed());
-            log.synced_up_to(self.db.latest_sequence_number())?;
+            log.synced_up_to(self.sequence())?;
         }
         Ok(())
     }
@@ -72,7 +83,7 @@ impl RocksEngine {
         let mut log = self.log();
         log.check()?;
         self.db.flush_wal(true).map_err(|error| self.noted(log.fail(&error)))?;
-        log.synced_up_to(self.db.latest_sequence_number())
+        log.synced_up_to(self.sequence())
     }
 
     /// Waits for the running commits, and holds up all others. Take this before [`Self::log`].
@@ -82,6 +93,26 @@ impl RocksEngine {
 
     pub(super) fn log(&self) -> MutexGuard<'_, Log> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks that RocksDB accepts writes, and returns the number of its refusals so far.
+    ///
+    /// RocksDB recovers from a full disk by itself, but each unordered write that it refuses
+    /// meanwhile aborts that recovery. So after a refusal its state is queried without a write.
+    fn check_log(&self) -> Result<u64, EngineError> {
+        let mut log = self.log();
+        log.check()?;
+        if log.is_refusing() {
+            let mut at_once = WaitForCompactOptions::default();
+            at_once.set_timeout(1);
+            match self.db.wait_for_compact(&at_once) {
+                Err(error) if error.kind() != ErrorKind::TimedOut => {
+                    return Err(self.refused(&mut log, &error));
+                }
+                _ => {}
+            }
+        }
+        Ok(log.refusals)
     }
 
     fn write_batch(&self, batch: &Batch) -> Result<WriteBatch, EngineError> {
@@ -140,6 +171,7 @@ impl RocksEngine {
     /// Handles a failed write. Any cause other than a full disk makes all later writes fail too.
     fn refused(&self, log: &mut Log, error: &rocksdb::Error) -> EngineError {
         if is_out_of_room(error.as_ref()) {
+            log.refusals += 1;
             let free_bytes = free_bytes(&self.path).unwrap_or(0);
             return EngineError::NoSpace { free_bytes, kept_bytes: self.options.floor_bytes };
         }
@@ -150,12 +182,16 @@ impl RocksEngine {
 impl Log {
     pub(super) fn new(watermark: Watermark) -> Self {
         let (padding, failure, stats) = Default::default();
-        Self { watermark, padding, failure, stats }
+        Self { watermark, padding, failure, refusals: 0, refusals_overcome: 0, stats }
     }
 
     /// Fails after any earlier failure, because the next sync could succeed without the lost pages.
     pub(super) fn check(&self) -> Result<(), EngineError> {
         self.failure.clone().map_or(Ok(()), Err)
+    }
+
+    fn is_refusing(&self) -> bool {
+        self.refusals > self.refusals_overcome
     }
 
     /// Makes all later writes fail. RocksDB also refuses writes after a compaction has hit
@@ -171,6 +207,8 @@ impl Log {
 
     fn synced_up_to(&mut self, sequence: u64) -> Result<(), EngineError> {
         self.stats.log_syncs += 1;
+        // The last sequence numbers may be those of a refused batch, which a restart does not find.
+        let sequence = if self.is_refusing() { 0 } else { sequence };
         self.watermark.raise(sequence).inspect_err(|error| {
             self.failure = Some(EngineError::SyncFailed { reason: error.to_string() });
         })

@@ -1,6 +1,7 @@
 //! Disks that are full, and disks that fail to sync.
 
 use std::fs;
+use std::io::{self, Read as _};
 use std::thread;
 use std::time::Duration;
 
@@ -95,12 +96,13 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
 }
 
 /// Starts a single node on a small disk, with a last-write-wins table.
-fn on_a_small_disk(name: &str) -> Result<(Cluster, Mounted)> {
+fn on_a_small_disk(name: &str, disk_bytes: u64) -> Result<(Cluster, Mounted)> {
     let builder = Cluster::builder(name).nodes(1).seeds(0).set("cluster.nodes_min=1");
-    let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=4MiB");
+    let memtables = format!("store.memtable_bytes={}MiB", (disk_bytes / 16) >> 20);
+    let builder = builder.set("store.reserve_bytes=8MiB").set(&memtables);
     // Both a compaction and an update of the clock bound log errors when they run out of space.
     let mut cluster = builder.listed(&["rocksdb", "the disk is full"]).build()?;
-    let mounted = Mounted::tmpfs(&cluster.node(0).data_dir(), DISK_BYTES)?;
+    let mounted = Mounted::tmpfs(&cluster.node(0).data_dir(), disk_bytes)?;
     cluster.start_all()?;
     cluster.wait_ready()?;
     cluster
@@ -121,7 +123,7 @@ fn write_again(client: &mut Client, key: i32, round: i32) -> Result<bool> {
 
 #[test]
 fn repeated_overwrites_do_not_fill_a_disk_permanently() -> Result<()> {
-    let (mut cluster, mounted) = on_a_small_disk("disk-again")?;
+    let (mut cluster, mounted) = on_a_small_disk("disk-again", DISK_BYTES)?;
     let mut client = cluster.nodes()[0].client()?;
     for round in 0..ROUNDS {
         for key in 0..AGAIN_ROWS {
@@ -142,7 +144,7 @@ fn repeated_overwrites_do_not_fill_a_disk_permanently() -> Result<()> {
 
 #[test]
 fn truncate_frees_space_on_a_full_disk() -> Result<()> {
-    let (mut cluster, mounted) = on_a_small_disk("disk-truncate")?;
+    let (mut cluster, mounted) = on_a_small_disk("disk-truncate", DISK_BYTES)?;
     let mut client = cluster.nodes()[0].client()?;
     let (mut key, mut refusals) = (0, 0);
     while refusals < REFUSALS {
@@ -158,6 +160,42 @@ fn truncate_frees_space_on_a_full_disk() -> Result<()> {
             Ok(write_again(&mut client, key, 1)?.then_some(()))
         })?;
     }
+    cluster.node(0).stop()?;
+    drop(mounted);
+    cluster.finish()
+}
+
+/// Far from its reserve, a node checks the free space only every few commits. RocksDB itself then
+/// finds the disk full.
+#[test]
+fn a_node_recovers_under_load_after_another_program_has_filled_its_disk() -> Result<()> {
+    const LARGE_DISK_BYTES: u64 = 512 << 20;
+    let (mut cluster, mounted) = on_a_small_disk("disk-sudden", LARGE_DISK_BYTES)?;
+    let (mut client, mut key) = (cluster.nodes()[0].client()?, 0);
+    let ballast = cluster.node(0).data_dir().join("ballast");
+    while !cluster.node(0).log()?.contains("No space left on device") {
+        ensure!(key < AGAIN_ROWS * 4, "no write has reached the full disk");
+        for _ in 0..AGAIN_ROWS / 2 {
+            ensure!(write_again(&mut client, key, 0)?);
+            key += 1;
+        }
+        let mut zeros = io::repeat(0).take(LARGE_DISK_BYTES);
+        ensure!(io::copy(&mut zeros, &mut fs::File::create(&ballast)?).is_err());
+        while write_again(&mut client, key, 0)? {
+            key += 1;
+        }
+        fs::remove_file(&ballast)?;
+        // Without a pause, writes arrive while RocksDB recovers.
+        let until = wait::now() + END_LIMIT * 3;
+        while client.refusal("INSERT INTO app.t (k) VALUES (-1)").is_ok() {
+            ensure!(wait::now() < until, "the node still refuses writes");
+        }
+    }
+    cluster.node(0).kill()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    let rows = cluster.nodes()[0].client()?.rows("SELECT count(*) FROM app.t")?;
+    ensure!(rows.integer_at(0, 0)? == i64::from(key) + 1, "{rows:?} instead of {key} + 1");
     cluster.node(0).stop()?;
     drop(mounted);
     cluster.finish()

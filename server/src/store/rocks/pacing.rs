@@ -1,0 +1,62 @@
+//! Slows commits down while flushes or compactions are behind.
+//!
+//! RocksDB computes the rate at which it wants writes, but does not apply it to unordered writes.
+//! They would continue at full speed until it stops them altogether.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use rocksdb::{DB, properties};
+
+/// A waiting commit reads the rate again after this time.
+const STEP: Duration = Duration::from_millis(10);
+
+/// The commits of all lanes share the rate, so they wait one after the other.
+#[derive(Debug, Default)]
+pub(super) struct Pacing(Mutex<()>);
+
+impl Pacing {
+    /// Blocks for as long as `bytes` take at the rate that RocksDB asks for, if it does.
+    pub(super) fn wait(&self, db: &DB, bytes: usize) {
+        let delayed_rate = || {
+            let rate = db.property_int_value(properties::ACTUAL_DELAYED_WRITE_RATE);
+            rate.ok().flatten().filter(|rate| *rate > 0)
+        };
+        let (_turn, mut left) =
+            (self.0.lock().unwrap_or_else(PoisonError::into_inner), bytes as u64);
+        while left > 0
+            && let Some(rate) = delayed_rate()
+        {
+            let of_step = (rate / 1_000 * u64::from(STEP.subsec_millis())).clamp(1, left);
+            std::thread::sleep(Duration::from_micros(of_step * 1_000_000 / rate));
+            left -= of_step;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::Stopwatch;
+    use crate::store::engine::{Batch, Durability, Engine, Family};
+    use crate::store::rocks::{RocksEngine, RocksOptions};
+
+    #[test]
+    fn a_commit_is_delayed_while_level_0_has_too_many_tables() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let commit = |bytes: usize| {
+            let mut batch = Batch::default();
+            batch.put(Family::Rows, "key", vec![0; bytes]);
+            engine.commit(&batch, Durability::Unsynced).unwrap();
+        };
+        let slowdown = [("level0_slowdown_writes_trigger", "1")];
+        engine.db.set_options_cf(engine.family(Family::Rows), &slowdown).unwrap();
+        commit(1);
+        engine.flush().unwrap();
+        let rate = engine.db.property_int_value(properties::ACTUAL_DELAYED_WRITE_RATE);
+        let stopwatch = Stopwatch::start();
+        commit(usize::try_from(rate.unwrap().unwrap() / 4).unwrap());
+        assert!(stopwatch.elapsed() >= Duration::from_millis(240));
+    }
+}
