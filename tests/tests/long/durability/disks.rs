@@ -98,8 +98,7 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
 /// Starts a single node on a small disk, with a last-write-wins table.
 fn on_a_small_disk(name: &str, disk_bytes: u64) -> Result<(Cluster, Mounted)> {
     let builder = Cluster::builder(name).nodes(1).seeds(0).set("cluster.nodes_min=1");
-    let memtables = format!("store.memtable_bytes={}MiB", (disk_bytes / 16) >> 20);
-    let builder = builder.set("store.reserve_bytes=8MiB").set(&memtables);
+    let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=4MiB");
     // Both a compaction and an update of the clock bound log errors when they run out of space.
     let mut cluster = builder.listed(&["rocksdb", "the disk is full"]).build()?;
     let mounted = Mounted::tmpfs(&cluster.node(0).data_dir(), disk_bytes)?;
@@ -173,9 +172,10 @@ fn a_node_recovers_under_load_after_another_program_has_filled_its_disk() -> Res
     let (mut cluster, mounted) = on_a_small_disk("disk-sudden", LARGE_DISK_BYTES)?;
     let (mut client, mut key) = (cluster.nodes()[0].client()?, 0);
     let ballast = cluster.node(0).data_dir().join("ballast");
+    // A WAL file is preallocated, so the next one must be due before the next check.
+    let mut counts = (0..40).map(|round| 35 + round * 13 % 64);
     while !cluster.node(0).log()?.contains("No space left on device") {
-        ensure!(key < AGAIN_ROWS * 4, "no write has reached the full disk");
-        for _ in 0..AGAIN_ROWS / 2 {
+        for _ in 0..counts.next().context("no write has reached the full disk")? {
             ensure!(write_again(&mut client, key, 0)?);
             key += 1;
         }
