@@ -200,7 +200,7 @@ fn family_options(
     // A damaged filter keeps its `SSTable` from opening, and salvages and restores only scan.
     let mut blocks = table_format::block_options(!is_log && reading == ReplayMode::Strict);
     blocks.set_block_cache(cache);
-    let mut own = options_from(REMOVED_RANGES_MAX);
+    let mut own = options_from(&format!("{REMOVED_RANGES_MAX};{REWRITE_DELAY}"));
     own.set_block_based_table_factory(&blocks);
     own.set_compression_type(DBCompressionType::Lz4);
     own.set_bottommost_compression_type(if is_log {
@@ -232,6 +232,10 @@ fn options_from(assignment: &str) -> Options {
 /// Each range deletion in a memtable makes the next read sort all of them. This limit forces a
 /// flush, which ends that cost and lets their disk space be reclaimed.
 const REMOVED_RANGES_MAX: &str = "memtable_max_range_deletions=256";
+
+/// When a snapshot is released, RocksDB rewrites each new `SSTable` that has none beneath it, to
+/// remove its sequence numbers. Every commit releases one, so this delays the rewrite by 30 days.
+const REWRITE_DELAY: &str = "bottommost_file_compaction_delay=2592000";
 
 /// RocksDB starts a new manifest at this size, or at a few times the size of a fresh one.
 const MANIFEST_BYTES: usize = 1 << 20;

@@ -75,7 +75,7 @@ impl Visibility {
     /// Runs `ingest`, which adds a file atomically. The caller keeps all writes from running.
     ///
     /// No snapshot is published meanwhile. If any snapshot exists, RocksDB gives the file a sequence
-    /// number, and soon rewrites the whole file to remove that number.
+    /// number, and later rewrites the whole file to remove that number.
     pub(super) fn ingest<E>(&self, ingest: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         self.published.store(None);
         self.write(0, ingest)
@@ -213,6 +213,21 @@ mod tests {
         assert_eq!(ingest("a"), 0);
         let reader = engine.snapshot(Tier::Disk).unwrap();
         assert_eq!((ingest("b"), reader.get(b"b")), (1, Ok(None)));
+    }
+
+    #[test]
+    fn a_new_snapshot_does_not_make_rocksdb_rewrite_a_flushed_table() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let mut batch = Batch::default();
+        batch.put(Family::Rows, "key", "row");
+        engine.commit(&batch, Durability::Unsynced).unwrap();
+        engine.flush().unwrap();
+        let tables = || engine.db.live_files().unwrap().into_iter().map(|it| it.name);
+        let before = tables();
+        engine.commit(&batch, Durability::Unsynced).unwrap();
+        engine.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
+        assert!(tables().eq(before));
     }
 
     #[test]
