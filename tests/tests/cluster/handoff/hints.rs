@@ -37,9 +37,13 @@ fn rows_that_are_rewritten_a_hundred_times_cost_one_hint_each_and_are_equal_soon
         }
         Ok(())
     })?;
-    let kept = pending(&cluster)?;
-    eprintln!("{} writes cost {kept} hints", ROWS * (REWRITES + 2));
-    ensure!(kept == 2 * u64::from(ROWS.unsigned_abs()), "one hint for each row of both tables");
+    let kept = 2 * u64::from(ROWS.unsigned_abs());
+    // A quorum acknowledges a write without waiting for its hint.
+    wait::until_ok("one hint for each row of both tables", EQUAL_LIMIT, || {
+        let stored = pending(&cluster)?;
+        ensure!(stored == kept, "{stored} are stored");
+        Ok(())
+    })?;
     // Hints survive a restart of the node that stores them.
     cluster.node(0).kill()?;
     cluster.node(0).start()?;
