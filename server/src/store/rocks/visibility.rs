@@ -11,7 +11,8 @@
 //! ```
 //!
 //! Invariants: a published snapshot never changes, and has only whole batches. A write returns only
-//! after a snapshot with its batch is published. No reader waits for a write.
+//! after a snapshot with its batch is published. A reader takes RocksDB's mutex only during an
+//! ingestion, or to release a snapshot that was replaced meanwhile.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
