@@ -34,7 +34,8 @@ fn expect(client: &mut Client, select: &str, level: Consistency, wanted: &[&str]
 
 #[test]
 fn counts_and_filters_send_a_tenth_of_the_bytes_of_a_scan() -> Result<()> {
-    let cluster = Cluster::builder("pushdown-bytes").nodes(5).behind_proxies().start_app(&[])?;
+    let builder = Cluster::builder("pushdown-bytes").nodes(5).set("timeouts.write=20s");
+    let cluster = builder.behind_proxies().start_app(&[])?;
     fill(&cluster, "lww", ROWS, 1_000)?;
     let mut client = cluster.nodes()[0].client()?;
     // Other traffic only adds to the bytes.

@@ -249,15 +249,17 @@ fn write_until(node: std::net::IpAddr, writer: i32, stop: &AtomicBool) -> Result
     let mut client = Client::connect(node)?;
     let mut written = Vec::new();
     for number in 0.. {
-        if stop.load(Ordering::Relaxed) {
-            break;
-        }
+        // The last write begins after the last TRUNCATE.
+        let is_last = stop.load(Ordering::Relaxed);
         let key = writer * 1_000_000 + number;
         let began = Instant::now();
         let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'x')");
         // No node is down, so a TRUNCATE must not make a write fail.
         client.run(&insert)?;
         written.push(Written { key, began, acknowledged: Instant::now() });
+        if is_last {
+            break;
+        }
     }
     Ok(written)
 }

@@ -58,7 +58,8 @@ fn person(name: &str, tag: &str, age: i32) -> Person {
 #[tokio::test]
 async fn siblings_are_read_as_values_and_replaced_by_a_write_with_their_context() -> Result<()> {
     let (cluster, session) = connected("driver-rows").await?;
-    let alice = session.table("people").key(("alice",));
+    // A write returns the row of one replica, which must have all earlier writes.
+    let alice = session.table("people").at(Consistency::All).key(("alice",));
     let nobody = alice.read::<Person>().await?;
     ensure!(nobody.is_empty() && !nobody.context().is_nothing(), "{nobody:?}");
 

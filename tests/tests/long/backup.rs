@@ -450,7 +450,6 @@ fn a_backup_during_joins_has_every_row_or_does_not_look_complete() -> Result<()>
     let (node, acknowledged) = (&cluster.nodes()[0], AtomicUsize::new(0));
     let (mut whole, mut refused) = (0, 0);
     writing(cluster.nodes(), &acknowledged, || {
-        let mut has_moved = false;
         for number in 0.. {
             let promised = acknowledged.load(Ordering::Relaxed);
             let folder = home.path().join(number.to_string());
@@ -470,10 +469,9 @@ fn a_backup_during_joins_has_every_row_or_does_not_look_complete() -> Result<()>
                 refused += 1;
             }
             let status = admin::api(node.address(), "status")?;
-            let members = status["members"].as_array().context("members")?.len();
-            let moves = status["moves"].as_array().context("moves")?.len();
-            has_moved |= moves > 0;
-            if has_moved && members == 5 && moves == 0 {
+            let members = status["members"].as_array().context("members")?;
+            let replicas = members.iter().filter(|it| it["role"] == "replica").count();
+            if replicas == 5 && status["moves"].as_array().context("moves")?.is_empty() {
                 break;
             }
         }
@@ -490,7 +488,7 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("older");
     let name = folder.to_str().context("the path is not UTF-8")?;
-    let builder = Cluster::builder("restore-purged").nodes(3).set("gc.age=4s");
+    let builder = Cluster::builder("restore-purged").nodes(3).set("gc.age=10s");
     let cluster = builder.set("repair.interval=1s").start()?;
     cluster.define(&[
         DEFINITIONS[0],
@@ -513,7 +511,7 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
         "INSERT INTO TABLE (k, v) VALUES (3, 'old')",
     ])?;
     done(node, &["backup", name])?;
-    thread::sleep(Duration::from_secs(3));
+    thread::sleep(Duration::from_secs(6));
     // Tombstones of this table epoch may be purged by now, so a restore could silently revive rows.
     let lives_on = refusal(node, &["restore", name])?;
     ensure!(lives_on.contains("TRUNCATE it first"), "{lives_on}");

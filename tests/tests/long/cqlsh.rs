@@ -209,8 +209,8 @@ INSERT INTO \"Net\".people (town, name, point) VALUES (2, 'cat', (3, 'c'));
 fn cqlsh_copies_user_defined_types_vectors_and_static_columns() -> Result<()> {
     let (cluster, cqlsh) = (Cluster::builder("copy_types").start()?, Cqlsh::new()?);
     let node = cluster.addresses()[0];
-    cqlsh.run(node, &format!("{SCHEMA}{PEOPLE}"))?;
-    let all = "SELECT * FROM \"Net\".people;";
+    cqlsh.run(node, &format!("CONSISTENCY ALL\n{SCHEMA}{PEOPLE}"))?;
+    let all = "CONSISTENCY ALL\nSELECT * FROM \"Net\".people;";
     let before = cqlsh.run(node, all)?;
     ensure!(before.contains("(3 rows)") && before.contains("it''s"), "{before}");
     let copy = |way: &str| format!("COPY \"Net\".people {way} '{}';", cqlsh.path("people.csv"));
@@ -290,13 +290,16 @@ fn cqlsh_copies_twenty_thousand_rows_out_and_in_unchanged() -> Result<()> {
         ensure!(report.starts_with(&format!("{ROWS} rows")), "{shown}");
         Ok(())
     };
+    // cqlsh writes and reads at `ONE`.
     copy("FROM", "in.csv")?;
+    cluster.wait_equal()?;
     ensure!(read_all(node)? == expected, "COPY FROM has changed rows");
     copy("TO", "out.csv")?;
     let mut client = Client::connect(node)?;
     client.run("TRUNCATE app.rows")?;
     assert_eq!(read_all(node)?.len(), 0);
     copy("FROM", "out.csv")?;
+    cluster.wait_equal()?;
     ensure!(read_all(node)? == expected, "COPY TO and COPY FROM have changed rows");
     copy("TO", "again.csv")?;
     assert_eq!(lines(&cqlsh.path("again.csv"))?, lines(&cqlsh.path("out.csv"))?);

@@ -58,7 +58,7 @@ fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> 
 
     let python = Python::with(python::DRIVER)?;
     let [plain, siblings]: [String; 2] = here("python", &host)?;
-    let seen = "SELECT seen FROM shop.visits WHERE page = '/'";
+    let seen = "CONSISTENCY ALL; SELECT seen FROM shop.visits WHERE page = '/'";
     let seen =
         || anyhow::Ok(rows(&succeed(&["shell", &host, "-e", seen, "--format", "json"])?, "seen"));
     printed(python.command("python").args(["-c", &plain]), LIMIT)?;

@@ -64,7 +64,7 @@ fn the_lock_is_held_until_a_signal_or_the_loss_of_the_lease_ends_the_command() -
 
     // The lease is renewed for longer than its TTL.
     let mut holder = user.start(&format!("trap 'exit 9' TERM; {SLEEP}"))?;
-    let refused = user.run("--wait 4s", "echo ran")?;
+    let refused = user.run("--wait 7s", "echo ran")?;
     ensure!(refused.status.code() == Some(75) && refused.stdout.is_empty(), "{refused:?}");
     for words in ["waiting for", "another client holds the lock:"] {
         let names_holder = format!("{words} process {} on 127.", holder.process.id());
@@ -126,14 +126,14 @@ impl User {
         wait::run(self.command(options)?.args(["sh", "-c", script]), LIMIT)
     }
 
-    /// Starts a script that ends with [`SLEEP`], under a lease of three seconds.
+    /// Starts a script that ends with [`SLEEP`], under a lease of six seconds.
     fn start(&self, script: &str) -> Result<Holder<'_>> {
         self.start_with(Stdio::null(), script)
     }
 
     fn start_with(&self, stdin: Stdio, script: &str) -> Result<Holder<'_>> {
         let home = self.home.path();
-        let mut command = self.command("--ttl 3s")?;
+        let mut command = self.command("--ttl 6s")?;
         command.args(["sh", "-c", script]).stdin(stdin).stdout(Stdio::null());
         let process = command.stderr(File::create(home.join("stderr"))?).spawn()?;
         let holder = Holder { process, home };

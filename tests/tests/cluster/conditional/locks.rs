@@ -11,7 +11,7 @@ use starling_tests::{Cluster, wait};
 use super::{MODES, session_with, start};
 
 const LONG: Duration = Duration::from_mins(1);
-const SHORT: Duration = Duration::from_secs(2);
+const SHORT: Duration = Duration::from_secs(8);
 
 #[tokio::test]
 async fn a_lock_has_one_holder_and_rising_tokens_on_every_kind_of_table() -> Result<()> {

@@ -17,6 +17,10 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
     ];
     let mut cluster =
         cluster("read-repair", 3, &["testing.forget_hints=true", "repair.interval=1h"], &tables)?;
+    // Otherwise the other two replicas may answer without the stale one.
+    for table in ["latest", "flock", "parts", "cells"] {
+        cluster.define(&[&format!("ALTER TABLE app.{table} WITH speculative_retry = 'NONE'")])?;
+    }
     let mut client = cluster.node(0).client()?;
     client.run_at("INSERT INTO app.cells (p, k, v) VALUES (1, 99, 'old')", Consistency::All)?;
     cluster.node(2).kill()?;

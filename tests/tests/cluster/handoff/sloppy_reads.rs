@@ -10,11 +10,12 @@ use starling_tests::{Client, Consistency};
 use super::cluster;
 use super::stand_ins::replicas;
 
+/// A speculative retry would let stand-ins answer in place of a slow replica.
 const TABLES: [&str; 4] = [
-    "CREATE TABLE app.carts (k int PRIMARY KEY, items set<text>)",
+    "CREATE TABLE app.carts (k int PRIMARY KEY, items set<text>) WITH speculative_retry = 'NONE'",
     "CREATE TABLE app.plain (k int PRIMARY KEY)",
     "CREATE TABLE app.lines (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'merge' \
-     AND sloppy_quorum = true AND sloppy_reads = true",
+     AND sloppy_quorum = true AND sloppy_reads = true AND speculative_retry = 'NONE'",
     "CREATE TABLE app.latest (k int PRIMARY KEY) WITH conflict = 'lww'",
 ];
 

@@ -63,6 +63,8 @@ fn expect_stand_ins(client: &Client, replicas: &str, needed: usize) -> Result<()
 fn with_two_of_three_replicas_down_a_sloppy_quorum_writes_reads_warns_and_hands_off() -> Result<()>
 {
     let mut cluster = cluster("stand-ins", NODES, &[], &TABLES)?;
+    // Otherwise a second stand-in may answer in place of the replica.
+    cluster.define(&["ALTER TABLE app.flock WITH speculative_retry = 'NONE'"])?;
     let owners = replicas(&cluster, 1)?;
     cluster.node(owners[1]).kill()?;
     cluster.node(owners[2]).kill()?;

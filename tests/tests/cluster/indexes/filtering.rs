@@ -61,7 +61,7 @@ fn indexed_queries_return_what_filtering_returns() -> Result<()> {
         cluster.define(&[&format!("CREATE TABLE {} ({COLUMNS}) WITH {options}", table.0)])?;
     }
     cluster.wait_alive()?;
-    write(&cluster, &mut rng)?;
+    write(&cluster, &mut rng, Consistency::All)?;
     let mut client = cluster.node(0).client()?;
     for mode in MODES {
         for (number, target) in TARGETS.iter().enumerate() {
@@ -73,7 +73,7 @@ fn indexed_queries_return_what_filtering_returns() -> Result<()> {
     wait_built(&cluster, MODES.len() * TARGETS.len())?;
     cluster.node(3).stop()?;
     cluster.wait_alive()?;
-    write(&cluster, &mut rng)?;
+    write(&cluster, &mut rng, Consistency::Quorum)?;
     cluster.node(3).start()?;
     cluster.wait_ready()?;
     cluster.wait_alive()?;
@@ -99,12 +99,12 @@ fn tables(mode: &str) -> [String; 2] {
     [format!("app.{mode}"), format!("app.{mode}_plain")]
 }
 
-fn write(cluster: &Cluster, rng: &mut TestRng) -> Result<()> {
+fn write(cluster: &Cluster, rng: &mut TestRng, level: Consistency) -> Result<()> {
     let mut client = cluster.nodes()[0].client()?;
     for _ in 0..200 {
         let statement = fill(WRITES[rng.below(WRITES.len())], rng);
         for table in MODES.into_iter().flat_map(tables) {
-            client.run_at(&statement.replace("$t", &table), Consistency::Quorum)?;
+            client.run_at(&statement.replace("$t", &table), level)?;
         }
     }
     Ok(())

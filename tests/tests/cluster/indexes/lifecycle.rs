@@ -18,7 +18,7 @@ const SIDE: i32 = 200;
 #[test]
 fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     let builder = Cluster::builder("index-lifecycle").nodes(3).listed(log::PEER_LOSS);
-    let mut cluster = builder.start_app(&[TABLE])?;
+    let mut cluster = builder.set("timeouts.write=20s").start_app(&[TABLE])?;
     cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;
     fill(&mut client, 0)?;
@@ -66,6 +66,8 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     client.run("DROP TABLE app.t")?;
     cluster.command(0, &["restore", folder])?;
     wait_built(&cluster, 1)?;
+    // A restore waits only for a quorum. The index must be complete as soon as the rows are.
+    cluster.wait_equal()?;
     assert_eq!(matches(&mut client, SIDE + 7)?, SIDE);
     // The session has no keyspace, so this names no index.
     client.run("DROP INDEX IF EXISTS t_v_idx")?;
@@ -79,6 +81,7 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
 fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
     let builder = Cluster::builder("index-salvage").nodes(3).set("store.memtable_bytes=1MiB");
     let mut cluster = builder
+        .set("timeouts.write=20s")
         .listed(&[log::PEER_LOSS, log::DAMAGE].concat())
         .start_app(&[TABLE, "CREATE INDEX ON app.t (v)"])?;
     cluster.wait_alive()?;

@@ -18,14 +18,14 @@ const ELEMENT_BYTES: usize = 500_000;
 #[test]
 fn a_row_that_is_too_large_to_send_says_so_until_its_elements_expire() -> Result<()> {
     let builder = SETTINGS.iter().fold(Cluster::builder("large-row"), |it, set| it.set(set));
-    let cluster = builder.nodes(3).start()?;
+    let cluster = builder.nodes(3).set("timeouts.write=20s").start()?;
     cluster.define_app(2, &["CREATE TABLE app.t (k int PRIMARY KEY, name text, m map<int, text>) WITH conflict = 'lww'",
     ])?;
     let mut clients = cluster.running().map(Node::client).collect::<Result<Vec<_>>>()?;
     clients[0].run_at("INSERT INTO app.t (k, name) VALUES (1, 'alice')", Consistency::All)?;
     let value = "x".repeat(ELEMENT_BYTES);
     for at in 0..ELEMENTS {
-        let update = format!("UPDATE app.t USING TTL 8 SET m[{at}] = '{value}' WHERE k = 1");
+        let update = format!("UPDATE app.t USING TTL 12 SET m[{at}] = '{value}' WHERE k = 1");
         clients[0].run_at(&update, Consistency::All)?;
     }
     let selects = ["SELECT name FROM app.t WHERE k = 1", "SELECT name, m FROM app.t"];

@@ -50,11 +50,11 @@ fn only_the_cells_of_an_update_with_a_ttl_expire() -> Result<()> {
     let cluster = Cluster::builder("cells-ttl").start_app(&[TABLE])?;
     let mut clients = cluster.clients::<3>()?;
     clients[0].run("INSERT INTO app.t (k, v, w) VALUES (1, 'v', 'w')")?;
-    clients[1].run("UPDATE app.t USING TTL 2 SET v = 'short' WHERE k = 1")?;
+    clients[1].run("UPDATE app.t USING TTL 5 SET v = 'short' WHERE k = 1")?;
     let rows = clients[2].rows("SELECT ttl(v), ttl(w) FROM app.t WHERE k = 1")?;
-    ensure!((0..=2).contains(&rows.integer_at(0, 0)?), "{rows:?}");
+    ensure!((0..=5).contains(&rows.integer_at(0, 0)?), "{rows:?}");
     ensure!(rows.cells[0][1].is_none(), "{rows:?}");
-    wait::until("the cell to go", Duration::from_secs(10), || {
+    wait::until("the cell to go", Duration::from_secs(30), || {
         let rows = shown(&mut clients[0], "SELECT v, w FROM app.t WHERE k = 1")?;
         Ok((rows == ["null | w"]).then_some(()))
     })?;

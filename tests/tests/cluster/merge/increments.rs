@@ -62,6 +62,8 @@ fn a_node_that_replaces_a_lost_disk_keeps_the_increments_of_that_disk() -> Resul
 fn a_node_that_was_rolled_back_by_a_moment_loses_no_increment() -> Result<()> {
     let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();
     let builder = Cluster::builder("counter-rollback").set("repair.interval=1h").listed(&listed);
+    // The read that detects the rollback waits for a tenth of this.
+    let builder = builder.set("timeouts.write=20s");
     let (mut cluster, [mut client, ..]) = start::<3>(builder, &[TABLE])?;
     client.run_at(&increment(1, 1), Consistency::All)?;
     cluster.node(0).pause()?;

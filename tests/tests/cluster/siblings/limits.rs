@@ -33,6 +33,8 @@ fn the_second_sibling_is_warned_of_with_both_ways_out_and_the_101st_is_refused()
     assert_eq!(named, 1, "only the coordinator logs it");
 
     fill(&mut client, 1, 4, 100)?;
+    // Each replica counts the siblings in its own copy.
+    cluster.wait_equal()?;
     let phrase = "row has 100 siblings: read context(), then write USING CONTEXT";
     for statement in [
         "INSERT INTO app.t (k, v) VALUES (1, 'one too many')",

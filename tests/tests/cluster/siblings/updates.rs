@@ -13,7 +13,7 @@ fn a_ttl_is_for_the_columns_that_the_statement_sets() -> Result<()> {
     client.run("INSERT INTO app.t (k, a, v) VALUES (1, 'a1', 'v1')")?;
     let context = look(&mut client, 1)?.context;
     client
-        .run(&format!("UPDATE app.t USING CONTEXT {context} AND TTL 2 SET a = 'a2' WHERE k = 1"))?;
+        .run(&format!("UPDATE app.t USING CONTEXT {context} AND TTL 5 SET a = 'a2' WHERE k = 1"))?;
     let mut shown = || client.rows("SELECT a, v FROM app.t WHERE k = 1")?.shown();
     assert_eq!(shown()?, ["a2 | v1"]);
     settle("the column to expire", || {

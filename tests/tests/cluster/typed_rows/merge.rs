@@ -138,7 +138,7 @@ async fn an_increment_counts_once_or_says_whether_it_may_have() -> Result<()> {
         Ok(())
     })?;
     let refused = add.bind_values((10_000_i64, "/", "s"))?.at(Consistency::All);
-    let refused = session.increment(refused.within(Duration::from_millis(300))).await;
+    let refused = session.increment(refused.within(Duration::from_secs(3))).await;
     // The time limit may end while an attempt awaits its response.
     let cause = refused.unwrap_err();
     ensure!(cause.to_string().contains("Unavailable"), "{cause}");

@@ -43,6 +43,7 @@ fn files_are_exchanged_with_cqlsh_and_rates_are_compared() -> Result<()> {
     let ours_in = rate(&place.run(&copy_in)?)?;
     place.cluster.nodes()[0].client()?.run("TRUNCATE app.one")?;
     let theirs_in = rate(&cqlsh(&place, &python, &copy_in)?)?;
+    place.wait_equal()?;
     let ours_out = rate(&place.run(&format!("COPY app.one {COLUMNS} TO 'ours.csv'"))?)?;
     let copy_out = format!("COPY app.one {COLUMNS} TO 'theirs.csv'");
     let theirs_out = rate(&cqlsh(&place, &python, &copy_out)?)?;

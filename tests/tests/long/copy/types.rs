@@ -64,6 +64,7 @@ fn cqlsh_reads_what_we_write_of_every_type_that_it_can_read() -> Result<()> {
     }
     place.run(&format!("COPY app.t {columns} TO 'ours.csv'"))?;
     cqlsh(&place, &python, &format!("COPY app.theirs {columns} FROM 'ours.csv'"))?;
+    place.wait_equal()?;
     place.run(&format!("COPY app.theirs {columns} TO 'theirs.csv'"))?;
     let (ours, theirs) = (place.read("ours.csv")?, place.read("theirs.csv")?);
     ensure!(ours == theirs, "{ours}\n{theirs}");

@@ -26,6 +26,7 @@ fn a_rolled_back_directory_is_detected_through_peers_and_serves_no_stale_data() 
     cluster.node(VICTIM).back_up()?;
     cluster.node(VICTIM).start()?;
     cluster.wait_ready()?;
+    cluster.wait_alive()?;
     let before = admin::status(cluster.nodes()[VICTIM].address())?.store;
     let (begun, mut last) = (wait::now(), 0);
     while begun.elapsed() < WRITTEN_FOR {

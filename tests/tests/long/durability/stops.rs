@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use starling_tests::cluster::settle;
 use starling_tests::cql::{Ask, frame_bytes, opcode, query_body};
 use starling_tests::{Cluster, Consistency, log};
 
@@ -15,7 +16,9 @@ const VALUE_BYTES: usize = 30_000;
 /// One replica acknowledges the write, and the others must still receive it.
 #[test]
 fn a_stopping_node_delivers_writes_acknowledged_at_one_to_every_replica() -> Result<()> {
-    let mut cluster = Cluster::builder("stop-one").listed(log::PEER_LOSS).start()?;
+    // Anti-entropy would hide a write that was not delivered.
+    let builder = Cluster::builder("stop-one").set("repair.interval=1day");
+    let mut cluster = builder.listed(log::PEER_LOSS).start()?;
     define(&cluster, 3)?;
     cluster.define(&["CREATE TABLE app.long (k int PRIMARY KEY, v text)"])?;
     let mut client = cluster.nodes()[0].client()?;
@@ -34,8 +37,11 @@ fn a_stopping_node_delivers_writes_acknowledged_at_one_to_every_replica() -> Res
         let mut client = cluster.node(node).client()?;
         for k in 0..ROWS {
             let select = format!("SELECT k FROM app.long WHERE k = {k}");
-            let rows = client.rows_at(&select, Consistency::One)?;
-            ensure!(rows.count() == 1, "row {k} is not on node {node}");
+            settle("the delivered row to be committed", || {
+                let rows = client.rows_at(&select, Consistency::One)?;
+                ensure!(rows.count() == 1, "row {k} is not on node {node}");
+                Ok(())
+            })?;
         }
     }
     cluster.finish()

@@ -109,6 +109,8 @@ fn corrupted_bytes_are_counted_and_never_become_rows() -> Result<()> {
     );
     ensure!(flips > 0 && counted > 0, "no corruption was injected or detected");
     wait_all_up(&cluster, &hosts)?;
+    // A stand-in may have acknowledged a write.
+    cluster.wait_equal()?;
     for node in cluster.nodes() {
         let mut client = node.client()?;
         for key in 0..ROWS {

@@ -135,7 +135,7 @@ impl Sides {
     fn import_through_kills(&mut self, mode: &str, rows: usize) -> Result<()> {
         let options = self.options("shop", mode);
         // The rate keeps a small import from ending before the kill.
-        let limited = format!("{options} --rate {}", rows / 4);
+        let limited = format!("{options} --rate {}", rows / 10);
         self.importer.kill_after(&limited, rows / 8)?;
         self.importer.kill_after(&limited, rows / 2)?;
         ensure_says(&self.importer.succeed(&options)?, "in earlier runs")?;

@@ -29,7 +29,7 @@ fn one_partition_resumes_in_its_middle_unless_the_target_was_truncated() -> Resu
     }
     let importer = Importer::new(cluster.addresses()[0])?;
     let options = "--table app.t --into app.u";
-    let limited = format!("{options} --rate 1000");
+    let limited = format!("{options} --rate 250");
 
     let mut running = importer.start_until(&limited, 500)?;
     let second = importer.exit_with(1, options);
@@ -58,7 +58,7 @@ fn counters_count_once_through_kills_and_a_lost_state_file() -> Result<()> {
     load(&mut client, "COUNTER", ROWS, count)?;
     let importer = Importer::new(cluster.addresses()[0])?;
     let options = "--table app.t --into app.u";
-    importer.kill_after(&format!("{options} --rate 1000"), 500)?;
+    importer.kill_after(&format!("{options} --rate 250"), 500)?;
     fs::remove_file(importer.home.path().join(STATE))?;
     importer.succeed(options)?;
     ensure_copied(&cluster, "u")?;

@@ -35,8 +35,12 @@ fn an_identity_is_refused_until_all_nodes_can_read_it() -> Result<()> {
     cluster.node(0).start()?;
     cluster.wait_ready()?;
     settle("the upgrade to be known", || cluster.node(1).client()?.run(ADD))?;
-    let stored = cluster.node(0).client()?.rows("SELECT role FROM system_auth.identity_to_role")?;
-    ensure!(stored.texts("role")? == ["admin"]);
+    let mut client = cluster.node(0).client()?;
+    settle("the identity to reach the upgraded node", || {
+        let stored = client.rows("SELECT role FROM system_auth.identity_to_role")?;
+        ensure!(stored.texts("role")? == ["admin"]);
+        Ok(())
+    })?;
     cluster.finish()
 }
 

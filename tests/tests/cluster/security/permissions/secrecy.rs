@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result, ensure};
+use starling_tests::cluster::settle;
 use starling_tests::cql::{Ask, BatchStatement, frame_bytes, opcode, query_body};
 use starling_tests::{Client, Cluster};
 use types::Consistency::Quorum;
@@ -160,15 +161,19 @@ pub(super) fn a_role_reads_only_its_own_traces(
         let select = format!("SELECT * FROM system_traces.{table} WHERE session_id = {id}");
         Ok(client.rows(&select)?.count() > 0)
     };
+    // A node leaves out the traces of a peer that responds late.
+    let wait_seen = |client: &mut Client, table: &str, id: Uuid| {
+        settle("the trace", || sees(client, table, id)?.then_some(()).context("it has no rows"))
+    };
     for table in ["sessions", "events"] {
         for user in &mut *users {
-            ensure!(sees(user, table, own)? && !sees(user, table, foreign)?, "{table}");
+            wait_seen(user, table, own)?;
+            ensure!(!sees(user, table, foreign)?, "{table}");
         }
     }
     ensure!(users[0].rows("SELECT * FROM system_traces.sessions")?.count() == 1);
     admin.run("GRANT SELECT ON KEYSPACE system_traces TO u")?;
-    ensure!(sees(&mut users[1], "events", foreign)?);
-    Ok(())
+    wait_seen(&mut users[1], "events", foreign)
 }
 
 /// Sends a traced request. Returns the id of its trace, and whether it has succeeded.
