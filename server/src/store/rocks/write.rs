@@ -214,3 +214,26 @@ impl Log {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::rocks::RocksOptions;
+
+    #[test]
+    fn the_watermark_does_not_rise_between_a_refused_batch_and_the_next_stored_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let mut batch = Batch::default();
+        batch.put(Family::Rows, "key", "row");
+        let covers_all = || engine.log().watermark.is_above(engine.sequence() - 1);
+        // This batch stands for a refused one, which also takes a sequence number.
+        engine.commit(&batch, Durability::Unsynced).unwrap();
+        engine.log().refusals += 1;
+        engine.sync().unwrap();
+        engine.commit(&Batch::default(), Durability::Synced).unwrap();
+        assert!(!covers_all());
+        engine.commit(&batch, Durability::Synced).unwrap();
+        assert!(covers_all());
+    }
+}
