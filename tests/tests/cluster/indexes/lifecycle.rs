@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use starling_tests::cluster::settle;
-use starling_tests::{Client, Cluster, Consistency, admin, damage, log, place};
+use starling_tests::{Client, Cluster, Consistency, admin, damage, log, place, wait};
 
 use super::{searches, wait_built, wait_entries};
 
@@ -51,7 +51,8 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
 
     fill(&mut client, SIDE)?;
     assert_eq!((matches(&mut client, 7)?, matches(&mut client, SIDE + 7)?), (0, SIDE));
-    settle("the stale entries to be deleted", || {
+    // The sweep works for a tenth of the time.
+    wait::until_ok("the stale entries to be deleted", Duration::from_mins(2), || {
         let removed = client.rows(&view("stale_entries_removed"))?.integer_at(0, 0)?;
         ensure!(removed > i64::from(SIDE * SIDE / 2), "{removed} entries were deleted");
         Ok(())
