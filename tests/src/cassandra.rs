@@ -1,7 +1,11 @@
 //! One real Cassandra node, as the source of an import.
 //!
-//! The script `../shared/cassandra/start` beside the checkout starts it. `tests/runnable` leaves
-//! out the tests with `from_cassandra` in their names if that script or Java is missing.
+//! `CASSANDRA_START` is the absolute path of a script that starts it. Its arguments are a directory,
+//! the number of nodes, the `commitlog_sync` mode and the heap size. The node listens on `$NET.1`,
+//! and requires a login if `AUTH` is 1. The script prints the process id once the node responds.
+//!
+//! `tests/runnable` leaves out the tests with `from_cassandra` in their names if that script or
+//! Java is missing.
 
 use std::net::{IpAddr, TcpStream};
 use std::process::Command;
@@ -75,7 +79,8 @@ impl Cassandra {
              -Dcassandra.config.allow_system_properties=true {}",
             features.join(" ")
         );
-        let mut start = Command::new(place::repository().join("../shared/cassandra/start"));
+        let script = std::env::var_os("CASSANDRA_START");
+        let mut start = Command::new(script.context("CASSANDRA_START is not set")?);
         start.arg(home.path()).args(["1", "periodic", "1G"]).env("JAVA_TOOL_OPTIONS", options);
         start.env("NET", network.address(0).to_string().trim_end_matches(".1"));
         let outcome = wait::run(start.env("AUTH", if is_secured { "1" } else { "" }), START_LIMIT)?;

@@ -24,7 +24,8 @@ fn exists(path: &str) -> bool {
     let at = |folder: &Path| {
         folder.join(path).exists() || folder.join(path).with_added_extension("rs").exists()
     };
-    at(repository()) || CRATES.iter().any(|krate| at(&repository().join(krate).join("src")))
+    let is_in_crate = || CRATES.iter().any(|krate| at(&repository().join(krate).join("src")));
+    !path.contains("..") && (at(repository()) || is_in_crate())
 }
 
 #[test]
@@ -43,4 +44,5 @@ fn only_inline_code_that_is_a_path_is_looked_for() {
     let text = "`a/b.rs` and `x::y`, `GET /ready`, `/live`\n```\n`no/path`\n```\nthen `conf/`";
     assert_eq!(paths(text), ["a/b.rs", "conf/"]);
     assert!(exists("clippy.toml") && !exists("nosuch/file.rs"));
+    assert!(!exists("../"), "a clone may have nothing beside it");
 }
