@@ -68,6 +68,9 @@ pub struct LockArgs {
     /// The table of locks. It is created if necessary, and so is the default keyspace.
     #[arg(long, value_name = "KEYSPACE.TABLE", default_value = DEFAULT_TABLE)]
     table: String,
+    /// Remove `STARLING_PASSWORD` from the command's environment.
+    #[arg(long)]
+    withhold_password: bool,
     /// A contact point for CQL; may be repeated. The other nodes are discovered automatically.
     #[arg(long, value_name = "HOST[:PORT]", default_value = "127.0.0.1")]
     host: Vec<Host>,
@@ -211,7 +214,7 @@ async fn create_default_keyspace(session: &Session) -> Result<(), ExecuteError> 
 /// Runs the command until it exits or the lease ends.
 async fn run_under(lease: &mut Lease<'_>, args: &LockArgs) -> Result<Exit, RunError> {
     let (program, arguments) = args.command.split_first().expect("clap requires a command");
-    let child = Supervised::start(program, arguments, lease.token());
+    let child = Supervised::start(program, arguments, lease.token(), args.withhold_password);
     let mut child = child.map_err(|error| RunError::Start { program: program.clone(), error })?;
     tokio::select! {
         biased;

@@ -34,8 +34,13 @@ pub(super) struct Supervised {
 }
 
 impl Supervised {
-    /// Starts the command with the fencing token in its environment, and without the password.
-    pub(super) fn start(program: &OsStr, arguments: &[OsString], token: i64) -> io::Result<Self> {
+    /// Starts the command with the fencing token in its environment.
+    pub(super) fn start(
+        program: &OsStr,
+        arguments: &[OsString],
+        token: i64,
+        withhold_password: bool,
+    ) -> io::Result<Self> {
         // A signal that is ignored here, as under `nohup`, stays ignored in the command.
         let ignored = ignored_signals();
         let handled = FORWARDED.into_iter().filter(|it| ignored & (1 << (it.as_raw() - 1)) == 0);
@@ -45,7 +50,9 @@ impl Supervised {
         let has_own_group = !io::stdin().is_terminal();
         let mut command = Command::new(program);
         command.args(arguments).env("STARLING_TOKEN", token.to_string()).kill_on_drop(true);
-        command.env_remove(PASSWORD_VARIABLE);
+        if withhold_password {
+            command.env_remove(PASSWORD_VARIABLE);
+        }
         if has_own_group {
             command.process_group(0);
         }

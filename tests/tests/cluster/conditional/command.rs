@@ -47,13 +47,12 @@ fn the_command_gets_a_rising_token_and_its_exit_status_is_passed_on() -> Result<
         "GRANT SELECT ON starling_locks.locks TO u",
         "GRANT MODIFY ON starling_locks.locks TO u",
     ])?;
-    let mut command = User::new(&cluster, &["-u", "u"])?.command("")?;
-    let has_no_password = ["sh", "-c", "! printenv STARLING_PASSWORD"];
-    let outcome = wait::run(
-        command.args(has_no_password).current_dir("/").env("STARLING_PASSWORD", "p"),
-        LIMIT,
-    )?;
-    ensure!(outcome.status.success(), "{outcome:?}");
+    for (options, expected) in [("", "p\n"), ("--withhold-password", "unset\n")] {
+        let mut command = User::new(&cluster, &["-u", "u"])?.command(options)?;
+        command.args(["sh", "-c", "echo ${STARLING_PASSWORD-unset}"]).current_dir("/");
+        let outcome = wait::run(command.env("STARLING_PASSWORD", "p"), LIMIT)?;
+        ensure!(outcome.status.success() && outcome.stdout == expected, "{outcome:?}");
+    }
     cluster.finish()
 }
 
