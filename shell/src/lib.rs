@@ -23,6 +23,7 @@ mod complete;
 mod copy;
 mod execute;
 mod exit;
+mod file_name;
 mod help;
 mod host;
 mod import;

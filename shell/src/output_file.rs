@@ -9,6 +9,8 @@ use std::io::{self, ErrorKind, Seek as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown};
 use std::path::{Path, PathBuf};
 
+use crate::file_name::{directory_of, with_suffix};
+
 /// The ending of a partial file's name.
 pub(crate) const PARTIAL_SUFFIX: &str = ".starling-partial";
 
@@ -129,15 +131,9 @@ pub(crate) fn regular_target(path: &Path) -> io::Result<Option<PathBuf>> {
     Err(rustix::io::Errno::LOOP.into())
 }
 
-fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."))
-}
-
 /// Returns the name of the partial file for `target`.
 pub(crate) fn partial_of(target: &Path) -> PathBuf {
-    let mut name = target.as_os_str().to_owned();
-    name.push(PARTIAL_SUFFIX);
-    name.into()
+    with_suffix(target, PARTIAL_SUFFIX)
 }
 
 /// Creates an empty partial file. It replaces one that no running command writes.

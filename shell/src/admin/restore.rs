@@ -36,6 +36,7 @@ use super::http::{AdminError, Answer, retry};
 use super::throttle::Throttle;
 use super::{AdminArgs, ended, warn};
 use crate::Exit;
+use crate::file_name::with_suffix;
 use crate::print::Table;
 use crate::screen::{data, note};
 
@@ -490,8 +491,8 @@ impl RestoreArgs {
         let table = self.table.as_ref().map(|(keyspace, table)| format!("{keyspace}.{table}"));
         let what = table.or(self.keyspace.clone()).unwrap_or_else(|| "all".to_owned());
         let into = self.into.as_ref().map(|into| format!("-into-{into}")).unwrap_or_default();
-        let name: String = format!("restored-{what}{into}.json").replace('/', "_");
-        folder.join(name)
+        let name = format!("restored-{what}{into}").replace('/', "_");
+        with_suffix(&folder.join(name), ".json")
     }
 
     fn shown(&self, tables: impl Iterator<Item = (String, u64)>) -> String {

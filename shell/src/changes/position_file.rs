@@ -12,6 +12,7 @@ use base64::engine::general_purpose::STANDARD;
 use driver::ChangePosition;
 use serde::{Deserialize, Serialize};
 
+use crate::file_name::with_suffix;
 use crate::{json_file, output_file};
 
 /// The version of the file's format.
@@ -59,8 +60,7 @@ impl PositionFile {
         let failed = |error| PositionFileError::Io { path: path.to_owned(), error };
         let target = output_file::regular_target(path).map_err(failed)?;
         let target = target.ok_or_else(|| failed(io::Error::other("it is not a regular file")))?;
-        let mut lock_name = target.into_os_string();
-        lock_name.push(".lock");
+        let lock_name = with_suffix(&target, ".lock");
         let lock = File::options().append(true).create(true).open(lock_name).map_err(failed)?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => PositionFileError::InUse { path: path.to_owned() },

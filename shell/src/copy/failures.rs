@@ -13,6 +13,7 @@ use super::error::of_file;
 use super::options::Options;
 use super::record::Layout;
 use super::table::Table;
+use crate::file_name::with_suffix;
 
 /// How much of a reason is shown on screen. The error file has the full text.
 const REASON_CHARS_MAX: usize = 200;
@@ -86,7 +87,7 @@ impl Failures {
     fn create(&self) -> Result<File, CopyError> {
         if self.path.is_file() {
             let ends = iter::once(String::new()).chain((2..).map(|number: u32| number.to_string()));
-            let mut names = ends.map(|end| longer(&self.path, &format!(".old{end}")));
+            let mut names = ends.map(|end| with_suffix(&self.path, &format!(".old{end}")));
             let old = names.find(|name| !name.exists()).expect("there are more numbers than files");
             fs::rename(&self.path, old).map_err(of_file(&self.path))?;
         }
@@ -101,7 +102,8 @@ impl Failures {
 
 /// Returns the value of ERRFILE, or its default.
 pub(super) fn wanted(options: &Options, table: &Table) -> PathBuf {
-    let default = || format!("import_{}_{}.err", table.keyspace, table.name).into();
+    let default =
+        || with_suffix(format!("import_{}_{}", table.keyspace, table.name).as_ref(), ".err");
     options.error_file.clone().unwrap_or_else(default)
 }
 
@@ -110,13 +112,7 @@ pub(super) fn wanted(options: &Options, table: &Table) -> PathBuf {
 pub(super) fn name(wanted: PathBuf, copied: Option<&Path>) -> PathBuf {
     let whole = |path: &Path| path.canonicalize().ok();
     let is_copied = copied.and_then(whole).is_some_and(|copied| whole(&wanted) == Some(copied));
-    if is_copied { longer(&wanted, ".again") } else { wanted }
-}
-
-pub(super) fn longer(path: &Path, end: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_owned();
-    name.push(end);
-    name.into()
+    if is_copied { with_suffix(&wanted, ".again") } else { wanted }
 }
 
 #[cfg(test)]

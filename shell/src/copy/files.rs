@@ -11,12 +11,13 @@ use driver::Session;
 use serde::{Deserialize, Serialize};
 
 use super::CopyError;
-use super::failures::{self, longer};
+use super::failures;
 use super::form::CopyCommand;
 use super::import::import;
 use super::progress::{Rate, now, wall_us};
 use super::state::{self, StateFile};
 use super::table::Table;
+use crate::file_name::{forms, with_suffix};
 use crate::print::harmless_lines;
 use crate::screen::note;
 
@@ -50,7 +51,7 @@ pub(super) async fn import_all(
         return import(session, &one, table, wall_us()).await?.summary(table);
     }
     let identity = format!("FROM {} ({}) of {} files", table.shown(), table.id, files.len());
-    let state = StateFile::beside(&longer(&files[0], ".list"), identity);
+    let state = StateFile::beside(&with_suffix(&files[0], ".list"), identity);
     let mut mark = match state.resume::<Checkpoint>(copy.options.resume)? {
         None => Checkpoint { next_us: wall_us(), ..Checkpoint::default() },
         Some(mark)
@@ -66,7 +67,7 @@ pub(super) async fn import_all(
         (mark.done, mark.last) = (mark.done + 1, shown(&file));
         note(&harmless_lines(&format!("importing {}", mark.last)));
         one.file = Some(file);
-        one.options.error_file = Some(longer(&error_file, &format!(".{}", mark.done)));
+        one.options.error_file = Some(with_suffix(&error_file, &format!(".{}", mark.done)));
         let imported = import(session, &one, table, mark.next_us).await?;
         match imported.summary(table) {
             Ok(summary) => note(&summary),
@@ -115,13 +116,14 @@ fn expand(list: &Path, error_file: &Path) -> Result<Vec<PathBuf>, CopyError> {
 
 /// Whether `path` is the error file, or one of the numbered or renamed files that derive from it.
 fn is_error_file(path: &Path, error_file: &Path) -> bool {
-    let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     let directory = |path: &Path| Path::new(".").join(path).parent()?.canonicalize().ok();
     let is_own = |suffix: &str| {
         let word = suffix.trim_end_matches(|it: char| it.is_ascii_digit());
         matches!(word, "" | "old" | "again")
     };
-    let is_named = name(path).strip_prefix(&name(error_file)).is_some_and(|suffixes| {
+    let is_named = forms(error_file).any(|form| {
+        let Some(suffixes) = name.strip_prefix(&*form.to_string_lossy()) else { return false };
         let mut suffixes = suffixes.split('.');
         suffixes.next() == Some("") && suffixes.all(is_own)
     });

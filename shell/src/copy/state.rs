@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::CopyError;
 use super::error::of_file;
+use crate::file_name::{directory_of, with_suffix};
 use crate::output_file::PARTIAL_SUFFIX;
 
 /// The format version.
@@ -49,9 +50,7 @@ struct State<M> {
 impl StateFile {
     /// Returns the state file for a COPY of `file`.
     pub(super) fn beside(file: &Path, copy: String) -> Self {
-        let mut path = file.as_os_str().to_owned();
-        path.push(SUFFIX);
-        Self { path: path.into(), copy }
+        Self { path: with_suffix(file, SUFFIX), copy }
     }
 
     /// Loads the checkpoint, if there is one.
@@ -97,14 +96,12 @@ impl StateFile {
     }
 
     fn replace(&self, text: &[u8]) -> io::Result<()> {
-        let mut next = self.path.clone().into_os_string();
-        next.push(NEXT_SUFFIX);
+        let next = with_suffix(&self.path, NEXT_SUFFIX);
         let mut file = File::create(&next)?;
         file.write_all(text)?;
         file.sync_data()?;
         fs::rename(&next, &self.path)?;
-        let directory = self.path.parent().filter(|it| !it.as_os_str().is_empty());
-        File::open(directory.unwrap_or(Path::new(".")))?.sync_all()
+        File::open(directory_of(&self.path))?.sync_all()
     }
 
     /// Removes the state file, because the COPY has finished or is starting over.

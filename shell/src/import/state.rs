@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use super::error::ImportError;
 use super::row::Row;
 use crate::copy::ranges::TokenRange;
+use crate::file_name::with_suffix;
 use crate::{json_file, output_file};
 
 /// The version of the file's format.
@@ -69,7 +70,7 @@ impl StateFile {
         let failed = |error| ImportError::StateFile { path: path.to_owned(), error };
         let target = output_file::regular_target(path).map_err(failed)?;
         let path = target.ok_or_else(|| failed(io::Error::other("it is not a regular file")))?;
-        let lock_path = path.with_added_extension("lock");
+        let lock_path = with_suffix(&path, ".lock");
         let lock = File::options().append(true).create(true).open(&lock_path).map_err(failed)?;
         match lock.try_lock() {
             // A file without a name was removed by an import that has just ended.

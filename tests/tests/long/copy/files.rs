@@ -96,3 +96,21 @@ fn formulas_cause_one_warning_and_stay_text_in_the_spreadsheet_dialect() -> Resu
     ensure!(!said.contains("warning"), "{said}");
     place.finish()
 }
+
+#[test]
+fn files_may_have_the_longest_names() -> Result<()> {
+    let place = Place::single("copy-long-names", &[TABLE])?;
+    let [first, second, errors] = ["1.csv", "2.csv", "e.err"].map(|end| format!("{end:n>255}"));
+    place.run(&format!("INSERT INTO app.t (k, v) VALUES (1, 'a'); COPY app.t TO '{first}'"))?;
+    ensure!(place.directory.path().read_dir()?.count() == 1, "a temporary file is left");
+    place.write(&second, "2,b\nx,c\n")?;
+    // The second import must not take the error file of the first for data.
+    for _ in 0..2 {
+        let copy = format!("TRUNCATE app.t; COPY app.t FROM 'n*' WITH ERRFILE = '{errors}'");
+        let said = place.fail(&copy)?;
+        ensure!(said.lines().filter(|it| it.starts_with("importing")).count() == 2, "{said}");
+        ensure!(place.rows(ALL)? == ["1 | a", "2 | b"], "{said}");
+    }
+    ensure!(place.directory.path().read_dir()?.count() == 4, "each import has one error file");
+    place.finish()
+}
