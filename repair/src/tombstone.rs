@@ -14,8 +14,9 @@
 //! first confirmation           (unchanged in between)       resends T, and the cycle restarts
 //! ```
 //!
-//! Expired data counts as deleted from its expiry time. Age alone is not enough, because a read
-//! repair that was sent before T reached all replicas may arrive afterwards.
+//! Expired data counts as deleted once it has expired by the clock of every replica. Age alone is
+//! not enough, because a read repair that was sent before T reached all replicas may arrive
+//! afterwards.
 //!
 //! The null cells of a live LWW row follow the same rule, with those cells as T. The rest of the
 //! row may change between the confirmations. So do range tombstones, for which a confirmation must

@@ -88,7 +88,7 @@ fn stamped(store: u128, row: Option<&Siblings>) -> Siblings {
     let columns = Columns::from_iter([column]);
     let change = Change::Insert { columns, marker: Expiry::Never };
     let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-    let write = Write { context, change, now: 0, write_time: 1, limits };
+    let write = Write { context, spared: Vec::new(), change, now: 0, write_time: 1, limits };
     stamp(row, &write, &mut minter).expect("an insert always succeeds").row
 }
 
@@ -227,7 +227,8 @@ impl Planner {
             own_wall_us: 1_700_000_000_000_000,
             write_time_us: 1_700_000_000_000_001,
             client_timestamp_us: None,
-            client: Some(repair::version::ClientId(1)),
+            client: Some((repair::version::ClientId(1), None)),
+            spares_unread: true,
             operation: 1,
             consistency: Consistency::Quorum,
             page_size: None,

@@ -10,6 +10,7 @@ mod features;
 mod history;
 mod phase;
 mod refusals;
+mod shared_time;
 mod skews;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +31,7 @@ use self::history::History;
 pub use self::history::{EVENTS_MAX, Event, EventKind, NodeHistory};
 pub use self::phase::Phase;
 pub use self::refusals::{RefusalKind, Refusals};
+pub use self::shared_time::SharedTime;
 pub use self::skews::Skews;
 use crate::clock::Clock;
 
@@ -261,6 +263,19 @@ impl Cluster {
     pub fn clock_bound_of(&self, store: StoreId) -> Option<i64> {
         let bounds = self.clock_bounds.lock().expect("the lock is not poisoned");
         bounds.get(&store).copied()
+    }
+
+    /// Limits a time of this node's clock to the highest clock bound of another member. Jobs that
+    /// delete by age use the result, so that one clock that is ahead deletes nothing early.
+    ///
+    /// Returns `None` until gossip has brought such a bound. A lone node gets `wall_us`.
+    pub fn witnessed_us(&self, wall_us: i64) -> Option<i64> {
+        let members = &self.snapshot()?.value.members;
+        if members.len() == 1 {
+            return Some(wall_us);
+        }
+        let others = members.iter().filter(|member| member.host != self.me);
+        Some(others.filter_map(|member| self.clock_bound_of(member.store)).max()?.min(wall_us))
     }
 
     /// Returns the live nodes, including this one.

@@ -231,6 +231,8 @@ pub struct CqlConfig {
     pub in_flight_max: u32,
     /// The maximum number of cached prepared statements.
     pub prepared_max: u32,
+    /// Whether each connection without a `CLIENT_ID` is a client of its own, instead of each address.
+    pub order_by_connection: bool,
     /// The memory limit for the large requests and responses of all clients together. `None` means
     /// that [`Config::memory_sizes`] chooses it.
     #[serde(with = "units::size_or_auto")]
@@ -257,6 +259,7 @@ impl Default for CqlConfig {
             connections_max: 10_000,
             in_flight_max: 1_024,
             prepared_max: 10_000,
+            order_by_connection: false,
             memory_max: None,
             pending_max: 1_024,
             tls: ClientTlsMode::Required,

@@ -60,6 +60,7 @@ pub use search::drive::search_codec::SearchRequest;
 pub use timeouts::Timeouts;
 pub use write::ack_tracker::{KeepHint, SendTo, WriteTargets};
 pub use write::drive::hints::BACKGROUND_MAX;
+pub use write::drive::range_delete::RangeDeleter;
 pub use write::staleness::{DelayHistogram, DelayTotals, ReplicationDelays};
 pub use write::{RowState, WriteOp, WriteResult, WriteStep, WriteSteps, WrittenRow};
 

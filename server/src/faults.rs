@@ -69,6 +69,8 @@ planted_bugs! {
     TrustOneReplica = "trust_one_replica",
     /// A tombstone is purged although some replica may not have it.
     PurgeEarly = "purge_early",
+    /// Replicas purge the rows that are dead by one node's clock.
+    PurgeByOneClock = "purge_by_one_clock",
     /// A seed whose store has lost its promises still votes on the metadata.
     LetBlankSeedVote = "let_blank_seed_vote",
     /// Writes do not update the row cache.
@@ -169,6 +171,18 @@ planted_bugs! {
     OrderByArrival = "order_by_arrival",
     /// A range delete in a merge table misses the earlier writes of its client that are in flight.
     DeleteUnannounced = "delete_unannounced",
+    /// A range delete is announced before its read, which may then fail.
+    AnnounceFirst = "announce_first",
+    /// A range delete takes a slow announcement for a confirmed one.
+    ShortWait = "short_wait",
+    /// A write replaces contested cells that no quorum is known to have.
+    ReplaceUnconfirmed = "replace_unconfirmed",
+    /// All clients at one address are taken to have one clock.
+    OneClockPerAddress = "one_clock_per_address",
+    /// The static row and the slices of a CQL partition are read in separate rounds.
+    ReadInParts = "read_in_parts",
+    /// The context of a partial read also covers the siblings that were not returned.
+    WholeVector = "whole_vector",
     /// A DELETE in a siblings table reads only as many replicas as its level requires.
     DeleteAsksOne = "delete_asks_one",
     /// A write to a merge table is stamped although its row has moved away since its read.

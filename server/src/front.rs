@@ -14,10 +14,12 @@
 mod audited;
 mod bind;
 mod change_stream;
+mod client_clock;
 mod collectors;
 mod conditional;
 mod counters;
 mod dispatch;
+mod doubts;
 mod errors;
 mod estimates;
 mod events;
@@ -34,6 +36,7 @@ mod requests;
 mod roles;
 mod running;
 mod session;
+mod slices;
 mod slow;
 mod staleness;
 mod statement;
@@ -67,7 +70,7 @@ pub use views::{Coverage, MissingNode, NodeViews, View, ViewFailure, ViewQuery, 
 
 use crate::auth::{Audit, Clients, Logins, Security};
 use crate::clock::{Clock, HybridClock, Random};
-use crate::cluster::{Cluster, Phase};
+use crate::cluster::{Cluster, Phase, SharedTime};
 use crate::config::{Config, MemorySizes};
 use crate::coord::Coordinator;
 use crate::register::Proposals;
@@ -126,6 +129,8 @@ pub struct FrontParts {
 /// The CQL server: the state that all client connections share.
 #[derive(Debug)]
 pub struct Front {
+    /// The time against which the clocks of clients are measured.
+    pub time: Arc<SharedTime>,
     parts: FrontParts,
     limits: Limits,
     statements: StatementCache,
@@ -152,6 +157,7 @@ impl Front {
         let places = Arc::new(Semaphore::new(parts.config.cql.connections_max as usize));
         let draining = CancellationToken::new();
         Self {
+            time: Arc::new(SharedTime::new(parts.clock.as_ref())),
             limits: parts.config.limits(),
             statements: StatementCache::new(parts.config.cql.prepared_max, parts.sizes.prepared),
             memory: ClientMemory::new(parts.coordinator.memory(), Arc::clone(&parts.clock)),

@@ -10,6 +10,7 @@
 //!          identity    host id, store id, lease of actor epochs
 //!          rows/       RocksDB: rows, marks, hints, register, local, default
 //!              WATERMARK   the WAL was synced at least up to this point
+//!              INGESTIONS  the WAL has counted at least this many ingested files
 //!              ingest/     sorted files that are about to be ingested
 //!              DAMAGED     corruption was found: the next start salvages the readable rows
 //!          rows.damaged-3/ the most recent damaged store, kept for inspection

@@ -9,4 +9,5 @@ pub mod moves;
 pub mod pass;
 pub mod reclaim;
 pub mod scrub;
+pub mod shared_time;
 mod steady_time;

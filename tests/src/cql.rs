@@ -400,6 +400,15 @@ pub fn startup_body() -> Vec<u8> {
     body
 }
 
+/// The body of a STARTUP with a `CLIENT_ID`.
+pub fn named_startup_body(client_id: &str) -> Vec<u8> {
+    let mut body = 2_u16.to_be_bytes().to_vec();
+    for text in ["CQL_VERSION", "3.0.0", "CLIENT_ID", client_id] {
+        put_string(&mut body, text);
+    }
+    body
+}
+
 /// The body of a QUERY without values.
 pub fn query_body(statement: &str, ask: &Ask<'_>) -> Vec<u8> {
     let mut body = Vec::new();

@@ -7,10 +7,11 @@
 //! null elsewhere. A client can then write with the context of a deleted or never written row.
 //!
 //! LIMIT counts result rows, so it may cut between the versions of one row. `LIMIT 1` on a row with
-//! three versions returns the newest, but its `sibling_count()` and `context()` still cover all
-//! three. Aggregates yield one result row in total, or one per group (see `group`). A filter is
-//! applied to each version separately.
+//! three versions returns the newest, but its `sibling_count()` is still 3. Aggregates yield one
+//! result row in total, or one per group (see `group`). A filter is applied to each version
+//! separately. `causal` decides which versions `context()` covers.
 
+mod causal;
 mod change;
 mod conditional;
 mod evaluate;
@@ -43,7 +44,6 @@ use super::error::{DamagedKey, PlanError, Resource};
 use super::filter::Filter;
 use super::functions::Calls;
 use super::project::{Item, Projection, ValueSource};
-use super::seal::{Purpose, seal};
 use super::total::{Aggregate, AggregateState};
 use super::writers::Writers;
 
@@ -58,6 +58,10 @@ pub struct ResultFormat {
     secret: Secret,
     /// The creation time recorded in sealed contexts.
     wall_us: i64,
+    /// See [`BindContext::spares_unread`].
+    spares_unread: bool,
+    /// How many versions of each row the statement asks for, if it asks for just the newest.
+    newest: Option<usize>,
     /// The maximum number of result rows.
     limit: usize,
     /// Whether a row without live versions is also returned.
@@ -131,6 +135,8 @@ impl ResultFormat {
             execution,
             secret: inputs.secret,
             wall_us: inputs.wall_us,
+            spares_unread: inputs.spares_unread,
+            newest: None,
             limit: usize::MAX,
             is_always: false,
             filter: None,
@@ -263,7 +269,7 @@ impl ResultFormat {
             totals.add_count(self.count(key, row)?.min(most));
             return Ok(());
         }
-        let cells = self.row_cells(&row_key(key)?, row)?;
+        let cells = self.returned_cells(&row_key(key)?, row, most)?;
         self.lines(&cells, row).take(most).try_for_each(|line| self.add_line(totals, &line?))
     }
 
@@ -321,7 +327,7 @@ impl ResultFormat {
         if !has_living && !self.is_always {
             return Ok(());
         }
-        let cells = self.row_cells(key, row)?;
+        let cells = self.returned_cells(key, row, limit)?;
         let size = self.row_budget();
         if !has_living {
             return self.write_line(out, &self.line(&cells, View::Nothing), &size);
@@ -354,20 +360,19 @@ impl ResultFormat {
         self.execution.refill(|| key.len() + row.bytes() + statics.map_or(0, RowCopy::bytes));
     }
 
-    /// Begins to evaluate a stored row: computes the values that all its result rows share.
+    /// Begins to evaluate a stored row: computes the values that all its result rows share, apart
+    /// from the context.
     fn row_cells(&self, key: &RowKey, row: &RowCopy) -> Result<RowCells, DamagedKey> {
         self.refill(key.as_bytes(), row);
         let siblings = i32::try_from(self.live_versions(key, row)).unwrap_or(i32::MAX);
         let vector = row.as_siblings().filter(|_| self.execution.shows_vector);
         let vector = vector.map(|row| self.execution.writers.vector(row.vector()).into_bytes());
-        let (context, hidden) = (self.context(key, row), self.hidden(key, row));
         let mut cells = if self.execution.shows_key || self.is_filtered() || self.by.is_some() {
             self.key_cells(key)?
         } else {
             RowCells { is_static: key.is_static(), ..RowCells::default() }
         };
-        (cells.context, cells.vector, cells.siblings) = (context, vector, siblings);
-        cells.hidden = hidden;
+        (cells.hidden, cells.vector, cells.siblings) = (self.hidden(key, row), vector, siblings);
         Ok(cells)
     }
 
@@ -411,20 +416,6 @@ impl ResultFormat {
         }
         let (token, is_static) = (key.token().value(), key.is_static());
         Ok(RowCells { partition, clustering, token, is_static, ..RowCells::default() })
-    }
-
-    /// Returns the sealed causal context of the row. Returns `None` if it is not selected or the
-    /// table is an LWW table.
-    fn context(&self, key: &RowKey, row: &RowCopy) -> Option<Vec<u8>> {
-        if !self.execution.projection.shows_context() {
-            return None;
-        }
-        let own = self.sealed(key, row.as_siblings()?.vector());
-        Some(self.with_static(own, key))
-    }
-
-    fn sealed(&self, key: &RowKey, seen: &VersionVector) -> Vec<u8> {
-        seal(&self.secret, Purpose::Context, key.as_bytes(), self.wall_us, &seen.encode())
     }
 }
 

@@ -23,7 +23,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::cells::{Ranges, Row};
-use repair::version::{Origin, Write};
+use repair::version::Write;
 use ring::Token;
 use schema::{
     KeyRange, PartitionPrefix, PartitionWrite, ReplicaMutation, RowChange, RowCopy, RowKey, Table,
@@ -70,8 +70,8 @@ pub enum ChangesRead {
         table: Arc<Table>,
         /// The rows to read.
         round: Round,
-        /// The origin of the DELETE, if it overtakes earlier writes of its client.
-        origin: Option<Origin>,
+        /// The write that removes from a row only the earlier writes of the DELETE's client.
+        sweep: Option<Box<Write>>,
     },
 }
 
@@ -287,8 +287,8 @@ impl ChangesOp {
                 }
                 Item::Removal { table, rows, .. } => {
                     if let Some(round) = rows.next_round() {
-                        let (table, origin) = (Arc::clone(table), rows.origin());
-                        return Some(ChangesRead::Rows { table, round, origin });
+                        let (table, sweep) = (Arc::clone(table), rows.sweep().map(Box::new));
+                        return Some(ChangesRead::Rows { table, round, sweep });
                     }
                 }
                 Item::Cells { .. } | Item::Versioned { .. } | Item::Ranges { .. } => {}

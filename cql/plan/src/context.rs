@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 
-use repair::version::{ClientId, Origin, SiblingLimits};
+use repair::version::{ClientClock, ClientId, Origin, SiblingLimits};
 use ring::HostId;
 use schema::access::Rights;
 use schema::{Conflict, PeerMetadata, Snapshot};
@@ -29,8 +29,10 @@ pub struct BindContext<'a> {
     /// The client's write timestamp, if any. Drivers send one with every request. LWW tables order
     /// all writes by it, and merge tables those of one client. Siblings tables ignore it.
     pub client_timestamp_us: Option<i64>,
-    /// The client, if merge tables keep the order of its writes.
-    pub client: Option<ClientId>,
+    /// The client and its clock, if merge tables keep the order of its writes.
+    pub client: Option<(ClientId, Option<ClientClock>)>,
+    /// Whether all members accept a context that spares the siblings which a read did not return.
+    pub spares_unread: bool,
     /// The operation id, which breaks ties between LWW writes with equal timestamps. It is chosen
     /// at random for each execution.
     pub operation: u64,
@@ -57,8 +59,8 @@ pub struct BindContext<'a> {
 impl BindContext<'_> {
     /// Returns the origin of the request's writes to merge tables, if the client sent a timestamp.
     pub(crate) fn origin(&self) -> Option<Origin> {
-        let (client, arrived_us) = (self.client?, self.wall_us);
-        self.client_timestamp_us.map(|timestamp_us| Origin { client, timestamp_us, arrived_us })
+        let ((client, clock), timestamp_us) = (self.client?, self.client_timestamp_us?);
+        Some(Origin { client, timestamp_us, arrived_us: self.wall_us, clock })
     }
 }
 

@@ -115,7 +115,7 @@ impl Guardrail {
 }
 
 impl Warnings {
-    fn add(&mut self, warning: String) {
+    pub(super) fn add(&mut self, warning: String) {
         if self.0.len() < WARNINGS_MAX && !self.0.contains(&warning) {
             self.0.push(warning);
         }

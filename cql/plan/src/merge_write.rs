@@ -73,6 +73,7 @@ impl WriteTarget {
         cells.origin = request.origin().filter(|_| reads_first);
         let write = Write {
             context: context.unwrap_or_default(),
+            spared: Vec::new(),
             change: Change::Cells(Box::new(cells)),
             now: request.now_us,
             write_time: request.write_time_us,

@@ -467,6 +467,7 @@ impl PageOp {
             }
             limit.taken += self.answer.count(key, row)?.min(most);
         }
+        self.guard.warn(self.answer.context_warning(key, row, most));
         self.answer.add(totals, key, row, most)
     }
 
@@ -486,7 +487,12 @@ impl PageOp {
         self.cells.begin_row(shown.as_bytes())?;
         if self.statics.is_distinct() && !shown.is_static() {
             self.answer.write_absent_static(&mut self.cells, &shown.partition().static_row())?;
+        } else if self.cells.is_limited() && self.answer.may_spare(row) {
+            for version in self.answer.passing(shown, row, versions)? {
+                self.cells.defer((shown, row), version, &self.answer);
+            }
         } else {
+            self.guard.warn(self.answer.context_warning(shown.as_bytes(), row, versions));
             self.answer.write_versions(&mut self.cells, shown, row, versions)?;
         }
         self.check_bytes()?;
@@ -566,6 +572,7 @@ impl PageOp {
         self.row_ranges.pop_front();
         if self.row_ranges.is_empty() && self.cells.is_sorted() {
             self.close_group()?;
+            self.format_deferred()?;
         }
         // The next range may be in the same CQL partition.
         let taken = match (&self.of_partition, self.row_ranges.front()) {

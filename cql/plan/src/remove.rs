@@ -95,9 +95,9 @@ impl RemoveOp {
         self
     }
 
-    /// The origin of a DELETE in a merge table.
-    pub(super) fn origin(&self) -> Option<Origin> {
-        self.change.as_cells()?.origin
+    /// Returns the removal of only the cells that the DELETE overtakes, if it has an origin.
+    pub(super) fn sweep(&self) -> Option<Write> {
+        self.change.as_cells()?.origin.map(|_| self.removal(VersionVector::default()))
     }
 
     /// The ranges of stored keys to delete.
@@ -193,6 +193,7 @@ impl RemoveOp {
     fn removal(&self, context: VersionVector) -> Write {
         Write {
             context,
+            spared: Vec::new(),
             change: self.change.clone(),
             now: self.now_us,
             write_time: self.write_time_us,

@@ -166,7 +166,8 @@ impl SelectPlan {
                 sort,
                 ranking,
             };
-            let page = PageOp::new(asked, answer.holding(values), request)?;
+            let of_row = per_partition.filter(|_| self.table.clustering_key().next().is_none());
+            let page = PageOp::new(asked, answer.taking_newest(of_row).holding(values), request)?;
             let (table, order) = (Arc::clone(&self.table), self.order);
             let plan =
                 ReadPartitionPlan { table, order, level, serial_key, searches, nearest, page };
@@ -177,14 +178,18 @@ impl SelectPlan {
         }
         let key = self.key.bind_row(values)?;
         let answer = match answer.static_row_of(&key) {
-            Some(row) => answer.static_at_least(self.using.context_beside(values, &row, request)?),
+            Some(row) => {
+                let context = self.using.context_beside(values, &row, request)?;
+                answer.static_at_least(context.map(|context| context.vector))
+            }
             None => answer,
         };
         let at_least = self.using.context(values, &key, request)?;
         // LIMIT counts result rows, so it does not restrict the input of an aggregate.
         let limit = limit.filter(|_| !self.projection.is_total());
         let limit = limit.into_iter().chain(per_partition).min();
-        let answer = answer.limited(limit.unwrap_or(usize::MAX)).holding(values);
+        let answer =
+            answer.limited(limit.unwrap_or(usize::MAX)).taking_newest(limit).holding(values);
         let shows_context = self.projection.shows_context()
             && !self.projection.is_total()
             && self.filter.is_empty();

@@ -12,7 +12,7 @@
 
 use std::collections::BTreeMap;
 
-use repair::version::{CellEdit, Change, ColumnChange, RowEdit, VersionVector, Write};
+use repair::version::{CausalContext, CellEdit, Change, ColumnChange, RowEdit};
 use schema::RowKey;
 
 use super::assign::{ColumnAssignment, ColumnEdits};
@@ -123,14 +123,8 @@ fn write_versions(
     for key in static_rows(target, values, request, changes)?.into_keys() {
         let context = context_of(target, &key, values, request)?;
         let reads_first = takes_away && context.is_none();
-        let write = Write {
-            context: context.unwrap_or_default(),
-            change: Change::Update(changed.clone()),
-            now: request.now_us,
-            write_time: request.write_time_us,
-            limits: request.limits.siblings,
-        };
-        changes.write(&target.table, key, write, reads_first)?;
+        let change = Change::Update(changed.clone());
+        target.change_row((key, change, context), reads_first, request, changes)?;
     }
     Ok(())
 }
@@ -147,7 +141,7 @@ fn merge(
         return Ok(());
     };
     for (key, rows) in static_rows(target, values, request, changes)? {
-        let context = context_of(target, &key, values, request)?;
+        let context = context_of(target, &key, values, request)?.map(|context| context.vector);
         let mut cells = cells.clone();
         // As in Cassandra, each row that IN names increments a static counter.
         for (_, edit) in &mut cells.edits {
@@ -166,9 +160,9 @@ fn context_of(
     static_row: &RowKey,
     values: &BoundValues<'_>,
     request: &BindContext<'_>,
-) -> Result<Option<VersionVector>, PlanError> {
+) -> Result<Option<CausalContext>, PlanError> {
     if target.key.is_static() {
-        target.using.context(values, static_row, request)
+        target.using.causal_context(values, static_row, request)
     } else {
         target.using.context_beside(values, static_row, request)
     }

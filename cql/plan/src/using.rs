@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use repair::version::{Expiry, IdempotencyKey, VersionVector};
+use repair::version::{CausalContext, Expiry, IdempotencyKey, VersionVector};
 use schema::{Conflict, RowKey, Table};
 use sql::{Attribute, Term, Using};
 use types::{Consistency, CqlType};
@@ -241,27 +241,42 @@ impl UsingPlan {
     /// # Errors
     /// Fails if the context is invalid or expired. It also fails if the value is unset, because a
     /// statement with USING CONTEXT must not silently run without one.
-    pub(super) fn context(
+    pub(super) fn causal_context(
         &self,
         values: &BoundValues<'_>,
         row: &RowKey,
         request: &BindContext<'_>,
-    ) -> Result<Option<VersionVector>, PlanError> {
+    ) -> Result<Option<CausalContext>, PlanError> {
         let Some(context) = &self.context else { return Ok(None) };
         let sealed = match context.bind(values)? {
             Bound::Value(sealed) => sealed,
-            Bound::Null => return Ok(Some(VersionVector::default())),
+            Bound::Null => return Ok(Some(CausalContext::default())),
             Bound::Unset => return Err(PlanError::Unset { name: context.name().to_owned() }),
         };
         let (of_row, of_static) = pair::split(&sealed);
         if !row.is_static() {
             return open_context(of_row, row, request).map(Some);
         }
-        let seen = open_context(of_static.unwrap_or(&sealed), row, request);
-        seen.map(Some).map_err(|error| match error {
-            PlanError::BadContext { source: SealError::Forged } => StaticError::Context.into(),
-            other => other,
-        })
+        match open_context(of_static.unwrap_or(&sealed), row, request) {
+            // No read of a regular row can resolve static siblings. The error names one that can.
+            Ok(seen) if of_static.is_some() && !seen.spared.is_empty() => {
+                Err(StaticError::Context.into())
+            }
+            Err(PlanError::BadContext { source: SealError::Forged }) => {
+                Err(StaticError::Context.into())
+            }
+            seen => seen.map(Some),
+        }
+    }
+
+    /// Returns the vector of [`Self::causal_context`]. A read or a merge table needs no more.
+    pub(super) fn context(
+        &self,
+        values: &BoundValues<'_>,
+        row: &RowKey,
+        request: &BindContext<'_>,
+    ) -> Result<Option<VersionVector>, PlanError> {
+        Ok(self.causal_context(values, row, request)?.map(|context| context.vector))
     }
 
     /// Returns the static row's part of the client's causal context, or `None` if it has no such
@@ -271,10 +286,10 @@ impl UsingPlan {
         values: &BoundValues<'_>,
         static_row: &RowKey,
         request: &BindContext<'_>,
-    ) -> Result<Option<VersionVector>, PlanError> {
+    ) -> Result<Option<CausalContext>, PlanError> {
         let Some(context) = &self.context else { return Ok(None) };
         let Bound::Value(sealed) = context.bind(values)? else {
-            return Ok(Some(VersionVector::default()));
+            return Ok(Some(CausalContext::default()));
         };
         let of_static = pair::split(&sealed).1;
         of_static.map(|sealed| open_context(sealed, static_row, request)).transpose()
@@ -301,13 +316,13 @@ fn open_context(
     sealed: &[u8],
     row: &RowKey,
     request: &BindContext<'_>,
-) -> Result<VersionVector, PlanError> {
+) -> Result<CausalContext, PlanError> {
     let opened = opener(request).open(Purpose::Context, row.as_bytes(), sealed);
     let content = opened.map_err(|error| match error {
         SealError::Expired => PlanError::ExpiredContext,
         source => PlanError::BadContext { source },
     })?;
-    let seen = VersionVector::decode(content);
+    let seen = CausalContext::decode(content);
     seen.map_err(|_| PlanError::BadContext { source: SealError::Forged })
 }
 

@@ -5,7 +5,7 @@ mod guard;
 use std::sync::Arc;
 
 use repair::cells::WriteStamp;
-use repair::version::{Change, Write};
+use repair::version::{CausalContext, Change, Write};
 use schema::{Conflict, RowKey, Table};
 use sql::Selection;
 
@@ -22,6 +22,9 @@ use super::key::KeyPlan;
 use super::plan::{Plan, ReadRowPlan};
 use super::project::Projection;
 use super::using::{UsingPlan, Verb};
+
+const SPARED_WARNING: &str = "the write does not replace the siblings that its read did not \
+    return: to resolve them, read all versions of the row or of its static columns";
 
 /// The parts of a write statement other than its column operations.
 #[derive(Debug, Clone)]
@@ -122,18 +125,35 @@ impl WriteTarget {
         changes: &mut ChangesOp,
     ) -> Result<(), PlanError> {
         for key in self.rows(values, request, changes)? {
-            let context = self.using.context(values, &key, request)?;
+            let context = self.using.causal_context(values, &key, request)?;
             let reads_first = *change == Change::Remove && context.is_none();
-            let write = Write {
-                context: context.unwrap_or_default(),
-                change: change.clone(),
-                now: request.now_us,
-                write_time: request.write_time_us,
-                limits: request.limits.siblings,
-            };
-            changes.write(&self.table, key, write, reads_first)?;
+            self.change_row((key, change.clone(), context), reads_first, request, changes)?;
         }
         Ok(())
+    }
+
+    /// Adds the change of one row of a siblings table, with the client's causal context, if any.
+    pub(super) fn change_row(
+        &self,
+        (key, change, context): (RowKey, Change, Option<CausalContext>),
+        reads_first: bool,
+        request: &BindContext<'_>,
+        changes: &mut ChangesOp,
+    ) -> Result<(), PlanError> {
+        let CausalContext { vector, spared } = context.unwrap_or_default();
+        if !spared.is_empty() {
+            changes.budget().spend(size_of_val(spared.as_slice()))?;
+            changes.warnings().add(SPARED_WARNING.to_owned());
+        }
+        let write = Write {
+            context: vector,
+            spared,
+            change,
+            now: request.now_us,
+            write_time: request.write_time_us,
+            limits: request.limits.siblings,
+        };
+        changes.write(&self.table, key, write, reads_first)
     }
 
     /// Adds the cells for each target row of an LWW table.

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use ring::StoreId;
 use serde::{Deserialize, Serialize};
 
-use super::{Expiry, ListEnd, Origin, Siblings};
+use super::{Expiry, ListEnd, Origin, Replaceable, Siblings};
 
 /// What one statement does to the cells of a row.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -25,6 +25,9 @@ pub struct CellWrite {
     /// The row as it was read from the replicas before the write. The stamping node fills this in.
     #[serde(skip)]
     pub found: Option<Siblings>,
+    /// The contested cells that the write may replace. The stamping node fills this in too.
+    #[serde(skip)]
+    pub replaceable: Replaceable,
     /// Orders the write among those of its client. It travels apart from the other fields, because
     /// earlier releases do not know it.
     #[serde(skip)]
@@ -99,6 +102,7 @@ impl CellWrite {
             has_counters,
             idempotency_key: None,
             found: None,
+            replaceable: Replaceable::Unknown,
             origin: None,
         }
     }

@@ -1,4 +1,4 @@
-//! The binary format of a siblings row and of a version vector.
+//! The binary format of a siblings row, a version vector and a causal context.
 //!
 //! Invariant: the encoding is canonical, so equal rows have equal bytes and equal digests. The
 //! decoder rejects every other encoding, never panics, and bounds its allocations by the input
@@ -10,6 +10,7 @@
 //!           length:number  columns                     versions are strictly ascending
 //! marker  = 0 | 1 (never expires) | 2 instant:i64 | 3 (a cell of a merge table)
 //! vector  = count:number  (store:u128  epoch:number  counter:number)*   ascending by actor
+//! context = vector  (actor's index in the vector:number  counter:number)*   the spared dots
 //! ```
 //!
 //! The checksum covers all preceding bytes. Future formats must keep it in the last four bytes, so
@@ -22,7 +23,9 @@ use bytes::Bytes;
 use ring::StoreId;
 
 use super::cell::CELL_MARKER;
-use super::{Actor, Columns, Dot, Expiry, Siblings, Version, VersionColumn, VersionVector};
+use super::{
+    Actor, CausalContext, Columns, Dot, Expiry, Siblings, Version, VersionColumn, VersionVector,
+};
 use crate::codec::{Malformed, Reader, put_number, seal, unseal};
 
 /// The format that this build writes, and the only one so far.
@@ -164,6 +167,33 @@ impl VersionVector {
     }
 }
 
+impl CausalContext {
+    /// Encodes the context with these parts. Without spared dots, that is just the vector.
+    ///
+    /// # Panics
+    /// If `vector` lacks the actor of a spared dot.
+    pub fn encode(vector: &VersionVector, spared: &[Dot]) -> Vec<u8> {
+        let mut bytes = vector.encode();
+        for dot in spared {
+            put_dot(&mut bytes, *dot, vector);
+        }
+        bytes
+    }
+
+    /// Decodes a context.
+    ///
+    /// # Errors
+    /// [`DecodeError`] if `bytes` is not an output of [`Self::encode`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let mut reader = Reader::new(bytes);
+        let (vector, mut spared) = (reader.vector()?, Vec::new());
+        while !reader.is_empty() {
+            spared.push(reader.dot(&vector)?);
+        }
+        Ok(Self { vector, spared })
+    }
+}
+
 impl TryFrom<Bytes> for VersionVector {
     type Error = DecodeError;
 
@@ -206,10 +236,15 @@ fn put_vector(bytes: &mut Vec<u8>, vector: &VersionVector) {
     }
 }
 
-pub(super) fn put_version(bytes: &mut Vec<u8>, version: &Version, vector: &VersionVector) {
-    let actor = vector.place(version.dot.actor).expect("a row's vector covers its versions");
+#[inline]
+fn put_dot(bytes: &mut Vec<u8>, dot: Dot, vector: &VersionVector) {
+    let actor = vector.place(dot.actor).expect("a row's vector covers its versions");
     put_number(bytes, actor as u64);
-    put_number(bytes, version.dot.counter.get());
+    put_number(bytes, dot.counter.get());
+}
+
+pub(super) fn put_version(bytes: &mut Vec<u8>, version: &Version, vector: &VersionVector) {
+    put_dot(bytes, version.dot, vector);
     bytes.extend_from_slice(&version.write_time.to_be_bytes());
     match version.marker {
         None => bytes.push(0),
@@ -246,13 +281,18 @@ impl<'a> Reader<'a> {
         &mut self,
         vector: &VersionVector,
     ) -> Result<StoredVersion<'a>, DecodeError> {
-        let index = usize::try_from(self.number()?).map_err(|_| DecodeError::UncoveredDot)?;
-        let actor = vector.at(index).ok_or(DecodeError::UncoveredDot)?.actor;
-        let dot = Dot { actor, counter: self.counter()? };
+        let dot = self.dot(vector)?;
         let write_time = self.instant()?;
         let marker = self.marker()?;
         let length = self.number()?;
         Ok(StoredVersion { dot, write_time, marker, columns: self.take(length)? })
+    }
+
+    #[inline]
+    fn dot(&mut self, vector: &VersionVector) -> Result<Dot, DecodeError> {
+        let index = usize::try_from(self.number()?).map_err(|_| DecodeError::UncoveredDot)?;
+        let actor = vector.at(index).ok_or(DecodeError::UncoveredDot)?.actor;
+        Ok(Dot { actor, counter: self.counter()? })
     }
 
     fn marker(&mut self) -> Result<Option<Expiry>, DecodeError> {

@@ -7,6 +7,8 @@
 //! ```text
 //! record  a version with the marker CELL_MARKER and the column RECORD_COLUMN, whose value is:
 //!         5  client:u64  arrival - write time:signed  timestamp - arrival:signed  row:u8  entry*
+//!         or 6 instead of 5, with a clock before the row
+//! clock   behind:signed  delay:signed  is measured:u8
 //! row     0 UPDATE | 1 INSERT | 2 DELETE
 //! entry   column:number  (0 the whole column | 1 new list elements | hash of a path):number
 //! ```
@@ -14,17 +16,19 @@
 //! Invariant: a row holds no cell that one of its records overtakes. The stamp does not create such a
 //! cell, and a merge of concurrent rows drops it. Reads therefore ignore the records.
 //!
-//! Earlier releases take a record for a cell of an unknown kind. They do not show it, and drop it
-//! with the next write.
+//! A release does not show a kind of record that it does not know, and drops it with the next write.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
 use twox_hash::XxHash3_64;
 
 use super::cell::CELL_MARKER;
 use super::columns::ColumnsWriter;
-use super::{Actor, CellContent, ClientId, Columns, Origin, RowEdit, Version, VersionColumn};
+use super::{
+    Actor, CellContent, ClientClock, ClientId, Columns, Doubts, Origin, RowEdit, Siblings, Version,
+    VersionColumn,
+};
 use crate::codec::{Reader, put_number};
 
 /// The column id of a record. No table has that many columns.
@@ -32,6 +36,7 @@ const RECORD_COLUMN: u32 = u32::MAX;
 
 /// The first byte of a record, which follows the kinds of cells.
 const RECORD: u8 = 5;
+const RECORD_WITH_CLOCK: u8 = 6;
 
 /// A write keeps the newest records up to this size. That is about 500 small statements.
 const RECORDS_BYTES_MAX: usize = 16 << 10;
@@ -75,9 +80,13 @@ pub(super) struct Record<'a> {
 #[derive(Debug, Default)]
 pub(super) struct Records<'a>(SmallVec<[Record<'a>; 1]>);
 
-/// For each client and place, the last write among some records.
+/// For each client and place, the writes among some records that none of the others overtakes.
 #[derive(Debug, Default)]
-pub(super) struct LastWrites(BTreeMap<(ClientId, Entry), Origin>);
+pub(super) struct LastWrites(BTreeMap<(ClientId, Entry), SmallVec<[Origin; 1]>>);
+
+/// The places that other clients have recently written.
+#[derive(Debug, Default)]
+pub(super) struct ContestedPlaces(BTreeSet<Entry>);
 
 impl Scope {
     pub(super) fn new(row: RowEdit) -> Self {
@@ -113,13 +122,36 @@ impl Scope {
         self.row == RowEdit::Delete || (replaces_row && earlier.entries.iter().all(replaces))
     }
 
+    /// Whether the order of the two statements matters.
+    fn overlaps(&self, other: &Self) -> bool {
+        let meets = |one: &Self, other: &Self| {
+            let has = |entry| other.entries.binary_search(&entry).is_ok();
+            one.row == RowEdit::Delete
+                || one.entries.iter().any(|it| has(*it) || has((it.0, WHOLE)))
+        };
+        meets(self, other) || meets(other, self)
+    }
+
+    fn places(&self) -> impl Iterator<Item = Entry> {
+        self.entries.iter().copied().chain(match self.row {
+            RowEdit::Update => None,
+            RowEdit::Insert => Some(MARKER),
+            RowEdit::Delete => Some(ROW),
+        })
+    }
+
     /// Encodes the record of a statement with this scope.
     pub(super) fn record(&self, origin: &Origin, write_time: i64) -> Columns {
         let mut bytes = Vec::with_capacity(32 + 4 * self.entries.len());
-        bytes.push(RECORD);
+        bytes.push(if origin.clock.is_some() { RECORD_WITH_CLOCK } else { RECORD });
         bytes.extend_from_slice(&origin.client.0.to_be_bytes());
         put_signed(&mut bytes, origin.arrived_us.wrapping_sub(write_time));
         put_signed(&mut bytes, origin.timestamp_us.wrapping_sub(origin.arrived_us));
+        if let Some(clock) = origin.clock {
+            put_signed(&mut bytes, clock.behind_us);
+            put_signed(&mut bytes, clock.delay_us);
+            bytes.push(clock.is_measured.into());
+        }
         bytes.push(self.row as u8);
         for (column, part) in &self.entries {
             put_number(&mut bytes, u64::from(*column));
@@ -128,6 +160,15 @@ impl Scope {
         let mut writer = ColumnsWriter::with_capacity(24 + bytes.len());
         writer.push(VersionColumn { id: RECORD_COLUMN, value: &bytes, expiry: CELL_MARKER });
         writer.finish()
+    }
+}
+
+impl Siblings {
+    /// Whether the row has a value or a marker whose origin `is_wanted`.
+    pub fn has_data_from(&self, is_wanted: impl Fn(&Origin) -> bool) -> bool {
+        let records = Records::of(self.versions());
+        let data = self.versions().iter().filter(|version| version.is_living(i64::MIN));
+        data.filter_map(|version| records.origin_of(version)).any(is_wanted)
     }
 }
 
@@ -151,17 +192,27 @@ impl Version {
 
 impl<'a> Record<'a> {
     fn of(version: &'a Version) -> Option<Self> {
-        let mut reader = Reader::new(version.record_bytes()?.strip_prefix(&[RECORD])?);
+        let mut reader = Reader::new(version.record_bytes()?);
+        let kind = reader.byte().ok()?;
         let client = ClientId(u64::from_be_bytes(reader.array().ok()?));
         let arrived_us = version.write_time.wrapping_add(signed(&mut reader)?);
         let timestamp_us = arrived_us.wrapping_add(signed(&mut reader)?);
+        let clock = match kind {
+            RECORD => None,
+            RECORD_WITH_CLOCK => Some(ClientClock {
+                behind_us: signed(&mut reader)?,
+                delay_us: signed(&mut reader)?,
+                is_measured: reader.byte().ok()? != 0,
+            }),
+            _ => return None,
+        };
         let rows = [RowEdit::Update, RowEdit::Insert, RowEdit::Delete];
         let mut scope = Scope::new(*rows.get(usize::from(reader.byte().ok()?))?);
         while !reader.is_empty() {
             let column = u32::try_from(reader.number().ok()?).ok()?;
             scope.entries.push((column, reader.number().ok()?));
         }
-        Some(Self { version, origin: Origin { client, timestamp_us, arrived_us }, scope })
+        Some(Self { version, origin: Origin { client, timestamp_us, arrived_us, clock }, scope })
     }
 
     fn touches(&self, column: u32) -> bool {
@@ -185,6 +236,19 @@ impl<'a> Records<'a> {
     /// Returns the places of the statements that overtake `origin`.
     pub(super) fn after(&self, origin: &Origin) -> LastWrites {
         LastWrites::of(self.0.iter().filter(|it| it.origin.overtakes(origin)))
+    }
+
+    /// Returns the places of the statements that contest `origin`.
+    pub(super) fn contested(&self, origin: &Origin) -> ContestedPlaces {
+        let rivals = self.0.iter().filter(|it| origin.contests(&it.origin));
+        ContestedPlaces(rivals.flat_map(|it| it.scope.places()).collect())
+    }
+
+    /// Returns the doubts about the order of a statement and those in the same places.
+    pub(super) fn doubts(&self, origin: &Origin, scope: &Scope) -> Doubts {
+        let doubt =
+            |it: &Record<'_>| origin.doubt_after(&it.origin).filter(|_| scope.overlaps(&it.scope));
+        self.0.iter().filter_map(doubt).collect()
     }
 
     /// Whether a null from `origin` would hide elements of a statement that overtakes it.
@@ -225,16 +289,14 @@ impl<'a> Records<'a> {
 
 impl LastWrites {
     fn of<'r, 'a: 'r>(records: impl Iterator<Item = &'r Record<'a>>) -> Self {
-        let mut last = BTreeMap::new();
+        let mut last = BTreeMap::<_, SmallVec<[Origin; 1]>>::new();
         for Record { origin, scope, .. } in records {
-            let of_row = match scope.row {
-                RowEdit::Update => None,
-                RowEdit::Insert => Some(MARKER),
-                RowEdit::Delete => Some(ROW),
-            };
-            for entry in scope.entries.iter().copied().chain(of_row) {
-                let known = last.entry((origin.client, entry)).or_insert(*origin);
-                *known = *origin.max(known);
+            for entry in scope.places() {
+                let known = last.entry((origin.client, entry)).or_default();
+                if !known.iter().any(|it| it == origin || it.overtakes(origin)) {
+                    known.retain(|it| !origin.overtakes(it));
+                    known.push(*origin);
+                }
             }
         }
         Self(last)
@@ -243,19 +305,35 @@ impl LastWrites {
     /// Whether a statement that overtakes `origin` writes or removes the place of a cell. `None`
     /// stands for the row marker.
     pub(super) fn cover(&self, origin: &Origin, cell: Option<(u32, CellContent<'_>)>) -> bool {
-        let has =
-            |entry| self.0.get(&(origin.client, entry)).is_some_and(|it| it.overtakes(origin));
-        match cell {
-            _ if self.0.is_empty() => false,
-            None => has(ROW) || has(MARKER),
-            Some((column, CellContent::Value(_) | CellContent::Null)) => {
-                has(ROW) || has((column, WHOLE))
-            }
-            Some((column, CellContent::Element { path, .. })) => {
-                has(ROW) || has((column, WHOLE)) || has((column, part_of(path)))
-            }
-            Some((_, CellContent::Shard { .. } | CellContent::Reset { .. })) => false,
+        let has = |entry| {
+            self.0.get(&(origin.client, entry)).into_iter().flatten().any(|it| it.overtakes(origin))
+        };
+        !self.0.is_empty() && has_place(cell, has)
+    }
+}
+
+impl ContestedPlaces {
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Whether the place of a cell is among them. `None` stands for the row marker.
+    pub(super) fn contain(&self, cell: Option<(u32, CellContent<'_>)>) -> bool {
+        has_place(cell, |entry| self.0.contains(&entry))
+    }
+}
+
+/// Whether `has` accepts an entry that includes the place of a cell. Counters have no place.
+fn has_place(cell: Option<(u32, CellContent<'_>)>, has: impl Fn(Entry) -> bool) -> bool {
+    match cell {
+        None => has(ROW) || has(MARKER),
+        Some((column, CellContent::Value(_) | CellContent::Null)) => {
+            has(ROW) || has((column, WHOLE))
         }
+        Some((column, CellContent::Element { path, .. })) => {
+            has(ROW) || has((column, WHOLE)) || has((column, part_of(path)))
+        }
+        Some((_, CellContent::Shard { .. } | CellContent::Reset { .. })) => false,
     }
 }
 

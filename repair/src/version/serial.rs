@@ -48,6 +48,7 @@ pub fn stamp_serial(
     actor: Actor,
 ) -> Result<Stamped, StampError> {
     write.context = row.vector().clone();
+    write.spared.clear();
     let (epochs, rule) = (SerialEpoch(actor.epoch), SerialRule { write_time_us: write.write_time });
     stamp(Some(row), write, &mut Minter { store: actor.store, epochs, rule })
 }
@@ -115,6 +116,7 @@ mod tests {
     fn insert(write_time: i64) -> Write {
         Write {
             context: VersionVector::default(),
+            spared: Vec::new(),
             change: Change::Insert { columns: Columns::default(), marker: Expiry::Never },
             now: 0,
             write_time,

@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 use smallvec::SmallVec;
 
 use super::order::drop_overtaken;
-use super::{Columns, DecodeError, Dot, Expiry, VersionVector};
+use super::{Columns, DecodeError, Dot, Expiry, VersionVector, Write};
 
 /// The row contents that one write produced. Versions are ordered by dot, then by content.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -240,13 +240,12 @@ impl Siblings {
         parts
     }
 
-    /// Drops the versions that `context` covers or whose dots are in `own`, and joins `context`
+    /// Drops the versions that `write` has seen or whose dots are in `own`, and joins its context
     /// into the vector. Returns the number of versions dropped.
-    pub(super) fn replace(&mut self, context: &VersionVector, own: &[Dot]) -> usize {
+    pub(super) fn replace(&mut self, write: &Write, own: &[Dot]) -> usize {
         let before = self.versions.len();
-        let is_seen = |dot| context.covers(dot) || own.contains(&dot);
-        self.versions.retain(|version| !is_seen(version.dot));
-        self.vector.join(context);
+        self.versions.retain(|version| !write.has_seen(version.dot) && !own.contains(&version.dot));
+        self.vector.join(&write.context);
         before - self.versions.len()
     }
 

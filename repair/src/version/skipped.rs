@@ -202,7 +202,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::samples::{minter, siblings};
-    use super::super::{CellWrite, Change, ClientId, ListEnd, Origin, SiblingLimits, apply, stamp};
+    use super::super::{
+        CellWrite, Change, ClientId, ListEnd, Origin, Replaceable, SiblingLimits, apply, stamp,
+    };
     use super::*;
 
     fn edit() -> impl Strategy<Value = (u32, CellEdit)> {
@@ -233,11 +235,26 @@ mod tests {
                 client: ClientId(client),
                 timestamp_us,
                 arrived_us: 4,
+                clock: None,
             });
             let (has_context, new) = (kind == 1, CellWrite::new(row, true));
-            let cells = CellWrite { edits, expiry, has_context, origin, ..new };
+            let cells = CellWrite {
+                edits,
+                expiry,
+                has_context,
+                origin,
+                replaceable: Replaceable::All,
+                ..new
+            };
             let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-            Write { context, change: Change::Cells(Box::new(cells)), now: 4, write_time, limits }
+            Write {
+                context,
+                spared: Vec::new(),
+                change: Change::Cells(Box::new(cells)),
+                now: 4,
+                write_time,
+                limits,
+            }
         })
     }
 
@@ -291,7 +308,14 @@ mod tests {
             let edits = keys.map(element).collect();
             let cells = CellWrite { edits, ..CellWrite::new(RowEdit::Update, false) };
             let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-            Write { context, change: Change::Cells(Box::new(cells)), now: 0, write_time: 1, limits }
+            Write {
+                context,
+                spared: Vec::new(),
+                change: Change::Cells(Box::new(cells)),
+                now: 0,
+                write_time: 1,
+                limits,
+            }
         };
         let row = stamp(None, &adding(0..1_000), &mut minter(1)).unwrap().row.encode().into();
         let decoded = |mut write| Some(Skipped::for_stamp(&row, &mut write)?.0.versions().len());

@@ -8,6 +8,9 @@
 //! the versions that the context covers, so the replica's vector must include the context. If it
 //! does not, the replica fetches the row from its peers, merges it, and stamps again.
 //!
+//! The same holds for every write that spares siblings. A row whose vector covered a spared sibling
+//! without holding it would delete that sibling on all replicas.
+//!
 //! Invariant: every write that changes the row mints a dot, even if it leaves no version. That
 //! applies to a DELETE, and to an UPDATE that clears the last column of a row without a marker.
 //! Later contexts contain that dot, so a replica that missed the write does not include them. Such
@@ -19,8 +22,8 @@ use types::ValueError;
 use super::stamp_cells::{CELLS_MAX, stamp_cells};
 use super::update::update;
 use super::{
-    ActorRule, Change, Columns, CounterOverflow, Dot, EpochSource, Expiry, Minter, Siblings,
-    Version, VersionVector, Write,
+    ActorRule, Change, Columns, CounterOverflow, Dot, Doubts, EpochSource, Expiry, Minter,
+    Siblings, Version, VersionVector, Write,
 };
 
 /// A row after a client's write.
@@ -41,6 +44,8 @@ pub struct Stamped {
     pub is_crowded: bool,
     /// How many hidden values of a merge table the write replaced.
     pub hidden_replaced: usize,
+    /// What the client of a merge table should be warned of.
+    pub doubts: Doubts,
 }
 
 impl Stamped {
@@ -54,6 +59,7 @@ impl Stamped {
             has_equal_sibling: false,
             is_crowded: false,
             hidden_replaced: 0,
+            doubts: Doubts::default(),
         }
     }
 }
@@ -65,6 +71,9 @@ pub enum StampError {
     /// The local row does not include the client's context. Fetch the row, then stamp again.
     #[error("the context names writes that this replica has not seen")]
     MissingHistory,
+    /// The write needs its [`Replaceable`](super::Replaceable) cells. Read them, then stamp again.
+    #[error("another client has recently written the same cells")]
+    Contested,
     /// The versions that the context covers differ in columns that the statement does not set.
     #[error("the versions of the row differ in columns {columns:?}: set them, or write all of it")]
     BasesDiffer {
@@ -167,6 +176,9 @@ pub fn stamp_after<E: EpochSource, R: ActorRule>(
     let unwritten = Siblings::default();
     let before = local.unwrap_or(&unwritten);
     let known = local.map(Siblings::vector);
+    if !write.spared.is_empty() && !before.vector().includes(&write.context) {
+        return Err(StampError::MissingHistory);
+    }
     match &write.change {
         Change::Insert { columns, marker } => {
             put(before, known, (write, own), (Some(*marker), columns.clone()), minter)
@@ -193,7 +205,7 @@ fn put<E: EpochSource, R: ActorRule>(
     minter: &mut Minter<E, R>,
 ) -> Result<Stamped, StampError> {
     let mut row = before.clone();
-    let replaced = row.replace(&write.context, own);
+    let replaced = row.replace(write, own);
     let siblings = before.versions().len();
     let left = row.versions().len() + 1;
     if left > write.limits.max && left > siblings {
@@ -236,7 +248,7 @@ fn remove<E: EpochSource, R: ActorRule>(
     minter: &mut Minter<E, R>,
 ) -> Result<Stamped, StampError> {
     let mut row = before.clone();
-    let replaced = row.replace(&write.context, own);
+    let replaced = row.replace(write, own);
     let changed = replaced > 0 || row.vector() != before.vector();
     let dot = changed.then(|| minter.mint(known, &write.context)).transpose()?;
     if let Some(dot) = dot {

@@ -10,7 +10,7 @@
 //! - The write time is above every time in the row, and a null is a cell. The columns that are shown
 //!   are therefore those of one serial order of the statements.
 //! - A statement leaves alone the places that a later statement of its client has written; see
-//!   [`super::order`].
+//!   [`super::order`]. It may also have to keep cells of other clients; see [`super::contested`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,10 +19,11 @@ use bytes::Bytes;
 use super::cell::{CELL_MARKER, Place};
 use super::counter::Counters;
 use super::list_position::list_stamp;
-use super::order::{LastWrites, Records, Scope};
+use super::order::{ContestedPlaces, LastWrites, Records, Scope};
 use super::{
-    Actor, ActorRule, CellContent, CellEdit, CellWrite, Columns, Dot, EpochSource, Expiry, ListEnd,
-    MergeCell, Minter, Origin, RowEdit, Siblings, StampError, Stamped, Version, Write, apply,
+    Actor, ActorRule, CellContent, CellEdit, CellWrite, Columns, Dot, Doubt, Doubts, EpochSource,
+    Expiry, ListEnd, MergeCell, Minter, Origin, RowEdit, Siblings, StampError, Stamped, Version,
+    Write, apply,
 };
 use crate::cells::{self, Row, WriteStamp, list_path};
 
@@ -34,6 +35,7 @@ const CELL_BYTES: usize = 16;
 
 /// What a statement does to one column.
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 struct ColumnEffect<'a> {
     column: u32,
     /// Whether all its cells are replaced.
@@ -46,6 +48,8 @@ struct ColumnEffect<'a> {
     pushed: Vec<(ListEnd, &'a Bytes)>,
     delta: Option<i128>,
     checks_range: bool,
+    /// Whether it edits the list that this replica shows, by index or by value.
+    edits_list: bool,
 }
 
 /// One statement on one row.
@@ -55,6 +59,7 @@ struct Statement<'a> {
     records: Records<'a>,
     /// The places of the client's later statements.
     later: LastWrites,
+    contested: ContestedPlaces,
     write: &'a Write,
     cells: &'a CellWrite,
     /// The first dot of the batch's earlier statements on this row.
@@ -82,10 +87,12 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     if !before.vector().includes(&write.context) {
         return Err(StampError::MissingHistory);
     }
-    let statement = Statement::new(before, write, cells, own.first().copied())?;
+    let mut statement = Statement::new(before, write, cells, own.first().copied())?;
     let data = before.versions().iter().filter(|version| !version.is_order_record());
-    let (replaced, mut kept): (Vec<_>, Vec<_>) =
+    let (mut replaced, mut kept): (Vec<_>, Vec<_>) =
         data.partition(|version| statement.replaces(version) && !statement.spares(version));
+    let contested = cells.replaceable.take_kept(&mut replaced, |it| statement.contests(it))?;
+    statement.hide(&contested);
     // An earlier statement of the client may still arrive, so even this one needs its record.
     if replaced.is_empty() && !statement.adds() && cells.origin.is_none() {
         let changed = merged.as_ref().is_some_and(|it| it.changed);
@@ -96,15 +103,29 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     let time = write.write_time.max(before.latest_time().saturating_add(1));
     let mut new = statement.new_versions(&replaced, first.actor, time)?;
     kept.retain(|version| !statement.replaces_shard(version, first.actor));
-    if !cells.is_removal() {
+    kept.extend(&contested);
+    let mut doubts = Doubts::default();
+    if !cells.is_removal() && check_size(before, &kept, &new, write).is_err() {
+        // The values of other writes in flight must not make this one fail.
+        replaced.extend(kept.drain(kept.len() - contested.len()..));
         check_size(before, &kept, &new, write)?;
+        doubts.insert(Doubt::Unconfirmed);
     }
 
     let mut vector = before.vector().clone();
     vector.record(first);
     let removed_at = if new.is_empty() { time } else { before.removed_at() };
     let ordered = cells.origin.as_ref().map(|origin| (origin, statement.scope()));
-    new.extend(ordered.as_ref().map(|(origin, scope)| (CELL_MARKER, scope.record(origin, time))));
+    if let Some((origin, scope)) = &ordered {
+        new.push((CELL_MARKER, scope.record(origin, time)));
+        doubts.insert(statement.records.doubts(origin, scope));
+        let mut others = contested.iter().filter_map(|it| statement.records.origin_of(it));
+        if others.any(|other| origin.has_later_timestamp(other)) {
+            doubts.insert(Doubt::ClockBehind);
+        }
+    }
+    // A sweep leaves the cells of its own batch, which still need their records.
+    let ordered = ordered.filter(|_| !statement.is_sweep());
     let now_us = cells.origin.map_or(write.now, |origin| origin.arrived_us);
     kept.extend(statement.records.kept(ordered.as_ref().map(|(it, scope)| (*it, scope)), now_us));
     let mut versions = Vec::with_capacity(kept.len() + new.len());
@@ -121,8 +142,24 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
         dot: Some(first),
         replaced: replaced.len(),
         hidden_replaced: count_hidden(&replaced, write.now),
+        doubts,
         ..Stamped::unchanged(row.expect("the versions are sorted, distinct and covered"))
     })
+}
+
+impl Write {
+    /// Whether the write would replace a [contested](super::Replaceable) cell of `row` that no quorum
+    /// is known to have. The context of a range delete comes from a read that has repaired a quorum.
+    pub fn is_contested_in(&self, row: &Siblings) -> bool {
+        let has_rival = |it: Origin| !Records::of(row.versions()).contested(&it).is_empty();
+        let cells =
+            self.change.as_cells().filter(|it| !it.has_context && it.origin.is_some_and(has_rival));
+        let Some(Ok(statement)) = cells.map(|cells| Statement::new(row, self, cells, None)) else {
+            return false;
+        };
+        let mut contested = row.versions().iter().filter(|it| statement.contests(it));
+        contested.any(|it| statement.replaces(it) && !statement.spares(it))
+    }
 }
 
 impl<'a> Statement<'a> {
@@ -138,9 +175,7 @@ impl<'a> Statement<'a> {
             let mut effect = ColumnEffect { column: edits[0].0, ..ColumnEffect::default() };
             let edits = edits.iter().map(|(_, edit)| edit);
             edits.clone().for_each(|edit| effect.add(edit));
-            let needs_list =
-                |edit| matches!(edit, &CellEdit::PutAt { .. } | &CellEdit::RemoveValue(_));
-            if edits.clone().any(needs_list) {
+            if effect.edits_list {
                 effect.edit_list(edits, shown.get_or_insert_with(|| row.fold()), write.now)?;
             }
             effects.push(effect);
@@ -151,7 +186,8 @@ impl<'a> Statement<'a> {
         }
         let records = Records::of(row.versions());
         let later = cells.origin.as_ref().map(|it| records.after(it)).unwrap_or_default();
-        Ok(Self { row, records, later, write, cells, own, effects, counters })
+        let contested = cells.origin.as_ref().map(|it| records.contested(it)).unwrap_or_default();
+        Ok(Self { row, records, later, contested, write, cells, own, effects, counters })
     }
 
     fn scope(&self) -> Scope {
@@ -167,6 +203,44 @@ impl<'a> Statement<'a> {
     fn origins(&self, version: &Version) -> Option<(&Origin, &Origin)> {
         let own = self.cells.origin.as_ref()?;
         Some((own, self.records.origin_of(version)?))
+    }
+
+    /// Whether a version is in a contested place, and is not from this client. A cell without an
+    /// origin counts too, because it may have replaced the other client's.
+    fn contests(&self, version: &Version) -> bool {
+        if self.contested.is_empty() || self.is_of_batch(version) {
+            return false;
+        }
+        let cell = version.cell();
+        let is_edited = |column| self.effect(column).is_some_and(|it| it.edits_list);
+        cell.map_or(!version.is_cell(), |cell| cell.place().is_some() && !is_edited(cell.column))
+            && match self.origins(version) {
+                Some((own, other)) if own.contests(other) => true,
+                Some((own, other)) if own.overtakes(other) => false,
+                _ => self.contested.contain(cell.map(|cell| (cell.column, cell.content))),
+            }
+    }
+
+    /// Lets the assignment of a collection hide the elements that it cannot replace.
+    fn hide(&mut self, kept: &[&Version]) {
+        for cell in kept.iter().filter_map(|version| version.cell()) {
+            let at = self.effects.binary_search_by_key(&cell.column, |effect| effect.column);
+            if let Some(effect) = at.ok().map(|at| &mut self.effects[at]).filter(|it| it.is_cleared)
+            {
+                effect.cell.get_or_insert(CellContent::Null);
+            }
+        }
+    }
+
+    /// Whether this is the second pass of a range delete, which removes only what it overtakes.
+    fn is_sweep(&self) -> bool {
+        let has_seen_nothing = self.write.context.is_empty() && self.own.is_none();
+        self.cells.has_context && self.cells.origin.is_some() && has_seen_nothing
+    }
+
+    /// Whether an earlier statement of the batch has written a version.
+    fn is_of_batch(&self, version: &Version) -> bool {
+        self.own.is_some_and(|own| own.actor == version.dot.actor && own <= version.dot)
     }
 
     /// Whether a later statement of the client has written a version, or its place.
@@ -210,6 +284,7 @@ impl<'a> Statement<'a> {
                 let is_written = effect.is_some_and(|effect| effect.elements.contains_key(path));
                 (is_cleared || is_written) && self.has_seen(version)
             }
+            CellContent::Shard { .. } | CellContent::Reset { .. } if self.is_sweep() => false,
             CellContent::Shard { .. } => is_cleared,
             CellContent::Reset { shard: Dot { actor, .. }, .. } => {
                 let gets_new_reset = is_cleared && self.counters.is_counting(cell.column, actor);
@@ -230,10 +305,9 @@ impl<'a> Statement<'a> {
     }
 
     fn has_seen(&self, version: &Version) -> bool {
-        let is_own = |own: Dot| own.actor == version.dot.actor && own <= version.dot;
         !self.cells.has_context
             || self.write.context.covers(version.dot)
-            || self.own.is_some_and(is_own)
+            || self.is_of_batch(version)
             || self.origins(version).is_some_and(|(own, other)| own.overtakes(other))
     }
 
@@ -325,7 +399,7 @@ impl<'a> ColumnEffect<'a> {
                 self.delta = Some(self.delta.unwrap_or(0).saturating_add(*delta));
             }
             CellEdit::Forget => self.is_forgotten = true,
-            CellEdit::PutAt { .. } | CellEdit::RemoveValue(_) => {}
+            CellEdit::PutAt { .. } | CellEdit::RemoveValue(_) => self.edits_list = true,
         }
     }
 

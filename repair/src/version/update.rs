@@ -4,7 +4,7 @@
 //! the columns that the statement does not set must have the same value in all of them. The latest
 //! expiry then wins, so that no value expires early. If the context covers none, the base is the
 //! newest live version, and the write becomes its sibling. If no version is live, the bases are the
-//! expired versions that the context covers, if any.
+//! expired versions that the context covers, if any. A spared sibling is never a base.
 //!
 //! An INSERT with unset values uses the same rule if it has a context. Without one it copies
 //! nothing from other writes, because this replica may have missed their deletion.
@@ -47,7 +47,7 @@ pub(super) fn update(
 
 /// The versions that the statement starts from.
 fn bases<'a>(row: &'a Siblings, write: &Write, own: &[Dot]) -> SmallVec<[&'a Version; 4]> {
-    let is_seen = |dot| write.context.covers(dot) || own.contains(&dot);
+    let is_seen = |dot| write.has_seen(dot) || own.contains(&dot);
     let covered = row.versions().iter().filter(|version| is_seen(version.dot));
     let (living, over): (SmallVec<[&Version; 4]>, SmallVec<[&Version; 4]>) =
         covered.partition(|version| version.is_living(write.now));
@@ -57,7 +57,8 @@ fn bases<'a>(row: &'a Siblings, write: &Write, own: &[Dot]) -> SmallVec<[&'a Ver
     if write.context.is_empty() && matches!(write.change, Change::Upsert { .. }) {
         return over;
     }
-    row.living(write.now).next().map_or(over, |newest| smallvec![newest])
+    let newest = row.living(write.now).find(|version| !write.spared.contains(&version.dot));
+    newest.map_or(over, |newest| smallvec![newest])
 }
 
 /// Returns the columns of a base, except the expired ones that the statement changes.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use types::CqlType;
 
-use super::{CellWrite, Columns, Expiry, VersionColumn, VersionVector};
+use super::{CellWrite, Columns, Dot, Expiry, VersionColumn, VersionVector};
 
 /// A write to one row, with everything that the replica needs to execute it.
 #[derive(Debug, Clone, PartialEq)]
@@ -14,6 +14,8 @@ pub struct Write {
     /// The client's causal context. It is empty for a blind write, which is concurrent with all
     /// other writes and supersedes none.
     pub context: VersionVector,
+    /// The siblings that `context` covers, but that the client's read did not return. They stay.
+    pub spared: Vec<Dot>,
     /// The change to apply.
     pub change: Change,
     /// The wall-clock time for expiry checks, in microseconds since the Unix epoch.
@@ -22,6 +24,22 @@ pub struct Write {
     pub write_time: i64,
     /// The limits on the resulting siblings.
     pub limits: SiblingLimits,
+}
+
+impl Write {
+    /// Whether the client has read the version with this dot, or one that superseded it.
+    pub(super) fn has_seen(&self, dot: Dot) -> bool {
+        self.context.covers(dot) && !self.spared.contains(&dot)
+    }
+}
+
+/// What a client has read of a row.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CausalContext {
+    /// The row's version vector.
+    pub vector: VersionVector,
+    /// The live siblings that the read did not return. `vector` covers them.
+    pub spared: Vec<Dot>,
 }
 
 /// What a write does to the versions that its context covers.

@@ -161,6 +161,7 @@ impl World {
         assert_eq!(living(&context), self.oracle.living(&past));
         let write = Write {
             context: context.vector().clone(),
+            spared: Vec::new(),
             change: change(kind, self.oracle.pasts.len()),
             now: 0,
             write_time: 0,

@@ -164,6 +164,7 @@ impl<'p, P: Place> Network<'p, P> {
         let first = takers.iter().copied().find(|&place| place < REPLICAS).unwrap_or(takers[0]);
         let write = Write {
             context: read.vector().clone(),
+            spared: Vec::new(),
             change: if is_removal { Change::Remove } else { insert(number) },
             now: 0,
             write_time: 0,

@@ -139,7 +139,11 @@ async fn replace_seed(State(state): State<AdminState>, Json(asked): Json<Replace
         let leaving = Some(Leaving::Lost { accepts_loss: false });
         let change = MetadataChange::SetLeaving { host, leaving };
         if let Err(error) = state.proposals.propose(change, deadline).await {
-            tracing::warn!(%host, %error, "cannot remove the member that lost its data");
+            let why = format!(
+                "the vote has moved, but `starling remove {host}` must still remove the old node: \
+                 {error}\n"
+            );
+            return (StatusCode::CONFLICT, why).into_response();
         }
     }
     changed(&state, outcome)

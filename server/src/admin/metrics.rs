@@ -197,6 +197,10 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     );
     let replayed = "Logged batches replayed from this node's batch log";
     counter(registry, "logged_batches_replayed", replayed, &done.batches_replayed);
+    let contested = "Rows read again because another client had just written the same cells";
+    counter(registry, "contested_rows", contested, &done.contested_rows);
+    let evicted = "Announcements of range deletes dropped early for lack of memory";
+    total(registry, "announcements_evicted", evicted, state.replica.announcements_evicted());
     let held = "Bytes of rows stored as a stand-in for other nodes";
     gauge(registry, "standin_bytes", held, state.replica.stand_in_quota().bytes());
 }

@@ -139,7 +139,9 @@ async fn secure_clients(
 async fn reset_admin(State(state): State<AdminState>) -> Outcome {
     step(&state, SecureStep::ResetAdmin).await?;
     let Json(overview) = overview(&state).await?;
-    Ok(Json(Overview { warnings: Vec::from_iter(outdated_warning(&state)), ..overview }))
+    let unconfirmed = state.proposals.unconfirmed_warning().await;
+    let warnings = unconfirmed.into_iter().chain(outdated_warning(&state)).collect();
+    Ok(Json(Overview { warnings, ..overview }))
 }
 
 /// Replaces the key that seals contexts, unless that is done. Every member must have each step

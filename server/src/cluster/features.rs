@@ -68,6 +68,12 @@ pub enum Feature {
     BackupUploads,
     /// Counting and filtering the rows of a page on a replica.
     Pushdown,
+    /// Contexts and forwarded writes that spare the siblings which a read did not return.
+    SparedDots,
+    /// Origins with the estimate of the client's clock.
+    ClientClocks,
+    /// Reading the static row and several slices of a CQL partition in one request.
+    Slices,
 }
 
 /// The features of one node.
@@ -87,7 +93,7 @@ pub struct UnsupportedFeature {
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 28] = [
         Self::MetadataV4,
         Self::BatchLog,
         Self::BackupSteps,
@@ -113,6 +119,9 @@ impl Feature {
         Self::ChangeLogs,
         Self::BackupUploads,
         Self::Pushdown,
+        Self::SparedDots,
+        Self::ClientClocks,
+        Self::Slices,
     ];
 
     /// The gossip key and value that announce the feature. Released nodes read them, so they must
@@ -144,6 +153,9 @@ impl Feature {
             Self::ChangeLogs => ("changes", "1"),
             Self::BackupUploads => ("uploads", "1"),
             Self::Pushdown => ("pushdown", "1"),
+            Self::SparedDots => ("spared", "1"),
+            Self::ClientClocks => ("client_clocks", "1"),
+            Self::Slices => ("slices", "1"),
         }
     }
 
@@ -175,6 +187,9 @@ impl Feature {
             Self::ChangeLogs => "the change stream (cdc = true)",
             Self::BackupUploads => "a backup to an object store",
             Self::Pushdown => "filtering on a replica",
+            Self::SparedDots => "the context of a partial read",
+            Self::ClientClocks => "telling apart the clients at one address",
+            Self::Slices => "reading several slices at once",
         }
     }
 }

@@ -40,8 +40,8 @@ pub enum ChangesError {
     LogsLost,
     /// A member may not know that the table has a log.
     #[error(
-        "not all nodes have confirmed cdc = true, so a new position needs all of them: start \
-         {nodes}, and repeat the ALTER TABLE"
+        "not all nodes have confirmed cdc = true, so a new position needs all of them: start or \
+         remove {nodes}"
     )]
     Unconfirmed {
         /// The names of the members that have not responded.

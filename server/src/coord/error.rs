@@ -147,7 +147,7 @@ impl RowError {
     /// missing history.
     pub fn of(error: &StampError) -> Option<Self> {
         Some(match error {
-            StampError::MissingHistory => return None,
+            StampError::MissingHistory | StampError::Contested => return None,
             StampError::BasesDiffer { columns } => Self::BasesDiffer { columns: columns.clone() },
             StampError::TooManySiblings { siblings } => {
                 Self::TooManySiblings { siblings: *siblings }

@@ -6,6 +6,7 @@
 //! stamp   this node mints the dots and commits the merged rows atomically
 //!         if they are large, it waits for memory and stamps once more
 //! [learn] if it lacks versions that a context covers, it fetches the rows and stamps once more
+//! [read]  if it finds contested cells that the read has not, it reads and stamps once more
 //! send    the rows go to every other live replica and stand-in, during the local fsync
 //! answer  when the level is met and the local fsync has ended, when the level can no longer be
 //!         met, or at the deadline
@@ -29,7 +30,7 @@ pub(super) mod drive;
 pub(super) mod staleness;
 
 use bytes::Bytes;
-use repair::version::{Siblings, StampError, Stamped};
+use repair::version::{Doubts, Siblings, StampError, Stamped};
 use ring::HostId;
 use smallvec::{SmallVec, smallvec};
 
@@ -70,13 +71,16 @@ pub struct WriteResult {
     pub ack_count: AckCount,
     /// The stand-ins, if any were needed.
     pub stand_ins: StandInNames,
+    /// What the client should be warned of.
+    pub doubts: Doubts,
 }
 
 impl WriteResult {
-    /// Includes the acknowledgements of another CQL partition of the same request.
-    pub fn add_acks(&mut self, ack_count: AckCount, stand_ins: StandInNames) {
-        self.ack_count = self.ack_count.and(ack_count);
-        self.stand_ins.add(stand_ins);
+    /// Includes the result of another write of the same request, apart from its rows.
+    pub fn include(&mut self, other: Self) {
+        self.ack_count = self.ack_count.and(other.ack_count);
+        self.stand_ins.add(other.stand_ins);
+        self.doubts.insert(other.doubts);
     }
 }
 
@@ -120,6 +124,8 @@ impl From<Stamped> for WrittenRow {
 pub enum WriteStep {
     /// Read the rows whose changes replace what a read finds.
     Read,
+    /// Read the rows again with their local copies, and decide which contested cells to replace.
+    ReadContested,
     /// Stamp the write on this node.
     Stamp {
         /// The replicas that are known to be down. Hints for them are stored with the rows.
@@ -144,6 +150,7 @@ pub struct WriteOp {
     me: HostId,
     acks: AckTracker,
     has_learnt: bool,
+    is_contested: bool,
     /// Whether any node may have the write.
     may_have_applied: bool,
     stage: Stage,
@@ -199,6 +206,10 @@ impl WriteOp {
         let error = match failure {
             WriteFailure::Row(StampError::MissingHistory) if !self.has_learnt => {
                 return smallvec![WriteStep::Learn];
+            }
+            WriteFailure::Row(StampError::Contested) if !self.is_contested => {
+                self.is_contested = true;
+                return smallvec![WriteStep::ReadContested];
             }
             WriteFailure::Row(error) => match RowError::of(error) {
                 Some(refused) => WriteError::Invalid(refused),
@@ -263,7 +274,7 @@ impl WriteOp {
     }
 
     fn new(me: HostId, acks: AckTracker, stage: Stage) -> Self {
-        Self { me, acks, has_learnt: false, may_have_applied: false, stage }
+        Self { me, acks, has_learnt: false, is_contested: false, may_have_applied: false, stage }
     }
 
     fn local_send(&self) -> Option<&SendTo> {

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use plan::{self, BindContext, Budget, Plan, PlanError, Prepared, TypeNames};
 use ring::HostId;
@@ -19,7 +20,7 @@ use super::memory::ConnectionMemory;
 use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use super::statement::{KnownStatement, SentColumns, parse, unprepared};
 use super::statement_id::{Ids, StatementId, UnpreparedIds};
-use crate::cluster::Feature;
+use crate::cluster::{Cluster, Feature, Features};
 use crate::faults::Fault;
 
 /// How many prepared statements a connection caches.
@@ -30,6 +31,9 @@ const RECENT_BYTES_MAX: usize = 64 << 10;
 
 /// A request keeps the shape of a longer statement as text, because its syntax tree can be large.
 const SYNTAX_TEXT_BYTES_MAX: usize = 2 << 10;
+
+/// How often a connection checks the members, while one has an earlier or unknown release.
+const FEATURES_AGE_MAX: Duration = Duration::from_millis(250);
 
 impl Front {
     /// Plans a request under the current metadata and binds its values. The planned statements are
@@ -58,20 +62,23 @@ impl Front {
         recent: &mut RecentStatements,
         texts: &Budget,
     ) -> Result<Plan, ErrorReply> {
-        let InFlightRequest { statement, context, prepared: planned, known, shape, .. } = request;
+        let InFlightRequest { statement, context, prepared: planned, known, shape, clock, .. } =
+            request;
         let (snapshot, peers) = (self.snapshot()?, self.parts.cluster.peer_metadata());
         planned.clear();
         let keeps_rights = self.parts.config.faults().on(Fault::KeepRights);
         let kept = keeps_rights.then(|| recent.first.get_or_insert(Arc::clone(&snapshot)).clone());
         let rights = &kept.as_ref().unwrap_or(&snapshot).rights;
         let rights = rights.of(&context.actor).map_err(PlanError::from)?;
+        let features = recent.features(&self.parts.cluster, &snapshot, context.begun);
+        let has = |feature| features.contains(feature);
+        let faults = self.parts.config.faults();
+        let spares_unread = has(Feature::SparedDots) && !faults.on(Fault::WholeVector);
+        let clock =
+            clock.filter(|_| has(Feature::ClientClocks) && !faults.on(Fault::OneClockPerAddress));
         // A replica of an earlier release would misplace list elements beside ordered ones.
-        recent.keeps_order = recent.keeps_order || {
-            let supported =
-                self.parts.cluster.require(Feature::ClientOrder, &snapshot.value.members);
-            supported.err().is_none_or(|lacking| lacking.outdated.is_empty())
-        };
-        let client = context.client.id.get().copied().filter(|_| recent.keeps_order);
+        let client = context.client.id.get().filter(|_| has(Feature::ClientOrder));
+        let client = client.map(|id| (*id, clock));
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
                 let keyspace = context.keyspace.as_deref();
@@ -95,13 +102,14 @@ impl Front {
                 let params = batch_params(batch);
                 let bind_context =
                     self.bind_context(&params, context.type_names, &snapshot, rights, &peers);
-                let bind_context = BindContext { client, ..bind_context };
+                let bind_context = BindContext { client, spares_unread, ..bind_context };
                 return Ok(plan::bind_batch(batch.kind, &statements, &bind_context)?);
             }
         };
         context.note(|| format!("Planned under epoch {} of the metadata", snapshot.epoch()));
         let bind_context = self.bind_context(params, context.type_names, &snapshot, rights, &peers);
-        let plan = prepared.bind(&params.values, &BindContext { client, ..bind_context });
+        let plan =
+            prepared.bind(&params.values, &BindContext { client, spares_unread, ..bind_context });
         planned.push(prepared);
         Ok(plan?)
     }
@@ -168,6 +176,7 @@ impl Front {
             write_time_us: self.parts.write_clock.tick_us(),
             client_timestamp_us: params.timestamp_us,
             client: None,
+            spares_unread: true,
             operation: self.parts.random.next_u64(),
             consistency: params.consistency,
             page_size: params.page_size,
@@ -242,13 +251,33 @@ pub(super) struct RecentStatements {
     next: usize,
     sent_columns: SentColumns,
     unprepared: UnpreparedIds,
-    /// Whether a request has found no member that lacks [`Feature::ClientOrder`].
-    keeps_order: bool,
+    /// The result of [`Self::features`], and until when it holds.
+    features: Option<(Option<Instant>, Features)>,
     /// Fault injection: the metadata of the connection's first request.
     first: Option<Arc<Snapshot>>,
 }
 
 impl RecentStatements {
+    /// Returns the features of statements that no member is known to lack.
+    fn features(&mut self, cluster: &Cluster, snapshot: &Snapshot, now: Instant) -> Features {
+        if let Some((until, features)) = self.features
+            && until.is_none_or(|until| now < until)
+        {
+            return features;
+        }
+        let mut until = None;
+        let is_supported = |feature: &Feature| {
+            cluster.require(*feature, &snapshot.value.members).err().is_none_or(|lacking| {
+                until = Some(now + FEATURES_AGE_MAX);
+                lacking.outdated.is_empty()
+            })
+        };
+        let all = [Feature::ClientOrder, Feature::ClientClocks, Feature::SparedDots];
+        let features = all.into_iter().filter(is_supported).collect();
+        self.features = Some((until, features));
+        features
+    }
+
     fn find(&mut self, front: &Front, id: &[u8]) -> Option<Arc<KnownStatement>> {
         let at = self.statements.iter().position(|known| known.id == *id);
         if let Some(at) = at {

@@ -1,19 +1,18 @@
 //! The statements of the change stream: `cdc = true`, and `SELECT … USING CHANGES`.
 //!
 //! ```text
-//! ALTER TABLE   check that all members are live -> begin the log -> wait for all members -> confirm
+//! ALTER TABLE    begin the log -> wait for all members -> confirm it, or warn
+//! new position   of an unconfirmed log: needs all members -> confirm it
 //! ```
 //!
 //! Invariant: no position is issued while a member may acknowledge writes without logging them.
 
 use plan::ChangeStreamPlan;
-use schema::{ChangeLog, MetadataChange, Snapshot};
-use tokio::time::Instant;
+use schema::MetadataChange;
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
 
 use super::request::{Done, InFlightRequest, Outcome};
-use super::truncate::require_all_live;
 use super::{Front, errors};
 use crate::cluster::Feature;
 use crate::coord::{ChangesError, ChangesPage, Coordinator};
@@ -29,6 +28,10 @@ impl Front {
         let page = coordinator.read_changes(&plan.read).await;
         let ChangesPage { events, position, is_pending, unread } =
             page.map_err(|error| reply_of(&error))?;
+        if plan.read.position.is_none() {
+            // The position is valid without this. After a failure, the next one tries again.
+            self.confirm_log(&plan.read.table.keyspace, &plan.read.table.name).await;
+        }
         request.set_rows_read(events.len() as u64);
         let rows = plan.answer(&events, &position, is_pending)?;
         let bytes = rows.rows.iter().flatten().flatten().map(bytes::Bytes::len).sum();
@@ -42,64 +45,52 @@ impl Front {
 
     /// Makes a change that sets `cdc = true` begin the table's log.
     ///
-    /// If that is not possible now, an ALTER TABLE that turns the option on is refused. Any other
-    /// statement only stores the option, as in earlier releases, and gets a warning.
+    /// While a member may run a release without logs, the change only stores the option, as in that
+    /// release, and gets a warning.
     pub(super) async fn with_log(
         &self,
         change: MetadataChange,
         warnings: &mut Vec<String>,
     ) -> Result<MetadataChange, ErrorReply> {
-        let Some((keyspace, name)) = change.sets_cdc() else { return Ok(change) };
+        if change.sets_cdc().is_none() {
+            return Ok(change);
+        }
         let (cluster, serving) = (&self.parts.cluster, self.snapshot()?);
         let snapshot = cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
         let snapshot = snapshot.unwrap_or(serving);
-        let is_alter = matches!(change, MetadataChange::AlterTable { .. });
-        let table = snapshot.table(keyspace, name);
-        let mut checked = Ok(());
-        if snapshot.value.change_logs.is_empty() {
-            let supported = cluster.require(Feature::ChangeLogs, &snapshot.value.members);
-            checked = supported.map_err(|it| ErrorReply::new(ErrorKind::Invalid, it.to_string()));
+        if snapshot.value.change_logs.is_empty()
+            && let Err(cause) = cluster.require(Feature::ChangeLogs, &snapshot.value.members)
+        {
+            warnings.push(format!(
+                "cdc = true is stored, but no change log is written until it is set again: {cause}"
+            ));
+            return Ok(change);
         }
-        if is_alter && log_of(&snapshot, keyspace, name).is_none() {
-            checked = require_all_live("cdc = true", &snapshot, &cluster.alive()).and(checked);
-        }
-        match checked {
-            Ok(()) => Ok(MetadataChange::WithLog(Box::new(change))),
-            Err(error) if is_alter && !table.is_some_and(|it| it.has_cdc_option()) => Err(error),
-            Err(ErrorReply { message, .. }) => {
-                warnings.push(format!(
-                    "cdc = true is stored, but no change log is written until it is set again: \
-                     {message}"
-                ));
-                Ok(change)
-            }
-        }
+        Ok(MetadataChange::WithLog(Box::new(change)))
     }
 
-    /// Waits until all members write the table's log, and records that. Returns a warning otherwise.
-    pub(super) async fn confirm_log(
-        &self,
-        (keyspace, name): (&str, &str),
-        deadline: Instant,
-    ) -> Option<String> {
+    /// Records that all members write the table's log, if they do. Returns a warning otherwise.
+    pub(super) async fn confirm_log(&self, keyspace: &str, name: &str) -> Option<String> {
         let (snapshot, proposals) = (self.parts.cluster.snapshot()?, &self.parts.proposals);
-        let log = log_of(&snapshot, keyspace, name).filter(|log| !log.is_confirmed)?;
-        let cause = match proposals.spread(log.id.since, deadline).await {
+        let log = snapshot.value.change_logs.of(snapshot.table(keyspace, name)?.id);
+        let log = log.filter(|log| !log.is_confirmed)?.id;
+        // A member that has just failed must not delay the response beyond a driver's timeout.
+        let deadline = self.parts.clock.now() + self.parts.config.timeouts.write;
+        let (alive, members) = (self.parts.cluster.alive(), snapshot.value.members.iter());
+        let down: Vec<_> = members.map(|it| it.host).filter(|it| !alive.contains(it)).collect();
+        let spread =
+            if down.is_empty() { proposals.spread(log.since, deadline).await } else { Err(down) };
+        let cause = match spread {
             Ok(()) => {
-                let confirm = MetadataChange::ConfirmLog(log.id);
+                let confirm = MetadataChange::ConfirmLog(log);
                 proposals.propose(confirm, deadline).await.err()?.to_string()
             }
             Err(lacking) => format!("no response from {}", snapshot.node_names(lacking)),
         };
         Some(format!(
-            "cdc = true is not confirmed ({cause}): a new change position needs all nodes until \
-             this statement is repeated"
+            "cdc = true is not confirmed ({cause}): the first change position needs all nodes"
         ))
     }
-}
-
-fn log_of<'a>(snapshot: &'a Snapshot, keyspace: &str, name: &str) -> Option<&'a ChangeLog> {
-    snapshot.value.change_logs.of(snapshot.table(keyspace, name)?.id)
 }
 
 fn reply_of(error: &ChangesError) -> ErrorReply {

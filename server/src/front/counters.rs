@@ -22,6 +22,16 @@ pub struct FrontCounters {
     pub(super) writes: AtomicU64,
     /// Writes that warned their client about siblings.
     pub(super) writes_leaving_siblings: AtomicU64,
+    /// Writes that may have lost to another clock at their address.
+    pub(super) writes_overtaken: AtomicU64,
+    /// Writes that met a write with another clock at their address.
+    pub(super) writes_clock_behind: AtomicU64,
+    /// Writes whose read continued without a live replica.
+    pub(super) writes_incomplete_read: AtomicU64,
+    /// Writes that replaced contested cells without a quorum.
+    pub(super) writes_unconfirmed: AtomicU64,
+    /// Range deletes that may have missed a write in flight.
+    pub(super) deletes_unswept: AtomicU64,
     /// Point reads.
     pub(super) row_reads: AtomicU64,
     /// Reads of a page of rows.
@@ -62,6 +72,31 @@ impl FrontCounters {
                 "client_writes_leaving_siblings",
                 "Writes whose clients were warned of siblings",
                 &self.writes_leaving_siblings,
+            ),
+            (
+                "client_writes_overtaken",
+                "Writes that may have lost to another clock at their address",
+                &self.writes_overtaken,
+            ),
+            (
+                "client_writes_clock_behind",
+                "Writes that met a write with another clock at their address",
+                &self.writes_clock_behind,
+            ),
+            (
+                "client_writes_incomplete_read",
+                "Writes whose read continued without a live replica",
+                &self.writes_incomplete_read,
+            ),
+            (
+                "client_writes_unconfirmed",
+                "Writes that replaced contested cells without a quorum",
+                &self.writes_unconfirmed,
+            ),
+            (
+                "client_deletes_unswept",
+                "Range deletes that may have missed a write in flight",
+                &self.deletes_unswept,
             ),
             ("client_row_reads", "Reads of one row", &self.row_reads),
             ("client_page_reads", "Reads of pages of rows", &self.page_reads),

@@ -132,6 +132,9 @@ impl Front {
             self.counters.requests_for_rows.note(series, took);
         }
         self.note_slow(took, &request);
+        if let Ok(done) = &mut done {
+            self.warn_of_doubts(done, &request);
+        }
         let has_written = done.is_ok() && is_write(&request);
         if let Ok(Done { outcome: Outcome::Row { row, .. }, .. }) = &done {
             request.set_rows_read((!has_written && !row.is_unwritten()).into());

@@ -16,6 +16,7 @@ use wire::ErrorReply;
 use super::nearest::read_nearest;
 use super::point_read::FirstRound;
 use super::request::{Done, InFlightRequest, Outcome, RequestContext};
+use super::slices::RoundJoiner;
 use super::write::ReadyWrites;
 use super::{Front, FrontCounters, errors};
 use crate::auth::Event;
@@ -130,7 +131,7 @@ impl Front {
         let change = self.with_log(change, &mut of_log).await?;
         let proposed = self.propose(change, None, context, deadline).await?;
         if let Some((keyspace, name)) = &logged {
-            of_log.extend(self.confirm_log((keyspace, name), deadline).await);
+            of_log.extend(self.confirm_log(keyspace, name).await);
         }
         match proposed {
             Proposed::Chosen { .. } => {
@@ -138,6 +139,8 @@ impl Front {
                 let moves = replicates && snapshot.is_some_and(|it| !it.value.is_settled());
                 let warning = "partitions are moving: `starling status` shows the progress";
                 warnings.extend(of_log.into_iter().chain(moves.then(|| warning.to_owned())));
+                let timeout = self.parts.config.timeouts.metadata;
+                warnings.extend(self.parts.proposals.timeout_warning(timeout, deadline).await);
                 Ok(Done { warnings, ..Outcome::Schema(event).into() })
             }
             Proposed::Nothing => Ok(Done { warnings: of_log, ..Outcome::Void.into() }),
@@ -177,7 +180,7 @@ impl Front {
         let (clock, mut deadline) = (self.parts.clock.as_ref(), coordinator.read_deadline());
         let mut slice = TimeSlice::new(clock.now());
         let pushdown = plan.page.pushdown().map(|it| Arc::new(it) as Arc<dyn Pushdown>);
-        let mut previous = None;
+        let (mut previous, mut joiner) = (None, RoundJoiner::new(pushdown.is_some()));
         while let Some(round) = plan.page.next_round() {
             if previous.replace(*round.tokens.start()) != Some(*round.tokens.start()) {
                 self.sample_keys(false, || plan.page.partition().cloned());
@@ -193,6 +196,10 @@ impl Front {
                 }
                 let merged = if let Some(it) = search.as_ref().filter(|_| may_search) {
                     Box::pin(coordinator.read_matching(&read, it, deadline)).await
+                } else if searches.is_empty()
+                    && let Some(found) = joiner.read(page, &read, coordinator, deadline).await
+                {
+                    found.map(Some)
                 } else {
                     let found = coordinator
                         .read_range_or_stand_ins(&read, pushdown.as_ref(), deadline)
@@ -203,10 +210,7 @@ impl Front {
                     })
                 };
                 match merged {
-                    Ok(Some(merged)) => {
-                        page.on_omitted(&merged.omitted);
-                        page.on_rows(merged.rows, merged.resume_after)?;
-                    }
+                    Ok(Some(merged)) => joiner.answer(page, merged)?,
                     // The rest of the page is scanned.
                     Ok(None) => searches.clear(),
                     Err(ReadError::Timeout { .. } | ReadError::Overloaded) if page.on_late() => {

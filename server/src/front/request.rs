@@ -1,12 +1,12 @@
 //! The types that carry a client's request through `front`, from its arrival to its reply.
 
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::BytesMut;
 use plan::{Prepared, TypeNames};
-use repair::version::ClientId;
+use repair::version::{ClientClock, ClientId, Doubts};
 use schema::access::Actor;
 use schema::{RowCopy, Table};
 use smallvec::SmallVec;
@@ -56,6 +56,10 @@ pub(super) struct InFlightRequest {
     pub(super) expected_bytes: usize,
     /// Whether an earlier attempt may have written to a table that was not truncated.
     pub(super) has_written: bool,
+    /// Whether its connection had no other request when it arrived.
+    pub(super) is_alone: bool,
+    /// The clock of its connection, if the client is known by its address.
+    pub(super) clock: Option<ClientClock>,
 }
 
 impl InFlightRequest {
@@ -78,6 +82,8 @@ impl InFlightRequest {
             memory: None,
             expected_bytes: 0,
             has_written: false,
+            is_alone: false,
+            clock: None,
         })
     }
 
@@ -117,6 +123,15 @@ impl InFlightRequest {
 }
 
 impl StatementRequest {
+    /// The timestamp that the driver sent.
+    pub(super) fn timestamp_us(&self) -> Option<i64> {
+        match self {
+            Self::Query(query) => query.params.timestamp_us,
+            Self::Execute(execute) => execute.params.timestamp_us,
+            Self::Batch(batch) => batch.timestamp_us,
+        }
+    }
+
     /// The consistency level that the client sent.
     pub(super) fn consistency(&self) -> Consistency {
         match self {
@@ -146,6 +161,9 @@ pub(super) struct ClientConnection {
     pub(super) address: IpAddr,
     /// Set by STARTUP.
     pub(super) id: OnceLock<ClientId>,
+    /// Whether the client was warned of a write that lost, and of one that won, by a guess.
+    pub(super) knows_overtaken: AtomicBool,
+    pub(super) knows_clock_behind: AtomicBool,
     pub(super) proofs: Arc<Proofs>,
     pub(super) share: Arc<ClientShare>,
     /// Cancelled when the client has closed the connection, or its sending side.
@@ -203,6 +221,8 @@ pub(super) enum Outcome {
 pub(super) struct Done {
     pub(super) outcome: Outcome,
     pub(super) warnings: Vec<String>,
+    /// Further warnings of a write.
+    pub(super) doubts: Doubts,
     /// The written table, if the client is warned about siblings in it.
     pub(super) collects: Option<Arc<Table>>,
     /// Whether the request was a logged batch or an applied conditional statement, which must not
@@ -214,6 +234,7 @@ pub(super) struct Done {
 
 impl From<Outcome> for Done {
     fn from(outcome: Outcome) -> Self {
-        Self { outcome, warnings: Vec::new(), collects: None, is_final: false, _memory: None }
+        let (warnings, doubts) = Default::default();
+        Self { outcome, warnings, doubts, collects: None, is_final: false, _memory: None }
     }
 }

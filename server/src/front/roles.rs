@@ -42,7 +42,7 @@ pub struct PasswordNoted;
 impl Front {
     pub(super) async fn change_roles(
         &self,
-        RolePlan { mut change, password, warnings }: RolePlan,
+        RolePlan { mut change, password, mut warnings }: RolePlan,
         context: &RequestContext,
     ) -> Result<Done, ErrorReply> {
         let deadline = || self.parts.clock.now() + self.parts.config.timeouts.metadata;
@@ -71,6 +71,7 @@ impl Front {
             self.announce_password(current, hash, context).await;
         }
         self.propose(MetadataChange::Role(change), proof, context, deadline()).await?;
+        warnings.extend(self.parts.proposals.unconfirmed_warning().await);
         Ok(Done { warnings, ..Outcome::Void.into() })
     }
 

@@ -25,6 +25,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use plan::TypeNames;
+use repair::version::ClientClock;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -37,6 +38,7 @@ use wire::{
 pub(super) use self::admission::Arrival;
 use self::admission::{Entrance, Step};
 use super::bind::RecentStatements;
+use super::client_clock::ClockEstimate;
 use super::dispatch::{Attempt, Dispatch, Finish};
 use super::events::Subscription;
 use super::framing::{SegmentedOutput, write_some};
@@ -113,6 +115,8 @@ pub(super) struct Session<R, W> {
     under_way: usize,
     pending_reads: PendingReads,
     recent: RecentStatements,
+    /// Set if the client is known only by its address.
+    clock: Option<ClockEstimate>,
     keyspace: Option<Arc<str>>,
     compression: Option<Compression>,
     subscription: Option<Subscription>,
@@ -143,6 +147,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         let connection = Arc::new(ClientConnection {
             address: entrance.address(),
             id: OnceLock::new(),
+            knows_overtaken: false.into(),
+            knows_clock_behind: false.into(),
             proofs: Arc::default(),
             share: Arc::new(ClientShare::new(front.parts.coordinator.memory())),
             hung_up: CancellationToken::new(),
@@ -163,6 +169,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             under_way: 0,
             pending_reads: PendingReads::default(),
             recent: RecentStatements::default(),
+            clock: None,
             keyspace: None,
             compression: None,
             subscription: None,
@@ -432,7 +439,22 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     }
 
     fn execute(&mut self, statement: StatementRequest, context: RequestContext, bytes: usize) {
-        self.dispatch(InFlightRequest::new(statement, context, bytes));
+        let mut request = InFlightRequest::new(statement, context, bytes);
+        if let Some((estimate, sent_us)) = self.clock.as_mut().zip(request.statement.timestamp_us())
+        {
+            let unopened = self.segments.as_ref().map_or(0, |it| it.waiting_bytes());
+            let buffered = unopened + self.inbound.len() + self.out.len();
+            request.is_alone = buffered + self.running.len() + self.under_way == 0;
+            let time = &self.front.time;
+            let clock =
+                estimate.note(sent_us, time.local_us(request.context.begun), request.is_alone);
+            request.clock = Some(ClientClock {
+                is_measured: clock.is_measured && time.is_set(),
+                behind_us: time.shared_us(clock.behind_us),
+                ..clock
+            });
+        }
+        self.dispatch(request);
     }
 
     fn dispatch(&mut self, request: Box<InFlightRequest>) {

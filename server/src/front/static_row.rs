@@ -1,21 +1,21 @@
 //! Adds static columns to single-row results: point reads, and writes with `RETURNING`.
 //!
-//! Static columns are stored in a separate static row of the CQL partition. It is read along with
-//! the requested row, unless the same write has just produced it.
+//! Static columns are stored in a separate static row of the CQL partition. It is read at the same
+//! instant as the requested row, unless the same write has just produced it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::future::join;
 use plan::ResultFormat;
-use schema::{PartitionWrite, RowCopy, RowKey, RowRead, Table};
+use schema::{KeyRange, Order, PartitionWrite, RangeRead, RowCopy, RowKey, RowRead, Table};
 use types::Consistency;
 use wire::ErrorReply;
 
 use super::errors;
 use crate::coord::{Coordinator, FoundRow, ReadError, RowState, WriteResult, WrittenRow};
 
-/// Reads a row, and concurrently its static row if the result includes static columns.
+/// Reads a row, and its static row if the result includes static columns.
 pub(super) async fn read_with_static_row(
     read: RowRead,
     answer: &mut ResultFormat,
@@ -26,10 +26,45 @@ pub(super) async fn read_with_static_row(
     };
     let at_least = answer.static_seen().cloned();
     let beside = RowRead { table: Arc::clone(&read.table), key, level: read.level, at_least };
+    if let Some([static_row, row]) = Box::pin(read_together(&beside, &read, coordinator)).await? {
+        coordinator.note_merged(&row);
+        answer.set_static_row(Some(static_row));
+        let (ack_count, stand_ins) = Default::default();
+        return Ok(FoundRow { row, ack_count, stand_ins });
+    }
     let both = join(coordinator.read_row(read), coordinator.read_row(beside));
     let (found, beside) = Box::pin(both).await;
-    answer.set_static_row(Some(beside?.row));
-    found
+    let (beside, found) = (beside?, found?);
+    answer.set_static_row(Some(beside.row));
+    // The client is warned if either read has needed stand-ins.
+    Ok(if found.ack_count.stand_ins > 0 { found } else { FoundRow { row: found.row, ..beside } })
+}
+
+/// Reads a static row and a regular row in one round. Returns `None` if that is impossible, or if
+/// a causal context names writes that the replicas lack. Only point reads look for those elsewhere.
+async fn read_together(
+    beside: &RowRead,
+    read: &RowRead,
+    coordinator: &Coordinator,
+) -> Result<Option<[RowCopy; 2]>, ReadError> {
+    let ranges = [beside, read].map(|it| KeyRange::single(it.key.as_ref()));
+    let both = RangeRead {
+        table: Arc::clone(&read.table),
+        tokens: read.key.token()..=read.key.token(),
+        range: KeyRange::new(ranges[0].start().clone(), ranges[1].end().cloned()),
+        rows_max: 1,
+        order: Order::Forward,
+        level: read.level,
+    };
+    let page = coordinator.read_slices(&both, ranges.into(), coordinator.read_deadline()).await?;
+    let Some(mut page) = page else { return Ok(None) };
+    let [row, static_row] = [read, beside].map(|read| {
+        let found = page.rows.pop_if(|(key, _)| key == read.key.as_bytes());
+        let row = found.map_or_else(|| RowCopy::new(read.table.conflict), |(_, row)| row);
+        let covers = |context| row.as_siblings().is_some_and(|it| it.vector().includes(context));
+        read.at_least.as_ref().is_none_or(covers).then_some(row)
+    });
+    Ok(static_row.zip(row).map(Into::into))
 }
 
 /// The data needed to complete a `RETURNING` result after the write.

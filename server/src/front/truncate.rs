@@ -38,7 +38,7 @@ impl Front {
         let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
         let snapshot = snapshot.unwrap_or(serving);
         let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
-        require_all_live("TRUNCATE", &snapshot, &self.parts.cluster.alive())?;
+        require_all_live(&snapshot, &self.parts.cluster.alive())?;
         let name = format!("{}.{}", plan.keyspace, plan.table);
         let Proposed::Chosen { epoch } =
             self.propose(plan.change(), None, context, deadline).await?
@@ -66,12 +66,8 @@ pub(super) fn truncated_repeatedly() -> ErrorReply {
     ErrorReply::new(ErrorKind::Overloaded, text)
 }
 
-/// Fails if a member is down, because it would not learn of `change` in time.
-pub(super) fn require_all_live(
-    change: &str,
-    snapshot: &Snapshot,
-    alive: &BTreeSet<HostId>,
-) -> Result<(), ErrorReply> {
+/// Fails if a member is down, because it would not learn of the TRUNCATE in time.
+fn require_all_live(snapshot: &Snapshot, alive: &BTreeSet<HostId>) -> Result<(), ErrorReply> {
     let members = &snapshot.value.members;
     let absent: Vec<&Member> =
         members.iter().filter(|member| !alive.contains(&member.host)).collect();
@@ -85,7 +81,7 @@ pub(super) fn require_all_live(
         alive: count(members.len() - absent.len()),
     };
     // `Front::finish` adds the names of the nodes that are down.
-    Err(ErrorReply::new(kind, format!("{change} needs every node")))
+    Err(ErrorReply::new(kind, "TRUNCATE needs every node"))
 }
 
 fn unconfirmed_truncate(table: &str, snapshot: &Snapshot, lacking: &[HostId]) -> ErrorReply {

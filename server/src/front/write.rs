@@ -27,7 +27,7 @@ use super::running::cancelled;
 use super::static_row::Returning;
 use super::{Front, FrontCounters, errors};
 use crate::cluster::Feature;
-use crate::coord::{Coordinator, RowError, WriteError, WriteResult, WrittenRow};
+use crate::coord::{Coordinator, RangeDeleter, RowError, WriteError, WriteResult, WrittenRow};
 use crate::heavy::TimeSlice;
 
 /// How many CQL partitions of one request are written at once.
@@ -145,9 +145,10 @@ impl Front {
         let until = self.parts.clock.now() + STEPS_TIME_MAX;
         let (mut next, mut steps) = (Some(first), WriteResult::default());
         let (mut slice, mut stood_in) = (TimeSlice::new(self.parts.clock.now()), None);
+        let mut ranges = RangeDeleter::new(coordinator);
         while let Some(read) = next {
             slice.pause(self.parts.clock.as_ref()).await;
-            stood_in = read_for(read, &mut plan, coordinator).await?.or(stood_in);
+            stood_in = read_for(read, &mut plan, &mut ranges, coordinator).await?.or(stood_in);
             if let Some(writes) = plan.changes.take_step() {
                 let rows = writes.iter().map(|write| write.changes.len()).sum();
                 FrontCounters::add(&self.counters.writes, rows);
@@ -155,9 +156,9 @@ impl Front {
                 let bytes = changes.map(|it| size_of_val(it) + it.change.size()).sum();
                 let _memory = self.memory.share(bytes)?;
                 let mut ignored = RowWarnings::new(plan.may_read);
-                let step = write_all(writes, &mut ignored, coordinator).await?;
-                steps.add_acks(step.ack_count, step.stand_ins);
+                steps.include(write_all(writes, &mut ignored, coordinator).await?);
                 *deleted += rows;
+                Box::pin(ranges.sweep()).await;
             }
             next = plan.changes.next_read();
             if next.is_some() && is_cancelled.load(Ordering::Relaxed) {
@@ -170,6 +171,8 @@ impl Front {
             }
         }
         let mut done = self.ready_writes(plan).execute(coordinator).await?;
+        done.doubts.insert(steps.doubts);
+        done.doubts.insert(Box::pin(ranges.sweep()).await);
         let warning = steps.ack_count.warning(&steps.stand_ins).or(stood_in);
         done.warnings.extend(warning.filter(|it| !done.warnings.contains(it)));
         Ok(done)
@@ -225,7 +228,7 @@ impl ReadyWrites {
     }
 
     fn finish(self, result: WriteResult) -> Result<Done, ErrorReply> {
-        let WriteResult { written, ack_count, stand_ins } = result;
+        let WriteResult { written, ack_count, stand_ins, doubts } = result;
         let Self { returning, mut warnings, mut row_warnings, table, is_logged, .. } = self;
         warnings.extend(ack_count.warning(&stand_ins));
         row_warnings.add(&written);
@@ -241,7 +244,7 @@ impl ReadyWrites {
             }
             _ => Outcome::Void,
         };
-        Ok(Done { outcome, warnings, collects, is_final: is_logged, _memory: None })
+        Ok(Done { outcome, warnings, doubts, collects, is_final: is_logged, _memory: None })
     }
 }
 
@@ -250,6 +253,7 @@ impl ReadyWrites {
 async fn read_for(
     read: ChangesRead,
     WritePlan { changes, may_read, .. }: &mut WritePlan,
+    ranges: &mut RangeDeleter<'_>,
     coordinator: &Coordinator,
 ) -> Result<Option<String>, ErrorReply> {
     let level = changes.level();
@@ -265,7 +269,7 @@ async fn read_for(
                 Err(error) => Err(error.into()),
             }
         }
-        ChangesRead::Rows { table, round, origin } => {
+        ChangesRead::Rows { table, round, sweep } => {
             let read = RangeRead {
                 table,
                 tokens: round.tokens,
@@ -274,7 +278,7 @@ async fn read_for(
                 order: Order::Forward,
                 level,
             };
-            let page = coordinator.read_range_to_delete(read, origin).await;
+            let page = ranges.read(read, sweep).await;
             let (page, warning) = page.map_err(|error| errors::of_read(&error))?;
             changes.on_rows(page.rows, page.resume_after)?;
             Ok(warning)
@@ -302,14 +306,14 @@ async fn write_all(
     let (mut done, mut failed) = (0, None);
     while let Some(outcome) = running.next().await {
         match outcome {
-            Ok(WriteResult { written, ack_count, stand_ins }) => {
+            Ok(mut result) => {
                 done += 1;
                 if partitions == 1 {
-                    all.written = written;
+                    all.written = std::mem::take(&mut result.written);
                 } else {
-                    warnings.add(&written);
+                    warnings.add(&result.written);
                 }
-                all.add_acks(ack_count, stand_ins);
+                all.include(result);
                 if failed.is_none() {
                     running.extend(waiting.next().map(&write));
                 }

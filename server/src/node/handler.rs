@@ -46,6 +46,7 @@ use crate::store::engine::Engine;
 use crate::store::peer_epochs::peer_epoch;
 use crate::trace::{Component, Trace, Traces, encode_trace};
 use crate::upkeep::anti_entropy::{AntiEntropy, RepairRequestHeader};
+use crate::upkeep::shared_time;
 
 /// Executes requests from other nodes.
 pub(crate) struct PeerHandler {
@@ -175,7 +176,7 @@ impl PeerHandler {
     async fn execute(&self, from: &Hello, received: ReceivedRequest) -> Outcome {
         let wait = Duration::from_millis(received.wait_ms.into());
         match received.request {
-            PeerRequest::Ping | PeerRequest::Gossip => Ok((PeerAnswer::Pong, Body::new())),
+            PeerRequest::Ping | PeerRequest::Gossip => Ok((PeerAnswer::Pong, self.shared_time())),
             PeerRequest::Metadata => self.metadata(None),
             PeerRequest::MetadataDelta { base } => self.metadata(Some(base)),
             PeerRequest::Register => self.vote(received.body, None).await,
@@ -198,6 +199,7 @@ impl PeerHandler {
             PeerRequest::ReadRow { .. }
             | PeerRequest::ReadRange(_)
             | PeerRequest::SeekRange { .. }
+            | PeerRequest::ReadSlices { .. }
             | PeerRequest::EvaluateRange { .. }
             | PeerRequest::ReadSelected(_) => self.read_small(from.host, &received).await,
             PeerRequest::ReadLarge { bytes_max, ref known, ref read } => {
@@ -284,6 +286,10 @@ impl PeerHandler {
         Body::from_iter([Bytes::from(report)])
     }
 
+    fn shared_time(&self) -> Body {
+        shared_time::response(&self.front.time, self.clock.as_ref())
+    }
+
     /// Pings a member on behalf of a node that gets no response from it.
     async fn probe(&self, host: HostId, wait: Duration) -> Outcome {
         let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
@@ -311,6 +317,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::ReadRow { .. }
         | PeerRequest::ReadRange(_)
         | PeerRequest::SeekRange { .. }
+        | PeerRequest::ReadSlices { .. }
         | PeerRequest::EvaluateRange { .. }
         | PeerRequest::Search
         | PeerRequest::ReadSelected(_)
@@ -370,6 +377,7 @@ fn work(received: &ReceivedRequest) -> String {
         PeerRequest::ReadRow { .. } => "a row".to_owned(),
         PeerRequest::ReadRange(range)
         | PeerRequest::SeekRange { range, .. }
+        | PeerRequest::ReadSlices { range, .. }
         | PeerRequest::EvaluateRange { range, .. } => {
             let digest = if range.digest { "a digest of " } else { "" };
             format!("{digest}up to {} rows of a range", range.rows_max)

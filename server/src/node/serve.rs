@@ -299,7 +299,7 @@ impl Parts {
         jobs.start_on(
             &bulk,
             "receipts",
-            upkeep::reclaim::receipts::run(replica, clock, receipt_age),
+            upkeep::reclaim::receipts::run(Arc::clone(&self.cluster), replica, clock, receipt_age),
         );
         jobs.start_on(&bulk, "change logs", self.log_retention().run());
         jobs.start_on(&bulk, "indexes", self.index_worker().run());
@@ -329,6 +329,9 @@ impl Parts {
             jobs.start("observer", admin::observe(admin.clone(), address));
             jobs.start("admin port", admin::serve(port, admin, console, pending("admin")));
         }
+        let (time, cluster) = (Arc::clone(&front.time), Arc::clone(&self.cluster));
+        let (pool, clock) = (Arc::clone(&self.pool), Arc::clone(&self.clock));
+        jobs.start("shared time", upkeep::shared_time::keep(time, cluster, pool, clock));
         jobs.start("request statistics", Arc::clone(front).keep_samples());
         let front = Arc::clone(front);
         let (cluster, clock) = (Arc::clone(&self.cluster), Arc::clone(&self.clock));

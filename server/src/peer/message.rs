@@ -267,7 +267,8 @@ pub enum PeerRequest {
         /// When the request was sent, by the sender's wall clock, in microseconds.
         created_us: i64,
     },
-    /// Asks which rows the node holds with the given digests. Body: a [`RowList`] of keys and digests.
+    /// Asks which rows the node holds with the given digests, and finds dead by its own clock.
+    /// Body: a [`RowList`] of keys and digests.
     HoldingRows,
     /// Asks for the rows that have data which range tombstones cover. Body: ascending spans, each
     /// with the timestamp of its deletion.
@@ -319,6 +320,14 @@ pub enum PeerRequest {
         pushdown_len: u32,
         /// The epoch of the metadata whose table the pushdown refers to.
         metadata_epoch: u64,
+    },
+    /// Reads the static row and slices of one CQL partition at one instant.
+    /// Body: as for [`PeerRequest::ReadSelected`], with the slices in read order.
+    ReadSlices {
+        /// The page.
+        range: RangeRequest,
+        /// See [`PeerRequest::SeekRange`].
+        may_abridge: bool,
     },
 }
 
@@ -582,6 +591,7 @@ impl PeerRequest {
             Self::ReadRow { .. }
                 | Self::ReadRange(_)
                 | Self::SeekRange { .. }
+                | Self::ReadSlices { .. }
                 | Self::EvaluateRange { .. }
                 | Self::ReadSelected(_)
         )

@@ -30,7 +30,7 @@ pub use self::sweep::Sweep;
 use self::walk::Walk;
 use super::{FetchFailure, Replica, ReplicaCounters};
 use crate::faults::Fault;
-use crate::store::engine::Family;
+use crate::store::engine::{Family, Tier};
 use crate::store::index::entry::{self, Entry};
 use crate::store::index::{LocalIndex, RowCheck, UnreadableRow};
 
@@ -186,11 +186,13 @@ impl Replica {
         let examined_max = keys_max.saturating_mul(EXAMINED_PER_KEY).max(EXAMINED_MIN);
         let mut walk = Walk::new(index, search, ranges, examined_max);
         let range = walk.entry_range();
-        // All seeks see one snapshot, or a row that changes from one term to another could escape.
-        let walked = self.engine.seek_keys(Family::Marks, &range, &mut |key| walk.visit(key));
+        // Without one snapshot, a row that is rewritten during the search could escape.
+        let snapshot = self.engine.snapshot(Tier::Disk);
+        let snapshot = snapshot.map_err(|error| self.counters.damaged(range.start(), &error))?;
+        let walked = snapshot.seek_keys(Family::Marks, &range, &mut |key| walk.visit(key));
         walked.map_err(|error| self.counters.damaged(range.start(), &error))?;
         let Some((entries, mut frontier)) = walk.finish() else { return Ok(None) };
-        let mut check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
+        let mut check = RowCheck::new(index, |key| snapshot.get(key));
         let mut keys: Vec<Bytes> = Vec::new();
         for (key, entry) in entries {
             if keys.len() == keys_max {
@@ -251,4 +253,4 @@ impl Replica {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -8,3 +8,7 @@ pub(super) mod partition_cache;
 pub(super) mod reader;
 pub(super) mod seek;
 pub(super) mod select;
+pub(super) mod slices;
+
+#[cfg(test)]
+mod tests;

@@ -224,7 +224,7 @@ pub struct Space {
 /// The callback for each row of a scan. Returns whether to continue.
 pub type Visitor<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// Where [`Engine::seek_keys`] continues.
+/// Where [`RowSnapshot::seek_keys`] continues.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Seek {
     /// At the next key.
@@ -235,13 +235,22 @@ pub enum Seek {
     Stop,
 }
 
-/// [`Family::Rows`] at one point in time, for a read that consists of several scans.
+/// The store at one point in time, for a read of several parts. `get` and `scan` read
+/// [`Family::Rows`].
 pub trait RowSnapshot {
     /// The [`Engine::sequence`] at that time.
     fn sequence(&self) -> u64;
 
     /// Like [`Engine::get_stored`].
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
+
+    /// Passes keys of `range` to `visit` in ascending order, beginning with the first.
+    fn seek_keys(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]) -> Seek,
+    ) -> Result<(), EngineError>;
 
     /// Like [`Engine::scan`].
     fn scan(
@@ -310,15 +319,6 @@ pub trait Engine: Send + Sync + 'static {
     ) -> Result<(), EngineError> {
         self.scan_in(Tier::Disk, family, range, order, visit)
     }
-
-    /// Passes keys of `range` to `visit` in ascending order, beginning with the first. Like a scan,
-    /// it reads one snapshot, and `visit` must not call the engine.
-    fn seek_keys(
-        &self,
-        family: Family,
-        range: &KeyRange,
-        visit: &mut dyn FnMut(&[u8]) -> Seek,
-    ) -> Result<(), EngineError>;
 
     /// Takes a snapshot of the rows. The caller must not call the engine until it has dropped the
     /// snapshot, which may hold a lock.
@@ -447,8 +447,9 @@ pub trait Engine: Send + Sync + 'static {
     /// Makes all earlier commits durable.
     fn sync(&self) -> Result<(), EngineError>;
 
-    /// The number of changes ever committed. It grows with every batch, and decreases only if a
-    /// crash loses the unsynced tail of the WAL or the WAL is damaged.
+    /// The number of changes ever committed. It grows at the instant at which a batch or an
+    /// ingested file becomes visible. It decreases only if a crash loses the unsynced tail of the
+    /// WAL or the WAL is damaged.
     fn sequence(&self) -> u64;
 
     /// The state in which the store was found when it was opened.

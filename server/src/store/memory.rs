@@ -297,25 +297,6 @@ impl Engine for MemoryEngine {
         self.for_read()?.scan_in(tier, family, range, order, visit)
     }
 
-    fn seek_keys(
-        &self,
-        family: Family,
-        range: &KeyRange,
-        visit: &mut dyn FnMut(&[u8]) -> Seek,
-    ) -> Result<(), EngineError> {
-        let state = self.for_read()?;
-        let stored = &state.visible[family.index()];
-        let mut keys = stored.range(range.start().clone()..);
-        while let Some((key, _)) = keys.next().filter(|(key, _)| range.contains(key)) {
-            match visit(key) {
-                Seek::Next => {}
-                Seek::To(key) => keys = stored.range(Bytes::from(key)..),
-                Seek::Stop => break,
-            }
-        }
-        Ok(())
-    }
-
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {
         Ok(Box::new(MemorySnapshot { state: self.for_read()?, tier }))
     }
@@ -385,6 +366,24 @@ struct MemorySnapshot<'a> {
 impl RowSnapshot for MemorySnapshot<'_> {
     fn sequence(&self) -> u64 {
         self.state.log.sequence
+    }
+
+    fn seek_keys(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]) -> Seek,
+    ) -> Result<(), EngineError> {
+        let stored = &self.state.visible[family.index()];
+        let mut keys = stored.range(range.start().clone()..);
+        while let Some((key, _)) = keys.next().filter(|(key, _)| range.contains(key)) {
+            match visit(key) {
+                Seek::Next => {}
+                Seek::To(key) => keys = stored.range(Bytes::from(key)..),
+                Seek::Stop => break,
+            }
+        }
+        Ok(())
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

@@ -279,7 +279,8 @@ impl RangeIndex {
             Err(_) => return state.retain(|_, _| false),
         }
         for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
-            state.retain(|prefix, _| !range.contains(prefix));
+            // An ingested file may start inside a partition, and add rows to its spans.
+            state.retain(|prefix, _| !range.contains(prefix) && !range.start().starts_with(prefix));
         }
         // A partition's range tombstones sort before its rows, so they are applied first.
         for (key, change) in batch.changes(Family::Rows) {
@@ -332,6 +333,13 @@ impl RangeIndex {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<'a> IndexedSnapshot<'a> {
+    /// Returns the partition with this prefix, if it is indexed.
+    pub fn partition(&self, prefix: &[u8]) -> Option<&PartitionRanges<'a>> {
+        self.partitions.iter().find(|partition| partition.prefix == prefix)
     }
 }
 

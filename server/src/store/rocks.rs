@@ -46,7 +46,7 @@ use tokio::sync::watch;
 
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, Seek, SortedFile, SortedRows, Space, Tier, Visitor,
+    RowSnapshot, SortedFile, SortedRows, Space, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use super::salvage;
@@ -145,10 +145,12 @@ impl RocksEngine {
         let merges = Arc::<MergeCounters>::default();
         let db = open::open(path, &options, &merges, &mut watermark)?;
         watermark.watch_manifest(path)?;
-        let recovery = watermark.judge(db.latest_sequence_number());
-        if recovery == Recovery::Damaged {
+        let mut recovery = watermark.judge(db.latest_sequence_number());
+        if recovery == Recovery::Damaged || ingest::has_lost_count(&db, path)? {
             watermark.mark_damaged()?;
+            recovery = Recovery::Damaged;
         }
+        ingest::remove_count_file(path);
         Ok(Self::new(db, path, options, merges, watermark, recovery))
     }
 
@@ -279,15 +281,6 @@ impl Engine for RocksEngine {
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         RocksSnapshot::take(self, tier).scan_of(family, range, order, visit)
-    }
-
-    fn seek_keys(
-        &self,
-        family: Family,
-        range: &KeyRange,
-        visit: &mut dyn FnMut(&[u8]) -> Seek,
-    ) -> Result<(), EngineError> {
-        RocksSnapshot::take(self, Tier::Disk).seek_keys(family, range, visit)
     }
 
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {

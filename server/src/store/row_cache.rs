@@ -8,7 +8,8 @@
 //! get     hit ─> return          miss ─> engine ─> cache, unless a commit intervened
 //! commit  mark the rows ─> engine ─> update the cached rows
 //!         (marked rows are read from the engine)
-//!         a range deletion is recorded, and evicts each of its rows at the next lookup
+//!         a range deletion is recorded first, and evicts each of its rows at the next lookup
+//!         (no row is added to the cache until that commit has ended)
 //! ```
 //!
 //! Invariant: reads of a row are monotonic. Once a commit may be visible, no reader gets the
@@ -26,8 +27,8 @@ use schema::{KeyRange, Order, TableEpoch};
 use tokio::sync::watch;
 
 use super::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, Seek,
-    SortedFile, SortedRows, Space, StoreOp, Tier, Visitor,
+    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, SortedFile,
+    SortedRows, Space, StoreOp, Tier, Visitor,
 };
 use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
@@ -81,6 +82,8 @@ struct Shard {
     marked: Vec<u64>,
     /// Deleted ranges, oldest first. Evicting their rows eagerly would stall the commit loop.
     removed: Vec<KeyRange>,
+    /// The number of range deletions that are being committed.
+    removing: usize,
 }
 
 struct Entry {
@@ -124,9 +127,10 @@ impl Shard {
         u16::try_from(self.removed.len()).expect("they are bounded")
     }
 
-    /// Invalidates the rows of a deleted range.
+    /// Invalidates the rows of a range that is about to be deleted.
     fn forget(&mut self, range: &KeyRange) {
         self.changes += 1;
+        self.removing += 1;
         if self.removals() < REMOVED_MAX {
             self.removed.push(range.clone());
         } else {
@@ -190,6 +194,11 @@ impl RowCache {
         self.shards[(hash >> 32) as usize % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Locks one shard after the other.
+    fn all_shards(&self) -> impl Iterator<Item = MutexGuard<'_, Shard>> {
+        self.shards.iter().map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
     /// Runs `commit`, which changes the engine, and updates the caches as `batch` requires.
     fn change(
         &self,
@@ -197,16 +206,15 @@ impl RowCache {
         commit: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let hashes = self.mark(batch);
-        let committed = self.write_tracker.commit(batch, || {
-            let committed = self.range_index.commit(self.engine.as_ref(), batch, commit);
-            // Once the commit counts as finished, a page could be cached that relies on these rows.
-            for (_, range) in batch.removed().filter(|(family, _)| *family == Family::Rows) {
-                for shard in &self.shards {
-                    shard.lock().unwrap_or_else(PoisonError::into_inner).forget(range);
-                }
-            }
-            committed
-        });
+        let removed = || batch.removed().filter(|(family, _)| *family == Family::Rows);
+        for (_, range) in removed() {
+            self.all_shards().for_each(|mut shard| shard.forget(range));
+        }
+        let commit = || self.range_index.commit(self.engine.as_ref(), batch, commit);
+        let committed = self.write_tracker.commit(batch, commit);
+        for _ in removed() {
+            self.all_shards().for_each(|mut shard| shard.removing -= 1);
+        }
         self.unmark(batch, &hashes, committed.is_ok());
         committed
     }
@@ -272,7 +280,7 @@ impl Engine for RowCache {
                 self.hits.fetch_add(1, Ordering::Relaxed);
                 return Ok(entry.value.clone());
             }
-            (!is_marked).then_some(shard.changes)
+            (!is_marked && shard.removing == 0).then_some(shard.changes)
         };
         let found = self.engine.get_in(tier, family, key)?;
         let is_short = found.as_ref().is_none_or(|value| value.len() <= ROW_BYTES_MAX);
@@ -297,10 +305,7 @@ impl Engine for RowCache {
     }
 
     fn memory(&self) -> Vec<MemoryUse> {
-        let used = self.shards.iter().map(|shard| {
-            let shard = shard.lock().unwrap_or_else(PoisonError::into_inner);
-            shard.kept_bytes + shard.used_bytes
-        });
+        let used = self.all_shards().map(|shard| shard.kept_bytes + shard.used_bytes);
         let max = self.shard_bytes_max * SHARDS;
         let mut parts = self.engine.memory();
         parts.push(MemoryUse::of_cache("row_cache", used.sum(), max));
@@ -335,15 +340,6 @@ impl Engine for RowCache {
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         self.engine.scan_in(tier, family, range, order, visit)
-    }
-
-    fn seek_keys(
-        &self,
-        family: Family,
-        range: &KeyRange,
-        visit: &mut dyn FnMut(&[u8]) -> Seek,
-    ) -> Result<(), EngineError> {
-        self.engine.seek_keys(family, range, visit)
     }
 
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError> {

@@ -374,7 +374,9 @@ impl AntiEntropy {
         self.log(share.peer, outcome);
         self.verified.note_session(share.peer, outcome);
         let failure = outcome.failure.as_ref().map(ToString::to_string);
-        self.history.note(share, self.clock.wall_us(), failure);
+        // With a time in the future, `recall` would report rows that are written later as purged.
+        let wall_us = self.clock.wall_us();
+        self.history.note(share, self.cluster.witnessed_us(wall_us).unwrap_or(wall_us), failure);
     }
 
     fn log(&self, peer: HostId, outcome: &SessionOutcome) {

@@ -22,7 +22,14 @@ pub(crate) fn key(number: u64) -> RowKey {
 /// A write with this causal context, at time 0.
 pub(crate) fn write(context: &VersionVector, change: version::Change) -> Write {
     let context = context.clone();
-    Write { context, change, now: 0, write_time: 0, limits: SiblingLimits::default() }
+    Write {
+        context,
+        spared: Vec::new(),
+        change,
+        now: 0,
+        write_time: 0,
+        limits: SiblingLimits::default(),
+    }
 }
 
 /// A store whose commit loop the test runs step by step.

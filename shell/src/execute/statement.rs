@@ -176,7 +176,7 @@ impl Shell {
         let mut printer = Printer::new(self.format, DisplayOptions { expand, ..self.look() });
         let (mut done, mut reader) = (Done::default(), Reader::default());
         loop {
-            let answer = match pages.next().await {
+            let mut answer = match pages.next().await {
                 Ok(Some(answer)) => answer,
                 Ok(None) => break,
                 // The table may have changed. Send the original statement, so that any error refers
@@ -187,6 +187,8 @@ impl Shell {
                 }
                 Err(error) => return Err(error.into()),
             };
+            // The shell keeps no context of a partial read, so a warning about it does not apply.
+            answer.warnings.retain(|it| reading.shows_context || !it.starts_with("context() "));
             done.take(&answer, &mut self.home);
             let mut shown = reading.observe(&answer, &mut self.contexts);
             done.conflicts += shown.iter().filter(|read| read.is_first_sibling()).count();

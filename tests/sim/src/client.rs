@@ -36,8 +36,18 @@ pub(crate) struct Client {
 impl Client {
     /// Connects to a node and sends STARTUP.
     pub(crate) async fn connect(network: &impl Network, node: IpAddr) -> Result<Self> {
+        Self::connect_as(network, node, None).await
+    }
+
+    /// Like [`Self::connect`], with an optional `CLIENT_ID`.
+    pub(crate) async fn connect_as(
+        network: &impl Network,
+        node: IpAddr,
+        id: Option<&str>,
+    ) -> Result<Self> {
         let mut client = Self::dial(network, node).await?;
-        match client.exchange(opcode::STARTUP, &cql::startup_body()).await?.reply {
+        let body = id.map_or_else(cql::startup_body, cql::named_startup_body);
+        match client.exchange(opcode::STARTUP, &body).await?.reply {
             Reply::Ready => Ok(client),
             reply => bail!("{node} answered STARTUP with {reply:?}"),
         }

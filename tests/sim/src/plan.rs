@@ -33,6 +33,12 @@
 //! seed mod 128 = 106      The scenario in which the loss of a replica is accepted.
 //! seed mod 128 = 65       The scenario in which the cluster is secured and rights are revoked.
 //! seed mod 128 = 10       The scenario in which one client writes without waiting.
+//! seed mod 128 = 34       The scenario in which one clock is far ahead.
+//! seed mod 128 = 11       The scenario in which contexts come from partial reads.
+//! seed mod 128 = 74       The scenario in which several clients write without waiting.
+//! seed mod 128 = 67       The scenario in which clients share an address.
+//! seed mod 128 = 43       The scenario in which reads of several parts meet batches.
+//! seed mod 128 = 107      The scenario in which range deletes meet stalled disks.
 //! ```
 //!
 //! One seed in eight has merge tables and counters instead of the other tables:
@@ -129,6 +135,12 @@ impl Plan {
             _ if seed % 128 == 54 => Self::Scenario(Scenario::StaleRelay),
             _ if seed % 128 == 65 => Self::Scenario(Scenario::Securing),
             _ if seed % 128 == 10 => Self::Scenario(Scenario::ClientOrder),
+            _ if seed % 128 == 34 => Self::Scenario(Scenario::ClockAhead),
+            _ if seed % 128 == 11 => Self::Scenario(Scenario::PartialReads),
+            _ if seed % 128 == 74 => Self::Scenario(Scenario::CrossingClients),
+            _ if seed % 128 == 67 => Self::Scenario(Scenario::SharedAddress),
+            _ if seed % 128 == 43 => Self::Scenario(Scenario::WholeBatches),
+            _ if seed % 128 == 107 => Self::Scenario(Scenario::StalledDelete),
             _ if seed % 128 == 16 => Self::Rows,
             _ if seed % 128 == 80 => Self::Scenario(Scenario::numbered(seed / 128)),
             _ if seed % 64 == 48 => Self::Scenario(Scenario::of_merging(seed / 64)),
@@ -233,6 +245,12 @@ impl Plan {
                 | Scenario::ExpiredWinner
                 | Scenario::ReusedCounter
                 | Scenario::UnseenWrites
+                | Scenario::ClockAhead
+                | Scenario::PartialReads
+                | Scenario::CrossingClients
+                | Scenario::SharedAddress
+                | Scenario::StalledDelete
+                | Scenario::WholeBatches
                 | Scenario::ClientOrder,
             ) => 0,
             Self::Moves => 60,
@@ -277,6 +295,7 @@ impl Plan {
             Self::Purges => Some(Duration::from_secs(10)),
             Self::Scenario(
                 Scenario::Purged
+                | Scenario::ClockAhead
                 | Scenario::DeadCells
                 | Scenario::ExpiredWinner
                 | Scenario::ReusedCounter,

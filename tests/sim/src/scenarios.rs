@@ -7,7 +7,9 @@
 
 mod accepted_loss;
 mod client_order;
+mod clock_ahead;
 mod conditional;
+mod crossing_clients;
 mod dead_cells;
 mod dropped_and_back;
 mod emptied_replica;
@@ -21,17 +23,22 @@ mod left_first;
 mod lost_answer;
 mod lost_log;
 mod lost_shard;
+mod merge_table;
 mod new_owner;
+mod partial_reads;
 mod purged;
 mod reused_counter;
 mod roles;
 mod securing;
+mod shared_address;
 mod shown_once;
 mod spare_repair;
 mod stale_actor;
 mod stale_relay;
+mod stalled_delete;
 mod two_sides;
 mod unseen_writes;
+mod whole_batches;
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -122,6 +129,18 @@ pub(crate) enum Scenario {
     EmptiedReplica,
     /// One client writes through all coordinators without waiting.
     ClientOrder,
+    /// One node's clock is far ahead while rows are purged.
+    ClockAhead,
+    /// Clients write with the contexts of reads that returned only some siblings.
+    PartialReads,
+    /// Several clients write the same cells without waiting.
+    CrossingClients,
+    /// Clients with different clocks share an address.
+    SharedAddress,
+    /// Range deletes follow writes whose disks stall.
+    StalledDelete,
+    /// Reads of several parts of a CQL partition run while batches change all parts.
+    WholeBatches,
 }
 
 impl Scenario {
@@ -201,6 +220,12 @@ impl Testbed {
             Scenario::UnseenWrites => unseen_writes::run(self, clients).await,
             Scenario::EmptiedReplica => emptied_replica::run(self, clients).await,
             Scenario::ClientOrder => client_order::run(self).await,
+            Scenario::WholeBatches => whole_batches::run(self).await,
+            Scenario::ClockAhead => clock_ahead::run(self).await,
+            Scenario::PartialReads => partial_reads::run(self).await,
+            Scenario::CrossingClients => crossing_clients::run(self).await,
+            Scenario::SharedAddress => shared_address::run(self).await,
+            Scenario::StalledDelete => stalled_delete::run(self).await,
         };
         self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));
         let all: Vec<u8> = (0..NODES).collect();

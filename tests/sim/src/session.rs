@@ -28,6 +28,7 @@ pub(crate) struct Session {
     connections: [Option<Client>; NODES as usize],
     /// The only coordinator that the client uses, if it is pinned.
     pub(crate) pinned: Option<u8>,
+    client_id: Option<&'static str>,
     random: Random,
     ledger: Rc<Ledger>,
     record: Tracer,
@@ -40,10 +41,29 @@ impl Session {
             network: testbed.fabric.of(writer::ADDRESS),
             connections: Default::default(),
             pinned: None,
+            client_id: None,
             random: Random::seeded(testbed.random.next_u64()),
             ledger: Rc::clone(&testbed.ledger),
             record: testbed.record.clone(),
         }
+    }
+
+    /// Like [`Self::new`]. All sessions with one `CLIENT_ID` are one client.
+    pub(crate) fn named(number: u8, client_id: &'static str, testbed: &Testbed) -> Self {
+        Self { client_id: Some(client_id), ..Self::new(number, testbed) }
+    }
+
+    /// Executes a statement with a driver's timestamp on a node.
+    pub(crate) async fn send(
+        &mut self,
+        (node, level): (u8, Consistency),
+        timestamp_us: i64,
+        statement: &str,
+    ) -> Option<Response> {
+        self.pinned = Some(node);
+        self.connect().await?;
+        let ask = Ask { timestamp_us: Some(timestamp_us), ..Ask::at(level) };
+        self.request(node, statement, &ask).await
     }
 
     /// Retries a schema change until it succeeds.
@@ -66,8 +86,8 @@ impl Session {
         let node = self.pinned.unwrap_or(any);
         let connection = &mut self.connections[usize::from(node)];
         if connection.is_none() {
-            let connected = timeout(RESPONSE_MAX, Client::connect(&self.network, address(node)));
-            *connection = Some(connected.await.ok()?.ok()?);
+            let connected = Client::connect_as(&self.network, address(node), self.client_id);
+            *connection = Some(timeout(RESPONSE_MAX, connected).await.ok()?.ok()?);
         }
         Some(node)
     }

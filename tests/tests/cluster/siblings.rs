@@ -9,6 +9,7 @@ mod deletes;
 mod limits;
 mod lost_answers;
 mod pages;
+mod partial_reads;
 mod returning;
 mod updates;
 

@@ -141,6 +141,14 @@ impl<'a> View<'a> {
         }
     }
 
+    /// Returns the version, in a siblings table.
+    pub(super) fn sibling(self) -> Option<&'a Version> {
+        match self {
+            Self::Version(version) => Some(version),
+            Self::Cells(_) | Self::Nothing => None,
+        }
+    }
+
     /// Returns the number of items that [`Self::living`] yields.
     pub(super) fn count(row: &RowCopy, dropped: &[u32], now: i64) -> usize {
         match row {

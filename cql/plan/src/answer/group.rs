@@ -44,6 +44,11 @@ impl ResultFormat {
         self.by.is_some()
     }
 
+    /// Whether any selection is an aggregate. Otherwise a group shows only its first result row.
+    pub(crate) fn has_aggregates(&self) -> bool {
+        self.execution.projection.is_total()
+    }
+
     /// Creates an empty group for the stored row with this key.
     pub(crate) fn group_of(&self, key: &Bytes) -> Result<Group, PlanError> {
         let key: RowKey = row_key(key)?;

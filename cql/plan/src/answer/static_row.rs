@@ -3,11 +3,6 @@
 //! - A regular row is shown with the newest version of the static row, even if that has siblings.
 //! - For SELECT DISTINCT, or a CQL partition without regular rows, each live version of the static
 //!   row is a result row.
-//!
-//! Invariant: a causal context covers only the versions of the static row that were returned. The
-//! static row's own context covers all its siblings. A regular row's context includes the static
-//! row's context only if static columns are selected and have no siblings. Otherwise a write with
-//! that context does not supersede the static row's versions.
 
 use repair::version::VersionVector;
 use schema::{RowCopy, RowKey};
@@ -16,7 +11,6 @@ use super::ResultFormat;
 use super::evaluate::{ResultRow, RowCells, View};
 use crate::error::PlanError;
 use crate::project::{Projection, ValueSource};
-use crate::seal::pair;
 
 impl Projection {
     /// Whether any selection reads a static column.
@@ -100,7 +94,7 @@ impl ResultFormat {
         static_row: &RowKey,
     ) -> Result<(), PlanError> {
         let row = self.static_row();
-        let cells = self.row_cells(static_row, &row)?;
+        let cells = self.returned_cells(static_row, &row, 0)?;
         self.write_line(out, &self.line(&cells, View::Nothing), &self.row_budget())
     }
 
@@ -130,18 +124,5 @@ impl ResultFormat {
     fn newest_static(&self) -> View<'_> {
         let row = self.static_row.as_ref();
         row.and_then(|row| self.static_versions(row).next()).unwrap_or(View::Nothing)
-    }
-
-    /// Appends the static row's context to a row's context, if static columns are selected and have
-    /// no siblings.
-    pub(super) fn with_static(&self, own: Vec<u8>, key: &RowKey) -> Vec<u8> {
-        let row = self.static_row();
-        let is_shown = self.execution.projection.shows_static() && !key.is_static();
-        if !is_shown || self.living_static(&row) > 1 {
-            return own;
-        }
-        let unwritten = VersionVector::default();
-        let seen = row.as_siblings().map_or(&unwritten, |row| row.vector());
-        pair::joined(&own, &self.sealed(&key.partition().static_row(), seen))
     }
 }

@@ -5,6 +5,7 @@
 //! row newest first.
 
 use bytes::Bytes;
+use repair::version::Version;
 use schema::RowCopy;
 
 use super::output::Output;
@@ -26,15 +27,16 @@ impl PageOp {
     /// Adds the result rows of a stored row that are among the best so far.
     pub(super) fn rank(&mut self, key: &Bytes, row: &RowCopy) -> Result<(), PlanError> {
         let Some(ranking) = &self.ranking else { return Ok(()) };
-        let admits = |cells: &mut Output, score: f32| {
-            cells.begin_row_at([&descending(score.to_bits()).to_be_bytes()[..], key].concat())
+        let (shown, defers) = (row_key(key.clone())?, self.answer.may_spare(row));
+        let admits = |cells: &mut Output, score: f32, version: Option<&Version>| {
+            let sorts_as = [&descending(score.to_bits()).to_be_bytes()[..], key].concat();
+            let is_kept = cells.begin_row_at(sorts_as);
+            if let Some(version) = version.filter(|_| is_kept && defers) {
+                cells.defer((&shown, row), version.clone(), &self.answer);
+            }
+            is_kept && !defers
         };
-        self.answer.write_ranked(
-            &mut self.cells,
-            (&row_key(key.clone())?, row),
-            ranking,
-            admits,
-        )?;
+        self.answer.write_ranked(&mut self.cells, (&shown, row), ranking, admits)?;
         self.check_bytes()
     }
 }

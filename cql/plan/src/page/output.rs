@@ -3,17 +3,24 @@
 //!
 //! Only an unpaged result is sorted. Rows with equal values in the ORDER BY columns stay in read
 //! order. With a LIMIT, only that many rows are kept in memory.
+//!
+//! A later row may push some siblings of an earlier one out of the result, which changes the
+//! `context()` of the others. Such siblings are therefore formatted after the last row is read.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use schema::{Order, RowKey, Table};
+use repair::version::Version;
+use schema::{Order, RowCopy, RowKey, Table};
 use types::key::decode_component;
 
+use super::PageOp;
+use crate::answer::ResultFormat;
 use crate::budget::ITEM_BYTES;
 use crate::column::order_of;
-use crate::error::DamagedKey;
+use crate::error::{DamagedKey, PlanError};
 
 /// The encoded result rows of a page.
 #[derive(Debug, Clone, Default)]
@@ -42,13 +49,54 @@ struct SortedRows {
     /// The number of columns in a result row.
     result_columns: usize,
     limit: Option<usize>,
-    /// The result rows by sort key and arrival.
-    rows: BTreeMap<(Vec<u8>, usize), wire::Cells>,
-    /// The estimated memory of `rows`.
+    rows: BTreeMap<Rank, SortedRow>,
+    deferred: BTreeMap<RowKey, DeferredRow>,
+    /// The estimated memory of `rows` and `deferred`.
     bytes: usize,
     /// The sort key of the result rows that are being written.
     key: Vec<u8>,
     cells_written: usize,
+}
+
+/// The sort key of a result row, and a number that rises with each arrival.
+type Rank = (Vec<u8>, usize);
+
+#[derive(Debug, Clone)]
+enum SortedRow {
+    Formatted(wire::Cells),
+    /// A sibling of the [`DeferredRow`] with this key.
+    Deferred(RowKey),
+}
+
+/// A stored row whose result rows are not formatted yet.
+#[derive(Debug, Clone)]
+struct DeferredRow {
+    row: RowCopy,
+    static_row: RowCopy,
+    /// Its siblings that are still in the result.
+    kept: BTreeMap<Rank, Version>,
+}
+
+impl PageOp {
+    /// Formats the deferred siblings. All rows must have been read.
+    pub(super) fn format_deferred(&mut self) -> Result<(), PlanError> {
+        while let Some(sorted) = &mut self.cells.sorted
+            && let Some((key, deferred)) = sorted.deferred.pop_first()
+        {
+            sorted.bytes -= deferred.bytes();
+            let DeferredRow { row, static_row, kept } = deferred;
+            let (ranks, versions): (Vec<_>, Vec<_>) = kept.into_iter().unzip();
+            self.answer.set_static_row(Some(static_row));
+            self.guard.warn(self.answer.context_warning(key.as_bytes(), &row, versions.len()));
+            let formatted = self.answer.format_siblings(&key, &row, &versions)?;
+            for (rank, cells) in ranks.into_iter().zip(formatted) {
+                sorted.bytes += cells.bytes();
+                sorted.rows.insert(rank, SortedRow::Formatted(cells));
+            }
+            self.check_bytes()?;
+        }
+        Ok(())
+    }
 }
 
 impl Output {
@@ -64,6 +112,30 @@ impl Output {
 
     pub(super) fn is_sorted(&self) -> bool {
         self.sorted.is_some()
+    }
+
+    /// Whether later rows can push earlier ones out.
+    pub(super) fn is_limited(&self) -> bool {
+        self.sorted.as_ref().is_some_and(|sorted| sorted.limit.is_some())
+    }
+
+    /// Adds a sibling as the next sorted result row, for [`PageOp::format_deferred`].
+    pub(super) fn defer(
+        &mut self,
+        (key, row): (&RowKey, &RowCopy),
+        version: Version,
+        answer: &ResultFormat,
+    ) {
+        let Some(sorted) = &mut self.sorted else { return };
+        let deferred = sorted.deferred.entry(key.clone()).or_insert_with(|| {
+            let (row, static_row) = (row.clone(), answer.static_row());
+            let deferred = DeferredRow { row, static_row, kept: BTreeMap::new() };
+            sorted.bytes += deferred.bytes();
+            deferred
+        });
+        sorted.cells_written += sorted.result_columns;
+        deferred.kept.insert((sorted.key.clone(), sorted.cells_written), version);
+        sorted.insert(SortedRow::Deferred(key.clone()));
     }
 
     /// Sets the stored row whose key determines the position of the following result rows.
@@ -98,7 +170,10 @@ impl Output {
     /// Appends the rows to a result.
     pub(super) fn write(&self, out: &mut wire::RowsWriter<'_>) {
         match &self.sorted {
-            Some(sorted) => sorted.rows.values().for_each(|row| out.append(row)),
+            Some(sorted) => sorted.rows.values().for_each(|row| match row {
+                SortedRow::Formatted(cells) => out.append(cells),
+                SortedRow::Deferred(_) => unreachable!("a sorted result is read to its end"),
+            }),
             None => out.append(&self.cells),
         }
     }
@@ -110,26 +185,43 @@ impl wire::CellWriter for Output {
         let Some(sorted) = &mut self.sorted else { return };
         sorted.cells_written += 1;
         if sorted.cells_written.is_multiple_of(sorted.result_columns) {
-            sorted.insert(std::mem::take(&mut self.cells));
+            sorted.insert(SortedRow::Formatted(std::mem::take(&mut self.cells)));
         }
     }
 }
 
 impl SortedRows {
     fn new(result_columns: usize, limit: Option<usize>) -> Self {
-        let (rows, key) = Default::default();
-        Self { result_columns, limit, rows, bytes: 0, key, cells_written: 0 }
+        let (rows, deferred, key) = Default::default();
+        Self { result_columns, limit, rows, deferred, bytes: 0, key, cells_written: 0 }
     }
 
-    fn insert(&mut self, row: wire::Cells) {
-        let size = |key: &[u8], row: &wire::Cells| 2 * ITEM_BYTES + key.len() + row.bytes();
+    fn insert(&mut self, row: SortedRow) {
+        let size = |key: &[u8], row: &SortedRow| match row {
+            SortedRow::Formatted(cells) => 2 * ITEM_BYTES + key.len() + cells.bytes(),
+            SortedRow::Deferred(_) => 2 * ITEM_BYTES + key.len(),
+        };
         self.bytes += size(&self.key, &row);
         self.rows.insert((self.key.clone(), self.cells_written), row);
         if self.limit.is_some_and(|limit| self.rows.len() > limit)
-            && let Some(((key, _), row)) = self.rows.pop_last()
+            && let Some((rank, row)) = self.rows.pop_last()
         {
-            self.bytes -= size(&key, &row);
+            self.bytes -= size(&rank.0, &row);
+            if let SortedRow::Deferred(key) = row
+                && let Entry::Occupied(mut deferred) = self.deferred.entry(key)
+            {
+                deferred.get_mut().kept.remove(&rank);
+                if deferred.get().kept.is_empty() {
+                    self.bytes -= deferred.remove().bytes();
+                }
+            }
         }
+    }
+}
+
+impl DeferredRow {
+    fn bytes(&self) -> usize {
+        self.row.bytes() + self.static_row.bytes()
     }
 }
 

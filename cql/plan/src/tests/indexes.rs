@@ -1,5 +1,6 @@
 //! Tests SELECTs that use secondary indexes, against a model of the server's searches.
 
+mod contexts;
 mod equivalence;
 mod nearest;
 mod planning;

@@ -188,7 +188,7 @@ fn a_row_is_shown_with_the_newest_static_values() {
 }
 
 #[test]
-fn the_context_of_a_row_covers_static_columns_only_where_all_of_them_were_shown() {
+fn the_context_of_a_row_covers_static_columns_only_if_they_were_shown() {
     let fixture = fixture();
     let stored = RowCopy::Siblings(row(3, vec![version(3, &[])]));
     let covered = |select: &str, values: &[&str]| {
@@ -212,7 +212,8 @@ fn the_context_of_a_row_covers_static_columns_only_where_all_of_them_were_shown(
     let nothing = VersionVector::default();
     assert_eq!(covered("s", &[]), (nothing.clone(), Ok(nothing.clone())), "never written");
     let refused = || Err(StaticError::Context.into());
-    assert_eq!(covered("s", &["one", "two"]), (nothing.clone(), refused()), "one was not shown");
+    let both = VersionVector::from_iter([dot(2)]);
+    assert_eq!(covered("s", &["one", "two"]), (both, refused()), "one was not shown");
     assert_eq!(covered("v", &["one"]), (nothing, refused()), "nothing was shown");
 }
 

@@ -182,3 +182,16 @@ fn fuzz_decoded_values_encode_to_the_same_bytes() {
         }
     });
 }
+
+#[test]
+fn spared_dots_follow_the_vector_of_a_context() {
+    let vector = VersionVector::from_iter([dot(1, 1, 5), dot(2, 1, 9)]);
+    assert_eq!(CausalContext::encode(&vector, &[]), vector.encode());
+    let spared = vec![dot(2, 1, 7), dot(1, 1, 5)];
+    let bytes = CausalContext::encode(&vector, &spared);
+    assert_eq!(bytes, [vector.encode(), vec![1, 7, 0, 5]].concat());
+    assert_eq!(CausalContext::decode(&bytes), Ok(CausalContext { vector, spared }));
+    assert_eq!(CausalContext::decode(&bytes[..bytes.len() - 1]), Err(DecodeError::Truncated));
+    // Earlier releases decode a context as a vector. They must not ignore the dots.
+    assert_eq!(VersionVector::decode(&bytes), Err(DecodeError::TrailingBytes { len: 4 }));
+}

@@ -8,7 +8,7 @@ use proptest::prelude::*;
 
 use super::super::samples::minter;
 use super::super::{
-    CellEdit, CellWrite, Change, ListEnd, SiblingLimits, Siblings, VersionVector, Write, stamp,
+    CellEdit, CellWrite, Change, ListEnd, Replaceable, SiblingLimits, VersionVector, Write, stamp,
 };
 use super::*;
 use crate::renumber::renumber;
@@ -83,16 +83,17 @@ fn statement(kind: u8, number: usize) -> CellWrite {
         10 => (RowEdit::Update, vec![push(ListEnd::Front)]),
         _ => (RowEdit::Update, vec![push(ListEnd::Back)]),
     };
-    CellWrite { edits, ..CellWrite::new(row, false) }
+    CellWrite { edits, replaceable: Replaceable::All, ..CellWrite::new(row, false) }
 }
 
 /// Stamps a statement on store `store`. The origin is the client, its timestamp and the arrival.
 fn after(row: &Siblings, store: u128, cells: CellWrite, origin: (u64, i64, i64)) -> Siblings {
     let (client, timestamp_us, arrived_us) = origin;
-    let origin = Some(Origin { client: ClientId(client), timestamp_us, arrived_us });
+    let origin = Some(Origin { client: ClientId(client), timestamp_us, arrived_us, clock: None });
     let change = Change::Cells(Box::new(CellWrite { origin, ..cells }));
     let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-    let write = Write { context, change, now: 0, write_time: arrived_us, limits };
+    let write =
+        Write { context, spared: Vec::new(), change, now: 0, write_time: arrived_us, limits };
     stamp(Some(row), &write, &mut minter(store)).unwrap().row
 }
 
@@ -164,6 +165,33 @@ fn an_overtaken_write_does_not_replace_the_value_of_another_client() {
 }
 
 #[test]
+fn edits_of_whole_collections_take_effect_on_contested_elements() {
+    let row = in_turn([(5, (1, 1, 1)), (11, (1, 2, 2))]);
+    let mut cells = statement(8, 7);
+    cells.edits.push((LIST, CellEdit::PutAt { index: 0, value: None }));
+    cells.replaceable = Replaceable::Covered(VersionVector::default());
+    let shown = Shown::of(&after(&row, 1, cells, (2, 3, 3)));
+    assert_eq!((shown.map.into_values().collect(), shown.list), (vec![Bytes::from("7")], vec![]));
+}
+
+#[test]
+fn a_sweep_removes_only_the_earlier_cells_of_its_client() {
+    let row = in_turn([(2, (1, 10, 1)), (4, (2, 10, 2)), (11, (1, 30, 3))]);
+    let edits = vec![(9, CellEdit::Add(5))];
+    let row =
+        after(&row, 1, CellWrite { edits, ..CellWrite::new(RowEdit::Update, true) }, (2, 11, 4));
+    let origin = Origin { client: ClientId(1), timestamp_us: 20, arrived_us: 5, clock: None };
+    let sweep = CellWrite { has_context: true, ..CellWrite::new(RowEdit::Delete, true) };
+    let swept = after(&row, 1, sweep, (1, 20, 5));
+    assert_eq!(
+        [&row, &swept].map(|row| row.has_data_from(|it| origin.overtakes(it))),
+        [true, false]
+    );
+    assert_eq!(Shown::of(&swept), Shown { value: None, ..Shown::of(&row) });
+    assert!(swept.fold().cell(9, 0).is_some());
+}
+
+#[test]
 fn a_clock_that_steps_back_loses_writes_only_within_the_window() {
     let value = |arrived_us| Shown::of(&in_turn([(2, (1, 20, 0)), (2, (1, 10, arrived_us))])).value;
     assert_eq!([5 * SECOND_US, 5 * SECOND_US + 1].map(value), [Some("0".into()), Some("1".into())]);
@@ -180,7 +208,7 @@ fn a_row_keeps_a_bounded_number_of_records_and_they_keep_it_from_no_purge() {
 
 #[test]
 fn the_encoding_of_a_record_is_stable() {
-    let origin = Origin { client: ClientId(7), timestamp_us: 12, arrived_us: 9 };
+    let origin = Origin { client: ClientId(7), timestamp_us: 12, arrived_us: 9, clock: None };
     let mut scope = Scope::new(RowEdit::Insert);
     scope.add(3, true, false, std::iter::empty());
     scope.add(4, false, true, [&b""[..]].into_iter());
@@ -188,6 +216,9 @@ fn the_encoding_of_a_record_is_stable() {
     let head = [5, 0, 0, 0, 0, 0, 0, 0, 7, 1, 6, 1, 3, 0, 4, 1, 4];
     let hash = [0xe1, 0x94, 0xa7, 0xe3, 0xa9, 0x80, 0xd0, 0xc1, 0x16];
     assert_eq!(scope.record(&origin, 10).as_bytes()[..], [&column[..], &head, &hash].concat());
+    let clock = Some(ClientClock { behind_us: -2, delay_us: 4, is_measured: true });
+    let record = Scope::new(RowEdit::Delete).record(&Origin { clock, ..origin }, 10);
+    assert_eq!(record.as_bytes()[column.len()..], [6, 0, 0, 0, 0, 0, 0, 0, 7, 1, 6, 3, 8, 1, 2]);
 }
 
 #[test]

@@ -17,7 +17,14 @@ fn context(dots: &[Dot]) -> VersionVector {
 
 fn write(context_dots: &[Dot], change: Change) -> Write {
     let context = context(context_dots);
-    Write { context, change, now: NOW, write_time: NOW, limits: SiblingLimits::default() }
+    Write {
+        context,
+        spared: Vec::new(),
+        change,
+        now: NOW,
+        write_time: NOW,
+        limits: SiblingLimits::default(),
+    }
 }
 
 fn insert(text: &str) -> Change {
@@ -65,6 +72,32 @@ fn with_columns<'a>(dot: Dot, columns: impl IntoIterator<Item = VersionColumn<'a
 fn crowd(count: u64) -> (Siblings, Dot) {
     let versions = (1..=count).map(|counter| version(dot(2, 1, counter), &counter.to_string()));
     (row([dot(2, 1, count)], versions), dot(2, 1, count))
+}
+
+// Spared siblings.
+
+#[test]
+fn a_write_keeps_the_spared_siblings_and_needs_their_history() {
+    let (local, last) = crowd(3);
+    for change in [insert("new"), update([(1, set("new"))]), Change::Remove] {
+        let write = Write { spared: vec![dot(2, 1, 2)], ..write(&[last], change) };
+        let Stamped { mut row, replaced, .. } = stamped(&local, &write);
+        row.merge(&local);
+        let old: Vec<_> = row.versions().iter().filter(|it| it.dot.actor == last.actor).collect();
+        assert_eq!((old, replaced), (vec![&local.versions()[1]], 2));
+        assert_eq!(refused(&crowd(1).0, &write), StampError::MissingHistory);
+        assert_eq!(stamp(None, &write, &mut minter(1)), Err(StampError::MissingHistory));
+    }
+}
+
+#[test]
+fn a_spared_sibling_is_never_the_base_of_an_update() {
+    let (local, last) = crowd(2);
+    let write = Write { spared: vec![last], ..write(&[last], update([(2, set("new"))])) };
+    let new = (2, &b"new"[..], Expiry::Never);
+    assert_eq!(made(&stamped(&local, &write)), [(1, &b"1"[..], Expiry::Never), new]);
+    let only_spared = row([last], [version(last, "2")]);
+    assert_eq!(made(&stamped(&only_spared, &write)), [new]);
 }
 
 // Later writes of one batch.

@@ -38,7 +38,14 @@ fn entry(key: &'static str, value: Option<&'static str>) -> (u32, CellEdit) {
 
 fn write(cells: CellWrite, write_time: i64) -> Write {
     let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-    Write { context, change: Change::Cells(Box::new(cells)), now: 0, write_time, limits }
+    Write {
+        context,
+        spared: Vec::new(),
+        change: Change::Cells(Box::new(cells)),
+        now: 0,
+        write_time,
+        limits,
+    }
 }
 
 fn with_context(cells: CellWrite, context: &VersionVector) -> Write {

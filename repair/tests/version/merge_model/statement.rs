@@ -84,6 +84,7 @@ impl Statement {
             .extend((self.delta != 0).then_some((COUNTER, CellEdit::Add(self.delta.into()))));
         Write {
             context: VersionVector::default(),
+            spared: Vec::new(),
             change: Change::Cells(Box::new(cells)),
             now: 0,
             write_time: time,

@@ -191,7 +191,7 @@ impl Coordinator {
     }
 
     /// Waiting for memory must leave time for the work.
-    fn halfway_to(&self, deadline: Instant) -> Instant {
+    pub(in crate::coord) fn halfway_to(&self, deadline: Instant) -> Instant {
         let now = self.clock.now();
         now + deadline.saturating_duration_since(now) / 2
     }

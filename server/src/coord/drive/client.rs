@@ -20,7 +20,7 @@ use crate::coord::range::evaluate::{decode_evaluated, evaluate};
 use crate::coord::range::page::{PageResponse, merge_pages};
 use crate::coord::search::drive::search_codec::SearchRequest;
 use crate::coord::write::drive::in_flight::row_list;
-use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, RowList};
+use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
 use crate::replica::{Candidates, FetchFailure, OverLimit, RangeDelete, Reader, Replica};
 use crate::trace::Component;
 
@@ -123,14 +123,24 @@ impl ReplicaClient<'_> {
         }
     }
 
-    /// Announces a range delete. After a failure, the node only misses the order of that delete.
-    pub(in crate::coord) async fn announce(&self, delete: &RangeDelete) {
-        if let Some(replica) = self.here() {
-            _ = replica.announce_delete(delete.clone()).await;
-        } else if self.supports(Feature::ClientOrder) {
+    /// Announces a range delete, and returns whether the node may have stamped earlier writes. A fenced
+    /// node has not. Returns `None` if the node has not confirmed the announcement by the deadline.
+    pub(in crate::coord) async fn announce(&self, delete: &RangeDelete) -> Option<bool> {
+        let confirmed = async {
+            if let Some(replica) = self.here() {
+                replica.announce_delete(delete.clone()).await.ok()?;
+                return Some(!replica.is_fenced());
+            }
+            self.supports(Feature::ClientOrder).then_some(())?;
             let body = postcard::to_stdvec(delete).expect("serializing to memory cannot fail");
-            _ = self.ask(PeerRequest::AnnounceDelete, Body::from_iter([Bytes::from(body)])).await;
-        }
+            let body = Body::from_iter([Bytes::from(body)]);
+            match self.ask(PeerRequest::AnnounceDelete, body).await.ok()?.answer {
+                PeerAnswer::Applied => Some(true),
+                PeerAnswer::Refused(Refusal::Fenced) => Some(false),
+                _ => None,
+            }
+        };
+        tokio::time::timeout_at(self.deadline, confirmed).await.ok()?
     }
 
     /// Reads the digest of the node's copy of a row.
@@ -190,13 +200,16 @@ impl ReplicaClient<'_> {
         if let Some(replica) = self.here() {
             let query =
                 form.query(conflict, piece_read.piece.range.clone(), order, piece_read.rows_max);
-            let selected = piece_read.selected.clone();
+            let (selected, has_slices) = (piece_read.selected.clone(), piece_read.has_slices);
             let helps = |it: &&Arc<dyn Pushdown>| {
                 wanted == RangeRequestKind::Evaluated && it.helps_locally()
             };
             let pushdown = piece_read.pushdown.filter(helps).cloned();
             let read = move |reader: &Reader<'_>| {
                 let page = match &selected {
+                    Some(ranges) if has_slices => {
+                        Arc::new(reader.slices(conflict, ranges, order, query.rows_max)?)
+                    }
                     Some(ranges) => Arc::new(reader.select(conflict, ranges, query.rows_max)?),
                     None => reader.page(&query)?,
                 };

@@ -23,6 +23,8 @@ pub struct CoordCounters {
     pub hints_past_window: AtomicU64,
     /// Logged batches that this node has replayed from its batch log.
     pub batches_replayed: AtomicU64,
+    /// Rows that a write has read again, because another client had just written the same cells.
+    pub contested_rows: AtomicU64,
     /// How long after the answer each replica acknowledged the writes.
     pub delays: ReplicationDelays,
 }

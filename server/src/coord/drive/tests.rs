@@ -348,7 +348,7 @@ impl Restarted {
         let change =
             repair::version::Change::Insert { columns: Columns::default(), marker: Expiry::Never };
         let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-        let write = Write { context, change, now: 0, write_time: 0, limits };
+        let write = Write { context, spared: Vec::new(), change, now: 0, write_time: 0, limits };
         RowChange::versioned(Arc::clone(&self.table), self.key(row), write, false)
     }
 

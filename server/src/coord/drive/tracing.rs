@@ -140,10 +140,16 @@ fn asked(request: &PeerRequest) -> &'static str {
     match request {
         PeerRequest::ReadRow { digest: true, .. } => "Asking for a digest of the row:",
         PeerRequest::ReadRow { .. } => "Asking for the row:",
-        PeerRequest::ReadRange(range) | PeerRequest::SeekRange { range, .. } if range.digest => {
+        PeerRequest::ReadRange(range)
+        | PeerRequest::SeekRange { range, .. }
+        | PeerRequest::ReadSlices { range, .. }
+            if range.digest =>
+        {
             "Asking for a digest of a range of rows:"
         }
-        PeerRequest::ReadRange(_) | PeerRequest::SeekRange { .. } => "Asking for a range of rows:",
+        PeerRequest::ReadRange(_)
+        | PeerRequest::SeekRange { .. }
+        | PeerRequest::ReadSlices { .. } => "Asking for a range of rows:",
         PeerRequest::EvaluateRange { .. } => "Asking to filter a range of rows:",
         PeerRequest::ReadLarge { .. } => "Asking for large rows:",
         PeerRequest::Write { .. } => "Forwarding the write to be stamped:",

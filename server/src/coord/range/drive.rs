@@ -20,7 +20,8 @@ use tokio::time::{Instant, timeout_at};
 use self::page_codec::PageForm;
 use self::range_repair::{MissingRows, RangeRepair};
 use super::page::{
-    MergedPage, PageResponse, PageResponses, behind, merge_heads, merge_pages, missing_heads,
+    MergedPage, PageResponse, PageResponses, behind, merge_heads, merge_pages, merge_slices,
+    missing_heads,
 };
 use super::scan::{Piece, ScanOp, ScanStep, cut};
 use crate::cluster::Feature;
@@ -47,8 +48,10 @@ pub(in crate::coord) struct PieceRead<'a> {
     pub(in crate::coord) rows_max: u32,
     /// If set, only these parts of the piece are read.
     pub(in crate::coord) selected: Option<Arc<[KeyRange]>>,
-    /// A plan whose tally already counts the stand-ins that the level needs (`sloppy_reads`).
-    pub(in crate::coord) sloppy: Option<&'a ReplicaPlan>,
+    /// Whether those parts are the slices of [`Coordinator::read_slices`].
+    pub(in crate::coord) has_slices: bool,
+    /// A plan with another tally than the level's. It may already count stand-ins (`sloppy_reads`).
+    pub(in crate::coord) plan: Option<&'a ReplicaPlan>,
     /// What may be left out of the page if all replicas agree.
     pub(in crate::coord) pushdown: Option<&'a Arc<dyn Pushdown>>,
 }
@@ -56,10 +59,18 @@ pub(in crate::coord) struct PieceRead<'a> {
 impl<'a> PieceRead<'a> {
     /// Creates a strict read of all rows of a piece.
     fn new(read: &'a RangeRead, piece: Piece, rows_max: u32) -> Self {
-        Self { read, piece, rows_max, selected: None, sloppy: None, pushdown: None }
+        Self {
+            read,
+            piece,
+            rows_max,
+            selected: None,
+            has_slices: false,
+            plan: None,
+            pushdown: None,
+        }
     }
 
-    fn of_partition(read: &'a RangeRead) -> Self {
+    pub(in crate::coord) fn of_partition(read: &'a RangeRead) -> Self {
         let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
         Self::new(read, piece, read.rows_max)
     }
@@ -143,6 +154,32 @@ impl Coordinator {
         }
     }
 
+    /// Reads parts of one CQL partition in one round, which each replica answers at one instant;
+    /// see [`Reader::slices`](crate::replica::Reader::slices). The range of `read` contains them.
+    ///
+    /// Returns `None` if the parts must be read separately: a replica runs an earlier release, the
+    /// level needs stand-ins, or the parts do not fit one message.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn read_slices(
+        &self,
+        read: &RangeRead,
+        ranges: Arc<[KeyRange]>,
+        deadline: Instant,
+    ) -> Result<Option<MergedPage>, ReadError> {
+        if self.faults.on(Fault::ReadInParts) {
+            return Ok(None);
+        }
+        let piece_read =
+            PieceRead { selected: Some(ranges), has_slices: true, ..PieceRead::of_partition(read) };
+        let attempt = || async { self.read_piece(&self.metadata(), &piece_read, deadline).await };
+        match self.with_restarts(deadline, attempt).await {
+            Err(ReadError::Unavailable { .. } | ReadError::TooLarge { .. }) => Ok(None),
+            page => page.map(Some),
+        }
+    }
+
     async fn read_with_stand_ins(
         &self,
         read: &RangeRead,
@@ -156,7 +193,7 @@ impl Coordinator {
         for host in needed.iter().copied().filter(stands_in) {
             counted.targets.tally.acknowledge(host);
         }
-        let piece_read = PieceRead { sloppy: Some(&counted), ..PieceRead::of_partition(read) };
+        let piece_read = PieceRead { plan: Some(&counted), ..PieceRead::of_partition(read) };
         let page = self.read_piece(&plan.snapshot, &piece_read, deadline).await?;
         CoordCounters::count(&self.counters.sloppy_reads);
         Ok((page, count.warning(&plan.stand_in_names(count))))
@@ -244,8 +281,8 @@ impl Coordinator {
         let keyspace = keyspace_of(snapshot, &read.table)?;
         let partition = snapshot.ring.partition_of(*piece_read.piece.tokens.start());
         let strict;
-        let plan = if let Some(sloppy) = piece_read.sloppy {
-            sloppy
+        let plan = if let Some(plan) = piece_read.plan {
+            plan
         } else {
             strict = self.replica_plan_in(snapshot, keyspace, partition, read.level, false)?;
             &*strict
@@ -259,7 +296,10 @@ impl Coordinator {
         let mut wait = ReplicaWait::new(self.speculation(retry, &nearest, Kind::Range, deadline));
         let at_last = wait.speculation.at_last();
         let stand_ins = self.range_stand_ins(plan, &read.table, &piece_read.piece.tokens);
-        let form = self.page_form(piece_read, &nearest, &stand_ins);
+        let Some(form) = self.page_form(piece_read, &nearest, &stand_ins) else {
+            let (level, required) = (read.level, plan.tally().required());
+            return Err(ReadError::Unavailable { level, required, alive: 0 }.into());
+        };
         // The rows of stand-ins must be merged with whole rows.
         let may_evaluate = piece_read.pushdown.is_some()
             && stand_ins.is_empty()
@@ -359,7 +399,8 @@ impl Coordinator {
         }
         let all: Vec<_> = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
         let heads = merge_heads(all.iter().flat_map(|page| page.heads.clone()));
-        let merged = merge_pages(all, order);
+        let merged =
+            if piece_read.has_slices { merge_slices(all, order) } else { merge_pages(all, order) };
         self.note(|| format!("Merged the answers: {} rows", merged.rows.len()));
         let range = &piece_read.piece.range;
         let last = merged.resume_after.as_ref();
@@ -373,26 +414,27 @@ impl Coordinator {
         (merged, lacking)
     }
 
-    /// Chooses one form for all pages of a round, so that their digests are comparable.
+    /// Chooses one form for all pages of a round, so that their digests are comparable. Returns
+    /// `None` if a node cannot read slices.
     fn page_form(
         &self,
         piece_read: &PieceRead<'_>,
         replicas: &Hosts,
         stand_ins: &Hosts,
-    ) -> PageForm {
+    ) -> Option<PageForm> {
         let table = &piece_read.read.table;
-        let can_seek =
-            |host: &HostId| self.cluster.supports(*host, Feature::SeekRange) == Some(true);
-        let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
-        if has_ranges
-            && piece_read.selected.is_none()
-            && replicas.iter().chain(stand_ins).all(can_seek)
-        {
-            // The rows of stand-ins are merged with the replicas' range tombstones.
-            PageForm::Unshadowed { may_abridge: stand_ins.is_empty() }
-        } else {
-            PageForm::Stored
+        let all_have = |feature| {
+            let has = |host: &HostId| self.cluster.supports(*host, feature) == Some(true);
+            replicas.iter().chain(stand_ins).all(has)
+        };
+        // The rows of stand-ins are merged with the replicas' range tombstones.
+        let unshadowed = PageForm::Unshadowed { may_abridge: stand_ins.is_empty() };
+        if piece_read.has_slices {
+            return all_have(Feature::Slices).then_some(unshadowed);
         }
+        let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
+        let seeks = has_ranges && piece_read.selected.is_none() && all_have(Feature::SeekRange);
+        Some(if seeks { unshadowed } else { PageForm::Stored })
     }
 
     /// Returns the current stand-ins for the down replicas of a range, if the table has a sloppy

@@ -24,7 +24,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::cells::Ranges;
 use ring::{HOSTS_INLINE, HostId};
-use schema::{Conflict, KeyRange, Omitted, Order, ReadDigest, RowCopy};
+use schema::{Conflict, KeyRange, Omitted, Order, ReadDigest, RowCopy, RowKey};
 use smallvec::SmallVec;
 
 use crate::coord::read::gather::Hosts;
@@ -131,7 +131,7 @@ impl PageResponses {
     }
 }
 
-/// Merges the pages of one round. All of them must be sorted in `order`.
+/// Merges the pages of one round. If there are several, all must be sorted in `order`.
 pub fn merge_pages(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     let compare = |one: &Bytes, other: &Bytes| match order {
         Order::Forward => one.cmp(other),
@@ -146,9 +146,9 @@ pub fn merge_pages(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
     if pages.len() > 0 {
         rows.extend(pages.flatten());
         rows.sort_by(|(one, _), (other, _)| compare(one, other));
-    }
-    if let Some(end) = &known_to {
-        rows.truncate(rows.partition_point(|(key, _)| compare(key, end) != Ordering::Greater));
+        if let Some(end) = &known_to {
+            rows.truncate(rows.partition_point(|(key, _)| compare(key, end) != Ordering::Greater));
+        }
     }
     rows.dedup_by(|(key, row), (kept_key, kept)| {
         let is_same = key == kept_key;
@@ -161,6 +161,19 @@ pub fn merge_pages(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
         cover(key, row, &heads);
     }
     MergedPage::new(rows, known_to)
+}
+
+/// Like [`merge_pages`] for pages of one CQL partition whose static row is first in either order.
+pub(super) fn merge_slices(mut pages: Vec<ReplicaPage>, order: Order) -> MergedPage {
+    let take_static = |page: &mut ReplicaPage| {
+        let has_static = page.rows.first().is_some_and(|(key, _)| RowKey::is_of_static_row(key));
+        let rows = page.rows.drain(..usize::from(has_static)).collect();
+        ReplicaPage { rows, ..ReplicaPage::default() }
+    };
+    let static_row = merge_pages(pages.iter_mut().map(take_static).collect(), order).rows;
+    let mut merged = merge_pages(pages, order);
+    merged.rows.splice(..0, static_row);
+    merged
 }
 
 /// Merges range tombstones by CQL partition.

@@ -41,7 +41,7 @@ pub(in crate::coord) enum ReadPurpose {
     Client,
     /// Before this node stamps a write to a merge table. The stamp reads the local row itself.
     Stamp,
-    /// Before a logged batch is stamped ahead.
+    /// The same with the local row, for a logged batch or a contested write.
     StampAhead,
 }
 

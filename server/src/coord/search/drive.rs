@@ -304,7 +304,8 @@ impl Coordinator {
                     piece,
                     rows_max,
                     selected,
-                    sloppy: None,
+                    has_slices: false,
+                    plan: None,
                     pushdown: None,
                 });
             }

@@ -20,13 +20,15 @@ pub(in crate::coord) mod hints;
 mod idempotency;
 pub(in crate::coord) mod in_flight;
 mod load;
-mod read_first;
+pub(in crate::coord) mod range_delete;
+pub(in crate::coord) mod read_first;
 pub(in crate::coord) mod stamp;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use repair::version::Doubts;
 use ring::Token;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, Table};
 use tokio::sync::oneshot;
@@ -70,6 +72,8 @@ pub(super) struct WriteRequest {
     permit: Option<Arc<Permit>>,
     /// The memory for the rows that were read first.
     found_memory: Option<Reservation>,
+    /// The doubts of those reads.
+    doubts: Doubts,
     origin: WriteOrigin,
     /// The error of an earlier attempt that may have been applied.
     earlier_error: Option<WriteError>,
@@ -203,7 +207,10 @@ impl Coordinator {
                 let written =
                     request.stamped.as_deref().map(WrittenRow::all_of).unwrap_or_default();
                 let stand_ins = plan.stand_in_names(ack_count);
-                return self.respond(request, Ok(WriteResult { written, ack_count, stand_ins }));
+                let stamped = request.stamped.iter().flat_map(|it| &it.stamped);
+                let doubts = stamped.map(|it| it.doubts).chain([request.doubts]).collect();
+                let result = WriteResult { written, ack_count, stand_ins, doubts };
+                return self.respond(request, Ok(result));
             }
             Err(error @ WriteError::NotReady) if request.needs_stamp() && newer.is_none() => {
                 return self.stamp_elsewhere(Arc::clone(plan), request, error);
@@ -273,8 +280,18 @@ impl WriteRequest {
         deadline: Instant,
         callback: WriteCallback,
     ) -> Self {
-        let (stamped, permit, found_memory, earlier_error) = Default::default();
-        Self { write, deadline, stamped, permit, found_memory, origin, earlier_error, callback }
+        let (stamped, permit, found_memory, doubts, earlier_error) = Default::default();
+        Self {
+            write,
+            deadline,
+            stamped,
+            permit,
+            found_memory,
+            doubts,
+            origin,
+            earlier_error,
+            callback,
+        }
     }
 
     /// Whether the rows come from a backup instead of a client.

@@ -146,7 +146,13 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         (self.entrance.driver, self.entrance.compression) = (driver, compression);
         self.connection.id.get_or_init(|| match startup.option("CLIENT_ID") {
             Some(name) if !name.is_empty() => ClientId::of(name),
-            _ => ClientId::of(&self.entrance.address().to_canonical().to_string()),
+            _ if self.front.parts.config.cql.order_by_connection => {
+                ClientId(self.front.parts.random.next_u64())
+            }
+            _ => {
+                self.clock.get_or_insert_default();
+                ClientId::of(&self.entrance.address().to_canonical().to_string())
+            }
         });
         if let Err(error) = self.answer_startup(stream) {
             return self.refuse(stream, &error);

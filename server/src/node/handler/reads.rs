@@ -42,6 +42,12 @@ enum Read {
         rows_max: u32,
         digest: bool,
     },
+    Slices {
+        conflict: Conflict,
+        ranges: Vec<KeyRange>,
+        request: RangeRequest,
+        form: PageForm,
+    },
 }
 
 impl PeerHandler {
@@ -150,12 +156,13 @@ impl PeerHandler {
                 self.page(&keys, range, form, pushdown)
             }
             PeerRequest::ReadSelected(request @ RangeRequest { rows_max, digest, .. }) => {
-                let (conflict, owned) = self.owned_keys(request)?;
-                let ranges = selected_ranges(received.body.clone()).ok_or(Refusal::Damaged)?;
-                if ranges.iter().any(|range| range.within(&owned) != *range) {
-                    return Err(Refusal::Damaged);
-                }
+                let (conflict, ranges) = self.owned_ranges(&received.body, request)?;
                 Ok(Read::Selected { conflict, ranges, rows_max, digest })
+            }
+            PeerRequest::ReadSlices { range: request, may_abridge } => {
+                let (conflict, ranges) = self.owned_ranges(&received.body, request)?;
+                let form = PageForm::Unshadowed { may_abridge };
+                Ok(Read::Slices { conflict, ranges, request, form })
             }
             _ => Err(Refusal::Damaged),
         }
@@ -190,6 +197,20 @@ impl PeerHandler {
         let table = self.table(table_epoch, &tokens, request.as_stand_in)?;
         Ok((table.conflict, table_epoch.range_of_tokens(&tokens)))
     }
+
+    /// Returns the table's conflict mode, and the key ranges that `body` lists.
+    fn owned_ranges(
+        &self,
+        body: &Bytes,
+        request: RangeRequest,
+    ) -> Result<(Conflict, Vec<KeyRange>), Refusal> {
+        let (conflict, owned) = self.owned_keys(request)?;
+        let ranges = selected_ranges(body.clone()).ok_or(Refusal::Damaged)?;
+        if ranges.iter().any(|range| range.within(&owned) != *range) {
+            return Err(Refusal::Damaged);
+        }
+        Ok((conflict, ranges))
+    }
 }
 
 impl Read {
@@ -216,6 +237,11 @@ impl Read {
                 *digest,
                 PageForm::Stored,
             ),
+            Self::Slices { conflict, ranges, request, form } => {
+                let order = if request.is_reverse { Order::Reverse } else { Order::Forward };
+                let page = reader.slices(*conflict, ranges, order, request.rows_max)?;
+                page_answer(&page, request.digest, *form)
+            }
         })
     }
 }

@@ -106,6 +106,10 @@ impl PeerHandler {
     pub(super) async fn announce_delete(&self, body: &[u8]) -> Outcome {
         let delete = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
         self.replica.announce_delete(delete).await.map_err(|error| refusal(&error.into()))?;
+        if self.replica.is_fenced() {
+            // The sweep would otherwise fail to read this node.
+            return Err(Refusal::Fenced);
+        }
         Ok((PeerAnswer::Applied, Body::new()))
     }
 

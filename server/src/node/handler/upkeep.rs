@@ -77,17 +77,19 @@ impl PeerHandler {
         let tokens = self.tokens_of(partition)?;
         self.table(table_epoch, &tokens, false)?;
         let wanted = read_digests(body).ok_or(Refusal::Damaged)?;
-        let held = self.replica.holding(span_of(table_epoch, &tokens), &wanted).await;
+        let span = span_of(table_epoch, &tokens);
+        let held = self.replica.holding(span, &wanted, self.clock.wall_us()).await;
         let held = held.map_err(|_| Refusal::StoreFailed)?;
         Ok((PeerAnswer::Holding, Body::from_iter([digests_body(&held)])))
     }
 
-    /// Reports which of the requested rows this replica holds with the same digest.
+    /// Reports which of the requested rows have the same digest here, and are dead by this clock.
     pub(super) async fn holding_rows(&self, body: Bytes) -> Outcome {
         if self.replica.is_fenced() {
             return Err(Refusal::Fenced);
         }
-        let held = self.replica.holding_rows(&self.digested_rows(body)?).await;
+        let held =
+            self.replica.holding_rows(&self.digested_rows(body)?, self.clock.wall_us()).await;
         let held = held.map_err(|_| Refusal::StoreFailed)?;
         Ok((PeerAnswer::Holding, Body::from_iter([digests_body(&held)])))
     }

@@ -114,6 +114,7 @@ fn requests_keep_their_bytes() {
             R::EvaluateRange { range, seeks: true, pushdown_len: 7, metadata_epoch: 9 },
             "01 02 01 06 04 05 01 00 00 01 07 09",
         ),
+        (R::ReadSlices { range, may_abridge: true }, "01 02 01 06 04 05 01 00 00 01"),
     ]);
 }
 

@@ -13,6 +13,9 @@ use crate::peer::{Body, Class, PeerRequest, Target};
 /// How long a change waits for the live members to install it.
 const SETTLE_MAX: Duration = Duration::from_secs(2);
 
+/// How much longer a live member has to confirm a change, before the client is warned.
+const CONFIRM_MAX: Duration = Duration::from_secs(1);
+
 /// The delay before a failed notification is retried.
 const SPREAD_PAUSE: Duration = Duration::from_millis(50);
 
@@ -39,6 +42,37 @@ impl Proposals {
         self.cluster.note_peer_metadata(
             &knows.map(|reply| (reply.from.host, PeerMetadata::of(&snapshot))).collect(),
         );
+    }
+
+    /// Returns a warning that names the members which may lack this node's metadata, if any.
+    ///
+    /// The live members are asked again, because another node may have proposed the change.
+    pub async fn unconfirmed_warning(&self) -> Option<String> {
+        let snapshot = self.cluster.snapshot_with_liveness(self.clock.as_ref()).await?;
+        let (alive, known) = (self.cluster.alive(), self.cluster.peer_metadata());
+        let (value, deadline) = (&snapshot.value, self.clock.now() + CONFIRM_MAX);
+        let checks = value.members.iter().map(async |member| {
+            let host = member.host;
+            let is_settled = host == self.cluster.me()
+                || value.is_lost(host)
+                || known.get(&host).is_some_and(|it| it.version.epoch >= value.epoch)
+                || (alive.contains(&host) && self.knows(member, value.epoch, deadline).await);
+            (!is_settled).then_some(host)
+        });
+        let lacking: Vec<HostId> = join_all(checks).await.into_iter().flatten().collect();
+        (!lacking.is_empty()).then(|| {
+            let nodes = snapshot.node_names(lacking);
+            format!("no confirmation from {nodes}: the change takes effect there when it arrives")
+        })
+    }
+
+    /// Like [`Self::unconfirmed_warning`], but only if the wait for the live members may have timed
+    /// out in a proposal with this `timeout` and `deadline`.
+    pub async fn timeout_warning(&self, timeout: Duration, deadline: Instant) -> Option<String> {
+        if self.clock.now() + timeout.saturating_sub(SETTLE_MAX) < deadline {
+            return None;
+        }
+        self.unconfirmed_warning().await
     }
 
     /// Waits until every member has the metadata epoch `epoch`.

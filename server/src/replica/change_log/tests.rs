@@ -1,16 +1,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use repair::cells::{Expiry, Row, WriteStamp};
 use repair::changes::{Cursor, LogPage};
 use ring::Strategy;
-use schema::testing::{after, create_table, formed, keyspace};
+use schema::testing::{after, create_table, formed, keyspace, member};
 use schema::{CDC, KeyRange, MetadataChange, Order};
 
 use super::*;
 use crate::clock::SystemClock;
 use crate::cluster::Cluster;
+use crate::config::CdcConfig;
 use crate::faults::Faults;
 use crate::replica::StandInQuota;
 use crate::store::change_log::{LocalLogId, LogHead};
@@ -18,10 +20,12 @@ use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::Family;
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::upkeep::reclaim::change_logs::LogRetention;
 
 /// A store with one logged table. Its node is not a replica of that table.
 struct Lab {
     replica: Arc<Replica>,
+    cluster: Arc<Cluster>,
     log: LogId,
 }
 
@@ -45,9 +49,10 @@ impl Lab {
         tokio::spawn(commit_loop.run());
         let cluster = Arc::new(Cluster::new(commits.store_identity().host));
         cluster.install(Snapshot::new(value).unwrap());
-        commits.logs().follow(cluster, Arc::new(SystemClock));
+        commits.logs().follow(Arc::clone(&cluster), Arc::new(SystemClock));
         commits.confirm(commits.store_identity().store, None, StoreId(0)).await.unwrap();
-        Self { replica: Arc::new(Replica::new(engine, commits, StandInQuota::up_to(0))), log }
+        let replica = Arc::new(Replica::new(engine, commits, StandInQuota::up_to(0)));
+        Self { replica, cluster, log }
     }
 
     async fn write(&self, tokens: impl IntoIterator<Item = i64>, cause: Cause) {
@@ -171,4 +176,21 @@ async fn inherited_entries_keep_their_ids_and_are_skipped_up_to_the_cursor_of_th
     let page = heir.page(LogQuery { passed, ..heir.query(Cursor::START) }).await;
     let found: Vec<_> = page.entries.iter().map(|it| (it.id, it.is_inherited)).collect();
     assert_eq!(found, [(entries[2].id, true)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_entry_stays_until_it_is_old_by_the_clock_of_another_member() {
+    let lab = Lab::open(&MemoryDisk::new()).await;
+    lab.write([1], Cause::Write).await;
+    for (bound_us, is_kept) in [(1, true), (i64::MAX, false)] {
+        lab.cluster.note_clock_bound(member(2).store, bound_us);
+        let job = LogRetention {
+            cluster: Arc::clone(&lab.cluster),
+            replica: Arc::clone(&lab.replica),
+            clock: Arc::new(SystemClock),
+            limits: CdcConfig { retention: Duration::ZERO, ..CdcConfig::default() },
+        };
+        tokio::time::timeout(Duration::from_secs(3), job.run()).await.unwrap_err();
+        assert_eq!(lab.head().1.bytes() > 0, is_kept);
+    }
 }

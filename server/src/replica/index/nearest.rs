@@ -13,11 +13,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use schema::{KeyRange, NearestSearch, Order, Similarity};
 
+use super::vectors::vector_reader;
 use super::{CANDIDATE_BYTES_MAX, Candidates};
 use crate::clock::Stopwatch;
 use crate::faults::Fault;
 use crate::replica::{FetchFailure, Replica};
-use crate::store::engine::Family;
+use crate::store::engine::Tier;
 use crate::store::index::LocalIndex;
 
 /// If more rows than this wait to be cached, a scan is about as fast.
@@ -86,9 +87,11 @@ impl Replica {
         {
             return Ok(false);
         }
-        let mut reader = self.vector_reader(index);
+        let snapshot = self.engine.snapshot(Tier::Disk);
+        let snapshot = snapshot.map_err(|error| self.counters.damaged(&[], &error))?;
+        let mut reader = vector_reader(snapshot.as_ref(), index);
         for (key, _) in changes {
-            let value = self.engine.get_stored(Family::Rows, &key);
+            let value = snapshot.get(&key);
             if let Some(value) = value.map_err(|error| self.counters.damaged(&key, &error))? {
                 let vectors = reader(&key, value);
                 ranking.score(&key, &vectors.map_err(|error| self.counters.damaged(&key, &error))?);
@@ -105,20 +108,21 @@ impl Replica {
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<bool, FetchFailure> {
         let (stopwatch, mut is_whole) = (Stopwatch::start(), Ok(true));
-        let mut reader = self.vector_reader(ranking.index);
+        let snapshot = self.engine.snapshot(Tier::Disk);
+        let snapshot = snapshot.map_err(|error| self.counters.damaged(&[], &error))?;
+        let mut reader = vector_reader(snapshot.as_ref(), ranking.index);
         for range in ranges {
-            let scanned =
-                self.engine.scan(Family::Rows, range, Order::Forward, &mut |key, value| {
-                    let key = Bytes::copy_from_slice(key);
-                    let vectors = reader(&key, Bytes::copy_from_slice(value));
-                    let scored = vectors.map(|it| ranking.score(&key, &it));
-                    is_whole = scored.map(|()| stopwatch.elapsed() < SCAN_MAX && is_wanted());
-                    if is_whole == Ok(true) {
-                        ControlFlow::Continue(())
-                    } else {
-                        ControlFlow::Break(())
-                    }
-                });
+            let scanned = snapshot.scan(range, Order::Forward, &mut |key, value| {
+                let key = Bytes::copy_from_slice(key);
+                let vectors = reader(&key, Bytes::copy_from_slice(value));
+                let scored = vectors.map(|it| ranking.score(&key, &it));
+                is_whole = scored.map(|()| stopwatch.elapsed() < SCAN_MAX && is_wanted());
+                if is_whole == Ok(true) {
+                    ControlFlow::Continue(())
+                } else {
+                    ControlFlow::Break(())
+                }
+            });
             scanned.map_err(|error| self.counters.damaged(range.start(), &error))?;
             if !is_whole.map_err(|error| self.counters.damaged(range.start(), &error))? {
                 return Ok(false);

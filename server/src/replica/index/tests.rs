@@ -114,7 +114,7 @@ impl Lab {
     }
 }
 
-fn snapshot(has_index: bool) -> Snapshot {
+pub(in crate::replica) fn snapshot(has_index: bool) -> Snapshot {
     let MetadataChange::CreateTable { mut spec, .. } = schema::testing::create_table(false) else {
         unreachable!()
     };

@@ -8,7 +8,7 @@ use schema::{Conflict, CopyError, KeyRange, Order};
 
 use super::{IndexError, IndexState};
 use crate::replica::{Replica, yield_between_rows};
-use crate::store::engine::Family;
+use crate::store::engine::{Family, RowSnapshot, Tier};
 use crate::store::index::{EXACT_VECTORS_MAX, GraphError, LocalIndex, RowCheck, VectorCache};
 
 /// The number of rows that one piece copies.
@@ -26,7 +26,8 @@ impl Replica {
         range: &KeyRange,
     ) -> Result<Option<KeyRange>, IndexError> {
         let (mut left, mut rest) = (self.piece_rows.unwrap_or(COPIED_ROWS), Ok(None));
-        let mut reader = self.vector_reader(index);
+        let snapshot = self.engine.snapshot(Tier::Disk)?;
+        let mut reader = vector_reader(snapshot.as_ref(), index);
         self.engine.scan_once(Family::Rows, range, Order::Forward, &mut |key, value| {
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             left = left.saturating_sub(1);
@@ -45,9 +46,10 @@ impl Replica {
         cache: &VectorCache,
     ) -> Result<Option<bool>, IndexError> {
         let Some(changes) = cache.changed().first(COPIED_ROWS) else { return Ok(None) };
-        let mut reader = self.vector_reader(index);
+        let snapshot = self.engine.snapshot(Tier::Disk)?;
+        let mut reader = vector_reader(snapshot.as_ref(), index);
         for (key, number) in &changes {
-            let value = self.engine.get_stored(Family::Rows, key)?;
+            let value = snapshot.get(key)?;
             if let Some(ranges) = value.as_ref().and_then(|it| range_tombstones(index, it)) {
                 // Their key is the prefix of the CQL partition, which the clustering keys follow.
                 let is_covered = |row: &[u8]| ranges.at(&row[key.len()..]).is_some();
@@ -90,22 +92,6 @@ impl Replica {
         if needs_graph || cache.has_graph() { unlinked } else { 0 }
     }
 
-    /// Returns a function that extracts the vectors from the stored value of a row. It leaves out
-    /// those under a range tombstone, which would crowd the live rows out of a search.
-    pub(super) fn vector_reader<'a>(
-        &'a self,
-        index: &'a LocalIndex,
-    ) -> impl FnMut(&Bytes, Bytes) -> Result<Vec<Vec<f32>>, CopyError> + 'a {
-        let mut check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
-        move |key, value| {
-            // If the tombstones are unreadable, the vectors are only extra candidates.
-            let value = check.unshadowed(key, value.clone()).unwrap_or(value);
-            let mut vectors = Vec::new();
-            index.indexer.vectors(key, &value, &mut |it| vectors.push(it.to_vec()))?;
-            Ok(vectors)
-        }
-    }
-
     fn set_vectors(
         &self,
         cache: &VectorCache,
@@ -116,6 +102,23 @@ impl Replica {
         let vectors = vectors.map_err(|error| self.counters.damaged(key, &error));
         yield_between_rows();
         cache.set(key, &vectors.unwrap_or_default())
+    }
+}
+
+/// Returns a function that extracts the vectors from the stored value of a row. It leaves out
+/// those under a range tombstone, which would crowd the live rows out of a search. The
+/// snapshot must not be newer than the values, or it could hide a row that was written again.
+pub(super) fn vector_reader<'a>(
+    snapshot: &'a dyn RowSnapshot,
+    index: &'a LocalIndex,
+) -> impl FnMut(&Bytes, Bytes) -> Result<Vec<Vec<f32>>, CopyError> + 'a {
+    let mut check = RowCheck::new(index, |key| snapshot.get(key));
+    move |key, value| {
+        // If the tombstones are unreadable, the vectors are only extra candidates.
+        let value = check.unshadowed(key, value.clone()).unwrap_or(value);
+        let mut vectors = Vec::new();
+        index.indexer.vectors(key, &value, &mut |it| vectors.push(it.to_vec()))?;
+        Ok(vectors)
     }
 }
 

@@ -8,8 +8,10 @@ use repair::version::{Siblings, VersionVector};
 use schema::{Conflict, CopyError, KeyRange, Order, ReadDigest, RowCopy, RowKey};
 
 use super::page::PageBuilder;
+use super::reader::ReadSource;
 use crate::replica::{EncodedPage, Reader, ReplicaPage};
 use crate::store::engine::Family;
+use crate::store::range_index::IndexedSnapshot;
 
 /// A row is unreadable, or the replica is fenced. This never means that the row does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -104,20 +106,29 @@ impl Reader<'_> {
         if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
+        let rows = self.replica.engine.snapshot(self.tier);
+        let rows = rows.map_err(|error| self.failed(range.start(), &error))?;
+        let snapshot = IndexedSnapshot { rows, partitions: Vec::new() };
+        self.scan_snapshot(&snapshot, conflict, range, order, rows_max)
+    }
+
+    /// [`Reader::scan_range`] on a given snapshot.
+    pub(super) fn scan_snapshot(
+        &self,
+        snapshot: &IndexedSnapshot<'_>,
+        conflict: Conflict,
+        range: &KeyRange,
+        order: Order,
+        rows_max: u32,
+    ) -> Result<EncodedPage, FetchFailure> {
         let mut scan = Scan::new(conflict, rows_max, self.page_bytes_max());
         let mut damage = None;
-        let scanned = self.replica.engine.scan_in(
-            self.tier,
-            Family::Rows,
-            range,
-            order,
-            &mut |key, value| {
-                scan.take(key, value).unwrap_or_else(|error| {
-                    damage = Some(self.replica.counters.damaged(key, &error));
-                    ControlFlow::Break(())
-                })
-            },
-        );
+        let scanned = snapshot.rows.scan(range, order, &mut |key, value| {
+            scan.take(key, value).unwrap_or_else(|error| {
+                damage = Some(self.replica.counters.damaged(key, &error));
+                ControlFlow::Break(())
+            })
+        });
         scanned.map_err(|error| self.failed(range.start(), &error))?;
         if let Some(damage) = damage {
             return Err(damage);
@@ -125,7 +136,7 @@ impl Reader<'_> {
         self.count(scan.bytes)?;
         let mut page = scan.page;
         if conflict == Conflict::Lww {
-            self.add_hidden_head(range, order, &mut page)?;
+            self.add_hidden_head(ReadSource::Snapshot(snapshot), range, order, &mut page)?;
         }
         Ok(page.finish())
     }
@@ -135,38 +146,74 @@ impl Reader<'_> {
         if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
-        let stored = self.get(key.as_bytes())?;
-        if conflict != Conflict::Lww || key.clustering().is_empty() {
-            return Ok(stored);
+        if !may_be_covered(conflict, key) {
+            return self.get(key.as_bytes());
         }
-        let Some(deletion) = self.range_deletion(key)? else { return Ok(stored) };
-        let row = stored.as_ref().map(Row::decode).transpose();
+        match self.at_one_instant(key, |source| self.row_and_deletion(source, conflict, key))? {
+            (stored, None) => Ok(stored),
+            (stored, Some(deletion)) => {
+                self.with_deletion(key, stored.as_ref(), deletion).map(Some)
+            }
+        }
+    }
+
+    /// Returns a stored row, and the timestamp of the range tombstone that covers it.
+    pub(super) fn row_and_deletion(
+        &self,
+        source: ReadSource<'_>,
+        conflict: Conflict,
+        key: &RowKey,
+    ) -> Result<(Option<Bytes>, Option<i64>), FetchFailure> {
+        let stored = self.get_from(source, key.as_bytes())?;
+        let deletion = may_be_covered(conflict, key).then(|| self.range_deletion(source, key));
+        Ok((stored, deletion.transpose()?.flatten()))
+    }
+
+    /// Applies the timestamp of a range tombstone to an encoded row.
+    pub(super) fn with_deletion(
+        &self,
+        key: &RowKey,
+        stored: Option<&Bytes>,
+        deletion: i64,
+    ) -> Result<Bytes, FetchFailure> {
+        let row = stored.map(Row::decode).transpose();
         let row = row.map_err(|error| self.replica.counters.damaged(key.as_ref(), &error))?;
         let mut row = row.unwrap_or_default();
         row.delete(deletion);
-        Ok(Some(row.encode().into()))
+        Ok(row.encode().into())
     }
 
-    /// Returns the timestamp of the range tombstone that covers a row, if any.
-    fn range_deletion(&self, key: &RowKey) -> Result<Option<i64>, FetchFailure> {
-        let (engine, partition) = (self.replica.engine.as_ref(), key.partition());
-        let (index, prefix) = (engine.range_index(), partition.as_bytes());
-        if let Some(found) = index.and_then(|it| it.deletion_at(engine, prefix, key.clustering())) {
+    fn range_deletion(
+        &self,
+        source: ReadSource<'_>,
+        key: &RowKey,
+    ) -> Result<Option<i64>, FetchFailure> {
+        let (engine, clustering) = (self.replica.engine.as_ref(), key.clustering());
+        let prefix = &key.as_bytes()[..key.as_bytes().len() - clustering.len()];
+        let index = match source {
+            ReadSource::Latest => engine.range_index(),
+            ReadSource::Snapshot(snapshot) => match snapshot.partition(prefix) {
+                Some(partition) => return Ok(partition.ranges.at(clustering)),
+                None => None,
+            },
+        };
+        if let Some(found) = index.and_then(|it| it.deletion_at(engine, prefix, clustering)) {
             return Ok(found.timestamp);
         }
-        let head = self.read(prefix, |value| {
+        let head = self.read(source, prefix, |value| {
             if let Some(index) = index.filter(|index| index.wants(value.len())) {
                 index.load(engine, prefix);
             }
             Ranges::decode(value)
         })?;
-        Ok(head.and_then(|head| head.at(key.clustering())))
+        Ok(head.and_then(|head| head.at(clustering)))
     }
 
     /// Adds the range tombstones of a CQL partition whose rows the scan touched without passing its
     /// prefix. That happens if the range starts, or a reverse page ends, inside the partition.
     fn add_hidden_head(
         &self,
+        source: ReadSource<'_>,
         range: &KeyRange,
         order: Order,
         page: &mut PageBuilder,
@@ -179,7 +226,8 @@ impl Reader<'_> {
         let prefix = prefix.as_bytes();
         let is_hidden = !lowest.clustering().is_empty()
             && page.heads.last().is_none_or(|(scanned, _)| scanned != prefix);
-        let Some(head) = is_hidden.then(|| self.read_head(prefix)).transpose()?.flatten() else {
+        let Some(head) = is_hidden.then(|| self.read_head(source, prefix)).transpose()?.flatten()
+        else {
             return Ok(());
         };
         let at = if order == Order::Forward { 0 } else { page.heads.len() };
@@ -188,22 +236,32 @@ impl Reader<'_> {
     }
 
     /// Reads the range tombstones under a partition prefix. Returns `None` if that key holds a row.
-    fn read_head(&self, prefix: &Bytes) -> Result<Option<Ranges>, FetchFailure> {
+    fn read_head(
+        &self,
+        source: ReadSource<'_>,
+        prefix: &Bytes,
+    ) -> Result<Option<Ranges>, FetchFailure> {
         let decode = |value: &Bytes| match kind_of(value) {
             Some(Kind::Row) => Ok(None),
             _ => Ranges::decode(value).map(Some),
         };
-        Ok(self.read(prefix, decode)?.flatten())
+        Ok(self.read(source, prefix, decode)?.flatten())
     }
 
     fn read<T, E: std::fmt::Display>(
         &self,
-        key: &Bytes,
+        source: ReadSource<'_>,
+        key: &[u8],
         decode: impl FnOnce(&Bytes) -> Result<T, E>,
     ) -> Result<Option<T>, FetchFailure> {
-        let decoded = self.get(key)?.as_ref().map(decode).transpose();
+        let decoded = self.get_from(source, key)?.as_ref().map(decode).transpose();
         decoded.map_err(|error| self.replica.counters.damaged(key, &error))
     }
+}
+
+/// Whether a range tombstone can cover a row.
+fn may_be_covered(conflict: Conflict, key: &RowKey) -> bool {
+    conflict == Conflict::Lww && !key.clustering().is_empty()
 }
 
 /// A page being filled.

@@ -157,6 +157,20 @@ impl PageBuilder {
         key.clone_into(&mut self.last_key);
     }
 
+    /// Adds range tombstones to those of the last CQL partition, or of a later one.
+    pub(super) fn push_ranges(&mut self, prefix: &Bytes, ranges: Ranges) {
+        match self.heads.last_mut() {
+            _ if ranges.is_empty() => {}
+            Some((last, known)) if last == prefix => known.merge(&ranges),
+            _ => self.heads.push((prefix.clone(), ranges)),
+        }
+    }
+
+    /// The size of the keys and rows.
+    pub(super) fn row_bytes(&self) -> usize {
+        self.rows.len()
+    }
+
     pub(super) fn row_count(&self) -> usize {
         self.len
     }

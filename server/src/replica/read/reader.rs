@@ -6,17 +6,20 @@
 //! ```
 //!
 //! Invariant: the result of a read that has missed the caches is discarded.
+//!
+//! Invariant: all parts of a read show the same commit; see [`Reader::at_one_instant`].
 
 use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use schema::{KeyRange, Order};
+use schema::{KeyRange, Order, RowKey};
 
 use super::page::PAGE_BYTES_MAX;
 use crate::faults::Fault;
 use crate::replica::{DiskPool, FetchFailure, Replica, ReplicaCounters};
 use crate::store::engine::{EngineError, Family, Tier, Visitor};
+use crate::store::range_index::{IndexedSnapshot, RangeIndex};
 
 /// Reads the committed rows of a replica from one tier of its store.
 pub struct Reader<'a> {
@@ -26,6 +29,14 @@ pub struct Reader<'a> {
     /// The limit of [`Reader::within`], and the bytes that were read so far.
     bytes_max: Cell<usize>,
     bytes: Cell<usize>,
+}
+
+/// Where one part of a read gets its data.
+#[derive(Clone, Copy)]
+pub(super) enum ReadSource<'a> {
+    /// The latest commit, through the caches.
+    Latest,
+    Snapshot(&'a IndexedSnapshot<'a>),
 }
 
 /// A read has stopped because it needs more memory than was reserved for it.
@@ -73,6 +84,30 @@ impl Reader<'_> {
         }
     }
 
+    /// Runs a read of several parts of the CQL partition of `key`, so that all show one commit.
+    ///
+    /// A snapshot bypasses the caches. The read therefore uses the latest data first, and is
+    /// repeated on a snapshot only if a write of the partition may have become visible meanwhile.
+    pub(super) fn at_one_instant<T>(
+        &self,
+        key: &RowKey,
+        read: impl Fn(ReadSource<'_>) -> Result<T, FetchFailure>,
+    ) -> Result<T, FetchFailure> {
+        let (engine, bytes) = (self.replica.engine.as_ref(), self.bytes.get());
+        let tracker = engine.write_tracker().map(|it| (it, it.finished()));
+        let sequence = engine.sequence();
+        let found = read(ReadSource::Latest)?;
+        if engine.sequence() == sequence
+            || tracker.is_some_and(|(it, finished)| it.is_key_unwritten(key.as_ref(), finished))
+        {
+            return Ok(found);
+        }
+        drop(found);
+        self.bytes.set(bytes);
+        let snapshot = RangeIndex::snapshot(engine, self.tier, &key.partition().range());
+        read(ReadSource::Snapshot(&snapshot.map_err(|error| self.failed(key.as_ref(), &error))?))
+    }
+
     /// The size at which a page ends. A page that the limit ends early always exceeds it.
     pub(super) fn page_bytes_max(&self) -> usize {
         PAGE_BYTES_MAX.min(self.bytes_max.get().saturating_add(1))
@@ -82,6 +117,11 @@ impl Reader<'_> {
     pub(super) fn count(&self, bytes: usize) -> Result<(), FetchFailure> {
         self.bytes.set(self.bytes.get().saturating_add(bytes));
         if self.bytes.get() > self.bytes_max.get() { Err(FetchFailure) } else { Ok(()) }
+    }
+
+    /// Like [`Self::count`] for the total size of a read, parts of which may have been counted.
+    pub(super) fn count_total(&self, bytes: usize) -> Result<(), FetchFailure> {
+        self.count(bytes.saturating_sub(self.bytes.get()))
     }
 
     /// Records why the engine could not read at `key`.
@@ -109,7 +149,19 @@ impl Reader<'_> {
     }
 
     pub(in crate::replica) fn get(&self, key: &[u8]) -> Result<Option<Bytes>, FetchFailure> {
-        match self.replica.engine.get_in(self.tier, Family::Rows, key) {
+        self.get_from(ReadSource::Latest, key)
+    }
+
+    pub(super) fn get_from(
+        &self,
+        source: ReadSource<'_>,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, FetchFailure> {
+        let found = match source {
+            ReadSource::Latest => self.replica.engine.get_in(self.tier, Family::Rows, key),
+            ReadSource::Snapshot(snapshot) => snapshot.rows.get(key),
+        };
+        match found {
             Err(EngineError::NotCached) if self.replica.faults.on(Fault::MissMeansAbsent) => {
                 Ok(None)
             }

@@ -16,9 +16,10 @@ use repair::cells::{Kind, Ranges, Row, kind_of};
 use schema::{Conflict, CopyError, KeyRange, Order, RowCopy, RowKey};
 
 use super::page::PageBuilder;
+use super::reader::ReadSource;
 use crate::replica::{EncodedPage, FetchFailure, Reader};
 use crate::store::engine::{Engine, EngineError, Family, Tier};
-use crate::store::range_index::{IndexedSnapshot, PartitionRanges, RangeIndex};
+use crate::store::range_index::{IndexedSnapshot, RangeIndex};
 use crate::store::write_tracker::{ReadPoint, WriteTracker};
 use partition::PartitionScan;
 
@@ -44,7 +45,34 @@ impl Reader<'_> {
         let Some(request) = PageRequest::new(range, order, rows_max, self.page_bytes_max()) else {
             return self.scan_range(Conflict::Lww, range, order, rows_max);
         };
-        let read = request.read(self.replica.engine.as_ref(), self.tier);
+        self.seek(ReadSource::Latest, &request)
+    }
+
+    /// [`Reader::seek_range`] within one CQL partition, on a given snapshot.
+    pub(super) fn seek_snapshot(
+        &self,
+        snapshot: &IndexedSnapshot<'_>,
+        range: &KeyRange,
+        order: Order,
+        rows_max: u32,
+    ) -> Result<EncodedPage, FetchFailure> {
+        let request = PageRequest::new(range, order, rows_max, self.page_bytes_max());
+        self.seek(ReadSource::Snapshot(snapshot), &request.ok_or(FetchFailure)?)
+    }
+
+    fn seek(
+        &self,
+        source: ReadSource<'_>,
+        request: &PageRequest<'_>,
+    ) -> Result<EncodedPage, FetchFailure> {
+        let range = request.range;
+        let read = match source {
+            ReadSource::Latest => request.read(self.replica.engine.as_ref(), self.tier),
+            ReadSource::Snapshot(snapshot) => {
+                let mut scan = PageScan::new(request, snapshot, None);
+                scan.run(false).map(|_| scan.finish())
+            }
+        };
         let (page, bytes) = read.map_err(|error| match error {
             SeekError::Engine(error) => self.failed(range.start(), &error),
             SeekError::Decode(error) => self.replica.counters.damaged(range.start(), &error),
@@ -130,16 +158,7 @@ impl<'a> PageRequest<'a> {
             let is_current =
                 |(tracker, point): (&WriteTracker, _)| tracker.is_unwritten_since(point);
             let has_no_tombstones = engine.write_tracker().zip(point).is_some_and(is_current);
-            let (partition, page, bytes, scanned) = Default::default();
-            let mut scan = PageScan {
-                request: self,
-                snapshot: &snapshot,
-                index,
-                partition,
-                page,
-                bytes,
-                scanned,
-            };
+            let mut scan = PageScan::new(self, &snapshot, index);
             let Step::Index(prefix) = scan.run(has_no_tombstones)? else {
                 return Ok(scan.finish());
             };
@@ -173,6 +192,15 @@ impl<'a> PageRequest<'a> {
 }
 
 impl<'a> PageScan<'a> {
+    fn new(
+        request: &'a PageRequest<'a>,
+        snapshot: &'a IndexedSnapshot<'a>,
+        index: Option<&'a RangeIndex>,
+    ) -> Self {
+        let (partition, page, bytes, scanned) = Default::default();
+        Self { request, snapshot, index, partition, page, bytes, scanned }
+    }
+
     /// Scans until the page is complete or a partition should be indexed. The flag says that the
     /// first partition is known to have no range tombstones.
     fn run(&mut self, has_no_tombstones: bool) -> Result<Step, SeekError> {
@@ -259,7 +287,7 @@ impl<'a> PageScan<'a> {
 
     fn enter_first_partition(&mut self) -> Result<Step, SeekError> {
         let Some(prefix) = &self.request.first_partition else { return Ok(Step::Continue) };
-        if let Some(view) = self.view_of(prefix) {
+        if let Some(view) = self.snapshot.partition(prefix) {
             return Ok(self.enter(PartitionScan::indexed(view, self.request.order)));
         }
         match self.snapshot.rows.get(prefix)? {
@@ -308,10 +336,6 @@ impl<'a> PageScan<'a> {
             None => self.leave(range),
         }
         (self.page.finish(), self.bytes)
-    }
-
-    fn view_of(&self, prefix: &Bytes) -> Option<&'a PartitionRanges<'a>> {
-        self.snapshot.partitions.iter().find(|view| view.prefix == prefix)
     }
 }
 

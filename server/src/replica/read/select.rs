@@ -87,12 +87,7 @@ impl Reader<'_> {
         }
         let Some((_, all)) = head else { return Ok(()) };
         let keys = range.strip_prefix(&prefix);
-        let part = all.within(keys.start(), keys.end());
-        match scan.page.heads.last_mut() {
-            _ if part.is_empty() => {}
-            Some((last, known)) if *last == prefix => known.merge(&part),
-            _ => scan.page.heads.push((prefix, part)),
-        }
+        scan.page.push_ranges(&prefix, all.within(keys.start(), keys.end()));
         Ok(())
     }
 }

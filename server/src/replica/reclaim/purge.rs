@@ -13,11 +13,13 @@ use repair::cells::{Ranges, Row};
 use repair::compare::Span;
 use repair::hint::Hint;
 use repair::merkle::Digest;
+use repair::tombstone::is_removed;
 use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 use serde::{Deserialize, Serialize};
 
 use super::rewrite::Shrunk;
+use crate::faults::Fault;
 use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::{EngineError, Family};
@@ -63,18 +65,21 @@ impl Mutation for StoreConfirmations {
 }
 
 impl Replica {
-    /// Returns the digests of those of the ascending rows that are stored with these digests.
+    /// Returns the digests of those of the ascending rows that are stored with these digests, and
+    /// have no live data at `now`.
     ///
     /// # Errors
     /// The rows cannot be read.
     pub async fn holding_rows(
         &self,
         wanted: &[(Bytes, Digest)],
+        now: i64,
     ) -> Result<BTreeSet<Digest>, EngineError> {
         let mut found = BTreeSet::new();
         let keep = |index: usize, value: &Bytes| {
             let (key, digest) = &wanted[index];
-            found.extend((Digest::of_row(key, value) == *digest).then_some(*digest));
+            let is_dead = is_removed(value, now) || self.faults.on(Fault::PurgeByOneClock);
+            found.extend((is_dead && Digest::of_row(key, value) == *digest).then_some(*digest));
         };
         self.visit_rows(wanted, keep).await?;
         Ok(found)
@@ -89,6 +94,7 @@ impl Replica {
         &self,
         span: Span,
         wanted: &BTreeSet<Digest>,
+        now: i64,
     ) -> Result<BTreeSet<Digest>, EngineError> {
         let (mut found, mut head, mut rest) = (BTreeSet::new(), None, Some(span));
         while let Some(span) = rest {
@@ -102,7 +108,7 @@ impl Replica {
                     found.remove(digest);
                 }
                 let Some(digest) = wanted.get(&Digest::of_row(&key, &value)) else { continue };
-                found.insert(*digest);
+                found.extend(is_removed(&value, now).then_some(*digest));
                 head = Ranges::decode(&value).ok().map(|ranges| (key, ranges, *digest)).or(head);
             }
             if piece.has_unreadable {

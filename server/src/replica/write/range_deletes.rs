@@ -1,8 +1,8 @@
-//! The range deletes in merge tables that clients have sent in the last few seconds.
+//! The range deletes in merge tables that clients have sent most recently.
 //!
 //! A range delete reads its rows and deletes each. An earlier write of the same client may still be
 //! on its way, and its row has no order record yet. The coordinator therefore announces the range to
-//! the replicas before it reads, and the stamp skips the writes that the delete overtakes.
+//! the replicas before its sweep, and the stamp skips the writes that the delete overtakes.
 //!
 //! Invariant: an announcement goes through the commit loop. Every write is thus either stamped after
 //! it, or visible to the read that follows it.
@@ -11,15 +11,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use repair::version::{ClientId, Origin, Write};
+use repair::version::{ClientClock, ClientId, Doubts, Origin, Write};
 use ring::Token;
 use schema::{KeyRange, RowKey};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::replica::Replica;
 use crate::store::commit::{CommitError, Mutation, View};
 
-/// The memory for announcements. That is about 16 000 with short keys. The oldest go first.
+/// The memory for announcements. That is about 16 000 with short keys. The oldest go first. None
+/// goes by its age, because its time is that of another node, and a DELETE can run for minutes.
 const BYTES_MAX: usize = 4 << 20;
 
 /// The memory of an announcement apart from its keys.
@@ -36,6 +37,9 @@ pub struct RangeDelete {
     pub start: Bytes,
     /// The key after the last one.
     pub end: Option<Bytes>,
+    /// The clock of `origin`. Earlier releases end the message before it.
+    #[serde(deserialize_with = "clock_if_present")]
+    pub clock: Option<ClientClock>,
 }
 
 /// The recent announcements.
@@ -52,11 +56,18 @@ struct Announced {
     queue: VecDeque<(Key, usize)>,
     bytes: usize,
     count: u64,
+    /// How many were dropped for lack of memory.
+    evicted: u64,
 }
 
 struct Announce(Arc<RangeDeletes>, RangeDelete);
 
 impl Replica {
+    /// How many announcements were dropped early for lack of memory.
+    pub fn announcements_evicted(&self) -> u64 {
+        self.range_deletes.0.lock().unwrap_or_else(PoisonError::into_inner).evicted
+    }
+
     /// Records a range delete, and returns when all earlier writes are readable.
     ///
     /// # Errors
@@ -83,34 +94,44 @@ impl Mutation for Announce {
 }
 
 impl RangeDelete {
+    /// Returns the announcement of a DELETE of `range`.
+    pub fn new(origin: Origin, token: Token, range: &KeyRange) -> Self {
+        let (start, end) = (range.start().clone(), range.end().cloned());
+        Self { origin, token: token.value(), start, end, clock: origin.clock }
+    }
+
     fn bytes(&self) -> usize {
         ENTRY_BYTES + self.start.len() + self.end.as_ref().map_or(0, Bytes::len)
     }
 }
 
 impl RangeDeletes {
-    /// Whether a later range delete of the same client removes all that `write` would add. Removals
-    /// and increments are executed anyway, because that delete may fail.
-    pub(super) fn overtake(&self, key: &RowKey, write: &Write) -> bool {
-        let Some(cells) = write.change.as_cells() else { return false };
-        let Some(own) = cells.origin else { return false };
+    /// Returns whether a later range delete of the same client removes all that `write` would add,
+    /// and the doubts about that order. Removals and increments are executed anyway.
+    pub(super) fn overtake(&self, key: &RowKey, write: &Write) -> (bool, Doubts) {
+        let Some((cells, own)) = write.change.as_cells().and_then(|it| Some((it, it.origin?)))
+        else {
+            return Default::default();
+        };
         let announced = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let at = |timestamp_us| (own.client, key.token(), timestamp_us, u64::MAX);
-        let mut later = announced.ranges.range(at(own.timestamp_us)..=at(i64::MAX));
-        later.any(|(_, (origin, range))| origin.overtakes(&own) && range.contains(key.as_ref()))
-            && !cells.is_removal()
-            && cells.increments().next().is_none()
+        let later = announced.ranges.range(at(own.timestamp_us)..=at(i64::MAX));
+        let mut later = later.filter_map(|(_, (origin, range))| {
+            (range.contains(key.as_ref()) && !cells.is_removal()).then_some(origin)
+        });
+        let doubts = later.clone().filter_map(|origin| own.doubt_after(origin)).collect();
+        (later.any(|origin| origin.overtakes(&own)) && cells.increments().next().is_none(), doubts)
     }
 
     fn add(&self, delete: RangeDelete) {
-        let (bytes, RangeDelete { origin, token, start, end }) = (delete.bytes(), delete);
-        let Announced { ranges, queue, bytes: held, count } =
+        let (bytes, RangeDelete { origin, token, start, end, clock }) = (delete.bytes(), delete);
+        let origin = Origin { clock, ..origin };
+        let Announced { ranges, queue, bytes: held, count, evicted } =
             &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
         *held += bytes;
-        while let Some((key, bytes)) = queue.pop_front_if(|(key, _)| {
-            *held > BYTES_MAX || !ranges[key].0.is_recent_at(origin.arrived_us)
-        }) {
-            ranges.remove(&key);
+        while let Some((key, bytes)) = queue.pop_front_if(|_| *held > BYTES_MAX) {
+            let removed = ranges.remove(&key);
+            *evicted += u64::from(removed.is_some_and(|it| it.0.is_recent_at(origin.arrived_us)));
             *held -= bytes;
         }
         *count += 1;
@@ -120,19 +141,37 @@ impl RangeDeletes {
     }
 }
 
+#[expect(clippy::unnecessary_wraps, reason = "serde requires this signature")]
+fn clock_if_present<'a, D: Deserializer<'a>>(from: D) -> Result<Option<ClientClock>, D::Error> {
+    Ok(Option::deserialize(from).unwrap_or_default())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn announcements_are_dropped_by_age_and_by_size() {
+    fn announcements_are_dropped_only_by_size() {
         let deletes = RangeDeletes::default();
         let add = |arrived_us| {
-            let origin = Origin { client: ClientId(1), timestamp_us: 1, arrived_us };
-            deletes.add(RangeDelete { origin, token: 1, start: vec![0; 824].into(), end: None });
+            let origin = Origin { client: ClientId(1), timestamp_us: 1, arrived_us, clock: None };
+            deletes.add(RangeDelete::new(
+                origin,
+                Token::new(1),
+                &KeyRange::new(Bytes::from(vec![0; 824]), None),
+            ));
             deletes.0.lock().unwrap().ranges.len()
         };
         assert_eq!((0..5_000).map(add).max(), Some(4_096));
-        assert_eq!(add(6_000_000), 1);
+        assert_eq!(add(6_000_000), 4_096);
+        assert_eq!(deletes.0.lock().unwrap().evicted, 5_000 - 4_096);
+    }
+
+    #[test]
+    fn the_clock_follows_what_earlier_releases_send() {
+        let decode = |bytes| postcard::from_bytes::<RangeDelete>(bytes).unwrap();
+        let bytes = [7, 4, 6, 2, 1, b'a', 0, 1, 8, 2, 1];
+        let clock = Some(ClientClock { behind_us: 4, delay_us: 1, is_measured: true });
+        assert_eq!(decode(&bytes[..]), RangeDelete { clock, ..decode(&bytes[..7]) });
     }
 }

@@ -132,11 +132,16 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
                     if view.faults.on(Fault::VectorWithoutCells) {
                         without_found_cells(&mut write, read_row(view, &key, &counters)?.as_ref());
                     }
-                    if range_deletes.overtake(&key, &write) {
-                        let nothing = CellWrite::new(RowEdit::Update, false);
-                        write.change = Change::Cells(Box::new(nothing));
+                    let (is_overtaken, doubts) = range_deletes.overtake(&key, &write);
+                    if let (true, Change::Cells(cells)) = (is_overtaken, &mut write.change) {
+                        // The later statements of a batch need the row that was read.
+                        let found = cells.found.take();
+                        **cells = CellWrite { found, ..CellWrite::new(RowEdit::Update, false) };
                     }
                     stamping.stamp(view, key, &mut write, &rule, &counters)?;
+                    if let Some(stamped) = stamping.stamped.last_mut() {
+                        stamped.doubts.insert(doubts);
+                    }
                 }
             }
         }

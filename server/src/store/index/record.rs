@@ -16,7 +16,7 @@ use schema::{Index, IndexId, KeyRange, Order, TERM_VERSION, Table};
 use serde::{Deserialize, Serialize};
 
 use super::entry;
-use crate::store::engine::{Engine, EngineError, Family, Seek};
+use crate::store::engine::{Engine, EngineError, Family, Seek, Tier};
 
 const PREFIX: [u8; 2] = [0xFF, 0x00];
 const VERSION: u8 = 1;
@@ -84,7 +84,7 @@ pub fn stored_ids(engine: &dyn Engine) -> Result<BTreeSet<IndexId>, EngineError>
         engine.rows(Family::Marks, &KeyRange::prefix(&PREFIX[..]), Order::Forward, usize::MAX)?;
     let id = |(key, _): (Bytes, _)| Some(IndexId(u32::from_be_bytes(*key.last_chunk()?)));
     let mut ids: BTreeSet<_> = records.into_iter().filter_map(id).collect();
-    engine.seek_keys(Family::Marks, &entry::all(), &mut |key| {
+    engine.snapshot(Tier::Disk)?.seek_keys(Family::Marks, &entry::all(), &mut |key| {
         let Some(id) = entry::index_of(key) else { return Seek::Next };
         ids.insert(id);
         entry::range(id).end().map_or(Seek::Stop, |end| Seek::To(end.to_vec()))

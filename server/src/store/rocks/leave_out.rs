@@ -123,7 +123,7 @@ fn adopt_if_ingested(
 }
 
 /// Whether the properties at the end of an `SSTable` say that it was written for an ingestion.
-fn is_ingested(table: &Path) -> Result<bool, EngineError> {
+pub(super) fn is_ingested(table: &Path) -> Result<bool, EngineError> {
     let read_tail = || {
         let (mut file, mut tail) = (fs::File::open(table)?, Vec::new());
         file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(PROPERTIES_BYTES_MAX)))?;

@@ -13,7 +13,7 @@ use rocksdb::{
     LogLevel, Options, WriteBufferManager,
 };
 
-use super::{RocksOptions, leave_out, partition_filter, read_error, table_format};
+use super::{RocksOptions, ingest, leave_out, partition_filter, read_error, table_format};
 use crate::store::engine::{EngineError, Family};
 use crate::store::merge::{MergeCounters, OPERATOR};
 use crate::store::watermark::Watermark;
@@ -69,7 +69,9 @@ fn open_with_damaged_log(
     error: &rocksdb::Error,
 ) -> Result<DB, EngineError> {
     let look = |reading| open_db(path, options, merges, reading).ok();
-    let end = look(ReplayMode::UpToDamage).map(|db| db.latest_sequence_number());
+    let end = look(ReplayMode::UpToDamage)
+        .filter(|db| ingest::has_lost_count(db, path) == Ok(false))
+        .map(|db| db.latest_sequence_number());
     let all = look(ReplayMode::SalvageReadOnly);
     let is_torn = end.is_some_and(|end| !watermark.is_above(end))
         && end == all.as_ref().map(DB::latest_sequence_number);

@@ -103,7 +103,7 @@ mod tests {
         writer.put(key, b"").unwrap();
         writer.finish().unwrap();
         let ingest = || engine.db.ingest_external_file_cf(engine.family(Family::Rows), vec![path]);
-        engine.visibility.ingest(ingest).unwrap();
+        engine.visibility.write(0, ingest).unwrap();
     }
 
     #[test]

@@ -53,28 +53,6 @@ impl<'a> RocksSnapshot<'a> {
         self.show(family, range, order, options, visit)
     }
 
-    /// See [`Engine::seek_keys`](crate::store::engine::Engine::seek_keys).
-    pub(super) fn seek_keys(
-        &self,
-        family: Family,
-        range: &KeyRange,
-        visit: &mut dyn FnMut(&[u8]) -> Seek,
-    ) -> Result<(), EngineError> {
-        if range.is_empty() {
-            return Ok(());
-        }
-        let mut keys = self.iterator(family, range, self.options());
-        keys.seek_to_first();
-        while let Some(key) = keys.key() {
-            match visit(key) {
-                Seek::Next => keys.next(),
-                Seek::To(key) => keys.seek(key),
-                Seek::Stop => return Ok(()),
-            }
-        }
-        keys.status().map_err(|error| self.engine.noted(read_error(error)))
-    }
-
     fn show(
         &self,
         family: Family,
@@ -131,6 +109,27 @@ impl<'a> RocksSnapshot<'a> {
 impl RowSnapshot for RocksSnapshot<'_> {
     fn sequence(&self) -> u64 {
         self.snapshot.sequence()
+    }
+
+    fn seek_keys(
+        &self,
+        family: Family,
+        range: &KeyRange,
+        visit: &mut dyn FnMut(&[u8]) -> Seek,
+    ) -> Result<(), EngineError> {
+        if range.is_empty() {
+            return Ok(());
+        }
+        let mut keys = self.iterator(family, range, self.options());
+        keys.seek_to_first();
+        while let Some(key) = keys.key() {
+            match visit(key) {
+                Seek::Next => keys.next(),
+                Seek::To(key) => keys.seek(key),
+                Seek::Stop => return Ok(()),
+            }
+        }
+        keys.status().map_err(|error| self.engine.noted(read_error(error)))
     }
 
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

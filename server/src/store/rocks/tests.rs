@@ -47,7 +47,7 @@ impl RocksLab {
         for entry in fs::read_dir(self.home.path()).unwrap() {
             let entry = entry.unwrap();
             let copied = fs::copy(entry.path(), after.path().join(entry.file_name()));
-            assert!(copied.is_ok() || !entry.path().exists(), "{copied:?}");
+            assert!(copied.is_ok() || !entry.path().is_file(), "{copied:?}");
         }
         spoil(&fs::OpenOptions::new().write(true).open(newest_log(after.path())).unwrap());
         self.engine = None;
@@ -205,6 +205,33 @@ fn padding_hides_no_damage_to_synced_records() {
         assert!(fs::metadata(lab.log_path()).unwrap().len() > end);
         lab.crash_with(|log| log.write_all_at(&bytes, at).unwrap());
         assert_eq!(lab.engine().recovery(), Recovery::Damaged, "{} bytes at {at}", bytes.len());
+    }
+}
+
+#[test]
+fn an_ingestion_hides_no_damage_to_the_wal() {
+    let spoilers: [(fn(&fs::File), _); 4] = [
+        (|_| {}, Recovery::Whole),
+        (|log| log.set_len(0).unwrap(), Recovery::Damaged),
+        (|log| log.set_len(500).unwrap(), Recovery::Damaged),
+        (|log| log.write_all_at(&[7; 4], 20).unwrap(), Recovery::Damaged),
+    ];
+    for (number, (spoil, recovery)) in spoilers.into_iter().enumerate() {
+        let mut lab = lab_with_rows();
+        let (engine, mut batch) = (lab.engine(), Batch::default());
+        // The later records are in another block of the WAL than the damage.
+        batch.put(Family::Local, "filler", vec![1; 64 << 10]);
+        engine.commit(&batch, Durability::Synced).unwrap();
+        let mut rows = [(&b"~"[..], &b"row"[..])].into_iter();
+        let file = engine.write_sorted(Family::Rows, KeyRange::prefix("~"), &mut rows).unwrap();
+        let reader = engine.snapshot(Tier::Disk).unwrap();
+        engine.ingest(&file).unwrap();
+        drop(reader);
+        lab.crash_with(spoil);
+        assert_eq!(lab.engine().recovery(), recovery, "case {number}");
+        lab.engine().settle().unwrap();
+        lab.reopen();
+        assert_eq!(lab.engine().recovery(), Recovery::Whole, "case {number}");
     }
 }
 

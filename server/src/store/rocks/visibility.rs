@@ -11,12 +11,12 @@
 //! ```
 //!
 //! Invariants: a published snapshot never changes, and has only whole batches. A write returns only
-//! after a snapshot with its batch is published. A reader takes RocksDB's mutex only during an
-//! ingestion, or to release a snapshot that was replaced meanwhile.
+//! after a snapshot with its batch is published. A reader takes RocksDB's mutex only to release a
+//! snapshot that was replaced meanwhile.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-use arc_swap::{ArcSwapOption, Guard};
+use arc_swap::{ArcSwap, Guard};
 use rocksdb::{DB, Snapshot};
 
 self_cell::self_cell!(
@@ -28,14 +28,13 @@ self_cell::self_cell!(
     }
 );
 
-/// A snapshot that a reader holds. The option is never `None`.
-pub(super) struct SharedSnapshot(Guard<Option<Arc<OwnedSnapshot>>>);
+/// A snapshot that a reader holds.
+pub(super) struct SharedSnapshot(Guard<Arc<OwnedSnapshot>>);
 
 /// The published snapshot of a database. Every change of its keys must go through this.
 pub(super) struct Visibility {
     db: Arc<DB>,
-    /// `None` during an ingestion.
-    published: ArcSwapOption<OwnedSnapshot>,
+    published: ArcSwap<OwnedSnapshot>,
     writers: Mutex<Writers>,
     has_published: Condvar,
 }
@@ -56,30 +55,13 @@ impl Visibility {
     pub(super) fn new(db: Arc<DB>) -> Self {
         let snapshot = OwnedSnapshot::take(&db);
         let writers = Writers { finished_sequence: snapshot.sequence(), ..Writers::default() };
-        let published = ArcSwapOption::from_pointee(snapshot);
+        let published = ArcSwap::from_pointee(snapshot);
         Self { db, published, writers: Mutex::new(writers), has_published: Condvar::new() }
     }
 
     /// Returns the latest published snapshot.
     pub(super) fn snapshot(&self) -> SharedSnapshot {
-        let published = self.published.load();
-        if published.is_some() {
-            return SharedSnapshot(published);
-        }
-        // The lock keeps the ingestion from ending, so no write can start.
-        let _writers = self.writers();
-        let snapshot = self.published.load_full();
-        let snapshot = snapshot.unwrap_or_else(|| Arc::new(OwnedSnapshot::take(&self.db)));
-        SharedSnapshot(Guard::from_inner(Some(snapshot)))
-    }
-
-    /// Runs `ingest`, which adds a file atomically. The caller keeps all writes from running.
-    ///
-    /// No snapshot is published meanwhile. If any snapshot exists, RocksDB gives the file a sequence
-    /// number, and later rewrites the whole file to remove that number.
-    pub(super) fn ingest<E>(&self, ingest: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
-        self.published.store(None);
-        self.write(0, ingest)
+        SharedSnapshot(self.published.load())
     }
 
     /// Runs `write`, which adds a batch of this many `entries`, and makes its result visible.
@@ -105,7 +87,7 @@ impl Visibility {
         }
         writers.finished_sequence = snapshot.sequence();
         writers.round += 1;
-        self.published.store(Some(Arc::new(snapshot)));
+        self.published.store(Arc::new(snapshot));
         if std::mem::take(&mut writers.is_awaited) {
             self.has_published.notify_all();
         }
@@ -137,7 +119,7 @@ impl OwnedSnapshot {
 
 impl SharedSnapshot {
     pub(super) fn get(&self) -> &Snapshot<'_> {
-        self.0.as_ref().expect("only snapshots are shared").borrow_dependent()
+        self.0.borrow_dependent()
     }
 
     pub(super) fn sequence(&self) -> u64 {
@@ -155,6 +137,7 @@ mod tests {
 
     use super::*;
     use crate::store::engine::{Batch, Durability, Engine, Family, Tier};
+    use crate::store::rocks::leave_out::is_ingested;
     use crate::store::rocks::{RocksEngine, RocksOptions};
 
     const ROWS: u16 = 2_000;
@@ -201,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ingested_file_gets_a_sequence_number_only_if_a_reader_must_not_see_it() {
+    fn an_ingested_file_is_hidden_from_earlier_snapshots_and_is_not_rewritten() {
         let folder = tempfile::tempdir().unwrap();
         let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
         let ingest = |key: &'static str| {
@@ -209,11 +192,16 @@ mod tests {
             let file = engine.write_sorted(Family::Rows, KeyRange::prefix(key), &mut rows);
             engine.ingest(&file.unwrap()).unwrap();
             assert_eq!(engine.get(Family::Rows, key.as_bytes()), Ok(Some("row".into())));
-            engine.sequence()
+            engine.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
         };
-        assert_eq!(ingest("a"), 0);
+        ingest("a");
         let reader = engine.snapshot(Tier::Disk).unwrap();
-        assert_eq!((ingest("b"), reader.get(b"b")), (1, Ok(None)));
+        ingest("b");
+        assert_eq!(reader.get(b"b"), Ok(None));
+        assert!(reader.sequence() < engine.sequence());
+        let tables = engine.db.live_files().unwrap();
+        let is_original = |name: &str| is_ingested(&folder.path().join(&name[1..])) == Ok(true);
+        assert_eq!(tables.iter().filter(|table| is_original(&table.name)).count(), 2);
     }
 
     #[test]

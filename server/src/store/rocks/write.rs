@@ -99,7 +99,7 @@ impl RocksEngine {
     ///
     /// RocksDB recovers from a full disk by itself, but each unordered write that it refuses
     /// meanwhile aborts that recovery. So after a refusal its state is queried without a write.
-    fn check_log(&self) -> Result<u64, EngineError> {
+    pub(super) fn check_log(&self) -> Result<u64, EngineError> {
         let mut log = self.log();
         log.check()?;
         if log.is_refusing() {
@@ -169,7 +169,7 @@ impl RocksEngine {
     }
 
     /// Handles a failed write. Any cause other than a full disk makes all later writes fail too.
-    fn refused(&self, log: &mut Log, error: &rocksdb::Error) -> EngineError {
+    pub(super) fn refused(&self, log: &mut Log, error: &rocksdb::Error) -> EngineError {
         if is_out_of_room(error.as_ref()) {
             log.refusals += 1;
             let free_bytes = free_bytes(&self.path).unwrap_or(0);

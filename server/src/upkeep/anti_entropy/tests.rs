@@ -319,7 +319,7 @@ impl Node {
     async fn stamp(&self, number: u64, write_time: i64) {
         let change = RowChange::Insert { columns: Columns::default(), marker: Expiry::Never };
         let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-        let write = Write { context, change, now: 0, write_time, limits };
+        let write = Write { context, spared: Vec::new(), change, now: 0, write_time, limits };
         let stamp = ReplicaMutation::Versioned { key: key(number), write };
         self.all.replica.write(vec![stamp], &Missed::new()).await.unwrap();
     }
@@ -701,6 +701,20 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
         Ok(Vec::new()),
         "the suspect ranges are cleared too"
     );
+}
+
+#[tokio::test]
+async fn a_repair_by_a_clock_that_is_ahead_does_not_make_a_later_row_count_as_purged() {
+    let nodes = cluster(2, Conflict::Siblings).await;
+    let (ahead, damaged, true_us) = (&nodes[0], &nodes[1], 1_000);
+    ahead.all.cluster.note_clock_bound(damaged.commits.store_identity().store, true_us);
+    let outcome = ahead.run_session(damaged, Mode::Repair).await;
+    ahead.all.note(&ahead.share(damaged), &outcome);
+    damaged.stamp(1, true_us + 1).await;
+    damaged.commits.renew(StoreId(4_711)).await.unwrap();
+    register(&nodes, damaged);
+    assert!(damaged.all.fetch(&mut RecoveryProgress::default()).await);
+    assert_eq!(damaged.rows().len(), 1);
 }
 
 /// Registers a node's current store id in the metadata of all nodes.

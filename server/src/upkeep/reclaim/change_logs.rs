@@ -56,7 +56,8 @@ impl LogRetention {
         let mut halves_at = clock.now();
         loop {
             tokio::time::sleep(PAUSE).await;
-            let now_us = u64::try_from(time.advance(clock.wall_us(), clock.now())).unwrap_or(0);
+            let now_us = self.cluster.witnessed_us(time.advance(clock.wall_us(), clock.now()));
+            let now_us = now_us.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
             let is_due = clock.now() >= expires_at;
             let expired_us = is_due.then(|| now_us.saturating_sub(retention_us));
             match self.round(expired_us, &mut halves_at).await {

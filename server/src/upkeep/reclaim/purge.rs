@@ -3,7 +3,8 @@
 //! ```text
 //! on the first replica, for the tombstones of each piece
 //!   does any member keep hints or unowned rows in the ring partition? ──── yes ──> wait
-//!   do all replicas hold identical bytes? ──────────────────────────────── no ───> wait
+//!   is this clock more than half of `gc.age` ahead of all others? ──────── yes ──> wait
+//!   do all replicas hold identical bytes, dead by their own clocks? ────── no ───> wait
 //!   first confirmation ── after `gc.age`, the same checks again ──> purge on every replica
 //! ```
 //!
@@ -35,8 +36,9 @@ use repair::tombstone::{CellConfirmation, ConfirmedPart, PurgeConfirmation};
 use ring::{HostId, PartitionId};
 use schema::{KeyRange, Snapshot, TableEpoch};
 
-use super::schedule::ReclaimerParts;
+use super::schedule::{ReclaimerParts, micros};
 use super::visit::Place;
+use crate::cluster::Feature;
 use crate::faults::Fault;
 use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, RowList, Target};
 use crate::replica::{CoveredRow, CoveredRows, Findings, GroupId, Survey};
@@ -66,7 +68,7 @@ pub(super) enum Blocked {
     By(HostId),
     /// The ring partition is moving, or another node visits it now.
     Moved,
-    /// No other node has confirmed the time of an expiry.
+    /// No other node has confirmed this node's time.
     Unwitnessed,
     /// The local replica cannot be read or written.
     Here(String),
@@ -117,7 +119,7 @@ impl PurgeTask<'_> {
         if faults.on(Fault::PurgeCoveringRanges) {
             covered.clear();
         }
-        self.check_no_hints().await?;
+        self.check_members(survey.now).await?;
         self.write_to_all(in_pieces(new_parts.iter().chain(&ripe_parts))).await?;
         // The second confirmation comes before any folding, which would hide the rows that fail it.
         let spent: Vec<_> = ripe_parts.iter().map(|(key, _)| (key.clone(), None)).collect();
@@ -139,7 +141,7 @@ impl PurgeTask<'_> {
         survey.forecast.rows = survey.forecast.rows.saturating_sub(ripe.len() as u64);
         self.purge(ripe).await?;
 
-        let (since, spent) = (self.parts.clock.wall_us(), notes.len());
+        let (since, spent) = (self.parts.clock.wall_us().max(survey.now), notes.len());
         let of_row =
             |(key, digest)| (key, Some(PurgeConfirmation { digest, since }.encode().into()));
         let of_part = |(key, cells)| (key, Some(CellConfirmation { cells, since }.encode().into()));
@@ -151,9 +153,22 @@ impl PurgeTask<'_> {
         Ok(())
     }
 
+    /// Checks that the members allow a confirmation at `now` by this node's clock.
+    ///
+    /// Another clock must have reached half of `gc.age` before `now`. A ripe row was dead a whole
+    /// `gc.age` before `now`, so it is dead by that clock too. This protects a row with no other
+    /// replica, or whose replicas run a release that does not consult its clock.
+    pub(super) async fn check_members(&self, now: i64) -> Result<(), Blocked> {
+        self.check_no_hints().await?;
+        let time_us = now.saturating_sub(micros(self.parts.age / 2));
+        let is_witnessed = self.parts.faults.on(Fault::PurgeByOneClock)
+            || self.parts.has_witness(self.snapshot, time_us).await;
+        if is_witnessed { Ok(()) } else { Err(Blocked::Unwitnessed) }
+    }
+
     /// Checks that no member has hints for the ring partition, and hence no stand-in copies. Old
     /// proposals of conditional statements count as hints.
-    pub(super) async fn check_no_hints(&self) -> Result<(), Blocked> {
+    async fn check_no_hints(&self) -> Result<(), Blocked> {
         let ReclaimerParts { cluster, replica, clock, faults, .. } = self.parts;
         let (me, (table_epoch, partition)) = (cluster.me(), self.place);
         let group = GroupId::new(table_epoch, partition.number());
@@ -174,7 +189,7 @@ impl PurgeTask<'_> {
         try_join_all(asked).await.map(drop)
     }
 
-    /// Returns the digests of those of the ascending `rows` that all other replicas also hold.
+    /// Returns the digests of those of the ascending `rows` that are tombstones on all replicas.
     async fn held_by_all(&self, rows: &[(Bytes, Digest)]) -> Result<BTreeSet<Digest>, Blocked> {
         let mut all = BTreeSet::new();
         for rows in chunked(rows.to_vec(), REQUEST_MAX, |(key, _)| key.len()) {
@@ -316,6 +331,23 @@ impl PurgeTask<'_> {
 }
 
 impl ReclaimerParts {
+    /// Asks whether another member's clock has reached `time_us`. A lone node needs no witness.
+    pub(super) async fn has_witness(&self, snapshot: &Snapshot, time_us: i64) -> bool {
+        let (cluster, members) = (&self.cluster, &snapshot.value.members);
+        for host in members.iter().map(|member| member.host) {
+            // Without keys, this request only checks the time.
+            let request = PeerRequest::DropExpired { expired_us: time_us };
+            if host != cluster.me()
+                && cluster.supports(host, Feature::DeadCells) == Some(true)
+                && let Some(reply) = self.ask(snapshot, host, request, Bytes::new()).await
+                && reply.answer == PeerAnswer::Applied
+            {
+                return true;
+            }
+        }
+        members.len() == 1
+    }
+
     /// Sends a request to a live member. Returns `None` if no response arrives.
     pub(super) async fn ask(
         &self,

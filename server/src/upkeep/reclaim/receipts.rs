@@ -1,12 +1,13 @@
 //! Deletes the receipts of increments once they are older than `counters.receipt_age`.
 //!
 //! Deleting a receipt refuses all older keys for good, so the job does not follow a clock that jumps
-//! ahead.
+//! ahead, or that is ahead of all other members.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::clock::Clock;
+use crate::cluster::Cluster;
 use crate::replica::Replica;
 use crate::upkeep::steady_time::SteadyTime;
 
@@ -15,14 +16,20 @@ const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 /// Runs until the task is dropped.
-pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>, age: Duration) {
+pub async fn run(
+    cluster: Arc<Cluster>,
+    replica: Arc<Replica>,
+    clock: Arc<dyn Clock>,
+    age: Duration,
+) {
     let age_us = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
     // Each round starts where the last one ended, so it does not scan over deleted keys.
     let mut from_us = i64::MIN;
     let mut time = SteadyTime::new(clock.wall_us(), clock.now());
     loop {
         tokio::time::sleep((age / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        let until_us = time.advance(clock.wall_us(), clock.now()).saturating_sub(age_us);
+        let now_us = cluster.witnessed_us(time.advance(clock.wall_us(), clock.now()));
+        let Some(until_us) = now_us.map(|it| it.saturating_sub(age_us)) else { continue };
         match replica.delete_receipts(from_us, until_us).await {
             Ok(next) => from_us = next,
             Err(error) => tracing::debug!(%error, "could not delete old receipts, will retry"),

@@ -129,7 +129,7 @@ impl Reclaimer {
             } else {
                 format!(
                     "; {blocked} ring partitions wait for a node that is down, has hints or runs an \
-                     earlier release"
+                     earlier release, or for the clocks to agree"
                 )
             };
             format!("purging is behind: about {backlog} dead rows have waited for up to {time}{why}")

@@ -63,7 +63,7 @@ impl Reclaimer {
             if before.is_blocked && only_purges {
                 // While a node is down, the same tombstones are not read again and again.
                 let snapshot = self.parts.cluster.snapshot().ok_or(Blocked::Moved)?;
-                self.purge_task(&snapshot, place)?.check_no_hints().await?;
+                self.purge_task(&snapshot, place)?.check_members(clock.wall_us()).await?;
             }
             self.scan(place, (!is_urgent).then_some(cycle), compared_by).await
         };
@@ -208,23 +208,14 @@ impl Reclaimer {
         if let Some(host) = others.iter().find(|host| !is_able(host)) {
             return Err(Blocked::By(*host));
         }
-        let is_accepted = async |hosts: &[HostId], body: Bytes| {
+        // Without another live replica, any member can confirm the time.
+        let mut is_confirmed = others.is_empty() && parts.has_witness(snapshot, expired_us).await;
+        for body in row_lists(keys.iter().map(|key| (key.clone(), Bytes::new()))) {
             let request = || PeerRequest::DropExpired { expired_us };
             let asked =
-                hosts.iter().map(|host| parts.ask(snapshot, *host, request(), body.clone()));
-            join_all(asked).await.into_iter().flatten().any(|it| it.answer == PeerAnswer::Applied)
-        };
-        let mut is_confirmed = snapshot.value.members.len() == 1;
-        if others.is_empty() {
-            // Without another live replica, any member can confirm the time.
-            let members = snapshot.value.members.iter().map(|member| member.host);
-            for host in members.filter(|host| *host != parts.cluster.me() && is_able(host)) {
-                is_confirmed = is_confirmed || is_accepted(&[host], Bytes::new()).await;
-            }
-        } else {
-            for body in row_lists(keys.iter().map(|key| (key.clone(), Bytes::new()))) {
-                is_confirmed = is_accepted(others, body).await;
-            }
+                others.iter().map(|host| parts.ask(snapshot, *host, request(), body.clone()));
+            let replies = join_all(asked).await;
+            is_confirmed |= replies.iter().flatten().any(|it| it.answer == PeerAnswer::Applied);
         }
         if !is_confirmed {
             return Err(Blocked::Unwitnessed);

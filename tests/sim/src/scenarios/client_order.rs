@@ -36,7 +36,8 @@ const REPLICATED_AFTER: Duration = Duration::from_millis(300);
 const HOUR_US: i64 = 3_600_000_000;
 
 pub(super) async fn run(testbed: &Testbed) -> Option<()> {
-    let mut sessions: Vec<_> = (0..CONNECTIONS).map(|it| Session::new(it, testbed)).collect();
+    let mut sessions: Vec<_> =
+        (0..CONNECTIONS).map(|it| Session::named(it, "loader", testbed)).collect();
     let [merge, lww, siblings] =
         ["merge", "lww", "siblings"].map(|it| (it, format!("{KEYSPACE}.as_{it}")));
     for (conflict, table) in [&merge, &lww, &siblings] {

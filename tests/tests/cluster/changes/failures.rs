@@ -9,6 +9,8 @@ use starling_tests::{Cluster, log};
 use super::{follow, insert, table, upsert};
 
 const ALTER: &str = "ALTER TABLE app.late WITH cdc = true";
+const POSITION: &str = "SELECT change_position() FROM app.late USING CHANGES AFTER null";
+const ACTIVE: &str = "SELECT is_active FROM system_views.change_logs";
 
 #[test]
 fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
@@ -30,11 +32,14 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
 
     cluster.node(2).kill()?;
     cluster.wait_alive()?;
-    assert_eq!(client.refusal(ALTER)?.code, UNAVAILABLE);
+    client.run(ALTER)?;
+    let (down, warning) = (cluster.addresses()[2].to_string(), client.warnings().concat());
+    ensure!(warning.contains("not confirmed") && warning.contains(&down), "{warning:?}");
+    assert_eq!(client.refusal(POSITION)?.code, UNAVAILABLE);
     client.run(&insert("siblings", 2, "hinted"))?;
     consumer.expect(&mut client, &[upsert(2, "hinted")])?;
     let warning = client.warnings().concat();
-    ensure!(warning.contains(&cluster.addresses()[2].to_string()), "{warning:?}");
+    ensure!(warning.contains(&down), "{warning:?}");
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     cluster.wait_alive()?;
@@ -43,7 +48,11 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
         ensure!(consumer.page(&mut client)?.contains(&repair));
         Ok(())
     })?;
-    client.run(ALTER)?;
+    settle("a position to confirm the log", || {
+        client.rows(POSITION)?;
+        ensure!(client.rows(ACTIVE)?.shown()? == ["true", "true"]);
+        Ok(())
+    })?;
     let mut late = follow(&mut client, "late")?;
 
     // One consumer catches up between the two losses, and the other one does not.

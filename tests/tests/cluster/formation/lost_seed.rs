@@ -2,6 +2,7 @@
 
 use anyhow::{Result, ensure};
 use starling_tests::admin::{readiness, status};
+use starling_tests::commands::run_on;
 use starling_tests::{Cluster, log};
 
 /// The keyspace and the table that must survive.
@@ -119,4 +120,23 @@ fn assert_served(cluster: &mut Cluster) -> Result<()> {
         assert_eq!(rows.texts("v")?, ["kept"], "through {}", node.address());
     }
     Ok(())
+}
+
+#[test]
+fn seed_replace_says_so_if_it_cannot_remove_the_old_node() -> Result<()> {
+    let listed = [log::PEER_LOSS, &["cannot vote on cluster metadata", "seed replace"]].concat();
+    let mut cluster = Cluster::builder("unremoved").nodes(3).listed(&listed).start()?;
+    // Removing the only replica needs `--accept-loss`.
+    cluster.define_app(1, &DEFINITIONS[1..])?;
+    let nodes = cluster.addresses();
+    let old = status(nodes[0])?.store;
+    cluster.node(0).kill()?;
+    cluster.node(0).empty()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    let new = status(nodes[0])?.store;
+    let outcome = run_on(nodes[0], &["seed", "replace", &old, &new])?;
+    ensure!(outcome.stderr.contains("must still remove the old node"), "{outcome:?}");
+    ensure!(!outcome.status.success() && status(nodes[0])?.acceptors.contains(&new));
+    cluster.finish()
 }

@@ -128,3 +128,24 @@ fn an_admin_command_cannot_be_held_back_beyond_its_password() -> Result<()> {
     ensure!(response.starts_with("HTTP/1.1 403") && response.contains("changed"), "{response}");
     cluster.finish()
 }
+
+#[test]
+fn a_change_of_the_schema_or_of_roles_names_the_node_that_has_not_confirmed_it() -> Result<()> {
+    let builder = Cluster::builder("unconfirmed").nodes(3).seeds(1).secured();
+    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&["CREATE ROLE shop"])?;
+    cluster.wait_alive()?;
+    // This node forwards its changes to the seed.
+    let (mut client, user) = (cluster.nodes()[1].client()?, User::of(&cluster)?);
+    client.run("GRANT SELECT ON KEYSPACE app TO shop")?;
+    ensure!(client.warnings().is_empty(), "{:?}", client.warnings());
+    let warning = format!("no confirmation from {}", cluster.addresses()[2]);
+    cluster.node(2).pause()?;
+    for text in ["CREATE TYPE app.point (x int)", "REVOKE SELECT ON KEYSPACE app FROM shop"] {
+        client.run(text)?;
+        ensure!(client.warnings().concat().contains(&warning), "{text}: {:?}", client.warnings());
+    }
+    cluster.node(2).kill()?;
+    let reset = user.outcome("starling secure reset-admin --host $NODE --secret-file $SECRET")?;
+    ensure!(reset.status.success() && reset.stderr.contains(&warning), "{reset:?}");
+    cluster.finish()
+}

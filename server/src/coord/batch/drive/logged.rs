@@ -55,12 +55,12 @@ impl Coordinator {
         let mut memory = self.memory().requests.empty();
         let logged = async {
             let stamped = self.stamp_ahead(writes, &dots, &mut memory, deadline());
-            let (writes, written) = Box::pin(stamped).await?;
+            let (writes, result) = Box::pin(stamped).await?;
             let batch = LoggedBatch { holders: holders.first(), writes };
             let keepers = self.log_batch(id, &batch, &holders).await?;
-            Ok::<_, BatchError>((batch.writes, written, keepers))
+            Ok::<_, BatchError>((batch.writes, result, keepers))
         };
-        let (writes, written, keepers) = match logged.await {
+        let (writes, stamped, keepers) = match logged.await {
             Ok(logged) => logged,
             Err(error @ BatchError::InDoubt { .. }) => return Err(error),
             Err(error) => {
@@ -78,7 +78,7 @@ impl Coordinator {
         }
         let coordinator = self.clone();
         self.spawn(async move { coordinator.forget_logged(id, &keepers).await });
-        Ok(WriteResult { written, ..result })
+        Ok(WriteResult { written: stamped.written, doubts: stamped.doubts, ..result })
     }
 
     /// Writes every CQL partition. A failure does not stop the others, because the batch is logged
@@ -97,7 +97,7 @@ impl Coordinator {
             match outcome {
                 Ok(result) => {
                     done += 1;
-                    all.add_acks(result.ack_count, result.stand_ins);
+                    all.include(result);
                 }
                 Err(failure) => failed = failed.or(Some(failure)),
             }

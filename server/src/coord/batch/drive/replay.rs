@@ -75,9 +75,15 @@ impl Coordinator {
                 return false;
             }
         };
-        let age_us = i128::from(self.clock.wall_us()) - i128::from(id.created_us());
-        let is_foreign = store != self.replica.store_identity().store;
-        if is_foreign && age_us > age_max.as_micros().cast_signed() {
+        let is_old_at = |now_us: i64| {
+            i128::from(now_us) - i128::from(id.created_us()) > age_max.as_micros().cast_signed()
+        };
+        let wall_us = self.clock.wall_us();
+        if store != self.replica.store_identity().store && is_old_at(wall_us) {
+            // This node's clock may be ahead, so the batch stays until another clock agrees.
+            if !self.cluster.witnessed_us(wall_us).is_some_and(is_old_at) {
+                return false;
+            }
             tracing::warn!(
                 "discarded a logged batch of an older store: its rows may have been deleted since"
             );

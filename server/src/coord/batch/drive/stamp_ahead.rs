@@ -13,7 +13,8 @@ use futures::StreamExt;
 use futures::stream;
 use repair::logged::LoggedWrite;
 use repair::version::{
-    Dot, Minter, RewrittenBytes, Siblings, StampError, VersionVector, Write, stamp_after,
+    Change, Dot, Doubts, Minter, Replaceable, RewrittenBytes, Siblings, StampError, VersionVector,
+    Write, stamp_after,
 };
 use ring::StoreId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
@@ -24,7 +25,8 @@ use crate::coord::Coordinator;
 use crate::coord::batch::batch_dots::{Lane, NoEpochs, Reservations};
 use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
 use crate::coord::read::drive::ReadPurpose;
-use crate::coord::write::WrittenRow;
+use crate::coord::write::drive::read_first::FirstRead;
+use crate::coord::write::{WriteResult, WrittenRow};
 use crate::faults::Fault;
 use crate::memory::Reservation;
 
@@ -53,6 +55,7 @@ struct StampedBatchRow {
     key: Bytes,
     row: Bytes,
     written: Vec<WrittenRow>,
+    doubts: Doubts,
 }
 
 impl Coordinator {
@@ -64,7 +67,7 @@ impl Coordinator {
         dots: &Reservations<'_>,
         memory: &mut Reservation,
         deadline: Instant,
-    ) -> Result<(Vec<LoggedWrite>, Vec<WrittenRow>), BatchError> {
+    ) -> Result<(Vec<LoggedWrite>, WriteResult), BatchError> {
         let mut changed: BTreeMap<Bytes, BatchRowChanges> = BTreeMap::new();
         let mut all = Vec::with_capacity(writes.len());
         for PartitionWrite { changes, level, .. } in writes {
@@ -89,7 +92,7 @@ impl Coordinator {
             changed.into_values().map(|row| self.stamp_row_ahead(row, &rewritten, dots, deadline));
         let stamped: Vec<_> = stamped.collect();
         let mut stamped = stream::iter(stamped).buffer_unordered(READS_AT_ONCE);
-        let (mut rows, mut written, mut bytes) = (BTreeMap::new(), Vec::new(), 0);
+        let (mut rows, mut result, mut bytes) = (BTreeMap::new(), WriteResult::default(), 0);
         while let Some(row) = stamped.next().await {
             let row = row?;
             bytes += COPIES * row.row.len();
@@ -100,7 +103,8 @@ impl Coordinator {
                 });
             }
             rows.insert(row.key, row.row);
-            written.extend(row.written);
+            result.written.extend(row.written);
+            result.doubts.insert(row.doubts);
         }
         for write in &mut all {
             for (key, row) in &mut write.rows {
@@ -111,7 +115,7 @@ impl Coordinator {
             // A DELETE that found no row has nothing to write.
             write.rows.retain(|(_, row)| !row.is_empty());
         }
-        Ok((all, written))
+        Ok((all, result))
     }
 
     async fn stamp_row_ahead(
@@ -122,7 +126,8 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<StampedBatchRow, BatchError> {
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
-        let mut before = self.read_ahead(&changed, deadline).await.map_err(refused)?;
+        let FirstRead { row: mut before, replaceable, mut doubts } =
+            self.read_ahead(&changed, deadline).await.map_err(refused)?;
         let lane = self.reserve_actor(&changed, &mut before, dots, deadline).await;
         let (mut row, mut own, mut written) = (before.clone(), Vec::<Dot>::new(), Vec::new());
         for (write, reads_first) in &changed.writes {
@@ -130,11 +135,15 @@ impl Coordinator {
             if *reads_first {
                 write.context = before.vector().clone();
             }
+            if let Change::Cells(cells) = &mut write.change {
+                cells.replaceable = replaceable.clone();
+            }
             let mut minter = Minter { store: lane.store(), epochs: NoEpochs, rule: &lane };
             let stamped = stamp_after(Some(&row), &write, &own, &mut minter)
                 .and_then(|stamped| rewritten.count(&write, &stamped).map(|()| stamped))
                 .map_err(|error| refused(of_stamp(&error, changed.level)))?;
             own.extend(stamped.dot);
+            doubts.insert(stamped.doubts);
             row = stamped.row.clone();
             written.push(WrittenRow::from(stamped));
         }
@@ -143,7 +152,7 @@ impl Coordinator {
         dots.minted(&lane, last);
         let key = changed.key.as_bytes().clone();
         let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };
-        Ok(StampedBatchRow { table: Arc::clone(&changed.table), key, row, written })
+        Ok(StampedBatchRow { table: Arc::clone(&changed.table), key, row, written, doubts })
     }
 
     /// Reserves the actor under which the batch writes a row. To avoid a new actor, it may read the
@@ -213,17 +222,19 @@ impl Coordinator {
 
     /// Reads the row to which the changes apply.
     ///
-    /// The row must cover the contexts of the UPDATE statements. In a siblings table, the other
-    /// changes can do without the row if no replica is live, apart from a DELETE without a context.
-    /// That costs a new actor, so a timeout under load fails the batch instead.
+    /// The row must cover the contexts of the UPDATE statements, and those that spare siblings. In a
+    /// siblings table, the other changes can do without the row if no replica is live, apart from a
+    /// DELETE without a context. That costs a new actor, so a timeout fails the batch instead.
     async fn read_ahead(
         &self,
         changed: &BatchRowChanges,
         deadline: Instant,
-    ) -> Result<Siblings, WriteError> {
+    ) -> Result<FirstRead, WriteError> {
         let is_merge = changed.table.conflict.is_merge();
         let writes = changed.writes.iter().map(|(write, _)| write);
-        let builds_on_context = |it: &&Write| is_merge || it.change.changes_to_base().is_some();
+        let builds_on_context = |it: &&Write| {
+            is_merge || !it.spared.is_empty() || it.change.changes_to_base().is_some()
+        };
         let updates: Vec<_> = writes.filter(builds_on_context).collect();
         let seen: VersionVector = updates.iter().flat_map(|it| it.context.dots()).collect();
         if is_merge || changed.writes.iter().any(|(_, reads_first)| *reads_first) {
@@ -237,9 +248,9 @@ impl Coordinator {
             at_least: (!seen.is_empty()).then_some(seen),
         };
         match self.read_row_by(&read, deadline).await {
-            Ok(found) => Ok(found.row.into_siblings().unwrap_or_default()),
+            Ok(found) => Ok(found.row.into_siblings().unwrap_or_default().into()),
             Err(ReadError::Outdated) => Err(WriteError::Outdated),
-            Err(ReadError::Unavailable { .. }) if updates.is_empty() => Ok(Siblings::default()),
+            Err(ReadError::Unavailable { .. }) if updates.is_empty() => Ok(FirstRead::default()),
             Err(error) => Err(of_read(&error)),
         }
     }
@@ -250,16 +261,20 @@ impl Coordinator {
         changed: &BatchRowChanges,
         seen: VersionVector,
         deadline: Instant,
-    ) -> Result<Siblings, ReadError> {
+    ) -> Result<FirstRead, ReadError> {
         let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
         let read = RowRead { table, key, level: changed.level, at_least: None };
-        let mut row = self.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
-        if !row.vector().includes(&seen) {
-            let read = RowRead { level: Consistency::One, at_least: Some(seen), ..read };
-            let found = self.read_row_by(&read, deadline).await?;
-            row.merge(&found.row.into_siblings().unwrap_or_default());
+        let mut found = self.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
+        if !found.row.vector().includes(&seen) {
+            let read = RowRead { level: Consistency::One, at_least: Some(seen), ..read.clone() };
+            let history = self.read_row_by(&read, deadline).await?;
+            found.row.merge(&history.row.into_siblings().unwrap_or_default());
         }
-        Ok(row)
+        if changed.writes.iter().any(|(write, _)| write.is_contested_in(&found.row)) {
+            let read = (read, ReadPurpose::StampAhead);
+            return Box::pin(self.read_contested(read, found, deadline)).await;
+        }
+        Ok(FirstRead { replaceable: Replaceable::Covered(found.row.vector().clone()), ..found })
     }
 }
 

@@ -144,3 +144,18 @@ async fn a_logged_batch_is_written_unless_its_coordinator_is_the_only_live_node(
     let alone = restarted.coordinator.write_logged(vec![restarted.write()]).await;
     assert_eq!((alone, restarted.row().versions().len()), (Err(BatchError::NoLogHolder), 1));
 }
+
+#[tokio::test]
+async fn a_batch_of_an_older_store_is_not_discarded_by_one_clock() {
+    let restarted = Restarted::with_peers([true, true], 1).await;
+    let (coordinator, cluster) = (&restarted.coordinator, &restarted.coordinator.cluster);
+    let (id, log) = (BatchId::new(5, 7), coordinator.replica.batch_log());
+    log.keep(cluster.me(), id, restarted.stamped().await.encode().into()).await.unwrap();
+    coordinator.replica.commits().renew(StoreId(4_711)).await.unwrap();
+    for (bound_us, is_discarded) in [(6, false), (i64::MAX, true)] {
+        for member in &cluster.snapshot().unwrap().value.members {
+            cluster.note_clock_bound(member.store, bound_us);
+        }
+        assert_eq!([coordinator.replay(id, WAIT).await, log.is_empty()], [is_discarded; 2]);
+    }
+}

@@ -76,7 +76,12 @@ pub(in crate::coord) fn page_request(
             let end = range.end().filter(|_| !range.is_single_key());
             list.push(range.start(), end.map_or(&[], |end| end));
         }
-        let request = PeerRequest::ReadSelected(RangeRequest { start_len: 0, ..range });
+        let range = RangeRequest { start_len: 0, ..range };
+        let request = if piece_read.has_slices {
+            PeerRequest::ReadSlices { range, may_abridge: form.may_abridge() }
+        } else {
+            PeerRequest::ReadSelected(range)
+        };
         return (request, Body::from_iter([list.into_body()]));
     }
     let end = piece.range.end().cloned().unwrap_or_default();

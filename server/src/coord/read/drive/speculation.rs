@@ -176,6 +176,7 @@ pub(in crate::coord) fn kind_of(request: &PeerRequest) -> Option<Kind> {
         PeerRequest::ReadRow { .. } => Some(Kind::Row),
         PeerRequest::ReadRange(_)
         | PeerRequest::SeekRange { .. }
+        | PeerRequest::ReadSlices { .. }
         | PeerRequest::EvaluateRange { .. } => Some(Kind::Range),
         PeerRequest::Search => Some(Kind::Search),
         _ => None,

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use repair::version::{Change, Origin, SiblingLimits, Siblings, VersionVector, Write};
+use repair::version::{
+    CausalContext, Change, Doubts, Origin, SiblingLimits, Siblings, VersionVector, Write,
+};
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, Table};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -29,8 +31,10 @@ use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
 /// acknowledged a write that timed out.
 const ANSWER_EARLY_PART: u32 = 20;
 
-/// The internode encoding of one row's change. It is sent together with the row's key. The
-/// [`Origin`] of a write to a merge table follows it, where earlier releases ignore it.
+/// The internode encoding of one row's change. It is sent together with the row's key.
+///
+/// What earlier releases do not know follows it: the [`Origin`] and its clock in a merge table, and
+/// the spared dots in a siblings table.
 #[derive(Serialize, Deserialize)]
 enum ForwardedChange {
     Versioned {
@@ -94,7 +98,7 @@ impl Coordinator {
         let outcome = outcome.map(|done| {
             let written: Vec<ForwardedRow> =
                 done.written.into_iter().map(ForwardedRow::from).collect();
-            (written, done.ack_count)
+            (written, done.ack_count, done.doubts)
         });
         Ok(postcard::to_stdvec(&outcome).expect("serializing an outcome cannot fail").into())
     }
@@ -112,12 +116,17 @@ impl Coordinator {
     ) -> Option<Result<WriteResult, WriteError>> {
         let body = forwarded_body(write);
         let has_upsert = versioned(write).any(|it| matches!(it.change, Change::Upsert { .. }));
+        let spares = versioned(write).any(|it| !it.spared.is_empty());
         let stand_in = plan.first_stand_in();
         let as_stand_in = stand_in.is_some();
         let stampers = self.nearest(plan).into_iter().filter(|host| plan.may_stamp(*host));
         let named = write.idempotency_key().map(|key| self.host_of_key(plan, key.store).ok());
         let targets = stampers.chain(stand_in).filter(|to| named.is_none_or(|it| it == Some(*to)));
         for to in targets.filter(|host| *host != self.cluster.me()) {
+            if spares && self.cluster.supports(to, Feature::SparedDots) != Some(true) {
+                refusal = WriteError::NotReady;
+                continue;
+            }
             let request = PeerRequest::Write { level: write.level, as_stand_in };
             let lacks_upserts = || {
                 self.cluster.supports(to, Feature::Upsert) != Some(true)
@@ -218,9 +227,16 @@ pub(in crate::coord) fn forwarded_body(write: &PartitionWrite) -> Bytes {
                 ForwardedChange::Cells { operand: operand.clone() }
             }
         };
-        let forwarded = match change.change.cell_write().and_then(|cells| cells.origin) {
-            Some(origin) => postcard::to_stdvec(&(forwarded, origin)),
-            None => postcard::to_stdvec(&forwarded),
+        let origin = change.change.cell_write().and_then(|cells| cells.origin);
+        let forwarded = match (origin, &change.change) {
+            (Some(origin), _) => postcard::to_stdvec(&(forwarded, origin, origin.clock)),
+            (None, ReplicaMutation::Versioned { write, .. }) if !write.spared.is_empty() => {
+                postcard::to_stdvec(&(
+                    forwarded,
+                    CausalContext::encode(&write.context, &write.spared),
+                ))
+            }
+            _ => postcard::to_stdvec(&forwarded),
         };
         let forwarded = forwarded.expect("serializing a write cannot fail");
         rows.push(change.change.key(), &forwarded);
@@ -244,10 +260,16 @@ pub(in crate::coord) fn read_forwarded(
         let (forwarded, rest) = postcard::take_from_bytes(&body).ok()?;
         Some(match forwarded {
             ForwardedChange::Versioned { context, mut change, now, write_time, reads_first } => {
-                if let (Change::Cells(cells), false) = (&mut change, rest.is_empty()) {
-                    cells.origin = Some(postcard::from_bytes::<Origin>(rest).ok()?);
+                let mut spared = Vec::new();
+                match &mut change {
+                    _ if rest.is_empty() => {}
+                    Change::Cells(cells) => {
+                        let (origin, rest) = postcard::take_from_bytes(rest).ok()?;
+                        cells.origin = Some(Origin { clock: appended(rest)?, ..origin });
+                    }
+                    _ => spared = CausalContext::decode(appended(rest)?).ok()?.spared,
                 }
-                let write = Write { context, change, now, write_time, limits };
+                let write = Write { context, spared, change, now, write_time, limits };
                 RowChange::versioned(table, key, write, reads_first)
             }
             ForwardedChange::Cells { operand } => RowChange::cells(table, key, operand),
@@ -257,17 +279,24 @@ pub(in crate::coord) fn read_forwarded(
     Some(PartitionWrite { token, changes, level })
 }
 
+/// Decodes the last part of a message, which earlier releases omit.
+fn appended<'a, T: Deserialize<'a> + Default>(rest: &'a [u8]) -> Option<T> {
+    if rest.is_empty() { Some(T::default()) } else { postcard::from_bytes(rest).ok() }
+}
+
 fn read_outcome(body: &[u8], plan: &ReplicaPlan) -> Result<WriteResult, WriteError> {
     let tally = plan.tally();
-    let outcome: Result<(Vec<ForwardedRow>, AckCount), WriteError> =
-        postcard::from_bytes(body).map_err(|_| WriteError::timeout(tally))?;
+    let (outcome, rest): (Result<(Vec<ForwardedRow>, AckCount), WriteError>, _) =
+        postcard::take_from_bytes(body).map_err(|_| WriteError::timeout(tally))?;
     let (written, ack_count) = outcome?;
     let written = written.into_iter().map(ForwardedRow::read).collect::<Option<Vec<_>>>();
     written
-        .map(|written| WriteResult {
+        .zip(appended::<Doubts>(rest))
+        .map(|(written, doubts)| WriteResult {
             written,
             ack_count,
             stand_ins: plan.stand_in_names(ack_count),
+            doubts,
         })
         .ok_or_else(|| WriteError::timeout(tally))
 }

@@ -23,6 +23,7 @@ use super::delays::WriteAnswer;
 use crate::coord::drive::replica_error::{NewerEpoch, ReplicaError};
 use crate::coord::error::WriteError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
+use crate::coord::read::drive::ReadPurpose;
 use crate::coord::write::ack_tracker::SendTo;
 use crate::coord::write::{WriteOp, WriteStep, WriteSteps};
 use crate::coord::{CoordCounters, Coordinator};
@@ -211,7 +212,8 @@ impl WriteInFlight {
         let mut body = None;
         for step in steps {
             match step {
-                WriteStep::Read => self.start_read(),
+                WriteStep::Read => self.start_read(ReadPurpose::Stamp),
+                WriteStep::ReadContested => self.start_read(ReadPurpose::StampAhead),
                 WriteStep::Learn => self.start_learn(),
                 WriteStep::Stamp { missed } => self.start_stamp(&missed),
                 WriteStep::Send(send) if send.to == self.coordinator.cluster.me() => {

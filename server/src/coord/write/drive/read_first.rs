@@ -5,36 +5,48 @@
 //!
 //! Drivers default to `LOCAL_ONE`, and a DELETE right after an INSERT has to work there. At the
 //! lower levels the read therefore asks all live replicas of this data center. It continues without
-//! those that fail or are slow, which can only leave a replaced value behind as a concurrent one.
+//! those that fail or are slow, which can only leave a replaced value behind as a concurrent one. The
+//! client is then warned.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
-use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use repair::version::{Origin, Siblings};
+use repair::version::{Doubt, Doubts, Replaceable, Siblings};
 use ring::HostId;
-use schema::{RangeRead, RowRead};
+use schema::RowRead;
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
-use crate::coord::Coordinator;
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
-use crate::coord::range::page::MergedPage;
 use crate::coord::read::drive::ReadPurpose;
 use crate::coord::read::gather::Hosts;
 use crate::coord::read::repairs_first;
+use crate::coord::{CoordCounters, Coordinator};
 use crate::faults::Fault;
-use crate::replica::RangeDelete;
 
 /// A read below the quorum levels waits for one part in this many of `timeouts.write`.
 const PATIENCE_PART: u32 = 10;
 
 /// How long after a restart increments read first. Anti-entropy repairs the rows meanwhile.
 const RESTART_CAUTION: Duration = Duration::from_mins(5);
+
+/// What the reads before a write have found of one row.
+#[derive(Debug, Default)]
+pub(in crate::coord) struct FirstRead {
+    pub(in crate::coord) row: Siblings,
+    pub(in crate::coord) replaceable: Replaceable,
+    pub(in crate::coord) doubts: Doubts,
+}
+
+impl From<Siblings> for FirstRead {
+    fn from(row: Siblings) -> Self {
+        Self { row, ..Self::default() }
+    }
+}
 
 impl Coordinator {
     /// Whether increments read the row from all live replicas first.
@@ -54,7 +66,7 @@ impl Coordinator {
         read: &RowRead,
         purpose: ReadPurpose,
         deadline: Instant,
-    ) -> Result<Siblings, ReadError> {
+    ) -> Result<FirstRead, ReadError> {
         let plan = self.plan_read(read)?;
         let is_merge = read.table.conflict.is_merge();
         let has_level = if is_merge {
@@ -66,7 +78,7 @@ impl Coordinator {
             match self.read_with_retries(Arc::clone(&plan), (read, purpose), deadline, None).await {
                 // A sloppy quorum must not depend on the replicas that are down.
                 Err(ReadError::Unavailable { .. }) if !plan.targets.stand_ins.is_empty() => {}
-                found => return Ok(found?.row.into_siblings().unwrap_or_default()),
+                found => return Ok(found?.row.into_siblings().unwrap_or_default().into()),
             }
         }
         let mut allowance = self.allowance(read.table.id, purpose.reading(read), deadline).await?;
@@ -78,48 +90,48 @@ impl Coordinator {
         }
     }
 
-    /// Reads the rows that a range or partition DELETE removes. Below the quorum levels, it first
-    /// tries a level that includes all live replicas of this data center, and then a local quorum.
+    /// Decides which contested cells a write may replace: those that a quorum has before the last
+    /// read of the row. A quorum read brings them there by its read repair.
     ///
-    /// A DELETE with an `origin` must also remove the earlier writes of its client that are still in
-    /// flight. It is announced first, and tries all replicas at the quorum levels too.
-    ///
-    /// Also returns the client's warning if stand-ins were needed.
-    ///
-    /// # Errors
-    /// [`ReadError`].
-    pub async fn read_range_to_delete(
+    /// A write whose level needs no strict quorum continues without one, and gets a doubt.
+    pub(in crate::coord) async fn read_contested(
         &self,
-        mut read: RangeRead,
-        origin: Option<Origin>,
-    ) -> Result<(MergedPage, Option<String>), ReadError> {
-        let (level, token) = (read.level, *read.tokens.start());
-        let plan = self.replica_plan([read.table.as_ref()], token, level)?;
-        let (near, required) = (self.near_replicas(&plan), plan.tally().required());
-        if let Some(origin) = origin.filter(|_| !self.faults.on(Fault::DeleteUnannounced)) {
-            let (start, end) = (read.range.start().clone(), read.range.end().cloned());
-            let delete = RangeDelete { origin, token: token.value(), start, end };
-            let until = self.clock.now() + self.patience();
-            let announce = async |host| self.client(&plan, host, until).announce(&delete).await;
-            _ = timeout_at(until, join_all(near.iter().copied().map(announce))).await;
+        (mut read, purpose): (RowRead, ReadPurpose),
+        mut found: FirstRead,
+        deadline: Instant,
+    ) -> Result<FirstRead, ReadError> {
+        found.replaceable = Replaceable::All;
+        if self.faults.on(Fault::ReplaceUnconfirmed) {
+            return Ok(found);
         }
-        let of_all = if is_quorum(level) {
-            let are_all_near = near.len() == plan.targets.replicas.len();
-            (origin.is_some() && are_all_near).then_some(Consistency::All)
-        } else {
-            level_of_all(&plan, near.len())
-        };
-        let of_all = of_all.filter(|_| near.len() > required as usize);
-        let of_quorum = (near.len() > 2 && required == 1).then_some(Consistency::LocalQuorum);
-        for (wider, wait) in [(of_all, self.patience()), (of_quorum, self.timeouts.read)] {
-            let Some(wider) = wider else { continue };
-            read.level = wider;
-            if let Ok(page) = self.read_range(&read, self.clock.now() + wait).await {
-                return Ok((page, None));
+        self.note(|| "Another client has just written these cells: reading again".to_owned());
+        CoordCounters::count(&self.counters.contested_rows);
+        let is_strict =
+            is_quorum(read.level) && self.plan_read(&read)?.targets.stand_ins.is_empty();
+        let until = if is_strict { deadline } else { self.halfway_to(deadline) };
+        if !is_quorum(read.level) {
+            read.level = Consistency::LocalQuorum;
+        }
+        read.at_least = (!is_strict).then(|| found.row.vector().clone());
+        let reads = async {
+            let repaired = self.read_row_by(&read, until).await?;
+            if repaired.ack_count.stand_ins > 0 {
+                found.doubts.insert(Doubt::Unconfirmed);
             }
+            let vector = repaired.row.into_siblings().unwrap_or_default().vector().clone();
+            let read = RowRead { at_least: None, ..read };
+            Ok((vector, self.read_first(&read, purpose, until).await?))
+        };
+        match reads.await {
+            Ok((vector, again)) => {
+                found.row.merge(&again.row);
+                found.doubts.insert(again.doubts);
+                found.replaceable = Replaceable::Covered(vector);
+            }
+            Err(error) if is_strict => return Err(error),
+            Err(_) => found.doubts.insert(Doubt::Unconfirmed),
         }
-        let read = RangeRead { level, ..read };
-        self.read_range_or_stand_ins(&read, None, self.read_deadline()).await
+        Ok(found)
     }
 
     /// Merges the copies of the nearby replicas and of the stand-ins that respond in time.
@@ -129,7 +141,7 @@ impl Coordinator {
         read: &RowRead,
         purpose: ReadPurpose,
         deadline: Instant,
-    ) -> Result<Siblings, ReadError> {
+    ) -> Result<FirstRead, ReadError> {
         let me = self.cluster.me();
         // A stand-in reads its own row now, because hinted handoff may remove it before the stamp.
         let is_stamped_here = purpose == ReadPurpose::Stamp && plan.is_stamping_replica(me);
@@ -144,6 +156,7 @@ impl Coordinator {
         let patient_until = deadline.min(self.clock.now() + self.patience());
         let mut merged = is_stamped_here.then(Siblings::default);
         let mut awaits_local = !is_stamped_here && plan.alive.contains(&me);
+        let (count, mut failed) = (asked.len() + usize::from(is_stamped_here), 0);
         loop {
             let until = if merged.is_some() && !awaits_local { patient_until } else { deadline };
             match timeout_at(until, asked.next()).await {
@@ -154,40 +167,40 @@ impl Coordinator {
                         Err(ReplicaError::OverLimit { bytes }) => {
                             return Err(ReadError::OverLimit { bytes });
                         }
-                        Err(_) => continue,
+                        Err(_) => {
+                            failed += 1;
+                            continue;
+                        }
                     };
                     let merged = merged.get_or_insert_default();
                     row.and_then(schema::RowCopy::into_siblings)
                         .inspect(|row| _ = merged.merge(row));
                 }
-                Ok(None) | Err(_) => return merged.ok_or_else(|| ReadError::timeout(plan.tally())),
+                Ok(None) | Err(_) => break,
             }
         }
+        let mut found = FirstRead::from(merged.ok_or_else(|| ReadError::timeout(plan.tally()))?);
+        // A minority that refuses, as a recovering replica does for hours, counts as down.
+        if !asked.is_empty() || 2 * failed > count {
+            found.doubts.insert(Doubt::IncompleteRead);
+        }
+        Ok(found)
     }
 
     /// Returns the live replicas of this data center, or all live replicas if it has none.
-    fn near_replicas(&self, plan: &ReplicaPlan) -> Hosts {
+    pub(super) fn near_replicas(&self, plan: &ReplicaPlan) -> Hosts {
         let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
         let mine = datacenter(self.cluster.me());
         let near: Hosts = plan.alive.iter().copied().filter(|it| datacenter(*it) == mine).collect();
         if near.is_empty() { plan.alive.clone() } else { near }
     }
 
-    fn patience(&self) -> Duration {
+    pub(super) fn patience(&self) -> Duration {
         self.timeouts.write / PATIENCE_PART
     }
 }
 
-fn is_quorum(level: Consistency) -> bool {
+pub(super) fn is_quorum(level: Consistency) -> bool {
     use Consistency::{All, EachQuorum, LocalQuorum, Quorum};
     matches!(level, Quorum | LocalQuorum | EachQuorum | All)
-}
-
-/// Returns a level that asks all `near` live replicas, if there is one.
-fn level_of_all(plan: &ReplicaPlan, near: usize) -> Option<Consistency> {
-    match near {
-        2 => Some(Consistency::Two),
-        3 => Some(Consistency::Three),
-        _ => (near == plan.targets.replicas.len()).then_some(Consistency::All),
-    }
 }

@@ -13,13 +13,15 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use repair::changes::Cause;
-use repair::version::{Change, Siblings, VersionVector};
+use repair::version::{Change, Replaceable, VersionVector};
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
 use tokio::time::Instant;
 use types::Consistency;
 
+use super::WriteRequest;
 use super::in_flight::WriteInFlight;
+use super::read_first::FirstRead;
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::drive::ReadPurpose;
@@ -38,18 +40,21 @@ const READS_ON_ORDINARY_THREADS: usize = 16;
 
 impl WriteInFlight {
     /// Reads the rows whose changes replace what a read finds.
-    pub(super) fn start_read(self: &Arc<Self>) {
+    pub(super) fn start_read(self: &Arc<Self>, purpose: ReadPurpose) {
         let checks_shards = self.coordinator.distrusts_own_shards();
-        let Some(reads) = self.with_request(|it| first_reads(&it.write, checks_shards)) else {
-            return;
-        };
+        let reads = self.with_request(|request| {
+            // The reads may need a permit themselves.
+            request.permit = None;
+            first_reads(&request.write, purpose, checks_shards)
+        });
+        let Some(reads) = reads else { return };
         let this = Arc::clone(self);
         self.coordinator.spawn(async move {
             // This is decided here, because earlier tasks may have found large rows meanwhile.
             let (base, first) = (&this.coordinator, reads.first());
             let is_large = first.is_some_and(|it| base.replica.expects_large_row(it.table.id));
             if !is_large && reads.len() <= READS_ON_ORDINARY_THREADS {
-                return this.read(base.for_request(None, 0), reads).await;
+                return this.read(base.for_request(None, 0), reads, purpose).await;
             }
             let moved = Arc::clone(&this);
             base.spawn_heavy(Box::pin(async move {
@@ -60,12 +65,17 @@ impl WriteInFlight {
                     }
                     _ => base.in_bulk().for_request(None, 0),
                 };
-                moved.read(coordinator, reads).await;
+                moved.read(coordinator, reads, purpose).await;
             }));
         });
     }
 
-    async fn read(self: &Arc<Self>, coordinator: RequestCoordinator, reads: Vec<RowRead>) {
+    async fn read(
+        self: &Arc<Self>,
+        coordinator: RequestCoordinator,
+        reads: Vec<RowRead>,
+        purpose: ReadPurpose,
+    ) {
         let (count, table) = (reads.len(), reads.first().map(|it| it.table.id));
         if count == 1 {
             // Otherwise, under overload, most writes would read their row and then be refused.
@@ -74,11 +84,8 @@ impl WriteInFlight {
         if let Some(table) = table.filter(|_| coordinator.expected_bytes() > 0) {
             coordinator.replica.note_large_row(table);
         }
-        match coordinator.read_all_before_stamp(reads, self.deadline).await {
-            Ok((found, memory)) => self.with_request(|request| {
-                request.found_memory = Some(memory);
-                hand_over(found, &mut request.write);
-            }),
+        match self.read_rows(&coordinator, reads, purpose).await {
+            Ok(found) => self.with_request(|request| found.hand_over(request)),
             Err(ReadError::Overloaded) => {
                 return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
             }
@@ -88,6 +95,28 @@ impl WriteInFlight {
             0 => self.event(|op| op.on_read(true)),
             bytes => self.stamp_with_memory(coordinator, bytes * count),
         }
+    }
+
+    /// Reads all rows, and then the contested ones again.
+    async fn read_rows(
+        &self,
+        coordinator: &Coordinator,
+        reads: Vec<RowRead>,
+        purpose: ReadPurpose,
+    ) -> Result<FoundRows, ReadError> {
+        let (deadline, memory) = (self.deadline, coordinator.memory().requests.empty());
+        let mut found = FoundRows { rows: BTreeMap::new(), bytes: 0, memory };
+        let read = |read| coordinator.read_before_stamp(read, purpose, deadline);
+        found.add(reads.into_iter().map(read).collect()).await?;
+        let contested = self.with_request(|request| found.take_contested(&request.write));
+        if let Some(contested) = contested.filter(|it| !it.is_empty()) {
+            let read = |(read, first): (RowRead, FirstRead)| async move {
+                let key = read.key.clone();
+                Ok((key, coordinator.read_contested((read, purpose), first, deadline).await?))
+            };
+            found.add(contested.into_iter().map(read).collect()).await?;
+        }
+        Ok(found)
     }
 
     /// Waits for the memory for rows of `bytes`, and then stamps.
@@ -187,52 +216,85 @@ impl StampListener for PendingStamp {
             Err(WriteFailure::OverLimit { bytes }) => {
                 self.write.stamp_with_memory(self.write.coordinator.for_request(None, 0), bytes);
             }
-            Err(WriteFailure::Moved) => {
-                // The next attempt's read may need a permit itself.
-                self.write.with_request(|request| request.permit = None);
-                self.write.on_moved();
-            }
+            Err(WriteFailure::Moved) => self.write.on_moved(),
             Err(failure) => self.write.event(|op| op.on_stamp_failed(&failure)),
         }
     }
 }
 
-impl Coordinator {
-    /// Returns the rows that a write reads first, and their memory.
-    async fn read_all_before_stamp(
-        &self,
-        reads: Vec<RowRead>,
-        deadline: Instant,
-    ) -> Result<(BTreeMap<RowKey, Siblings>, Reservation), ReadError> {
-        let reads: Vec<_> =
-            reads.into_iter().map(|it| self.read_before_stamp(it, deadline)).collect();
+/// The rows that a write has read first, and their memory.
+struct FoundRows {
+    rows: BTreeMap<RowKey, FirstRead>,
+    bytes: usize,
+    memory: Reservation,
+}
+
+impl FoundRows {
+    async fn add(
+        &mut self,
+        reads: Vec<impl Future<Output = Result<(RowKey, FirstRead), ReadError>>>,
+    ) -> Result<(), ReadError> {
         let mut reads = stream::iter(reads).buffer_unordered(READS_AT_ONCE);
-        let (mut found, mut memory, mut bytes) =
-            (BTreeMap::new(), self.memory().requests.empty(), 0);
-        while let Some((key, row)) = reads.next().await.transpose()? {
-            bytes += row.memory();
-            if !memory.resize(bytes) {
+        while let Some((key, found)) = reads.next().await.transpose()? {
+            self.bytes += found.row.memory();
+            if !self.memory.resize(self.bytes) {
                 return Err(ReadError::Overloaded);
             }
-            found.insert(key, row);
+            self.rows.insert(key, found);
         }
-        Ok((found, memory))
+        Ok(())
     }
 
+    /// Takes out the rows in which the write would replace a contested cell.
+    fn take_contested(&mut self, all: &PartitionWrite) -> Vec<(RowRead, FirstRead)> {
+        let take = |RowChange { table, change, .. }: &RowChange| {
+            let ReplicaMutation::Versioned { key, write } = change else { return None };
+            self.bytes -=
+                self.rows.get(key).filter(|it| write.is_contested_in(&it.row))?.row.memory();
+            Some((row_read(table, key, all.level, None), self.rows.remove(key)?))
+        };
+        all.changes.iter().filter_map(take).collect()
+    }
+
+    /// Gives the rows to the changes. In a siblings table, the version vector becomes the context. In
+    /// a merge table, the row's first change gets the whole row: with the vector alone, it would
+    /// delete the cells that this node has not received.
+    fn hand_over(mut self, request: &mut WriteRequest) {
+        request.found_memory = Some(self.memory);
+        for RowChange { reads_first, change, .. } in &mut request.write.changes {
+            let ReplicaMutation::Versioned { key, write } = change else { continue };
+            let Some(found) = self.rows.get_mut(key) else { continue };
+            request.doubts.insert(found.doubts);
+            if let Change::Cells(cells) = &mut write.change {
+                cells.found = Some(std::mem::take(&mut found.row));
+                cells.replaceable = found.replaceable.clone();
+            } else if *reads_first {
+                write.context = found.row.vector().clone();
+            }
+        }
+    }
+}
+
+impl Coordinator {
     /// In a siblings table, only the version vector of the row is returned.
     async fn read_before_stamp(
         &self,
         read: RowRead,
+        purpose: ReadPurpose,
         deadline: Instant,
-    ) -> Result<(RowKey, Siblings), ReadError> {
-        let row = if read.table.conflict.is_merge() {
-            self.read_first(&read, ReadPurpose::Stamp, deadline).await?
-        } else {
-            Box::pin(self.read_first(&read, ReadPurpose::Client, deadline))
-                .await?
-                .without_versions()
-        };
-        Ok((read.key, row))
+    ) -> Result<(RowKey, FirstRead), ReadError> {
+        let is_merge = read.table.conflict.is_merge();
+        let purpose = if is_merge { purpose } else { ReadPurpose::Client };
+        let mut found = self.read_first(&read, purpose, deadline).await?;
+        match purpose {
+            ReadPurpose::Client => found.row = found.row.without_versions(),
+            _ if self.faults.on(Fault::ReplaceUnconfirmed) => found.replaceable = Replaceable::All,
+            ReadPurpose::Stamp => {}
+            ReadPurpose::StampAhead => {
+                found.replaceable = Replaceable::Covered(found.row.vector().clone());
+            }
+        }
+        Ok((read.key, found))
     }
 
     /// Fetches the rows that the contexts cover from other replicas and merges them locally.
@@ -276,9 +338,13 @@ impl Coordinator {
 
 /// Returns the reads that precede the stamp. A batch may change one row many times, and the row is
 /// read once.
-fn first_reads(write: &PartitionWrite, checks_shards: bool) -> Vec<RowRead> {
+fn first_reads(write: &PartitionWrite, purpose: ReadPurpose, checks_shards: bool) -> Vec<RowRead> {
+    // The rows of a range delete have an origin, and are read only if one of them is contested.
+    let may_be_contested = |change: &ReplicaMutation| {
+        purpose != ReadPurpose::Stamp && change.cell_write().is_some_and(|it| it.origin.is_some())
+    };
     let read = |RowChange { table, reads_first, change }: &RowChange| match change {
-        ReplicaMutation::Versioned { key, .. } if *reads_first => {
+        ReplicaMutation::Versioned { key, .. } if *reads_first || may_be_contested(change) => {
             Some(row_read(table, key, write.level, None))
         }
         ReplicaMutation::Versioned { key, .. }
@@ -293,20 +359,6 @@ fn first_reads(write: &PartitionWrite, checks_shards: bool) -> Vec<RowRead> {
     reads.sort_by_key(|read| (read.key.clone(), read.level != write.level));
     reads.dedup_by(|one, other| one.key == other.key);
     reads
-}
-
-/// Gives the rows that were read to the changes. In a siblings table, the version vector becomes the
-/// context. In a merge table, the row's first change gets the whole row: with the vector alone, it
-/// would delete the cells that this node has not received.
-fn hand_over(mut found: BTreeMap<RowKey, Siblings>, write: &mut PartitionWrite) {
-    for RowChange { reads_first, change, .. } in &mut write.changes {
-        let ReplicaMutation::Versioned { key, write } = change else { continue };
-        if let Change::Cells(cells) = &mut write.change {
-            cells.found = found.remove(key);
-        } else if let Some(row) = found.get(key).filter(|_| *reads_first) {
-            write.context = row.vector().clone();
-        }
-    }
 }
 
 fn row_read(

@@ -141,7 +141,7 @@ async fn dense_and_sparse_rows_are_held_only_with_their_digests() {
         };
         let wanted: Vec<_> = (0..6_000).step_by(step).map(row).collect();
         let held = (0..5_000).step_by(step).filter(|it| it % 3 != 0).map(|it| row(it).1);
-        assert_eq!(replica.holding_rows(&wanted).await, Ok(held.collect()));
+        assert_eq!(replica.holding_rows(&wanted, 0).await, Ok(held.collect()));
     }
 }
 
@@ -169,7 +169,7 @@ async fn an_earlier_release_gets_a_range_tombstone_confirmed_only_if_all_rows_ca
     let wanted = BTreeSet::from([Digest::of_row(&tombstone.0, &tombstone.1), other]);
     replica.put([tombstone, (key(b"b"), deleted(5))]);
     replica.put([(RowKey::new(TABLE_EPOCH, Token::new(8), b"next", b"a").into(), living(3))]);
-    let holding = async || replica.holding(span_of(TABLE_EPOCH, &ALL), &wanted).await.unwrap();
+    let holding = async || replica.holding(span_of(TABLE_EPOCH, &ALL), &wanted, 0).await.unwrap();
     assert_eq!(holding().await, wanted);
     for covered in [living(3), living(9)] {
         replica.put([(key(b"a"), covered)]);
@@ -187,4 +187,17 @@ async fn a_fenced_node_reports_that_it_may_have_hints() {
     assert!(replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
     fence.lower(replica.store_identity().store).await.unwrap();
     assert!(!replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
+}
+
+#[tokio::test]
+async fn a_replica_confirms_a_row_only_once_it_has_expired_by_its_own_clock() {
+    let (replica, mut row) = (replica(), Row::default());
+    row.mark(WriteStamp { timestamp: 1, operation: 1 }, Expiry::At(100));
+    replica.put([(key(b"a"), row.encode().into())]);
+    let digest = Digest::of_row(&key(b"a"), &row.encode());
+    let (span, wanted) = (span_of(TABLE_EPOCH, &ALL), BTreeSet::from([digest]));
+    for (now, held) in [(99, BTreeSet::new()), (100, wanted.clone())] {
+        assert_eq!(replica.holding_rows(&[(key(b"a"), digest)], now).await.unwrap(), held);
+        assert_eq!(replica.holding(span.clone(), &wanted, now).await.unwrap(), held);
+    }
 }

@@ -2,19 +2,24 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use futures::future::join_all;
 use repair::version::{CellEdit, Change, RowEdit, SiblingLimits, VersionVector, Write};
 use ring::{StoreId, Token};
-use schema::{ReplicaMutation, TableEpoch};
+use schema::testing::{formed, member};
+use schema::{ReplicaMutation, Snapshot, TableEpoch};
 
 use super::*;
+use crate::clock::SystemClock;
+use crate::cluster::Cluster;
 use crate::faults::Faults;
 use crate::replica::StandInQuota;
 use crate::replica::reclaim::rewrite::Shrunk;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::upkeep::reclaim::receipts;
 
 const STORE: StoreId = StoreId(1);
 const HITS: u32 = 2;
@@ -45,7 +50,7 @@ async fn increment(replica: &Replica, key: IdempotencyKey, by: i128) -> Result<i
     };
     let (context, limits) = (VersionVector::default(), SiblingLimits::default());
     let change = Change::Cells(Box::new(cells));
-    let write = Write { context, change, now: 0, write_time: 1, limits };
+    let write = Write { context, spared: Vec::new(), change, now: 0, write_time: 1, limits };
     match replica.write(vec![ReplicaMutation::Versioned { key: row(), write }], &[]).await {
         Ok(stamped) => {
             let shown = Siblings::decode(&stamped.rows[0].1).unwrap().fold();
@@ -116,4 +121,18 @@ async fn the_stored_form_is_stable() {
     replica.delete_receipts(i64::MIN, 4).await.unwrap();
     let from = replica.engine.get(Family::Local, b"receipts-from");
     assert_eq!(from, Ok(Some(vec![1, 0, 0, 0, 0, 0, 0, 0, 4].into())));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_receipt_stays_until_it_is_old_by_the_clock_of_another_member() {
+    let (replica, cluster) = (Arc::new(replica()), Arc::new(Cluster::new(member(1).host)));
+    cluster.install(Snapshot::new(formed()).unwrap());
+    assert_eq!(increment(&replica, key(10), 1).await, Ok(1));
+    let age = Duration::from_secs(1);
+    for (node, bound_us, left) in [(1, i64::MAX, 1), (2, 1_000_000, 1), (3, 2_000_000, 0)] {
+        cluster.note_clock_bound(member(node).store, bound_us);
+        let job = receipts::run(cluster.clone(), replica.clone(), Arc::new(SystemClock), age);
+        tokio::time::timeout(age * 3, job).await.unwrap_err();
+        assert_eq!(stored(&replica).len(), left);
+    }
 }

@@ -1,0 +1,151 @@
+//! Computes `context()`: a row's version vector, and the live siblings that are not returned.
+//!
+//! Invariant: a write with the context replaces exactly the versions that were returned or
+//! aggregated, or else the read has a warning. There are two such warnings:
+//!
+//! - The statement asks for just the newest versions of a row. Its context covers the older ones,
+//!   which would otherwise never be replaced.
+//! - A member runs a release that cannot spare siblings.
+//!
+//! If static columns are selected, a regular row's context is paired with that of its static row.
+
+use bytes::Bytes;
+use repair::version::{CausalContext, Dot, Version, VersionVector};
+use schema::{Conflict, RowCopy, RowKey};
+
+use super::ResultFormat;
+use super::evaluate::{RowCells, View};
+use crate::error::PlanError;
+use crate::seal::{Purpose, pair, seal};
+
+// The shell recognizes these warnings by their first word.
+const NEWEST_WARNING: &str = "context() also covers older siblings that the limit left out, and a \
+    write with it replaces them: read without the limit to see them";
+const UPGRADE_WARNING: &str = "context() also covers siblings that were not returned, and a write \
+    with it replaces them: read the whole row by its primary key until all nodes are upgraded";
+
+impl ResultFormat {
+    /// Returns the warning for the result of [`Self::write`], if any.
+    pub fn warning(&self, key: &RowKey, row: &RowCopy) -> Option<&'static str> {
+        self.context_warning(key.as_bytes(), row, self.limit)
+    }
+
+    /// Notes that the statement asks for at most `limit` versions of each row.
+    pub(crate) fn taking_newest(mut self, limit: Option<usize>) -> Self {
+        self.newest = limit.filter(|_| !self.is_filtered() && !self.is_grouped());
+        self
+    }
+
+    /// Returns a warning if the context of `most` result rows covers other versions too.
+    pub(crate) fn context_warning(
+        &self,
+        key: &Bytes,
+        row: &RowCopy,
+        most: usize,
+    ) -> Option<&'static str> {
+        let warning = self.reason_to_cover_all(most).filter(|_| self.may_spare(row))?;
+        let living = self.versions(RowKey::is_of_static_row(key), row).count();
+        let returned = self.count(key, row).ok()?.min(most);
+        (1..living).contains(&returned).then_some(warning)
+    }
+
+    /// Whether the result depends on which of the row's versions are returned together.
+    pub(crate) fn may_spare(&self, row: &RowCopy) -> bool {
+        let projection = &self.execution.projection;
+        projection.table.conflict == Conflict::Siblings
+            && row.as_siblings().is_some_and(|row| row.versions().len() > 1)
+            && projection.shows_context()
+    }
+
+    /// Returns the newest `most` live siblings that pass the filter.
+    pub(crate) fn passing(
+        &self,
+        key: &RowKey,
+        row: &RowCopy,
+        most: usize,
+    ) -> Result<Vec<Version>, PlanError> {
+        let cells = self.row_cells(key, row)?;
+        let lines = self.lines(&cells, row).take(most);
+        lines.filter_map(|line| line.map(|it| it.version.sibling().cloned()).transpose()).collect()
+    }
+
+    /// Returns a result row for each of the `returned` siblings.
+    pub(crate) fn format_siblings(
+        &self,
+        key: &RowKey,
+        row: &RowCopy,
+        returned: &[Version],
+    ) -> Result<Vec<wire::Cells>, PlanError> {
+        let mut cells = self.row_cells(key, row)?;
+        cells.context = self.context(key, row, &self.spared(key, row, returned));
+        let size = self.row_budget();
+        let format = |version| {
+            let mut out = wire::Cells::default();
+            self.write_line(&mut out, &self.line(&cells, View::Version(version)), &size)?;
+            Ok(out)
+        };
+        returned.iter().map(format).collect()
+    }
+
+    /// Like [`Self::row_cells`], with the context of the first `most` result rows.
+    #[inline]
+    pub(super) fn returned_cells(
+        &self,
+        key: &RowKey,
+        row: &RowCopy,
+        most: usize,
+    ) -> Result<RowCells, PlanError> {
+        let mut cells = self.row_cells(key, row)?;
+        if self.execution.projection.shows_context() {
+            let mut spared = Vec::new();
+            if self.may_spare(row) && (self.is_filtered() || most < self.living(row)) {
+                spared = self.spared(key, row, &self.passing(key, row, most)?);
+            }
+            cells.context = self.context(key, row, &spared);
+        }
+        Ok(cells)
+    }
+
+    /// Returns why the context of that many result rows spares no sibling, as a warning.
+    fn reason_to_cover_all(&self, returned: usize) -> Option<&'static str> {
+        if self.newest == Some(returned) {
+            return Some(NEWEST_WARNING);
+        }
+        (!self.spares_unread).then_some(UPGRADE_WARNING)
+    }
+
+    fn spared(&self, key: &RowKey, row: &RowCopy, returned: &[Version]) -> Vec<Dot> {
+        if self.reason_to_cover_all(returned.len()).is_some() {
+            return Vec::new();
+        }
+        let living = self.versions(key.is_static(), row).filter_map(View::sibling);
+        living.filter(|version| !returned.contains(version)).map(|version| version.dot).collect()
+    }
+
+    /// Returns the sealed context of a row, or `None` in an LWW table.
+    fn context(&self, key: &RowKey, row: &RowCopy, spared: &[Dot]) -> Option<Vec<u8>> {
+        let own = self.sealed(key, row.as_siblings()?.vector(), spared);
+        Some(match self.context_beside(key) {
+            Some(beside) => pair::joined(&own, &beside),
+            None => own,
+        })
+    }
+
+    /// Returns the context of the static row, whose newest version is shown with a regular row.
+    fn context_beside(&self, key: &RowKey) -> Option<Vec<u8>> {
+        if !self.execution.projection.shows_static() || key.is_static() {
+            return None;
+        }
+        let (row, unwritten) = (self.static_row(), VersionVector::default());
+        let older = self.versions(true, &row).skip(1).filter_map(View::sibling);
+        let spared: Vec<_> = older.map(|version| version.dot).collect();
+        let vector = row.as_siblings().map_or(&unwritten, |row| row.vector());
+        (self.spares_unread || spared.is_empty())
+            .then(|| self.sealed(&key.partition().static_row(), vector, &spared))
+    }
+
+    fn sealed(&self, key: &RowKey, vector: &VersionVector, spared: &[Dot]) -> Vec<u8> {
+        let content = CausalContext::encode(vector, spared);
+        seal(&self.secret, Purpose::Context, key.as_bytes(), self.wall_us, &content)
+    }
+}

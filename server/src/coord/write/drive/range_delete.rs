@@ -1,0 +1,218 @@
+//! The reads of a range or partition DELETE, and its sweep for writes that were still in flight.
+//!
+//! ```text
+//! read -> delete the rows -> announce the range -> read it from each replica that has confirmed
+//!                                                -> delete the cells that the DELETE overtakes
+//! ```
+//!
+//! Only a DELETE with an origin is swept. A replica stamps an earlier write of that client either
+//! before the announcement, so that the sweep finds it, or not at all.
+//!
+//! Invariant: a range is announced after its rows are deleted, so a refused DELETE cancels no write.
+
+use std::sync::Arc;
+
+use futures::future::join_all;
+use repair::version::{Doubt, Doubts, Origin, Write};
+use ring::{Strategy, Tally};
+use schema::{KeyRange, PartitionWrite, RangeRead, RowChange, RowKey};
+use types::Consistency;
+
+use super::read_first::is_quorum;
+use crate::coord::Coordinator;
+use crate::coord::drive::attempt::AttemptError;
+use crate::coord::error::ReadError;
+use crate::coord::placement::drive::replica_plan::ReplicaPlan;
+use crate::coord::range::drive::PieceRead;
+use crate::coord::range::page::MergedPage;
+use crate::coord::read::gather::Hosts;
+use crate::faults::Fault;
+use crate::replica::RangeDelete;
+
+/// The number of rows in one write of a sweep.
+const ROWS_AT_ONCE: usize = 100;
+
+/// The range deletes of one request.
+#[derive(Debug)]
+pub struct RangeDeleter<'a> {
+    coordinator: &'a Coordinator,
+    unswept: Vec<Sweep>,
+    /// The replicas that have not confirmed an announcement. The request waits for each only once.
+    failed: Hosts,
+    doubts: Doubts,
+}
+
+/// A range that was read.
+#[derive(Debug)]
+struct Sweep {
+    read: RangeRead,
+    /// The plan from before the read, because a replica that has failed since may have a write.
+    plan: Arc<ReplicaPlan>,
+    origin: Origin,
+    write: Box<Write>,
+}
+
+impl<'a> RangeDeleter<'a> {
+    /// Begins a request.
+    pub fn new(coordinator: &'a Coordinator) -> Self {
+        Self { coordinator, unswept: Vec::new(), failed: Hosts::new(), doubts: Doubts::default() }
+    }
+
+    /// Reads a page of the rows to delete, and the client's warning if stand-ins were needed.
+    /// `sweep` is the write that [`Self::sweep`] executes in the range of that page.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub async fn read(
+        &mut self,
+        read: RangeRead,
+        sweep: Option<Box<Write>>,
+    ) -> Result<(MergedPage, Option<String>), ReadError> {
+        let coordinator = self.coordinator;
+        let plan = coordinator.replica_plan([&*read.table], *read.tokens.start(), read.level)?;
+        let sweep = sweep.and_then(|write| {
+            let origin = write.change.as_cells()?.origin?;
+            Some(Sweep { read: read.clone(), plan: Arc::clone(&plan), origin, write })
+        });
+        if let Some(sweep) = sweep.as_ref().filter(|_| coordinator.faults.on(Fault::AnnounceFirst))
+        {
+            self.announce(sweep).await;
+        }
+        let (page, warning) = self.read_widely(&plan, &read).await?;
+        if let Some(mut sweep) = sweep {
+            if let Some(last) = &page.resume_after {
+                sweep.read.range = read.range.before(read.range.after(last).start());
+            }
+            let (start, end) = (sweep.read.range.start(), sweep.read.range.end().cloned());
+            match self.unswept.last_mut().map(|it| &mut it.read) {
+                Some(before)
+                    if before.tokens == read.tokens && before.range.end() == Some(start) =>
+                {
+                    before.range = KeyRange::new(before.range.start().clone(), end);
+                }
+                _ => self.unswept.push(sweep),
+            }
+        }
+        Ok((page, warning))
+    }
+
+    /// Sweeps the ranges that were read, whose rows must have been deleted. Returns the doubts of the
+    /// request so far. A failure is such a doubt, because the DELETE has met its level.
+    pub async fn sweep(&mut self) -> Doubts {
+        for sweep in std::mem::take(&mut self.unswept) {
+            let confirmed = self.announce(&sweep).await;
+            if confirmed.is_empty() || self.remove_overtaken(sweep, &confirmed).await.is_none() {
+                self.doubts.insert(Doubt::Unswept);
+                break;
+            }
+        }
+        self.doubts
+    }
+
+    /// Below the quorum levels, first tries a level that includes all live replicas of this data
+    /// center, and then a local quorum.
+    async fn read_widely(
+        &mut self,
+        plan: &ReplicaPlan,
+        read: &RangeRead,
+    ) -> Result<(MergedPage, Option<String>), ReadError> {
+        let coordinator = self.coordinator;
+        let (near, required) = (coordinator.near_replicas(plan).len(), plan.tally().required());
+        let of_all = match near {
+            _ if is_quorum(read.level) || near <= required as usize => None,
+            2 => Some(Consistency::Two),
+            3 => Some(Consistency::Three),
+            _ => (near == plan.targets.replicas.len()).then_some(Consistency::All),
+        };
+        let of_quorum = (near > 2 && required == 1).then_some(Consistency::LocalQuorum);
+        let waits = [coordinator.patience(), coordinator.timeouts.read];
+        for (wider, wait) in [of_all, of_quorum].into_iter().zip(waits) {
+            let Some(level) = wider else { continue };
+            let until = coordinator.clock.now() + wait;
+            match coordinator.read_range(&RangeRead { level, ..read.clone() }, until).await {
+                Ok(page) => return Ok((page, None)),
+                // As before other writes, a minority that refuses counts as down.
+                Err(_) if wider == of_all && coordinator.clock.now() < until => {}
+                Err(_) => self.doubts.insert(Doubt::IncompleteRead),
+            }
+        }
+        coordinator.read_range_or_stand_ins(read, None, coordinator.read_deadline()).await
+    }
+
+    /// Returns the replicas that have confirmed the announcement.
+    async fn announce(&mut self, Sweep { read, plan, origin, .. }: &Sweep) -> Hosts {
+        let (coordinator, faults) = (self.coordinator, self.coordinator.faults);
+        let mut hosts = coordinator.near_replicas(plan);
+        hosts.retain(|host| !self.failed.contains(host));
+        if faults.on(Fault::DeleteUnannounced) {
+            return hosts;
+        }
+        let delete = RangeDelete::new(*origin, *read.tokens.start(), &read.range);
+        // The client should get its warning before its own timeout, which is often ours.
+        let wait = coordinator.timeouts.write * 3 / 4;
+        let wait = if faults.on(Fault::ShortWait) { coordinator.patience() } else { wait };
+        let until = coordinator.clock.now() + wait;
+        let announce = async |host| coordinator.client(plan, host, until).announce(&delete).await;
+        let responses = join_all(hosts.iter().copied().map(announce)).await;
+        let mut confirmed = Hosts::new();
+        for (host, response) in hosts.into_iter().zip(responses) {
+            if let Some(has_stamped) = response.or(faults.on(Fault::ShortWait).then_some(true)) {
+                confirmed.extend(has_stamped.then_some(host));
+            } else {
+                self.failed.push(host);
+                self.doubts.insert(Doubt::Unswept);
+            }
+        }
+        confirmed
+    }
+
+    /// Returns `None` if a read or a write fails.
+    async fn remove_overtaken(&mut self, sweep: Sweep, hosts: &Hosts) -> Option<()> {
+        let (coordinator, Sweep { mut read, origin, write, .. }) = (self.coordinator, sweep);
+        let (token, level) = (*read.tokens.start(), read.level);
+        loop {
+            let page = coordinator.read_from_each(&read, hosts).await.ok()?;
+            let mut changes = Vec::new();
+            for (key, row) in page.rows {
+                let row = row.into_siblings()?;
+                if row.has_data_from(|it| origin.has_later_timestamp(it) && !origin.overtakes(it)) {
+                    self.doubts.insert(Doubt::ClockBehind);
+                }
+                if row.has_data_from(|it| origin.overtakes(it)) {
+                    let (table, key) = (Arc::clone(&read.table), RowKey::read(key).ok()?);
+                    changes.push(RowChange::versioned(table, key, Write::clone(&write), false));
+                }
+            }
+            for changes in changes.chunks(ROWS_AT_ONCE) {
+                let write = PartitionWrite { token, changes: changes.to_vec(), level };
+                coordinator.write(write).await.ok()?;
+            }
+            match page.resume_after.map(|last| read.range.after(&last)) {
+                Some(rest) if !rest.is_empty() => read.range = rest,
+                _ => return Some(()),
+            }
+        }
+    }
+}
+
+impl Coordinator {
+    /// Reads a page from every one of `hosts`, and does not wait for read repairs.
+    async fn read_from_each(
+        &self,
+        read: &RangeRead,
+        hosts: &Hosts,
+    ) -> Result<MergedPage, ReadError> {
+        let read = RangeRead { level: Consistency::One, ..read.clone() };
+        let replication_factor = u8::try_from(hosts.len()).unwrap_or(u8::MAX);
+        let (strategy, deadline) = (Strategy::Simple { replication_factor }, self.read_deadline());
+        let tally = Tally::new(Consistency::All, &strategy, "", hosts.iter().map(|it| (*it, "")));
+        let attempt = || async {
+            let plan = self.replica_plan([&*read.table], *read.tokens.start(), read.level);
+            let mut plan = Arc::unwrap_or_clone(plan.map_err(AttemptError::from)?);
+            plan.targets.tally = tally.clone();
+            let piece_read = PieceRead { plan: Some(&plan), ..PieceRead::of_partition(&read) };
+            self.read_piece(&plan.snapshot, &piece_read, deadline).await
+        };
+        self.with_restarts(deadline, attempt).await
+    }
+}

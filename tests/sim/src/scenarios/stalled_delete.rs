@@ -1,0 +1,50 @@
+//! One client deletes a CQL partition while its earlier write is in flight.
+//!
+//! ```text
+//! 1. A replica does not respond, so a DELETE at ALL is refused. The earlier write must stay.
+//! 2. The earlier write waits for a stalled disk. The DELETE must remove it, or warn.
+//! ```
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use tests::Consistency::{All, Quorum};
+use tests::Reply;
+use tests::cql::code::READ_TIMEOUT;
+use tokio::time::sleep;
+
+use super::Testbed;
+use super::merge_table::{MergeTable, is_clean};
+use crate::host::address;
+use crate::session::Session;
+
+const ROUNDS: usize = 7;
+
+pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+    let mut table = MergeTable::create(testbed, ROUNDS).await?;
+    let mut sessions = [0, 1, 2].map(|it| Session::named(it, "client", testbed));
+    let ([fast, slow, _], k) = (table.replicas, table.next_key()?);
+
+    testbed.fabric.hold_responses(address(slow), address(fast), true);
+    let deleted = sessions[0].send((fast, All), 2, &table.delete(k, 0)).await;
+    testbed.fabric.hold_responses(address(slow), address(fast), false);
+    matches!(deleted?.reply, Reply::Refused(error) if error.code == READ_TIMEOUT).then_some(())?;
+    is_clean(sessions[0].send((fast, Quorum), 1, &table.set(k, 1)).await).then_some(())?;
+    table.expect(testbed, k, &[1], "a refused DELETE has cancelled a write").await?;
+
+    while let Some(k) = table.next_key() {
+        // The first statement occupies the disk, so the second is neither stamped nor sent.
+        let statements = [table.delete(k, 1), table.set(k, 1), table.delete(k, 0)];
+        let level = testbed.any_write_level();
+        let sent =
+            (0..).zip(&mut sessions).zip(&statements).map(async |((turn, session), text)| {
+                sleep(Duration::from_millis(30) * turn).await;
+                let node = if turn < 2 { slow } else { fast };
+                session.send((node, level), turn.into(), text).await
+            });
+        if is_clean(testbed.stall(slow, join_all(sent)).await.pop()?) {
+            table.expect(testbed, k, &[], "a DELETE has missed an earlier write").await?;
+        }
+    }
+    Some(())
+}
