@@ -6,6 +6,7 @@
 mod changes;
 mod conditional;
 mod merge;
+mod order;
 mod secure;
 mod sessions;
 mod statements;
@@ -33,6 +34,7 @@ const READ_TIMEOUT: &str = "1 of 2 replicas answered in time";
 const FIRST: &str = "72afc4c";
 const SECOND: &str = "372c66b";
 const THIRD: &str = "3c78638";
+const FOURTH: &str = "7ae50e5";
 
 /// The path of a file in the directory of the releases.
 fn release_file(name: &str) -> Result<PathBuf> {
@@ -70,6 +72,11 @@ fn a_cluster_of_the_third_release_is_upgraded_under_load() -> Result<()> {
 }
 
 #[test]
+fn a_cluster_of_the_fourth_release_is_upgraded_under_load() -> Result<()> {
+    upgrade_under_load_then_grow_and_shrink(FOURTH)
+}
+
+#[test]
 fn nodes_of_the_first_release_serve_together_with_new_ones() -> Result<()> {
     serve_together(FIRST)
 }
@@ -82,6 +89,11 @@ fn nodes_of_the_second_release_serve_together_with_new_ones() -> Result<()> {
 #[test]
 fn nodes_of_the_third_release_serve_together_with_new_ones() -> Result<()> {
     serve_together(THIRD)
+}
+
+#[test]
+fn nodes_of_the_fourth_release_serve_together_with_new_ones() -> Result<()> {
+    serve_together(FOURTH)
 }
 
 #[test]
@@ -222,7 +234,7 @@ fn serve_together(release: &str) -> Result<()> {
         "CREATE TABLE app.last (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
         "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'",
     ])?;
-    if release == THIRD {
+    if matches!(release, THIRD | FOURTH) {
         cluster.wait_alive()?;
         cluster.define(&[
             "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)",
@@ -248,6 +260,9 @@ fn serve_together(release: &str) -> Result<()> {
         if release == THIRD {
             take_turns(&cluster, 3 * upgraded)?;
             changes::check(&cluster, upgraded + 1)?;
+        } else if release == FOURTH {
+            take_turns(&cluster, 3 * upgraded)?;
+            changes::follow(&cluster, upgraded)?;
         } else {
             name_the_outdated(&cluster, upgraded + 1)?;
         }

@@ -5,7 +5,14 @@
 //!
 //! The archive of a secured cluster has its `secret`, and its backup is a tar archive. Its queries
 //! may name a `role`, whose password is "password of ROLE", and a phrase of an expected `error`.
+//!
+//! From the fourth release on, an archive also has these files:
+//!
+//! - `after_backup.json`: queries of what only the data directories have.
+//! - `changes.json`: position files, with the lines that `starling changes` printed after each.
+//! - `repository` and `repository.json`: backups in an object store, and the queries of each.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
@@ -32,6 +39,11 @@ fn data_of_the_third_release_opens_whole() -> Result<()> {
 }
 
 #[test]
+fn data_of_the_fourth_release_opens_whole() -> Result<()> {
+    open_data("7ae50e5")
+}
+
+#[test]
 fn data_of_a_secured_cluster_opens_whole() -> Result<()> {
     open_data("3c78638-secured")
 }
@@ -47,6 +59,27 @@ fn a_backup_of_the_third_release_is_restored_whole() -> Result<()> {
 }
 
 #[test]
+fn a_backup_of_the_fourth_release_is_restored_whole() -> Result<()> {
+    restore("7ae50e5")
+}
+
+#[test]
+fn each_backup_in_an_object_store_of_the_fourth_release_is_restored_whole() -> Result<()> {
+    let archive = unpack("7ae50e5")?;
+    let directory = archive.path().to_str().context("the path is not UTF-8")?;
+    let url = format!("file://{directory}/repository");
+    for backup in entries(&archive, "repository.json")? {
+        let cluster = Cluster::builder("released-objects").nodes(1).start()?;
+        let name = text(&backup, "name")?;
+        cluster.command(0, &["restore", name, "--from", &url, "--work-dir", directory])?;
+        let queries = backup["expected"].as_array().context("a backup has no queries")?;
+        queries.iter().try_for_each(|query| check(&cluster, false, query))?;
+        cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
 fn a_backup_of_a_secured_cluster_is_restored_whole() -> Result<()> {
     restore("3c78638-secured")
 }
@@ -59,7 +92,7 @@ fn a_backup_of_a_secured_cluster_has_its_passwords_and_grants() -> Result<()> {
     let secret = cluster.secret_file().display().to_string();
     let (backup, options) = (format!("{directory}/backup"), ["--roles", "--secret-file", &secret]);
     cluster.command(0, &[&["restore", &backup, "--work-dir", directory], &options[..]].concat())?;
-    let mut queries = queries(&archive)?;
+    let mut queries = entries(&archive, "expected.json")?;
     // The grants of the new cluster's `admin` are not those in the backup.
     queries.retain(|query| query["role"].is_string() && query["cql"] != "LIST ALL PERMISSIONS");
     ensure!(!queries.is_empty(), "expected.json has no query of a role");
@@ -85,8 +118,14 @@ fn open_data(name: &str) -> Result<()> {
     for node in cluster.nodes() {
         settle("all replicas", || node.client()?.rows_at(count, Consistency::All))?;
     }
-    for query in queries(&archive)? {
+    for query in entries(&archive, "expected.json")? {
         check(&cluster, secret.exists(), &query)?;
+    }
+    if archive.path().join("changes.json").exists() {
+        for query in entries(&archive, "after_backup.json")? {
+            check(&cluster, false, &query)?;
+        }
+        check_changes(&cluster, &archive)?;
     }
     cluster.finish()
 }
@@ -98,7 +137,8 @@ fn restore(name: &str) -> Result<()> {
     let directory = archive.path().to_str().context("the path is not UTF-8")?;
     cluster.command(0, &["restore", &format!("{directory}/backup"), "--work-dir", directory])?;
     cluster.wait_schema()?;
-    for query in queries(&archive)?.iter().filter(|query| query["role"].is_null()) {
+    for query in entries(&archive, "expected.json")?.iter().filter(|query| query["role"].is_null())
+    {
         check(&cluster, false, query)?;
     }
     cluster.finish()
@@ -114,18 +154,38 @@ fn unpack(name: &str) -> Result<TempDir> {
     Ok(directory)
 }
 
-fn queries(archive: &TempDir) -> Result<Vec<Value>> {
-    let queries: Vec<Value> =
-        serde_json::from_slice(&fs::read(archive.path().join("expected.json"))?)?;
-    ensure!(!queries.is_empty(), "expected.json has no queries");
-    Ok(queries)
+fn entries(archive: &TempDir, file: &str) -> Result<Vec<Value>> {
+    let entries: Vec<Value> = serde_json::from_slice(&fs::read(archive.path().join(file))?)?;
+    ensure!(!entries.is_empty(), "{file} is empty");
+    Ok(entries)
 }
 
-/// Runs a query and compares the rows, in their order.
+fn text<'a>(entry: &'a Value, field: &str) -> Result<&'a str> {
+    entry[field].as_str().with_context(|| format!("an entry has no {field}"))
+}
+
+fn lines<'a>(entry: &'a Value, field: &str) -> Result<Vec<&'a str>> {
+    let lines = entry[field].as_array().with_context(|| format!("an entry has no {field}"))?;
+    Ok(lines.iter().filter_map(Value::as_str).collect())
+}
+
+/// Continues from each position, and compares the events apart from repairs and duplicates.
+fn check_changes(cluster: &Cluster, archive: &TempDir) -> Result<()> {
+    let file = archive.path().join("position").display().to_string();
+    let is_write = |line: &&str| line.contains(r#""is_repair":false"#);
+    for entry in entries(archive, "changes.json")? {
+        fs::write(&file, text(&entry, "position_file")?)?;
+        let words = ["changes", text(&entry, "table")?, "--position-file", &file, "--until-idle"];
+        let printed = cluster.command(0, &words)?;
+        let expected: BTreeSet<_> = lines(&entry, "lines")?.into_iter().filter(is_write).collect();
+        assert_eq!(printed.lines().filter(is_write).collect::<BTreeSet<_>>(), expected);
+    }
+    Ok(())
+}
+
+/// Runs a query, and compares its `rows` in their order or looks for the phrase that it `contains`.
 fn check(cluster: &Cluster, is_secured: bool, query: &Value) -> Result<()> {
-    let cql = query["cql"].as_str().context("a query has no text")?;
-    let expected = query["rows"].as_array().context("a query has no rows")?;
-    let expected: Vec<_> = expected.iter().filter_map(Value::as_str).collect();
+    let cql = text(query, "cql")?;
     let mut shell = command_on(cluster.addresses()[0], &["shell", "--format", "json", "-e", cql])?;
     if is_secured {
         shell.arg("--secret-file").arg(cluster.secret_file());
@@ -137,6 +197,10 @@ fn check(cluster: &Cluster, is_secured: bool, query: &Value) -> Result<()> {
     let is_refused = |error| !outcome.status.success() && outcome.stderr.contains(error);
     let is_right = query["error"].as_str().map_or(outcome.status.success(), is_refused);
     ensure!(is_right, "{query}: {outcome:?}");
-    assert_eq!(outcome.stdout.lines().collect::<Vec<_>>(), expected, "{cql}");
+    if let Some(phrase) = query["contains"].as_str() {
+        ensure!(outcome.stdout.contains(phrase), "{query}: {outcome:?}");
+    } else {
+        assert_eq!(outcome.stdout.lines().collect::<Vec<_>>(), lines(query, "rows")?, "{cql}");
+    }
     Ok(())
 }

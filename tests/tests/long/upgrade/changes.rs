@@ -3,14 +3,25 @@
 use anyhow::{Result, ensure};
 use starling_tests::changes::Consumer;
 use starling_tests::cluster::settle;
-use starling_tests::{Cluster, place};
+use starling_tests::{Cluster, Consistency, place};
 
 use super::UPGRADE_FIRST;
 
-/// A table that an earlier release creates. That release only stores the option.
+/// A table that an earlier release creates. The third release only stores the option.
 pub(super) const TABLE: &str = "CREATE TABLE app.early (k int PRIMARY KEY) WITH cdc = true";
 
 const SET_AGAIN: &str = "ALTER TABLE app.early WITH cdc = true";
+
+/// Checks that each node continues from a position that another one has returned.
+pub(super) fn follow(cluster: &Cluster, upgraded: usize) -> Result<()> {
+    let mut consumer = Consumer::new("early", "k").start(&mut cluster.nodes()[2].client()?)?;
+    for (k, node) in (3 * upgraded..).zip(cluster.nodes()) {
+        let mut client = node.client()?;
+        client.run_at(&format!("INSERT INTO app.early (k) VALUES ({k})"), Consistency::All)?;
+        consumer.expect(&mut client, &[format!("upsert | {k}")])?;
+    }
+    Ok(())
+}
 
 /// Checks a cluster whose first `upgraded` nodes run this release.
 pub(super) fn check(cluster: &Cluster, upgraded: usize) -> Result<()> {
@@ -34,8 +45,9 @@ pub(super) fn check(cluster: &Cluster, upgraded: usize) -> Result<()> {
         client.run("INSERT INTO app.early (k) VALUES (0)")?;
         return consumer.expect(&mut client, &["upsert | 0"]);
     }
-    settle("the refusal to name the outdated nodes", || {
-        let message = client.refusal("ALTER TABLE app.kept WITH cdc = true")?.message;
+    settle("the warning to name the outdated nodes", || {
+        client.run("ALTER TABLE app.kept WITH cdc = true")?;
+        let message = client.warnings().concat();
         let is_named = |node| message.contains(&format!("{node}:{}", place::INTERNODE_PORT));
         let named: Vec<_> = cluster.addresses().into_iter().filter(|it| is_named(*it)).collect();
         ensure!(message.contains(UPGRADE_FIRST), "{message}");
