@@ -23,11 +23,11 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use futures::future::{join, join_all, join3, try_join_all};
 use ring::Token;
 use server::config::{ByteSize, CdcConfig};
-use tests::Consistency;
+use tests::{Consistency, Reply};
 use tokio::time::sleep;
 
 use self::consumer::Consumer;
@@ -216,8 +216,19 @@ async fn alter(workload: &Workload, admin: &mut Session, testbed: &Testbed) -> R
     }
     let [first, second] = workload.tables.map(|table| format!("{KEYSPACE}.{}", table.name()));
     let begin = async |session: &mut Session, table: &str| {
-        sleep(testbed.random.up_to(SCHEMA_PAUSE_MAX)).await;
-        session.define(&format!("ALTER TABLE {table} WITH cdc = true")).await
+        let alter = format!("ALTER TABLE {table} WITH cdc = true");
+        // A coordinator that has not heard from every node may ask for the statement again.
+        for _ in 0..100 {
+            sleep(testbed.random.up_to(SCHEMA_PAUSE_MAX)).await;
+            if let Some(node) = session.connect().await
+                && let Some(response) = session.query(node, &alter, Consistency::Quorum).await
+                && !matches!(response.reply, Reply::Refused(_))
+                && !response.warnings.concat().contains("until it is set again")
+            {
+                return Ok(());
+            }
+        }
+        bail!("all retries failed: {alter}")
     };
     let mut other = Session::new(0, testbed);
     let (one, other) = join(begin(admin, &first), begin(&mut other, &second)).await;
