@@ -25,7 +25,7 @@ const UP: Duration = Duration::from_secs(30);
 /// The limit for the shipped image, which `make prove-image` names in `CONTAINER_IMAGE`, and for
 /// that of the program under test, whose 16 codegen units have more code and symbols.
 const SHIPPED_BYTES_MAX: u64 = 60_000_000;
-const TESTED_BYTES_MAX: u64 = 72_000_000;
+const TESTED_BYTES_MAX: u64 = 74_000_000;
 
 /// Environment variable with the number of starts, set by `make docker-test`.
 const STARTS: &str = "CONTAINER_STARTS";

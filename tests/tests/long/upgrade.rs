@@ -262,7 +262,7 @@ fn serve_together(release: &str) -> Result<()> {
             changes::check(&cluster, upgraded + 1)?;
         } else if release == FOURTH {
             take_turns(&cluster, 3 * upgraded)?;
-            changes::follow(&cluster, upgraded)?;
+            changes::follow(&cluster)?;
         } else {
             name_the_outdated(&cluster, upgraded + 1)?;
         }

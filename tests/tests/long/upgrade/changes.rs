@@ -13,14 +13,14 @@ pub(super) const TABLE: &str = "CREATE TABLE app.early (k int PRIMARY KEY) WITH 
 const SET_AGAIN: &str = "ALTER TABLE app.early WITH cdc = true";
 
 /// Checks that each node continues from a position that another one has returned.
-pub(super) fn follow(cluster: &Cluster, upgraded: usize) -> Result<()> {
-    let mut consumer = Consumer::new("early", "k").start(&mut cluster.nodes()[2].client()?)?;
-    for (k, node) in (3 * upgraded..).zip(cluster.nodes()) {
-        let mut client = node.client()?;
+pub(super) fn follow(cluster: &Cluster) -> Result<()> {
+    let mut clients = cluster.clients::<3>()?;
+    let consumer = Consumer::new("early", "k").start(&mut clients[2])?;
+    for (k, client) in clients.iter_mut().enumerate() {
         client.run_at(&format!("INSERT INTO app.early (k) VALUES ({k})"), Consistency::All)?;
-        consumer.expect(&mut client, &[format!("upsert | {k}")])?;
     }
-    Ok(())
+    let events = [0, 1, 2].map(|k| format!("upsert | {k}"));
+    clients.iter_mut().try_for_each(|client| consumer.clone().expect(client, &events))
 }
 
 /// Checks a cluster whose first `upgraded` nodes run this release.
