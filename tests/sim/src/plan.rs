@@ -30,6 +30,7 @@
 //! seed mod 128 = 98       The scenario in which a node regains a ring partition after cleanup.
 //! seed mod 128 = 118      The scenario in which a replica misses writes to idle tables.
 //! seed mod 128 = 54       The scenario in which a new replica streams from a stale one.
+//! seed mod 128 = 70       The scenario in which a new replica reaches only a stale one.
 //! seed mod 128 = 106      The scenario in which the loss of a replica is accepted.
 //! seed mod 128 = 65       The scenario in which the cluster is secured and rights are revoked.
 //! seed mod 128 = 10       The scenario in which one client writes without waiting.
@@ -133,6 +134,7 @@ impl Plan {
             _ if seed % 64 == 36 => Self::Scenario(Scenario::DeadCells),
             _ if seed % 128 == 118 => Self::Scenario(Scenario::IdleTables),
             _ if seed % 128 == 54 => Self::Scenario(Scenario::StaleRelay),
+            _ if seed % 128 == 70 => Self::Scenario(Scenario::StaleSource),
             _ if seed % 128 == 65 => Self::Scenario(Scenario::Securing),
             _ if seed % 128 == 10 => Self::Scenario(Scenario::ClientOrder),
             _ if seed % 128 == 34 => Self::Scenario(Scenario::ClockAhead),

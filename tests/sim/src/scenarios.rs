@@ -35,6 +35,7 @@ mod shown_once;
 mod spare_repair;
 mod stale_actor;
 mod stale_relay;
+mod stale_source;
 mod stalled_delete;
 mod two_sides;
 mod unseen_writes;
@@ -113,6 +114,8 @@ pub(crate) enum Scenario {
     IdleTables,
     /// A new replica streams from a replica that has missed writes.
     StaleRelay,
+    /// A new replica reaches only the old replica that has missed writes.
+    StaleSource,
     /// The cluster is secured, rights are revoked, and the secret is rotated.
     Securing,
     /// The response to a forwarded increment is lost.
@@ -205,6 +208,7 @@ impl Testbed {
             Scenario::LeftFirst => left_first::run(self, clients).await,
             Scenario::SpareRepair => spare_repair::run(self, clients).await,
             Scenario::StaleRelay => stale_relay::run(self, clients).await,
+            Scenario::StaleSource => stale_source::run(self, clients).await,
             Scenario::IdleTables => idle_tables::run(self, clients).await,
             Scenario::DroppedAndBack => dropped_and_back::run(self, clients).await,
             Scenario::Securing => securing::run(self, clients).await,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use server::store::engine::Family;
 
-use super::{ALL, CLOCK_AHEAD_US, Script, reset_connections};
+use super::{ALL, CLOCK_AHEAD_US, SLOW_COMMIT, Script, reset_connections};
 use crate::scenarios::STEP_MAX;
 
 /// The time for a new store to register and to fetch its rows.
@@ -23,7 +23,8 @@ const REFILLED_AFTER: Duration = Duration::from_millis(1_500);
 const REPLACED_WITHIN: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
-    supersede_proposals(script).await?;
+    // The read of A's own rows waits for its slow disk too.
+    supersede_proposals(script, 2 * SLOW_COMMIT).await?;
     rejoin(script);
     script.read_and_write_some(script.replicas[0]).await
 }
@@ -31,7 +32,7 @@ pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
 pub(super) async fn run_with_rollback(script: &mut Script<'_>) -> Option<()> {
     let host = script.testbed.host(script.replicas[2]);
     let earlier = host.disk().copy();
-    supersede_proposals(script).await?;
+    supersede_proposals(script, Duration::ZERO).await?;
     host.request_rollback(earlier);
     rejoin_after_restart(script).await
 }
@@ -39,7 +40,7 @@ pub(super) async fn run_with_rollback(script: &mut Script<'_>) -> Option<()> {
 pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Option<()> {
     let (testbed, c) = (script.testbed, script.replicas[2]);
     let (disk, damage) = (testbed.host(c).disk(), Bytes::from("damage"));
-    supersede_proposals(script).await?;
+    supersede_proposals(script, Duration::ZERO).await?;
     for key in disk.content(Family::Local).keys().filter(|key| key.starts_with(b"serial/")) {
         disk.overwrite(Family::Local, key, &damage);
     }
@@ -65,11 +66,15 @@ async fn rejoin_after_restart(script: &mut Script<'_>) -> Option<()> {
     script.read_and_write_some(a).await
 }
 
-async fn supersede_proposals(script: &mut Script<'_>) -> Option<()> {
+async fn supersede_proposals(script: &mut Script<'_>, cut_delay: Duration) -> Option<()> {
     let (testbed, [a, b, _]) = (script.testbed, script.replicas);
     script.write_all(a).await?;
     testbed.host(a).jump(CLOCK_AHEAD_US);
-    script.interrupt_writes(async { testbed.part(&[a], &ALL) }).await;
+    let cut = async {
+        tokio::time::sleep(cut_delay).await;
+        testbed.part(&[a], &ALL);
+    };
+    script.interrupt_writes(cut).await;
     script.read_and_write_some(b).await
 }
 

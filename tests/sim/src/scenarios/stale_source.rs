@@ -1,0 +1,39 @@
+//! A new replica reaches only the old replica that has missed writes.
+//!
+//! ```text
+//! 1. A B C are to become A B D. D streams from C, but cannot report that yet.
+//! 2. Writes reach B and C, but not A, whose disk is full.
+//! 3. B and C are cut off. D must not report completion after streaming only from A.
+//! ```
+
+use server::store::memory::Room;
+
+use super::roles::Roles;
+use super::{FETCHED_AFTER, Testbed, read, write};
+use crate::writer::Writer;
+
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+    let (Roles { partition, stays, unasked, leaves, comes, other }, change) = Roles::find(testbed)?;
+    let rows = testbed.rows(partition, clients.len())?;
+    testbed.part(&[comes], &[leaves]);
+    testbed.agree(other, change).await?;
+    testbed.until_known(&[comes, leaves]).await?;
+    testbed.part(&[comes], &[stays, unasked, other]);
+    testbed.join(&[comes], &[leaves]);
+    testbed.pause(FETCHED_AFTER).await;
+    testbed.part(&[comes], &[leaves]);
+    for client in &mut *clients {
+        client.speak_to(unasked);
+    }
+    testbed.host(stays).set_room(Room::ReserveOnly);
+    write(clients, &rows).await;
+    testbed.host(stays).set_room(Room::Ample);
+    testbed.part(&[unasked, leaves], &[stays, other]);
+    testbed.join(&[comes], &[stays, other]);
+    testbed.until_held(partition, &[stays, unasked, comes]).await?;
+    for client in &mut *clients {
+        client.speak_to(stays);
+    }
+    read(clients, &rows).await;
+    Some(())
+}
