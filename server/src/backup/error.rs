@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use repository::RepositoryError;
+use backup_store::RepositoryError;
 
 use super::exports::EXPORTS_MAX;
 use super::manifest::PartError;

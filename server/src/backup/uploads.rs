@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use repository::{Location, Object, Repository, Settings, Upload, UploadProgress};
+use backup_store::{Location, Object, Repository, Settings, Upload, UploadProgress};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 

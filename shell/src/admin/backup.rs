@@ -8,7 +8,7 @@ mod upload;
 
 use std::time::Duration;
 
-use repository::Keep;
+use backup_store::Keep;
 use serde::{Deserialize, Serialize};
 
 use super::http::Answer;

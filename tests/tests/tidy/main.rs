@@ -23,7 +23,7 @@ const CRATES: &[&str] = &[
     "cql/schema",
     "cql/plan",
     "security",
-    "repository",
+    "backup-store",
     "server",
     "driver",
     "shell",

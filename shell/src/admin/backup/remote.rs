@@ -1,7 +1,7 @@
 //! `starling backup --to URL`: takes, lists, verifies and deletes the backups in an object store.
 //! Only taking one needs a cluster.
 
-use repository::{Backup, Keep, Listing, Location, Pruned, Repository, RepositoryError};
+use backup_store::{Backup, Keep, Listing, Location, Pruned, Repository, RepositoryError};
 use serde_json::json;
 
 use super::super::http::AdminError;

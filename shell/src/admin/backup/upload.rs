@@ -10,8 +10,8 @@
 use std::thread;
 use std::time::Duration;
 
+use backup_store::{Backup, Object, Part, Repository, UploadProgress};
 use chrono::DateTime;
-use repository::{Backup, Object, Part, Repository, UploadProgress};
 use serde::Deserialize;
 use serde_json::json;
 

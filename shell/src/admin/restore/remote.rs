@@ -7,7 +7,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use repository::{Backup, Repository, StoredFile};
+use backup_store::{Backup, Repository, StoredFile};
 
 use super::FetchTable;
 use crate::screen::note;
