@@ -1,4 +1,4 @@
-//! Tests whole repositories in a directory. `tests/tests/long/backup/` has those with an S3 server.
+//! Tests whole repositories in a directory. `tests/long/backup/` has those with an S3 server.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};

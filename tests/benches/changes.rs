@@ -12,12 +12,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use futures::future::{try_join, try_join_all};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use harness::cluster::Builder;
+use harness::{Cluster, admin, place, wait};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
-use starling_tests::cluster::Builder;
-use starling_tests::{Cluster, admin, place, wait};
 use tokio::time::{sleep, sleep_until};
 
 /// The number of concurrent writes.

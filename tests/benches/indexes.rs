@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use harness::trend::{Tolerance, ensure_flat};
+use harness::{Cluster, TestRng, wait};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::serialize::row::SerializeRow;
 use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
-use starling_tests::trend::{Tolerance, ensure_flat};
-use starling_tests::{Cluster, TestRng, wait};
 use tokio::time::sleep;
 
 /// The number of rows with each value.

@@ -10,10 +10,10 @@ use std::path::Path;
 
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use harness::{Cluster, wait};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::statement::prepared::PreparedStatement;
-use starling_tests::{Cluster, wait};
 
 const ROWS: i32 = 256;
 const CELLS: i32 = 1_000;

@@ -25,9 +25,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use futures::future::{join, join_all, join3, try_join_all};
+use harness::{Consistency, Reply};
 use ring::Token;
 use server::config::{ByteSize, CdcConfig};
-use tests::{Consistency, Reply};
 use tokio::time::sleep;
 
 use self::consumer::Consumer;

@@ -4,10 +4,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use harness::cql::code::WRITE_TIMEOUT;
+use harness::cql::{self, Ask, Frame, HEADER_BYTES, Reply, opcode};
+use harness::place::CQL_PORT;
 use server::network::{Connection, Network};
-use tests::cql::code::WRITE_TIMEOUT;
-use tests::cql::{self, Ask, Frame, HEADER_BYTES, Reply, opcode};
-use tests::place::CQL_PORT;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 use types::Consistency;

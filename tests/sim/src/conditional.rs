@@ -2,7 +2,7 @@
 //!
 //! A run has a siblings table, a last-write-wins table and a merge table, with two keys each. All
 //! keys are in one ring partition, so that faults can aim at its replicas. The clients record every
-//! operation, and [`tests::checkers::linearizable`] checks the history of each key at the end.
+//! operation, and [`harness::checkers::linearizable`] checks the history of each key at the end.
 //!
 //! ```text
 //! seed mod 9 = 0, 1   Replication factor 3, without moves. Restores are checked at the end.
@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use futures::future::{join_all, try_join_all};
-use tests::checkers::linearizable::{self, WriteId};
+use harness::checkers::linearizable::{self, WriteId};
 
 use self::key::Key;
 use self::layout::Layout;

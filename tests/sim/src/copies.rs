@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use bytes::Bytes;
+use harness::checkers::WriteOutcome;
+use harness::checkers::replicas::{Copy, Difference, differences};
 use ring::HostId;
 use schema::{ClusterMetadata, Conflict, RowCopy, RowKey, Snapshot, TableEpoch, TableId};
 use server::store::engine::Family;
 use server::store::memory::MemoryDisk;
-use tests::checkers::WriteOutcome;
-use tests::checkers::replicas::{Copy, Difference, differences};
 
 use crate::host::{Host, NODES, address};
 use crate::ledger::{Ledger, RowId};

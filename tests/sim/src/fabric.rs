@@ -5,7 +5,7 @@
 //! heals, as after a retransmission. If the cut lasts [`PEER_SILENCE_MAX`], both ends lose the
 //! connection.
 //!
-//! Messages between nodes can also be duplicated and reordered; see [`tests::reorder`].
+//! Messages between nodes can also be duplicated and reordered; see [`harness::reorder`].
 //!
 //! Invariant: the network's behaviour depends only on the seed and on earlier sends and cuts.
 
@@ -22,9 +22,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use harness::reorder::FrameAction;
 use server::clock::Random;
 use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose, QuickAck};
-use tests::reorder::FrameAction;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use turmoil::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use turmoil::net::{TcpListener, TcpStream};

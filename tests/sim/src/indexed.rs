@@ -24,8 +24,8 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::future::{join, join_all, try_join_all};
+use harness::Consistency;
 use server::store::memory::Room;
-use tests::Consistency;
 use tokio::time::sleep;
 
 use self::history::History;

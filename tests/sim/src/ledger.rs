@@ -6,12 +6,12 @@ use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use harness::checkers::WriteOutcome;
+use harness::checkers::echoes::EchoRow;
+use harness::checkers::latest::LatestRow;
+use harness::checkers::merged::MergedRow;
+use harness::checkers::siblings::SiblingRow;
 use ring::PartitionId;
-use tests::checkers::WriteOutcome;
-use tests::checkers::echoes::EchoRow;
-use tests::checkers::latest::LatestRow;
-use tests::checkers::merged::MergedRow;
-use tests::checkers::siblings::SiblingRow;
 use tokio::time::sleep;
 
 use crate::figures::StreamStats;

@@ -19,7 +19,7 @@
 //!      │          scenarios : scripted fault sequences that random faults rarely produce
 //!      │          staleness : an experiment that checks the staleness views
 //!      │          copies    : inspection of the disks
-//!      │          ledger    : the clients' history, checked by tests::checkers
+//!      │          ledger    : the clients' history, checked by harness::checkers
 //!      └ scale ─> experiments on large clusters
 //! ```
 //!

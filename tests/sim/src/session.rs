@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use harness::cql::Ask;
+use harness::{Consistency, Reply};
 use server::clock::Random;
-use tests::cql::Ask;
-use tests::{Consistency, Reply};
 use tokio::time::{sleep, timeout};
 
 use crate::client::{Client, Response};

@@ -16,11 +16,11 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use futures::future::try_join;
+use harness::{Consistency, Reply};
 use ring::Token;
 use schema::Snapshot;
 use server::clock::Random;
 use server::network::PEER_SILENCE_MAX;
-use tests::{Consistency, Reply};
 use tokio::time::sleep;
 
 use self::completeness::DiskWatcher;

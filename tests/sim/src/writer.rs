@@ -15,11 +15,11 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use futures::future::try_join_all;
+use harness::checkers::refusals::{self, RequestKind};
+use harness::checkers::{WriteOutcome, echoes, siblings};
+use harness::cql::blob_literal;
+use harness::{Consistency, Refusal, Reply, Rows};
 use server::clock::Random;
-use tests::checkers::refusals::{self, RequestKind};
-use tests::checkers::{WriteOutcome, echoes, siblings};
-use tests::cql::blob_literal;
-use tests::{Consistency, Refusal, Reply, Rows};
 use tokio::task::spawn_local;
 use tokio::time::sleep;
 

@@ -9,9 +9,9 @@ use std::ops::Range;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use harness::place::scratch;
+use harness::wait::count_of;
 use server::faults::Fault;
-use tests::place::scratch;
-use tests::wait::count_of;
 
 /// A kind of run: its first seed, the number of seeds in `make test`, and the default number in
 /// all. `SIM_SEEDS` overrides the latter.

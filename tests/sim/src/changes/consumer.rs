@@ -7,10 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use harness::cql::blob_literal;
+use harness::cql::code::{INVALID, READ_TIMEOUT, UNAVAILABLE};
+use harness::{Consistency, Refusal, Reply, Rows};
 use server::clock::Random;
-use tests::cql::blob_literal;
-use tests::cql::code::{INVALID, READ_TIMEOUT, UNAVAILABLE};
-use tests::{Consistency, Refusal, Reply, Rows};
 use tokio::time::sleep;
 
 use super::history::{Event, Target};

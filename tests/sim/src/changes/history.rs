@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-use tests::checkers::WriteOutcome;
+use harness::checkers::WriteOutcome;
 
 use crate::tables::Table;
 

@@ -3,10 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use harness::checkers::{WriteOutcome, refusals};
+use harness::cql::blob_literal;
+use harness::{Consistency, Reply};
 use server::clock::Random;
-use tests::checkers::{WriteOutcome, refusals};
-use tests::cql::blob_literal;
-use tests::{Consistency, Reply};
 use tokio::time::sleep;
 
 use super::history::Target;

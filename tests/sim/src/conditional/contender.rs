@@ -4,9 +4,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use harness::checkers::linearizable::{Event, Observed, Operation, Outcome, ReadKind, Write};
+use harness::{Consistency, Reply, Rows};
 use server::clock::Random;
-use tests::checkers::linearizable::{Event, Observed, Operation, Outcome, ReadKind, Write};
-use tests::{Consistency, Reply, Rows};
 use tokio::time::sleep;
 
 use super::key::Key;

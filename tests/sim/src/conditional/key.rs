@@ -3,10 +3,10 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use server::clock::Random;
-use tests::checkers::linearizable::{
+use harness::checkers::linearizable::{
     Change, Condition, Event, Operation, Outcome, ReadKind, Write, WriteId,
 };
+use server::clock::Random;
 
 use super::layout::Layout;
 use crate::ledger::RowId;

@@ -4,9 +4,9 @@
 //! must show the same id in both, because batches are atomic.
 
 use anyhow::{Context as _, Result, bail, ensure};
+use harness::Rows;
+use harness::checkers::linearizable::{Change, Condition, Observed, Write, WriteId};
 use server::clock::Random;
-use tests::Rows;
-use tests::checkers::linearizable::{Change, Condition, Observed, Write, WriteId};
 
 use crate::ledger::RowId;
 use crate::tables::{KEYSPACE, Table};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use tests::Refusal;
-use tests::checkers::linearizable::Outcome;
-use tests::cql::code;
+use harness::Refusal;
+use harness::checkers::linearizable::Outcome;
+use harness::cql::code;
 
 use crate::host::{CONDITIONAL_SKEW_MAX, WRITE_TIMEOUT};
 

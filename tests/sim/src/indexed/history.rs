@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, ensure};
-use tests::checkers::WriteOutcome;
+use harness::checkers::WriteOutcome;
 
 use super::query::{NEAREST, Query, Version};
 use crate::tables::Table;

@@ -1,8 +1,8 @@
 //! The queries of the workload, and the rows that they return.
 
 use anyhow::{Context as _, Result};
+use harness::Rows;
 use server::clock::Random;
-use tests::Rows;
 
 use crate::tables::{KEYSPACE, Table};
 

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
+use harness::checkers::WriteOutcome;
+use harness::cql::Ask;
+use harness::cql::code::{INVALID, READ_TIMEOUT, UNAVAILABLE};
+use harness::{Consistency, Refusal, Reply};
 use server::clock::Random;
-use tests::checkers::WriteOutcome;
-use tests::cql::Ask;
-use tests::cql::code::{INVALID, READ_TIMEOUT, UNAVAILABLE};
-use tests::{Consistency, Refusal, Reply};
 use tokio::time::sleep;
 
 use super::history::History;

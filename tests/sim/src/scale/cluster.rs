@@ -10,12 +10,12 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use futures::future::join_all;
+use harness::cql::Reply;
 use server::clock::{Clock, Random, SystemClock, cpu_time};
 use server::config::Config;
 use server::node::{Environment, Pace, Threads, run_on};
 use server::store::memory::MemoryDisk;
 use server::store::open_in_memory;
-use tests::cql::Reply;
 use tokio::sync::watch;
 use tokio::task::{JoinSet, LocalSet};
 use tokio::time::{Instant, sleep};

@@ -11,9 +11,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tests::cql::Ask;
-use tests::pipelined::{self, COLUMNS, TABLE};
-use tests::{Consistency, Reply};
+use harness::cql::Ask;
+use harness::pipelined::{self, COLUMNS, TABLE};
+use harness::{Consistency, Reply};
 use tokio::time::sleep;
 
 use super::Testbed;

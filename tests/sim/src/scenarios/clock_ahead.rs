@@ -11,8 +11,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use harness::{Consistency, Reply};
 use schema::RowKey;
-use tests::{Consistency, Reply};
 use tokio::time::sleep;
 
 use super::{PURGE_AGE, Testbed};

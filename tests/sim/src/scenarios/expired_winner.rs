@@ -12,7 +12,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tests::checkers::merged::MergedRow;
+use harness::checkers::merged::MergedRow;
 
 use super::{PURGE_AGE, Testbed, read};
 use crate::tables::Table;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tests::{Consistency, Reply};
+use harness::{Consistency, Reply};
 
 use super::Testbed;
 use crate::client::Response;

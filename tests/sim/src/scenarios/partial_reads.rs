@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
+use harness::cql::blob_literal;
+use harness::{Consistency, Reply, Rows};
 use server::store::memory::Room;
-use tests::cql::blob_literal;
-use tests::{Consistency, Reply, Rows};
 
 use super::Testbed;
 use crate::host::NODES;

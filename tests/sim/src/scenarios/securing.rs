@@ -14,6 +14,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
+use harness::Reply;
+use harness::cql::code::UNAUTHORIZED;
+use harness::place::INTERNODE_PORT;
 use ring::StoreId;
 use schema::MetadataChange;
 use schema::access::SecureStep;
@@ -21,9 +24,6 @@ use server::clock::{Clock as _, SystemClock};
 use server::peer::{
     Body, Class, Handshake, Hello, PROTOCOL, PeerRequest, Pool, PoolOptions, Target,
 };
-use tests::Reply;
-use tests::cql::code::UNAUTHORIZED;
-use tests::place::INTERNODE_PORT;
 use tokio::time::sleep;
 use types::Consistency;
 

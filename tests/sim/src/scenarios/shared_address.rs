@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tests::Reply;
+use harness::Reply;
 use tokio::time::sleep;
 
 use super::Testbed;

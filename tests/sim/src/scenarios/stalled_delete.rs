@@ -8,9 +8,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use tests::Consistency::{All, Quorum};
-use tests::Reply;
-use tests::cql::code::READ_TIMEOUT;
+use harness::Consistency::{All, Quorum};
+use harness::Reply;
+use harness::cql::code::READ_TIMEOUT;
 use tokio::time::sleep;
 
 use super::Testbed;

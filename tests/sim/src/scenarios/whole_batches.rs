@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::join;
-use tests::{Consistency, Reply};
+use harness::{Consistency, Reply};
 use tokio::time::sleep;
 
 use super::Testbed;

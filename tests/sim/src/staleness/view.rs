@@ -1,7 +1,7 @@
 //! Reads a staleness view through the CQL port.
 
 use anyhow::{Context as _, Result, bail};
-use tests::{Consistency, Reply, Rows};
+use harness::{Consistency, Reply, Rows};
 use types::Value;
 
 use super::node_at;

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use futures::future::try_join_all;
+use harness::{Consistency, Reply};
 use ring::Token;
 use server::clock::Random;
-use tests::{Consistency, Reply};
 use tokio::time::sleep;
 
 use super::{Experiment, TABLES};

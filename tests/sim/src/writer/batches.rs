@@ -8,9 +8,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, bail};
-use tests::checkers::{WriteOutcome, refusals};
-use tests::cql::blob_literal;
-use tests::{Consistency, Reply};
+use harness::checkers::{WriteOutcome, refusals};
+use harness::cql::blob_literal;
+use harness::{Consistency, Reply};
 
 use super::{AHEAD_MAX, Writer, elapsed, insert};
 use crate::ledger::RowId;

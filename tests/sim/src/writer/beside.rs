@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use tests::cql::blob_literal;
+use harness::cql::blob_literal;
 
 use super::{KEYSPACE, Writer, seen};
 use crate::form::{Form, insert_beside};

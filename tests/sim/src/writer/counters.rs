@@ -6,11 +6,11 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use tests::Reply;
-use tests::checkers::WriteOutcome;
-use tests::checkers::merged::{Effect, WriteId};
-use tests::checkers::refusals::{self, RequestKind};
-use tests::cql::blob_literal;
+use harness::Reply;
+use harness::checkers::WriteOutcome;
+use harness::checkers::merged::{Effect, WriteId};
+use harness::checkers::refusals::{self, RequestKind};
+use harness::cql::blob_literal;
 use tokio::time::sleep;
 
 use super::Writer;

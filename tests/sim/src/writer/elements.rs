@@ -4,8 +4,8 @@
 //! later deleted, overwritten by a value that expires at once, or left alone.
 
 use anyhow::{Result, bail};
-use tests::checkers::WriteOutcome;
-use tests::{Consistency, Reply};
+use harness::checkers::WriteOutcome;
+use harness::{Consistency, Reply};
 
 use super::Writer;
 use crate::tables::{KEYSPACE, Table};

@@ -1,11 +1,11 @@
 //! The workload of merge tables: values, nulls, TTLs, collection elements, deletes and batches.
 //!
 //! Clients send no contexts. Every statement writes its own unique name as each of its values, and
-//! [`tests::checkers::merged`] checks every read.
+//! [`harness::checkers::merged`] checks every read.
 
 use anyhow::{Context as _, Result, bail};
-use tests::checkers::merged::{Change, Effect, Found, MergedRow, increments_of};
-use tests::{Consistency, Reply, Rows};
+use harness::checkers::merged::{Change, Effect, Found, MergedRow, increments_of};
+use harness::{Consistency, Reply, Rows};
 use types::Value;
 
 use super::Writer;

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, bail};
-use tests::checkers::latest::LatestRow;
-use tests::checkers::{WriteOutcome, refusals};
-use tests::{Consistency, Reply};
+use harness::checkers::latest::LatestRow;
+use harness::checkers::{WriteOutcome, refusals};
+use harness::{Consistency, Reply};
 
 use super::{AHEAD_MAX, Writer, elapsed};
 use crate::tables::KEYSPACE;

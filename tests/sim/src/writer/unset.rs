@@ -4,7 +4,7 @@
 //! causal context and with `w` unset. No version may ever lack `w`.
 
 use anyhow::Result;
-use tests::cql::blob_literal;
+use harness::cql::blob_literal;
 
 use super::Writer;
 use crate::tables::{KEYSPACE, Table};

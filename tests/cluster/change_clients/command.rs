@@ -1,0 +1,233 @@
+//! `starling changes` and WATCH, on one node.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, BufRead as _, BufReader};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::manual::{command_lines, examples};
+use harness::terminal::CTRL_C;
+use harness::wait::{self, Outcome};
+use harness::{Client, Cluster, place, prompt};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+const LIMIT: Duration = Duration::from_mins(1);
+
+/// The lines of this many rows do not fit into a pipe, so a command blocks until they are read.
+const ROWS: i64 = 3_000;
+
+#[test]
+fn the_command_and_watch_print_every_change() -> Result<()> {
+    let cluster = Cluster::builder("change-command").nodes(1).start()?;
+    cluster.define(&prompt::SHOP)?;
+    cluster.define(&["CREATE TABLE shop.t (p int, c int, v text, PRIMARY KEY (p, c)) \
+                      WITH conflict = 'lww' AND cdc = true"])?;
+    let (host, client) = (cluster.addresses()[0].to_string(), cluster.nodes()[0].client()?);
+    let mut user = User { host, client, home: place::scratch("change-user")? };
+    user.follow_the_manual().context("the manual")?;
+    user.kill_the_command().context("kills")?;
+    user.read_debezium().context("Debezium")?;
+    user.watch().context("WATCH")?;
+    user.use_bad_positions().context("bad positions")?;
+    cluster.finish()
+}
+
+struct User {
+    host: String,
+    client: Client,
+    home: TempDir,
+}
+
+/// A running command whose output is a pipe.
+struct Running {
+    process: Child,
+    /// The pipe is read only as fast as these lines are taken.
+    lines: Receiver<io::Result<String>>,
+}
+
+impl User {
+    fn follow_the_manual(&mut self) -> Result<()> {
+        const PAGE: &str = "docs/how-to/pipe-changes.md";
+        self.client.run("INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})")?;
+        self.client.run(examples::code(PAGE, "sql")?[0].trim())?;
+        let commands = command_lines(&examples::code(PAGE, "sh")?.concat());
+        commands.iter().try_for_each(|line| self.sh(line).map(drop))?;
+        self.client.run("DELETE FROM shop.carts WHERE who = 'alice'")?;
+        self.sh("printf '{\"cut' >> carts.jsonl")?;
+        commands.iter().try_for_each(|line| self.sh(line).map(drop))?;
+
+        let plain = parse(&self.sh("grep -vx '{\"cut' carts.jsonl")?)?;
+        assert_eq!(field(&plain, "kind"), ["snapshot", "delete"]);
+        assert_eq!(plain[0]["row"], json!({"who": "alice", "items": ["tea"]}));
+        assert_eq!(plain[1]["key"], json!({"who": "alice"}));
+        let debezium = parse(&self.sh("gzip -d < sink.jsonl.gz")?)?;
+        assert_eq!(field(&debezium, "op"), ["r", "d"]);
+        assert_eq!(field(&debezium, "after"), [plain[0]["row"].clone(), Value::Null]);
+        assert_eq!(field(&debezium, "before"), [Value::Null, json!({"who": "alice"})]);
+        Ok(())
+    }
+
+    fn kill_the_command(&mut self) -> Result<()> {
+        let numbers = (0..ROWS).map(|c| c.to_string()).collect::<Vec<_>>().join(",");
+        let update = |v| format!("UPDATE shop.t SET v = '{v}' WHERE p = 1 AND c IN ({numbers})");
+        self.client.run(&update("old"))?;
+
+        // The first row of the snapshot is deleted while the command is down.
+        let mut command = self.start("--snapshot")?;
+        assert_eq!(command.next()?["key"]["c"], 0);
+        drop(command);
+        self.client.run("DELETE FROM shop.t WHERE p = 1 AND c = 0")?;
+        let lines = self.catch_up("--snapshot")?;
+        let (last, snapshot) = lines.split_last().context("no lines")?;
+        assert_eq!(clustering_keys(snapshot), (1..ROWS).collect());
+        assert_eq!((&last["kind"], &last["key"]["c"]), (&json!("delete"), &json!(0)));
+
+        let mut command = self.start("--snapshot")?;
+        self.client.run(&update("new"))?;
+        let mut lines = (0..ROWS / 2).map(|_| command.next()).collect::<Result<Vec<_>>>()?;
+        command.process.kill()?;
+        command.process.wait()?;
+        while let Ok(line) = command.next() {
+            lines.push(line);
+        }
+        lines.extend(self.catch_up("--snapshot")?);
+        ensure!(lines.iter().all(|line| line["kind"] == "upsert" && line["row"]["v"] == "new"));
+        assert_eq!(clustering_keys(&lines), (0..ROWS).collect());
+        Ok(())
+    }
+
+    fn read_debezium(&mut self) -> Result<()> {
+        let mut command = self.start("--debezium")?;
+        self.client.run("DELETE FROM shop.t WHERE p = 1 AND c > 0")?;
+        assert_eq!(command.next()?["before"], json!({"p": 1}));
+        assert_eq!(command.next()?["after"], json!({"p": 1, "c": 0, "v": "new"}));
+        self.client.run("ALTER TABLE shop.t ADD w int")?;
+        self.client.run("UPDATE shop.t SET w = 1 WHERE p = 1 AND c = 0")?;
+        assert_eq!(command.next()?["after"], json!({"p": 1, "c": 0, "v": "new", "w": 1}));
+        self.client.run("ALTER TABLE shop.t DROP w")?;
+        self.client.run("UPDATE shop.t SET v = 'last' WHERE p = 1 AND c = 0")?;
+        assert_eq!(command.next()?["after"], json!({"p": 1, "c": 0, "v": "last"}));
+
+        self.expect_failure("shop.t", 75, "another command uses")?;
+        kill_process(Pid::from_child(&command.process), Signal::TERM)?;
+        assert_eq!(command.status()?, Some(0));
+        ensure!(self.catch_up("")?.is_empty(), "SIGTERM stores the position");
+        Ok(())
+    }
+
+    fn watch(&mut self) -> Result<()> {
+        let mut shell = prompt::person(&self.host, self.home.path())?;
+        shell.type_in("WATCH shop.t")?;
+        shell.read_for(prompt::QUIET);
+        shell.type_in("\r")?;
+        shell.expect("waiting for changes")?;
+        self.client.run("INSERT INTO shop.t (p, c, v) VALUES (2, 0, '\x1b[2J')")?;
+        shell.expect("upsert")?;
+        shell.expect("\\u{1b}[2J")?;
+        shell.type_in(CTRL_C)?;
+        shell.expect(prompt::TAKEN)?;
+        shell.expect(prompt::DRAWN)?;
+        let refusal = prompt::ask(&mut shell, "WATCH shop.missing")?;
+        ensure!(refusal.contains("there is no table shop.missing"), "{refusal}");
+        Ok(())
+    }
+
+    fn use_bad_positions(&mut self) -> Result<()> {
+        let (_, closed_pipe) = io::pipe()?;
+        let process = self.command("shop.t", "")?.stdout(closed_pipe).spawn()?;
+        assert_eq!(Running { process, lines: mpsc::channel().1 }.status()?, Some(1));
+        assert_eq!(self.catch_up("")?.len(), 1, "the position has not passed the unread line");
+
+        self.expect_failure("shop.carts", 76, "change position is invalid")?;
+        self.client.run("TRUNCATE shop.t")?;
+        self.expect_failure("shop.t", 76, "change position is too old")?;
+        for content in ["", "{\"format\":1,\"snap"] {
+            fs::write(self.position_file(), content)?;
+            self.expect_failure("shop.t", 65, "is damaged")?;
+            assert_eq!(fs::read_to_string(self.position_file())?, content);
+        }
+        Ok(())
+    }
+
+    fn position_file(&self) -> PathBuf {
+        self.home.path().join("position")
+    }
+
+    fn command(&self, table: &str, options: &str) -> Result<Command> {
+        let mut command = Command::new(place::binary()?);
+        command.args(["changes", table, "--host", &self.host]).args(options.split_whitespace());
+        command.arg("--position-file").arg(self.position_file());
+        Ok(command)
+    }
+
+    fn start(&self, options: &str) -> Result<Running> {
+        let mut process = self.command("shop.t", options)?.stdout(Stdio::piped()).spawn()?;
+        let pipe = BufReader::new(process.stdout.take().context("no pipe")?);
+        let (sender, lines) = mpsc::sync_channel(0);
+        thread::Builder::new()
+            .spawn(move || pipe.lines().try_for_each(|line| sender.send(line)))?;
+        Ok(Running { process, lines })
+    }
+
+    fn catch_up(&self, options: &str) -> Result<Vec<Value>> {
+        parse(&succeed(self.command("shop.t", options)?.arg("--until-idle"))?)
+    }
+
+    fn expect_failure(&self, table: &str, code: i32, message: &str) -> Result<()> {
+        let Outcome { status, stderr, .. } = wait::run(&mut self.command(table, "")?, LIMIT)?;
+        ensure!(status.code() == Some(code) && stderr.contains(message), "{status}: {stderr}");
+        Ok(())
+    }
+
+    /// Runs a line in which `starling` is the program under test.
+    fn sh(&self, line: &str) -> Result<String> {
+        let line = line.replace("127.0.0.1", &self.host);
+        let script = format!("starling() {{ exec \"$PROGRAM\" \"$@\"; }}; {line}");
+        let mut bash = Command::new("bash");
+        bash.args(["-o", "pipefail", "-c", &script]).env("PROGRAM", place::binary()?);
+        succeed(bash.current_dir(self.home.path()))
+    }
+}
+
+impl Running {
+    fn next(&mut self) -> Result<Value> {
+        Ok(serde_json::from_str(&self.lines.recv_timeout(LIMIT)??)?)
+    }
+
+    fn status(&mut self) -> Result<Option<i32>> {
+        Ok(wait::until("the command to end", LIMIT, || Ok(self.process.try_wait()?))?.code())
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if let Err(error) = self.process.kill().and_then(|()| self.process.wait()) {
+            eprintln!("starling changes may still run: {error}");
+        }
+    }
+}
+
+fn succeed(command: &mut Command) -> Result<String> {
+    let outcome = wait::run(command, LIMIT)?;
+    ensure!(outcome.status.success(), "{command:?}: {}", outcome.stderr);
+    Ok(outcome.stdout)
+}
+
+fn parse(lines: &str) -> Result<Vec<Value>> {
+    lines.lines().map(|line| serde_json::from_str(line).context(line.to_owned())).collect()
+}
+
+fn field(lines: &[Value], name: &str) -> Vec<Value> {
+    lines.iter().map(|line| line[name].clone()).collect()
+}
+
+fn clustering_keys(lines: &[Value]) -> BTreeSet<i64> {
+    lines.iter().filter_map(|line| line["key"]["c"].as_i64()).collect()
+}

@@ -1,0 +1,72 @@
+//! The change stream while nodes are killed, are down, or lose their disks.
+
+use anyhow::{Result, ensure};
+use harness::changes::Event;
+use harness::cluster::settle;
+use harness::cql::code::UNAVAILABLE;
+use harness::{Cluster, log};
+
+use super::{follow, insert, table, upsert};
+
+const ALTER: &str = "ALTER TABLE app.late WITH cdc = true";
+const POSITION: &str = "SELECT change_position() FROM app.late USING CHANGES AFTER null";
+const ACTIVE: &str = "SELECT is_active FROM system_views.change_logs";
+
+#[test]
+fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
+    let builder = Cluster::builder("changes-failures").listed(log::PEER_LOSS);
+    let mut cluster = builder.set("moves.settle=200ms").start_app(&[
+        &table("siblings"),
+        "CREATE TABLE app.late (k int, c int, v text, PRIMARY KEY (k, c))",
+    ])?;
+    cluster.wait_alive()?;
+    let mut client = cluster.node(0).client()?;
+    let mut consumer = follow(&mut client, "siblings")?;
+    client.run(&insert("siblings", 1, "before the kill"))?;
+    cluster.kill_all()?;
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    let mut client = cluster.node(0).client()?;
+    consumer.expect(&mut client, &[upsert(1, "before the kill")])?;
+
+    cluster.node(2).kill()?;
+    cluster.wait_alive()?;
+    client.run(ALTER)?;
+    let (down, warning) = (cluster.addresses()[2].to_string(), client.warnings().concat());
+    ensure!(warning.contains("not confirmed") && warning.contains(&down), "{warning:?}");
+    assert_eq!(client.refusal(POSITION)?.code, UNAVAILABLE);
+    client.run(&insert("siblings", 2, "hinted"))?;
+    consumer.expect(&mut client, &[upsert(2, "hinted")])?;
+    let warning = client.warnings().concat();
+    ensure!(warning.contains(&down), "{warning:?}");
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    let repair = Event { is_repair: true, text: upsert(2, "hinted") };
+    settle("the hint to be an event", || {
+        ensure!(consumer.page(&mut client)?.contains(&repair));
+        Ok(())
+    })?;
+    settle("a position to confirm the log", || {
+        client.rows(POSITION)?;
+        ensure!(client.rows(ACTIVE)?.shown()? == ["true", "true"]);
+        Ok(())
+    })?;
+    let mut late = follow(&mut client, "late")?;
+
+    // One consumer catches up between the two losses, and the other one does not.
+    for node in [2, 1] {
+        client.run(&insert("late", node, "v"))?;
+        cluster.replace_disk(node)?;
+        late.expect(&mut client, &[upsert(node, "v")])?;
+        let with_lost_cursor = late.position.len();
+        settle("the position to forget the first loss", || {
+            late.page(&mut client)?;
+            ensure!(node == 1 || late.position.len() < with_lost_cursor);
+            Ok(())
+        })?;
+    }
+    consumer.expect_refusal(&mut client, "change position has lost its logs")?;
+    cluster.finish()
+}

@@ -1,0 +1,142 @@
+//! A seed that lost its disk has forgotten its promises, so it must not vote.
+
+use anyhow::{Result, ensure};
+use harness::admin::{readiness, status};
+use harness::commands::run_on;
+use harness::{Cluster, log};
+
+/// The keyspace and the table that must survive.
+const DEFINITIONS: &[&str] = &[
+    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
+];
+
+#[test]
+fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
+    let listed = [log::PEER_LOSS, &["cannot vote on cluster metadata", "seed replace"]].concat();
+    let mut cluster = Cluster::builder("emptied").nodes(3).listed(&listed).start()?;
+    cluster.define(DEFINITIONS)?;
+    cluster.node(1).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
+    let before = status(cluster.addresses()[0])?;
+    let old = before.store.clone();
+
+    cluster.node(0).kill()?;
+    cluster.node(0).empty()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_schema()?;
+    let blank = status(cluster.addresses()[0])?;
+    assert_eq!(blank.cluster, before.cluster, "no second cluster");
+    ensure!(blank.store != old, "a wiped directory must get a new store id");
+    ensure!(!blank.acceptors.contains(&blank.store), "it must not vote: {blank:?}");
+    let (_, ready) = readiness(cluster.addresses()[0])?;
+    ensure!(ready.contains("cannot vote on cluster metadata"), "/ready says {ready}");
+    assert_served(&mut cluster)?;
+
+    // One of the two intact seeds is down. The wiped seed must not count towards a majority.
+    cluster.node(2).kill()?;
+    let refusal = cluster.node(1).client()?.refusal("CREATE TABLE app.u (k int PRIMARY KEY)")?;
+    // Match only the common text: proposals to give the wiped node its share may also interfere.
+    ensure!(refusal.message.contains("reads and writes of rows still work"), "{refusal:?}");
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+
+    cluster.command(1, &["seed", "replace", &old, &blank.store])?;
+    cluster.node(2).kill()?;
+    cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_schema()?;
+    assert_served(&mut cluster)?;
+    for node in cluster.addresses() {
+        let status = status(node)?;
+        assert_eq!(status.cluster, before.cluster);
+        ensure!(status.acceptors.contains(&blank.store), "{status:?}");
+        ensure!(!status.acceptors.contains(&old), "{status:?}");
+    }
+    ensure!(cluster.node(0).log()?.contains("seed replace"), "the log does not say what to do");
+    cluster.finish()
+}
+
+/// The last resort: only one of three seeds is left, and it continues alone.
+#[test]
+fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result<()> {
+    let listed = [log::PEER_LOSS, &["seed reform"]].concat();
+    let mut cluster = Cluster::builder("reform").nodes(3).listed(&listed).start()?;
+    cluster.define(DEFINITIONS)?;
+    let before = status(cluster.addresses()[0])?;
+    cluster.node(1).kill()?;
+    cluster.node(2).kill()?;
+    let refusal = cluster.node(0).client()?.refusal("CREATE TABLE app.u (k int PRIMARY KEY)")?;
+    ensure!(refusal.message.contains("did not agree"), "{refusal:?}");
+
+    cluster.command(0, &["seed", "reform", "--force", &before.store])?;
+    cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
+    let repeated = cluster.command(0, &["seed", "reform", "--force", &"0".repeat(32)]);
+    ensure!(repeated.is_err(), "no member has such a store");
+
+    cluster.node(1).start()?;
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_schema()?;
+    cluster.node(2).client()?.run("CREATE TABLE app.v (k int PRIMARY KEY)")?;
+    cluster.wait_schema()?;
+    for node in cluster.addresses() {
+        let after = status(node)?;
+        assert_eq!(after.cluster, before.cluster);
+        assert_eq!(after.acceptors, std::slice::from_ref(&before.store));
+    }
+    cluster.finish()
+}
+
+/// A single node has no peer that could restore its vote or its rows.
+#[test]
+fn a_cluster_of_one_whose_store_is_damaged_serves_again_by_itself() -> Result<()> {
+    let listed = ["damaged", "salvag", "cannot be", "seed reform"];
+    let mut cluster = Cluster::builder("lone")
+        .nodes(1)
+        .listed(&listed)
+        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
+    cluster.node(0).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
+    let before = status(cluster.addresses()[0])?;
+    cluster.node(0).stop()?;
+    let rows = cluster.node(0).data_dir().join("rows");
+    std::fs::write(rows.join("CURRENT"), "MANIFEST-999999\n")?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    assert_served(&mut cluster)?;
+    cluster.define(&["CREATE TABLE app.u (k int PRIMARY KEY)"])?;
+    cluster.node(0).client()?.run("INSERT INTO app.t (k, v) VALUES (2, 'new')")?;
+    let after = status(cluster.addresses()[0])?;
+    ensure!(after.cluster == before.cluster && after.store != before.store, "{after:?}");
+    assert_eq!(after.acceptors, [after.store]);
+    cluster.finish()
+}
+
+/// Every node knows the table and finds the row.
+fn assert_served(cluster: &mut Cluster) -> Result<()> {
+    for node in cluster.nodes() {
+        let rows = node.client()?.rows("SELECT v FROM app.t WHERE k = 1")?;
+        assert_eq!(rows.texts("v")?, ["kept"], "through {}", node.address());
+    }
+    Ok(())
+}
+
+#[test]
+fn seed_replace_says_so_if_it_cannot_remove_the_old_node() -> Result<()> {
+    let listed = [log::PEER_LOSS, &["cannot vote on cluster metadata", "seed replace"]].concat();
+    let mut cluster = Cluster::builder("unremoved").nodes(3).listed(&listed).start()?;
+    // Removing the only replica needs `--accept-loss`.
+    cluster.define_app(1, &DEFINITIONS[1..])?;
+    let nodes = cluster.addresses();
+    let old = status(nodes[0])?.store;
+    cluster.node(0).kill()?;
+    cluster.node(0).empty()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    let new = status(nodes[0])?.store;
+    let outcome = run_on(nodes[0], &["seed", "replace", &old, &new])?;
+    ensure!(outcome.stderr.contains("must still remove the old node"), "{outcome:?}");
+    ensure!(!outcome.status.success() && status(nodes[0])?.acceptors.contains(&new));
+    cluster.finish()
+}

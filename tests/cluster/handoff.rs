@@ -1,0 +1,65 @@
+//! How replicas catch up after downtime: hinted handoff, stand-ins and read repair.
+
+mod hints;
+mod inspect;
+mod purge;
+mod read_repair;
+mod sloppy_reads;
+mod stand_ins;
+
+use std::net::IpAddr;
+use std::thread;
+
+use anyhow::{Context as _, Result, anyhow};
+use harness::{Client, Cluster, Consistency, admin, log};
+
+/// Returns the log phrases that these tests expect.
+fn listed() -> Vec<&'static str> {
+    [log::PEER_LOSS, &["testing.forget_hints"]].concat()
+}
+
+/// Starts a cluster with the keyspace `app` at replication factor 3.
+fn cluster(name: &str, nodes: usize, settings: &[&str], tables: &[&str]) -> Result<Cluster> {
+    let builder = Cluster::builder(name).nodes(nodes).listed(&listed());
+    let cluster = settings.iter().fold(builder, |builder, it| builder.set(it)).start()?;
+    cluster.define_app(3, tables)?;
+    Ok(cluster)
+}
+
+/// Returns the total number of hints on all running nodes.
+fn pending(cluster: &Cluster) -> Result<u64> {
+    cluster.running().map(|node| pending_at(node.address())).sum()
+}
+
+fn pending_at(node: IpAddr) -> Result<u64> {
+    let hints = admin::api(node, "hints")?;
+    let targets = hints["targets"].as_array().context("no targets")?;
+    targets.iter().map(|target| target["pending"].as_u64().context("no count")).sum()
+}
+
+/// Runs `work` on several concurrent clients of one node, passing each its index.
+fn side_by_side(
+    node: IpAddr,
+    clients: usize,
+    work: impl Fn(&mut Client, usize) -> Result<()> + Sync,
+) -> Result<()> {
+    let work = &work;
+    thread::scope(|scope| {
+        let clients: Vec<_> = (0..clients)
+            .map(|number| {
+                scope.spawn(move || {
+                    let mut client = Client::connect(node)?;
+                    work(&mut client, number)
+                })
+            })
+            .collect();
+        clients
+            .into_iter()
+            .try_for_each(|client| client.join().map_err(|_| anyhow!("a client panicked"))?)
+    })
+}
+
+/// The values of a row at this level, through this node.
+fn values(client: &mut Client, table: &str, key: i32, level: Consistency) -> Result<Vec<String>> {
+    client.rows_at(&format!("SELECT v FROM app.{table} WHERE k = {key}"), level)?.texts("v")
+}

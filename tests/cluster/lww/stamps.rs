@@ -1,0 +1,103 @@
+//! Which of two writes wins.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Result, ensure};
+use harness::cluster::settle;
+use harness::cql::code::INVALID;
+use harness::cql::{Batch, BatchStatement};
+use harness::{Client, Cluster};
+use harness::{Consistency, Reply};
+
+use super::{assert_shown, shown};
+
+const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w int) WITH conflict = 'lww'";
+
+#[test]
+fn a_write_without_a_timestamp_is_later_than_what_its_writer_saw() -> Result<()> {
+    let cluster = Cluster::builder("clock").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
+    for round in 0..60 {
+        let client = &mut clients[round % 3];
+        client.run(&format!("INSERT INTO app.t (k, v) VALUES (1, '{round}')"))?;
+        assert_eq!(shown(client, "SELECT v FROM app.t WHERE k = 1")?, [round.to_string()]);
+        client.run(&format!("UPDATE app.t SET v = 'again {round}' WHERE k = 1"))?;
+        let wanted = [format!("again {round}")];
+        assert_eq!(shown(client, "SELECT v FROM app.t WHERE k = 1")?, wanted);
+    }
+    cluster.finish()
+}
+
+#[test]
+fn the_first_write_of_a_restarted_node_is_taken_and_loses_against_a_later_one() -> Result<()> {
+    let mut cluster = Cluster::builder("restarted").start_app(&[TABLE])?;
+    let [mut other, ..] = cluster.clients::<3>()?;
+    for _ in 0..3 {
+        cluster.node(2).kill()?;
+        cluster.node(2).start()?;
+        let mut client = settle("a connection", || cluster.nodes()[2].client())?;
+        client.run("INSERT INTO app.t (k, v) VALUES (1, 'earlier')")?;
+        other.run("INSERT INTO app.t (k, v) VALUES (1, 'later')")?;
+        assert_eq!(shown(&mut client, "SELECT v FROM app.t WHERE k = 1")?, ["later"]);
+    }
+    cluster.finish()
+}
+
+#[test]
+fn all_cells_of_one_statement_win_or_lose_together_under_equal_timestamps() -> Result<()> {
+    let cluster = Cluster::builder("together").start_app(&[TABLE])?;
+    let mut clients = cluster.clients::<3>()?;
+    for key in 0..100 {
+        for (writer, client) in clients.iter_mut().enumerate() {
+            client.run(&format!(
+                "INSERT INTO app.t (k, v, w) VALUES ({key}, '{writer}', {writer}) \
+                 USING TIMESTAMP 5"
+            ))?;
+        }
+        let select = format!("SELECT v, w FROM app.t WHERE k = {key}");
+        let first = shown(&mut clients[0], &select)?;
+        ensure!(["0 | 0", "1 | 1", "2 | 2"].contains(&first[0].as_str()), "{first:?}");
+        assert_shown(&mut clients, &select, &[first[0].as_str()])?;
+    }
+    cluster.finish()
+}
+
+#[expect(clippy::disallowed_methods, reason = "the client uses its own clock")]
+fn now_us() -> Result<i64> {
+    Ok(i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?)
+}
+
+/// Sends an INSERT with the client's own timestamp, as drivers do.
+fn insert_at(client: &mut Client, key: i32, timestamp: i64) -> Result<Reply> {
+    let text = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'x')");
+    client.batch(&Batch {
+        kind: 0,
+        statements: vec![(BatchStatement::Text(&text), vec![])],
+        level: Consistency::Quorum,
+        timestamp: Some(timestamp),
+    })
+}
+
+#[test]
+fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> Result<()> {
+    let cluster = Cluster::builder("future").start_app(&[TABLE])?;
+    let [mut client, ..] = cluster.clients::<3>()?;
+    let minutes = |count: u64| i64::try_from(Duration::from_mins(count).as_micros());
+    let far = now_us()? + minutes(11)?;
+    let Reply::Refused(refusal) = insert_at(&mut client, 1, far)? else {
+        anyhow::bail!("a far-future timestamp was accepted")
+    };
+    ensure!(refusal.code == INVALID && refusal.message.contains("future_max"), "{refusal:?}");
+    let stated = format!("INSERT INTO app.t (k) VALUES (1) USING TIMESTAMP {far}");
+    assert_eq!(client.refusal(&stated)?.code, INVALID);
+
+    let near = now_us()? + minutes(5)?;
+    ensure!(insert_at(&mut client, 2, near)? == Reply::Void);
+    client.run("UPDATE app.t SET v = 'later, by the server' WHERE k = 2")?;
+    let select = "SELECT v, writetime(v) FROM app.t WHERE k = 2";
+    assert_eq!(shown(&mut client, select)?, [format!("x | {near}")], "no clock was advanced");
+    ensure!(insert_at(&mut client, 3, -7)? == Reply::Void);
+    let select = "SELECT v, writetime(v) FROM app.t WHERE k = 3";
+    assert_eq!(shown(&mut client, select)?, ["x | -7"]);
+    cluster.finish()
+}

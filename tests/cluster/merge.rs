@@ -1,0 +1,34 @@
+//! Merge tables and counters: causality orders the writes of each cell, and reads return one row.
+//!
+//! Replication factor 3, QUORUM unless a test says otherwise.
+
+mod backups;
+mod concurrent;
+mod increments;
+mod keys;
+mod order;
+mod sequential;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::Builder;
+use harness::{Client, Cluster, Consistency, Node};
+
+const KEYSPACE: &str = "CREATE KEYSPACE app WITH replication = \
+                        {'class': 'SimpleStrategy', 'replication_factor': 3} \
+                        AND conflict = 'merge'";
+
+/// Starts a cluster with the keyspace `app` and these tables. Returns a client of each node.
+fn start<const N: usize>(builder: Builder, tables: &[&str]) -> Result<(Cluster, [Client; N])> {
+    let cluster = builder.nodes(N).start()?;
+    cluster.define(&[&[KEYSPACE], tables].concat())?;
+    cluster.wait_alive()?;
+    let clients = cluster.nodes().iter().map(Node::client).collect::<Result<Vec<_>>>()?;
+    Ok((cluster, clients.try_into().ok().context("one client per node")?))
+}
+
+/// Checks the result of a SELECT at ALL.
+fn expect(client: &mut Client, select: &str, wanted: &[&str]) -> Result<()> {
+    let found = client.rows_at(select, Consistency::All)?.shown()?;
+    ensure!(found == wanted, "{select}: {found:?} instead of {wanted:?}");
+    Ok(())
+}

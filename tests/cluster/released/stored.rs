@@ -1,0 +1,206 @@
+//! Data directories and backups that earlier releases wrote.
+//!
+//! Each archive in `tests/data` has the directories `n1` to `n3`, and `expected.json`: queries with
+//! the rows that the release itself returned. From the second release on it also has a `backup`.
+//!
+//! The archive of a secured cluster has its `secret`, and its backup is a tar archive. Its queries
+//! may name a `role`, whose password is "password of ROLE", and a phrase of an expected `error`.
+//!
+//! From the fourth release on, an archive also has these files:
+//!
+//! - `after_backup.json`: queries of what only the data directories have.
+//! - `changes.json`: position files, with the lines that `starling changes` printed after each.
+//! - `repository` and `repository.json`: backups in an object store, and the queries of each.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::settle;
+use harness::commands::{LIMIT, command_on};
+use harness::{Cluster, Consistency, log, place, wait};
+use serde_json::Value;
+use tempfile::TempDir;
+
+#[test]
+fn data_of_the_first_release_opens_whole() -> Result<()> {
+    open_data("72afc4c")
+}
+
+#[test]
+fn data_of_the_second_release_opens_whole() -> Result<()> {
+    open_data("372c66b")
+}
+
+#[test]
+fn data_of_the_third_release_opens_whole() -> Result<()> {
+    open_data("3c78638")
+}
+
+#[test]
+fn data_of_the_fourth_release_opens_whole() -> Result<()> {
+    open_data("7ae50e5")
+}
+
+#[test]
+fn data_of_a_secured_cluster_opens_whole() -> Result<()> {
+    open_data("3c78638-secured")
+}
+
+#[test]
+fn a_backup_of_the_second_release_is_restored_whole() -> Result<()> {
+    restore("372c66b")
+}
+
+#[test]
+fn a_backup_of_the_third_release_is_restored_whole() -> Result<()> {
+    restore("3c78638")
+}
+
+#[test]
+fn a_backup_of_the_fourth_release_is_restored_whole() -> Result<()> {
+    restore("7ae50e5")
+}
+
+#[test]
+fn each_backup_in_an_object_store_of_the_fourth_release_is_restored_whole() -> Result<()> {
+    let archive = unpack("7ae50e5")?;
+    let directory = archive.path().to_str().context("the path is not UTF-8")?;
+    let url = format!("file://{directory}/repository");
+    for backup in entries(&archive, "repository.json")? {
+        let cluster = Cluster::builder("released-objects").nodes(1).start()?;
+        let name = text(&backup, "name")?;
+        cluster.command(0, &["restore", name, "--from", &url, "--work-dir", directory])?;
+        let queries = backup["expected"].as_array().context("a backup has no queries")?;
+        queries.iter().try_for_each(|query| check(&cluster, false, query))?;
+        cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_backup_of_a_secured_cluster_is_restored_whole() -> Result<()> {
+    restore("3c78638-secured")
+}
+
+#[test]
+fn a_backup_of_a_secured_cluster_has_its_passwords_and_grants() -> Result<()> {
+    let archive = unpack("3c78638-secured")?;
+    let cluster = Cluster::builder("released-roles").nodes(1).secured().start()?;
+    let directory = archive.path().to_str().context("the path is not UTF-8")?;
+    let secret = cluster.secret_file().display().to_string();
+    let (backup, options) = (format!("{directory}/backup"), ["--roles", "--secret-file", &secret]);
+    cluster.command(0, &[&["restore", &backup, "--work-dir", directory], &options[..]].concat())?;
+    let mut queries = entries(&archive, "expected.json")?;
+    // The grants of the new cluster's `admin` are not those in the backup.
+    queries.retain(|query| query["role"].is_string() && query["cql"] != "LIST ALL PERMISSIONS");
+    ensure!(!queries.is_empty(), "expected.json has no query of a role");
+    queries.iter().try_for_each(|query| check(&cluster, true, query))?;
+    cluster.finish()
+}
+
+fn open_data(name: &str) -> Result<()> {
+    let archive = unpack(name)?;
+    let secret = archive.path().join("secret");
+    // The nodes have new addresses, and look for each other at the old ones first.
+    let builder = Cluster::builder("released-data").listed(log::PEER_LOSS);
+    let mut cluster = if secret.exists() { builder.secured() } else { builder }.build()?;
+    for (node, name) in cluster.nodes().iter().zip(["n1", "n2", "n3"]) {
+        fs::rename(archive.path().join(name), node.data_dir())?;
+    }
+    if secret.exists() {
+        fs::copy(&secret, cluster.secret_file())?;
+    }
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    let count = "SELECT count(*) FROM r.series_lww";
+    for node in cluster.nodes() {
+        settle("all replicas", || node.client()?.rows_at(count, Consistency::All))?;
+    }
+    for query in entries(&archive, "expected.json")? {
+        check(&cluster, secret.exists(), &query)?;
+    }
+    if archive.path().join("changes.json").exists() {
+        for query in entries(&archive, "after_backup.json")? {
+            check(&cluster, false, &query)?;
+        }
+        check_changes(&cluster, &archive)?;
+    }
+    cluster.finish()
+}
+
+/// Restores a backup into a new cluster. That restores no roles.
+fn restore(name: &str) -> Result<()> {
+    let archive = unpack(name)?;
+    let cluster = Cluster::builder("released-backup").start()?;
+    let directory = archive.path().to_str().context("the path is not UTF-8")?;
+    cluster.command(0, &["restore", &format!("{directory}/backup"), "--work-dir", directory])?;
+    cluster.wait_schema()?;
+    for query in entries(&archive, "expected.json")?.iter().filter(|query| query["role"].is_null())
+    {
+        check(&cluster, false, query)?;
+    }
+    cluster.finish()
+}
+
+fn unpack(name: &str) -> Result<TempDir> {
+    let directory = place::scratch("released")?;
+    let mut tar = Command::new("tar");
+    tar.args(["--zstd", "--no-same-owner", "-xf"])
+        .arg(place::repository().join(format!("tests/data/{name}.tar.zst")));
+    let status = tar.arg("-C").arg(directory.path()).status()?;
+    ensure!(status.success(), "{tar:?}: {status}");
+    Ok(directory)
+}
+
+fn entries(archive: &TempDir, file: &str) -> Result<Vec<Value>> {
+    let entries: Vec<Value> = serde_json::from_slice(&fs::read(archive.path().join(file))?)?;
+    ensure!(!entries.is_empty(), "{file} is empty");
+    Ok(entries)
+}
+
+fn text<'a>(entry: &'a Value, field: &str) -> Result<&'a str> {
+    entry[field].as_str().with_context(|| format!("an entry has no {field}"))
+}
+
+fn lines<'a>(entry: &'a Value, field: &str) -> Result<Vec<&'a str>> {
+    let lines = entry[field].as_array().with_context(|| format!("an entry has no {field}"))?;
+    Ok(lines.iter().filter_map(Value::as_str).collect())
+}
+
+/// Continues from each position, and compares the events apart from repairs and duplicates.
+fn check_changes(cluster: &Cluster, archive: &TempDir) -> Result<()> {
+    let file = archive.path().join("position").display().to_string();
+    let is_write = |line: &&str| line.contains(r#""is_repair":false"#);
+    for entry in entries(archive, "changes.json")? {
+        fs::write(&file, text(&entry, "position_file")?)?;
+        let words = ["changes", text(&entry, "table")?, "--position-file", &file, "--until-idle"];
+        let printed = cluster.command(0, &words)?;
+        let expected: BTreeSet<_> = lines(&entry, "lines")?.into_iter().filter(is_write).collect();
+        assert_eq!(printed.lines().filter(is_write).collect::<BTreeSet<_>>(), expected);
+    }
+    Ok(())
+}
+
+/// Runs a query, and compares its `rows` in their order or looks for the phrase that it `contains`.
+fn check(cluster: &Cluster, is_secured: bool, query: &Value) -> Result<()> {
+    let cql = text(query, "cql")?;
+    let mut shell = command_on(cluster.addresses()[0], &["shell", "--format", "json", "-e", cql])?;
+    if is_secured {
+        shell.arg("--secret-file").arg(cluster.secret_file());
+    }
+    if let Some(role) = query["role"].as_str() {
+        shell.args(["--user", role]).env("STARLING_PASSWORD", format!("password of {role}"));
+    }
+    let outcome = wait::run(&mut shell, LIMIT)?;
+    let is_refused = |error| !outcome.status.success() && outcome.stderr.contains(error);
+    let is_right = query["error"].as_str().map_or(outcome.status.success(), is_refused);
+    ensure!(is_right, "{query}: {outcome:?}");
+    if let Some(phrase) = query["contains"].as_str() {
+        ensure!(outcome.stdout.contains(phrase), "{query}: {outcome:?}");
+    } else {
+        assert_eq!(outcome.stdout.lines().collect::<Vec<_>>(), lines(query, "rows")?, "{cql}");
+    }
+    Ok(())
+}

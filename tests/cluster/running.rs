@@ -1,0 +1,96 @@
+//! Long statements leave room for others, are listed, and can be stopped.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::cluster::settle;
+use harness::cql::{Ask, code, frame_bytes, opcode, query_body, read_reply};
+use harness::{Client, Cluster, Consistency, Reply, admin, commands, wait};
+
+const LIMIT: Duration = Duration::from_secs(20);
+
+/// So many scans share one connection that the last of them does not end during the test.
+const SCANS: i16 = 1_000;
+
+/// Sends a statement many times, without waiting.
+fn send_all(client: &mut Client, statement: &str, level: Consistency, count: i16) -> Result<()> {
+    let body = query_body(statement, &Ask::at(level));
+    let frames = (0..count).flat_map(|stream| frame_bytes(4, stream, opcode::QUERY, &body));
+    client.send(&frames.collect::<Vec<_>>())
+}
+
+#[test]
+fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> Result<()> {
+    let table =
+        "CREATE TABLE app.t (p int, n int, c int, PRIMARY KEY (p, n)) WITH conflict = 'lww'";
+    // With the default timeout, a slow machine refuses the scans that wait for memory.
+    let builder = Cluster::builder("running").set("node.threads=1").set("timeouts.read=10m");
+    let cluster = builder.start_app(&[table])?;
+    let [mut scanner, mut operator, _] = cluster.clients()?;
+    let numbers = (0..5_000).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
+    for p in 0..20 {
+        let update = format!("UPDATE app.t SET c = 1 WHERE p = {p} AND n IN ({numbers})");
+        scanner.run_at(&update, Consistency::All)?;
+    }
+    send_all(&mut scanner, "SELECT count(*) FROM app.t", Consistency::LocalOne, SCANS)?;
+    let mut listed = || operator.rows("SELECT id, statement FROM system_views.cluster_statements");
+    let id = wait::until("a listed scan", LIMIT, || {
+        let rows = listed()?;
+        let at = rows.texts("statement")?.iter().rposition(|it| it.contains("count(*)"));
+        at.map(|at| Ok(rows.text(at, "id")?.to_owned())).transpose()
+    })?;
+    cluster.nodes()[0].client()?.rows("SELECT c FROM app.t WHERE p = 0 AND n = 0")?;
+    ensure!(admin::is_ready(cluster.addresses()[0]));
+
+    ensure!(cluster.command(2, &["cancel", &id])?.contains("cancelled the statement"));
+    let refusal = loop {
+        if let (Reply::Refused(refusal), _) = read_reply(&scanner.receive()?)? {
+            break refusal;
+        }
+    };
+    assert_eq!(
+        (refusal.code, &*refusal.message),
+        (code::INVALID, "an operator has cancelled the statement")
+    );
+    let again = commands::run_on(cluster.addresses()[2], &["cancel", &id])?;
+    ensure!(
+        !again.status.success() && again.stderr.contains("no statement with this id"),
+        "{again:?}"
+    );
+
+    drop(scanner);
+    wait::until("the end of all scans", LIMIT, || Ok((listed()?.count() == 0).then_some(())))?;
+    cluster.finish()
+}
+
+#[test]
+fn an_increment_whose_result_does_not_fit_is_not_reported_as_overloaded() -> Result<()> {
+    const HELD_BYTES: usize = 400_000;
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, n counter, v text)";
+    let cluster = Cluster::builder("unsent").set("cql.memory_max=512KiB").start_app(&[table])?;
+    let mut client = cluster.nodes()[0].client()?;
+    client
+        .run(&format!("UPDATE app.t SET v = '{}', n = n + 0 WHERE k = 0", "x".repeat(300_000)))?;
+    let wait_used = |client: &mut Client, bytes: usize| {
+        settle("the memory of requests", || {
+            let view = "SELECT used_bytes FROM system_views.memory WHERE part = 'requests'";
+            let used = client.rows(view)?.integer_at(0, 0)?;
+            ensure!(usize::try_from(used)? == bytes, "{used} bytes are used instead of {bytes}");
+            Ok(())
+        })
+    };
+    // An unfinished request keeps so much memory that the row does not fit beside it.
+    wait_used(&mut client, 0)?;
+    let mut holder = cluster.nodes()[0].client()?;
+    holder.send(&frame_bytes(4, 0, opcode::QUERY, &vec![0; HELD_BYTES])[..HELD_BYTES])?;
+    wait_used(&mut client, HELD_BYTES)?;
+    let increment = "UPDATE app.t SET n = n + 1 WHERE k = 0 RETURNING n, v";
+    let refusal = client.refusal(increment)?;
+    let is_applied = refusal.message.starts_with("the write was applied");
+    ensure!(refusal.code == code::WRITE_TIMEOUT && is_applied, "{refusal:?}");
+
+    drop(holder);
+    wait_used(&mut client, 0)?;
+    assert_eq!(client.rows(increment)?.integer_at(0, 0)?, 2, "both increments have counted");
+    cluster.finish()
+}

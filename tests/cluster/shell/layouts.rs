@@ -1,0 +1,66 @@
+//! Terminals get layouts that fit in 100 columns, and scripts get the complete ones.
+
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::settle;
+use harness::commands::{starling, succeed};
+use harness::prompt::{ask, person};
+use harness::terminal::{CTRL_D, plain};
+use harness::{Cluster, Terminal, place};
+
+fn ensure_fits(text: &str) -> Result<()> {
+    ensure!(text.lines().all(|line| line.chars().count() <= 100), "too wide:\n{text}");
+    Ok(())
+}
+
+#[test]
+fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
+    let cluster = Cluster::builder("layouts").start()?;
+    cluster.wait_alive()?;
+    cluster.define(&[
+        "CREATE KEYSPACE zoo WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 3}",
+        "CREATE TABLE zoo.pets (name text PRIMARY KEY, age int)",
+    ])?;
+    let (home, host) = (place::scratch("layouts")?, cluster.addresses()[0].to_string());
+    let script = |line: &str| succeed(&["shell", &host, "-e", line]);
+    let mut shell = person(&host, home.path())?;
+
+    let ring = ask(&mut shell, "SHOW RING")?;
+    ensure_fits(&ring)?;
+    assert_eq!(ring.matches(":7000 | datacenter1 | rack1 | up").count(), 3, "{ring}");
+    ensure!(ring.contains("86 | 33.6% |") && ring.contains("85 | 33.2% |"), "{ring}");
+    assert_eq!(script("SHOW RING")?.lines().count(), 2 + 256);
+    assert_eq!(script("SHOW RING ALL")?, script("SHOW RING")?);
+
+    let first_keyspace = |text: String| {
+        text.lines().find_map(|line| line.strip_prefix("Keyspace ")).map(str::to_owned)
+    };
+    assert_eq!(first_keyspace(ask(&mut shell, "\\d")?).as_deref(), Some("zoo"));
+    assert_eq!(first_keyspace(script("\\d")?).as_deref(), Some("system"));
+
+    ask(&mut shell, "TRACING ON")?;
+    let trace = ask(&mut shell, "INSERT INTO zoo.pets (name, age) VALUES ('rex', 3);")?;
+    ensure_fits(&trace)?;
+    let times = trace.lines().filter_map(|line| line.split_once('|')?.0.trim().parse().ok());
+    let times: Vec<f64> = times.collect();
+    ensure!(times.len() > 5 && times.is_sorted(), "{trace}");
+    let session = trace.lines().find_map(|line| line.strip_prefix("Tracing session: "));
+    let whole = script(&format!("SHOW SESSION {}", session.context("no trace id")?))?;
+    ensure!(whole.contains("| source_elapsed | client"), "{whole}");
+    shell.type_in(CTRL_D)?;
+    shell.finish()?;
+
+    let whole = settle("a status with all nodes up", || succeed(&["status", "--host", &host]))?;
+    ensure!(whole.contains("| store id"), "{whole}");
+    let mut status =
+        Terminal::start(Command::new(place::binary()?).args(["status", "--host", &host]))?;
+    let narrow = plain(&status.settle(|seen| seen.matches("| replica").count() == 3)?);
+    ensure_fits(&narrow)?;
+
+    let refused = starling(&["shell", &host, "-e", "\\node kill 1"])?;
+    assert_eq!(refused.status.code(), Some(1));
+    ensure!(refused.stderr.contains("only in the shell of `starling playground`"), "{refused:?}");
+    cluster.finish()
+}

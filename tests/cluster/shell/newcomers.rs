@@ -1,0 +1,51 @@
+//! What a new user tries first, and the mistakes that must do no harm.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use harness::commands::{starling, succeed};
+use harness::{Cluster, place};
+
+#[test]
+fn first_attempts_work_or_say_what_to_type() -> Result<()> {
+    let cluster = Cluster::builder("newcomers").nodes(1).start()?;
+    cluster.define_app(1, &["CREATE TABLE app.carts (who text PRIMARY KEY, v int)"])?;
+    let host = cluster.addresses()[0].to_string();
+    let shell = |text: &str| starling(&["shell", "--host", &host, "-e", text]);
+    ensure!(succeed(&["status", &host])?.contains("datacenter1"));
+    let wrong = starling(&["status", &format!("{host}:9042")])?;
+    ensure!(wrong.stderr.contains(&format!("try {host}:7080")), "{wrong:?}");
+    for (topic, text) in [("staleness", "SHOW STALENESS"), ("lock", "fencing"), ("vector", "ANN")] {
+        let help = shell(&format!("HELP {topic}"))?;
+        ensure!(help.stdout.contains(text) && help.stderr.is_empty(), "{help:?}");
+    }
+
+    shell("INSERT INTO app.carts (who, v) VALUES ('bob', 1)")?;
+    let shown = shell("SHOW SIBLINGS app.carts 'bob'")?;
+    ensure!(shown.stdout.contains("only version, written 2"), "{shown:?}");
+    for command in ["SIBLINGS", "CONFLICTS", "REPLICAS"] {
+        let said = shell(&format!("SHOW {command} app.carts bob"))?.stderr;
+        ensure!(said.contains("needs single quotes: 'bob'") && !said.contains("SELECT"), "{said}");
+    }
+    let unbound = shell("DELETE FROM app.carts USING CONTEXT ? WHERE who = 'bob'")?;
+    ensure!(unbound.stderr.contains("first SELECT context()"), "{unbound:?}");
+    cluster.finish()
+}
+
+#[test]
+fn a_refused_export_keeps_the_previous_file() -> Result<()> {
+    let cluster = Cluster::builder("refused-export").nodes(1).secured().start()?;
+    let directory = place::scratch("refused-export")?;
+    let [file, password] = ["t.csv", "password"].map(|name| directory.path().join(name));
+    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    cluster.define(&["CREATE ROLE guest WITH LOGIN = true AND PASSWORD = 'guessed'"])?;
+    fs::write(&file, "previous")?;
+    fs::write(&password, "guessed")?;
+    let (host, copy) = (cluster.addresses()[0], format!("COPY app.t TO '{}'", file.display()));
+    let login = format!("--password-file={}", password.display());
+    let refused = starling(&["shell", &host.to_string(), "-u", "guest", &login, "-e", &copy])?;
+    ensure!(refused.stderr.contains("no SELECT permission"), "{refused:?}");
+    assert_eq!(fs::read_to_string(&file)?, "previous");
+    assert_eq!(fs::read_dir(directory.path())?.count(), 2, "the export has left a file");
+    cluster.finish()
+}

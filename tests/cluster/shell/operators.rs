@@ -1,0 +1,92 @@
+//! The commands for operators, and the playground.
+
+use std::net::{Ipv6Addr, TcpListener};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::settle;
+use harness::commands::{rows, succeed};
+use harness::{Cluster, place, wait};
+use serde_json::Value;
+
+#[test]
+fn status_and_ring_are_there_for_people_and_for_programs() -> Result<()> {
+    let cluster = Cluster::builder("status").start()?;
+    let host = cluster.addresses()[0].to_string();
+    // `status` fails until the node sees all peers up, which can be slightly after it is ready.
+    settle("a status with all nodes up", || succeed(&["status", "--host", &host]))?;
+    let status: Value = serde_json::from_str(&succeed(&["status", "--json", "--host", &host])?)?;
+    assert_eq!(status["members"].as_array().map(Vec::len), Some(3));
+    let ring: Value = serde_json::from_str(&succeed(&["ring", "--json", "--host", &host])?)?;
+    assert_eq!(ring["partitions"].as_array().map(Vec::len), Some(256));
+    let text = succeed(&["status", "--host", &host])?;
+    for node in cluster.addresses() {
+        ensure!(text.contains(&node.to_string()), "{node} is not in {text}");
+    }
+    cluster.finish()
+}
+
+#[test]
+fn status_shows_nodes_that_make_different_tables() -> Result<()> {
+    let builder = Cluster::builder("defaults").set_on(1, "tables.default_conflict=lww");
+    let cluster = builder.start()?;
+    let host = cluster.addresses()[0].to_string();
+    wait::until("the other node's configuration", Duration::from_secs(30), || {
+        let text = succeed(&["status", "--host", &host]).unwrap_or_default();
+        let said = text.lines().find(|line| line.contains("tables.default_conflict differs"));
+        Ok(said.map(str::to_owned))
+    })
+    .and_then(|said| {
+        let other = format!("lww on {}:7000", cluster.addresses()[1]);
+        ensure!(said.contains(&other) && said.contains("siblings on"), "{said}");
+        Ok(())
+    })?;
+    cluster.finish()
+}
+
+/// A process that is killed on drop.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // It may have exited already.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_node_and_its_tools_speak_over_ipv6() -> Result<()> {
+    TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).context("this machine has no IPv6")?;
+    let (_lock, directory) = (place::lock("ipv6")?, place::scratch("ipv6")?);
+    let mut node = Command::new(place::binary()?);
+    node.args(["serve", "--listen", "::1", "--data-dir"]).arg(directory.path());
+    let _node = Running(node.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
+    settle("the node on ::1", || succeed(&["status", "--ready", "--host", "::1"]))?;
+    ensure!(succeed(&["status", "--host", "[::1]:7080"])?.contains("[::1]:9042"));
+    let select = "SELECT rpc_address FROM system.local";
+    let shown = succeed(&["shell", "::1", "--format", "json", "-e", select])?;
+    assert_eq!(rows(&shown, "rpc_address"), ["::1"]);
+    Ok(())
+}
+
+/// Runs on the playground's default addresses, which begin with 127.0.0.1.
+#[test]
+fn a_playground_serves_statements_and_leaves_nothing_running() -> Result<()> {
+    let _lock = place::lock("playground")?;
+    let directory = place::scratch("playground")?;
+    let path = directory.path().to_str().context("the name is not UTF-8")?;
+    let keyspace = "CREATE KEYSPACE k WITH replication = \
+                    {'class': 'SimpleStrategy', 'replication_factor': 3}";
+    let table = "CREATE TABLE k.t (k int PRIMARY KEY, v text)";
+    let insert = "INSERT INTO k.t (k, v) VALUES (1, 'x') USING CONSISTENCY ALL";
+    let select = "SELECT v FROM k.t WHERE k = 1";
+    let arguments = ["playground", "--dir", path, "--format", "json"];
+    let first = [&arguments[..], &["-e", keyspace, "-e", table, "-e", insert, "-e", select]];
+    assert_eq!(rows(&succeed(&first.concat())?, "v"), ["x"]);
+    // The same ports and directories are free again, and what was written is there.
+    let second = [&arguments[..], &["-e", select]].concat();
+    assert_eq!(rows(&succeed(&second)?, "v"), ["x"]);
+    Ok(())
+}

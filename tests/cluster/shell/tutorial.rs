@@ -1,0 +1,122 @@
+//! Runs `docs/tutorial.md` exactly as it is printed.
+//!
+//! The `sh` block opens the playground. Each `sql` block is typed into its shell, and must print
+//! the `text` block that follows. Only these may differ: times, the padding of tables, the counts
+//! in a sloppy quorum's warning, and the columns that a comment between the two blocks names, as in
+//! `<!-- varies: pid -->`. That comment may also name the `row order`.
+//!
+//! `TRANSCRIPTS=write` regenerates the `text` blocks that differ; review the diff afterwards.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use harness::commands::LIMIT;
+use harness::prompt::PROMPT;
+use harness::{place, wait};
+
+use super::playground::Playground;
+
+/// How long regeneration waits for the old output of a SHOW before it takes the new one.
+const WRITE_LIMIT: Duration = Duration::from_secs(5);
+
+#[test]
+fn the_tutorial_prints_what_it_shows() -> Result<()> {
+    let path = place::repository().join("docs/tutorial.md");
+    let is_writing = std::env::var_os("TRANSCRIPTS").is_some_and(|it| it == "write");
+    // The parts at odd positions are code blocks.
+    let mut parts: Vec<_> = fs::read_to_string(&path)?.split("```").map(str::to_owned).collect();
+    let (_lock, home) = (place::lock("playground")?, place::scratch("tutorial")?);
+    let start = parts[1].strip_prefix("sh\nstarling ").context("the first block starts it")?;
+    let mut command = Command::new(place::binary()?);
+    command.args(start.split_whitespace()).env("HOME", home.path());
+    let (mut shell, _) = Playground::open(&command)?;
+
+    let steps = parts[3..].chunks_mut(4);
+    ensure!(steps.len() > 10, "the tutorial has too few steps");
+    for step in steps {
+        let [input, between, output, _] = step else { bail!("no output follows {}", step[0]) };
+        let input = input.strip_prefix("sql\n").with_context(|| format!("not input: {input}"))?;
+        let shown = output.strip_prefix("text\n").with_context(|| format!("no output: {input}"))?;
+        let varying = varying_columns(between);
+        let is_shown = |printed: &str| masked(printed, &varying) == masked(shown, &varying);
+        // Handoff and repair run in the background, so a SHOW may have to wait for them.
+        let is_repeatable = input.lines().all(|line| line.starts_with("SHOW "));
+        let (begun, limit) = (wait::now(), if is_writing { WRITE_LIMIT } else { LIMIT });
+        let mut printed = enter(&mut shell, input)?;
+        while !is_shown(&printed) && is_repeatable && begun.elapsed() < limit {
+            printed = enter(&mut shell, input)?;
+        }
+        if !is_shown(&printed) {
+            ensure!(is_writing, "{input}printed\n{printed}instead of\n{shown}");
+            *output = format!("text\n{printed}");
+        }
+    }
+    if is_writing {
+        fs::write(path, parts.join("```"))?;
+    }
+    shell.close()
+}
+
+/// Types each line, and returns all that they print.
+fn enter(shell: &mut Playground, input: &str) -> Result<String> {
+    let mut printed = String::new();
+    for line in input.lines() {
+        let seen = shell.ask(line)?;
+        let seen = seen.strip_suffix(PROMPT).with_context(|| format!("no prompt after {seen}"))?;
+        printed.extend(seen.trim_start_matches('\n').lines().flat_map(|it| [it.trim_end(), "\n"]));
+    }
+    Ok(printed)
+}
+
+/// Returns the columns that a `varies` comment names.
+fn varying_columns(prose: &str) -> Vec<&str> {
+    let names = prose.split_once("<!-- varies: ").and_then(|(_, rest)| rest.split_once(" -->"));
+    names.map_or_else(Vec::new, |(names, _)| names.split(", ").collect())
+}
+
+/// Splits each line into cells, and masks what varies between runs.
+fn masked(text: &str, varying: &[&str]) -> Vec<Vec<String>> {
+    let mut head: Vec<&str> = Vec::new();
+    let mut lines = Vec::new();
+    for line in text.lines() {
+        // A sloppy quorum counts whichever nodes have responded first.
+        let line = match line.splitn(3, ": ").collect::<Vec<_>>()[..] {
+            ["warning", counts, stand_ins] if counts.contains("stand-in") => stand_ins,
+            _ => line,
+        };
+        let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+        let varies = |place| head.get(place).is_some_and(|name| varying.contains(name));
+        let mask = |(place, cell): (usize, &&str)| {
+            if cells.len() == head.len() && varies(place) { String::new() } else { timeless(cell) }
+        };
+        lines.push(cells.iter().enumerate().map(mask).collect());
+        if cells.iter().any(|cell| varying.contains(cell)) {
+            head = cells;
+        }
+    }
+    if varying.contains(&"row order") {
+        lines.sort();
+    }
+    lines
+}
+
+/// Masks durations, dates, times of day and the lengths of rules.
+fn timeless(text: &str) -> String {
+    let mut masked: Vec<&str> = Vec::new();
+    for word in text.split([' ', ',', '(', ')']).filter(|word| !word.is_empty()) {
+        let is_of = |allowed: &str| word.chars().all(|char| allowed.contains(char));
+        let is_unit = matches!(word, "ms" | "s");
+        if is_unit && masked.pop_if(|last| last.parse::<f64>().is_ok()).is_some() {
+            masked.push("DURATION");
+        } else if word.len() > 2 && is_of("-+") {
+            masked.push("RULE");
+        } else if word.len() == 10 && word.matches('-').count() == 2 && is_of("0123456789-") {
+            masked.push("DAY");
+        } else {
+            masked.push(if word.ends_with("+0000") { "TIME" } else { word });
+        }
+    }
+    masked.join(" ")
+}

@@ -1,0 +1,265 @@
+//! Tables that are altered and truncated while they are in use.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use harness::cluster::settle;
+use harness::cql::code::{INVALID, UNAVAILABLE};
+use harness::{Client, Cluster, Consistency, Reply, log};
+
+const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
+
+#[test]
+fn data_of_a_dropped_column_is_never_shown_again() -> Result<()> {
+    let cluster = Cluster::builder("dropped").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut clients = cluster.clients::<3>()?;
+    clients[0].run("INSERT INTO app.t (k, v) VALUES (1, 'old')")?;
+    clients[1].run("ALTER TABLE app.t ADD w int")?;
+    clients[2].run("UPDATE app.t SET w = 5 WHERE k = 1")?;
+    clients[0].run("ALTER TABLE app.t DROP v")?;
+    let refusal = clients[1].refusal("SELECT v FROM app.t WHERE k = 1")?;
+    ensure!(refusal.code == INVALID && refusal.message.contains('v'), "{refusal:?}");
+    clients[2].run("ALTER TABLE app.t ADD v int")?;
+    for client in &mut clients {
+        let rows = client.rows("SELECT k, v, w FROM app.t WHERE k = 1")?;
+        assert_eq!(
+            rows.shown()?,
+            ["1 | null | 5", "1 | null | null"],
+            "two siblings, newest first"
+        );
+    }
+    let context = clients[0].rows("SELECT context() FROM app.t WHERE k = 1")?;
+    let context = harness::cql::blob_literal(context.bytes(0, "context()")?);
+    // The siblings differ only in the dropped column and in w, which is set, so the UPDATE works.
+    let update = format!("UPDATE app.t USING CONTEXT {context} SET w = 6, v = 7 WHERE k = 1");
+    clients[1].run(&update)?;
+    clients[0].run("ALTER TABLE app.t RENAME k TO id")?;
+    for client in &mut clients {
+        assert_eq!(client.rows("SELECT * FROM app.t WHERE id = 1")?.shown()?, ["1 | 7 | 6"]);
+    }
+    cluster.finish()
+}
+
+#[test]
+fn a_dropped_column_neither_shows_its_cells_nor_keeps_rows_alive() -> Result<()> {
+    let cluster = Cluster::builder("dropped-cells").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut clients = cluster.clients::<3>()?;
+    clients[0]
+        .run("CREATE TABLE app.c (k int PRIMARY KEY, v text, w int) WITH conflict = 'lww'")?;
+    clients[0].run("INSERT INTO app.c (k, v, w) VALUES (1, 'old', 1)")?;
+    clients[1].run("UPDATE app.c SET v = 'old' WHERE k = 2")?;
+    clients[2].run("ALTER TABLE app.c DROP v")?;
+    for client in &mut clients {
+        assert_eq!(client.rows("SELECT * FROM app.c")?.shown()?, ["1 | 1"]);
+    }
+    clients[0].run("ALTER TABLE app.c ADD v text")?;
+    for client in &mut clients {
+        assert_eq!(client.rows("SELECT k, v, w FROM app.c")?.shown()?, ["1 | null | 1"]);
+        assert_eq!(client.rows("SELECT k FROM app.c WHERE k = 2")?.count(), 0);
+    }
+    clients[1].run("UPDATE app.c SET v = 'new' WHERE k = 2")?;
+    assert_eq!(clients[2].rows("SELECT v FROM app.c WHERE k = 2")?.texts("v")?, ["new"]);
+    cluster.finish()
+}
+
+/// Each client adds its own column and a shared one. Exactly one succeeds with the shared one.
+#[test]
+fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
+    let cluster = Cluster::builder("alter-race").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let nodes = cluster.addresses();
+    let replies: Vec<(Reply, Reply)> = thread::scope(|scope| {
+        let racing: Vec<_> = (0..9)
+            .map(|number| {
+                let node = nodes[number % nodes.len()];
+                scope.spawn(move || {
+                    let mut client = Client::connect(node)?;
+                    let own = client.query(&format!("ALTER TABLE app.t ADD own_{number} int"))?;
+                    anyhow::Ok((own, client.query("ALTER TABLE app.t ADD shared int")?))
+                })
+            })
+            .collect();
+        racing.into_iter().map(|it| it.join().expect("a client ends")).collect::<Result<_>>()
+    })?;
+    let is_done = |reply: &Reply| matches!(reply, Reply::SchemaChange);
+    ensure!(replies.iter().all(|(own, _)| is_done(own)), "{replies:?}");
+    let lost = |reply: &Reply| {
+        matches!(reply, Reply::Refused(refusal)
+            if refusal.code == INVALID && refusal.message.contains("already exists"))
+    };
+    let won = replies.iter().filter(|(_, shared)| is_done(shared)).count();
+    ensure!(won == 1, "{replies:?}");
+    ensure!(replies.iter().filter(|(_, shared)| lost(shared)).count() == 8, "{replies:?}");
+    cluster.wait_schema()?;
+    for mut client in cluster.clients::<3>()? {
+        client.run("INSERT INTO app.t (k, own_0, own_8, shared) VALUES (2, 0, 8, 9)")?;
+    }
+    cluster.finish()
+}
+
+#[test]
+fn after_truncate_no_node_shows_an_older_row_and_newer_ones_stay() -> Result<()> {
+    let cluster = Cluster::builder("truncate").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut clients = cluster.clients::<3>()?;
+    for key in 0..50 {
+        clients[0].run(&format!("INSERT INTO app.t (k, v) VALUES ({key}, 'old')"))?;
+    }
+    let context = clients[0].rows("SELECT context() FROM app.t WHERE k = 1")?;
+    let context = harness::cql::blob_literal(context.bytes(0, "context()")?);
+    ensure!(clients[1].query("TRUNCATE app.t")? == Reply::Void, "expected a void result");
+    for client in &mut clients {
+        for key in 0..50 {
+            let select = format!("SELECT v FROM app.t WHERE k = {key}");
+            ensure!(client.rows_at(&select, Consistency::One)?.count() == 0, "row {key} is there");
+        }
+    }
+    let stale = format!("INSERT INTO app.t (k, v) VALUES (1, 'x') USING CONTEXT {context}");
+    ensure!(clients[2].refusal(&stale)?.code == INVALID, "the row of that context is gone");
+    clients[2].run("INSERT INTO app.t (k, v) VALUES (1, 'new')")?;
+    for client in &mut clients {
+        assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.texts("v")?, ["new"]);
+    }
+    cluster.finish()
+}
+
+#[test]
+fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> {
+    let mut cluster = Cluster::builder("truncate-down").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut client = cluster.node(0).client()?;
+    client.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
+    cluster.node(2).kill()?;
+    settle("the node to be marked down", || {
+        let refusal = client.refusal_at("SELECT v FROM app.t WHERE k = 1", Consistency::All)?;
+        ensure!(refusal.code == UNAVAILABLE, "{refusal:?}");
+        Ok(())
+    })?;
+    let refusal = client.refusal("TRUNCATE app.t")?;
+    assert_eq!((refusal.code, refusal.counts), (UNAVAILABLE, Some((3, 2))), "{refusal:?}");
+    let down = cluster.addresses()[2];
+    assert_eq!(refusal.message, format!("TRUNCATE needs every node; down: {down}"));
+    assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.texts("v")?, ["kept"]);
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    settle("the node to be alive again", || client.run("TRUNCATE app.t"))?;
+    assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.count(), 0);
+    cluster.finish()
+}
+
+/// A paused node misses the change, resumes with old metadata, and gets a request at once.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "one client blocks while the others continue")]
+fn truncate_waits_for_a_paused_node() -> Result<()> {
+    let mut cluster =
+        Cluster::builder("truncate-sleeper").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut sleeper = cluster.node(2).client()?;
+    let mut awake = cluster.node(0).client()?;
+    awake.run_at("INSERT INTO app.t (k, v) VALUES (1, 'old')", Consistency::All)?;
+    cluster.node(2).pause()?;
+    let truncating = thread::spawn(move || {
+        awake.run("TRUNCATE app.t")?;
+        anyhow::Ok(awake)
+    });
+    thread::sleep(Duration::from_secs(1));
+    let has_waited = !truncating.is_finished();
+    cluster.node(2).resume()?;
+    // If the write was planned before the TRUNCATE, the node executes it again.
+    sleeper.run("INSERT INTO app.t (k, v) VALUES (2, 'raced')")?;
+    let mut awake = truncating.join().expect("TRUNCATE ends")?;
+    ensure!(has_waited, "TRUNCATE answered although a node did not know of it");
+    for client in [&mut awake, &mut sleeper] {
+        let old = client.rows_at("SELECT v FROM app.t WHERE k = 1", Consistency::One)?;
+        ensure!(old.count() == 0, "a truncated row is visible");
+    }
+    sleeper.run("INSERT INTO app.t (k, v) VALUES (3, 'after')")?;
+    assert_eq!(awake.rows("SELECT v FROM app.t WHERE k = 3")?.texts("v")?, ["after"]);
+    cluster.finish()
+}
+
+/// One acknowledged write of a unique row.
+struct Written {
+    key: i32,
+    began: Instant,
+    acknowledged: Instant,
+}
+
+/// Clients write through all nodes during repeated truncates. Writes acknowledged before the last
+/// TRUNCATE began must be gone, and writes begun after it returned must be present.
+#[test]
+fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<()> {
+    let cluster = Cluster::builder("truncate-race").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let nodes = cluster.addresses();
+    let stop = AtomicBool::new(false);
+    let (began, ended, written) = thread::scope(|scope| {
+        let writers: Vec<_> = (0..6_i32)
+            .map(|writer| {
+                let node = nodes[usize::try_from(writer).expect("small") % nodes.len()];
+                let stop = &stop;
+                scope.spawn(move || write_until(node, writer, stop))
+            })
+            .collect();
+        let truncated = truncate_often(nodes[0]);
+        thread::sleep(Duration::from_millis(300));
+        stop.store(true, Ordering::Relaxed);
+        let written = writers
+            .into_iter()
+            .map(|it| it.join().expect("a writer ends"))
+            .collect::<Result<Vec<_>>>();
+        let (began, ended) = truncated?;
+        anyhow::Ok((began, ended, written?.into_iter().flatten().collect::<Vec<_>>()))
+    })?;
+    let mut client = Client::connect(nodes[1])?;
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for Written { key, began: write_began, acknowledged } in written {
+        let rows = client.rows(&format!("SELECT v FROM app.t WHERE k = {key}"))?;
+        let is_there = rows.count() > 0;
+        let place = if acknowledged < began {
+            ensure!(!is_there, "{key} was acknowledged before TRUNCATE began, and is there");
+            "before"
+        } else if write_began > ended {
+            ensure!(is_there, "{key} was written after TRUNCATE, and is lost");
+            "after"
+        } else {
+            "meanwhile"
+        };
+        *counts.entry(place).or_default() += 1;
+    }
+    eprintln!("writes by the last TRUNCATE: {counts:?}");
+    ensure!(counts.contains_key("before") && counts.contains_key("after"), "{counts:?}");
+    cluster.finish()
+}
+
+/// Truncates several times, and returns when the last TRUNCATE began and ended.
+#[expect(clippy::disallowed_methods, reason = "the test orders what it saw by real time")]
+fn truncate_often(node: std::net::IpAddr) -> Result<(Instant, Instant)> {
+    let mut client = Client::connect(node)?;
+    let mut last = None;
+    for _ in 0..8 {
+        thread::sleep(Duration::from_millis(150));
+        let began = Instant::now();
+        client.run("TRUNCATE app.t")?;
+        last = Some((began, Instant::now()));
+    }
+    Ok(last.expect("there were some"))
+}
+
+#[expect(clippy::disallowed_methods, reason = "the test orders what it saw by real time")]
+fn write_until(node: std::net::IpAddr, writer: i32, stop: &AtomicBool) -> Result<Vec<Written>> {
+    let mut client = Client::connect(node)?;
+    let mut written = Vec::new();
+    for number in 0.. {
+        // The last write begins after the last TRUNCATE.
+        let is_last = stop.load(Ordering::Relaxed);
+        let key = writer * 1_000_000 + number;
+        let began = Instant::now();
+        let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'x')");
+        // No node is down, so a TRUNCATE must not make a write fail.
+        client.run(&insert)?;
+        written.push(Written { key, began, acknowledged: Instant::now() });
+        if is_last {
+            break;
+        }
+    }
+    Ok(written)
+}

@@ -1,0 +1,87 @@
+//! What remains visible of a node's failure: events, the time of the outage, and the charts.
+
+use std::fs;
+use std::net::IpAddr;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::settle;
+use harness::commands::{run_on, succeed_on};
+use harness::{Client, Cluster, Consistency, admin, log, wait};
+
+const WRITES: u64 = 20;
+
+#[test]
+fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_charts() -> Result<()> {
+    let builder = Cluster::builder("history").set("cluster.partitions=16").listed(log::PEER_LOSS);
+    // The test may end while the salvaged node is still registering its new store.
+    let builder = builder.seeds(1).listed(log::DAMAGE).listed(&["not a member of the cluster yet"]);
+    let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
+    let nodes = cluster.addresses();
+    let (first, dead) = (nodes[0], format!("{}:7000", nodes[2]));
+    cluster.wait_alive()?;
+    cluster.define(&["ALTER TABLE app.t ADD w int", "TRUNCATE app.t"])?;
+    for change in ["table created", "column w added", "table truncated"] {
+        settle(change, || has_event(first, &format!("schema | app.t | {change} | 3")))?;
+    }
+
+    write(nodes[2])?;
+    settle("the writes to be charted", || is_charted(first))?;
+    let begun_ms = wait::wall_us() / 1_000;
+    cluster.node(2).kill()?;
+    settle("the failure", || has_event(first, &format!("node | {dead} | is down | 2")))?;
+    let member = |node| anyhow::Ok(admin::api(node, "status")?["members"][2].clone());
+    let known = member(first)?;
+    let since_ms = known["down_since_ms"].as_i64().context("no time")?;
+    ensure!((begun_ms..=wait::wall_us() / 1_000).contains(&since_ms), "{known}");
+    ensure!(known["version"] == admin::api(first, "status")?["version"], "{known}");
+    let shown = run_on(first, &["status"])?.stdout;
+    ensure!(shown.contains(&format!("{dead} is down since 2")), "{shown}");
+    let select = "SELECT went_down_at FROM system_views.nodes WHERE state = 'down'";
+    assert_eq!(Client::connect(first)?.rows(select)?.integer_at(0, 0)?, since_ms);
+
+    // A node that starts during the outage learns its time, the release and the past from the others.
+    cluster.node(1).stop()?;
+    cluster.node(1).start()?;
+    settle("the time of the outage", || {
+        ensure!(member(nodes[1])? == known);
+        Ok(())
+    })?;
+    settle("the dead node's writes", || is_charted(nodes[1]))?;
+
+    write(first)?;
+    cluster.node(2).start()?;
+    settle("the return", || has_event(first, &format!("node | {dead} | is up | 2")))?;
+    settle("the handoff", || has_event(first, &format!("handoff | {dead} | received ")))?;
+    ensure!(member(first)?["down_since_ms"].is_null());
+    let shown = succeed_on(first, &["shell", "-e", "SHOW EVENTS schema"])?.stdout;
+    ensure!(shown.contains("column w added") && !shown.contains("is down"), "{shown}");
+
+    cluster.node(2).stop()?;
+    fs::write(cluster.node(2).data_dir().join("rows/DAMAGED"), "marked by a test")?;
+    cluster.node(2).start()?;
+    settle("the salvage", || has_event(first, &format!("store | {dead} | salvaged ")))?;
+    cluster.finish()
+}
+
+fn write(node: IpAddr) -> Result<()> {
+    let mut client = Client::connect(node)?;
+    (0..WRITES).try_for_each(|k| {
+        client.run_at(&format!("INSERT INTO app.t (k, v) VALUES ({k}, 1)"), Consistency::One)
+    })
+}
+
+/// Checks that exactly one event begins with `wanted`.
+fn has_event(node: IpAddr, wanted: &str) -> Result<()> {
+    let select = "SELECT kind, subject, description, seen_by FROM system_views.events";
+    let events = Client::connect(node)?.rows(select)?.shown()?;
+    ensure!(events.iter().filter(|it| it.starts_with(wanted)).count() == 1, "{events:#?}");
+    Ok(())
+}
+
+fn is_charted(node: IpAddr) -> Result<()> {
+    let overview = admin::api(node, "console/overview")?;
+    let points = overview["points"].as_array().context("no points")?;
+    let writes: u64 = points.iter().filter_map(|point| point["writes"].as_u64()).sum();
+    ensure!(writes == WRITES, "{writes} writes: {points:?}");
+    Ok(())
+}

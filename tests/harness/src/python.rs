@@ -1,0 +1,85 @@
+//! Runs Python clients installed from PyPI into a virtual environment.
+//!
+//! The scripts in `python/` take arguments and print one JSON value as their last line.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
+
+use crate::{place, wait};
+
+/// Cassandra's Python driver.
+pub const DRIVER: &str = "cassandra-driver==3.30.1";
+
+/// The Python driver with LZ4 support.
+pub const DRIVER_WITH_LZ4: &str = "cassandra-driver==3.30.1 lz4==4.4.4";
+
+/// LangChain's integrations, and the library on which their Cassandra vector store builds.
+pub const LANGCHAIN: &str = "langchain-community==0.4.2 cassio==0.1.10";
+
+/// Cassandra's shell.
+pub const CQLSH: &str = "cqlsh==6.2.2";
+
+/// Timeout for creating an environment, including downloads.
+const INSTALL_LIMIT: Duration = Duration::from_mins(5);
+
+/// A virtual environment with one package, or a space-separated list of them.
+#[derive(Debug)]
+pub struct Python {
+    interpreter: PathBuf,
+}
+
+impl Python {
+    /// Returns the environment with these packages, created once per target directory.
+    pub fn with(package: &str) -> Result<Self> {
+        let _lock = place::lock("python")?;
+        let home =
+            place::shared()?.join(format!("venv-{}", package.replace("==", "-").replace(' ', "-")));
+        let interpreter = home.join("bin/python");
+        let complete = home.join("complete");
+        if !complete.exists() {
+            make(&home, &interpreter, package)?;
+            fs::write(complete, package)?;
+        }
+        Ok(Self { interpreter })
+    }
+
+    /// Returns a command for a program that the package installed.
+    pub fn command(&self, program: &str) -> Command {
+        Command::new(self.interpreter.with_file_name(program))
+    }
+
+    /// Runs a script of `python/` and returns the JSON in its last line.
+    pub fn run(&self, script: &str, arguments: &[String], limit: Duration) -> Result<Value> {
+        let path = crate::place::repository().join("tests/python").join(script);
+        let mut command = Command::new(&self.interpreter);
+        command.arg(path).args(arguments);
+        let outcome = wait::run(&mut command, limit)?;
+        let (status, stdout, stderr) = (outcome.status, outcome.stdout, outcome.stderr);
+        ensure!(status.success(), "{script} ended with {status}:\n{stdout}\n{stderr}");
+        let last = stdout.trim_end().lines().last().unwrap_or_default();
+        serde_json::from_str(last).with_context(|| format!("{script} printed no JSON: {stdout}"))
+    }
+}
+
+fn make(home: &Path, interpreter: &Path, package: &str) -> Result<()> {
+    if home.exists() {
+        fs::remove_dir_all(home)?; // Left by an interrupted run.
+    }
+    succeed(Command::new("python3").args(["-m", "venv"]).arg(home))?;
+    succeed(
+        Command::new(interpreter)
+            .args(["-m", "pip", "install", "--quiet"])
+            .args(package.split(' ')),
+    )
+}
+
+fn succeed(command: &mut Command) -> Result<()> {
+    let outcome = wait::run(command, INSTALL_LIMIT)?;
+    ensure!(outcome.status.success(), "{command:?} failed: {}", outcome.stderr);
+    Ok(())
+}

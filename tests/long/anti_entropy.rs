@@ -1,0 +1,261 @@
+//! Anti-entropy finds and merges replica differences, at a cost proportional to the difference.
+//!
+//! `ANTI_ENTROPY_ROWS` sets the number of rows; `make prove` uses a million.
+
+use std::net::IpAddr;
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::settle;
+use harness::cql::{Batch, BatchStatement, blob_literal};
+use harness::{Client, Cluster, Consistency, Reply, admin, log, place, wait};
+use serde_json::{Value, json};
+
+/// Rows per CQL partition, written in one batch.
+const PARTITION_ROWS: usize = 10;
+/// Number of concurrent clients.
+const WRITERS: usize = 16;
+/// Size of one value. A stored row with its key is less than three times as large.
+const VALUE_BYTES: usize = 100;
+const ROW_BYTES_MAX: u64 = 3 * VALUE_BYTES as u64;
+/// Number of Merkle tree leaves per table, and the size of one row digest.
+const BUCKETS: u64 = 1 << 14;
+const DIGEST_BYTES: u64 = 16;
+/// Timeout of a repair round, even with a million rows.
+const ROUND_LIMIT: Duration = Duration::from_mins(8);
+
+/// Disables automatic anti-entropy for the length of a test.
+const NEVER: &str = "repair.interval=1day";
+const FORGETS: &str = "testing.forgets=true";
+
+#[expect(clippy::disallowed_methods, reason = "the environment sets the test size")]
+fn row_count() -> usize {
+    std::env::var("ANTI_ENTROPY_ROWS").ok().and_then(|rows| rows.parse().ok()).unwrap_or(100_000)
+}
+
+fn int(number: usize) -> Vec<u8> {
+    i32::try_from(number).expect("the row number fits in i32").to_be_bytes().to_vec()
+}
+
+fn define(cluster: &Cluster) -> Result<()> {
+    cluster.define_app(3, &["CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n))"])
+}
+
+/// Writes `rows` rows through one node, which stamps them all.
+fn load(node: IpAddr, rows: usize) -> Result<()> {
+    let partitions = rows / PARTITION_ROWS;
+    thread::scope(|scope| {
+        let write = |writer| move || write(node, (writer..partitions).step_by(WRITERS));
+        let writers: Vec<_> = (0..WRITERS).map(|writer| scope.spawn(write(writer))).collect();
+        writers.into_iter().try_for_each(|it| it.join().expect("a writer does not panic"))
+    })
+}
+
+fn write(node: IpAddr, partitions: impl Iterator<Item = usize>) -> Result<()> {
+    let mut client = Client::connect(node)?;
+    let Reply::Prepared(id) = client.prepare("INSERT INTO app.t (p, n, v) VALUES (?, ?, ?)")?
+    else {
+        anyhow::bail!("PREPARE failed");
+    };
+    for partition in partitions {
+        let values = |row| {
+            let text = format!("{partition}/{row} {}", "x".repeat(VALUE_BYTES));
+            let text = text.as_bytes()[..VALUE_BYTES].to_vec();
+            vec![Some(int(partition)), Some(int(row)), Some(text)]
+        };
+        let rows = (0..PARTITION_ROWS).map(|row| (BatchStatement::Prepared(&id), values(row)));
+        let batch = Batch {
+            kind: 1,
+            statements: rows.collect(),
+            level: Consistency::Quorum,
+            timestamp: None,
+        };
+        let reply = client.batch(&batch)?;
+        ensure!(reply == Reply::Void, "partition {partition}: {reply:?}");
+    }
+    Ok(())
+}
+
+/// Silently drops one row from each of `rows` CQL partitions on one node's disk.
+fn forget(node: IpAddr, rows: usize, partitions: usize) -> Result<()> {
+    let step = partitions / rows;
+    let hex = |partition| {
+        let literal = blob_literal(&int(partition));
+        literal.trim_start_matches("0x").to_owned()
+    };
+    let keys: Vec<String> = (0..rows).map(|row| hex(row * step)).collect();
+    let asked = json!({ "keyspace": "app", "table": "t", "keys": keys, "rows_each": 1 });
+    let answer = admin::change(node, "testing/forget", &asked)?;
+    ensure!(answer["rows"] == rows, "{answer}");
+    Ok(())
+}
+
+/// Runs `starling repair --wait`, which must succeed, and returns its output.
+fn repair_output(node: IpAddr, more: &[&str]) -> Result<String> {
+    let mut command = Command::new(place::binary()?);
+    command.args(["repair", "--wait", "--host"]).arg(node.to_string()).args(more);
+    let outcome = wait::run(&mut command, ROUND_LIMIT)?;
+    ensure!(outcome.status.success(), "{command:?}: {outcome:?}");
+    Ok(outcome.stdout)
+}
+
+/// Like [`repair_output`], but returns the JSON output.
+fn repair(node: IpAddr, more: &[&str]) -> Result<Value> {
+    let output = repair_output(node, &[&["--json"], more].concat())?;
+    serde_json::from_str(&output).with_context(|| output.clone())
+}
+
+fn number(round: &Value, field: &str) -> Result<u64> {
+    round[field].as_u64().with_context(|| format!("no {field} in {round}"))
+}
+
+/// Returns the bytes exchanged with each peer, in both directions.
+fn traffic(round: &Value) -> Result<Vec<u64>> {
+    let peers = round["peers"].as_object().context("no peers")?.values();
+    peers.map(|it| Ok(number(it, "bytes_sent")? + number(it, "bytes_received")?)).collect()
+}
+
+/// Waits until all nodes report the same digests.
+fn wait_equal(cluster: &Cluster) -> Result<()> {
+    let nodes = cluster.addresses();
+    wait::until_ok("equal digests", Duration::from_mins(2), || {
+        let digests: Vec<_> =
+            nodes.iter().map(|node| admin::api(*node, "digests")).collect::<Result<_>>()?;
+        ensure!(digests.iter().all(|it| *it == digests[0]), "the digests differ");
+        Ok(())
+    })
+}
+
+#[test]
+fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Result<()> {
+    let rows = row_count();
+    let builder = Cluster::builder("anti-entropy").set(NEVER).set(FORGETS);
+    let cluster = builder.listed(&["testing.forgets"]).start()?;
+    define(&cluster)?;
+    let [asked, _, victim] = cluster.addresses()[..] else { anyhow::bail!("three nodes") };
+    let start = wait::now();
+    load(asked, rows)?;
+    wait_equal(&cluster)?;
+    eprintln!("{rows} rows on each of 3 nodes, written in {:?}", start.elapsed());
+    for missing in [10_usize, 100, 1_000, 10_000] {
+        let count = missing as u64;
+        forget(victim, missing, rows / PARTITION_ROWS)?;
+        if missing == 100 {
+            let preview = repair(asked, &["--preview", "--table", "app.t"])?;
+            let shown =
+                ["differences", "mended_here", "mended_there"].map(|it| preview[it].as_u64());
+            ensure!(shown == [Some(count), Some(0), Some(0)], "{preview}");
+        }
+        let round = repair(asked, &[])?;
+        let found = ["differences", "mended_there", "mended_here"].map(|it| round[it].as_u64());
+        ensure!(found == [Some(count), Some(count), Some(0)], "of {missing}: {round}");
+        ensure!(number(&round, "rows_compared")? == 2 * rows as u64, "{round}");
+        let bytes: u64 = traffic(&round)?.iter().sum();
+        let took = number(&round, "took_ms")?;
+        eprintln!("{missing:>6} rows missing: {bytes:>9} bytes, {took} ms, {round}");
+        // The bound holds for 100 rows in a million. Beyond that, each missing row also costs the
+        // row digests of its bucket.
+        let digests =
+            if missing > 100 { 2 * DIGEST_BYTES * (rows as u64 / BUCKETS + 1) } else { 0 };
+        let bytes_max = count * (ROW_BYTES_MAX + digests) + (1 << 20);
+        ensure!(bytes <= bytes_max, "{missing} rows cost {bytes} bytes");
+    }
+    let again = repair(asked, &[])?;
+    ensure!(number(&again, "differences")? == 0, "{again}");
+    let bytes = traffic(&again)?;
+    eprintln!("none missing: {bytes:?} bytes with each peer, {} ms", number(&again, "took_ms")?);
+    ensure!(bytes.iter().all(|bytes| *bytes < 64 << 10), "{bytes:?}");
+    wait_equal(&cluster)?;
+    eprintln!("{}", repair_output(asked, &[])?);
+    cluster.finish()
+}
+
+#[test]
+fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
+    let builder = Cluster::builder("scrub").set("repair.interval=1s").set(FORGETS);
+    let cluster = builder.set("repair.scrub_interval=4s").listed(&["testing.forgets"]).start()?;
+    define(&cluster)?;
+    let nodes = cluster.addresses();
+    load(nodes[0], 2_000)?;
+    wait_equal(&cluster)?;
+    for node in &nodes {
+        forget(*node, 40, 200)?;
+        settle("the rows that vanished", || {
+            let mut client = Client::connect(*node)?;
+            let rows = client.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;
+            let found = rows.integer_at(0, 0)?;
+            ensure!(found == 2_000, "{found} rows");
+            Ok(())
+        })?;
+    }
+    let output = admin::api(nodes[0], "repair")?;
+    let exchanges = output["exchanges"].as_array().context("no exchanges")?;
+    ensure!(exchanges.len() == 2, "{output}");
+    cluster.finish()
+}
+
+#[test]
+fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
+    let builder = Cluster::builder("fence").seeds(1).set(NEVER);
+    let mut cluster = builder.listed(log::PEER_LOSS).start()?;
+    define(&cluster)?;
+    for node in cluster.addresses() {
+        ensure!(admin::api(node, "status")?["fenced"] == false, "a new cluster must not be fenced");
+    }
+    load(cluster.addresses()[0], 5_000)?;
+    wait_equal(&cluster)?;
+    cluster.node(2).stop()?;
+    // Remove the rows but keep the identity, so the node still owns its ring partitions.
+    std::fs::remove_dir_all(cluster.nodes()[2].data_dir().join("rows"))?;
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    let filled = cluster.addresses()[2];
+    ensure!(admin::api(filled, "status")?["fenced"] == false, "the node is ready but still fenced");
+    ensure!(fences_lowered(&cluster)? == 1, "the node must have been fenced once");
+    wait_equal(&cluster)?;
+    let mut client = Client::connect(filled)?;
+    let rows = client.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;
+    ensure!(rows.integer_at(0, 0)? == 5_000, "{rows:?}");
+    // A restart changes nothing.
+    cluster.node(2).stop()?;
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    ensure!(fences_lowered(&cluster)? == 1, "a restart must not fence the node");
+    cluster.finish()
+}
+
+#[test]
+fn a_node_whose_data_was_rolled_back_is_filled_behind_its_fence() -> Result<()> {
+    let builder = Cluster::builder("went-back").seeds(1).set(NEVER);
+    let mut cluster = builder.listed(&[log::PEER_LOSS, &[log::ROLLED_BACK]].concat()).start()?;
+    define(&cluster)?;
+    load(cluster.addresses()[0], 1_000)?;
+    wait_equal(&cluster)?;
+    cluster.node(2).stop()?;
+    cluster.node(2).back_up()?;
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    // The node stamps new siblings and new rows that are not in its backup.
+    load(cluster.addresses()[2], 2_000)?;
+    wait_equal(&cluster)?;
+    cluster.node(2).stop()?;
+    cluster.node(2).go_back()?;
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    ensure!(fences_lowered(&cluster)? == 1, "the node must have been fenced once");
+    // Writes that the node stamps now must not replace any existing version.
+    load(cluster.addresses()[2], 1_000)?;
+    wait_equal(&cluster)?;
+    for node in cluster.addresses() {
+        let rows =
+            Client::connect(node)?.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;
+        ensure!(rows.integer_at(0, 0)? == 4_000, "{rows:?}");
+    }
+    cluster.finish()
+}
+
+fn fences_lowered(cluster: &Cluster) -> Result<usize> {
+    Ok(cluster.nodes()[2].log()?.matches("recovered all rows").count())
+}

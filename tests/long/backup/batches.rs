@@ -1,0 +1,96 @@
+//! Backups that are taken while logged batches are written.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::thread;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::{Cluster, Node, Reply, place, wait};
+
+use super::{LIMIT, done};
+
+const WRITERS: usize = 6;
+const BACKUPS: usize = 4;
+
+/// The CQL partitions that a batch writes in each table.
+const PARTITIONS: usize = 5;
+
+const TABLES: [&str; 2] = ["siblings", "lww"];
+
+/// Writes batches with unique ids until `stop` is set.
+fn write_batches(node: &Node, next: &AtomicI32, stop: &AtomicBool) -> Result<()> {
+    let mut client = node.client()?;
+    while !stop.load(Ordering::Relaxed) {
+        let id = next.fetch_add(1, Ordering::Relaxed);
+        let inserts = TABLES.iter().flat_map(|table| {
+            (0..PARTITIONS)
+                .map(move |p| format!("INSERT INTO app.{table} (id, p) VALUES ({id}, {p});"))
+        });
+        let inserts = inserts.collect::<Vec<_>>().concat();
+        // A batch that times out must be whole or absent too.
+        if let Reply::Refused(refusal) =
+            client.query(&format!("BEGIN BATCH {inserts} APPLY BATCH"))?
+        {
+            eprintln!("batch {id}: {}", refusal.message);
+        }
+    }
+    Ok(())
+}
+
+/// Returns the number of rows of each batch in both tables of a keyspace.
+fn rows_by_batch(node: &Node, keyspace: &str) -> Result<BTreeMap<i32, usize>> {
+    let (mut client, mut counts) = (node.client()?, BTreeMap::new());
+    for table in TABLES {
+        let rows = client.rows(&format!("SELECT id FROM {keyspace}.{table}"))?;
+        for row in 0..rows.count() {
+            *counts.entry(rows.int(row, "id")?).or_default() += 1;
+        }
+    }
+    Ok(counts)
+}
+
+#[test]
+fn every_logged_batch_is_restored_whole_or_not_at_all() -> Result<()> {
+    let home = place::scratch("backup-folders")?;
+    let folder = |number: usize| format!("{}/{number}", home.path().display());
+    let cluster = Cluster::builder("backup-batches").set("cluster.partitions=16").start()?;
+    // With one replica per row, any difference between the checkpoints' moments shows.
+    cluster.define_app(1, &[])?;
+    for table in TABLES {
+        cluster.define(&[&format!(
+            "CREATE TABLE app.{table} (id int, p int, PRIMARY KEY ((id, p))) \
+             WITH conflict = '{table}'"
+        )])?;
+    }
+    let (nodes, next, stop) = (cluster.nodes(), &AtomicI32::new(0), &AtomicBool::new(false));
+    thread::scope(|scope| {
+        let writers = nodes.iter().cycle().take(WRITERS);
+        let writers: Vec<_> =
+            writers.map(|node| scope.spawn(move || write_batches(node, next, stop))).collect();
+        let taken = (0..BACKUPS).try_for_each(|number| {
+            let wanted = next.load(Ordering::Relaxed) + 20;
+            wait::until("more batches", LIMIT, || {
+                Ok((next.load(Ordering::Relaxed) >= wanted).then_some(()))
+            })?;
+            done(&nodes[number % nodes.len()], &["backup", &folder(number)]).map(drop)
+        });
+        stop.store(true, Ordering::Relaxed);
+        writers.into_iter().try_for_each(|it| it.join().ok().context("a writer panicked")?)?;
+        taken
+    })?;
+    for number in 0..BACKUPS {
+        let (folder, keyspace) = (folder(number), format!("copy{number}"));
+        if number % 2 == 0 {
+            done(&nodes[0], &["restore", &folder, "--keyspace", "app", "--into", &keyspace])?;
+        } else {
+            for table in TABLES.map(|table| format!("app.{table}")) {
+                done(&nodes[0], &["restore", &folder, "--table", &table, "--into", &keyspace])?;
+            }
+        }
+        let counts = rows_by_batch(&nodes[0], &keyspace)?;
+        let sizes: BTreeSet<_> = counts.values().copied().collect();
+        let whole = BTreeSet::from([TABLES.len() * PARTITIONS]);
+        ensure!(sizes == whole, "rows by batch in backup {number}: {counts:?}");
+    }
+    cluster.finish()
+}

@@ -1,0 +1,157 @@
+//! The Python driver follows the change stream through kills, joins, decommissions and a lost disk.
+//!
+//! Each write has its own value, which must come in an event that is no repair. `CHANGES_WRITES`
+//! sets the least number of acknowledged writes.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+use std::{fs, thread};
+
+use anyhow::{Result, ensure};
+use harness::cluster::{MOVED_WITHIN, READY_LIMIT};
+use harness::python::{self, Python};
+use harness::{Client, Cluster, Consistency, log, place, wait};
+use serde_json::json;
+
+/// The tables, which are named after their conflict modes.
+const TABLES: [&str; 3] = ["siblings", "merge", "lww"];
+
+const WRITERS: usize = 8;
+/// The writers overwrite this many keys. No two writers share a key.
+const KEYS: usize = 20 * WRITERS;
+/// The writers pause, so that their writes take at least this long.
+const SPREAD: Duration = Duration::from_secs(15);
+/// The number of calls of [`Load::wait_share`].
+const SHARES: usize = 6;
+
+const LIMIT: Duration = Duration::from_mins(12);
+
+/// Writers that use all nodes in turn.
+struct Load {
+    nodes: Vec<IpAddr>,
+    writes_min: usize,
+    acknowledged: AtomicUsize,
+    is_stopped: AtomicBool,
+}
+
+#[test]
+fn the_python_driver_misses_no_write_through_kills_moves_and_a_lost_disk() -> Result<()> {
+    let (driver, directory) = (Python::with(python::DRIVER)?, place::scratch("consumer")?);
+    let directory = directory.path();
+    let mut cluster = start_three_of_six()?;
+    let load = Load {
+        nodes: cluster.addresses(),
+        writes_min: wait::count_of("CHANGES_WRITES", 3_000)?,
+        acknowledged: AtomicUsize::new(0),
+        is_stopped: AtomicBool::new(false),
+    };
+    let mut arguments = vec![load.nodes[0].to_string(), directory.display().to_string()];
+    arguments.extend(TABLES.map(str::to_owned));
+    let found = thread::scope(|scope| {
+        let consumer = scope.spawn(|| driver.run("changes.py", &arguments, LIMIT));
+        let started = wait::until("the consumer's positions", READY_LIMIT, || {
+            Ok(directory.join("started").exists().then_some(()))
+        });
+        let load = &load;
+        let writers: Vec<_> = (0..WRITERS).map(|it| scope.spawn(move || load.write(it))).collect();
+        let disturbed = started.and_then(|()| disturb(&mut cluster, load, directory));
+        load.is_stopped.store(true, Ordering::Relaxed);
+        let values = writers.into_iter().flat_map(|it| it.join().expect("no writer panics"));
+        fs::write(directory.join("values"), serde_json::to_vec(&values.collect::<Vec<_>>())?)?;
+        fs::rename(directory.join("values"), directory.join("acknowledged"))?;
+        let found = consumer.join().expect("the consumer does not panic");
+        disturbed.inspect_err(|_| eprintln!("the consumer: {found:?}"))?;
+        found
+    })?;
+    eprintln!("{:?} writes were acknowledged: {found}", load.acknowledged);
+    ensure!(found["missing"] == json!([]), "{found}");
+    ensure!(found["quiet"] == 0, "the moves have replayed a table: {found}");
+    cluster.finish()
+}
+
+/// Also fills the table `quiet`, which gets no write after the consumer has started.
+fn start_three_of_six() -> Result<Cluster> {
+    let builder = Cluster::builder("changes-faults").nodes(6).with_lanes().listed(log::PEER_LOSS);
+    let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=500ms").build()?;
+    (0..3).try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    cluster.define_app(3, &[])?;
+    for (table, mode) in TABLES.into_iter().zip(TABLES).chain([("quiet", "lww")]) {
+        cluster.define(&[&format!(
+            "CREATE TABLE app.{table} (k int PRIMARY KEY, v int) \
+             WITH conflict = '{mode}' AND cdc = true"
+        )])?;
+    }
+    let mut client = cluster.node(0).client()?;
+    for k in 0..50 {
+        client
+            .run_at(&format!("INSERT INTO app.quiet (k, v) VALUES ({k}, 0)"), Consistency::All)?;
+    }
+    Ok(cluster)
+}
+
+fn disturb(cluster: &mut Cluster, load: &Load, directory: &Path) -> Result<()> {
+    let kill = |cluster: &mut Cluster, node| {
+        cluster.node(node).kill()?;
+        load.wait_share()?;
+        cluster.node(node).start()?;
+        cluster.wait_ready()
+    };
+    load.wait_share()?;
+    kill(cluster, 0)?;
+    (3..6).try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_settled(6)?;
+    load.wait_share()?;
+
+    // Four of the six stores that log the following writes end before the consumer reads them.
+    fs::write(directory.join("pause"), "")?;
+    kill(cluster, 4)?;
+    cluster.wait_alive()?;
+    load.wait_share()?;
+    for node in 3..6 {
+        cluster.command(node, &["leave"])?;
+        let ended = cluster.node(node).wait_end(MOVED_WITHIN)?;
+        ensure!(ended.success(), "a node that has left ended with {ended}");
+    }
+    cluster.wait_settled(3)?;
+    cluster.replace_disk(2)?;
+    fs::remove_file(directory.join("pause"))?;
+    kill(cluster, 1)?;
+    cluster.wait_alive()
+}
+
+impl Load {
+    /// Writes until the load is stopped, and returns the acknowledged values.
+    fn write(&self, writer: usize) -> Vec<usize> {
+        let pause = SPREAD / u32::try_from(self.writes_min / WRITERS + 1).unwrap_or(u32::MAX);
+        let (mut values, mut acknowledged) = ((writer..).step_by(WRITERS), Vec::new());
+        let nodes = self.nodes.iter().cycle().skip(writer);
+        for node in nodes.take_while(|_| !self.is_stopped.load(Ordering::Relaxed)) {
+            thread::sleep(pause);
+            let Ok(mut client) = Client::connect(*node) else { continue };
+            for v in values.by_ref().take(30) {
+                let table = TABLES[v % TABLES.len()];
+                // Without a context, a second write would add a sibling and repeat the first value.
+                let k = if table == "siblings" { v } else { v % KEYS };
+                if client.run(&format!("INSERT INTO app.{table} (k, v) VALUES ({k}, {v})")).is_err()
+                {
+                    break;
+                }
+                acknowledged.push(v);
+                self.acknowledged.fetch_add(1, Ordering::Relaxed);
+                thread::sleep(pause);
+            }
+        }
+        acknowledged
+    }
+
+    /// Waits until one more share of the writes is acknowledged.
+    fn wait_share(&self) -> Result<()> {
+        let count = || self.acknowledged.load(Ordering::Relaxed);
+        let goal = count() + self.writes_min.div_ceil(SHARES);
+        wait::until("more writes", Duration::from_mins(2), || Ok((count() >= goal).then_some(())))
+    }
+}

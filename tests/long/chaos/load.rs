@@ -1,0 +1,158 @@
+//! A workload on three kinds of tables, with a history for the consistency checkers.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::net::IpAddr;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+use anyhow::{Context as _, Result, bail};
+use harness::checkers::latest::LatestRow;
+use harness::checkers::siblings::SiblingRow;
+use harness::cql::blob_literal;
+use harness::{Consistency, Rows, TestRng, wait};
+
+use crate::writers::{Writer, Writers, lock};
+
+/// The keyspace and the tables.
+pub(crate) const DEFINITIONS: &[&str] = &[
+    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE app.strict (k int PRIMARY KEY, v text) WITH sloppy_quorum = false",
+    "CREATE TABLE app.sloppy (k int PRIMARY KEY, v text) WITH sloppy_quorum = true",
+    "CREATE TABLE app.latest (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
+];
+
+const WRITERS: usize = 4;
+
+/// How many rows each table has.
+const ROWS: usize = 40;
+
+/// A siblings table.
+pub(crate) struct SiblingTable {
+    pub(crate) name: &'static str,
+    /// Whether every read at QUORUM sees what was acknowledged before it.
+    is_strict: bool,
+    pub(crate) rows: Vec<Mutex<SiblingRow>>,
+}
+
+/// The writers and their history.
+pub(crate) struct Load {
+    writers: Writers,
+    pub(crate) siblings: [SiblingTable; 2],
+    pub(crate) latest: Vec<Mutex<LatestRow>>,
+    next_time: AtomicI64,
+    /// One generator for each writer.
+    chances: Vec<Mutex<TestRng>>,
+    wrong: Mutex<Vec<String>>,
+}
+
+impl Load {
+    pub(crate) fn new(nodes: Vec<IpAddr>, chance: &mut TestRng) -> Self {
+        let table = |name, is_strict| SiblingTable {
+            name,
+            is_strict,
+            rows: (0..ROWS).map(|_| Mutex::default()).collect(),
+        };
+        Self {
+            writers: Writers::new(WRITERS, Consistency::Quorum, nodes),
+            siblings: [table("strict", true), table("sloppy", false)],
+            latest: (0..ROWS).map(|_| Mutex::default()).collect(),
+            next_time: AtomicI64::new(wait::wall_us()),
+            chances: (0..WRITERS).map(|_| Mutex::new(chance.split())).collect(),
+            wrong: Mutex::default(),
+        }
+    }
+
+    /// Runs the writers while `disturb` runs, and returns the violations that their reads found.
+    pub(crate) fn run_while(&self, disturb: impl FnOnce() -> Result<()>) -> Result<Vec<String>> {
+        self.writers.run_while(|writer| self.step(writer), disturb)?;
+        eprintln!("{}", self.writers.summary());
+        Ok(std::mem::take(&mut *lock(&self.wrong)))
+    }
+
+    fn step(&self, writer: &mut Writer<'_>) {
+        let mut chance = lock(&self.chances[writer.number]);
+        let (key, name) = (chance.below(ROWS), format!("{}/{}", writer.number, writer.step));
+        match chance.below(3) {
+            2 if chance.below(3) == 0 => self.read_latest(writer, key),
+            2 => {
+                let (row, time) =
+                    (&self.latest[key], self.next_time.fetch_add(1, Ordering::Relaxed));
+                lock(row).begin(time, Some(name.clone()));
+                let outcome = writer.write(&format!(
+                    "INSERT INTO app.latest (k, v) VALUES ({key}, '{name}') USING TIMESTAMP {time}"
+                ));
+                lock(row).end(time, outcome);
+            }
+            table => {
+                self.write_sibling(writer, &self.siblings[table], key, &name, chance.below(10));
+            }
+        }
+    }
+
+    /// Adds a sibling blindly (`act` 0), or reads a row and deletes (1) or replaces its siblings.
+    fn write_sibling(
+        &self,
+        writer: &mut Writer<'_>,
+        table: &SiblingTable,
+        key: usize,
+        name: &str,
+        act: usize,
+    ) {
+        let read = if act == 0 {
+            Some(Default::default())
+        } else {
+            self.read_siblings(writer, table, key)
+        };
+        let Some((seen, context)) = read else { return };
+        let (row, table, is_removal) = (&table.rows[key], table.name, act == 1);
+        let statement = if is_removal {
+            format!("DELETE FROM app.{table} {context} WHERE k = {key}")
+        } else {
+            format!("INSERT INTO app.{table} (k, v) VALUES ({key}, '{name}') {context}")
+        };
+        lock(row).begin(name, seen, is_removal);
+        let outcome = writer.write(&statement);
+        lock(row).end(name, outcome);
+    }
+
+    /// Returns the values of a row, and the clause that replaces them.
+    fn read_siblings(
+        &self,
+        writer: &mut Writer<'_>,
+        table: &SiblingTable,
+        key: usize,
+    ) -> Option<(BTreeSet<String>, String)> {
+        let owed = lock(&table.rows[key]).owed();
+        let rows =
+            writer.read(&format!("SELECT context(), v FROM app.{} WHERE k = {key}", table.name))?;
+        let read = siblings(&rows).map_err(|error| self.note(table.name, key, [error]));
+        let (found, context) = read.ok()?;
+        if table.is_strict {
+            self.note(table.name, key, lock(&table.rows[key]).check(&owed, &found));
+        }
+        Some((found.into_iter().collect(), format!("USING CONTEXT {context}")))
+    }
+
+    fn read_latest(&self, writer: &mut Writer<'_>, key: usize) {
+        let owed = lock(&self.latest[key]).owed();
+        let rows = writer.read(&format!("SELECT v FROM app.latest WHERE k = {key}"));
+        let Some(Ok(found)) = rows.map(|rows| rows.texts("v")) else { return };
+        let wrong = lock(&self.latest[key]).check(owed, found.first().map(String::as_str));
+        self.note("latest", key, wrong);
+    }
+
+    fn note(&self, table: &str, key: usize, wrong: impl IntoIterator<Item = impl Display>) {
+        lock(&self.wrong).extend(wrong.into_iter().map(|it| format!("app.{table} {key}: {it:#}")));
+    }
+}
+
+/// Returns the values of a row and its context as a CQL literal.
+pub(crate) fn siblings(rows: &Rows) -> Result<(Vec<String>, String)> {
+    let context = rows.cells.first().and_then(|row| row.first()).cloned().flatten();
+    let context = context.context("context() returned no row or null")?;
+    if rows.cells.iter().any(|row| row[0].as_ref() != Some(&context)) {
+        bail!("one row has two contexts");
+    }
+    Ok((rows.texts("v")?, blob_literal(&context)))
+}

@@ -1,0 +1,159 @@
+//! The web console in a real browser, and the same information on the command line.
+
+mod scale;
+mod statistics;
+mod totals;
+mod views;
+
+use std::net::IpAddr;
+use std::process::Output;
+
+use anyhow::{Result, ensure};
+use harness::browser::Browser;
+use harness::cluster::settle;
+use harness::{Cluster, admin, place};
+use serde_json::json;
+
+const DEFINITIONS: &[&str] = &[
+    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE app.t (k text PRIMARY KEY, v int)",
+];
+
+fn starling(node: IpAddr, command: &[&str]) -> Result<Output> {
+    let mut program = std::process::Command::new(place::binary()?);
+    Ok(program.args(command).args(["--host", &node.to_string()]).output()?)
+}
+
+fn console_url(node: IpAddr) -> String {
+    format!("http://{node}:{}/", place::ADMIN_PORT)
+}
+
+/// Opens a view of the console, and waits until it shows all `texts`.
+fn visit(page: &mut Browser, view: &str, texts: &[&str]) -> Result<()> {
+    page.value(&format!("location.hash = {}", json!(format!("#/{view}"))))?;
+    texts.iter().try_for_each(|text| page.wait_for(text))
+}
+
+#[test]
+fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
+    // The new node begins to copy only after the test.
+    let builder = Cluster::builder("page-moves").nodes(4).set_on(3, "moves.settle=10min");
+    let mut cluster = builder.set("cluster.nodes_min=3").build()?;
+    (0..3).try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_ready()?;
+    cluster.define(DEFINITIONS)?;
+    let mut page = Browser::open(&console_url(cluster.node(0).address()), 1200, 900)?;
+    visit(&mut page, "ring", &["3 of 3", "ring partitions"])?;
+    assert_eq!(page.value("document.body.innerText.includes('Streaming in progress')")?, false);
+    cluster.node(3).start()?;
+    let progress = format!("{}:7000 has 0 of 192 copies", cluster.node(3).address());
+    for text in ["joining", "Streaming in progress", &progress, "Streaming to", " moving"] {
+        page.wait_for(text)?;
+    }
+    ensure!(page.complaints().is_empty(), "{:?}", page.complaints());
+    let select = "SELECT copies, copies_planned, copies_to_fetch FROM system_views.nodes \
+                  WHERE role = 'joining'";
+    assert_eq!(cluster.node(0).client()?.rows(select)?.shown()?, ["0 | 192 | 192"]);
+    cluster.finish()
+}
+
+#[test]
+fn a_page_whose_name_is_made_to_lead_to_a_node_reads_nothing_of_it() -> Result<()> {
+    let builder = Cluster::builder("rebound").nodes(1).seeds(0);
+    let mut cluster = builder.set("admin.hosts=console.example").start()?;
+    let node = cluster.node(0).address();
+    let url = |name: &str| format!("http://{name}:{}/", place::ADMIN_PORT);
+    Browser::open_rebound(&url("console.example"), node)?.wait_for("✓ 1 of 1 node ready")?;
+    let mut page = Browser::open_rebound(&url("stranger.example"), node)?;
+    page.wait_for("\"stranger.example\" is not a known name of this node")?;
+    page.wait_for("admin.hosts")?;
+    // The page is same-origin, so it could read any response. It also disguises its headers.
+    let asked = "fetch('/api/status', {referrerPolicy: 'no-referrer', \
+                 headers: {'User-Agent': 'curl/8.5.0', 'Accept-Language': '', 'Accept': '*/*'}})\
+                 .then((answer) => answer.status)";
+    let status = page.value(asked)?;
+    ensure!(status == 403, "a foreign origin got status {status}");
+    // Monitoring tools may use any host name that resolves to the node.
+    for path in ["/metrics", "/ready"] {
+        let url = format!("http://{node}:{}{path}", place::ADMIN_PORT);
+        let program = ["--silent", "--fail", "--header", "Host: starling-1:7080", &url];
+        let answer = std::process::Command::new("curl").args(program).output()?;
+        ensure!(answer.status.success(), "{path}: {answer:?}");
+    }
+    cluster.finish()
+}
+
+#[test]
+fn a_terminal_shows_what_dead_nodes_mean_and_the_exit_says_that_something_is_wrong() -> Result<()> {
+    let mut cluster = Cluster::builder("status").nodes(3).start()?;
+    cluster.define(DEFINITIONS)?;
+    let node = cluster.node(0).address();
+    settle("a status with all nodes up", || {
+        let well = starling(node, &["status"])?;
+        ensure!(well.status.success(), "{well:?}");
+        Ok(())
+    })?;
+    ensure!(starling(node, &["status", "--ready"])?.stdout == b"ready\n");
+    cluster.node(2).kill()?;
+    let ill = settle("the status to name the down node", || {
+        let ill = starling(node, &["status"])?;
+        ensure!(ill.status.code() == Some(1), "{ill:?}");
+        Ok(ill)
+    })?;
+    let text = String::from_utf8_lossy(&ill.stdout);
+    ensure!(text.contains("1 of 3 nodes is down") && text.contains("ALL fails"), "{text}");
+    ensure!(starling(node, &["status", "--ready"])?.status.success(), "it must stay ready");
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    let log = cluster.node(0).log()?;
+    ensure!(log.matches("ready: clients connect to").count() == 1, "it was ready all along: {log}");
+    cluster.finish()
+}
+
+#[test]
+fn every_view_is_the_same_for_clients_and_operators() -> Result<()> {
+    let mut cluster = Cluster::builder("views").nodes(1).seeds(0).start()?;
+    let mut client = cluster.node(0).client()?;
+    let node = cluster.node(0).address();
+    let views = admin::api(node, "view")?;
+    let names =
+        views["views"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
+    let names: Vec<_> = names.collect();
+    ensure!(names.len() >= 10, "{names:?}");
+    for name in names {
+        let view = admin::api(node, &format!("view/{name}"))?;
+        let rows = client.rows(&format!("SELECT * FROM system_views.{name}"))?;
+        let shown = view["rows"].as_array().map_or(0, Vec::len);
+        ensure!(rows.count() == shown, "{name}: {shown} rows, and {} for clients", rows.count());
+        ensure!(starling(node, &["view", name])?.status.success(), "starling view {name}");
+    }
+    ensure!(starling(node, &["view", "../status"])?.status.code() == Some(1));
+    cluster.finish()
+}
+
+#[test]
+fn the_page_of_a_secured_cluster_works_after_the_browser_has_logged_in() -> Result<()> {
+    let cluster = Cluster::builder("page-secured").nodes(1).secured().start()?;
+    cluster.define(&[
+        "CREATE ROLE watcher WITH LOGIN = true AND PASSWORD = 'watches'",
+        "GRANT SELECT ON KEYSPACE system_views TO watcher",
+        "CREATE KEYSPACE app WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        DEFINITIONS[1],
+    ])?;
+    let address = format!("{}:{}/", cluster.addresses()[0], place::ADMIN_PORT);
+    // A headless browser has no login dialog, but remembers the credentials of a URL.
+    let mut browser = Browser::open(&format!("http://watcher:watches@{address}"), 1200, 900)?;
+    browser.wait_for("Starling")?;
+    browser.go_to(&format!("http://{address}"))?;
+    visit(&mut browser, "", &["✓ 1 of 1 node ready", "ring partitions"])?;
+    visit(&mut browser, "tables", &["app.t"])?;
+    visit(&mut browser, "hot-keys", &["only the keys of tables on which the role has SELECT"])?;
+    visit(&mut browser, "key?table=app.t&key='a'", &["watcher has no SELECT permission"])?;
+    ensure!(browser.complaints().is_empty(), "{:?}", browser.complaints());
+    for path in ["overview", "tables", "slow_queries", "statements", "table_stats"] {
+        let anonymous = admin::api(cluster.addresses()[0], &format!("console/{path}"));
+        ensure!(anonymous.is_err_and(|error| error.to_string().contains("with 401")), "{path}");
+    }
+    cluster.finish()
+}

@@ -1,0 +1,112 @@
+//! A COPY that is killed or loses a node has the same result as an undisturbed one.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Child, Command};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::{Cluster, log, wait};
+use serde_json::Value;
+
+use super::{COLUMNS, Place, counted, create, ensure_same, siblings};
+
+/// Timeout for a COPY to save its progress.
+const LIMIT: Duration = Duration::from_mins(1);
+
+/// Reads the row count from a COPY state file.
+fn rows_of(state: &Path) -> Option<u64> {
+    let state: Value = serde_json::from_slice(&fs::read(state).ok()?).ok()?;
+    let mark = &state["mark"];
+    mark["rows"].as_u64().or_else(|| mark["spot"]["rows"].as_u64())
+}
+
+/// Waits until the COPY has saved a progress of at least `rows` rows.
+fn wait_rows(child: &mut Child, state: &Path, rows: u64) -> Result<()> {
+    wait::until("the COPY to save progress", LIMIT, || {
+        ensure!(child.try_wait()?.is_none(), "the COPY ended before it was interrupted");
+        Ok(rows_of(state).filter(|found| *found >= rows).map(drop))
+    })
+}
+
+#[test]
+fn an_import_that_is_killed_over_and_over_loses_and_doubles_nothing() -> Result<()> {
+    let place = Place::new("copy-kill", &[&create("t", "siblings")])?;
+    let source = siblings(20_000);
+    place.write("source.csv", &source)?;
+    let copy = format!(
+        "COPY app.t {COLUMNS} FROM 'source.csv' WITH CHUNKSIZE = 300 AND INGESTRATE = 4000"
+    );
+    let state = place.path("source.csv.copystate");
+    for (killed, rows) in [500, 5_000, 12_000].into_iter().enumerate() {
+        let resume = if killed == 0 { "" } else { " AND RESUME = true" };
+        let mut child = place.begin(&format!("{copy}{resume}"), &place.path("said"))?;
+        wait_rows(&mut child, &state, rows)?;
+        child.kill()?;
+        child.wait()?;
+    }
+    let said = place.fail(&copy)?;
+    ensure!(said.contains("RESUME = true to continue it"), "{said}");
+    let said = place.run(&format!("{copy} AND RESUME = true"))?;
+    ensure!(said.starts_with("continuing after row "), "{said}");
+    ensure!(!state.exists(), "the state file was not removed");
+    place.run(&format!("COPY app.t {COLUMNS} TO 'out.csv'"))?;
+    ensure_same(&counted(&place.read("out.csv")?), &counted(&source))?;
+    place.wait_equal()?;
+    place.finish()
+}
+
+#[test]
+fn a_dump_that_is_killed_and_one_that_is_interrupted_end_as_one_file() -> Result<()> {
+    let place = Place::new("copy-kill-dump", &[&create("t", "siblings")])?;
+    place.write("source.csv", &siblings(20_000))?;
+    place.run(&format!("COPY app.t {COLUMNS} FROM 'source.csv'"))?;
+    place.run(&format!("COPY app.t {COLUMNS} TO 'whole.csv' WITH HEADER = true"))?;
+    let copy = format!(
+        "COPY app.t {COLUMNS} TO 'parts.csv' WITH HEADER = true AND PAGESIZE = 2 AND \
+         MAXREQUESTS = 1 AND RESUME = true"
+    );
+    let state = place.path("parts.csv.starling-partial.copystate");
+    place.write("parts.csv", "previous")?;
+    let mut child = place.begin(&copy, &place.path("said"))?;
+    wait_rows(&mut child, &state, 1)?;
+    child.kill()?;
+    child.wait()?;
+    let rows = rows_of(&state).context("the state was there")?;
+    let mut child = place.begin(&copy, &place.path("said"))?;
+    wait_rows(&mut child, &state, rows + 1)?;
+    let interrupt = Command::new("kill").args(["-INT", &child.id().to_string()]).status()?;
+    ensure!(interrupt.success() && child.wait()?.code() == Some(1));
+    let said = place.read("said")?;
+    ensure!(said.contains("the same COPY WITH RESUME = true continues"), "{said}");
+    ensure!(said.contains("interrupted"), "{said}");
+    assert_eq!(place.read("parts.csv")?, "previous");
+    place.run(&format!("COPY app.t {COLUMNS} FROM 'parts.csv' WITH SKIPROWS = 1"))?;
+    let said = place.run(&copy)?;
+    ensure!(said.starts_with("continuing after row "), "{said}");
+    ensure!(place.read("parts.csv")? == place.read("whole.csv")?, "the files differ");
+    ensure!(!state.exists(), "the state file was not removed");
+    place.finish()
+}
+
+#[test]
+fn an_import_continues_when_a_node_dies() -> Result<()> {
+    let builder = Cluster::builder("copy-death").listed(log::PEER_LOSS);
+    let mut place = Place::of(builder.start()?, "copy-death", &[&create("t", "siblings")])?;
+    let source = siblings(10_000);
+    place.write("source.csv", &source)?;
+    let copy = format!(
+        "COPY app.t {COLUMNS} FROM 'source.csv' WITH CHUNKSIZE = 300 AND INGESTRATE = 3000 AND \
+         MAXATTEMPTS = 8"
+    );
+    let mut child = place.begin(&copy, &place.path("said"))?;
+    wait_rows(&mut child, &place.path("source.csv.copystate"), 2_000)?;
+    place.cluster.node(2).kill()?;
+    place.cluster.node(2).start()?;
+    let status = child.wait()?;
+    ensure!(status.success(), "{}", place.read("said")?);
+    place.cluster.wait_ready()?;
+    place.run(&format!("COPY app.t {COLUMNS} TO 'out.csv'"))?;
+    ensure_same(&counted(&place.read("out.csv")?), &counted(&source))?;
+    place.finish()
+}

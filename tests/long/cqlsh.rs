@@ -1,0 +1,307 @@
+//! DESCRIBE, tracing and COPY in Cassandra's unmodified shell.
+//!
+//! `cqlsh` 6.2.2 leaves DESCRIBE to the server, reads traces from the node that it is connected to,
+//! and runs COPY in worker processes over the Python driver. The tests compare its output with the
+//! schema that it created, and its copies with what the test client reads.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::fs;
+use std::net::IpAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cql::{Ask, Client};
+use harness::python::{self, Python};
+use harness::wait::{self, Outcome};
+use harness::{Cluster, Reply, place};
+use types::Consistency;
+
+/// Timeout of a script.
+const LIMIT: Duration = Duration::from_mins(3);
+
+/// How many rows are copied.
+const ROWS: u32 = 20_000;
+
+/// `cqlsh` with a private home directory.
+struct Cqlsh {
+    python: Python,
+    home: tempfile::TempDir,
+}
+
+impl Cqlsh {
+    fn new() -> Result<Self> {
+        Ok(Self { python: Python::with(python::CQLSH)?, home: place::scratch("cqlsh")? })
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.home.path().join(name).display().to_string()
+    }
+
+    /// Runs a script, whose statements may fail.
+    fn attempt(&self, node: IpAddr, script: &str) -> Result<Outcome> {
+        let file = self.home.path().join("script.cql");
+        fs::write(&file, format!("{script}\n"))?;
+        let mut command = self.python.command("cqlsh");
+        command.env("HOME", self.home.path()).arg(node.to_string()).arg("-f").arg(file);
+        wait::run(&mut command, LIMIT)
+    }
+
+    /// Runs a script whose statements must all succeed, and returns its output.
+    fn run(&self, node: IpAddr, script: &str) -> Result<String> {
+        let Outcome { status, stdout, stderr } = self.attempt(node, script)?;
+        ensure!(status.success(), "{script} ended with {status}: {stdout}\n{stderr}");
+        ensure!(stderr.is_empty(), "{script} says: {stderr}");
+        Ok(stdout)
+    }
+
+    /// Runs a statement that must fail, and returns the error output.
+    fn refusal(&self, node: IpAddr, statement: &str) -> Result<String> {
+        let Outcome { status, stdout, stderr } = self.attempt(node, statement)?;
+        ensure!(!status.success() || !stderr.is_empty(), "{statement} did not fail: {stdout}");
+        Ok(stderr)
+    }
+}
+
+const SCHEMA: &str = "
+CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3};
+CREATE KEYSPACE \"Net\" WITH replication = {'class': 'NetworkTopologyStrategy', 'datacenter1': 2}
+    AND durable_writes = false AND conflict = 'lww' AND sloppy_quorum = true;
+CREATE TABLE app.carts (who text PRIMARY KEY, items set<text>) WITH comment = 'it''s a cart';
+CREATE TABLE app.lines (a int, b text, c timeuuid, d decimal, \"V v\" frozen<map<text, int>>,
+    t tuple<int, text>, PRIMARY KEY ((a, b), c, d)) WITH CLUSTERING ORDER BY (c DESC, d ASC)
+    AND speculative_retry = '50ms' AND sloppy_quorum = false;
+CREATE TABLE \"Net\".\"T\" (k int PRIMARY KEY, v text) WITH speculative_retry = 'ALWAYS';
+CREATE TYPE \"Net\".phone (country int, number text,);
+CREATE TYPE \"Net\".address (street text, phones frozen<map<text, phone>>);
+CREATE TABLE \"Net\".people (town int, name text, home address, work frozen<address>,
+    phones list<frozen<phone>>, point tuple<int, text>, near vector<float, 2>, mayor text STATIC,
+    PRIMARY KEY (town, name));
+";
+
+#[test]
+fn cqlsh_describes_everything_and_its_output_recreates_the_schema() -> Result<()> {
+    let (cluster, cqlsh) = (Cluster::builder("describe").start()?, Cqlsh::new()?);
+    let node = cluster.addresses()[0];
+    let shown = cqlsh.run(node, "SHOW VERSION\nSHOW HOST")?;
+    ensure!(shown.contains("cqlsh 6.2.2") && shown.contains("5.0.0"), "{shown}");
+    cqlsh.run(node, SCHEMA)?;
+    cluster.wait_schema()?;
+
+    let before = cqlsh.run(node, "DESCRIBE SCHEMA")?;
+    for phrase in ["CREATE KEYSPACE \"Net\"", "comment = 'it''s a cart'", "\"V v\" frozen<map<"] {
+        ensure!(before.contains(phrase), "{phrase} is missing: {before}");
+    }
+    let script = cqlsh.run(node, "DESC FULL SCHEMA")?;
+    ensure!(script.contains("CREATE TABLE system_traces.sessions"), "{script}");
+    cqlsh.run(node, "DROP KEYSPACE app; DROP KEYSPACE \"Net\";")?;
+    cqlsh.run(node, &script)?;
+    assert_eq!(cqlsh.run(node, "DESCRIBE SCHEMA")?, before);
+
+    let all = [
+        ("DESCRIBE CLUSTER", "Partitioner: Murmur3Partitioner"),
+        ("DESCRIBE KEYSPACES", "system_virtual_schema"),
+        ("DESCRIBE TABLES", "Keyspace app\n------------\ncarts  lines"),
+        ("USE app;\nDESCRIBE TABLES", "carts  lines"),
+        ("USE app;\nDESCRIBE CLUSTER", "Range ownership:"),
+        ("USE app;\nDESCRIBE KEYSPACE", "CREATE TABLE app.carts"),
+        ("USE app;\nDESC lines", "PRIMARY KEY ((a, b), c, d)"),
+        ("DESCRIBE KEYSPACE app", "CREATE KEYSPACE app"),
+        ("DESCRIBE TABLE app.carts", "conflict = 'siblings'"),
+        ("DESC TABLE app.lines", "CLUSTERING ORDER BY (c DESC, d ASC)"),
+        ("DESC \"Net\".\"T\"", "speculative_retry = 'ALWAYS'"),
+        ("DESC app", "CREATE TABLE app.lines"),
+        ("DESC KEYSPACE system", "CREATE TABLE system.local"),
+        ("DESC TABLE system_views.ring", "end_token bigint"),
+        ("DESCRIBE TYPES", "address  phone"),
+        ("DESCRIBE TYPE \"Net\".address", "phones frozen<map<text, frozen<phone>>>"),
+        ("DESCRIBE TABLE \"Net\".people", "mayor text static"),
+        ("DESCRIBE FUNCTIONS", ""),
+        ("DESCRIBE AGGREGATES", ""),
+    ];
+    for (statement, phrase) in all {
+        let shown = cqlsh.run(node, statement)?;
+        ensure!(shown.contains(phrase), "{statement} shows no {phrase}: {shown}");
+    }
+    let refused = [
+        ("DESCRIBE TABLE app.nope", "Table 'nope' not found in keyspace 'app'"),
+        ("DESCRIBE nope", "'nope' not found in keyspaces"),
+        ("DESCRIBE TYPE app.nope", "User defined type 'nope' not found in 'app'"),
+        ("DESCRIBE INDEX app.nope", "Table for existing index 'nope' not found in 'app'"),
+        ("LIST ROLES", "LIST ROLES: there are no roles yet"),
+        ("LIST USERS", "LIST USERS: there are no roles yet"),
+        ("CREATE ROLE r", "CREATE ROLE: there are no roles yet"),
+    ];
+    for (statement, phrase) in refused {
+        let refusal = cqlsh.refusal(node, &format!("{statement};"))?;
+        ensure!(refusal.contains(phrase), "{statement} is refused with {refusal}");
+    }
+    cluster.finish()
+}
+
+/// Extracts the session id of the last trace in the output.
+fn traced(shown: &str) -> Result<String> {
+    let (_, rest) = shown.rsplit_once("Tracing session: ").context("no trace is shown")?;
+    Ok(rest.lines().next().unwrap_or_default().trim().to_owned())
+}
+
+/// Parses a trace table into activity, source and elapsed microseconds.
+fn steps(shown: &str) -> Vec<(String, String, String)> {
+    let cells = |line: &str| line.split('|').map(|cell| cell.trim().to_owned()).collect::<Vec<_>>();
+    let rows = shown.lines().map(cells).filter(|cells| cells.len() == 5);
+    rows.map(|row| (row[0].clone(), row[2].clone(), row[3].clone())).skip(1).collect()
+}
+
+#[test]
+fn cqlsh_shows_what_every_replica_did_and_any_node_knows_the_trace() -> Result<()> {
+    let (cluster, cqlsh) = (Cluster::builder("traces").start()?, Cqlsh::new()?);
+    let nodes = cluster.addresses();
+    let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
+    cluster.define(&[
+        &format!("CREATE KEYSPACE app WITH replication = {replication}"),
+        "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
+        "CREATE TABLE app.cells (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
+    ])?;
+    let cases = [
+        ("INSERT INTO app.t (k, v) VALUES (1, 'x');", vec!["Stamp", "Sending rows", "Merged"]),
+        ("INSERT INTO app.cells (k, v) VALUES (1, 'x');", vec!["Sending rows", "Merging here"]),
+        ("SELECT v FROM app.t WHERE k = 1;", vec!["Asking for a digest", "Merged the answers"]),
+        ("SELECT v FROM app.t;", vec!["Asking for a digest of a range", "All answers are equal"]),
+    ];
+    for (statement, phrases) in cases {
+        let script = format!("CONSISTENCY ALL\nTRACING ON\n{statement}");
+        let shown = cqlsh.run(nodes[0], &script)?;
+        let steps = steps(&shown);
+        let has = |phrase: &str| steps.iter().any(|(activity, ..)| activity.contains(phrase));
+        for phrase in phrases.into_iter().chain(["Parsed", "Partition", "Answering", "complete"]) {
+            ensure!(has(phrase), "{statement}: no step says {phrase}: {shown}");
+        }
+        for node in &nodes {
+            let source = node.to_string();
+            ensure!(steps.iter().any(|(_, from, _)| *from == source), "{source}: {shown}");
+        }
+        let timed = steps.iter().filter(|(.., elapsed)| elapsed.parse::<u64>().is_ok());
+        assert_eq!(timed.count(), steps.len(), "{shown}");
+
+        let session = traced(&shown)?;
+        let elsewhere = cqlsh.run(nodes[2], &format!("SHOW SESSION {session}"))?;
+        ensure!(elsewhere.contains("Partition"), "{session} is not known elsewhere: {elsewhere}");
+    }
+    let mut client = Client::connect(nodes[0])?;
+    let kept = client.rows("SELECT session_id FROM system_traces.sessions")?.count();
+    client.rows("SELECT v FROM app.t WHERE k = 1")?;
+    let after = client.rows("SELECT session_id FROM system_traces.sessions")?.count();
+    assert_eq!(kept, after, "an untraced query must not store a trace");
+    cluster.finish()
+}
+
+/// Rows for the table `people` above, with nulls and a static column.
+const PEOPLE: &str = "
+INSERT INTO \"Net\".people (town, name, home, work, phones, point, near, mayor) VALUES (1, 'ann',
+    {street: 'Elm, 1', phones: {'cell': {country: 1, number: '5'}}}, {street: 'it''s', phones: {}},
+    [{country: 1, number: '5, 6'}, {country: 2, number: 'x'}], (1, 'a b'), [1.5, -2], 'eve');
+INSERT INTO \"Net\".people (town, name) VALUES (1, 'bob');
+INSERT INTO \"Net\".people (town, name, point) VALUES (2, 'cat', (3, 'c'));
+";
+
+#[test]
+fn cqlsh_copies_user_defined_types_vectors_and_static_columns() -> Result<()> {
+    let (cluster, cqlsh) = (Cluster::builder("copy_types").start()?, Cqlsh::new()?);
+    let node = cluster.addresses()[0];
+    cqlsh.run(node, &format!("CONSISTENCY ALL\n{SCHEMA}{PEOPLE}"))?;
+    let all = "CONSISTENCY ALL\nSELECT * FROM \"Net\".people;";
+    let before = cqlsh.run(node, all)?;
+    ensure!(before.contains("(3 rows)") && before.contains("it''s"), "{before}");
+    let copy = |way: &str| format!("COPY \"Net\".people {way} '{}';", cqlsh.path("people.csv"));
+    cqlsh.run(node, &copy("TO"))?;
+    cqlsh.run(node, &format!("TRUNCATE \"Net\".people; {}", copy("FROM")))?;
+    assert_eq!(cqlsh.run(node, all)?, before);
+    cluster.finish()
+}
+
+/// The `n`-th row as COPY FROM takes it and as a query shows it.
+fn row(n: u32) -> (String, String) {
+    let name = format!("it's \"{n}\", é☃");
+    let quoted = name.replace('"', "\\\"");
+    let (big, flag) = (i64::from(n) - 10_000_000_000, n.is_multiple_of(2));
+    let csv = format!("{n},\"{quoted}\",{big},{flag},0x{n:08x},\"{{'a{n}', 'b, c'}}\"");
+    let shown = format!("{n} {name} {big} {flag} {n:08x} a{n};b, c");
+    (csv, shown)
+}
+
+/// Reads every row with the test client.
+fn read_all(node: IpAddr) -> Result<BTreeMap<i32, String>> {
+    let mut client = Client::connect(node)?;
+    let statement = "SELECT id, name, big, flag, raw, tags FROM app.rows";
+    let (mut found, mut state) = (BTreeMap::new(), None::<Vec<u8>>);
+    loop {
+        let ask = Ask {
+            page_rows: Some(1_000),
+            paging_state: state.as_deref(),
+            ..Ask::at(Consistency::Quorum)
+        };
+        let Reply::Rows(rows) = client.ask(statement, &ask)? else { anyhow::bail!("no rows") };
+        for at in 0..rows.count() {
+            let big = i64::from_be_bytes(rows.bytes(at, "big")?.try_into()?);
+            let flag = rows.bytes(at, "flag")? == [1];
+            let mut raw = String::new();
+            for byte in rows.bytes(at, "raw")? {
+                write!(raw, "{byte:02x}")?;
+            }
+            let (id, tags) = (rows.int(at, "id")?, rows.text_set(at, "tags")?.join(";"));
+            let shown = format!("{id} {} {big} {flag} {raw} {tags}", rows.text(at, "name")?);
+            ensure!(found.insert(id, shown).is_none(), "row {id} comes twice");
+        }
+        match rows.paging_state {
+            Some(next) => state = Some(next),
+            None => return Ok(found),
+        }
+    }
+}
+
+fn lines(path: &str) -> Result<Vec<String>> {
+    let text = fs::read_to_string(Path::new(path))?;
+    let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
+    lines.sort();
+    Ok(lines)
+}
+
+#[test]
+fn cqlsh_copies_twenty_thousand_rows_out_and_in_unchanged() -> Result<()> {
+    let (cluster, cqlsh) = (Cluster::builder("copy").start()?, Cqlsh::new()?);
+    let node = cluster.addresses()[0];
+    let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";
+    cluster.define(&[
+        &format!("CREATE KEYSPACE app WITH replication = {replication}"),
+        "CREATE TABLE app.rows (id int PRIMARY KEY, name text, big bigint, flag boolean, \
+         raw blob, tags set<text>) WITH conflict = 'lww'",
+    ])?;
+    let made: Vec<_> = (0..ROWS).map(row).collect();
+    let expected: BTreeMap<i32, String> =
+        (0..).zip(made.iter().map(|(_, shown)| shown.clone())).collect();
+    let csv: Vec<&str> = made.iter().map(|(csv, _)| csv.as_str()).collect();
+    fs::write(cqlsh.path("in.csv"), csv.join("\n"))?;
+    let columns = "app.rows (id, name, big, flag, raw, tags)";
+    let copy = |way: &str, file: &str| {
+        let shown = cqlsh.run(node, &format!("COPY {columns} {way} '{}';", cqlsh.path(file)))?;
+        let report = shown.lines().last().unwrap_or_default().to_owned();
+        eprintln!("COPY {way}: {report}");
+        ensure!(report.starts_with(&format!("{ROWS} rows")), "{shown}");
+        Ok(())
+    };
+    // cqlsh writes and reads at `ONE`.
+    copy("FROM", "in.csv")?;
+    cluster.wait_equal()?;
+    ensure!(read_all(node)? == expected, "COPY FROM has changed rows");
+    copy("TO", "out.csv")?;
+    let mut client = Client::connect(node)?;
+    client.run("TRUNCATE app.rows")?;
+    assert_eq!(read_all(node)?.len(), 0);
+    copy("FROM", "out.csv")?;
+    cluster.wait_equal()?;
+    ensure!(read_all(node)? == expected, "COPY TO and COPY FROM have changed rows");
+    copy("TO", "again.csv")?;
+    assert_eq!(lines(&cqlsh.path("again.csv"))?, lines(&cqlsh.path("out.csv"))?);
+    cluster.finish()
+}

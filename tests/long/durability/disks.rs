@@ -1,0 +1,277 @@
+//! Disks that are full, and disks that fail to sync.
+
+use std::fs;
+use std::io::{self, Read as _};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cql::blob_literal;
+use harness::cql::code::OVERLOADED;
+use harness::power::Mounted;
+use harness::{Client, Cluster, History, Reply, Tear, admin, wait};
+
+use super::load::{define, verify, write_while};
+
+/// Size of the disk that is filled.
+const DISK_BYTES: u64 = 64 << 20;
+/// Size of a filler file, which the test deletes to free space.
+const BALLAST_BYTES: usize = 24 << 20;
+/// Size of a row's incompressible value.
+const ROW_BYTES: usize = 8 << 10;
+
+/// The expected phrase in the error message.
+const FULL: &str = "disk nearly full";
+
+/// Number of consecutive rejected writes after which the disk counts as full.
+const REFUSALS: usize = 20;
+const BETWEEN_REFUSALS: Duration = Duration::from_millis(200);
+
+/// Count and size of the overwritten rows, a quarter of the disk in total, and the rounds.
+const AGAIN_ROWS: i32 = 512;
+const AGAIN_BYTES: usize = 32 << 10;
+const ROUNDS: i32 = 8;
+
+const REFUSALS_FOR_SPACE: &str = "starling_commit_refusals_for_space_total";
+
+/// Deadline for a node to exit after a disk error.
+const END_LIMIT: Duration = Duration::from_secs(10);
+
+#[test]
+fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_when_there_is_room()
+-> Result<()> {
+    let builder = Cluster::builder("disk-full").nodes(1).seeds(0).set("cluster.nodes_min=1");
+    let builder = builder.set("store.reserve_bytes=16MiB").set("store.memtable_bytes=4MiB");
+    let mut cluster = builder.set("store.cache_bytes=8MiB").with_lanes().build()?;
+    let data = cluster.node(0).data_dir();
+    let mounted = Mounted::tmpfs(&data, DISK_BYTES)?;
+    let ballast = data.join("ballast");
+    fs::write(&ballast, vec![0; BALLAST_BYTES])?;
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    cluster.define_app(
+        1,
+        &[
+            "CREATE TABLE app.siblings (k int PRIMARY KEY, v blob)",
+            "CREATE TABLE app.lww (k int PRIMARY KEY, v blob) WITH conflict = 'lww'",
+        ],
+    )?;
+    let mut client = cluster.nodes()[0].client()?;
+    let mut history = History::default();
+    let mut next = 0;
+    let mut refusals = 0;
+    // The node reclaims what space it can, and then accepts a few more writes.
+    while refusals < REFUSALS {
+        ensure!(next < i32::try_from(DISK_BYTES / ROW_BYTES as u64)?, "the disk does not fill up");
+        if write(&mut client, &mut next, &mut history)? {
+            refusals = 0;
+        } else {
+            refusals += 1;
+            thread::sleep(BETWEEN_REFUSALS);
+        }
+    }
+    eprintln!("{} rows fill the disk", history.acknowledged_count());
+    ensure!(admin::counter(cluster.nodes()[0].address(), REFUSALS_FOR_SPACE)? >= 20);
+    check(&mut client, &history)?;
+    for table in ["siblings", "lww"] {
+        let statement = format!("DELETE FROM app.{table} WHERE k = 1000000");
+        client.run(&statement)?;
+        let rows = client.rows(&format!("SELECT k FROM app.{table} WHERE k = 1"))?;
+        ensure!(rows.count() <= 1);
+    }
+    fs::remove_file(&ballast)?;
+    for _ in 0..REFUSALS {
+        wait::until("writes to be accepted again", END_LIMIT, || {
+            Ok(write(&mut client, &mut next, &mut history)?.then_some(()))
+        })?;
+    }
+    check(&mut client, &history)?;
+    cluster.node(0).stop()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    check(&mut cluster.nodes()[0].client()?, &history)?;
+    cluster.node(0).stop()?;
+    drop(mounted);
+    cluster.finish()
+}
+
+/// Starts a single node on a small disk, with a last-write-wins table.
+fn on_a_small_disk(name: &str, disk_bytes: u64) -> Result<(Cluster, Mounted)> {
+    let builder = Cluster::builder(name).nodes(1).seeds(0).set("cluster.nodes_min=1");
+    let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=4MiB");
+    // Both a compaction and an update of the clock bound log errors when they run out of space.
+    let mut cluster = builder.listed(&["rocksdb", "the disk is full"]).build()?;
+    let mounted = Mounted::tmpfs(&cluster.node(0).data_dir(), disk_bytes)?;
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    cluster
+        .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
+    Ok((cluster, mounted))
+}
+
+/// Writes a row of the table `t`. Returns whether the write was accepted.
+fn write_again(client: &mut Client, key: i32, round: i32) -> Result<bool> {
+    let value: Vec<u8> = (0..AGAIN_BYTES).map(|at| noise(key ^ round << 16, at)).collect();
+    let value = blob_literal(&value);
+    match client.query(&format!("INSERT INTO app.t (k, v) VALUES ({key}, {value})"))? {
+        Reply::Void => Ok(true),
+        Reply::Refused(refusal) if refusal.message.contains(FULL) => Ok(false),
+        reply => anyhow::bail!("{reply:?}"),
+    }
+}
+
+#[test]
+fn repeated_overwrites_do_not_fill_a_disk_permanently() -> Result<()> {
+    let (mut cluster, mounted) = on_a_small_disk("disk-again", DISK_BYTES)?;
+    let mut client = cluster.nodes()[0].client()?;
+    for round in 0..ROUNDS {
+        for key in 0..AGAIN_ROWS {
+            wait::until("a write to be accepted", END_LIMIT * 2, || {
+                Ok(write_again(&mut client, key, round)?.then_some(()))
+            })?;
+        }
+    }
+    for key in (0..AGAIN_ROWS).step_by(37) {
+        let rows = client.rows(&format!("SELECT v FROM app.t WHERE k = {key}"))?;
+        let value = rows.cells.first().and_then(|row| row[0].as_ref()).context("a row is lost")?;
+        ensure!(value[7] == noise(key ^ (ROUNDS - 1) << 16, 7), "row {key} is stale");
+    }
+    cluster.node(0).stop()?;
+    drop(mounted);
+    cluster.finish()
+}
+
+#[test]
+fn truncate_frees_space_on_a_full_disk() -> Result<()> {
+    let (mut cluster, mounted) = on_a_small_disk("disk-truncate", DISK_BYTES)?;
+    let mut client = cluster.nodes()[0].client()?;
+    let (mut key, mut refusals) = (0, 0);
+    while refusals < REFUSALS {
+        let is_taken = write_again(&mut client, key, 0)?;
+        refusals = if is_taken { 0 } else { refusals + 1 };
+        key += i32::from(is_taken);
+        thread::sleep(if is_taken { Duration::ZERO } else { BETWEEN_REFUSALS });
+    }
+    eprintln!("{key} rows fill the disk");
+    client.run("TRUNCATE app.t")?;
+    for key in 0..AGAIN_ROWS {
+        wait::until("a write after TRUNCATE", END_LIMIT, || {
+            Ok(write_again(&mut client, key, 1)?.then_some(()))
+        })?;
+    }
+    cluster.node(0).stop()?;
+    drop(mounted);
+    cluster.finish()
+}
+
+/// Far from its reserve, a node checks the free space only every few commits. RocksDB itself then
+/// finds the disk full.
+#[test]
+fn a_node_recovers_under_load_after_another_program_has_filled_its_disk() -> Result<()> {
+    const LARGE_DISK_BYTES: u64 = 512 << 20;
+    let (mut cluster, mounted) = on_a_small_disk("disk-sudden", LARGE_DISK_BYTES)?;
+    let (mut client, mut key) = (cluster.nodes()[0].client()?, 0);
+    let ballast = cluster.node(0).data_dir().join("ballast");
+    // A WAL file is preallocated, so the next one must be due before the next check.
+    let mut counts = (0..40).map(|round| 35 + round * 13 % 64);
+    while !cluster.node(0).log()?.contains("No space left on device") {
+        for _ in 0..counts.next().context("no write has reached the full disk")? {
+            ensure!(write_again(&mut client, key, 0)?);
+            key += 1;
+        }
+        let mut zeros = io::repeat(0).take(LARGE_DISK_BYTES);
+        ensure!(io::copy(&mut zeros, &mut fs::File::create(&ballast)?).is_err());
+        while write_again(&mut client, key, 0)? {
+            key += 1;
+        }
+        fs::remove_file(&ballast)?;
+        // Without a pause, writes arrive while RocksDB recovers.
+        let until = wait::now() + END_LIMIT * 3;
+        while client.refusal("INSERT INTO app.t (k) VALUES (-1)").is_ok() {
+            ensure!(wait::now() < until, "the node still refuses writes");
+        }
+    }
+    cluster.node(0).kill()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    let rows = cluster.nodes()[0].client()?.rows("SELECT count(*) FROM app.t")?;
+    ensure!(rows.integer_at(0, 0)? == i64::from(key) + 1, "{rows:?} instead of {key} + 1");
+    cluster.node(0).stop()?;
+    drop(mounted);
+    cluster.finish()
+}
+
+/// Unsynced data stays in the page cache, so a power cut reveals whether the node relied on it.
+#[test]
+fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged() -> Result<()> {
+    let builder = Cluster::builder("disk-sync").nodes(1).seeds(0).with_lanes();
+    let mut cluster = builder.on_power_disks().listed(&["sync", "rocksdb", "No such"]).start()?;
+    define(&cluster, 1)?;
+    let promises = write_while(&mut cluster, |cluster, writers| {
+        writers.wait_progress()?;
+        cluster.node(0).disk()?.fail_syncs_after(100);
+        let status = cluster.node(0).wait_end(END_LIMIT)?;
+        ensure!(status.code() == Some(1), "the node ended with {status}");
+        thread::sleep(Duration::from_millis(100)); // Let clients record their responses.
+        cluster.node(0).lose_power(Tear::Clean)?;
+        cluster.node(0).restore_power()?;
+        cluster.node(0).start()?;
+        cluster.wait_ready()?;
+        writers.wait_progress()
+    })?;
+    verify(&cluster, &promises)?;
+    cluster.finish()
+}
+
+/// Writes the next row, alternating between the tables. Returns whether it was accepted.
+fn write(client: &mut Client, next: &mut i32, history: &mut History) -> Result<bool> {
+    let number = *next;
+    *next += 1;
+    let table = table_of(number);
+    let element = number.to_string();
+    history.try_write(&element);
+    let value: Vec<u8> = (0..ROW_BYTES).map(|at| noise(number, at)).collect();
+    let value = blob_literal(&value);
+    let insert = format!("INSERT INTO app.{table} (k, v) VALUES ({number}, {value})");
+    match client.query(&insert)? {
+        Reply::Void => {
+            history.acknowledge(&element);
+            Ok(true)
+        }
+        Reply::Refused(refusal) => {
+            ensure!(refusal.code == OVERLOADED && refusal.message.contains(FULL), "{refusal:?}");
+            Ok(false)
+        }
+        reply => anyhow::bail!("{reply:?}"),
+    }
+}
+
+fn table_of(number: i32) -> &'static str {
+    if number % 2 == 0 { "siblings" } else { "lww" }
+}
+
+/// Returns a pseudo-random byte determined by the row number and the offset.
+fn noise(number: i32, at: usize) -> u8 {
+    let mixed = (u64::from(number.cast_unsigned()) << 32 | at as u64)
+        .wrapping_mul(0x9E37_79B9_7F4A_7C15)
+        .rotate_left(29)
+        .wrapping_mul(0xBF58_476D_1CE4_E5B9);
+    mixed.to_be_bytes()[0]
+}
+
+/// Reads every acknowledged row and checks its contents.
+fn check(client: &mut Client, history: &History) -> Result<()> {
+    let mut found = Vec::new();
+    for element in history.acknowledged() {
+        let number: i32 = element.parse()?;
+        let table = table_of(number);
+        let rows = client.rows(&format!("SELECT v FROM app.{table} WHERE k = {number}"))?;
+        let value = rows.cells.first().and_then(|row| row[0].as_ref());
+        let value = value.with_context(|| format!("row {number} is lost"))?;
+        ensure!(value.iter().enumerate().all(|(at, byte)| *byte == noise(number, at)));
+        found.push(element.to_owned());
+    }
+    let verdict = history.check(found.iter().map(String::as_str));
+    ensure!(verdict.is_clean(), "{verdict:?}");
+    Ok(())
+}

@@ -1,0 +1,119 @@
+//! Sixty-four clients that write continuously and record their acknowledgements for a later check.
+//! Half write to a siblings table, and half to a last-write-wins table.
+
+use std::sync::Mutex;
+
+use anyhow::{Result, ensure};
+use harness::checkers::WriteOutcome;
+use harness::cql::Ask;
+use harness::{Client, Cluster, Consistency, History, Node, Rows};
+
+use super::cells::{self, CellLoad};
+use crate::writers::{Writer, Writers, lock};
+
+/// How many clients write at once.
+pub(crate) const WRITERS: usize = 64;
+/// Rows of one page when everything is read back.
+const PAGE_ROWS: i32 = 1_000;
+
+/// Creates the keyspace, a table with one CQL partition per writer, and the table of `cells`.
+pub(crate) fn define(cluster: &Cluster, replicas: usize) -> Result<()> {
+    let table = "CREATE TABLE app.t (writer int, n int, PRIMARY KEY (writer, n))";
+    cluster.define_app(replicas, &[table, cells::TABLE])
+}
+
+/// The write histories of both tables.
+pub(crate) struct Promises {
+    rows: Mutex<History>,
+    cells: CellLoad,
+    /// How many writes were acknowledged, to both tables.
+    pub(crate) acknowledged: usize,
+}
+
+/// Runs the writers while `disturb` runs, and returns their histories.
+pub(crate) fn write_while(
+    cluster: &mut Cluster,
+    disturb: impl FnOnce(&mut Cluster, &Writers) -> Result<()>,
+) -> Result<Promises> {
+    let writers = Writers::new(WRITERS, Consistency::Quorum, cluster.addresses());
+    let (rows, cells) = (Mutex::default(), CellLoad::new());
+    let step = |writer: &mut Writer<'_>| {
+        if writer.number.is_multiple_of(2) { write_row(writer, &rows) } else { cells.write(writer) }
+    };
+    writers.run_while(step, || disturb(cluster, &writers))?;
+    eprintln!("{}", writers.summary());
+    Ok(Promises { rows, cells, acknowledged: writers.acknowledged() })
+}
+
+/// Every row of the siblings table is written once.
+fn write_row(writer: &mut Writer<'_>, history: &Mutex<History>) {
+    let (number, n) = (writer.number, writer.step);
+    let element = format!("{number}/{n}");
+    lock(history).try_write(&element);
+    let insert = format!("INSERT INTO app.t (writer, n) VALUES ({number}, {n})");
+    if writer.write(&insert) == WriteOutcome::Acknowledged {
+        lock(history).acknowledge(&element);
+    }
+}
+
+/// Reads everything back through every node, and checks it against the histories.
+pub(crate) fn verify(cluster: &Cluster, promises: &Promises) -> Result<()> {
+    for node in cluster.nodes() {
+        let wrong = wrong(node, promises)?;
+        let first = wrong.iter().take(10).collect::<Vec<_>>();
+        ensure!(wrong.is_empty(), "{} wrong through {}: {first:#?}", wrong.len(), node.address());
+    }
+    Ok(())
+}
+
+/// Reads everything through one node, and returns the violations.
+pub(crate) fn wrong(node: &Node, Promises { rows, cells, .. }: &Promises) -> Result<Vec<String>> {
+    let mut client = node.client()?;
+    let mut found = Vec::new();
+    for writer in (0..WRITERS).step_by(2) {
+        let select = format!("SELECT n FROM app.t WHERE writer = {writer}");
+        read_back(&mut client, &select, |rows, row| {
+            found.push(format!("{writer}/{}", rows.int(row, "n")?));
+            Ok(())
+        })?;
+    }
+    let verdict = lock(rows).check(found.iter().map(String::as_str));
+    let named = [("lost", verdict.lost), ("twin", verdict.twins), ("phantom", verdict.phantoms)];
+    let named = named.into_iter().flat_map(|(what, elements)| {
+        elements.into_iter().map(move |element| format!("{what}: {element}"))
+    });
+    Ok(named.chain(cells.check(&mut client)?).collect())
+}
+
+/// Reads all pages of a SELECT at QUORUM, row by row.
+pub(crate) fn read_back(
+    client: &mut Client,
+    select: &str,
+    take: impl FnMut(&Rows, usize) -> Result<()>,
+) -> Result<()> {
+    read_back_at(client, select, Consistency::Quorum, take)
+}
+
+/// Reads all pages of a SELECT, row by row.
+pub(crate) fn read_back_at(
+    client: &mut Client,
+    select: &str,
+    level: Consistency,
+    mut take: impl FnMut(&Rows, usize) -> Result<()>,
+) -> Result<()> {
+    let mut state: Option<Vec<u8>> = None;
+    loop {
+        let ask = Ask {
+            level,
+            page_rows: Some(PAGE_ROWS),
+            paging_state: state.as_deref(),
+            timestamp_us: None,
+        };
+        let rows = client.rows_asked(select, &ask)?;
+        (0..rows.count()).try_for_each(|row| take(&rows, row))?;
+        state = rows.paging_state;
+        if state.is_none() {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,121 @@
+//! Power cuts under the load of sixty-four writers on several commit lanes. Unsynced data is lost or torn.
+//!
+//! The single-node test checks one disk's durability, because no other replica exists.
+//! `POWER_CUTS` raises the number of cuts in both tests, as `make prove-power` does.
+
+use anyhow::{Result, ensure};
+use harness::ledger::Ledger;
+use harness::{Cluster, Tear, TestRng, log, wait};
+
+use super::load::{define, verify, write_while, wrong};
+use crate::writers::Writers;
+
+/// Number of power cuts of a single node.
+const CUTS_OF_ONE: usize = 13;
+/// How often power is cut in a cluster of three.
+const CUTS_OF_THREE: usize = 12;
+/// Cuts per cluster. All data is then read back, and a fresh cluster keeps the data small.
+const CUTS_A_CLUSTER: usize = 25;
+/// Maximum number of acknowledged writes between two cuts.
+const WRITES_MAX: usize = 2_000;
+
+/// Makes the node acknowledge before it syncs. Only tests set it.
+const PLANTED_BUG: &str = "testing.planted=acknowledge_before_sync";
+
+#[test]
+fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> {
+    in_clusters("power-cuts-of-one", wait::count_of("POWER_CUTS", CUTS_OF_ONE)?, |cuts| {
+        let mut chance = TestRng::new("the moments of the cuts");
+        let builder = Cluster::builder("power-one").nodes(1).seeds(0).with_lanes();
+        let mut cluster = builder.on_power_disks().start()?;
+        define(&cluster, 1)?;
+        let promises = write_while(&mut cluster, |cluster, writers| {
+            for _ in 0..cuts {
+                wait_some(writers, &mut chance)?;
+                cut(cluster, &[0], || tear(&mut chance))?;
+            }
+            writers.wait_progress()
+        })?;
+        verify(&cluster, &promises)?;
+        cluster.finish()?;
+        Ok(promises.acknowledged)
+    })
+}
+
+/// Each cut hits one node or all three at once.
+#[test]
+fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
+    in_clusters("power-cuts-of-three", wait::count_of("POWER_CUTS", CUTS_OF_THREE)?, |cuts| {
+        let mut chance = TestRng::new("the moments and the victims of the cuts");
+        let builder = Cluster::builder("power-three").with_lanes().listed(log::PEER_LOSS);
+        let mut cluster = builder.on_power_disks().start()?;
+        define(&cluster, 3)?;
+        let promises = write_while(&mut cluster, |cluster, writers| {
+            for _ in 0..cuts {
+                wait_some(writers, &mut chance)?;
+                let victims = match chance.below(6) {
+                    victim @ 0..3 => vec![victim],
+                    _ => vec![0, 1, 2],
+                };
+                cut(cluster, &victims, || tear(&mut chance))?;
+            }
+            writers.wait_progress()
+        })?;
+        verify(&cluster, &promises)?;
+        cluster.finish()?;
+        Ok(promises.acknowledged)
+    })
+}
+
+/// Shows that the two tests above can detect a durability bug.
+#[test]
+fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Result<()> {
+    let mut chance = TestRng::new("the moments of the cuts");
+    let builder = Cluster::builder("power-bug").nodes(1).seeds(0).with_lanes().set(PLANTED_BUG);
+    let mut cluster = builder.on_power_disks().listed(&["testing.planted"]).start()?;
+    define(&cluster, 1)?;
+    let promises = write_while(&mut cluster, |cluster, writers| {
+        for _ in 0..3 {
+            wait_some(writers, &mut chance)?;
+            cut(cluster, &[0], || Tear::Clean)?;
+        }
+        Ok(())
+    })?;
+    let lost = wrong(&cluster.nodes()[0], &promises)?;
+    eprintln!("{} losses, such as {:?}", lost.len(), lost.first());
+    ensure!(!lost.is_empty(), "the planted bug was not seen");
+    cluster.finish()
+}
+
+/// Spreads `cuts` over successive clusters. `run` returns its number of acknowledged writes.
+fn in_clusters(name: &str, cuts: usize, mut run: impl FnMut(usize) -> Result<usize>) -> Result<()> {
+    let mut ledger = Ledger::open(name)?;
+    while ledger.done() < cuts {
+        let more = CUTS_A_CLUSTER.min(cuts - ledger.done());
+        let acknowledged = run(more)?;
+        let figures = format!("cuts, {acknowledged} writes acknowledged, 0 lost");
+        eprintln!("{name}: {more} {figures}");
+        ledger.note(more, &figures)?;
+    }
+    Ok(())
+}
+
+fn wait_some(writers: &Writers, chance: &mut TestRng) -> Result<()> {
+    writers.wait_acknowledged(1 + chance.below(WRITES_MAX))
+}
+
+fn tear(chance: &mut TestRng) -> Tear {
+    *chance.of_these(&[Tear::Clean, Tear::Torn])
+}
+
+/// Cuts the power of all `victims` before restoring it to any, then restarts them.
+fn cut(cluster: &mut Cluster, victims: &[usize], mut tear: impl FnMut() -> Tear) -> Result<()> {
+    for victim in victims {
+        cluster.node(*victim).lose_power(tear())?;
+    }
+    for victim in victims {
+        cluster.node(*victim).restore_power()?;
+    }
+    cluster.start_all()?;
+    cluster.wait_ready()
+}

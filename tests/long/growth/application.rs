@@ -1,0 +1,209 @@
+//! An application on the unmodified `scylla` driver, with node discovery. It inserts, reads and
+//! deletes rows in both kinds of tables at QUORUM, and records every acknowledgement and error.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use futures::TryStreamExt as _;
+use futures::future::join_all;
+use harness::place::CQL_PORT;
+use harness::wait;
+use scylla::client::execution_profile::ExecutionProfile;
+use scylla::client::session::Session;
+use scylla::client::session_builder::SessionBuilder;
+use scylla::errors::{ExecutionError, RequestAttemptError};
+use scylla::observability::history::HistoryCollector;
+use scylla::policies::retry::FallthroughRetryPolicy;
+use scylla::response::query_result::QueryResult;
+use scylla::statement::Consistency;
+use scylla::statement::prepared::PreparedStatement;
+use tokio::runtime::{Builder, Runtime};
+
+use crate::writers::lock;
+
+/// The keyspace and the tables.
+pub(crate) const DEFINITIONS: &[&str] = &[
+    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE app.kept (k bigint PRIMARY KEY, v text) WITH sloppy_quorum = false",
+    "CREATE TABLE app.last (k bigint PRIMARY KEY, v text) WITH conflict = 'lww'",
+];
+
+const WRITERS_PER_TABLE: usize = 2;
+
+/// Pause between actions, which keeps the load steady without saturating the machine.
+const PAUSE: Duration = Duration::from_millis(10);
+
+/// A driver session and its history.
+pub(crate) struct Application {
+    session: Session,
+    tables: [Table; 2],
+    errors: Mutex<Errors>,
+    runtime: Runtime,
+}
+
+struct Table {
+    name: &'static str,
+    insert: PreparedStatement,
+    select: PreparedStatement,
+    delete: PreparedStatement,
+    next: AtomicI64,
+    /// Whether each row must exist or must not. Rows whose last write is unacknowledged are
+    /// omitted.
+    promised: Mutex<BTreeMap<i64, bool>>,
+}
+
+/// The errors of a run.
+#[derive(Debug, Default)]
+pub(crate) struct Errors {
+    /// Error responses, in order of arrival.
+    pub(crate) refused: Vec<Refused>,
+    /// Requests whose connection ended.
+    pub(crate) cut_off: usize,
+    /// Reads that returned a wrong result.
+    wrong: Vec<String>,
+}
+
+/// A request that has failed.
+#[derive(Debug)]
+pub(crate) struct Refused {
+    pub(crate) text: String,
+    /// Its coordinator, if it was sent to any.
+    pub(crate) by: Option<IpAddr>,
+    /// When the error came, in microseconds since 1970.
+    pub(crate) at_us: i64,
+}
+
+/// Opens a session at QUORUM without retries, so that every error is visible.
+pub(super) fn connect(node: IpAddr) -> Result<(Runtime, Session)> {
+    connect_with(node, SessionBuilder::new())
+}
+
+fn connect_with(node: IpAddr, builder: SessionBuilder) -> Result<(Runtime, Session)> {
+    let runtime = Builder::new_current_thread().enable_all().build()?;
+    let profile = ExecutionProfile::builder().consistency(Consistency::Quorum);
+    let profile = profile.retry_policy(Arc::new(FallthroughRetryPolicy)).build().into_handle();
+    let builder = builder.known_node_addr(SocketAddr::new(node, CQL_PORT));
+    let session = runtime.block_on(builder.default_execution_profile_handle(profile).build())?;
+    Ok((runtime, session))
+}
+
+impl Application {
+    pub(crate) fn connect(node: IpAddr) -> Result<Self> {
+        Self::over(connect(node)?)
+    }
+
+    /// Returns the same application with a new session, as after a restart with other settings.
+    pub(crate) fn reconnect(self, node: IpAddr, builder: SessionBuilder) -> Result<Self> {
+        let fresh = Self::over(connect_with(node, builder)?)?;
+        for (old, new) in self.tables.iter().zip(&fresh.tables) {
+            new.next.store(old.next.load(Ordering::Relaxed), Ordering::Relaxed);
+            std::mem::swap(&mut *lock(&old.promised), &mut *lock(&new.promised));
+        }
+        Ok(fresh)
+    }
+
+    fn over((runtime, session): (Runtime, Session)) -> Result<Self> {
+        let prepare = |text: String| runtime.block_on(session.prepare(text));
+        let table = |name| -> Result<Table> {
+            Ok(Table {
+                name,
+                insert: prepare(format!("INSERT INTO {name} (k, v) VALUES (?, '{:200}')", ""))?,
+                select: prepare(format!("SELECT k FROM {name} WHERE k = ?"))?,
+                delete: prepare(format!("DELETE FROM {name} WHERE k = ?"))?,
+                next: AtomicI64::new(0),
+                promised: Mutex::default(),
+            })
+        };
+        let tables = [table("app.kept")?, table("app.last")?];
+        Ok(Self { session, tables, errors: Mutex::default(), runtime })
+    }
+
+    /// Runs the workload during `happens`. Fails if a read misses a row or finds a deleted one.
+    pub(crate) fn run_while(&self, happens: impl FnOnce() -> Result<()>) -> Result<Errors> {
+        let stop = AtomicBool::new(false);
+        let work = async |table| {
+            while !stop.load(Ordering::Relaxed) {
+                self.act(table).await;
+                tokio::time::sleep(PAUSE).await;
+            }
+        };
+        thread::scope(|scope| {
+            let tables = self.tables.iter().flat_map(|table| [table; WRITERS_PER_TABLE]);
+            scope.spawn(|| self.runtime.block_on(join_all(tables.map(&work))));
+            let happened = happens();
+            stop.store(true, Ordering::Relaxed);
+            happened
+        })?;
+        let errors = std::mem::take(&mut *lock(&self.errors));
+        ensure!(errors.wrong.is_empty(), "{:#?}", errors.wrong);
+        Ok(errors)
+    }
+
+    /// Reads all rows, and checks that none is lost and no deleted one has reappeared.
+    pub(crate) fn check(&self) -> Result<()> {
+        for Table { name, promised, .. } in &self.tables {
+            let found: BTreeSet<(i64,)> = self.runtime.block_on(async {
+                let pages = self.session.query_iter(format!("SELECT k FROM {name}"), ()).await?;
+                anyhow::Ok(pages.rows_stream::<(i64,)>()?.try_collect().await?)
+            })?;
+            let promised = lock(promised);
+            let wrong = promised.iter().filter(|(key, lives)| found.contains(&(**key,)) != **lives);
+            let wrong: Vec<_> = wrong.collect();
+            ensure!(wrong.is_empty(), "{name}: lost (true) or back (false): {wrong:?}");
+            let deleted = promised.values().filter(|lives| !**lives).count();
+            ensure!(deleted > 0 && deleted < promised.len(), "{name}: hardly anything was written");
+            eprintln!("{name}: {} rows, none lost; {deleted} deleted, none back", promised.len());
+        }
+        Ok(())
+    }
+
+    /// Inserts a row, and reads or deletes an older one, which may have moved since.
+    async fn act(&self, table: &Table) -> Option<()> {
+        let key = table.next.fetch_add(1, Ordering::Relaxed);
+        self.execute(&table.insert, key).await?;
+        lock(&table.promised).insert(key, true);
+        // Removing the row from the map gives this task exclusive use of it.
+        let older = key / 3;
+        let mut lives = lock(&table.promised).remove(&older)?;
+        if key % 6 == 0 {
+            self.execute(&table.delete, older).await?;
+            lives = false;
+        }
+        if let Some(found) = self.execute(&table.select, older).await {
+            let count = found.into_rows_result().map(|rows| rows.rows_num()).ok();
+            if count != Some(lives.into()) {
+                let wrong = format!("{} {older}: {count:?} rows, promised {lives}", table.name);
+                lock(&self.errors).wrong.push(wrong);
+            }
+        }
+        lock(&table.promised).insert(older, lives);
+        Some(())
+    }
+
+    async fn execute(&self, statement: &PreparedStatement, key: i64) -> Option<QueryResult> {
+        let (mut statement, history) = (statement.clone(), Arc::new(HistoryCollector::new()));
+        statement.set_history_listener(history.clone());
+        match self.session.execute_unpaged(&statement, (key,)).await {
+            Ok(result) => return Some(result),
+            Err(ExecutionError::LastAttemptError(RequestAttemptError::BrokenConnectionError(
+                _,
+            ))) => {
+                lock(&self.errors).cut_off += 1;
+            }
+            Err(error) => {
+                let requests = history.take_structured_history().requests;
+                let mut attempts =
+                    requests.iter().flat_map(|it| &it.non_speculative_fiber.attempts);
+                let by = attempts.next().map(|attempt| attempt.node_addr.ip());
+                let refused = Refused { text: error.to_string(), by, at_us: wait::wall_us() };
+                lock(&self.errors).refused.push(refused);
+            }
+        }
+        None
+    }
+}

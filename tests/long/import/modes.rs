@@ -1,0 +1,109 @@
+//! Imports from Starling: between conflict modes, beside an application's writes, and with TLS.
+
+use anyhow::Result;
+use harness::{Cluster, wait};
+use security::NODE_NAME;
+
+use super::{Importer, LIMIT, ensure_same, ensure_says};
+
+#[test]
+fn siblings_are_kept_only_by_a_siblings_table() -> Result<()> {
+    let cluster = Cluster::builder("import-siblings").nodes(1).start()?;
+    let table = "CREATE TABLE app.t (k int, c int, v text, s text STATIC, PRIMARY KEY (k, c)) \
+                 WITH conflict = 'siblings'";
+    let older = "INSERT INTO app.t (k, c, v, s) VALUES (1, 1, 'older', 'older')";
+    let newer = "INSERT INTO app.t (k, c, v, s) VALUES (1, 1, 'newer', 'newer') USING TTL 90000";
+    cluster.define_app(1, &[table, older, older, newer])?;
+    let importer = Importer::new(cluster.addresses()[0])?;
+    let (mut client, mut other) = (cluster.nodes()[0].client()?, cluster.nodes()[0].client()?);
+    for _ in 0..2 {
+        importer.succeed("--table app.t --into app.u")?;
+        for columns in ["*", "DISTINCT k, s"] {
+            let [from, into] = ["t", "u"].map(|it| format!("SELECT {columns} FROM app.{it}"));
+            assert_eq!(ensure_same((&mut client, &from), (&mut other, &into))?, 3);
+        }
+    }
+    for mode in ["merge", "lww"] {
+        let options = format!("--table app.t --into app.{mode} --conflict {mode}");
+        ensure_says(&importer.succeed(&options)?, "1 row had siblings")?;
+        importer.succeed(&format!("{options} --verify"))?;
+        let select = format!("SELECT v, s, (ttl(v) + 100) / 1000 FROM app.{mode}");
+        assert_eq!(client.rows(&select)?.shown()?, ["newer | newer | 90"]);
+    }
+    client.run("UPDATE app.merge SET v = 'newer' WHERE k = 1 AND c = 1")?;
+    let differences = importer.differences("--table app.t --into app.merge")?;
+    assert_eq!(differences, ["app.merge: k = 1 AND c = 1: the TTL of v differs"]);
+    cluster.finish()
+}
+
+/// The writes of the application to the rows 0, 1, … They come after those of the rows themselves.
+const WRITES: [&str; 10] = [
+    "UPDATE @ SET v = 'new'",
+    "UPDATE @ SET v = null",
+    "DELETE FROM @",
+    "UPDATE @ SET l = l + [2]",
+    "UPDATE @ SET l = [3]",
+    "UPDATE @ SET s = s + {3}",
+    "UPDATE @ SET s = s - {1}",
+    "UPDATE @ SET s = {3}",
+    "UPDATE @ SET m[1] = 9",
+    "DELETE l, m FROM @",
+];
+
+#[test]
+fn newer_writes_and_deletes_win_in_an_lww_table() -> Result<()> {
+    let cluster = Cluster::builder("import-dual").nodes(1).start()?;
+    // `stale` is what an import reads just before the application's writes, and `fresh` after them.
+    let tables = ["stale", "fresh", "early", "late"].map(|name| {
+        format!(
+            "CREATE TABLE app.{name} (k int PRIMARY KEY, v text, l list<int>, s set<int>, \
+             m map<int, int>) WITH conflict = 'lww'"
+        )
+    });
+    cluster.define_app(1, &tables.each_ref().map(String::as_str))?;
+    let (mut client, mut other) = (cluster.nodes()[0].client()?, cluster.nodes()[0].client()?);
+    // Ties between equal timestamps are decided at random, so each write is tried on several rows.
+    for (k, write) in WRITES.iter().cycle().take(WRITES.len() * 8).enumerate() {
+        for table in ["stale", "fresh"] {
+            client.run(&format!(
+                "INSERT INTO app.{table} (k, v, l, s, m) VALUES ({k}, 'old', [1, 4], {{1, 2}}, \
+                 {{1: 1, 2: 2}}) USING TIMESTAMP 1000000"
+            ))?;
+        }
+        for table in ["fresh", "early", "late"] {
+            let write = write.replace('@', &format!("app.{table} USING TIMESTAMP 2000000"));
+            client.run(&format!("{write} WHERE k = {k}"))?;
+        }
+    }
+    let importer = Importer::new(cluster.addresses()[0])?;
+    for (from, into) in [("stale", "early"), ("fresh", "late"), ("fresh", "early")] {
+        importer.succeed(&format!("--table app.{from} --into app.{into}"))?;
+        importer.succeed(&format!("--table app.fresh --into app.{into} --verify"))?;
+        let copy = format!("SELECT * FROM app.{into}");
+        ensure_same((&mut client, "SELECT * FROM app.fresh"), (&mut other, &copy))?;
+    }
+    cluster.finish()
+}
+
+#[test]
+fn each_side_has_its_own_login_and_tls() -> Result<()> {
+    let source = Cluster::builder("import-source").nodes(1).secured().start()?;
+    let target = Cluster::builder("import-target").nodes(1).secured().start()?;
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'lww'";
+    source.define_app(1, &[table, "INSERT INTO app.t (k, v) VALUES (1, 2)"])?;
+    let importer = Importer::new(target.addresses()[0])?;
+    let (from, secret) = (source.addresses()[0], target.secret_file());
+    let options = format!("--keyspace app --from {from} --secret-file {}", secret.display());
+    ensure_says(&importer.exit_with(1, &options)?.stderr, "give --from-user ROLE and --from-ca")?;
+
+    let options = format!("{options} --from-user admin --from-ca {}", source.ca_file().display());
+    let with_password = |variable| -> Result<wait::Outcome> {
+        let mut command = importer.command(&format!("{options} --from-tls-name {NODE_NAME}"))?;
+        wait::run(command.env(variable, source.admin_password()), LIMIT)
+    };
+    ensure_says(&with_password("STARLING_PASSWORD")?.stderr, "set STARLING_FROM_PASSWORD")?;
+    ensure_says(&with_password("STARLING_FROM_PASSWORD")?.stderr, "app.t: imported 1 row")?;
+    assert_eq!(target.nodes()[0].client()?.rows("SELECT v FROM app.t")?.shown()?, ["2"]);
+    source.finish()?;
+    target.finish()
+}

@@ -1,0 +1,170 @@
+//! Logged batches complete after their coordinator is killed, and keep contexts small.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::cql::blob_literal;
+use harness::{Client, Cluster, Consistency, admin, log, wait};
+
+const DEFINITIONS: &[&str] = &[
+    "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE app.siblings (p int, part int, PRIMARY KEY (p))",
+    "CREATE TABLE app.cells (p int, part int, PRIMARY KEY (p)) WITH conflict = 'lww'",
+];
+
+/// Number of concurrent clients, and of CQL partitions that a batch writes in each table.
+const CLIENTS: i32 = 16;
+const PARTS: i32 = 6;
+
+/// How often the coordinator is killed.
+const KILLS: i32 = 4;
+
+/// A kill may come at a moment when no batch is logged, so a test tries this often.
+const KILLS_MAX: i32 = 12;
+
+/// Deadline for all batches to complete. Replay starts after 5 s; the rest is for a busy machine.
+const WHOLE: Duration = Duration::from_secs(40);
+
+/// Writes batches until one fails, and returns the numbers of the acknowledged ones.
+fn write(mut client: Client, first: i32, level: Consistency) -> Vec<i32> {
+    let mut acknowledged = Vec::new();
+    for batch in first.. {
+        let insert = |part: i32| {
+            let p = batch * PARTS + part;
+            ["siblings", "cells"]
+                .map(|table| format!("INSERT INTO app.{table} (p, part) VALUES ({p}, {part});"))
+                .concat()
+        };
+        let inserts: String = (0..PARTS).map(insert).collect();
+        if client.run_at(&format!("BEGIN BATCH {inserts} APPLY BATCH"), level).is_err() {
+            break;
+        }
+        acknowledged.push(batch);
+    }
+    acknowledged
+}
+
+/// How many rows each batch has, over both tables; siblings count as rows.
+fn found(client: &mut Client) -> Result<BTreeMap<i32, i32>> {
+    let mut found = BTreeMap::new();
+    for table in ["siblings", "cells"] {
+        for p in client.rows(&format!("SELECT p FROM app.{table}"))?.shown()? {
+            *found.entry(p.parse::<i32>()? / PARTS).or_default() += 1;
+        }
+    }
+    Ok(found)
+}
+
+/// Kills the first node while clients write batches through it. Returns the acknowledged batches.
+#[expect(clippy::disallowed_methods, reason = "clients write while their coordinator is killed")]
+fn write_and_kill(cluster: &mut Cluster, kill: i32, level: Consistency) -> Result<Vec<i32>> {
+    let clients = (0..CLIENTS).map(|_| cluster.node(0).client()).collect::<Result<Vec<_>>>()?;
+    let first = move |client: i32| (kill * CLIENTS + client) * 100_000;
+    let writers: Vec<_> = (0..)
+        .zip(clients)
+        .map(|(number, client)| thread::spawn(move || write(client, first(number), level)))
+        .collect();
+    thread::sleep(Duration::from_millis(700));
+    cluster.node(0).kill()?;
+    Ok(writers.into_iter().flat_map(|it| it.join().expect("a client does not panic")).collect())
+}
+
+fn check_none_waits(cluster: &Cluster) -> Result<()> {
+    for node in cluster.running() {
+        let waiting = admin::gauge(node.address(), "starling_logged_batches_waiting")?;
+        ensure!(waiting == 0, "{waiting} batches wait at {}", node.address());
+    }
+    Ok(())
+}
+
+/// How many batches the running nodes have replayed since they started.
+fn replayed(cluster: &Cluster) -> Result<u64> {
+    let name = "starling_logged_batches_replayed_total";
+    cluster.running().map(|node| admin::counter(node.address(), name)).sum()
+}
+
+#[test]
+fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
+    let mut cluster = Cluster::builder("logged").nodes(4).listed(log::PEER_LOSS).start()?;
+    cluster.define(DEFINITIONS)?;
+    let mut acknowledged = Vec::new();
+    for kill in 0..KILLS {
+        acknowledged.extend(write_and_kill(&mut cluster, kill, Consistency::Quorum)?);
+        let mut client = cluster.node(1).client()?;
+        wait::until_ok("all batches to complete", WHOLE, || {
+            check_none_waits(&cluster)?;
+            let found = found(&mut client)?;
+            let torn: Vec<_> = found.iter().filter(|(_, rows)| **rows != 2 * PARTS).collect();
+            ensure!(torn.is_empty(), "partial batches among {}: {torn:?}", found.len());
+            let lost: Vec<_> = acknowledged.iter().filter(|it| !found.contains_key(it)).collect();
+            ensure!(lost.is_empty(), "acknowledged and lost: {lost:?}");
+            Ok(())
+        })?;
+        cluster.node(0).start()?;
+        cluster.wait_ready()?;
+    }
+    ensure!(replayed(&cluster)? > 0, "of {} batches none was replayed", acknowledged.len());
+    cluster.finish()
+}
+
+#[test]
+fn a_data_center_without_replicas_replays_batches_of_a_local_level() -> Result<()> {
+    let builder = Cluster::builder("logged-far").nodes(3).listed(log::PEER_LOSS);
+    let mut cluster = builder.set_on(0, "node.datacenter=near").start()?;
+    cluster.define(&["CREATE KEYSPACE app WITH replication = \
+                      {'class': 'NetworkTopologyStrategy', 'near': 1}"])?;
+    cluster.define(&DEFINITIONS[1..])?;
+    let mut kills = 0;
+    while replayed(&cluster)? == 0 {
+        ensure!(kills < KILLS_MAX, "no batch was replayed after {kills} kills");
+        write_and_kill(&mut cluster, kills, Consistency::LocalOne)?;
+        kills += 1;
+        cluster.node(0).start()?;
+        cluster.wait_ready()?;
+        wait::until_ok("all batches to be replayed", WHOLE, || check_none_waits(&cluster))?;
+    }
+    ensure!(found(&mut cluster.node(0).client()?)?.values().all(|rows| *rows == 2 * PARTS));
+    cluster.finish()
+}
+
+/// Replaces the siblings of one row in logged batches, and returns the size of its last context.
+fn rewrite_hot_row(mut client: Client) -> Result<usize> {
+    let mut bytes = 0;
+    for _ in 0..20 {
+        let rows = client.rows("SELECT context() AS seen FROM app.siblings WHERE p = 0")?;
+        let context = rows.bytes(0, "seen")?;
+        bytes = context.len();
+        client.run(&format!(
+            "BEGIN BATCH INSERT INTO app.siblings (p) VALUES (0) USING CONTEXT {}; \
+             INSERT INTO app.cells (p) VALUES (1); APPLY BATCH",
+            blob_literal(context)
+        ))?;
+    }
+    Ok(bytes)
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "clients write the same row at once")]
+fn concurrent_batches_on_one_row_keep_its_context_small() -> Result<()> {
+    let mut cluster = Cluster::builder("logged-hot").nodes(3).listed(log::PEER_LOSS).start()?;
+    cluster.define(DEFINITIONS)?;
+    let node = &cluster.nodes()[0];
+    node.client()?.run("INSERT INTO app.siblings (p) VALUES (0)")?;
+    let clients = (0..32).map(|_| node.client()).collect::<Result<Vec<_>>>()?;
+    let writers = clients.into_iter().map(|client| thread::spawn(|| rewrite_hot_row(client)));
+    for writer in writers.collect::<Vec<_>>() {
+        writer.join().expect("a client does not panic")?;
+    }
+    let before = rewrite_hot_row(node.client()?)?;
+    // That is room for 32 actors. One actor per batch would take twenty times as much.
+    ensure!(before < 700, "a context of {before} bytes");
+    cluster.node(0).stop()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    let after = rewrite_hot_row(cluster.node(0).client()?)?;
+    // A counter may have grown by a byte.
+    ensure!(after <= before + 2, "a restart grew the context from {before} to {after} bytes");
+    cluster.finish()
+}

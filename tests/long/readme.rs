@@ -1,0 +1,153 @@
+//! Runs the examples in the README.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::settle;
+use harness::commands::{rows, succeed};
+use harness::manual::examples;
+use harness::python::{self, Python};
+use harness::{Cluster, Consistency, log, place, wait};
+use serde_json::Value;
+
+/// Timeout of an example program.
+const LIMIT: Duration = Duration::from_mins(1);
+/// Timeout for a cold build of a crate that uses the driver.
+const BUILD_LIMIT: Duration = Duration::from_mins(9);
+
+/// The keyspace and the table of the tour.
+const SHOP: [&str; 2] = [
+    "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
+    "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
+];
+
+#[test]
+fn the_tour_makes_a_conflict_and_resolves_it() -> Result<()> {
+    let cluster = Cluster::builder("tour").start()?;
+    let host = cluster.addresses()[0].to_string();
+    let directory = place::scratch("tour")?;
+    let script = directory.path().join("tour.cql");
+    fs::write(&script, examples::code("README.md", "sql")?.first().context("README has a tour")?)?;
+    let script = script.to_str().context("the name is not UTF-8")?;
+    let stdout = succeed(&["shell", &host, "-f", script, "--format", "json"])?;
+
+    let items = rows(&stdout, "items");
+    ensure!(items.len() == 3, "two siblings, then one row: {stdout}");
+    let mut siblings = items[..2].to_vec();
+    siblings.sort_by_key(Value::to_string);
+    assert_eq!(siblings, [serde_json::json!(["milk"]), serde_json::json!(["tea"])]);
+    assert_eq!(items[2], serde_json::json!(["milk", "tea"]));
+    cluster.finish()
+}
+
+#[test]
+fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> {
+    let cluster = Cluster::builder("connect").start()?;
+    cluster.define(&SHOP)?;
+    let host = cluster.addresses()[0].to_string();
+    let mut client = cluster.nodes()[0].client()?;
+    client.run("INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})")?;
+    client.run("INSERT INTO shop.carts (who, items) VALUES ('alice', {'milk'})")?;
+    let items = "SELECT items FROM shop.carts WHERE who = 'alice'";
+    let carts =
+        || anyhow::Ok(rows(&succeed(&["shell", &host, "-e", items, "--format", "json"])?, "items"));
+
+    let python = Python::with(python::DRIVER)?;
+    let [plain, siblings]: [String; 2] = here("python", &host)?;
+    let seen = "CONSISTENCY ALL; SELECT seen FROM shop.visits WHERE page = '/'";
+    let seen =
+        || anyhow::Ok(rows(&succeed(&["shell", &host, "-e", seen, "--format", "json"])?, "seen"));
+    printed(python.command("python").args(["-c", &plain]), LIMIT)?;
+    assert_eq!(seen()?, [serde_json::json!(2)]);
+    printed(python.command("python").args(["-c", &siblings]), LIMIT)?;
+    assert_eq!(carts()?, [serde_json::json!(["bread", "milk", "tea"])], "the siblings are merged");
+
+    let [plain, siblings] = here("rust", &host)?;
+    let place = place::scratch("connect")?;
+    // The driver re-exports `scylla`, which an application would depend on directly.
+    let plain = format!("use starling_driver::scylla;\n{plain}");
+    make_crate(place.path(), &[("plain", &plain), ("siblings", &siblings)])?;
+    for name in ["plain", "siblings"] {
+        printed(cargo(place.path())?.args(["run", "--bin", name]), BUILD_LIMIT)?;
+    }
+    assert_eq!(carts()?, [serde_json::json!(["bread", "butter", "milk", "tea"])]);
+    assert_eq!(seen()?, [serde_json::json!(3)]);
+    cluster.finish()
+}
+
+#[test]
+fn with_sloppy_reads_the_carts_stay_writable_while_their_replicas_are_down() -> Result<()> {
+    let mut cluster = Cluster::builder("sloppy-carts").nodes(5).listed(log::PEER_LOSS).start()?;
+    cluster.define(&[SHOP[0], &format!("{} WITH sloppy_reads = true", SHOP[1])])?;
+    let owners = cluster.replicas_of(b"alice")?;
+    let outside = (0..5).find(|node| !owners.contains(node)).context("all are replicas")?;
+    let (host, mut client) =
+        (cluster.addresses()[outside].to_string(), cluster.node(outside).client()?);
+    let tea = "INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})";
+    client.run_at(tea, Consistency::All)?;
+    let ([_, in_python], [_, in_rust]) = (here("python", &host)?, here("rust", &host)?);
+    let (python, place) = (Python::with(python::DRIVER)?, place::scratch("sloppy-carts")?);
+    make_crate(place.path(), &[("sloppy", &in_rust)])?;
+    for (down, live) in [(&owners[1..], 3), (&owners[..1], 2)] {
+        down.iter().try_for_each(|node| cluster.node(*node).kill())?;
+        cluster.wait_alive_count(live)?;
+        let in_python = in_python.replace("bread", &format!("bread {live}"));
+        printed(python.command("python").args(["-c", &in_python]), LIMIT)?;
+        printed(cargo(place.path())?.args(["run", "--bin", "sloppy"]), BUILD_LIMIT)?;
+    }
+    owners.iter().try_for_each(|node| cluster.node(*node).start())?;
+    cluster.wait_ready()?;
+    settle("all items", || {
+        let rows = client.rows("SELECT items FROM shop.carts WHERE who = 'alice'")?;
+        let items = (0..rows.count()).map(|row| rows.text_set(row, "items"));
+        let items: BTreeSet<_> = items.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect();
+        ensure!(items.iter().eq(["bread 2", "bread 3", "butter", "tea"]), "{items:?}");
+        Ok(())
+    })?;
+    cluster.finish()
+}
+
+/// Returns the README's two programs in one language, pointed at this cluster.
+fn here(language: &str, host: &str) -> Result<[String; 2]> {
+    let programs = examples::code("README.md", language)?;
+    let programs: Vec<_> = programs.iter().map(|it| it.replace("127.0.0.1", host)).collect();
+    programs.try_into().map_err(|all: Vec<_>| anyhow::anyhow!("{} programs", all.len()))
+}
+
+/// Runs a program that must succeed, and returns its stdout.
+fn printed(command: &mut Command, limit: Duration) -> Result<String> {
+    let outcome = wait::run(command, limit)?;
+    ensure!(outcome.status.success(), "{command:?}: {}\n{}", outcome.status, outcome.stderr);
+    Ok(outcome.stdout)
+}
+
+/// Creates a crate outside of this workspace. Like an application, it depends on the driver by
+/// repository URL, so it builds the last commit.
+fn make_crate(place: &Path, programs: &[(&str, &String)]) -> Result<()> {
+    let repository = place::repository().canonicalize()?;
+    let manifest = format!(
+        "[package]\nname = \"outside\"\nversion = \"0.1.0\"\nedition = \"2024\"\n\n[workspace]\n\n\
+         [dependencies]\nstarling-driver = {{ git = \"file://{}\" }}\n\
+         tokio = {{ version = \"1\", features = [\"macros\", \"rt-multi-thread\"] }}\n",
+        repository.display()
+    );
+    fs::write(place.join("Cargo.toml"), manifest)?;
+    // Reuse the lock file, so that no new dependency is downloaded.
+    fs::copy(repository.join("Cargo.lock"), place.join("Cargo.lock"))?;
+    fs::create_dir_all(place.join("src/bin"))?;
+    for (name, text) in programs {
+        fs::write(place.join(format!("src/bin/{name}.rs")), text)?;
+    }
+    Ok(())
+}
+
+/// Returns a Cargo command for that crate, with a target directory that outlives the test.
+fn cargo(place: &Path) -> Result<Command> {
+    let mut command = Command::new("cargo");
+    command.current_dir(place).env("CARGO_TARGET_DIR", place::shared()?.join("outside"));
+    Ok(command)
+}

@@ -1,0 +1,148 @@
+//! The clients of the size and backup tests, on the `scylla` driver with its default settings.
+
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::Result;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use harness::place::CQL_PORT;
+use scylla::client::session::Session;
+use scylla::client::session_builder::SessionBuilder;
+use scylla::statement::Consistency;
+use scylla::statement::batch::{Batch, BatchType};
+use scylla::statement::prepared::PreparedStatement;
+use tokio::runtime::{Builder, Runtime};
+
+pub(crate) const TABLE: &str =
+    "CREATE TABLE app.t (p bigint, n int, c int, v blob, PRIMARY KEY (p, n)) WITH conflict = 'lww'";
+
+/// The rows of a CQL partition. The table is filled with one batch for each.
+const PARTITION_ROWS: u32 = 50;
+
+/// The size of a value. It cannot be compressed.
+const VALUE_BYTES: usize = 96;
+
+/// Multiplying by this scatters consecutive numbers.
+const SCATTER: u32 = 0x9E37_79B1;
+
+const IN_FLIGHT_MAX: usize = 256;
+
+pub(crate) struct Clients {
+    session: Session,
+    insert: PreparedStatement,
+    runtime: Runtime,
+}
+
+impl Clients {
+    pub(crate) fn connect(node: IpAddr) -> Result<Self> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let builder = SessionBuilder::new().known_node_addr(SocketAddr::new(node, CQL_PORT));
+        let session = runtime.block_on(builder.build())?;
+        let insert = session.prepare("INSERT INTO app.t (p, n, c, v) VALUES (?, ?, ?, ?)");
+        Ok(Self { insert: runtime.block_on(insert)?, session, runtime })
+    }
+
+    /// Writes the first `rows` rows.
+    pub(crate) fn fill(&self, rows: u32) -> Result<()> {
+        let statements = vec![self.insert.clone().into(); PARTITION_ROWS as usize];
+        let batch = &Batch::new_with_statements(BatchType::Unlogged, statements);
+        let firsts = stream::iter((0..rows).step_by(PARTITION_ROWS as usize)).map(Ok);
+        self.runtime.block_on(firsts.try_for_each_concurrent(32, |first| async move {
+            let values = (first..first + PARTITION_ROWS).map(|number| row(number, 0));
+            self.session.batch(batch, values.collect::<Vec<_>>()).await?;
+            Ok(())
+        }))
+    }
+
+    /// Gives `count` scattered ones of the first `rows` rows a new version.
+    pub(crate) fn change(&self, rows: u32, count: u32, version: u32) -> Result<()> {
+        let numbers = (0..count).map(|at| Ok((version * count + at).wrapping_mul(SCATTER) % rows));
+        let write = async |number| {
+            Ok(self.session.execute_unpaged(&self.insert, row(number, version)).await.map(drop)?)
+        };
+        self.runtime.block_on(stream::iter(numbers).try_for_each_concurrent(IN_FLIGHT_MAX, &write))
+    }
+
+    /// Returns the number of rows, and a hash of their values and write times.
+    pub(crate) fn fingerprint(&self) -> Result<(u32, u64)> {
+        self.runtime.block_on(async {
+            let select = "SELECT p, n, c, v, writetime(v) FROM app.t";
+            let pager = self.session.query_iter(select, ()).await?;
+            let rows = pager.rows_stream::<(i64, i32, i32, Vec<u8>, i64)>()?;
+            let hasher = &BuildHasherDefault::<DefaultHasher>::new();
+            let add = async |(count, hash), row| Ok((count + 1, hasher.hash_one((hash, row))));
+            Ok(rows.try_fold((0, 0), add).await?)
+        })
+    }
+
+    /// Runs `happens` while random ones of the first `rows` rows are written at `ONE`.
+    pub(crate) fn overwriting(
+        &self,
+        rows: u32,
+        per_second: u32,
+        happens: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        let chosen = |count: u32| count.wrapping_mul(SCATTER) % rows;
+        self.writing(Consistency::One, per_second, chosen, happens).map(drop)
+    }
+
+    /// Runs `happens` while new CQL partitions of one row are written. Returns their number.
+    pub(crate) fn inserting(
+        &self,
+        per_second: u32,
+        happens: impl FnOnce() -> Result<()>,
+    ) -> Result<u32> {
+        self.writing(Consistency::Quorum, per_second, |it| it * PARTITION_ROWS, happens)
+    }
+
+    /// Returns the number of acknowledged writes. Others fail because their node is down.
+    fn writing(
+        &self,
+        level: Consistency,
+        per_second: u32,
+        chosen: impl Fn(u32) -> u32 + Sync,
+        happens: impl FnOnce() -> Result<()>,
+    ) -> Result<u32> {
+        let (stop, written, mut insert) =
+            (AtomicBool::new(false), AtomicU32::new(0), self.insert.clone());
+        insert.set_consistency(level);
+        if level == Consistency::One {
+            // Otherwise all requests would soon wait for a paused node.
+            insert.set_request_timeout(Some(Duration::from_millis(250)));
+        }
+        let write = async |count: u32| {
+            let result = self.session.execute_unpaged(&insert, row(chosen(count), count)).await;
+            written.fetch_add(result.is_ok().into(), Ordering::Relaxed);
+        };
+        let requests = async {
+            let ticks = tokio::time::interval(Duration::from_secs(1) / per_second);
+            let counts = stream::unfold((ticks, 1), |(mut ticks, count)| async move {
+                ticks.tick().await;
+                Some((count, (ticks, count + 1)))
+            });
+            let counts = counts.take_while(|_| std::future::ready(!stop.load(Ordering::Relaxed)));
+            counts.for_each_concurrent(IN_FLIGHT_MAX, &write).await;
+        };
+        thread::scope(|scope| {
+            scope.spawn(|| self.runtime.block_on(requests));
+            let happened = happens();
+            stop.store(true, Ordering::Relaxed);
+            happened
+        })?;
+        Ok(written.into_inner())
+    }
+}
+
+/// The columns of a row in one of its versions.
+fn row(number: u32, version: u32) -> (i64, i32, i32, Vec<u8>) {
+    let first = u64::from(number) << 32 | u64::from(version);
+    let next =
+        |word: &u64| Some((word ^ word >> 29).wrapping_add(1).wrapping_mul(0x5851_F42D_4C95_7F2D));
+    let words = std::iter::successors(Some(first), next).skip(1);
+    let value = words.flat_map(u64::to_be_bytes).take(VALUE_BYTES).collect();
+    let (partition, index) = (number / PARTITION_ROWS, number % PARTITION_ROWS);
+    (partition.into(), index.cast_signed(), (number % 100_003).cast_signed(), value)
+}
