@@ -4,7 +4,7 @@
 //! nodes with one virtual clock and one seed, and lets a test make a clock jump.
 //!
 //! Invariant: the timestamps of a [`HybridClock`] strictly increase, even if the wall clock goes
-//! back or the node restarts (`store/clock_bound` describes one exception). It is the hybrid
+//! back or the node restarts (`store/records/clock_bound` describes one exception). It is the hybrid
 //! logical clock of Kulkarni et al., *Logical Physical Clocks* (2014), with the logical part folded
 //! into the microseconds.
 
@@ -89,7 +89,7 @@ const RESERVE_US: i64 = LEASE_US / 8;
 /// across restarts.
 ///
 /// Timestamps stay below a persisted bound, which lets a restarting node detect that the wall clock
-/// was set back (`store/clock_bound`). The bound is renewed in the background when half of its
+/// was set back (`store/records/clock_bound`). The bound is renewed in the background when half of its
 /// lease is left. Writes never wait for a renewal. The wall clock can get too far ahead, because it
 /// jumped or the disk is slow. The hybrid clock then counts up below the bound until the renewal is
 /// on disk.

@@ -38,7 +38,7 @@ use crate::register::{MetadataCache, Proposals, ProposeFailure};
 use crate::replica::Fence;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
-use crate::store::joined::{NoteJoined, has_joined};
+use crate::store::records::joined::{NoteJoined, has_joined};
 
 /// The timeout of a request to a seed.
 const SEED_WAIT: Duration = Duration::from_secs(1);

@@ -20,33 +20,24 @@
 //! randomness as an argument.
 
 pub mod backlog;
+pub mod cache;
 pub mod change_log;
-pub mod clock_bound;
 pub mod commit;
 pub mod directory;
 pub mod engine;
-pub mod exchanged;
 pub mod identity;
 pub mod index;
-pub mod joined;
-mod lane_records;
 pub mod marks;
 pub mod memory;
 mod merge;
 pub mod page_cache;
-pub mod peer_epochs;
-pub mod range_index;
 pub mod recent;
-pub mod recovered;
+pub mod records;
 pub mod rocks;
-pub mod row_cache;
 mod salvage;
-pub mod saved;
 #[cfg(test)]
 mod suite;
-pub mod suspect_ranges;
 mod watermark;
-pub mod write_tracker;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -28,8 +28,8 @@ use tokio::sync::watch;
 pub use batch::{Batch, StoreOp};
 pub use sorted_file::{SortedFile, SortedRows};
 
-use super::range_index::RangeIndex;
-use super::write_tracker::WriteTracker;
+use super::cache::range_index::RangeIndex;
+use super::cache::write_tracker::WriteTracker;
 use crate::durations::Durations;
 use crate::memory::MemoryUse;
 

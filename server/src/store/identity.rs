@@ -36,7 +36,7 @@ use schema::KeyRange;
 
 use super::directory::Directory;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
-use super::{recovered, suspect_ranges};
+use super::records::{recovered, suspect_ranges};
 use stop::ShutdownState;
 
 /// The number of epochs in a lease. The lease is extended when half a block is left.

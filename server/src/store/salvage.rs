@@ -34,8 +34,8 @@ use schema::KeyRange;
 
 use super::directory::{read_small, replace, sync_directory};
 use super::engine::{Engine as _, EngineError, Family};
+use super::records::suspect_ranges;
 use super::rocks::{RocksEngine, RocksOptions};
-use super::suspect_ranges;
 use copy::SalvageCopier;
 
 /// The file that marks a rows directory as damaged. It contains the reason.

@@ -1,7 +1,7 @@
 //! Keeps the persisted upper bound on write times ahead of the clock, so that writes never wait for
 //! its renewal.
 //!
-//! See [`HybridClock`] for the rule and `store::clock_bound` for the record. The bound is checked
+//! See [`HybridClock`] for the rule and `store::records::clock_bound` for the record. The bound is checked
 //! several times per lease, even on an idle node, so that the first write after a long pause does
 //! not get an old timestamp. A forward jump of the wall clock wakes the loop immediately.
 //!
@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use crate::clock::{HybridClock, LEASE_US};
 use crate::cluster::Cluster;
-use crate::store::clock_bound::RaiseBound;
 use crate::store::commit::CommitHandle;
+use crate::store::records::clock_bound::RaiseBound;
 
 const PAUSE: Duration = Duration::from_micros(LEASE_US.unsigned_abs() / 8);
 

@@ -26,7 +26,7 @@ use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::replica::{Replica, occupied_partitions};
 use crate::store::engine::Family;
-use crate::store::saved::{PassProgress, PassStage, pass_progress};
+use crate::store::records::saved::{PassProgress, PassStage, pass_progress};
 
 /// The pass works for one part in this many of the time.
 const PASSING_PART: u32 = 20;

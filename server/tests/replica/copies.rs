@@ -16,7 +16,7 @@ use starling_server::store::engine::Family;
 use starling_server::store::identity::EpochError;
 use starling_server::store::memory::{MemoryDisk, Room};
 use starling_server::store::open_in_memory;
-use starling_server::store::peer_epochs::peer_epoch;
+use starling_server::store::records::peer_epochs::peer_epoch;
 
 use super::store::{Refused, Store, key, write};
 

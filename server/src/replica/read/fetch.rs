@@ -10,8 +10,8 @@ use schema::{Conflict, CopyError, KeyRange, Order, ReadDigest, RowCopy, RowKey};
 use super::page::PageBuilder;
 use super::reader::ReadSource;
 use crate::replica::{EncodedPage, Reader, ReplicaPage};
+use crate::store::cache::range_index::IndexedSnapshot;
 use crate::store::engine::Family;
-use crate::store::range_index::IndexedSnapshot;
 
 /// A row is unreadable, or the replica is fenced. This never means that the row does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

@@ -22,8 +22,8 @@ use self::update::{PageUpdate, RowChange, update};
 use super::seek::can_seek;
 use crate::memory::MemoryUse;
 use crate::replica::{EncodedPage, FetchFailure, Reader, ReplicaCounters, ReplicaPage};
+use crate::store::cache::write_tracker::{CommitObserver, KeyHead, ReadPoint, WriteTracker};
 use crate::store::engine::{Batch, Family};
-use crate::store::write_tracker::{CommitObserver, KeyHead, ReadPoint, WriteTracker};
 
 /// Larger pages are not cached, so that paging through a long partition evicts nothing.
 const CACHED_BYTES_MAX: usize = 32 << 10;

@@ -18,8 +18,8 @@ use schema::{KeyRange, Order, RowKey};
 use super::page::PAGE_BYTES_MAX;
 use crate::faults::Fault;
 use crate::replica::{DiskPool, FetchFailure, Replica, ReplicaCounters};
+use crate::store::cache::range_index::{IndexedSnapshot, RangeIndex};
 use crate::store::engine::{EngineError, Family, Tier, Visitor};
-use crate::store::range_index::{IndexedSnapshot, RangeIndex};
 
 /// Reads the committed rows of a replica from one tier of its store.
 pub struct Reader<'a> {

@@ -18,9 +18,9 @@ use schema::{Conflict, CopyError, KeyRange, Order, RowCopy, RowKey};
 use super::page::PageBuilder;
 use super::reader::ReadSource;
 use crate::replica::{EncodedPage, FetchFailure, Reader};
+use crate::store::cache::range_index::{IndexedSnapshot, RangeIndex};
+use crate::store::cache::write_tracker::{ReadPoint, WriteTracker};
 use crate::store::engine::{Engine, EngineError, Family, Tier};
-use crate::store::range_index::{IndexedSnapshot, RangeIndex};
-use crate::store::write_tracker::{ReadPoint, WriteTracker};
 use partition::PartitionScan;
 
 /// A page ends after it has scanned this many shadowed rows, with the last of them as a tombstone.

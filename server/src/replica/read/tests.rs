@@ -28,10 +28,10 @@ use crate::faults::Faults;
 use crate::replica::index::tests::snapshot;
 use crate::replica::{EncodedPage, LocalSearch, PageQuery, Replica, SearchQuery, StandInQuota};
 use crate::row_list::RowList;
+use crate::store::cache::row_cache::RowCache;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::Family;
 use crate::store::rocks::RocksOptions;
-use crate::store::row_cache::RowCache;
 
 const STEPS: i64 = 200;
 const READERS: usize = 3;

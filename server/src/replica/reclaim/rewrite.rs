@@ -12,9 +12,9 @@ use bytes::Bytes;
 use super::purge::PIECE;
 use crate::replica::bulk::REMOVE_COST;
 use crate::replica::{Replica, ReplicaCounters};
+use crate::store::cache::write_tracker::WriteTracker;
 use crate::store::commit::{CommitError, Mutation, View};
 use crate::store::engine::Family;
-use crate::store::write_tracker::WriteTracker;
 
 /// The pause between two commits, which leaves the commit loop to clients. It lasts until the next
 /// timer tick, about a millisecond.
@@ -140,10 +140,10 @@ mod tests {
     use crate::clock::Random;
     use crate::faults::Faults;
     use crate::replica::StandInQuota;
+    use crate::store::cache::row_cache::RowCache;
     use crate::store::commit::{QueueLimits, queue};
     use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
-    use crate::store::row_cache::RowCache;
 
     #[tokio::test]
     async fn a_row_that_is_written_after_it_was_read_is_not_purged() {

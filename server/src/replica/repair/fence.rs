@@ -21,7 +21,7 @@ use ring::StoreId;
 use crate::faults::{Fault, Faults};
 use crate::store::commit::{CommitError, CommitHandle};
 use crate::store::engine::{Engine, EngineError};
-use crate::store::recovered::{NoteRecovered, recovered_store};
+use crate::store::records::recovered::{NoteRecovered, recovered_store};
 
 /// Tracks whether this node's store has recovered its rows from its peers.
 #[derive(Debug)]

@@ -15,8 +15,8 @@ use schema::{KeyRange, Order, RowKey, TableEpoch};
 use crate::replica::Replica;
 use crate::store::commit::CommitError;
 use crate::store::engine::{EngineError, Family};
-use crate::store::exchanged::NoteExchangeTimes;
-use crate::store::suspect_ranges::suspect_ranges;
+use crate::store::records::exchanged::NoteExchangeTimes;
+use crate::store::records::suspect_ranges::suspect_ranges;
 
 /// This many rows are read at a time.
 const PIECE: usize = 1_000;

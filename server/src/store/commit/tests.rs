@@ -9,7 +9,7 @@ use schema::KeyRange;
 use super::super::engine::Family;
 use super::super::identity::{EARLY_MAX, LEASE_BLOCK, Origin};
 use super::super::memory::{MemoryDisk, Room};
-use super::super::peer_epochs::peer_epoch;
+use super::super::records::peer_epochs::peer_epoch;
 use super::super::rocks::RocksOptions;
 use super::super::{open, open_in_memory};
 use super::*;

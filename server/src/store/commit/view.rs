@@ -15,7 +15,7 @@ use crate::store::backlog::WrittenGarbage;
 use crate::store::change_log::Heads;
 use crate::store::engine::{Batch, Engine, EngineError, Family, StoreOp};
 use crate::store::identity::{EpochError, Identity, StoreIdentity};
-use crate::store::peer_epochs::PeerEpochs;
+use crate::store::records::peer_epochs::PeerEpochs;
 
 /// A write of more rows than this is charged for each, as if it had that many bytes.
 const BULK_ROWS: usize = 16;
@@ -96,7 +96,7 @@ impl View<'_> {
     }
 
     /// Whether a row is certain to be as it was after the commit numbered `finished`; see
-    /// [`crate::store::write_tracker`].
+    /// [`crate::store::cache::write_tracker`].
     pub fn is_unwritten_since(&self, key: &[u8], finished: u64) -> bool {
         self.batch.get(Family::Rows, key).is_none()
             && self.engine.write_tracker().is_some_and(|it| it.is_key_unwritten(key, finished))

@@ -13,7 +13,7 @@ use bytes::{BufMut, Bytes};
 use ring::StoreId;
 
 use crate::store::engine::{Batch, Engine, EngineError, Family};
-use crate::store::lane_records;
+use crate::store::records::lane_records;
 
 const KEY: &str = "dealt-epochs";
 const VERSION: u8 = 1;

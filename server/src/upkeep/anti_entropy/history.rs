@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use super::shared_ranges::SharedRanges;
 use crate::store::engine::Engine;
-use crate::store::exchanged::{ExchangeTimes, exchange_times};
+use crate::store::records::exchanged::{ExchangeTimes, exchange_times};
 
 /// The repair history of all tables and peers.
 #[derive(Debug)]

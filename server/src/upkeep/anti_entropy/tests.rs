@@ -34,7 +34,8 @@ use crate::replica::{DigestOptions, Missed, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Engine, Family};
 use crate::store::memory::MemoryDisk;
-use crate::store::{open_in_memory, suspect_ranges};
+use crate::store::open_in_memory;
+use crate::store::records::suspect_ranges;
 
 /// A timeout that is long enough for every request here, even on a busy machine.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);

@@ -23,7 +23,7 @@ use super::spans::{parts_where, spans_of};
 use super::{AntiEntropy, AntiEntropyOptions};
 use crate::faults::Fault;
 use crate::replica::occupied_tables;
-use crate::store::saved;
+use crate::store::records::saved;
 
 /// A hash is recognized for at least this time, and for four intervals. A round that catches up
 /// after an outage takes minutes, and must then recognize the writes that have arrived meanwhile.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use repair::cells::{Ranges, Row};
 use schema::{KeyRange, Order};
 
-use crate::store::range_index::{PartitionRanges, RangeTombstones, SPAN_ROWS_MAX};
+use crate::store::cache::range_index::{PartitionRanges, RangeTombstones, SPAN_ROWS_MAX};
 
 /// A shorter run of shadowed rows is cheap enough to scan again.
 pub(super) const RUN_ROWS_MIN: usize = 64;

@@ -13,12 +13,12 @@ use super::partition::RUN_ROWS_MIN;
 use super::*;
 use crate::faults::Faults;
 use crate::replica::{Replica, ReplicaPage, StandInQuota};
+use crate::store::cache::range_index::SPAN_ROWS_MAX;
+use crate::store::cache::row_cache::RowCache;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
 use crate::store::memory::MemoryDisk;
-use crate::store::range_index::SPAN_ROWS_MAX;
 use crate::store::rocks::RocksOptions;
-use crate::store::row_cache::RowCache;
 use crate::store::{OpenStore, open, open_in_memory};
 
 const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };

@@ -1,6 +1,6 @@
 //! Records the last store that is known to lack no acknowledged write.
 //!
-//! [`super::identity`] writes the record for the first store of a new node, in the batch that
+//! [`crate::store::identity`] writes the record for the first store of a new node, in the batch that
 //! creates that store. `replica/repair/fence` writes it when a later store has recovered its rows.
 //!
 //! ```text
@@ -10,9 +10,9 @@
 use bytes::Bytes;
 use ring::StoreId;
 
-use super::commit::{Mutation, View};
-use super::engine::{Batch, Engine, EngineError, Family};
 use super::suspect_ranges;
+use crate::store::commit::{Mutation, View};
+use crate::store::engine::{Batch, Engine, EngineError, Family};
 
 const KEY: &[u8] = b"exchanged";
 const VERSION: u8 = 1;
@@ -49,7 +49,7 @@ impl Mutation for NoteRecovered {
 }
 
 /// Records in `batch` that `store` has nothing to recover.
-pub(super) fn note_new(batch: &mut Batch, store: StoreId) {
+pub(in crate::store) fn note_new(batch: &mut Batch, store: StoreId) {
     batch.put(Family::Local, KEY, encode(store));
 }
 

@@ -3,7 +3,7 @@
 //! A store cannot detect by itself that it was rolled back, for example by a restored backup or by
 //! a disk that lost synced writes. It would issue the same epochs and mint the same dots again. So
 //! every commit that stores a peer's dot records the dot's epoch in the same batch. After a
-//! restart, a node asks its peers before it mints any dot ([`super::identity::Identity::confirm`]),
+//! restart, a node asks its peers before it mints any dot ([`crate::store::identity::Identity::confirm`]),
 //! and they respond with [`peer_epoch`]. Each commit lane has [its own copies](lane_records).
 //!
 //! ```text
@@ -15,8 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use ring::StoreId;
 
-use super::engine::{Batch, Engine, EngineError, Family};
 use super::lane_records;
+use crate::store::engine::{Batch, Engine, EngineError, Family};
 
 const PREFIX: &[u8] = b"peer-epoch/";
 const VERSION: u8 = 1;
@@ -29,14 +29,14 @@ pub fn peer_epoch(engine: &dyn Engine, store: StoreId) -> Result<Option<u64>, En
 
 /// The highest epoch of each peer store that one lane knows, and which are not on disk yet.
 #[derive(Debug, Clone, Default)]
-pub(super) struct PeerEpochs {
+pub(in crate::store) struct PeerEpochs {
     highest: BTreeMap<StoreId, u64>,
     raised: BTreeSet<StoreId>,
 }
 
 impl PeerEpochs {
     /// Loads the epochs from disk.
-    pub(super) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
+    pub(in crate::store) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
         let mut highest = BTreeMap::<StoreId, u64>::new();
         for (key, value) in lane_records::read(engine, PREFIX)? {
             let (store, epoch) = entry(&key, &value)?;
@@ -46,7 +46,7 @@ impl PeerEpochs {
     }
 
     /// Records that a dot of `store` with this epoch was seen.
-    pub(super) fn note(&mut self, store: StoreId, epoch: u64) {
+    pub(in crate::store) fn note(&mut self, store: StoreId, epoch: u64) {
         let highest = self.highest.entry(store).or_default();
         if epoch > *highest {
             *highest = epoch;
@@ -55,7 +55,7 @@ impl PeerEpochs {
     }
 
     /// Adds the epochs that are not on disk yet to a lane's `batch`.
-    pub(super) fn stage(&self, lane: u8, batch: &mut Batch) {
+    pub(in crate::store) fn stage(&self, lane: u8, batch: &mut Batch) {
         for store in &self.raised {
             let key = lane_records::key(&key(*store), lane);
             batch.put(Family::Local, key, encode(self.highest[store]));
@@ -63,7 +63,7 @@ impl PeerEpochs {
     }
 
     /// Called when the batch is on disk.
-    pub(super) fn committed(&mut self) {
+    pub(in crate::store) fn committed(&mut self) {
         self.raised.clear();
     }
 }
@@ -96,9 +96,9 @@ fn damaged() -> EngineError {
 
 #[cfg(test)]
 mod tests {
-    use super::super::engine::Durability;
-    use super::super::memory::MemoryDisk;
     use super::*;
+    use crate::store::engine::Durability;
+    use crate::store::memory::MemoryDisk;
 
     const PEER: StoreId = StoreId(0x0102);
 

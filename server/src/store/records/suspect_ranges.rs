@@ -10,14 +10,14 @@
 //! local: "unearthed" -> version 1 (u8), a list of start and end keys (postcard)
 //! ```
 //!
-//! [`super::salvage`] and [`super::identity`] write the record, and `upkeep/anti_entropy` reads it.
+//! [`crate::store::salvage`] and [`crate::store::identity`] write the record, and `upkeep/anti_entropy` reads it.
 //! It is deleted when the fence is lifted.
 
 use bytes::Bytes;
 use schema::KeyRange;
 
-use super::commit::View;
-use super::engine::{Batch, Durability, Engine, EngineError, Family};
+use crate::store::commit::View;
+use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
 
 const KEY: &str = "unearthed";
 const VERSION: u8 = 1;
@@ -40,7 +40,10 @@ pub fn forget(view: &mut View<'_>) {
 }
 
 /// Adds these ranges to those already recorded.
-pub(super) fn note(engine: &dyn Engine, ranges: Vec<KeyRange>) -> Result<(), EngineError> {
+pub(in crate::store) fn note(
+    engine: &dyn Engine,
+    ranges: Vec<KeyRange>,
+) -> Result<(), EngineError> {
     if ranges.is_empty() {
         return Ok(());
     }

@@ -4,9 +4,9 @@ use std::sync::Weak;
 use proptest::prelude::*;
 use repair::cells::{Expiry, Row, WriteStamp};
 
-use super::super::memory::MemoryDisk;
 use super::*;
-use crate::store::write_tracker::CommitObserver;
+use crate::store::cache::write_tracker::CommitObserver;
+use crate::store::memory::MemoryDisk;
 
 fn cached(disk: &MemoryDisk, bytes_max: usize) -> RowCache {
     RowCache::before(Arc::new(disk.open()), bytes_max, Faults::NONE)

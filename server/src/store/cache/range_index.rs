@@ -24,8 +24,8 @@ use bytes::Bytes;
 use repair::cells::Ranges;
 use schema::{KeyRange, Order};
 
-use super::engine::{Batch, Engine, EngineError, Family, RowSnapshot, Tier};
 use crate::faults::Faults;
+use crate::store::engine::{Batch, Engine, EngineError, Family, RowSnapshot, Tier};
 use partition::IndexedPartition;
 pub use partition::RangeTombstones;
 pub use spans::SPAN_ROWS_MAX;

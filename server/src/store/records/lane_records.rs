@@ -12,17 +12,20 @@
 use bytes::Bytes;
 use schema::{KeyRange, Order};
 
-use super::engine::{Engine, EngineError, Family};
+use crate::store::engine::{Engine, EngineError, Family};
 
 const PREFIX: &[u8] = b"lane/";
 
 /// Returns the key of one lane's copy of a record.
-pub(super) fn key(record: &[u8], lane: u8) -> Vec<u8> {
+pub(in crate::store) fn key(record: &[u8], lane: u8) -> Vec<u8> {
     if lane == 0 { record.to_vec() } else { [PREFIX, record, &[lane]].concat() }
 }
 
 /// Returns all copies of the records whose keys start with `prefix`, each with its record's key.
-pub(super) fn read(engine: &dyn Engine, prefix: &[u8]) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
+pub(in crate::store) fn read(
+    engine: &dyn Engine,
+    prefix: &[u8],
+) -> Result<Vec<(Bytes, Bytes)>, EngineError> {
     let under =
         |it: Vec<u8>| engine.rows(Family::Local, &KeyRange::prefix(it), Order::Forward, usize::MAX);
     let mut copies = under(prefix.to_vec())?;

@@ -11,8 +11,8 @@ use ring::StoreId;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::commit::{Mutation, View};
-use super::engine::{Batch, Durability, Engine, EngineError, Family};
+use crate::store::commit::{Mutation, View};
+use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
 
 const JOURNAL: &[u8] = b"journal/1";
 const PASS: &[u8] = b"pass/1";

@@ -7,8 +7,8 @@
 //! local: "joined" -> version 1 (u8)
 //! ```
 
-use super::commit::{Mutation, View};
-use super::engine::{Engine, EngineError, Family};
+use crate::store::commit::{Mutation, View};
+use crate::store::engine::{Engine, EngineError, Family};
 
 const KEY: &[u8] = b"joined";
 const VERSION: u8 = 1;

@@ -24,8 +24,8 @@
 use bytes::Bytes;
 use ring::StoreId;
 
-use super::commit::{Mutation, View};
-use super::engine::{Batch, Durability, Engine, EngineError, Family};
+use crate::store::commit::{Mutation, View};
+use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
 
 const KEY: &str = "clock-bound";
 const ANNOUNCED: &str = "told-bound";
@@ -150,12 +150,12 @@ mod tests {
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
 
-    use super::super::commit::Committer;
-    use super::super::memory::MemoryDisk;
-    use super::super::open_in_memory;
     use super::*;
     use crate::clock::{Clock, HybridClock, LEASE_US, SystemClock};
     use crate::faults::Faults;
+    use crate::store::commit::Committer;
+    use crate::store::memory::MemoryDisk;
+    use crate::store::open_in_memory;
 
     const HOUR_US: i64 = 3_600_000_000;
 

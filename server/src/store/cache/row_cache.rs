@@ -26,15 +26,15 @@ use hashbrown::HashTable;
 use schema::{KeyRange, Order, TableEpoch};
 use tokio::sync::watch;
 
-use super::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, SortedFile,
-    SortedRows, Space, StoreOp, Tier, Visitor,
-};
 use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
 use crate::durations::Durations;
 use crate::faults::{Fault, Faults};
 use crate::memory::MemoryUse;
+use crate::store::engine::{
+    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, SortedFile,
+    SortedRows, Space, StoreOp, Tier, Visitor,
+};
 
 /// Larger rows are not cached.
 const ROW_BYTES_MAX: usize = 8 << 10;

@@ -18,8 +18,8 @@ use bytes::{Buf, BufMut, Bytes};
 use ring::{HostId, StoreId};
 use schema::{KeyRange, Order, TableEpoch};
 
-use super::commit::{Mutation, View};
-use super::engine::{Engine, EngineError, Family};
+use crate::store::commit::{Mutation, View};
+use crate::store::engine::{Engine, EngineError, Family};
 
 const PREFIX: &[u8] = b"exchanged-with/";
 const VERSION: u8 = 1;

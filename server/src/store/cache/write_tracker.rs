@@ -15,8 +15,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use schema::KeyRange;
 
-use super::engine::{Batch, Family};
 use crate::faults::{Fault, Faults};
+use crate::store::engine::{Batch, Family};
 
 /// The table id, the table epoch and the token at the start of a row key.
 pub type KeyHead = [u8; 16];
