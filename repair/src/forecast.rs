@@ -10,7 +10,7 @@ use crate::cells::Row;
 use crate::version::{Expiry, Siblings};
 
 /// A scan is due when one row in this many is dead.
-const DEAD_PART: u64 = 8;
+const DEAD_DIVISOR: u64 = 8;
 
 /// Less garbage is due when `gc.age` has passed once for this many rows. A short `gc.age` then also
 /// applies to a few dead rows among many.
@@ -119,7 +119,7 @@ impl Forecast {
     pub fn is_due(&self, now: i64, age: i64, with_deleted: bool) -> bool {
         let dead = self.dead(now, with_deleted);
         let patience = (age / ROWS_PER_AGE).saturating_mul(self.rows.cast_signed());
-        dead > 0 && (dead * DEAD_PART >= self.rows || now - self.scanned_us >= patience)
+        dead > 0 && (dead * DEAD_DIVISOR >= self.rows || now - self.scanned_us >= patience)
     }
 
     /// Whether half of the rows are dead, so that a scan must not pause.

@@ -41,7 +41,7 @@ const POSITION_LIFETIME: Duration = Duration::from_secs(10);
 const BYTES_PER_HASH: usize = 96;
 
 /// A peer should be asked early once its unverified changes take one part in this many of the memory.
-const PRESSING_PART: usize = 4;
+const PRESSING_DIVISOR: usize = 4;
 
 /// A segment number. Every change in an earlier segment was committed before the number was read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -241,7 +241,7 @@ impl Journal {
     /// Whether a peer's unverified changes take so much memory that it should be asked now.
     pub fn is_pressing(&self, host: HostId) -> bool {
         let bytes = self.segments_of(host).map(|changes| changes.bytes());
-        bytes.sum::<usize>() > self.bytes_max / PRESSING_PART
+        bytes.sum::<usize>() > self.bytes_max / PRESSING_DIVISOR
     }
 
     /// Returns the next segments before `until` that a peer has not been asked about. Only one batch

@@ -64,7 +64,7 @@ pub use error::BackupError;
 pub use exports::ExportedPart;
 pub use files::{Export, FilesRequest, FoundPart, FoundParts};
 pub use manifest::{NodeName, PartError};
-pub use parts::{Parts, PartsError, Piece};
+pub use parts::{BackupPage, BackupParts, PartsError};
 pub use restore::{Restore, RestoreError, RestoreParts, RestorePlan, RestoreTarget};
 pub use roles::RolesReport;
 pub use selection::Selection;

@@ -52,7 +52,7 @@ pub use placement::drive::plan_cache::ReplicaPlanCache;
 pub use placement::latency::{Kind, Latencies};
 pub use range::drive::page_codec::{PageForm, evaluated_answer, page_answer, selected_ranges};
 pub use range::page::{MergedPage, merge_pages};
-pub use range::scan::{Piece, ScanOp, ScanStep, ScanSteps, cut};
+pub use range::scan::{ScanOp, ScanSegment, ScanStep, ScanSteps, cut};
 pub use read::drive::local_read::{DigestListener, DigestRequest, LocalRead};
 pub use read::gather::Hosts;
 pub use read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};

@@ -28,13 +28,13 @@ pub mod engine;
 pub mod identity;
 pub mod index;
 pub mod marks;
-pub mod memory;
 mod merge;
-pub mod page_cache;
+pub mod os_cache;
 pub mod recent;
 pub mod records;
 pub mod rocks;
 mod salvage;
+pub mod simulated;
 #[cfg(test)]
 mod suite;
 mod watermark;
@@ -45,9 +45,9 @@ use std::sync::Arc;
 use directory::{DataDirectory, DirectoryError};
 use engine::{Engine, EngineError};
 use identity::{Identity, IdentityError};
-use memory::MemoryDisk;
 use rocks::RocksOptions;
 use salvage::Salvage;
+use simulated::MemoryDisk;
 
 /// An open store: the engine and the store's identity.
 pub struct OpenStore {

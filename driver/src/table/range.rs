@@ -118,7 +118,7 @@ impl<'s> RangeRef<'s> {
     /// Reads the values without contexts, from a table of any conflict mode. Each sibling is a
     /// value of its own.
     pub fn values<T: TypedRow>(self) -> RowStream<'s, T> {
-        self.stream::<T, _>(&[], |page| decode_page(page).map_err(Unreadable::Unfit))
+        self.stream::<T, _>(&[], |page| decode_page(page).map_err(Unreadable::BadResponse))
     }
 
     /// Selects `leading` and the columns of `T`, and decodes each page.

@@ -66,7 +66,7 @@ pub(super) enum Unreadable {
     /// The row has no context: its table has no siblings.
     NoContext,
     /// The row does not match the Rust type.
-    Unfit(String),
+    BadResponse(String),
 }
 
 impl Unreadable {
@@ -75,7 +75,7 @@ impl Unreadable {
         let table = table.to_owned();
         match self {
             Self::NoContext => TableError::NoSiblings { table },
-            Self::Unfit(why) => {
+            Self::BadResponse(why) => {
                 TableError::Value { table, type_name: short_name::<T>(), why, was_written }
             }
         }
@@ -87,7 +87,7 @@ pub(super) fn versions<T>(answer: QueryResult) -> Result<Versions<T>, Unreadable
 where
     T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata>,
 {
-    rows(answer)?.pop().ok_or_else(|| Unreadable::Unfit("the result has no rows".to_owned()))
+    rows(answer)?.pop().ok_or_else(|| Unreadable::BadResponse("the result has no rows".to_owned()))
 }
 
 /// Decodes the versions of each row in a page. The server never splits a row between pages.
@@ -96,7 +96,7 @@ where
     T: for<'frame, 'metadata> DeserializeRow<'frame, 'metadata>,
 {
     let warnings: Vec<_> = page.warnings().map(str::to_owned).collect();
-    let stored = decode_page::<Stored<T>>(page).map_err(Unreadable::Unfit)?;
+    let stored = decode_page::<Stored<T>>(page).map_err(Unreadable::BadResponse)?;
     let mut stored = stored.into_iter().peekable();
     let mut rows = Vec::new();
     while let Some(Stored { whole, version }) = stored.next() {
@@ -119,5 +119,5 @@ pub(super) fn remains(answer: QueryResult) -> Result<(Context, usize), Unreadabl
 }
 
 fn unfit(error: &impl ToString) -> Unreadable {
-    Unreadable::Unfit(error.to_string())
+    Unreadable::BadResponse(error.to_string())
 }

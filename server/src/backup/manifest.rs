@@ -22,7 +22,7 @@ use schema::{ClusterMetadata, DecodeError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::store::page_cache;
+use crate::store::os_cache;
 
 /// The format version of the manifest.
 const FORMAT: u32 = 1;
@@ -338,7 +338,7 @@ impl FileMark {
 }
 
 fn digest(path: &Path) -> Result<String, PartError> {
-    page_cache::evict(path);
+    os_cache::evict(path);
     let mut hasher = blake3::Hasher::new();
     let read = File::open(path).and_then(|mut file| io::copy(&mut file, &mut hasher));
     read.map_err(failed("read", path))?;
@@ -355,7 +355,7 @@ fn read_small(path: &Path) -> Result<Vec<u8>, PartError> {
         }
         _ => {}
     }
-    page_cache::evict(path);
+    os_cache::evict(path);
     fs::read(path).map_err(failed("read", path))
 }
 

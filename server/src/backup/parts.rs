@@ -125,7 +125,7 @@ pub enum PartsError {
 }
 
 /// The parts of a backup.
-pub struct Parts {
+pub struct BackupParts {
     opened: Vec<Part>,
     logged: LoggedRows,
     metadata: ClusterMetadata,
@@ -140,14 +140,14 @@ pub(super) struct Part {
 
 /// A page of a table's rows, in key order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Piece {
+pub struct BackupPage {
     /// Each row's key without the table id and table epoch, and its stored value.
     pub rows: Vec<(Bytes, Bytes)>,
     /// The start of the next piece, or `None` if this is the last.
     pub rest: Option<Bytes>,
 }
 
-impl Parts {
+impl BackupParts {
     /// Opens the parts in these directories. A directory may also be a part itself. With
     /// `accepts_missing`, the parts of some nodes may be missing, and batch logs may be unreadable.
     ///
@@ -236,7 +236,7 @@ impl Parts {
         blake3::hash(parts.join(" ").as_bytes()).to_string()
     }
 
-    /// Returns the next rows of a table. `from` is the previous [`Piece::rest`], or `None` for the
+    /// Returns the next rows of a table. `from` is the previous [`BackupPage::rest`], or `None` for the
     /// first piece. With `new_ids`, the columns are renumbered for another table. `lives_on` tells
     /// whether the target is the table epoch that was backed up.
     ///
@@ -248,7 +248,7 @@ impl Parts {
         from: Option<&[u8]>,
         new_ids: Option<&ColumnIds>,
         lives_on: bool,
-    ) -> Result<Piece, PartsError> {
+    ) -> Result<BackupPage, PartsError> {
         let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));
@@ -277,7 +277,7 @@ impl Parts {
         }
         let rest = horizon.map(|last| range.after(&last).start().clone());
         if let Some(rest) = &rest {
-            // Parts whose pages ended earlier may have more copies of the later keys.
+            // BackupParts whose pages ended earlier may have more copies of the later keys.
             copies.split_off(rest);
         }
         let source = Actor::serial(self.metadata.cluster_id, table.id.0, table.epoch);
@@ -304,7 +304,7 @@ impl Parts {
             let unwritten = Row::default().encode();
             rows.retain(|(_, row)| *row != unwritten);
         }
-        Ok(Piece { rows, rest: rest.map(|rest| rest.slice(TABLE_BYTES..)) })
+        Ok(BackupPage { rows, rest: rest.map(|rest| rest.slice(TABLE_BYTES..)) })
     }
 }
 

@@ -249,8 +249,8 @@ mod tests {
     use crate::faults::Faults;
     use crate::replica::StandInQuota;
     use crate::store::commit::{QueueLimits, queue};
-    use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
+    use crate::store::simulated::MemoryDisk;
 
     #[tokio::test(start_paused = true)]
     async fn a_session_ends_when_another_begins_or_its_time_is_over() {

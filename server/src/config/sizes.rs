@@ -12,16 +12,16 @@ use super::{ByteSize, Config, StoreConfig};
 
 /// The cache gets one part in this many of the memory. The rest is for requests, the index of range
 /// deletes and the page cache, which holds compressed SSTables.
-const CACHE_PART: u64 = 4;
+const CACHE_DIVISOR: u64 = 4;
 
 /// A small machine may spend one part in this many of its memory to reach [`CACHE_STANDARD_MIB`].
-const SMALL_CACHE_PART: u64 = 3;
+const SMALL_CACHE_DIVISOR: u64 = 3;
 
 const CACHE_MIN_MIB: u64 = 8;
 const CACHE_STANDARD_MIB: u64 = 256;
 
 /// The memtables count against the cache, and get one part in this many of it.
-const MEMTABLE_PART: u64 = 4;
+const MEMTABLE_DIVISOR: u64 = 4;
 
 const MEMTABLE_STANDARD_MIB: u64 = 64;
 
@@ -30,7 +30,7 @@ const MEMTABLE_MAX_MIB: u64 = 256;
 
 /// Memtables above the standard size get at most one part in this many of the disk. The space that
 /// is kept free for a compaction then stays below 2 % of it.
-const DISK_PART: u64 = 256;
+const DISK_DIVISOR: u64 = 256;
 
 /// One job flushes and one compacts.
 const JOBS_MIN: u16 = 2;
@@ -145,13 +145,14 @@ impl StoreConfig {
     /// Returns the configured sizes, and chooses the others for `machine`.
     pub fn sizes(&self, machine: Machine) -> StoreSizes {
         let memory_mib = machine.memory_bytes >> 20;
-        let floor_mib = (memory_mib / SMALL_CACHE_PART).clamp(CACHE_MIN_MIB, CACHE_STANDARD_MIB);
-        let cache_mib = (memory_mib / CACHE_PART).max(floor_mib);
+        let floor_mib = (memory_mib / SMALL_CACHE_DIVISOR).clamp(CACHE_MIN_MIB, CACHE_STANDARD_MIB);
+        let cache_mib = (memory_mib / CACHE_DIVISOR).max(floor_mib);
         let cache = self.cache_bytes.unwrap_or(mib(cache_mib));
         // A small disk or a small configured cache only prevents growth beyond the standard size.
-        let room_mib = (cache.bytes() / MEMTABLE_PART).min(machine.disk_bytes / DISK_PART) >> 20;
+        let room_mib =
+            (cache.bytes() / MEMTABLE_DIVISOR).min(machine.disk_bytes / DISK_DIVISOR) >> 20;
         let ceiling_mib = room_mib.clamp(MEMTABLE_STANDARD_MIB, MEMTABLE_MAX_MIB);
-        let memtables_mib = (cache_mib / MEMTABLE_PART).min(ceiling_mib);
+        let memtables_mib = (cache_mib / MEMTABLE_DIVISOR).min(ceiling_mib);
         let memtables = self.memtable_bytes.unwrap_or(mib(memtables_mib));
         let jobs = u16::try_from(machine.cores / CORES_PER_JOB).unwrap_or(u16::MAX);
         let background_jobs = match self.background_jobs {

@@ -23,7 +23,7 @@ use crate::clock::Clock;
 use crate::memory::{Account, LARGE_BYTES, Memory, Reservation};
 
 /// A connection starts no request while its large ones have one part in this many of the limit.
-const CONNECTION_PART: usize = 4;
+const CONNECTION_DIVISOR: usize = 4;
 
 /// What a request in flight counts, whatever its size.
 const SLOT_BYTES: usize = LARGE_BYTES / 2;
@@ -150,7 +150,7 @@ impl ConnectionMemory {
     pub(super) fn has_room(&mut self, in_flight: usize) -> bool {
         let wanted = in_flight / SLOTS_PER_STEP * SLOTS_PER_STEP * SLOT_BYTES;
         let is_enough = (wanted..=2 * wanted).contains(&self.slots.bytes());
-        let share = self.all.requests.max() / CONNECTION_PART;
+        let share = self.all.requests.max() / CONNECTION_DIVISOR;
         (is_enough || self.slots.resize(wanted))
             && (in_flight == 0 || self.requests.load(Ordering::Relaxed) <= share)
     }

@@ -442,7 +442,7 @@ async fn ask(
     if let Some(reply) = answers.iter().flatten().find(|reply| reply.answer == PeerAnswer::Pong) {
         return (Outcome::Answers, Some(reply.from.host));
     }
-    (if is_gone { Outcome::Gone } else { Outcome::Silent }, None)
+    (if is_gone { Outcome::Gone } else { Outcome::NoResponse }, None)
 }
 
 #[cfg(test)]

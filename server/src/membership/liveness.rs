@@ -53,7 +53,7 @@ pub enum Outcome {
     /// The node responded to a direct or an indirect probe.
     Answers,
     /// No probe got a response in time.
-    Silent,
+    NoResponse,
     /// No probe got a response, and the node's host refused the connection.
     Gone,
 }

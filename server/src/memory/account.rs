@@ -8,7 +8,7 @@ use super::{LARGE_BYTES, MemoryUse};
 
 /// One reservation may exceed the limit while all others use at most one part in this many of it.
 /// Otherwise a legal request that is larger than the limit could never run.
-const OTHERS_PART: usize = 4;
+const OTHERS_DIVISOR: usize = 4;
 
 /// A limit, and the sum of its reservations.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl Reservation {
         }
         let resized = |used: usize| {
             let others = used - self.bytes;
-            let fits = others + bytes <= account.max || others <= account.max / OTHERS_PART;
+            let fits = others + bytes <= account.max || others <= account.max / OTHERS_DIVISOR;
             (fits || bytes < self.bytes).then_some(others + bytes)
         };
         let has_room = account.used.fetch_update(Relaxed, Relaxed, resized).is_ok();

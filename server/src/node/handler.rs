@@ -300,7 +300,7 @@ impl PeerHandler {
         let (class, body) = (Class::Control, Body::new());
         let asked = self.pool.call(target, class, 0, PeerRequest::Ping, body, deadline).await;
         let answers = asked.is_ok_and(|reply| reply.answer == PeerAnswer::Pong);
-        Ok((if answers { PeerAnswer::Pong } else { PeerAnswer::Silent }, Body::new()))
+        Ok((if answers { PeerAnswer::Pong } else { PeerAnswer::NoResponse }, Body::new()))
     }
 }
 

@@ -55,13 +55,13 @@ use crate::upkeep::scrub::Scrub;
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The row cache gets one part in this many of the store's cache.
-const ROW_CACHE_PART: usize = 4;
+const ROW_CACHE_DIVISOR: usize = 4;
 
 /// The same for the partition cache.
-const PARTITION_CACHE_PART: usize = 8;
+const PARTITION_CACHE_DIVISOR: usize = 8;
 
 /// The components of a node.
-pub(super) struct Parts {
+pub(super) struct NodeParts {
     pub(super) config: Config,
     pub(super) version: &'static str,
     pub(super) clock: Arc<dyn Clock>,
@@ -92,7 +92,7 @@ pub(super) struct Parts {
     pub(super) gone: Arc<DepartureState>,
 }
 
-impl Parts {
+impl NodeParts {
     pub(super) fn new(
         config: Config,
         version: &'static str,
@@ -478,12 +478,12 @@ fn memory_sizes(config: &Config, threads: &Threads) -> MemorySizes {
 
 /// What the row cache and the partition cache leave of the store's cache.
 pub(super) fn block_cache_bytes(bytes: usize) -> usize {
-    bytes - bytes / ROW_CACHE_PART - bytes / PARTITION_CACHE_PART
+    bytes - bytes / ROW_CACHE_DIVISOR - bytes / PARTITION_CACHE_DIVISOR
 }
 
 /// Wraps the storage engine in a row cache.
 fn cached(config: &Config, opened: &mut OpenStore) -> Arc<dyn Engine> {
-    let bytes_max = cache_bytes(config) / ROW_CACHE_PART;
+    let bytes_max = cache_bytes(config) / ROW_CACHE_DIVISOR;
     let cache = RowCache::before(Arc::clone(&opened.engine), bytes_max, config.faults());
     opened.engine = Arc::new(cache);
     Arc::clone(&opened.engine)
@@ -499,7 +499,7 @@ fn replica(
     Replica::new(Arc::clone(engine), commits.clone(), quota)
         .with_faults(config.faults())
         .in_pieces_of(threads.piece_rows())
-        .with_partition_cache(cache_bytes(config) / PARTITION_CACHE_PART)
+        .with_partition_cache(cache_bytes(config) / PARTITION_CACHE_DIVISOR)
         .with_disk_pool(threads.disk_pool())
 }
 

@@ -14,7 +14,7 @@ use super::environment::{CommitLoopHandle, Environment, Orders, Threads};
 use super::files::Files;
 use super::jobs::Jobs;
 use super::machine::size_store;
-use super::parts::{Parts, advertised, block_cache_bytes};
+use super::parts::{NodeParts, advertised, block_cache_bytes};
 use crate::auth::{PendingConnections, Security};
 use crate::clock::{Clock, Random};
 use crate::config::{Config, StoreSizes};
@@ -122,7 +122,7 @@ async fn serve(
 ) -> anyhow::Result<Ended> {
     let listeners = Listeners::bind(&config, &environment).await?;
     let (threads, first_sequence) = (environment.threads.clone(), opened.first_sequence);
-    let (parts, queued, commit_loop) = Parts::new(config, version, opened, environment)?;
+    let (parts, queued, commit_loop) = NodeParts::new(config, version, opened, environment)?;
     let mut committing = CommitLoopHandle::start(commit_loop, threads)?;
     parts.metadata_cache.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
     if let Err(refusal) = Security::check_start(parts.auth.security.as_deref(), &parts.cluster) {
@@ -251,7 +251,7 @@ impl Listeners {
     }
 }
 
-impl Parts {
+impl NodeParts {
     /// Starts all listeners and background jobs.
     fn start(
         &self,

@@ -389,7 +389,7 @@ pub enum PeerAnswer {
     /// The request was rejected.
     Refused(Refusal),
     /// The probed member does not respond to this node either.
-    Silent,
+    NoResponse,
     /// A digest of the row, or of the page that [`PeerAnswer::Rows`] would return.
     Digest([u8; 16]),
     /// Whether there are hints.

@@ -189,7 +189,7 @@ impl Replica {
         // Without one snapshot, a row that is rewritten during the search could escape.
         let snapshot = self.engine.snapshot(Tier::Disk);
         let snapshot = snapshot.map_err(|error| self.counters.damaged(range.start(), &error))?;
-        let walked = snapshot.seek_keys(Family::Marks, &range, &mut |key| walk.visit(key));
+        let walked = snapshot.seek_keys(Family::Derived, &range, &mut |key| walk.visit(key));
         walked.map_err(|error| self.counters.damaged(range.start(), &error))?;
         let Some((entries, mut frontier)) = walk.finish() else { return Ok(None) };
         let mut check = RowCheck::new(index, |key| snapshot.get(key));
@@ -242,7 +242,7 @@ impl Replica {
             is_built: unbuilt.is_none(),
             progress: unbuilt.map_or(1.0, share),
             entries: index.counts.entries(),
-            bytes: self.engine.bytes_of(Family::Marks, &entry::range(id)),
+            bytes: self.engine.bytes_of(Family::Derived, &entry::range(id)),
             removed: index.counts.removed(),
         }
     }

@@ -68,7 +68,7 @@ mod tests {
 
     use super::*;
     use crate::store::engine::{Batch, Durability};
-    use crate::store::memory::MemoryDisk;
+    use crate::store::simulated::MemoryDisk;
 
     proptest! {
         #[test]

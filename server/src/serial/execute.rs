@@ -40,7 +40,7 @@ const SHARED_BYTES_MAX: usize = 256 << 10;
 
 /// One statement may write one part in this many of an internode message. A promise must have room
 /// for the proposals of several terms.
-const PROPOSAL_PART: usize = 4;
+const PROPOSAL_DIVISOR: usize = 4;
 
 /// The number of rows per request when a range is read.
 const RANGE_PAGE_ROWS: u32 = 1_000;
@@ -361,7 +361,7 @@ impl Serial {
     }
 
     fn proposal_bytes_max(&self) -> usize {
-        self.pool.row_bytes_max() / PROPOSAL_PART
+        self.pool.row_bytes_max() / PROPOSAL_DIVISOR
     }
 }
 

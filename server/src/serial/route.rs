@@ -32,7 +32,7 @@ const ROUNDS_MAX: usize = 3;
 
 /// The proposer shortens its timeout by 1/20, so that the coordinator still learns that a statement
 /// which timed out was not written.
-const ANSWER_EARLY_PART: u32 = 20;
+const ANSWER_EARLY_DIVISOR: u32 = 20;
 
 /// A proposer drops a statement that is older than its timeout by more than this. A paused
 /// proposer could otherwise apply it long after the coordinator has reported a timeout. The time
@@ -89,7 +89,7 @@ impl Serial {
             }
             action => (from, me, action),
         };
-        let deadline = clock.now() + wait - wait / ANSWER_EARLY_PART;
+        let deadline = clock.now() + wait - wait / ANSWER_EARLY_DIVISOR;
         let age_us = clock.wall_us().saturating_sub(sent_us);
         let outcome = async {
             if i128::from(age_us) > (wait + CLOCK_SKEW_MAX).as_micros().cast_signed() {

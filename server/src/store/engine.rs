@@ -41,7 +41,7 @@ pub enum Family {
     /// What can be derived again if it is lost: purge confirmations, and the entries of
     /// [secondary indexes](super::index). The dirty marks that gave the family its name are kept in
     /// memory, see [`super::marks`].
-    Marks,
+    Derived,
     /// Hints: the rows that unresponsive replicas have missed.
     Hints,
     /// The cluster metadata that this node has promised, accepted and learned.
@@ -55,13 +55,13 @@ pub enum Family {
 impl Family {
     /// Every family, in the order of [`Family::index`].
     pub const ALL: [Self; 6] =
-        [Self::Rows, Self::Marks, Self::Hints, Self::Register, Self::Local, Self::Changes];
+        [Self::Rows, Self::Derived, Self::Hints, Self::Register, Self::Local, Self::Changes];
 
     /// The name of the column family on disk.
     pub fn name(self) -> &'static str {
         match self {
             Self::Rows => "rows",
-            Self::Marks => "marks",
+            Self::Derived => "marks",
             Self::Hints => "hints",
             Self::Register => "register",
             Self::Local => "local",

@@ -151,7 +151,7 @@ impl Indexes {
             index.counts.add_outdated(needed.saturating_sub(1) as u64);
         });
         for entry in entries {
-            batch.put(Family::Marks, entry, Bytes::new());
+            batch.put(Family::Derived, entry, Bytes::new());
         }
     }
 
@@ -236,7 +236,7 @@ impl LocalIndex {
 
     fn is_dropped_by(&self, batch: &Batch) -> bool {
         self.is_retired()
-            && batch.get(Family::Marks, &Definition::key(self.id())) == Some(&StoreOp::Delete)
+            && batch.get(Family::Derived, &Definition::key(self.id())) == Some(&StoreOp::Delete)
     }
 
     /// The keys of the rows that the build has not indexed yet, or `None` if it has ended.

@@ -202,10 +202,10 @@ pub(super) fn a_range_deletion_removes_exactly_its_range(mut lab: impl Lab) {
             let (key, value) = (some_key(&mut random), Bytes::from(round.to_string()));
             model.insert(key.clone(), value.clone());
             batch.put(Family::Rows, key.clone(), value);
-            batch.put(Family::Marks, key, "kept");
+            batch.put(Family::Derived, key, "kept");
         }
         lab.commit(&batch, Durability::Unsynced);
-        let marks = lab.rows(Family::Marks);
+        let marks = lab.rows(Family::Derived);
         let range = some_range(&mut random);
         lab.engine().remove_range(Family::Rows, &range).unwrap();
         if round % 3 == 0 {
@@ -215,7 +215,7 @@ pub(super) fn a_range_deletion_removes_exactly_its_range(mut lab: impl Lab) {
         model.retain(|key, _| !range.contains(key));
         let left: Vec<_> = model.iter().map(own).collect();
         assert_eq!(lab.rows(Family::Rows), left, "{range:?}");
-        assert_eq!(lab.rows(Family::Marks), marks);
+        assert_eq!(lab.rows(Family::Derived), marks);
         if round == 30 {
             lab.reopen();
         }
@@ -322,10 +322,10 @@ pub(super) fn readers_see_whole_batches_only(mut lab: impl Lab) {
 
 pub(super) fn end_of_the_process_loses_nothing(mut lab: impl Lab) {
     lab.put("synced", "1");
-    lab.commit(&puts(&[(Family::Marks, "unsynced", "2")]), Durability::Unsynced);
+    lab.commit(&puts(&[(Family::Derived, "unsynced", "2")]), Durability::Unsynced);
     lab.reopen();
     assert_eq!(lab.get("synced").as_deref(), Some(&b"1"[..]));
-    assert_eq!(lab.rows(Family::Marks).len(), 1);
+    assert_eq!(lab.rows(Family::Derived).len(), 1);
     assert_eq!(lab.engine().recovery(), Recovery::Whole);
 }
 
@@ -396,7 +396,7 @@ pub(super) fn full_disk_is_an_error_and_nothing_is_half_written(mut lab: impl La
     assert!(matches!(lab.engine().room(), Err(EngineError::NoSpace { .. })));
     lab.put("from the reserve", "2");
     lab.leave_no_room();
-    let rows = puts(&[(Family::Rows, "after", "3"), (Family::Marks, "after", "3")]);
+    let rows = puts(&[(Family::Rows, "after", "3"), (Family::Derived, "after", "3")]);
     for durability in [Durability::Synced, Durability::Unsynced] {
         let refused = lab.engine().commit(&rows, durability);
         assert!(matches!(refused, Err(EngineError::NoSpace { .. })), "{refused:?}");
@@ -404,7 +404,7 @@ pub(super) fn full_disk_is_an_error_and_nothing_is_half_written(mut lab: impl La
     assert!(matches!(lab.engine().room(), Err(EngineError::NoSpace { .. })));
     assert_eq!(lab.get("before").as_deref(), Some(&b"1"[..]), "reads still succeed");
     lab.crash(0);
-    assert_eq!((lab.rows(Family::Rows).len(), lab.rows(Family::Marks).len()), (2, 0));
+    assert_eq!((lab.rows(Family::Rows).len(), lab.rows(Family::Derived).len()), (2, 0));
 }
 
 pub(super) fn unreadable_row_is_an_error_and_never_absent(mut lab: impl Lab) {

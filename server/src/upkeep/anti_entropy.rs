@@ -210,7 +210,7 @@ impl AntiEntropy {
             RepairHistory::load(replica.engine().as_ref(), replica.store_identity().store);
         Self {
             history,
-            comparing: DutyCycle::one_in(peers::COMPARING_PART),
+            comparing: DutyCycle::one_in(peers::COMPARING_DIVISOR),
             comparisons: Semaphore::new(options.concurrency.max(1)),
             trust: Trust::new(&options, random.next_u64()),
             cluster,

@@ -30,7 +30,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 const ERROR_PAUSE: Duration = Duration::from_secs(5);
 
 /// The cleanup works for one part in this many of the time.
-const CLEANUP_PART: u32 = 10;
+const CLEANUP_DIVISOR: u32 = 10;
 
 /// After a vector cache has exceeded the memory limit, it is not loaded again for this time.
 const LOAD_RETRY: Duration = Duration::from_hours(6);
@@ -90,7 +90,7 @@ impl IndexWorker {
 
     /// The indexes take turns, so that the sweep of a large one does not hold up the others.
     async fn keep_cleaning(&self) {
-        let (cycle, mut sweeps) = (DutyCycle::one_in(CLEANUP_PART), BTreeMap::new());
+        let (cycle, mut sweeps) = (DutyCycle::one_in(CLEANUP_DIVISOR), BTreeMap::new());
         loop {
             let (begun, was_urgent) = (self.clock.now(), self.is_sweep_urgent());
             let (mut earlier, mut cleaned) = (std::mem::take(&mut sweeps), Ok(()));

@@ -29,7 +29,7 @@ use crate::store::engine::Family;
 use crate::store::records::saved::{PassProgress, PassStage, pass_progress};
 
 /// The pass works for one part in this many of the time.
-const PASSING_PART: u32 = 20;
+const PASSING_DIVISOR: u32 = 20;
 
 /// How often the position is stored, and how often a waiting pass looks at the wall clock.
 const SAVE_PAUSE: Duration = Duration::from_mins(1);
@@ -75,7 +75,7 @@ impl Pass {
     }
 
     async fn keep_passing(&self, progress: &watch::Sender<PassProgress>) {
-        let cycle = DutyCycle::one_in(PASSING_PART);
+        let cycle = DutyCycle::one_in(PASSING_DIVISOR);
         loop {
             let PassProgress { started_us, stage } = progress.borrow().clone();
             let snapshot = self.cluster.snapshot().filter(|_| !self.replica.is_fenced());
@@ -140,7 +140,7 @@ impl Pass {
         let foreign: Vec<_> =
             ring.iter().filter(|it| placement.old(*it).first() != Some(&me)).collect();
         let engine = self.replica.engine().as_ref();
-        for partition in occupied_partitions(engine, Family::Marks, table_epoch, ring, &foreign) {
+        for partition in occupied_partitions(engine, Family::Derived, table_epoch, ring, &foreign) {
             let range = table_epoch.range_of_tokens(&ring.tokens_of(partition));
             // The next pass tries again.
             _ = self.replica.forget_confirmations(range).await;
@@ -155,6 +155,6 @@ impl Pass {
                 .send_modify(|it| it.stage = PassStage::Files(Bytes::copy_from_slice(position)));
         };
         // The scrub logs its failure, and damage restarts the node.
-        _ = self.scrub.read(from, PASSING_PART, note).await;
+        _ = self.scrub.read(from, PASSING_DIVISOR, note).await;
     }
 }

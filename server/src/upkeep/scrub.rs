@@ -116,8 +116,8 @@ impl Scrub {
 mod tests {
     use super::*;
     use crate::clock::SystemClock;
-    use crate::store::memory::MemoryDisk;
     use crate::store::rocks::{RocksEngine, RocksOptions};
+    use crate::store::simulated::MemoryDisk;
 
     #[tokio::test]
     async fn a_requested_scrub_reports_that_it_could_not_read_the_files() {

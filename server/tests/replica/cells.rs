@@ -21,7 +21,7 @@ use starling_server::replica::{
 };
 use starling_server::store::commit::CommitError;
 use starling_server::store::engine::Family;
-use starling_server::store::memory::Room;
+use starling_server::store::simulated::Room;
 
 use super::copies::reader;
 use super::store::{Refused, Store, key, write};

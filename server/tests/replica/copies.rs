@@ -14,9 +14,9 @@ use starling_server::replica::{FetchFailure, Missed, Replica, Stamp, StandInQuot
 use starling_server::store::commit::{CommitError, Job, QueueLimits, queue};
 use starling_server::store::engine::Family;
 use starling_server::store::identity::EpochError;
-use starling_server::store::memory::{MemoryDisk, Room};
 use starling_server::store::open_in_memory;
 use starling_server::store::records::peer_epochs::peer_epoch;
+use starling_server::store::simulated::{MemoryDisk, Room};
 
 use super::store::{Refused, Store, key, write};
 

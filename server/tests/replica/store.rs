@@ -11,8 +11,8 @@ use starling_server::faults::Faults;
 use starling_server::replica::{Apply, IncomingRow, Missed, ReplicaCounters, Stamp, WriteFailure};
 use starling_server::store::commit::{CommitError, Committer, Mutation, View};
 use starling_server::store::engine::{Engine, Family};
-use starling_server::store::memory::MemoryDisk;
 use starling_server::store::open_in_memory;
+use starling_server::store::simulated::MemoryDisk;
 
 /// The key of a row by its number.
 pub(crate) fn key(number: u64) -> RowKey {

@@ -111,7 +111,7 @@ impl Status {
 
 /// Runs `starling leave`.
 pub fn leave(args: &LeaveArgs) -> Exit {
-    let end = if args.node.is_some() { End::Gone } else { End::Silent };
+    let end = if args.node.is_some() { End::Gone } else { End::NoResponse };
     run(&args.plan, "/api/members/leave", args.node.as_deref(), false, end)
 }
 
@@ -134,7 +134,7 @@ enum End {
     Gone,
     /// Like `Gone`, but the contacted node is the one that leaves, so the wait also ends when it
     /// stops responding.
-    Silent,
+    NoResponse,
 }
 
 fn run(plan: &PlanArgs, path: &str, node: Option<&str>, accept_loss: bool, end: End) -> Exit {
@@ -162,7 +162,7 @@ fn wait(admin: &AdminArgs, end: End) -> Exit {
                 reported = status.moves;
             }
             Ok(_) => {}
-            Err(AdminError::Unreachable { .. }) if end == End::Silent => return Exit::Done,
+            Err(AdminError::Unreachable { .. }) if end == End::NoResponse => return Exit::Done,
             Err(error) => return ended(Err(error)),
         }
     }

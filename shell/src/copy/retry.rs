@@ -51,7 +51,7 @@ impl Retries {
 impl Attempts {
     /// Returns whether to retry after this error. If so, it sleeps first.
     pub(crate) async fn again(&mut self, error: &ExecuteError) -> bool {
-        if self.left == 0 || !may_pass(error) {
+        if self.left == 0 || !is_transient(error) {
             return false;
         }
         self.left -= 1;
@@ -62,7 +62,7 @@ impl Attempts {
 }
 
 /// Whether the error is transient.
-pub(crate) fn may_pass(error: &ExecuteError) -> bool {
+pub(crate) fn is_transient(error: &ExecuteError) -> bool {
     match error {
         ExecuteError::Server(error) => matches!(
             error.kind,

@@ -5,7 +5,7 @@ use types::{Consistency, CqlType, Value};
 use uuid::Uuid;
 
 use super::CopyError;
-use super::retry::{Retries, may_pass};
+use super::retry::{Retries, is_transient};
 
 /// A table as the server describes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -133,7 +133,7 @@ impl Table {
         let markers = match session.prepare(&text).await {
             Ok(prepared) => prepared.markers().to_vec(),
             // Some tables refuse an INSERT, such as the views of Cassandra.
-            Err(error @ ExecuteError::Server(_)) if !may_pass(&error) => Vec::new(),
+            Err(error @ ExecuteError::Server(_)) if !is_transient(&error) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
         let mut markers = markers.iter();

@@ -24,7 +24,7 @@ use super::CopyError;
 use super::feed::Line;
 use super::options::Options;
 use super::record::Layout;
-use super::retry::{Retries, may_pass};
+use super::retry::{Retries, is_transient};
 use super::table::{Column, Role, Scope, Table, seeing};
 
 /// Writes some columns of the file to the table.
@@ -167,7 +167,7 @@ impl<'a> Writer<'a> {
         });
         let error = match sent.await {
             Ok(()) => None,
-            Err(error) if may_pass(&error) => Some(error.to_string()),
+            Err(error) if is_transient(&error) => Some(error.to_string()),
             Err(error) if is_denied(&error) => {
                 return vec![
                     UnitOutcome { denied: Some(error), ..UnitOutcome::default() };
@@ -382,7 +382,7 @@ impl<'a> Work<'a> {
                 Err(error) if context.is_some() && is_refused(&error) => {
                     self.written.is_beside = true;
                 }
-                Err(error) if may_pass(&error) || is_denied(&error) => {
+                Err(error) if is_transient(&error) || is_denied(&error) => {
                     self.context = context;
                     if error.may_have_applied() {
                         self.doubt = PriorWrites::Unanswered;

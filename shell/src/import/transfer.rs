@@ -17,7 +17,7 @@ use super::writer::Writer;
 use crate::clock::now;
 use crate::copy::progress::{Progress, Rate};
 use crate::copy::ranges::{TokenRange, TokenRanges};
-use crate::copy::retry::may_pass;
+use crate::copy::retry::is_transient;
 
 /// The time between two stored checkpoints.
 const STORE_EVERY: Duration = Duration::from_millis(500);
@@ -94,7 +94,7 @@ impl<'a> Transfer<'a> {
                 let began = now();
                 let page = match self.source.page(tokens, paging_state.as_deref()).await {
                     // A stored paging state can expire, or be from another version of the source.
-                    Err(ImportError::Source(error)) if is_stored && !may_pass(&error) => {
+                    Err(ImportError::Source(error)) if is_stored && !is_transient(&error) => {
                         self.source.page(tokens, None).await?
                     }
                     page => page?,

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use server::clock::Random;
-use server::store::memory::MemoryDisk;
+use server::store::simulated::MemoryDisk;
 use turmoil::Sim;
 
 use crate::fabric::Fabric;

@@ -9,7 +9,7 @@ use harness::checkers::replicas::{Copy, Difference, differences};
 use ring::HostId;
 use schema::{ClusterMetadata, Conflict, RowCopy, RowKey, Snapshot, TableEpoch, TableId};
 use server::store::engine::Family;
-use server::store::memory::MemoryDisk;
+use server::store::simulated::MemoryDisk;
 
 use crate::host::{Host, NODES, address};
 use crate::ledger::{Ledger, RowId};

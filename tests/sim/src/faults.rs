@@ -7,7 +7,7 @@ use std::time::Duration;
 use schema::WEIGHT;
 use server::clock::Random;
 use server::store::engine::Family;
-use server::store::memory::{MemoryDisk, Room};
+use server::store::simulated::{MemoryDisk, Room};
 use turmoil::Sim;
 
 use crate::copies;

@@ -14,8 +14,8 @@ use server::clock::{Clock, Random};
 use server::config::{ByteSize, Config, Machine};
 use server::faults::Fault;
 use server::node::{Environment, Pace, Threads, run_on};
-use server::store::memory::{MemoryDisk, Room};
 use server::store::open_in_memory;
+use server::store::simulated::{MemoryDisk, Room};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -25,7 +25,7 @@ use std::time::Duration;
 use anyhow::Result;
 use futures::future::{join, join_all, try_join_all};
 use harness::Consistency;
-use server::store::memory::Room;
+use server::store::simulated::Room;
 use tokio::time::sleep;
 
 use self::history::History;

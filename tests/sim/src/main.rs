@@ -4,7 +4,7 @@
 //! main ─ many ──> one process per seed, on all cores
 //!      ├ run  ──> turmoil   : one runtime per host, one clock
 //!      │          fabric    : connections, with tracing, cuts, duplication and reordering
-//!      │          host      : server::node::run_on over store::memory
+//!      │          host      : server::node::run_on over store::simulated
 //!      │          writer    : a client, through the CQL port
 //!      │          conditional : the clients of the runs with conditional statements
 //!      │          indexed   : the clients of the runs with secondary indexes

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use ring::{HostId, Strategy};
 use schema::{Leaving, MetadataChange, Snapshot, WEIGHT};
-use server::store::memory::MemoryDisk;
+use server::store::simulated::MemoryDisk;
 use turmoil::Sim;
 
 use crate::copies;

@@ -234,7 +234,8 @@ pub(super) fn typed<T: TypedRow>(
     rows: Vec<Row>,
 ) -> Result<Vec<T>, TableError> {
     let Statements { shape, table, .. } = &*reader.statements;
-    let unfit = |why: &dyn ToString| Unreadable::Unfit(why.to_string()).of_table::<T>(table, false);
+    let unfit =
+        |why: &dyn ToString| Unreadable::BadResponse(why.to_string()).of_table::<T>(table, false);
     let result = result.clone().into_rows_result().map_err(|error| unfit(&error))?;
     let all = result.column_specs();
     let mapped = shape.named.iter().filter_map(|column| all.get_by_name(column.name()));

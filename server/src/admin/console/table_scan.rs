@@ -111,7 +111,7 @@ mod tests {
 
     use super::*;
     use crate::store::engine::{Batch, Durability};
-    use crate::store::memory::MemoryDisk;
+    use crate::store::simulated::MemoryDisk;
 
     #[tokio::test]
     async fn a_large_table_is_scanned_in_part_and_a_small_one_in_full() {

@@ -11,8 +11,8 @@ use super::*;
 use crate::replica::BatchRecord;
 use crate::store::engine::{Batch, Durability, Engine as _};
 use crate::store::identity::Identity;
-use crate::store::memory::MemoryDisk;
 use crate::store::rocks::{RocksEngine, RocksOptions};
+use crate::store::simulated::MemoryDisk;
 
 const DAY_US: i64 = 24 * HOUR_US;
 
@@ -90,7 +90,7 @@ fn table() -> Table {
 }
 
 fn refusal(folders: &[PathBuf]) -> String {
-    Parts::open(folders, false).err().unwrap().to_string()
+    BackupParts::open(folders, false).err().unwrap().to_string()
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn each_key_is_returned_once_with_all_copies_merged() {
     let home = tempfile::tempdir().unwrap();
     part(home.path(), "a", 5, &[("k1", 1), ("k3", 3)]);
     part(home.path(), "b", 7, &[("k1", 2), ("k2", 2), ("k3", 3)]);
-    let parts = Parts::open(&[home.path().to_owned()], false).unwrap();
+    let parts = BackupParts::open(&[home.path().to_owned()], false).unwrap();
     assert_eq!(parts.taken_us(), 5);
     let piece = parts.piece(&table(), None, None, true).unwrap();
     let found = piece.rows.iter().map(|(key, row)| {
@@ -113,7 +113,7 @@ fn each_key_is_returned_once_with_all_copies_merged() {
 
 /// Returns the keys and deletion times of all pieces, and the number of pieces.
 fn restored(home: &Path, accepts_missing: bool) -> (Vec<(String, i64)>, usize) {
-    let parts = Parts::open(&[home.to_owned()], accepts_missing).unwrap();
+    let parts = BackupParts::open(&[home.to_owned()], accepts_missing).unwrap();
     let (mut rows, mut from) = (Vec::new(), None::<Bytes>);
     for pieces in 1..10 {
         let piece = parts.piece(&table(), from.as_deref(), None, true).unwrap();
@@ -188,7 +188,7 @@ fn a_missing_part_is_reported_and_can_be_skipped() {
     let home = tempfile::tempdir().unwrap();
     let one = part(home.path(), "a", 0, &[]);
     assert!(refusal(std::slice::from_ref(&one)).starts_with("missing backup part of b:7000: "));
-    Parts::open(&[one], true).unwrap();
+    BackupParts::open(&[one], true).unwrap();
     std::fs::create_dir(home.path().join("empty")).unwrap();
     assert!(refusal(&[home.path().join("empty")]).ends_with("contains no backup part"));
 }
@@ -207,7 +207,7 @@ fn every_file_is_verified_against_the_manifest() {
     part(home.path(), "a", 0, &[("k", 1)]);
     let part = part(home.path(), "b", 0, &[("k", 1)]);
     let folder = [home.path().to_owned()];
-    Parts::open(&folder, false).unwrap();
+    BackupParts::open(&folder, false).unwrap();
     let files = std::fs::read_dir(part.join(ROWS)).unwrap().map(|it| it.unwrap().path());
     let files = files.chain(["metadata", "batches", "MANIFEST"].map(|name| part.join(name)));
     for file in files {
@@ -221,7 +221,7 @@ fn every_file_is_verified_against_the_manifest() {
         replace(&[&content[..], b"x"].concat());
         assert!(refusal(&folder).contains(&name), "{name}");
         std::fs::remove_file(&file).unwrap();
-        assert!(Parts::open(&folder, false).is_err(), "{name} is gone");
+        assert!(BackupParts::open(&folder, false).is_err(), "{name} is gone");
         std::fs::write(&file, &content).unwrap();
         if file.extension().is_none_or(|it| it != "sst") && !content.is_empty() {
             let mut spoilt = content.clone();
@@ -231,7 +231,7 @@ fn every_file_is_verified_against_the_manifest() {
         }
         replace(&content);
     }
-    Parts::open(&folder, false).unwrap();
+    BackupParts::open(&folder, false).unwrap();
 }
 
 #[test]
@@ -248,7 +248,7 @@ fn a_damaged_block_is_an_error_that_names_the_part() {
     }
     let error = refusal(&[home.path().to_owned()]);
     assert!(error.contains(&format!("the batch log of {}", spoilt.display())), "{error}");
-    let parts = Parts::open(&[home.path().to_owned()], true).unwrap();
+    let parts = BackupParts::open(&[home.path().to_owned()], true).unwrap();
     let error = parts.piece(&table(), None, None, true).err().unwrap().to_string();
     assert!(error.contains(&spoilt.display().to_string()), "{error}");
 }

@@ -28,7 +28,7 @@ const PAGE_GROWTH: usize = 8;
 const FULL_PAGE: usize = 160;
 
 /// A limit exceeds the size that was found by one part in this many, because rows grow.
-const MARGIN_PART: usize = 8;
+const MARGIN_DIVISOR: usize = 8;
 
 /// A longer version vector does not fit the head of a message.
 const KNOWN_BYTES_MAX: usize = 512;
@@ -300,5 +300,5 @@ impl Demand {
 }
 
 fn with_margin(bytes: usize) -> usize {
-    bytes.saturating_add(bytes / MARGIN_PART)
+    bytes.saturating_add(bytes / MARGIN_DIVISOR)
 }

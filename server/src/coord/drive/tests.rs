@@ -33,8 +33,8 @@ use crate::peer::{
 };
 use crate::replica::{ReplicaPage, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 use crate::trace::Trace;
 
 mod batches;

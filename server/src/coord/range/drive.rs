@@ -23,7 +23,7 @@ use super::page::{
     MergedPage, PageResponse, PageResponses, behind, merge_heads, merge_pages, merge_slices,
     missing_heads,
 };
-use super::scan::{Piece, ScanOp, ScanStep, cut};
+use super::scan::{ScanOp, ScanSegment, ScanStep, cut};
 use crate::cluster::Feature;
 use crate::coord::ack_count::AckCount;
 use crate::coord::drive::allowance::Reading;
@@ -39,12 +39,12 @@ use crate::faults::Fault;
 use crate::replica::ReplicaPage;
 
 /// A scan returns a partial page after half of the read timeout.
-const LATE_PART: u32 = 2;
+const LATE_DIVISOR: u32 = 2;
 
 /// A read of one key range with one replica set.
 pub(in crate::coord) struct PieceRead<'a> {
     pub(in crate::coord) read: &'a RangeRead,
-    pub(in crate::coord) piece: Piece,
+    pub(in crate::coord) piece: ScanSegment,
     pub(in crate::coord) rows_max: u32,
     /// If set, only these parts of the piece are read.
     pub(in crate::coord) selected: Option<Arc<[KeyRange]>>,
@@ -58,7 +58,7 @@ pub(in crate::coord) struct PieceRead<'a> {
 
 impl<'a> PieceRead<'a> {
     /// Creates a strict read of all rows of a piece.
-    fn new(read: &'a RangeRead, piece: Piece, rows_max: u32) -> Self {
+    fn new(read: &'a RangeRead, piece: ScanSegment, rows_max: u32) -> Self {
         Self {
             read,
             piece,
@@ -71,7 +71,7 @@ impl<'a> PieceRead<'a> {
     }
 
     pub(in crate::coord) fn of_partition(read: &'a RangeRead) -> Self {
-        let piece = Piece { tokens: read.tokens.clone(), range: read.range.clone() };
+        let piece = ScanSegment { tokens: read.tokens.clone(), range: read.range.clone() };
         Self::new(read, piece, read.rows_max)
     }
 }
@@ -96,7 +96,7 @@ impl Coordinator {
     /// Whether a read with this deadline has used so much time that it should return a partial
     /// page.
     pub fn is_late(&self, deadline: Instant) -> bool {
-        self.clock.now() + self.timeouts.read / LATE_PART >= deadline
+        self.clock.now() + self.timeouts.read / LATE_DIVISOR >= deadline
     }
 
     /// Reads a key range and merges the replicas' pages row by row.
@@ -209,7 +209,7 @@ impl Coordinator {
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
         let pieces = cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range);
         let (mut op, mut steps) = ScanOp::begin(pieces, read.rows_max);
-        let mut until = (self.clock.now() + self.timeouts.read / LATE_PART).min(deadline);
+        let mut until = (self.clock.now() + self.timeouts.read / LATE_DIVISOR).min(deadline);
         let (mut asked, mut cause) = (FuturesUnordered::new(), ReplicaError::Failed);
         let (snapshot, mut memory) = (&snapshot, self.memory().requests.empty());
         loop {

@@ -34,7 +34,7 @@ const BYTES_MAX: usize = 4 << 20;
 
 /// A part of a scan whose ring partitions all have the same replicas.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Piece {
+pub struct ScanSegment {
     /// The token range.
     pub tokens: RangeInclusive<Token>,
     /// The keys that have not been read yet.
@@ -61,7 +61,7 @@ pub type ScanSteps = SmallVec<[ScanStep; 4]>;
 /// One scan. It turns events into steps, and neither sends nor waits.
 #[derive(Debug)]
 pub struct ScanOp {
-    pieces: Vec<Piece>,
+    pieces: Vec<ScanSegment>,
     /// The index of the piece whose rows come next.
     front: usize,
     /// The index of the first piece that has not been requested.
@@ -92,7 +92,7 @@ pub fn cut(
     placement: &Placement,
     tokens: &RangeInclusive<Token>,
     range: &KeyRange,
-) -> Vec<Piece> {
+) -> Vec<ScanSegment> {
     let mut pieces: Vec<([Hosts; 2], RangeInclusive<Token>)> = Vec::new();
     if tokens.is_empty() {
         return Vec::new();
@@ -112,7 +112,7 @@ pub fn cut(
     }
     let piece = |(_, tokens): ([Hosts; 2], RangeInclusive<Token>)| {
         let range = range.within(&table_epoch.range_of_tokens(&tokens));
-        Piece { tokens, range }
+        ScanSegment { tokens, range }
     };
     pieces.into_iter().map(piece).filter(|piece| !piece.range.is_empty()).collect()
 }
@@ -125,7 +125,7 @@ fn sorted(hosts: &[HostId]) -> Hosts {
 
 impl ScanOp {
     /// Starts a scan of `pieces` for `rows_max` rows.
-    pub fn begin(pieces: Vec<Piece>, rows_max: u32) -> (Self, ScanSteps) {
+    pub fn begin(pieces: Vec<ScanSegment>, rows_max: u32) -> (Self, ScanSteps) {
         let mut op = Self {
             pieces,
             front: 0,
@@ -145,7 +145,7 @@ impl ScanOp {
     }
 
     /// Returns a piece, with its unread key range.
-    pub fn piece(&self, number: usize) -> &Piece {
+    pub fn piece(&self, number: usize) -> &ScanSegment {
         &self.pieces[number]
     }
 

@@ -23,8 +23,8 @@ use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of};
 use crate::coord::placement::latency::Kind;
 use crate::coord::range::drive::{PieceRead, table_epoch};
 use crate::coord::range::page::MergedPage;
-use crate::coord::range::scan::{Piece, cut};
-use crate::coord::read::drive::speculation::SLOW_PART;
+use crate::coord::range::scan::{ScanSegment, cut};
+use crate::coord::read::drive::speculation::SLOW_DIVISOR;
 use crate::coord::read::gather::Hosts;
 use crate::coord::search::{Requests, SearchOp, Selection, key_quota, merge, with_static_row};
 use crate::faults::Fault;
@@ -47,7 +47,7 @@ struct PlacedSearch<'a> {
     read: &'a RangeRead,
     query: &'a Arc<SearchQuery>,
     keys_max: u32,
-    pieces: Vec<(Piece, Arc<ReplicaPlan>)>,
+    pieces: Vec<(ScanSegment, Arc<ReplicaPlan>)>,
 }
 
 impl Coordinator {
@@ -79,7 +79,7 @@ impl Coordinator {
         if searches.len() < 2 {
             return searches.first();
         }
-        let slow_at = self.clock.now() + self.timeouts.read / SLOW_PART;
+        let slow_at = self.clock.now() + self.timeouts.read / SLOW_DIVISOR;
         let sample = async |search: &'a IndexSearch| {
             let query = Arc::new(SearchQuery::Terms(search.clone()));
             let (table_epoch, ranges) = (table_epoch(read), vec![read.range.clone()]);

@@ -47,7 +47,7 @@ use crate::memory::{Permit, Reservation};
 use crate::replica::StampedRows;
 
 /// A write waits for at most one part in this many of its timeout before it begins.
-const WAITING_PART: u32 = 2;
+const WAITING_DIVISOR: u32 = 2;
 
 type WriteCallback = Box<dyn FnOnce(Result<WriteResult, WriteError>) + Send>;
 
@@ -91,7 +91,8 @@ impl Coordinator {
         callback: impl FnOnce(Result<WriteResult, WriteError>) + Send + 'static,
     ) {
         let now = self.clock.now();
-        let delay = self.replica.throttle().delay(&write, now, self.timeouts.write / WAITING_PART);
+        let delay =
+            self.replica.throttle().delay(&write, now, self.timeouts.write / WAITING_DIVISOR);
         let deadline = now + self.timeouts.write;
         let request = WriteRequest::new(write, WriteOrigin::Client, deadline, Box::new(callback));
         match delay {

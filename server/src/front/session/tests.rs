@@ -30,8 +30,8 @@ use crate::replica::{Replica, StandInQuota};
 use crate::reports::Reports;
 use crate::serial::{Serial, SerialLimits};
 use crate::store::commit::{QueueLimits, queue};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 use crate::trace::{TraceLimits, Traces};
 
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 1);

@@ -70,7 +70,7 @@ fn a_node_is_marked_up_by_a_probe_and_not_by_heartbeats() {
     let mut scene = Scene::new();
     scene.hear();
     assert!(!scene.is_alive());
-    assert_eq!(scene.asked(Outcome::Silent), None);
+    assert_eq!(scene.asked(Outcome::NoResponse), None);
     assert!(!scene.is_alive());
     assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
     assert!(scene.is_alive() && scene.liveness.is_heard(host(1)));
@@ -94,7 +94,7 @@ fn a_suspect_node_that_responds_stays_live_and_is_probed_again() {
     for _ in 0..10 {
         assert!(scene.is_alive() && !scene.liveness.is_heard(host(1)));
         assert_eq!(scene.asked(Outcome::Answers), None);
-        assert_eq!(scene.asked(Outcome::Silent), None, "one failure is not enough");
+        assert_eq!(scene.asked(Outcome::NoResponse), None, "one failure is not enough");
     }
     scene.hear();
     assert!(!scene.liveness.is_heard(host(1)), "its last probe failed");
@@ -106,9 +106,12 @@ fn a_suspect_node_that_responds_stays_live_and_is_probed_again() {
 fn two_failed_probes_mark_a_suspect_node_down() {
     let mut scene = Scene::up();
     scene.miss();
-    assert_eq!(scene.asked(Outcome::Silent), None);
+    assert_eq!(scene.asked(Outcome::NoResponse), None);
     assert!(scene.is_alive());
-    assert_eq!(scene.asked(Outcome::Silent), Some(LivenessChange::Down { hold: Duration::ZERO }));
+    assert_eq!(
+        scene.asked(Outcome::NoResponse),
+        Some(LivenessChange::Down { hold: Duration::ZERO })
+    );
     assert!(!scene.is_alive());
 }
 
@@ -123,9 +126,12 @@ fn repeated_failed_probes_mark_a_node_down_despite_heartbeats() {
         assert_eq!(scene.asked(Outcome::Gone), None);
         scene.hear();
     }
-    assert_eq!(scene.asked(Outcome::Silent), Some(LivenessChange::Down { hold: Duration::ZERO }));
+    assert_eq!(
+        scene.asked(Outcome::NoResponse),
+        Some(LivenessChange::Down { hold: Duration::ZERO })
+    );
     scene.hear();
-    assert_eq!(scene.asked(Outcome::Silent), None);
+    assert_eq!(scene.asked(Outcome::NoResponse), None);
     assert!(!scene.is_alive(), "heartbeats alone do not mark it up");
     assert_eq!(scene.asked(Outcome::Answers), Some(LivenessChange::Up));
 }
@@ -142,7 +148,7 @@ fn a_probe_during_which_this_node_was_paused_is_ignored() {
     let mut scene = Scene::up();
     scene.miss();
     for _ in 0..10 {
-        assert_eq!(scene.asked_for(Outcome::Silent, Duration::from_secs(20)), None);
+        assert_eq!(scene.asked_for(Outcome::NoResponse, Duration::from_secs(20)), None);
         assert_eq!(scene.asked_for(Outcome::Gone, Duration::from_secs(20)), None);
     }
     assert!(scene.is_alive());

@@ -132,7 +132,7 @@ fn responses_keep_their_bytes() {
         (A::Rows { heads: 2, more: true }, "02 01"),
         (A::Written, ""),
         (A::Refused(Refusal::Overloaded), "03"),
-        (A::Silent, ""),
+        (A::NoResponse, ""),
         (A::Digest([7; 16]), &"07 ".repeat(16)),
         (A::Hints(true), "01"),
         (A::Holding, ""),

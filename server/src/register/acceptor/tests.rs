@@ -8,8 +8,8 @@ use super::*;
 use crate::faults::Faults;
 use crate::store::commit::Committer;
 use crate::store::engine::{Batch, Durability, Engine};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 
 const STORES: [StoreId; 3] = [StoreId(101), StoreId(102), StoreId(103)];
 

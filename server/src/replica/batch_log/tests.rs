@@ -7,8 +7,8 @@ use tokio::time::{Instant, timeout};
 use super::*;
 use crate::faults::Faults;
 use crate::store::commit::{QueueLimits, queue};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 
 fn host(number: u128) -> HostId {
     HostId(Uuid::from_u128(number))

@@ -18,8 +18,8 @@ use crate::replica::StandInQuota;
 use crate::store::change_log::{LocalLogId, LogHead};
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::Family;
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 use crate::upkeep::reclaim::change_logs::LogRetention;
 
 /// A store with one logged table. Its node is not a replica of that table.

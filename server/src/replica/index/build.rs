@@ -61,8 +61,8 @@ impl Replica {
         }
         for id in obsolete {
             self.commits.commit(DropIndex(id)).await?;
-            self.engine.reclaim_range(Family::Marks, &entry::range(id))?;
-            self.garbage.add_emptied(Family::Marks, entry::range(id));
+            self.engine.reclaim_range(Family::Derived, &entry::range(id))?;
+            self.garbage.add_emptied(Family::Derived, entry::range(id));
         }
         for (table, index) in missing.into_values() {
             self.create_index(table, index).await?;
@@ -166,7 +166,8 @@ impl IndexPiece {
         if entry_bytes >= rows_max.map_or(FILE_BYTES_MIN, |_| 1) {
             let entries = std::mem::take(&mut entries);
             let mut rows = entries.iter().map(|entry| (entry.as_ref(), &[][..]));
-            file = Some(engine.write_sorted(Family::Marks, entry::range(index.id()), &mut rows)?);
+            file =
+                Some(engine.write_sorted(Family::Derived, entry::range(index.id()), &mut rows)?);
         }
         let progress = Progress { cursor, entries: index.counts.entries() + count };
         Ok(Self { build: BuildIndex { index, entries, progress }, file, count })

@@ -31,7 +31,7 @@ const SAMPLE_MAX: u64 = 100_000;
 const SAMPLED_MIN: u64 = 10_000;
 
 /// All entries are checked if more than one in this many of the sample is stale.
-const STALE_PART: u64 = 10;
+const STALE_DIVISOR: u64 = 10;
 
 /// No sweep is urgent with fewer stale entries, or a small, busy index would keep the cleanup running.
 const URGENT_STALE_MIN: u64 = 4_096;
@@ -98,7 +98,7 @@ impl Replica {
         let is_hurried = self.is_sweep_urgent(&sweep.index);
         let count = if is_hurried { HURRIED_PIECE_ENTRIES } else { PIECE_ENTRIES };
         let (mut entries, mut bytes, mut seen, mut last) = (Vec::new(), 0, sweep.seen, None);
-        self.engine.scan_once(Family::Marks, &sweep.rest, Order::Forward, &mut |key, _| {
+        self.engine.scan_once(Family::Derived, &sweep.rest, Order::Forward, &mut |key, _| {
             seen += 1;
             if seen.is_multiple_of(sweep.stride) {
                 bytes += key.len();
@@ -125,14 +125,14 @@ impl Replica {
             return Ok(true);
         }
         index.counts.recount(sweep.start, sweep.seen - sweep.stale);
-        if sweep.stride > 1 && sweep.stale * sweep.stride * STALE_PART > sweep.seen {
+        if sweep.stride > 1 && sweep.stale * sweep.stride * STALE_DIVISOR > sweep.seen {
             *sweep = Sweep::new(index, true);
             return Ok(true);
         }
         index.counts.end_sweep(sweep.start);
-        if sweep.stale * STALE_PART > sweep.seen {
+        if sweep.stale * STALE_DIVISOR > sweep.seen {
             // Searches would have to step over the deleted entries.
-            self.garbage.add_emptied(Family::Marks, entry::range(index.id()));
+            self.garbage.add_emptied(Family::Derived, entry::range(index.id()));
         }
         let name = &index.definition.index.name;
         tracing::debug!(index = name, sweep.seen, sweep.stale, is_hurried, "swept the index");

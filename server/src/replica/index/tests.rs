@@ -15,8 +15,8 @@ use crate::clock::Random;
 use crate::faults::Faults;
 use crate::replica::StandInQuota;
 use crate::store::commit::{CleanIndex, QueueLimits, queue};
-use crate::store::memory::{MemoryDisk, Room};
 use crate::store::open_in_memory;
+use crate::store::simulated::{MemoryDisk, Room};
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 const INDEX: IndexId = IndexId(1);
@@ -105,7 +105,7 @@ impl Lab {
 
     fn entries(&self) -> Vec<Bytes> {
         let all = self.replica.engine.rows(
-            Family::Marks,
+            Family::Derived,
             &entry::range(INDEX),
             Order::Forward,
             usize::MAX,
@@ -250,7 +250,7 @@ async fn a_build_resumes_after_a_crash_and_starts_again_under_a_new_store_id() {
     assert_eq!(lab.entries().len(), 9);
     lab.replica.follow_indexes(&snapshot(false)).await.unwrap();
     assert_eq!(
-        lab.replica.engine.rows(Family::Marks, &KeyRange::all(), Order::Forward, 1),
+        lab.replica.engine.rows(Family::Derived, &KeyRange::all(), Order::Forward, 1),
         Ok(Vec::new())
     );
 }

@@ -57,8 +57,8 @@ impl Mutation for StoreConfirmations {
     fn run(self, view: &mut View<'_>) {
         for (key, confirmed) in self.0 {
             match confirmed {
-                Some(confirmed) => view.put(Family::Marks, key, confirmed),
-                None => view.delete(Family::Marks, key),
+                Some(confirmed) => view.put(Family::Derived, key, confirmed),
+                None => view.delete(Family::Derived, key),
             }
         }
     }
@@ -228,7 +228,7 @@ impl Replica {
     pub async fn forget_confirmations(&self, mut range: KeyRange) -> Result<(), CommitError> {
         loop {
             // Unreadable confirmations stay until the store has been salvaged.
-            let notes = self.engine.rows(Family::Marks, &range, Order::Forward, PIECE);
+            let notes = self.engine.rows(Family::Derived, &range, Order::Forward, PIECE);
             let notes = notes.unwrap_or_default();
             let Some((last, _)) = notes.last() else { return Ok(()) };
             range = range.after(last);

@@ -142,8 +142,8 @@ mod tests {
     use crate::replica::StandInQuota;
     use crate::store::cache::row_cache::RowCache;
     use crate::store::commit::{QueueLimits, queue};
-    use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
+    use crate::store::simulated::MemoryDisk;
 
     #[tokio::test]
     async fn a_row_that_is_written_after_it_was_read_is_not_purged() {

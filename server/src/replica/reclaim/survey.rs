@@ -224,7 +224,7 @@ impl Replica {
         let (mut notes, mut bytes, mut end) = (Vec::new(), 0, span.end.clone());
         let mut piece = without_yields(|| self.read_piece(span, size))?;
         self.engine.scan_once(
-            Family::Marks,
+            Family::Derived,
             &range.before(&piece.span.end),
             Order::Forward,
             &mut |key, note| {

@@ -89,8 +89,8 @@ impl Fence {
 mod tests {
     use super::*;
     use crate::store::commit::{CommitLoop, QueueLimits, queue};
-    use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
+    use crate::store::simulated::MemoryDisk;
 
     /// Opens the store on `disk` and returns its fence and commit loop. New ids start after
     /// `drawn`.

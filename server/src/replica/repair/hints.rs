@@ -201,8 +201,8 @@ mod tests {
 
     use super::*;
     use crate::store::commit::Committer;
-    use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
+    use crate::store::simulated::MemoryDisk;
 
     const ROW: &[u8] = b"row";
 

@@ -26,7 +26,7 @@ const PIECE_BYTES: usize = 2 << 20;
 const PIECE_ROWS_SIMULATED: usize = 8;
 
 /// Rows are found by a scan if they are at least one in this many of the rows between them.
-const SCANNED_PART: usize = 8;
+const SCANNED_DIVISOR: usize = 8;
 
 /// The number of unreadable rows that a node keeps track of.
 const UNREADABLE_MAX: usize = 1_024;
@@ -194,7 +194,7 @@ impl Replica {
         // A scan is cheaper per row than a lookup. It continues while the wanted rows are dense.
         while is_dense && let rest @ [(first, _), .., (last, _)] = &wanted[done..] {
             let span = first.clone()..[last, &[0][..]].concat().into();
-            let rows = PIECE_ROWS.min(rest.len() * SCANNED_PART);
+            let rows = PIECE_ROWS.min(rest.len() * SCANNED_DIVISOR);
             let size = PieceSize { rows, bytes: PIECE_BYTES };
             let piece = without_yields(|| self.read_piece(&span, size))?;
             let inside = &rest[..rest.partition_point(|it| it.0 < piece.span.end)];
@@ -204,7 +204,7 @@ impl Replica {
                 }
             }
             done += inside.len();
-            is_dense = !inside.is_empty() && inside.len() * SCANNED_PART >= piece.len();
+            is_dense = !inside.is_empty() && inside.len() * SCANNED_DIVISOR >= piece.len();
             tokio::task::yield_now().await;
         }
         for (index, (key, _)) in wanted.iter().enumerate().skip(done) {

@@ -10,8 +10,8 @@ use super::*;
 use crate::faults::Faults;
 use crate::replica::StandInQuota;
 use crate::store::commit::{QueueLimits, queue};
-use crate::store::memory::{MemoryDisk, Room};
 use crate::store::open_in_memory;
+use crate::store::simulated::{MemoryDisk, Room};
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 const GROUP: GroupId = GroupId { table: 1, table_epoch: 2, partition: 3 };

@@ -19,7 +19,7 @@ use crate::replica::IncomingRow;
 const RATE_MIN: u32 = 200;
 
 /// The rate grows by one part in this many for each period in which purging keeps up.
-const GROWTH_PART: u32 = 16;
+const GROWTH_DIVISOR: u32 = 16;
 
 /// Writes may use the allowance of this much past time at once.
 const BURST: Duration = Duration::from_millis(100);
@@ -57,7 +57,7 @@ impl GarbageThrottle {
         let mut state = self.state();
         if std::mem::take(&mut state.has_delayed) {
             let rate = state.rows_per_second;
-            state.rows_per_second = rate.saturating_add(rate / GROWTH_PART);
+            state.rows_per_second = rate.saturating_add(rate / GROWTH_DIVISOR);
         } else {
             *state = State::default();
             self.is_on.store(false, Ordering::Relaxed);

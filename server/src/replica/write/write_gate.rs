@@ -51,8 +51,8 @@ mod tests {
     use crate::replica::{Apply, Missed, Stamp, WriteFailure};
     use crate::store::commit::Committer;
     use crate::store::identity::EpochError;
-    use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
+    use crate::store::simulated::MemoryDisk;
 
     /// Submits a replicated write and a client's write, and returns both results.
     fn take(committer: &mut Committer) -> [Result<(), WriteFailure>; 2] {

@@ -55,7 +55,7 @@ impl Mutation for CreateIndex {
 
     fn run(self, view: &mut View<'_>) {
         let Self(index, progress) = self;
-        view.put(Family::Marks, Definition::key(index.id()), index.definition.encode(&progress));
+        view.put(Family::Derived, Definition::key(index.id()), index.definition.encode(&progress));
         view.shared.indexes.add(index);
     }
 }
@@ -73,8 +73,8 @@ impl Mutation for DropIndex {
 
     fn run(self, view: &mut View<'_>) {
         // A batch of only range deletions is accepted on a full disk.
-        view.batch.remove_range(Family::Marks, KeyRange::single(&Definition::key(self.0)));
-        view.batch.remove_range(Family::Marks, entry::range(self.0));
+        view.batch.remove_range(Family::Derived, KeyRange::single(&Definition::key(self.0)));
+        view.batch.remove_range(Family::Derived, entry::range(self.0));
         view.shared.indexes.retire(self.0);
     }
 }
@@ -95,9 +95,9 @@ impl Mutation for BuildIndex {
         if index.is_retired() {
             return;
         }
-        view.put(Family::Marks, Definition::key(index.id()), index.definition.encode(&progress));
+        view.put(Family::Derived, Definition::key(index.id()), index.definition.encode(&progress));
         for entry in entries {
-            view.put(Family::Marks, entry, Bytes::new());
+            view.put(Family::Derived, entry, Bytes::new());
         }
     }
 }
@@ -129,9 +129,9 @@ impl Mutation for CleanIndex {
         let stale: Vec<_> = self.entries.into_iter().filter_map(with_replacements).collect();
         let count = stale.len() as u64;
         for (entry, replacements) in stale {
-            view.delete(Family::Marks, entry);
+            view.delete(Family::Derived, entry);
             for entry in replacements {
-                view.put(Family::Marks, entry, Bytes::new());
+                view.put(Family::Derived, entry, Bytes::new());
             }
         }
         count

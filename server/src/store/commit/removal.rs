@@ -60,8 +60,8 @@ mod tests {
     use crate::faults::Faults;
     use crate::store::commit::{CommitError, Committer, Job};
     use crate::store::engine::Engine;
-    use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
+    use crate::store::simulated::MemoryDisk;
 
     const TABLE: TableEpoch = TableEpoch { table: 3, epoch: 0 };
 

@@ -8,9 +8,9 @@ use schema::KeyRange;
 
 use super::super::engine::Family;
 use super::super::identity::{EARLY_MAX, LEASE_BLOCK, Origin};
-use super::super::memory::{MemoryDisk, Room};
 use super::super::records::peer_epochs::peer_epoch;
 use super::super::rocks::RocksOptions;
+use super::super::simulated::{MemoryDisk, Room};
 use super::super::{open, open_in_memory};
 use super::*;
 
@@ -68,7 +68,7 @@ impl Mutation for Op {
                 0
             }
             Self::Sequence(key) => {
-                view.put(Family::Marks, key, view.sequence().to_be_bytes().to_vec());
+                view.put(Family::Derived, key, view.sequence().to_be_bytes().to_vec());
                 view.sequence()
             }
             Self::Panic => panic!("planted"),

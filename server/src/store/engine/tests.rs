@@ -9,10 +9,10 @@ fn batch_counts_the_bytes_of_what_it_keeps() {
     let mut batch = Batch::default();
     batch.put(Family::Rows, &b"key"[..], &b"longer value"[..]);
     batch.put(Family::Rows, &b"key"[..], &b"v"[..]);
-    batch.delete(Family::Marks, &b"gone"[..]);
+    batch.delete(Family::Derived, &b"gone"[..]);
     assert_eq!((batch.len(), batch.bytes()), (2, 4 + 4));
     assert_eq!(batch.get(Family::Rows, b"key"), Some(&StoreOp::Put(Bytes::from_static(b"v"))));
-    assert_eq!(batch.get(Family::Marks, b"gone"), Some(&StoreOp::Delete));
+    assert_eq!(batch.get(Family::Derived, b"gone"), Some(&StoreOp::Delete));
     assert_eq!(batch.get(Family::Hints, b"key"), None);
 }
 fn row(timestamp: i64, value: &'static str) -> (Row, Bytes) {
@@ -64,7 +64,7 @@ fn a_range_deletion_replaces_earlier_changes_in_the_range() {
     assert_eq!((batch.len(), batch.bytes()), (2, 3 + 2));
     for key in [b"a1", b"a2"] {
         assert_eq!(batch.get(Family::Rows, key), Some(&StoreOp::Delete));
-        assert_eq!(batch.get(Family::Marks, key), None);
+        assert_eq!(batch.get(Family::Derived, key), None);
     }
     assert_eq!(batch.get(Family::Rows, b"b2"), None);
 }

@@ -58,7 +58,7 @@ fn decode(record: &[u8]) -> Option<(StoreId, u64)> {
 mod tests {
     use super::*;
     use crate::store::engine::Durability;
-    use crate::store::memory::MemoryDisk;
+    use crate::store::simulated::MemoryDisk;
 
     const STORE: StoreId = StoreId(0x0102);
 

@@ -76,7 +76,7 @@ fn decode(record: &[u8]) -> Option<(StoreId, ShutdownState)> {
 mod tests {
     use super::*;
     use crate::store::engine::Durability;
-    use crate::store::memory::MemoryDisk;
+    use crate::store::simulated::MemoryDisk;
 
     const STORE: StoreId = StoreId(0x0102);
     const LEFT: ShutdownState = ShutdownState { in_use: true, since: 5, first_safe_epoch: 0x0304 };

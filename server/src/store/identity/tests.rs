@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 
-use super::super::memory::{MemoryDisk, MemoryEngine, Room};
+use super::super::simulated::{MemoryDisk, MemoryEngine, Room};
 use super::*;
 
 /// A disk with a node on it, and a source of "random" numbers that never repeats.

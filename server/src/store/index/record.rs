@@ -66,7 +66,7 @@ impl Definition {
 pub(super) fn load(engine: &dyn Engine) -> Result<Vec<(Definition, Progress)>, EngineError> {
     let mut records = Vec::new();
     engine.scan(
-        Family::Marks,
+        Family::Derived,
         &KeyRange::prefix(&PREFIX[..]),
         Order::Forward,
         &mut |_, value| {
@@ -81,10 +81,10 @@ pub(super) fn load(engine: &dyn Engine) -> Result<Vec<(Definition, Progress)>, E
 /// lack their record if its commit has failed, and the node has stopped before it tried again.
 pub fn stored_ids(engine: &dyn Engine) -> Result<BTreeSet<IndexId>, EngineError> {
     let records =
-        engine.rows(Family::Marks, &KeyRange::prefix(&PREFIX[..]), Order::Forward, usize::MAX)?;
+        engine.rows(Family::Derived, &KeyRange::prefix(&PREFIX[..]), Order::Forward, usize::MAX)?;
     let id = |(key, _): (Bytes, _)| Some(IndexId(u32::from_be_bytes(*key.last_chunk()?)));
     let mut ids: BTreeSet<_> = records.into_iter().filter_map(id).collect();
-    engine.snapshot(Tier::Disk)?.seek_keys(Family::Marks, &entry::all(), &mut |key| {
+    engine.snapshot(Tier::Disk)?.seek_keys(Family::Derived, &entry::all(), &mut |key| {
         let Some(id) = entry::index_of(key) else { return Seek::Next };
         ids.insert(id);
         entry::range(id).end().map_or(Seek::Stop, |end| Seek::To(end.to_vec()))

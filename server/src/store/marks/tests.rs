@@ -11,8 +11,8 @@ use schema::{Order, RowKey};
 
 use super::super::commit::{Committer, Mutation, View};
 use super::super::engine::Engine;
-use super::super::memory::{MemoryDisk, Room};
 use super::super::rocks::RocksOptions;
+use super::super::simulated::{MemoryDisk, Room};
 use super::super::{OpenStore, open, open_in_memory};
 use super::*;
 use crate::faults::Faults;

@@ -154,8 +154,8 @@ mod tests {
     use crate::clock::{Clock, HybridClock, LEASE_US, SystemClock};
     use crate::faults::Faults;
     use crate::store::commit::Committer;
-    use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
+    use crate::store::simulated::MemoryDisk;
 
     const HOUR_US: i64 = 3_600_000_000;
 

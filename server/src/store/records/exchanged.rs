@@ -104,8 +104,8 @@ mod tests {
     use crate::faults::Faults;
     use crate::store::commit::Committer;
     use crate::store::engine::{Batch, Durability};
-    use crate::store::memory::MemoryDisk;
     use crate::store::open_in_memory;
+    use crate::store::simulated::MemoryDisk;
 
     const TABLE_EPOCH: TableEpoch = TableEpoch { table: 1, epoch: 2 };
 

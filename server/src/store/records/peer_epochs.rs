@@ -98,7 +98,7 @@ fn damaged() -> EngineError {
 mod tests {
     use super::*;
     use crate::store::engine::Durability;
-    use crate::store::memory::MemoryDisk;
+    use crate::store::simulated::MemoryDisk;
 
     const PEER: StoreId = StoreId(0x0102);
 

@@ -79,7 +79,7 @@ fn decode(note: &[u8]) -> Option<Vec<KeyRange>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::memory::MemoryDisk;
+    use crate::store::simulated::MemoryDisk;
 
     #[test]
     fn ranges_accumulate_and_too_many_are_replaced_by_their_hull() {

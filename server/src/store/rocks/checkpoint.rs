@@ -99,7 +99,7 @@ impl CheckpointReader {
     /// # Errors
     /// [`EngineError::Corrupt`] if the checkpoint cannot be opened.
     pub fn unread_tables(folder: &Path) -> Result<BTreeSet<String>, EngineError> {
-        let unread = [Family::Hints, Family::Marks, Family::Changes].map(Family::name);
+        let unread = [Family::Hints, Family::Derived, Family::Changes].map(Family::name);
         let mut tables = tables_of(&open_incomplete(folder)?)?;
         tables.retain(|_, file| unread.contains(&file.column_family_name.as_str()));
         Ok(tables.into_keys().collect())

@@ -215,7 +215,7 @@ fn family_options(
         Family::Changes => (options.memtable_bytes / 4).max(1 << 20),
         _ => (options.memtable_bytes / 8).max(1 << 20),
     });
-    if matches!(family, Family::Rows | Family::Marks | Family::Changes) {
+    if matches!(family, Family::Rows | Family::Derived | Family::Changes) {
         // A compaction needs free space for all its output. Small SSTables and a small level 1
         // limit that.
         own.set_level_zero_file_num_compaction_trigger(NEW_TABLES);
@@ -285,7 +285,7 @@ mod tests {
         let db = Arc::clone(&engine.db);
         drop(engine);
         let mut db = Arc::into_inner(db).unwrap();
-        db.drop_cf(Family::Marks.name()).unwrap();
+        db.drop_cf(Family::Derived.name()).unwrap();
         db.create_cf("later", &Options::default()).unwrap();
         let later = db.cf_handle("later").unwrap();
         db.put_cf(later, "its", "own").and_then(|()| db.flush_cf(later)).unwrap();
@@ -308,7 +308,7 @@ mod tests {
         store_of_another_release(directory.path());
         let engine =
             RocksEngine::open_read_only(directory.path(), RocksOptions::default()).unwrap();
-        assert!(engine.has_family(Family::Rows) && !engine.has_family(Family::Marks));
+        assert!(engine.has_family(Family::Rows) && !engine.has_family(Family::Derived));
         assert_eq!(engine.get(Family::Rows, b"key"), Ok(Some("row".into())));
     }
 
@@ -317,7 +317,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         store_of_another_release(directory.path());
         let engine = RocksEngine::open(directory.path(), RocksOptions::default()).unwrap();
-        assert!(engine.has_family(Family::Marks));
+        assert!(engine.has_family(Family::Derived));
         assert_eq!(engine.get(Family::Rows, b"key"), Ok(Some("row".into())));
         let later = engine.db.cf_handle("later").unwrap();
         assert_eq!(engine.db.get_cf(later, "its"), Ok(Some(b"own".to_vec())));

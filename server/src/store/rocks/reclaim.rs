@@ -49,7 +49,7 @@ impl RocksEngine {
     /// The most that the next compactions of rows, index entries and logs may write before they delete
     /// their input: all of level 0 and level 1. Compactions of lower levels involve fewer `SSTables`.
     pub(super) fn compaction_bytes(&self) -> u64 {
-        let families = [Family::Rows, Family::Marks, Family::Changes].into_iter();
+        let families = [Family::Rows, Family::Derived, Family::Changes].into_iter();
         families.map(|family| self.compaction_bytes_of(family)).fold(0, u64::saturating_add)
     }
 

@@ -13,7 +13,7 @@ use rocksdb::{DB, ErrorKind};
 use super::RocksOptions;
 use super::leave_out::{is_manifest, is_table, list};
 use super::open::{ReplayMode, open_db};
-use crate::store::page_cache;
+use crate::store::os_cache;
 
 /// Opens the database in `path` read-only, with a block cache of its own.
 pub(super) fn open(path: &Path, options: &RocksOptions) -> Result<DB, rocksdb::Error> {
@@ -44,7 +44,7 @@ fn refuses_direct_reads(error: &rocksdb::Error) -> bool {
 fn evict(directory: &Path, is_wanted: impl Fn(&Path) -> bool) {
     // If the directory cannot be listed, opening the database reports that.
     for file in list(directory).unwrap_or_default().iter().filter(|file| is_wanted(file)) {
-        page_cache::evict(file);
+        os_cache::evict(file);
     }
 }
 
@@ -58,7 +58,7 @@ mod tests {
 
     use super::*;
     use crate::store::engine::{Batch, Durability, Engine, Family};
-    use crate::store::page_cache::device_bytes_of;
+    use crate::store::os_cache::device_bytes_of;
     use crate::store::rocks::{CheckpointReader, RocksEngine};
 
     const BYTES: u64 = 4 << 20;

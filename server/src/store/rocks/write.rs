@@ -22,7 +22,7 @@ use crate::store::engine::{
 use crate::store::watermark::Watermark;
 
 /// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
-const REMOVAL_PART: u64 = 8;
+const REMOVAL_DIVISOR: u64 = 8;
 
 /// What the engine knows about its WAL.
 pub(super) struct Log {
@@ -46,7 +46,7 @@ impl RocksEngine {
         let _paused = (!is_synced).then(|| self.pause_commits());
         let refusals = self.check_log()?;
         let removed = batch.removed().count();
-        let part = if removed == batch.len() { REMOVAL_PART } else { 1 };
+        let part = if removed == batch.len() { REMOVAL_DIVISOR } else { 1 };
         self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
         let mut how = WriteOptions::default();
         how.set_sync(is_synced);

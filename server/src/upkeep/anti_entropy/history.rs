@@ -262,7 +262,7 @@ impl RepairHistory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::memory::MemoryDisk;
+    use crate::store::simulated::MemoryDisk;
 
     const STORE: StoreId = StoreId(7);
 

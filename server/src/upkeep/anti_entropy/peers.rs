@@ -24,7 +24,7 @@ use super::spans::{parts_where, spans_of};
 use crate::cluster::Feature;
 
 /// All comparisons of stored rows together take one part in this many of a core.
-pub(super) const COMPARING_PART: u32 = 5;
+pub(super) const COMPARING_DIVISOR: u32 = 5;
 
 /// They also read no more than this per second.
 const BYTES_PER_SECOND: u32 = 256 << 20;
@@ -33,7 +33,7 @@ const BYTES_PER_SECOND: u32 = 256 << 20;
 const YIELD_TIME: Duration = Duration::from_secs(2);
 
 /// A round that starts early waits for writes in flight only this part of the usual time.
-const HURRIED_PART: u32 = 8;
+const HURRIED_DIVISOR: u32 = 8;
 
 /// When the next round should start.
 enum NextRound {
@@ -139,7 +139,7 @@ impl AntiEntropy {
                 self.forget_peer(peer);
                 continue;
             }
-            let settle = self.options.settle / if is_hurried { HURRIED_PART } else { 1 };
+            let settle = self.options.settle / if is_hurried { HURRIED_DIVISOR } else { 1 };
             if self.round_with(peer, settle, next).await {
                 next = self.clock.now();
             }
@@ -212,7 +212,7 @@ impl Session<'_> {
                 let (position, cpu) = (all.seal(), all.clock.thread_cpu_time());
                 let piece = all.replica.read_piece(first, all.replica.piece_size())?;
                 let bytes = u32::try_from(piece.bytes()).unwrap_or(u32::MAX);
-                let reading = Duration::from_secs(1) * bytes / BYTES_PER_SECOND / COMPARING_PART;
+                let reading = Duration::from_secs(1) * bytes / BYTES_PER_SECOND / COMPARING_DIVISOR;
                 all.comparing
                     .charge(all.clock.thread_cpu_time().saturating_sub(cpu).max(reading), now);
                 span.start = self.compare_and_record(&piece, position).await?;

@@ -124,7 +124,7 @@ impl Session<'_> {
             let spans = level.iter().map(|rows| piece.span_of(rows)).collect();
             let (Reply::Digests(theirs), position) = self.ask(Request::Digests(spans)).await?
             else {
-                return Err(SessionFailure::Unfit);
+                return Err(SessionFailure::BadResponse);
             };
             let has_far_more = |it: &Option<(Digest, u32)>| {
                 it.is_none_or(|(_, count)| count as usize > 2 * piece.len())
@@ -208,7 +208,7 @@ impl Session<'_> {
         let digests = listed.iter().map(|(_, digest)| *digest).collect();
         let request = Request::Differences { spans: spans.clone(), digests };
         let (Reply::Differences(found), _) = self.ask(request).await? else {
-            return Err(SessionFailure::Unfit);
+            return Err(SessionFailure::BadResponse);
         };
         let is_inside = |key: &Bytes| {
             let index = spans.partition_point(|span| span.end <= *key);
@@ -217,7 +217,7 @@ impl Session<'_> {
         let rest = found.rest.clone();
         let is_fit = found.unlisted.iter().all(|(key, _)| is_inside(key))
             && rest.as_ref().is_none_or(|rest| is_inside(rest) && *rest > spans[0].start);
-        Ok((found.keys(listed).filter(|_| is_fit).ok_or(SessionFailure::Unfit)?, rest))
+        Ok((found.keys(listed).filter(|_| is_fit).ok_or(SessionFailure::BadResponse)?, rest))
     }
 
     /// Pulls and pushes rows, as the mode allows. Returns the keys of those that were pushed.
@@ -279,12 +279,13 @@ impl Session<'_> {
             let asked_at = self.all.clock.now();
             let (Reply::Rows { rows, rest }, _) = self.ask(Request::Fetch(keys.clone())).await?
             else {
-                return Err(SessionFailure::Unfit);
+                return Err(SessionFailure::BadResponse);
             };
-            let (bytes, rows) = (rows.len(), RowList::read(rows).ok_or(SessionFailure::Unfit)?);
+            let (bytes, rows) =
+                (rows.len(), RowList::read(rows).ok_or(SessionFailure::BadResponse)?);
             let is_fit = rows.iter().all(|(key, _)| keys.binary_search(key).is_ok());
             if !is_fit || rest.as_ref().is_some_and(|rest| *rest <= first) {
-                return Err(SessionFailure::Unfit);
+                return Err(SessionFailure::BadResponse);
             }
             for (key, row) in &rows {
                 self.count(key, ExchangeStats { pulled: 1, ..Default::default() });

@@ -90,10 +90,10 @@ impl Session<'_> {
             let hashes: Vec<_> = changes.iter().map(|(hash, _)| hash.to_be_bytes()).collect();
             let request = Request::Hashes(hashes.into_flattened().into());
             let (Reply::Unknown(unknown), _) = self.ask(request).await? else {
-                return Err(SessionFailure::Unfit);
+                return Err(SessionFailure::BadResponse);
             };
             for index in unknown {
-                match changes.get(index as usize).ok_or(SessionFailure::Unfit)?.1 {
+                match changes.get(index as usize).ok_or(SessionFailure::BadResponse)?.1 {
                     Change::Row(key) => drop(keys.insert(Bytes::copy_from_slice(key))),
                     Change::Load(span) => all.journal(|it| it.distrust(Some(peer), span)),
                 }
@@ -123,7 +123,7 @@ impl Session<'_> {
     ) -> Result<Vec<Span>, SessionFailure> {
         match self.ask(Request::Verify { to, spans, via }).await? {
             (Reply::Untrusted(spans), _) => Ok(spans),
-            _ => Err(SessionFailure::Unfit),
+            _ => Err(SessionFailure::BadResponse),
         }
     }
 }

@@ -55,7 +55,7 @@ pub(super) enum SessionFailure {
     UnknownRelease,
     /// The peer did not respond.
     #[error("the peer does not answer: {0}")]
-    Silent(#[from] CallError),
+    NoResponse(#[from] CallError),
     /// The peer's rows arrived so late that they may have been purged meanwhile.
     #[error("the peer's rows arrived too late")]
     Late,
@@ -64,7 +64,7 @@ pub(super) enum SessionFailure {
     Refused(Refusal),
     /// The peer sent an invalid response.
     #[error("the peer sent an unexpected answer")]
-    Unfit,
+    BadResponse,
     /// The local rows could not be read.
     #[error("rows could not be read: {0}")]
     Read(#[from] EngineError),
@@ -111,10 +111,10 @@ impl SessionFailure {
     /// intervention.
     pub(super) fn is_expected(&self) -> bool {
         match self {
-            Self::Outdated | Self::UnknownRelease | Self::Silent(_) | Self::Late => true,
+            Self::Outdated | Self::UnknownRelease | Self::NoResponse(_) | Self::Late => true,
             Self::Refused(refusal) => !matches!(refusal, Refusal::Damaged | Refusal::StoreFailed),
             Self::Merge(failure) => !matches!(failure, WriteFailure::Damaged | WriteFailure::Store),
-            Self::Unfit | Self::Read(_) => false,
+            Self::BadResponse | Self::Read(_) => false,
         }
     }
 }
@@ -138,16 +138,19 @@ impl Session<'_> {
         self.all.count_bytes(sent, body.len() as u64);
         self.outcome.sent += sent;
         self.outcome.received += body.len() as u64;
-        let PeerAnswer::Exchanged { is_fenced } = answer else { return Err(SessionFailure::Unfit) };
+        let PeerAnswer::Exchanged { is_fenced } = answer else {
+            return Err(SessionFailure::BadResponse);
+        };
         self.outcome.is_peer_lacking |= is_fenced;
-        let (position, reply) = postcard::from_bytes(&body).map_err(|_| SessionFailure::Unfit)?;
+        let (position, reply) =
+            postcard::from_bytes(&body).map_err(|_| SessionFailure::BadResponse)?;
         Ok((reply, position))
     }
 
     /// Sends a request whose response has no content.
     pub(super) async fn tell(&mut self, request: Request) -> Result<(), SessionFailure> {
         let (reply, _) = self.ask(request).await?;
-        if reply == Reply::Done { Ok(()) } else { Err(SessionFailure::Unfit) }
+        if reply == Reply::Done { Ok(()) } else { Err(SessionFailure::BadResponse) }
     }
 
     /// Waits until the transfer of `bytes` of rows is within the rate limit.

@@ -35,11 +35,11 @@ impl Session<'_> {
             let asked = done.end.clone()..span.end.clone();
             let (Reply::Rows { rows, rest }, position) = self.ask(Request::Scan(asked)).await?
             else {
-                return Err(SessionFailure::Unfit);
+                return Err(SessionFailure::BadResponse);
             };
             let end = rest.unwrap_or_else(|| span.end.clone());
             if end <= done.end || end > span.end {
-                return Err(SessionFailure::Unfit);
+                return Err(SessionFailure::BadResponse);
             }
             let position = *first_position.get_or_insert(position);
             (done.end, bytes) = (end, bytes + rows.len());

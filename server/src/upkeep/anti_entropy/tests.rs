@@ -33,9 +33,9 @@ use crate::peer::{
 use crate::replica::{DigestOptions, Missed, StandInQuota};
 use crate::store::commit::{CommitHandle, QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Engine, Family};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
 use crate::store::records::suspect_ranges;
+use crate::store::simulated::MemoryDisk;
 
 /// A timeout that is long enough for every request here, even on a busy machine.
 const ANSWER_WAIT: Duration = Duration::from_secs(2);
@@ -437,7 +437,7 @@ async fn a_session_with_an_earlier_release_that_times_out_is_retried_with_fewer_
     nodes[1].in_time_max.store(0, Ordering::Relaxed);
     let share = nodes[0].share(&nodes[1]);
     let two = share.of(share.partitions[..2].to_vec());
-    let silent = Some(SessionFailure::Silent(crate::peer::CallError::Lost));
+    let silent = Some(SessionFailure::NoResponse(crate::peer::CallError::Lost));
     assert_eq!(nodes[0].all.run_session(&two, Mode::Repair, Duration::MAX).await.failure, silent);
 }
 

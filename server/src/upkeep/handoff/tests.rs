@@ -10,7 +10,7 @@ use super::batch::{Batch, Receiver, Sender};
 use super::*;
 use crate::peer::RowList;
 use crate::store::engine::{Batch as Changes, Durability, Engine};
-use crate::store::memory::MemoryDisk;
+use crate::store::simulated::MemoryDisk;
 
 /// A three-node cluster with one table at replication factor 2.
 fn snapshot() -> Snapshot {

@@ -25,7 +25,7 @@ use crate::upkeep::duty_cycle::DutyCycle;
 const GATHER: Duration = Duration::from_millis(100);
 
 /// A region is worth compacting if one part in this many is garbage.
-const GARBAGE_PART: u64 = 3;
+const GARBAGE_DIVISOR: u64 = 3;
 
 /// A deleted key counts as this many bytes of garbage, for its cost in scans.
 const KEY_BYTES: u64 = 256;
@@ -35,7 +35,7 @@ const KEY_BYTES: u64 = 256;
 const DELETED_KEYS_MAX: u64 = 32_768;
 
 /// A compaction rewrites whole files, so it must gain a part of the store, within these bounds.
-const GAIN_PART: u64 = 64;
+const GAIN_DIVISOR: u64 = 64;
 const GAIN_MIN: u64 = 1 << 20;
 const GAIN_ENOUGH: u64 = 64 << 20;
 
@@ -92,7 +92,8 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
             continue;
         }
         let with = engine.bytes_of(Family::Rows, &joined.first().unwrap_or(&region).up_to(&region));
-        let is_dense = with <= JOINED_BYTES_MAX && with <= (gain + own) * GARBAGE_PART + GAIN_MIN;
+        let is_dense =
+            with <= JOINED_BYTES_MAX && with <= (gain + own) * GARBAGE_DIVISOR + GAIN_MIN;
         if !joined.is_empty() && !is_dense {
             regions.push(region);
             break;
@@ -103,7 +104,7 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
     regions.extend(rest);
     let (Some(first), Some(last)) = (joined.first(), joined.last()) else { return waiting };
     let space = engine.space().unwrap_or_default();
-    let is_worthwhile = gain >= (space.used_bytes / GAIN_PART).clamp(GAIN_MIN, GAIN_ENOUGH)
+    let is_worthwhile = gain >= (space.used_bytes / GAIN_DIVISOR).clamp(GAIN_MIN, GAIN_ENOUGH)
         || joined.iter().any(|region| region.deleted_keys >= DELETED_KEYS_MAX);
     // On a nearly full disk, `disk_room` compacts in smaller steps.
     if is_worthwhile && engine.room().is_ok() && space.free_bytes / 2 > bytes {
@@ -127,7 +128,11 @@ fn gain_of(engine: &dyn Engine, region: &GarbageRegion) -> u64 {
         if live < stored { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
     let gain = known.max(scan.map_or(0, |()| stored.saturating_sub(live)));
-    if gain * GARBAGE_PART >= stored || region.deleted_keys >= DELETED_KEYS_MAX { gain } else { 0 }
+    if gain * GARBAGE_DIVISOR >= stored || region.deleted_keys >= DELETED_KEYS_MAX {
+        gain
+    } else {
+        0
+    }
 }
 
 #[cfg(test)]

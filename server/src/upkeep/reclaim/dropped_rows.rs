@@ -41,7 +41,7 @@ impl DroppedRows {
                     Ok(table_epochs) => {
                         for range in table_epochs.iter().map(|it| it.range()) {
                             self.garbage.add_emptied(Family::Rows, range.clone());
-                            self.garbage.add_emptied(Family::Marks, range);
+                            self.garbage.add_emptied(Family::Derived, range);
                         }
                         tracing::info!(
                             ?table_epochs,
@@ -70,8 +70,8 @@ fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, En
     ended.retain(|it| snapshot.epoch_state(TableId(it.table), it.epoch) == EpochState::Ended);
     for range in ended.iter().map(|table_epoch| table_epoch.range()) {
         // The confirmations of its tombstones go first, because only rows bring a later round here.
-        if !engine.rows(Family::Marks, &range, Order::Forward, 1)?.is_empty() {
-            engine.remove_range(Family::Marks, &range)?;
+        if !engine.rows(Family::Derived, &range, Order::Forward, 1)?.is_empty() {
+            engine.remove_range(Family::Derived, &range)?;
         }
         engine.remove_range(Family::Rows, &range)?;
         engine.reclaim_range(Family::Rows, &range)?;
@@ -88,7 +88,7 @@ mod tests {
 
     use super::*;
     use crate::store::engine::{Batch, Durability};
-    use crate::store::memory::MemoryDisk;
+    use crate::store::simulated::MemoryDisk;
 
     fn truncate() -> MetadataChange {
         MetadataChange::Truncate { keyspace: "app".to_owned(), name: "t".to_owned() }

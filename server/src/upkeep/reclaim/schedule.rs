@@ -42,7 +42,7 @@ const TICK_MAX: Duration = Duration::from_secs(5);
 const VISITS_MAX: usize = 4;
 
 /// The visits work for one part in this many of the time.
-const VISITING_PART: u32 = 10;
+const VISITING_DIVISOR: u32 = 10;
 
 /// A smaller table is never throttled.
 const THROTTLED_ROWS_MIN: u64 = 20_000;
@@ -140,7 +140,7 @@ impl Reclaimer {
     pub async fn run(&self) {
         let ReclaimerParts { clock, random, replica, faults, .. } = &self.parts;
         let jittered = |pause: Duration| clock.now() + pause / 2 + random.up_to(pause);
-        let (cycle, tick) = (DutyCycle::one_in(VISITING_PART), self.interval().min(TICK_MAX));
+        let (cycle, tick) = (DutyCycle::one_in(VISITING_DIVISOR), self.interval().min(TICK_MAX));
         let (mut visits, mut followed, mut due) =
             (FuturesUnordered::new(), Followed::default(), Vec::new());
         let (mut next_tick, mut next_round) = (jittered(tick), jittered(self.interval()));

@@ -18,7 +18,7 @@ use crate::{TestRng, wait};
 const ON_THE_WAY_MAX: usize = 1 << 20;
 
 /// A rate-limited link buffers one second of data divided by this number.
-const NARROW_PART: usize = 4;
+const NARROW_DIVISOR: usize = 4;
 
 /// Size of the read buffer.
 const READ_MAX: usize = 64 << 10;
@@ -179,7 +179,7 @@ impl Pump {
 }
 
 fn on_the_way_max(condition: &Condition) -> usize {
-    let narrow = condition.bytes_per_s.map(|bytes| bytes as usize / NARROW_PART);
+    let narrow = condition.bytes_per_s.map(|bytes| bytes as usize / NARROW_DIVISOR);
     narrow.map_or(ON_THE_WAY_MAX, |bytes| bytes.clamp(1, ON_THE_WAY_MAX))
 }
 

@@ -56,7 +56,7 @@ pub(super) async fn wait_until_exact(testbed: &Testbed, count: usize) {
 }
 
 fn inspect(host: &Host) -> Findings {
-    let (rows, marks) = (copies::rows(host), host.disk().content(Family::Marks));
+    let (rows, marks) = (copies::rows(host), host.disk().content(Family::Derived));
     let mut unneeded: BTreeSet<&Bytes> = marks.keys().filter(|key| entry::is_entry(key)).collect();
     let records = marks.iter().filter_map(|(key, value)| {
         let (definition, progress) = Definition::decode(value)?;

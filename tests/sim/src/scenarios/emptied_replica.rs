@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use futures::future::join;
-use server::store::memory::Room;
+use server::store::simulated::Room;
 
 use super::roles::Roles;
 use super::{STEP_MAX, Testbed, read, write};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use schema::MetadataChange;
-use server::store::memory::{MemoryDisk, Room};
+use server::store::simulated::{MemoryDisk, Room};
 use tokio::time::sleep;
 
 use super::{STEP_MAX, Testbed, node_of, replicas};

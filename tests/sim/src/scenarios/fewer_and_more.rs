@@ -9,7 +9,7 @@
 
 use ring::PartitionId;
 use schema::{MetadataChange, Snapshot};
-use server::store::memory::Room;
+use server::store::simulated::Room;
 
 use super::roles::{lists, proposer};
 use super::{Testbed, copies_of_all, read, write};

@@ -7,7 +7,7 @@
 //! 4. A must not report completion until it has streamed from both.
 //! ```
 
-use server::store::memory::Room;
+use server::store::simulated::Room;
 
 use super::roles::{agree, lists};
 use super::{Testbed, copies_of_all, read, write};

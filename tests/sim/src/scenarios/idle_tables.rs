@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use server::store::memory::Room;
+use server::store::simulated::Room;
 use tokio::time::sleep;
 
 use super::roles::lists;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use harness::cql::blob_literal;
 use harness::{Consistency, Reply, Rows};
-use server::store::memory::Room;
+use server::store::simulated::Room;
 
 use super::Testbed;
 use crate::host::NODES;

@@ -12,7 +12,7 @@
 
 use ring::PartitionId;
 use schema::{MetadataChange, Snapshot};
-use server::store::memory::Room;
+use server::store::simulated::Room;
 use tokio::time::timeout;
 
 use super::roles::lists;

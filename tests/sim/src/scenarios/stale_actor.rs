@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use server::store::memory::Room;
+use server::store::simulated::Room;
 
 use super::Testbed;
 use crate::host::NODES;

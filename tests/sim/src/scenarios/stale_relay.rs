@@ -6,7 +6,7 @@
 //! 3. There are no hints, no reads and no daily pass, so the move alone must give D all rows.
 //! ```
 
-use server::store::memory::Room;
+use server::store::simulated::Room;
 
 use super::roles::Roles;
 use super::{FETCHED_AFTER, Testbed, write};

@@ -6,7 +6,7 @@
 //! 3. B and C are cut off. D must not report completion after streaming only from A.
 //! ```
 
-use server::store::memory::Room;
+use server::store::simulated::Room;
 
 use super::roles::Roles;
 use super::{FETCHED_AFTER, Testbed, read, write};

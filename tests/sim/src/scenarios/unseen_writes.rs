@@ -11,7 +11,7 @@
 use std::time::Duration;
 
 use futures::future::{join, join_all};
-use server::store::memory::Room;
+use server::store::simulated::Room;
 
 use super::{Testbed, read, write};
 use crate::ledger::RowId;

@@ -42,11 +42,11 @@ fn everything() -> (RangeInclusive<Token>, KeyRange) {
     (Token::MIN..=Token::MAX, TABLE_EPOCH.range())
 }
 
-fn pieces(count: i64) -> Vec<Piece> {
+fn pieces(count: i64) -> Vec<ScanSegment> {
     let piece = |number: i64| {
         let tokens = Token::new(number)..=Token::new(number);
         let range = TABLE_EPOCH.range_of_tokens(&tokens);
-        Piece { tokens, range }
+        ScanSegment { tokens, range }
     };
     (0..count).map(piece).collect()
 }
@@ -370,7 +370,7 @@ impl World {
         &self,
         ring: &Ring,
         copies: &[Copies],
-        piece: &Piece,
+        piece: &ScanSegment,
         rows_max: u32,
     ) -> Result<MergedPage, ReadError> {
         let placement = placement(ring);

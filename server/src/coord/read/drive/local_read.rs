@@ -24,7 +24,7 @@ use schema::{ReadDigest, RowCopy, RowKey, SpeculativeRetry, Table};
 use tokio::time::Instant;
 use types::Consistency;
 
-use super::speculation::{SLOW_PART, Timing, slow_at};
+use super::speculation::{SLOW_DIVISOR, Timing, slow_at};
 use crate::coord::Coordinator;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::placement::latency::Kind;
@@ -164,7 +164,7 @@ impl Coordinator {
         }
         let mut hosts = candidates.hosts.clone();
         hosts.rotate_left(turn);
-        let usual = self.timeouts.read / SLOW_PART;
+        let usual = self.timeouts.read / SLOW_DIVISOR;
         let retry_delay =
             self.latencies.retry_delay(retry, &hosts, Kind::Row, usual, now.into_std());
         let fast = self.latencies.fast(&hosts, now.into_std());

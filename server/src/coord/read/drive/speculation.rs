@@ -26,7 +26,7 @@ use crate::coord::placement::latency::{Kind, Latencies};
 use crate::peer::{CallError, PeerAnswer, PeerReply, PeerRequest};
 
 /// After a tenth of the read timeout, a speculative retry is sent even if the budget is used up.
-pub(in crate::coord) const SLOW_PART: u32 = 10;
+pub(in crate::coord) const SLOW_DIVISOR: u32 = 10;
 
 /// The speculative retry of one read: when it is due, and whether it responded in time.
 pub(in crate::coord) struct Speculation {
@@ -58,7 +58,7 @@ impl Coordinator {
         kind: Kind,
         deadline: Instant,
     ) -> Speculation {
-        let (now, usual) = (self.clock.now(), self.timeouts.read / SLOW_PART);
+        let (now, usual) = (self.clock.now(), self.timeouts.read / SLOW_DIVISOR);
         let me = self.cluster.me();
         let others = nearest.iter().position(|host| *host != me).unwrap_or(nearest.len());
         let others = &nearest[others..];
@@ -75,7 +75,7 @@ impl Coordinator {
         retry_delay: Option<Duration>,
         deadline: Instant,
     ) -> Speculation {
-        let usual = self.timeouts.read / SLOW_PART;
+        let usual = self.timeouts.read / SLOW_DIVISOR;
         Speculation {
             latencies: Arc::clone(&self.latencies),
             is_free: !matches!(retry, SpeculativeRetry::Percentile(_)),

@@ -8,7 +8,7 @@ use ring::Token;
 use schema::{KeyRange, TERM_VERSION, TableEpoch};
 use serde::{Deserialize, Serialize};
 
-use crate::coord::range::scan::Piece;
+use crate::coord::range::scan::ScanSegment;
 use crate::replica::{LocalSearch, SearchQuery};
 
 /// The body of [`PeerRequest::Search`](crate::peer::PeerRequest::Search).
@@ -32,12 +32,13 @@ pub struct SearchRequest {
 impl SearchRequest {
     pub(in crate::coord) fn new<'a>(
         table_epoch: TableEpoch,
-        pieces: impl Iterator<Item = &'a Piece> + Clone,
+        pieces: impl Iterator<Item = &'a ScanSegment> + Clone,
         query: &SearchQuery,
         keys_max: u32,
         as_stand_in: bool,
     ) -> Self {
-        let tokens = |piece: &Piece| (piece.tokens.start().value(), piece.tokens.end().value());
+        let tokens =
+            |piece: &ScanSegment| (piece.tokens.start().value(), piece.tokens.end().value());
         Self {
             table: table_epoch.table,
             table_epoch: table_epoch.epoch,
@@ -90,8 +91,10 @@ mod tests {
 
     #[test]
     fn the_encodings_are_stable() {
-        let piece =
-            Piece { tokens: Token::new(1)..=Token::new(2), range: KeyRange::between("a", "b") };
+        let piece = ScanSegment {
+            tokens: Token::new(1)..=Token::new(2),
+            range: KeyRange::between("a", "b"),
+        };
         let search = IndexSearch { index: IndexId(5), terms: vec![TermRange::of_term(b"t")] };
         let table_epoch = TableEpoch { table: 3, epoch: 4 };
         let request = SearchRequest::new(

@@ -29,7 +29,7 @@ use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
 
 /// The receiver shortens its timeout by 1/20, so that the sender still learns how many replicas
 /// acknowledged a write that timed out.
-const ANSWER_EARLY_PART: u32 = 20;
+const ANSWER_EARLY_DIVISOR: u32 = 20;
 
 /// The internode encoding of one row's change. It is sent together with the row's key.
 ///
@@ -72,7 +72,7 @@ impl Coordinator {
         limits: SiblingLimits,
     ) -> Result<Bytes, Refusal> {
         let write = read_forwarded(changes, level, limits).ok_or(Refusal::Damaged)?;
-        let deadline = self.clock.now() + wait - wait / ANSWER_EARLY_PART;
+        let deadline = self.clock.now() + wait - wait / ANSWER_EARLY_DIVISOR;
         let outcome = match self.replica_plan(write.tables(), write.token, level) {
             Ok(plan) if !plan.may_stamp(self.cluster.me()) => {
                 return Err(Refusal::NotReplica { epoch: plan.snapshot.epoch() });

@@ -29,7 +29,7 @@ use crate::coord::{CoordCounters, Coordinator};
 use crate::faults::Fault;
 
 /// A read below the quorum levels waits for one part in this many of `timeouts.write`.
-const PATIENCE_PART: u32 = 10;
+const PATIENCE_DIVISOR: u32 = 10;
 
 /// How long after a restart increments read first. Anti-entropy repairs the rows meanwhile.
 const RESTART_CAUTION: Duration = Duration::from_mins(5);
@@ -196,7 +196,7 @@ impl Coordinator {
     }
 
     pub(super) fn patience(&self) -> Duration {
-        self.timeouts.write / PATIENCE_PART
+        self.timeouts.write / PATIENCE_DIVISOR
     }
 }
 

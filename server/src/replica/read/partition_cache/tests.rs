@@ -14,8 +14,8 @@ use crate::replica::{Replica, StandInQuota};
 use crate::store::cache::row_cache::RowCache;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 
 const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };
 const CACHE_BYTES: usize = 1 << 20;

@@ -17,8 +17,8 @@ use crate::store::cache::range_index::SPAN_ROWS_MAX;
 use crate::store::cache::row_cache::RowCache;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
-use crate::store::memory::MemoryDisk;
 use crate::store::rocks::RocksOptions;
+use crate::store::simulated::MemoryDisk;
 use crate::store::{OpenStore, open, open_in_memory};
 
 const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };

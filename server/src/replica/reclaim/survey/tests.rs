@@ -13,8 +13,8 @@ use crate::faults::Faults;
 use crate::replica::{Fence, StandInQuota};
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 use crate::upkeep::anti_entropy::span_of;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 3, epoch: 0 };

@@ -17,8 +17,8 @@ use crate::faults::Faults;
 use crate::replica::StandInQuota;
 use crate::replica::reclaim::rewrite::Shrunk;
 use crate::store::commit::{QueueLimits, queue};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 use crate::upkeep::reclaim::receipts;
 
 const STORE: StoreId = StoreId(1);

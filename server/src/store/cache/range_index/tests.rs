@@ -5,7 +5,7 @@ use repair::cells::{Expiry, Row, WriteStamp};
 use super::*;
 use crate::store::cache::row_cache::RowCache;
 use crate::store::engine::Durability;
-use crate::store::memory::MemoryDisk;
+use crate::store::simulated::MemoryDisk;
 
 fn engine(bytes_max: usize) -> RowCache {
     RowCache::before(Arc::new(MemoryDisk::new().open()), bytes_max, Faults::NONE)

@@ -6,7 +6,7 @@ use repair::cells::{Expiry, Row, WriteStamp};
 
 use super::*;
 use crate::store::cache::write_tracker::CommitObserver;
-use crate::store::memory::MemoryDisk;
+use crate::store::simulated::MemoryDisk;
 
 fn cached(disk: &MemoryDisk, bytes_max: usize) -> RowCache {
     RowCache::before(Arc::new(disk.open()), bytes_max, Faults::NONE)

@@ -51,7 +51,7 @@ impl AntiEntropy {
         let begun = self.clock.now();
         let mut all = self.run_session_once(share, mode, age_max).await;
         let took = self.clock.now().saturating_duration_since(begun);
-        let is_late = matches!(all.failure, Some(SessionFailure::Silent(CallError::Lost)))
+        let is_late = matches!(all.failure, Some(SessionFailure::NoResponse(CallError::Lost)))
             && took >= self.options.answer_wait;
         if !is_late || share.partitions.len() < 2 {
             return all;
@@ -148,7 +148,7 @@ impl RepairSession<'_> {
                 Step::Ask(question) => {
                     let (reply, is_lacking) = self.ask(&question).await?;
                     self.outcome.is_peer_lacking |= is_lacking;
-                    op.on_reply(reply).map_err(|_| SessionFailure::Unfit)?
+                    op.on_reply(reply).map_err(|_| SessionFailure::BadResponse)?
                 }
                 Step::Digest { buckets, settles } => {
                     if settles {
@@ -160,11 +160,12 @@ impl RepairSession<'_> {
                     let later = if is_hurried { STREAMING_AGE_MAX } else { Duration::MAX };
                     let digests =
                         all.bucket_digests(self.table_epoch, &self.tokens, &buckets, later).await;
-                    op.on_digests(&digests.ok_or(SessionFailure::Unfit)?)
+                    op.on_digests(&digests.ok_or(SessionFailure::BadResponse)?)
                 }
                 Step::Read(bucket_range) => {
                     let ranges = ranges(self.table_epoch, &self.tokens, &bucket_range);
-                    let page = self.all.digests.rows(&ranges.ok_or(SessionFailure::Unfit)?).await;
+                    let page =
+                        self.all.digests.rows(&ranges.ok_or(SessionFailure::BadResponse)?).await;
                     op.on_rows(page.rows, page.until)
                 }
                 Step::Merge(rows) => {
@@ -200,9 +201,11 @@ impl RepairSession<'_> {
         };
         let (answer, body) = self.call(request, body.into()).await?;
         self.outcome.received += body.len() as u64;
-        let PeerAnswer::Exchanged { is_fenced } = answer else { return Err(SessionFailure::Unfit) };
+        let PeerAnswer::Exchanged { is_fenced } = answer else {
+            return Err(SessionFailure::BadResponse);
+        };
         let reply: ExchangeReply =
-            postcard::from_bytes(&body).map_err(|_| SessionFailure::Unfit)?;
+            postcard::from_bytes(&body).map_err(|_| SessionFailure::BadResponse)?;
         if matches!(reply, ExchangeReply::Rows { .. }) {
             self.budget.spend(body.len() as u64).await;
         }
@@ -260,7 +263,7 @@ impl RepairSession<'_> {
         let request = PeerRequest::RepairRows { created_us: self.all.clock.wall_us() };
         let (answer, _) = self.call(request, list.into_body()).await?;
         self.budget.spend(bytes).await;
-        if answer == PeerAnswer::Applied { Ok(()) } else { Err(SessionFailure::Unfit) }
+        if answer == PeerAnswer::Applied { Ok(()) } else { Err(SessionFailure::BadResponse) }
     }
 }
 

@@ -15,8 +15,8 @@ use crate::network::TcpNetwork;
 use crate::peer::{Class, Handshake, Hello, PoolOptions};
 use crate::replica::StandInQuota;
 use crate::store::commit::{QueueLimits, queue};
-use crate::store::memory::MemoryDisk;
 use crate::store::open_in_memory;
+use crate::store::simulated::MemoryDisk;
 
 const AGE: Duration = Duration::from_hours(240);
 const TWO_ROUNDS: Duration = Duration::from_hours(2);
@@ -112,7 +112,7 @@ impl Reclaimer {
     /// The numbers of rows and of confirmations.
     fn counts(&self) -> [usize; 2] {
         let (engine, all) = (self.parts.replica.engine(), KeyRange::all());
-        [Family::Rows, Family::Marks]
+        [Family::Rows, Family::Derived]
             .map(|it| engine.rows(it, &all, Order::Forward, usize::MAX).unwrap().len())
     }
 

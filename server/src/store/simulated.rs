@@ -590,7 +590,7 @@ mod tests {
     fn record_with_a_corrupt_byte_counts_as_torn() {
         let mut batch = Batch::default();
         batch.put(Family::Rows, &b"key"[..], &b"value"[..]);
-        batch.delete(Family::Marks, &b"gone"[..]);
+        batch.delete(Family::Derived, &b"gone"[..]);
         batch.merge(Family::Rows, &b"merged"[..], &b"operand"[..]);
         let mut record = Vec::new();
         encode(&batch, &mut record);
