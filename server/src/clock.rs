@@ -9,10 +9,11 @@
 //! into the microseconds.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use parking_lot::Mutex;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use tokio::sync::Notify;
@@ -174,7 +175,7 @@ impl Random {
 
     /// Sixteen random bytes.
     pub fn next_u128(&self) -> u128 {
-        let mut rng = self.0.lock().expect("drawing a number does not panic");
+        let mut rng = self.0.lock();
         u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())
     }
 
@@ -188,7 +189,7 @@ impl Random {
 
     /// Eight random bytes.
     pub fn next_u64(&self) -> u64 {
-        self.0.lock().expect("drawing a number does not panic").next_u64()
+        self.0.lock().next_u64()
     }
 
     /// Returns a number below `bound`, or 0 if `bound` is 0.

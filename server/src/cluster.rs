@@ -15,11 +15,12 @@ mod skews;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use parking_lot::Mutex;
 use ring::register::{RegisterValue, Version};
 use ring::{HostId, StoreId};
 use schema::{Member, PeerMetadata, Snapshot};
@@ -154,7 +155,7 @@ impl Cluster {
     /// Records the address that a store reported in a handshake. Cluster formation needs this,
     /// because the acceptors are not members yet.
     pub fn note_store_address(&self, store: StoreId, address: SocketAddr) {
-        let mut met = self.met.lock().expect("the lock is not poisoned");
+        let mut met = self.met.lock();
         if met.len() < TRACKED_MAX || met.contains_key(&store) {
             met.insert(store, address);
         }
@@ -162,7 +163,7 @@ impl Cluster {
 
     /// Returns the address from a store's last handshake.
     pub fn store_address(&self, store: StoreId) -> Option<SocketAddr> {
-        self.met.lock().expect("the lock is not poisoned").get(&store).copied()
+        self.met.lock().get(&store).copied()
     }
 
     /// Returns the addresses to try for a member: first the registered one, then the one from its
@@ -176,13 +177,13 @@ impl Cluster {
     /// Records the address of a configured seed. Its name may resolve differently after each
     /// restart.
     pub fn note_seed(&self, name: &str, address: SocketAddr) {
-        let mut seeds = self.seeds.lock().expect("the lock is not poisoned");
+        let mut seeds = self.seeds.lock();
         seeds.entry(name.to_owned()).or_insert(Seed { address, host: None }).address = address;
     }
 
     /// Records which node responded at a seed's address.
     pub fn note_seed_host(&self, name: &str, host: HostId) {
-        let mut seeds = self.seeds.lock().expect("the lock is not poisoned");
+        let mut seeds = self.seeds.lock();
         if let Some(seed) = seeds.get_mut(name) {
             seed.host = Some(host);
         }
@@ -190,12 +191,12 @@ impl Cluster {
 
     /// Returns the configured seeds whose names have been resolved.
     pub fn seeds(&self) -> BTreeMap<String, Seed> {
-        self.seeds.lock().expect("the lock is not poisoned").clone()
+        self.seeds.lock().clone()
     }
 
     /// Returns the internode addresses of all seeds and members.
     pub fn contacts(&self) -> BTreeSet<SocketAddr> {
-        let seeds = self.seeds.lock().expect("the lock is not poisoned");
+        let seeds = self.seeds.lock();
         let snapshot = self.snapshot.load();
         let members = snapshot.iter().flat_map(|snapshot| &snapshot.value.members);
         seeds
@@ -230,7 +231,7 @@ impl Cluster {
     /// Records a clock bound that a store has persisted. The store may belong to this node or to a
     /// peer.
     pub fn note_clock_bound(&self, store: StoreId, bound_us: i64) {
-        let mut bounds = self.clock_bounds.lock().expect("the lock is not poisoned");
+        let mut bounds = self.clock_bounds.lock();
         if bounds.len() < TRACKED_MAX || bounds.contains_key(&store) {
             let known = bounds.entry(store).or_insert(bound_us);
             *known = bound_us.max(*known);
@@ -239,7 +240,7 @@ impl Cluster {
 
     /// Records a node's `tables.default_conflict`.
     pub fn note_default_conflict(&self, host: HostId, conflict: &str) {
-        let mut known = self.default_conflicts.lock().expect("the lock is not poisoned");
+        let mut known = self.default_conflicts.lock();
         if known.get(&host).is_none_or(|before| before != conflict)
             && (known.len() < TRACKED_MAX || known.contains_key(&host))
         {
@@ -249,19 +250,19 @@ impl Cluster {
 
     /// Returns a node's `tables.default_conflict`, if it is known.
     pub fn default_conflict_of(&self, host: HostId) -> Option<String> {
-        let known = self.default_conflicts.lock().expect("the lock is not poisoned");
+        let known = self.default_conflicts.lock();
         known.get(&host).cloned()
     }
 
     /// Returns the highest known persisted clock bound of each store.
     pub fn clock_bounds(&self) -> Vec<(StoreId, i64)> {
-        let bounds = self.clock_bounds.lock().expect("the lock is not poisoned");
+        let bounds = self.clock_bounds.lock();
         bounds.iter().map(|(store, bound_us)| (*store, *bound_us)).collect()
     }
 
     /// Returns the highest known persisted clock bound of one store.
     pub fn clock_bound_of(&self, store: StoreId) -> Option<i64> {
-        let bounds = self.clock_bounds.lock().expect("the lock is not poisoned");
+        let bounds = self.clock_bounds.lock();
         bounds.get(&store).copied()
     }
 
@@ -303,7 +304,7 @@ impl Cluster {
     /// Returns how much longer to wait for the first heartbeats of `hosts`, or `None` if there is
     /// nothing to wait for.
     fn wait_for_unheard(&self, hosts: &[HostId], now: Instant) -> Option<Duration> {
-        let heard = self.heard.lock().expect("the lock is not poisoned").clone();
+        let heard = self.heard.lock().clone();
         let alive = self.alive();
         let unheard = hosts.iter().filter(|host| !heard.contains(host) && !alive.contains(host));
         let waits = unheard.map(|it| FIRST_HEARTBEAT_MAX.saturating_sub(self.down_for(*it, now)));
@@ -313,7 +314,7 @@ impl Cluster {
     /// Returns how long a node has been down, or zero if it is live. The time counts from the first
     /// call that finds the node down.
     pub fn down_for(&self, host: HostId, now: Instant) -> Duration {
-        let mut silent = self.silent.lock().expect("the lock is not poisoned");
+        let mut silent = self.silent.lock();
         if self.alive.load().contains(&host) {
             silent.remove(&host);
             return Duration::ZERO;
@@ -324,12 +325,12 @@ impl Cluster {
     /// Replaces the set of live nodes. This node is always included.
     pub fn set_alive(&self, mut alive: BTreeSet<HostId>) {
         alive.insert(self.me);
-        let mut silent = self.silent.lock().expect("the lock is not poisoned");
+        let mut silent = self.silent.lock();
         silent.retain(|host, _| !alive.contains(host));
         drop(silent);
         if *self.alive.load_full() != alive {
             let before = self.alive.swap(Arc::new(alive));
-            let mut heard = self.heard.lock().expect("the lock is not poisoned");
+            let mut heard = self.heard.lock();
             if heard.len() < TRACKED_MAX {
                 heard.extend(before.iter());
             }
@@ -341,7 +342,7 @@ impl Cluster {
     /// Records the result of a probe: the node through which `host` has responded, if it has not
     /// responded directly.
     pub fn note_relay(&self, host: HostId, relay: Option<HostId>) {
-        let mut relays = self.relays.lock().expect("the lock is not poisoned");
+        let mut relays = self.relays.lock();
         relays.remove(&host);
         if relays.len() < TRACKED_MAX {
             relays.extend(relay.map(|relay| (host, relay)));
@@ -350,7 +351,7 @@ impl Cluster {
 
     /// Returns a node that can reach `host`, if the last probe has found that this one cannot.
     pub fn relay_to(&self, host: HostId) -> Option<HostId> {
-        self.relays.lock().expect("the lock is not poisoned").get(&host).copied()
+        self.relays.lock().get(&host).copied()
     }
 
     /// Returns how many times this node has marked a peer down.

@@ -164,7 +164,8 @@ impl Metered {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
+
+    use parking_lot::Mutex;
 
     use super::*;
     use crate::clock::SystemClock;
@@ -179,11 +180,11 @@ mod tests {
         }
 
         fn now(&self) -> Instant {
-            self.0.lock().unwrap().0
+            self.0.lock().0
         }
 
         fn thread_cpu_time(&self) -> Duration {
-            self.0.lock().unwrap().1
+            self.0.lock().1
         }
     }
 
@@ -202,15 +203,15 @@ mod tests {
                 for _ in 0..3 {
                     let (now, cpu) = (time.now(), time.thread_cpu_time());
                     let [elapsed, worked] = [ms, cpu_ms].map(Duration::from_millis);
-                    *time.0.lock().unwrap() = (now + elapsed, cpu + worked);
+                    *time.0.lock() = (now + elapsed, cpu + worked);
                     counted.requests.fetch_add(count, Ordering::Relaxed);
                     tokio::task::yield_now().await;
                 }
-                seen.lock().unwrap().push(std::thread::current().name() == Some("heavy"));
+                seen.lock().push(std::thread::current().name() == Some("heavy"));
             }
         };
         let here = tokio::runtime::Builder::new_current_thread().build().unwrap();
         here.block_on(run_by_cost(Box::pin(work), requests, heavy.handle().clone(), clock));
-        assert_eq!(*places.lock().unwrap(), [false, false, false, true, false]);
+        assert_eq!(*places.lock(), [false, false, false, true, false]);
     }
 }

@@ -10,11 +10,11 @@
 //!
 //! Invariant: the queue is bounded by the number of requests that the task has started.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
 use bytes::BytesMut;
 use futures::task::AtomicWaker;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Responses that wait to be written. `T` is a request that is returned to the connection's task
 /// for further processing.
@@ -94,7 +94,7 @@ impl<T> Outbox<T> {
     }
 
     fn ready(&self) -> MutexGuard<'_, Ready<T>> {
-        self.ready.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ready.lock()
     }
 }
 

@@ -10,13 +10,14 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
+use parking_lot::Mutex;
 use ring::HostId;
 use schema::Member;
 use serde::Serialize;
@@ -114,7 +115,7 @@ impl Reports {
             }
             .boxed()
         });
-        self.reporters.lock().unwrap_or_else(PoisonError::into_inner).insert(R::NAME, encoded);
+        self.reporters.lock().insert(R::NAME, encoded);
     }
 
     /// Requests a report from every member, this node included. The result is empty before the
@@ -170,8 +171,7 @@ impl Reports {
 
     /// Produces this node's report, or `None` if the kind is unknown.
     async fn produce(&self, name: &str, query: Bytes) -> Option<EncodedReport> {
-        let reporter =
-            self.reporters.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()?;
+        let reporter = self.reporters.lock().get(name).cloned()?;
         Some(reporter(query).await)
     }
 

@@ -22,7 +22,9 @@ mod status;
 mod throttle;
 mod view;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::Exit;
 use crate::access::{Access, AccessArgs};

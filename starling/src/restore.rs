@@ -4,17 +4,17 @@ use std::path::PathBuf;
 
 use schema::access::ADMIN;
 use schema::{ColumnIds, Table};
-use server::backup::Parts;
+use server::backup::BackupParts;
 use server::peer::RowList;
 use shell::{Exit, RestoreArgs, StoredPiece, StoredRows};
 
 /// Adapts the parts of a backup to [`StoredRows`].
-struct Backup(Parts);
+struct Backup(BackupParts);
 
 /// Runs `starling restore`.
 pub(crate) fn restore(args: &RestoreArgs) -> Exit {
     shell::restore(args, |folders: &[PathBuf], accepts_missing, fetch| {
-        let parts = Parts::open_with(folders, accepts_missing, fetch);
+        let parts = BackupParts::open_with(folders, accepts_missing, fetch);
         Ok(Box::new(Backup(parts.map_err(|error| error.to_string())?)))
     })
 }

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,6 +14,7 @@ use anyhow::Result;
 use harness::checkers::WriteOutcome;
 use harness::checkers::refusals::fate;
 use harness::{Client, Consistency, Reply, Rows, wait};
+use parking_lot::{Mutex, MutexGuard};
 
 /// A client's delay after a failure.
 const BACKOFF: Duration = Duration::from_millis(20);
@@ -161,5 +161,5 @@ impl Writer<'_> {
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("no writer panics")
+    mutex.lock()
 }

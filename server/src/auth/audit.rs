@@ -5,10 +5,11 @@
 
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use schema::access::Actor;
 use tokio::time::Instant;
 
@@ -153,7 +154,7 @@ impl Audit {
     /// Ends the windows that are over, and logs how many lines they have left out.
     pub(super) fn report_suppressed(&self) {
         let now = self.clock.now();
-        let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.windows.lock();
         for (event, window) in Event::ALL.iter().zip(windows.iter_mut()) {
             if let Some((_, count)) = window.take_if(|(begun, _)| now >= *begun + WINDOW)
                 && count > LINES_MAX
@@ -165,7 +166,7 @@ impl Audit {
 
     fn has_room(&self, event: Event) -> bool {
         self.report_suppressed();
-        let mut windows = self.windows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut windows = self.windows.lock();
         let (_, count) = windows[event as usize].get_or_insert((self.clock.now(), 0));
         *count += 1;
         *count <= LINES_MAX

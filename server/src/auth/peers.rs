@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::MutexGuard;
 use schema::access::Stage;
 use security::{SecretId, explain};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -128,7 +129,7 @@ impl Security {
     }
 
     pub(super) fn plain_links(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, usize>> {
-        self.plain_links.lock().unwrap_or_else(PoisonError::into_inner)
+        self.plain_links.lock()
     }
 
     fn revocable(

@@ -6,8 +6,7 @@
 //!
 //! Invariant: a connection has at most two proofs, the current one and one that may follow it.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use schema::access::{Access, AccessError, Actor, Proof};
 
 /// The proofs of one connection. An anonymous connection has none.
@@ -62,6 +61,6 @@ impl Proofs {
     }
 
     fn held(&self) -> MutexGuard<'_, Vec<HeldProof>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -6,11 +6,12 @@
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use rustls::CommonState;
 use rustls::pki_types::ServerName;
 use security::{
@@ -94,7 +95,7 @@ impl SecretFiles {
     /// Logs each problem once, when two reloads in a row have seen it. One reload may fall between
     /// the writes that replace a file. The text about an expiry changes daily, and so is repeated.
     fn reload_and_log(&self) {
-        let mut logged = self.logged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut logged = self.logged.lock();
         let now = wall_time(self.clock.as_ref());
         let unusable = self.read_again(now).into_iter().map(Problem::Error);
         let mut problems: Vec<_> =

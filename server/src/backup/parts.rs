@@ -277,7 +277,7 @@ impl BackupParts {
         }
         let rest = horizon.map(|last| range.after(&last).start().clone());
         if let Some(rest) = &rest {
-            // BackupParts whose pages ended earlier may have more copies of the later keys.
+            // Parts whose pages ended earlier may have more copies of the later keys.
             copies.split_off(rest);
         }
         let source = Actor::serial(self.metadata.cluster_id, table.id.0, table.epoch);

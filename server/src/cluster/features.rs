@@ -8,7 +8,6 @@
 
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::PoisonError;
 
 use ring::HostId;
 use schema::Member;
@@ -219,7 +218,7 @@ impl FromIterator<Feature> for Features {
 impl Cluster {
     /// Records what a node has announced. This replaces what it announced before a restart.
     pub fn note_features(&self, host: HostId, features: Features) {
-        let mut known = self.features.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.features.lock();
         if known.len() < TRACKED_MAX || known.contains_key(&host) {
             known.insert(host, features);
         }
@@ -227,7 +226,7 @@ impl Cluster {
 
     /// Whether a node supports a feature. Returns `None` if its gossip has not arrived.
     pub fn supports(&self, host: HostId, feature: Feature) -> Option<bool> {
-        let known = self.features.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.features.lock();
         (host == self.me).then_some(true).or_else(|| Some(known.get(&host)?.contains(feature)))
     }
 

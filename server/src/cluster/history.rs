@@ -4,8 +4,8 @@
 //! the failure of a node.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{MutexGuard, PoisonError};
 
+use parking_lot::MutexGuard;
 use ring::HostId;
 use serde::{Deserialize, Serialize};
 
@@ -138,7 +138,7 @@ impl Cluster {
     }
 
     fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 }
 

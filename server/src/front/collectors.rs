@@ -4,9 +4,9 @@
 //! row leaves a sibling. Its driver may not show warnings, so the node logs the table instead.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use schema::{Table, TableId};
 use tokio::time::Instant;
 
@@ -33,7 +33,7 @@ impl SiblingLog {
     }
 
     fn is_due(&self, table: TableId, now: Instant) -> bool {
-        let mut named = self.0.lock().expect("nothing panics while it holds this lock");
+        let mut named = self.0.lock();
         if named.get(&table).is_some_and(|at| now.saturating_duration_since(*at) < EVERY) {
             return false;
         }

@@ -11,10 +11,11 @@
 //! share of either part is not read until some of its requests have ended.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::{ErrorKind, ErrorReply};
@@ -96,15 +97,14 @@ impl ClientMemory {
     }
 
     fn readers(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Arc<Reader>>)> {
-        self.readers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.readers.lock()
     }
 
     /// Closes the connection whose client has not read for the longest time, if that is at least
     /// [`SLOW`].
     fn drop_slowest(&self) {
         let (now, readers) = (self.clock.now(), self.readers());
-        let taken_at =
-            |reader: &Reader| *reader.taken_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let taken_at = |reader: &Reader| *reader.taken_at.lock();
         let slowest = readers.1.values().min_by_key(|reader| taken_at(reader));
         if let Some(reader) =
             slowest.filter(|it| now.saturating_duration_since(taken_at(it)) >= SLOW)
@@ -162,7 +162,7 @@ impl ConnectionMemory {
             return self.leave();
         }
         if let Some((_, reader)) = &self.reader {
-            *reader.taken_at.lock().unwrap_or_else(PoisonError::into_inner) = taken_at;
+            *reader.taken_at.lock() = taken_at;
             return;
         }
         let reader = Arc::new(Reader { taken_at: Mutex::new(taken_at), is_gone: Notify::new() });

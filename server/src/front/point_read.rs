@@ -4,9 +4,10 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use plan::ReadRowPlan;
 use schema::{RowCopy, RowRead};
 use tokio::time::{Instant, Sleep, sleep_until};
@@ -131,12 +132,12 @@ pub(super) struct FirstRound {
 
 impl PendingRead {
     fn is_waiting(&self) -> bool {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).is_some()
+        self.waiting.lock().is_some()
     }
 
     /// Returns the request to its connection, unless that has happened already.
     fn end_first_round(&self, is_confirmed: bool) {
-        let waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let waiting = self.waiting.lock().take();
         let Some((request, local)) = waiting else { return };
         self.outbox.give_back(if is_confirmed {
             self.front.answer_with(request, local)

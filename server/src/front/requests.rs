@@ -6,9 +6,9 @@
 //! ```
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use plan::RequestStats;
 use tokio::time::Instant;
 use types::Consistency;
@@ -172,7 +172,7 @@ impl Requests {
     /// Samples the totals, so that the last minute can be computed as a difference.
     pub(super) fn sample(&self, now: Instant) {
         let totals = self.times.iter().map(Durations::counted).collect();
-        let mut samples = self.samples.lock().expect("nothing panics while it holds this lock");
+        let mut samples = self.samples.lock();
         if samples.len() > SAMPLES {
             samples.pop_front();
         }
@@ -181,7 +181,7 @@ impl Requests {
 
     /// Returns the total of each series, with its rate and latency over the last minute.
     pub(super) fn shown(&self, now: Instant) -> Vec<RequestStats> {
-        let samples = self.samples.lock().expect("nothing panics while it holds this lock");
+        let samples = self.samples.lock();
         let before = samples.front();
         let over = before.map(|(at, _)| now.saturating_duration_since(*at).as_secs_f64());
         let shown = |(series, total): (Series, DurationsSnapshot)| {

@@ -3,9 +3,9 @@
 //! A request that is not slow costs one comparison.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use plan::SlowQuery;
 
 use super::Front;
@@ -28,7 +28,7 @@ struct SlowLog {
 
 impl SlowQueries {
     fn keep(&self, mut query: SlowQuery) {
-        let mut kept = self.0.lock().expect("nothing panics while it holds this lock");
+        let mut kept = self.0.lock();
         kept.count += 1;
         query.number = kept.count;
         if kept.queries.len() >= KEPT_MAX {
@@ -39,12 +39,12 @@ impl SlowQueries {
 
     /// Returns the number of slow requests since the node started.
     pub(super) fn count(&self) -> u64 {
-        self.0.lock().expect("nothing panics while it holds this lock").count
+        self.0.lock().count
     }
 
     /// Returns the requests in the log.
     pub(super) fn all(&self) -> Vec<SlowQuery> {
-        let kept = self.0.lock().expect("nothing panics while it holds this lock");
+        let kept = self.0.lock();
         kept.queries.iter().cloned().collect()
     }
 }

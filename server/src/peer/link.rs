@@ -19,10 +19,11 @@ mod dialler;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use ring::HostId;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
@@ -331,7 +332,7 @@ struct Shared {
 
 impl Shared {
     fn line(&self) -> MutexGuard<'_, SendQueue> {
-        self.line.lock().unwrap_or_else(PoisonError::into_inner)
+        self.line.lock()
     }
 
     fn refuse(&self, refused: impl IntoIterator<Item = (Caller, SendFailure)>) {

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use futures::future::join_all;
+use parking_lot::Mutex;
 use ring::HostId;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
@@ -247,7 +248,7 @@ impl Pool {
 
     #[expect(clippy::disallowed_methods, reason = "a link lives as long as the pool")]
     fn new_link(&self, address: SocketAddr, class: Class) -> Arc<Link> {
-        let _one_at_a_time = self.linking.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.linking.lock();
         let mut links = BTreeMap::clone(&self.links.load());
         if let Some(link) = links.get(&(address, class)) {
             return Arc::clone(link);

@@ -10,10 +10,11 @@
 
 use std::collections::VecDeque;
 use std::io::{Read, Write};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use ring::register::{RegisterValue, Version};
 use schema::EncodedMetadata;
 use tokio::time::Instant;
@@ -214,7 +215,7 @@ impl Deltas {
     }
 
     fn bases(&self) -> MutexGuard<'_, Bases> {
-        self.bases.lock().unwrap_or_else(PoisonError::into_inner)
+        self.bases.lock()
     }
 }
 

@@ -11,11 +11,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use ring::RingError;
 use ring::register::{RegisterValue, Version};
 use schema::{ClusterMetadata, DecodeError, EncodedMetadata, KeyRange, Order, Snapshot};
@@ -188,7 +189,7 @@ impl MetadataCache {
     }
 
     fn turn(&self, from: SocketAddr) -> Turn {
-        let mut fetching = self.fetching.lock().expect("nothing panics while it holds this lock");
+        let mut fetching = self.fetching.lock();
         fetching.retain(|_, turn| Arc::strong_count(turn) > 1);
         Arc::clone(fetching.entry(from).or_default())
     }

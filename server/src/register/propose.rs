@@ -14,13 +14,14 @@ mod votes;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use ring::StoreId;
 use ring::register::{
     Acceptors, ChangeId, ProposalParams, Proposer, RegisterAnswer, RegisterValue, RetrySchedule,

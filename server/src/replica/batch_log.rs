@@ -20,9 +20,10 @@ mod retention;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::{BufMut, Bytes};
+use parking_lot::{Mutex, MutexGuard};
 use repair::logged::{BatchId, LoggedBatch};
 use ring::{HostId, StoreId};
 use schema::{KeyRange, Order};
@@ -104,7 +105,7 @@ pub struct BatchesWaiting {
 
 impl Shared {
     fn kept(&self) -> MutexGuard<'_, BatchIndex> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.kept.lock()
     }
 }
 

@@ -8,10 +8,11 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use plan::ConditionalPlan;
 use ring::{HostId, Tally};
 use schema::RowKey;
@@ -171,7 +172,7 @@ impl Queues {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<RowKey, VecDeque<Waiting>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

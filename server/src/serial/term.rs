@@ -8,11 +8,12 @@
 //! its earlier proposals for the same key is unfinished.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use parking_lot::{Mutex, MutexGuard};
 use ring::serial::{Ballot, Progress, Voters, recover};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -71,11 +72,11 @@ struct Slot {
 
 impl Term {
     pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+        self.progress.lock()
     }
 
     pub(super) fn responders(&self) -> MutexGuard<'_, Hosts> {
-        self.responders.lock().unwrap_or_else(PoisonError::into_inner)
+        self.responders.lock()
     }
 
     pub(super) fn is_ended(&self) -> bool {
@@ -106,13 +107,13 @@ impl Terms {
     }
 
     fn slots(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<Slot>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 
 impl Slot {
     fn rival(&self) -> MutexGuard<'_, Option<Ballot>> {
-        self.rival.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rival.lock()
     }
 }
 

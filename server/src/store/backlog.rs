@@ -6,8 +6,9 @@
 //! The record is kept only in memory, so every ring partition is scanned once after a start.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::OnceLock;
 
+use parking_lot::{Mutex, MutexGuard};
 use repair::forecast::{Forecast, Garbage, weight_of};
 use ring::{PartitionId, Partitions, Token};
 use schema::{RowKey, TableEpoch};
@@ -78,6 +79,6 @@ impl Backlog {
 
     /// Locks the records. The commit loop waits meanwhile.
     pub fn outlooks(&self) -> MutexGuard<'_, Outlooks> {
-        self.outlooks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outlooks.lock()
     }
 }

@@ -15,9 +15,10 @@
 //! entries, because a crash may give the numbers of the others out again.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut};
+use parking_lot::{Mutex, MutexGuard};
 use ring::StoreId;
 use schema::{KeyRange, LogId, Order, Snapshot, TableId};
 
@@ -293,7 +294,7 @@ impl LocalLogs {
     }
 
     fn heads(&self) -> MutexGuard<'_, Heads> {
-        self.committed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.committed.lock()
     }
 }
 

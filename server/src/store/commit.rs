@@ -35,9 +35,10 @@ mod request;
 mod schedule;
 mod view;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use ring::StoreId;
 
 pub use change_log::TrimLog;
@@ -201,7 +202,7 @@ struct SharedIdentity(Arc<Mutex<Identity>>);
 
 impl SharedIdentity {
     fn lock(&self) -> MutexGuard<'_, Identity> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

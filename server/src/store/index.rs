@@ -22,11 +22,12 @@ mod record;
 mod vector_cache;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use schema::{CopyError, IndexId, Indexer, KeyRange, TableEpoch};
 
 pub use self::changed_rows::ChangedRows;
@@ -294,5 +295,5 @@ impl LocalIndex {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

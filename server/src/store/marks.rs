@@ -21,8 +21,8 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use repair::bucket::{Slice, slices_of};
 use ring::Token;
 use schema::{RowKey, TableEpoch};
@@ -88,7 +88,7 @@ impl Marks {
     }
 
     fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tables.lock()
     }
 }
 

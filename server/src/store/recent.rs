@@ -4,8 +4,7 @@
 //! Invariant: a change is published after its fsync and before its acknowledgement. If the consumer
 //! falls too far behind, the changes are dropped, and it learns that.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use repair::journal::Changes;
 use tokio::sync::Notify;
 
@@ -61,7 +60,7 @@ impl RecentChanges {
     }
 
     fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inbox.lock()
     }
 }
 

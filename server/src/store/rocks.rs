@@ -36,10 +36,11 @@ mod visibility;
 mod write;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
 use rocksdb::{ColumnFamily, DB, ErrorKind, Range, properties};
 use schema::{KeyRange, Order, TableEpoch};
 use tokio::sync::watch;
@@ -348,7 +349,7 @@ impl Engine for RocksEngine {
     }
 
     fn recovery(&self) -> Recovery {
-        *self.recovery.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.recovery.lock()
     }
 
     fn watch_damage(&self) -> watch::Receiver<Option<String>> {
@@ -357,7 +358,7 @@ impl Engine for RocksEngine {
 
     fn settle(&self) -> Result<(), EngineError> {
         self.log().watermark.settle(self.sequence())?;
-        *self.recovery.lock().unwrap_or_else(PoisonError::into_inner) = Recovery::Whole;
+        *self.recovery.lock() = Recovery::Whole;
         Ok(())
     }
 

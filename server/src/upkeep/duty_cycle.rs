@@ -1,8 +1,8 @@
 //! Limits a background job to a share of one core, while allowing short bursts.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// A job that has been idle may work this long without a pause.
@@ -27,13 +27,13 @@ impl DutyCycle {
 
     /// Accounts for work that began at `begun`.
     pub(super) fn charge(&self, worked: Duration, begun: Instant) {
-        let mut rested_at = self.rested_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rested_at = self.rested_at.lock();
         *rested_at = Some(rested_at.map_or(begun, |at| at.max(begun)) + worked * self.parts);
     }
 
     /// Sleeps if the job has exceeded its share.
     pub(super) async fn wait(&self, now: Instant) {
-        let rested_at = *self.rested_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let rested_at = *self.rested_at.lock();
         match rested_at.filter(|at| *at > now + BURST * self.parts) {
             Some(at) => sleep_until(at - BURST * self.parts).await,
             None => tokio::task::yield_now().await,

@@ -8,10 +8,11 @@
 //! The scrubber reports corruption like any other reader. The node then restarts, salvages what is
 //! readable and recovers the rest from its peers.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -65,7 +66,7 @@ impl Scrub {
         self.ask(since);
         // This cannot fail, because `self` owns the sender.
         let _ = self.done.subscribe().wait_for(|done| *done >= Some(since)).await;
-        self.result.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.result.lock().clone()
     }
 
     /// Runs the requested scrubs until the task is dropped.
@@ -74,7 +75,7 @@ impl Scrub {
         while asked.wait_for(|since| *since > *self.done.borrow()).await.is_ok() {
             let begun = self.clock.now();
             let result = self.read(Bytes::new(), RESTS_HURRIED, |_| {}).await;
-            *self.result.lock().unwrap_or_else(PoisonError::into_inner) = result;
+            *self.result.lock() = result;
             self.done.send_replace(Some(begun));
         }
     }

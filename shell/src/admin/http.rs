@@ -1,9 +1,9 @@
 //! The HTTP client for a node's admin port.
 
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 use driver::TlsFailure;
+use parking_lot::MutexGuard;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use ureq::http::{Response, StatusCode};
@@ -281,7 +281,7 @@ impl Connection {
 
 impl AdminArgs {
     fn last_access(&self) -> MutexGuard<'_, Option<Access>> {
-        self.access.lock().unwrap_or_else(PoisonError::into_inner)
+        self.access.lock()
     }
 }
 

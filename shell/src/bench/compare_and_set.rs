@@ -5,10 +5,10 @@
 //! read is needed.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use driver::{Prepared, Session, Value};
+use parking_lot::{Mutex, MutexGuard};
 
 /// The columns of the table `registers`.
 pub(super) const COLUMNS: &str = "k bigint PRIMARY KEY, version bigint, v blob";
@@ -64,6 +64,6 @@ impl Registers {
     }
 
     fn versions(&self) -> MutexGuard<'_, BTreeMap<i64, i64>> {
-        self.versions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.versions.lock()
     }
 }

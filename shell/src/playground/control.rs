@@ -7,9 +7,9 @@
 mod error;
 
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use rustix::process::Signal;
 
 use super::REST;
@@ -60,7 +60,7 @@ impl Playground {
 
     /// Locks the processes. The signal handler needs the lock, so it is not held during a wait.
     pub(super) fn nodes(&self) -> MutexGuard<'_, Nodes> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.nodes.lock()
     }
 
     /// Returns the nodes that are neither stopped nor paused.

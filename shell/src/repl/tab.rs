@@ -3,9 +3,10 @@
 //! Terminals with bracketed paste deliver a paste as a whole. On others it arrives as very fast
 //! keystrokes, and treating a Tab in it as completion would change the statement.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustyline::{Cmd, ConditionalEventHandler, Event, EventContext, RepeatCount};
 
 use crate::clock::now;
@@ -33,12 +34,12 @@ struct Run {
 impl KeyTiming {
     /// Records the start of a line.
     pub(super) fn line(&self, is_continued: bool) {
-        self.0.lock().expect("the lock is never poisoned").is_continued = is_continued;
+        self.0.lock().is_continued = is_continued;
     }
 
     /// Records a keystroke and the resulting line length.
     pub(super) fn key(&self, at: Instant, length: usize) {
-        let mut run = self.0.lock().expect("the lock is never poisoned");
+        let mut run = self.0.lock();
         let is_next = run.last.is_some_and(|last| at.saturating_duration_since(last) < PASTED);
         let key = u32::from(length != run.length);
         run.keys = if is_next { run.keys.saturating_add(key) } else { 1 };
@@ -47,12 +48,12 @@ impl KeyTiming {
 
     /// Whether Tab should indent: this is a continuation line with no word to complete yet.
     fn is_indent(&self, before: &str) -> bool {
-        before.trim().is_empty() && self.0.lock().expect("the lock is never poisoned").is_continued
+        before.trim().is_empty() && self.0.lock().is_continued
     }
 
     /// Whether a keystroke at this time is part of a paste.
     fn is_pasted(&self, at: Instant) -> bool {
-        let run = *self.0.lock().expect("the lock is never poisoned");
+        let run = *self.0.lock();
         run.keys > KEYS_MAX
             && run.last.is_some_and(|last| at.saturating_duration_since(last) < PASTED)
     }

@@ -1,9 +1,10 @@
 //! A TCP proxy that records everything which passes, as an eavesdropper would.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::tcp::{ReadHalf, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -39,7 +40,7 @@ impl Recorder {
 
     /// Returns all that was sent to or from a port.
     pub fn seen_on(&self, port: u16) -> Vec<u8> {
-        let streams = self.streams.lock().unwrap_or_else(PoisonError::into_inner);
+        let streams = self.streams.lock();
         streams.iter().filter(|(of, _)| *of == port).flat_map(|(_, bytes)| bytes).copied().collect()
     }
 }
@@ -62,7 +63,7 @@ async fn copy(
     port: u16,
     streams: &Mutex<Vec<Stream>>,
 ) -> Result<()> {
-    let streams = || streams.lock().unwrap_or_else(PoisonError::into_inner);
+    let streams = || streams.lock();
     let index = {
         let mut streams = streams();
         streams.push((port, Vec::new()));

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use anyhow::{Context as _, Result, bail};
@@ -11,6 +10,7 @@ use harness::checkers::latest::LatestRow;
 use harness::checkers::siblings::SiblingRow;
 use harness::cql::blob_literal;
 use harness::{Consistency, Rows, TestRng, wait};
+use parking_lot::Mutex;
 
 use crate::writers::{Writer, Writers, lock};
 

@@ -6,12 +6,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use driver::{Answer, Consistency, Prepared, Request, Session, Value};
 use harness::wait;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 pub(super) const TABLE: &str = "counter (k int PRIMARY KEY, n bigint, id bigint)";
@@ -148,7 +148,7 @@ impl Counter {
     }
 
     fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().expect("no client panics")
+        self.history.lock()
     }
 }
 

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use driver::{Consistency, ExecuteError, Lease, LockError, Prepared, Request, Session};
 use harness::wait;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::sleep;
 
 pub(super) const TABLE: &str =
@@ -132,7 +132,7 @@ impl GuardedRow {
     }
 
     fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().expect("no client panics")
+        self.history.lock()
     }
 }
 

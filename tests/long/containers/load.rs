@@ -1,7 +1,6 @@
 //! Clients in the first data center that write at `LOCAL_QUORUM` and record acknowledged rows.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -11,6 +10,7 @@ use harness::Consistency;
 use harness::checkers::WriteOutcome;
 use harness::compose::Compose;
 use harness::cql::code::{BOOTSTRAPPING, OVERLOADED, UNAVAILABLE, WRITE_TIMEOUT};
+use parking_lot::Mutex;
 
 use crate::writers::{Writer, Writers, lock};
 

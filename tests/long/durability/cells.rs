@@ -3,11 +3,11 @@
 //! On a tie, a DELETE wins, or else the database picks one statement and takes all its cells.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 
 use anyhow::Result;
 use harness::checkers::latest::LatestRow;
 use harness::{Client, TestRng, wait};
+use parking_lot::Mutex;
 
 use super::load::read_back;
 use crate::writers::{Writer, lock};

@@ -1,12 +1,11 @@
 //! Sixty-four clients that write continuously and record their acknowledgements for a later check.
 //! Half write to a siblings table, and half to a last-write-wins table.
 
-use std::sync::Mutex;
-
 use anyhow::{Result, ensure};
 use harness::checkers::WriteOutcome;
 use harness::cql::Ask;
 use harness::{Client, Cluster, Consistency, History, Node, Rows};
+use parking_lot::Mutex;
 
 use super::cells::{self, CellLoad};
 use crate::writers::{Writer, Writers, lock};

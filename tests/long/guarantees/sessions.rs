@@ -1,8 +1,8 @@
 //! Sessions that read and write a few rows, and the history of each row.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use driver::{
@@ -11,6 +11,7 @@ use driver::{
 use futures::future::join_all;
 use harness::guarantees::{GuaranteeViolation, RowHistory};
 use harness::{TestRng, wait};
+use parking_lot::{Mutex, MutexGuard};
 
 const SESSIONS: usize = 6;
 const ROWS: i32 = 3;
@@ -135,7 +136,7 @@ impl Sessions {
     }
 
     fn history(&self, key: i32) -> MutexGuard<'_, RowHistory> {
-        self.rows[&key].lock().expect("no session panics")
+        self.rows[&key].lock()
     }
 }
 

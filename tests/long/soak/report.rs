@@ -3,12 +3,12 @@
 use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::trend::{Tolerance, ensure_flat};
 use harness::{Cluster, admin};
+use parking_lot::Mutex;
 
 use super::session::Samples;
 
@@ -198,7 +198,7 @@ fn directory_bytes(directory: &Path) -> Result<(u64, u64)> {
 }
 
 fn take(samples: &Mutex<Vec<u64>>) -> Vec<u64> {
-    std::mem::take(&mut samples.lock().expect("no thread panics with the lock"))
+    std::mem::take(&mut samples.lock())
 }
 
 fn mean(values: &[u64]) -> Option<u64> {

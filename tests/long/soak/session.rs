@@ -2,10 +2,10 @@
 
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::Mutex;
 
 use anyhow::{Result, bail};
 use harness::{Client, Consistency, Reply, Rows, wait};
+use parking_lot::Mutex;
 
 use super::report::Size;
 
@@ -130,5 +130,5 @@ impl<'a> Session<'a> {
 }
 
 fn record(samples: &Mutex<Vec<u64>>, value: u64) {
-    samples.lock().expect("no thread panics with the lock").push(value);
+    samples.lock().push(value);
 }

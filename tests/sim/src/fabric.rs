@@ -17,12 +17,13 @@ use std::future::poll_fn;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use harness::reorder::FrameAction;
+use parking_lot::{Mutex, MutexGuard};
 use server::clock::Random;
 use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose, QuickAck};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -176,7 +177,7 @@ impl Fabric {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().expect("the lock is not poisoned")
+        self.state.lock()
     }
 
     fn wake_all(&self) {

@@ -6,11 +6,11 @@
 use std::ops::RangeInclusive;
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use parking_lot::Mutex;
 
 use crate::figures::RunStats;
 use crate::plan::Plan;
@@ -42,7 +42,7 @@ pub(crate) fn run(seeds: RangeInclusive<u64>, options: &Options) -> ExitCode {
                 continue;
             }
             let line = run_one(seed, options);
-            let mut outcomes = outcomes.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut outcomes = outcomes.lock();
             let has_found = outcomes.note(&line, options.is_search);
             drop(outcomes);
             if has_found && !is_over.fetch_or(options.is_search, Ordering::Relaxed) {
@@ -56,7 +56,7 @@ pub(crate) fn run(seeds: RangeInclusive<u64>, options: &Options) -> ExitCode {
             scope.spawn(work);
         }
     });
-    let outcomes = outcomes.into_inner().unwrap_or_else(PoisonError::into_inner);
+    let outcomes = outcomes.into_inner();
     let is_good = (outcomes.found > 0) == options.is_search;
     say(&outcomes.summary(), if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

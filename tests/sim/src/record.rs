@@ -5,8 +5,10 @@
 use std::fmt;
 use std::fmt::Write as _;
 use std::hash::{DefaultHasher, Hasher as _};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// Trace lines in event order, or `None` if tracing is off. Clones share the lines.
 #[derive(Clone)]
@@ -36,7 +38,7 @@ impl Tracer {
     /// Records an event at the simulated time `now`.
     pub(crate) fn note_at(&self, now: Duration, what: fmt::Arguments<'_>) {
         let Some(lines) = &self.0 else { return };
-        let mut lines = lines.lock().expect("the lock is not poisoned");
+        let mut lines = lines.lock();
         let written = writeln!(lines, "{:>10} {what}", now.as_micros());
         written.expect("writing to a String cannot fail");
     }
@@ -44,7 +46,7 @@ impl Tracer {
     /// The whole trace.
     pub(crate) fn text(&self) -> String {
         let Some(lines) = &self.0 else { return String::new() };
-        lines.lock().expect("the lock is not poisoned").clone()
+        lines.lock().clone()
     }
 }
 

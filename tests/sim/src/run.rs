@@ -1,10 +1,11 @@
 //! One run: forms a cluster, runs the clients under faults, heals, and checks the result.
 
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use parking_lot::Mutex;
 use server::clock::Random;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::Writer as Line;
@@ -227,14 +228,14 @@ struct Errors(Arc<Mutex<Vec<u8>>>);
 
 impl Errors {
     fn text(&self) -> String {
-        let bytes = self.0.lock().expect("the lock is not poisoned");
+        let bytes = self.0.lock();
         String::from_utf8_lossy(&bytes).into_owned()
     }
 }
 
 impl std::io::Write for Errors {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-        self.0.lock().expect("the lock is not poisoned").extend_from_slice(bytes);
+        self.0.lock().extend_from_slice(bytes);
         Ok(bytes.len())
     }
 

@@ -4,9 +4,10 @@
 //! other's id. A client sends only the first byte. All that follows is unchanged.
 
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use async_trait::async_trait;
+use parking_lot::Mutex;
 use security::{ClientCertificate, SecretFile, SecretId, TLS_FIRST_BYTE};
 use server::auth::{CredentialHealth, Credentials, Presented};
 use server::network::Connection;
@@ -31,7 +32,7 @@ impl SimulatedTls {
 
     /// Replaces the lines of the file.
     pub(crate) fn write(&self, numbers: &[u8]) {
-        *self.0.lock().expect("the lock is not poisoned") = Arc::new(secrets(numbers));
+        *self.0.lock() = Arc::new(secrets(numbers));
     }
 
     async fn exchange_ids(&self, mut connection: Connection) -> io::Result<(Connection, SecretId)> {
@@ -74,7 +75,7 @@ impl Credentials for SimulatedTls {
     }
 
     fn secrets(&self) -> Arc<SecretFile> {
-        Arc::clone(&self.0.lock().expect("the lock is not poisoned"))
+        Arc::clone(&self.0.lock())
     }
 
     async fn reload(self: Arc<Self>) {}

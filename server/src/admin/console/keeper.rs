@@ -5,11 +5,11 @@
 //! Its traffic and memory therefore do not grow with the cluster. A copy expires after an hour.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use ring::HostId;
 use schema::Member;
 use serde::{Deserialize, Serialize};
@@ -90,7 +90,7 @@ impl Keeper {
     }
 
     fn copies(&self) -> MutexGuard<'_, Copies> {
-        self.copies.lock().unwrap_or_else(PoisonError::into_inner)
+        self.copies.lock()
     }
 }
 

@@ -4,9 +4,9 @@
 //! the same time. A sample has counts and histograms, because those can be added across nodes.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use ring::HostId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -171,7 +171,7 @@ impl Sampler {
     }
 
     fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock().unwrap_or_else(PoisonError::into_inner)
+        self.history.lock()
     }
 }
 

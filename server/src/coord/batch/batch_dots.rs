@@ -19,8 +19,8 @@
 mod saved;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use repair::version::{
     Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, VersionVector,
 };
@@ -150,7 +150,7 @@ impl BatchDots {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -258,7 +258,7 @@ impl<'a> Reservations<'a> {
     }
 
     fn held(&self) -> MutexGuard<'_, Vec<Reservation>> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.held.lock()
     }
 }
 

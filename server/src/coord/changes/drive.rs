@@ -7,12 +7,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use repair::changes::{ChangePosition, Cursor, LogEntry, LogPage, cut};
 use ring::{HostId, StoreId};
 use schema::{ChangeLog, LogRead, Member, RowKey, Snapshot};
@@ -333,7 +333,7 @@ impl StreamRead<'_> {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 /// For a planted bug: whether `host` is a replica of any row that the consumer reads.

@@ -8,10 +8,11 @@
 //! [`crate::memory`] describes the budget.
 
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use schema::{RowKey, TableId};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
@@ -295,7 +296,7 @@ impl Drop for RequestCoordinator {
 
 impl Demand {
     fn swap_kept(&self, permit: Option<SharePermit>) -> Option<SharePermit> {
-        std::mem::replace(&mut self.kept.lock().unwrap_or_else(PoisonError::into_inner), permit)
+        std::mem::replace(&mut self.kept.lock(), permit)
     }
 }
 

@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use repair::cells::Ranges;
 use repair::version::{Actor, Columns, Dot, Expiry, SiblingLimits, Siblings, VersionVector, Write};
 use ring::register::{Acceptors, ChangeId, Stores};
@@ -129,7 +130,7 @@ impl Handler for Peer {
                 ));
             }
             _ => {
-                self.applied.lock().unwrap().extend(RowList::read(received.body));
+                self.applied.lock().extend(RowList::read(received.body));
                 self.was_sent.notify_one();
                 let epoch = self.epoch_when_sent.load(Ordering::Relaxed);
                 self.epoch.fetch_max(epoch, Ordering::Relaxed);
@@ -167,7 +168,7 @@ impl Peer {
     /// Returns the page for a range request, in forward order.
     fn page(&self, received: &ReceivedRequest, start_len: u32, rows_max: usize) -> ReplicaPage {
         let (start, end) = received.split_body(start_len).unwrap();
-        let stored = self.stored.lock().unwrap();
+        let stored = self.stored.lock();
         let mut page = ReplicaPage::default();
         for (key, value) in stored.range(start..).filter(|(key, _)| end.is_empty() || **key < end) {
             if let Ok(ranges) = Ranges::decode(value) {

@@ -19,11 +19,12 @@
 //! This module reads no clock; callers pass the time.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 use ring::HostId;
 use schema::{Percentile, SpeculativeRetry};
 
@@ -278,8 +279,8 @@ impl Latencies {
     }
 }
 
-fn lock(peer: &Mutex<Peer>) -> std::sync::MutexGuard<'_, Peer> {
-    peer.lock().expect("nothing panics while it holds this lock")
+fn lock(peer: &Mutex<Peer>) -> parking_lot::MutexGuard<'_, Peer> {
+    peer.lock()
 }
 
 /// A latency histogram with four buckets per power of two, from 64 µs to over a minute.

@@ -14,10 +14,11 @@ mod histogram;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use ring::HostId;
 use types::Consistency;
 
@@ -199,7 +200,7 @@ impl Series {
     }
 
     fn samples(&self) -> MutexGuard<'_, VecDeque<(Instant, DelayTotals)>> {
-        self.samples.lock().unwrap_or_else(PoisonError::into_inner)
+        self.samples.lock()
     }
 }
 

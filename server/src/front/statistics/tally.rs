@@ -8,8 +8,9 @@
 //! entry from a new and expensive subject.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use schema::TableId;
 use serde::{Deserialize, Serialize};
 use thread_local::ThreadLocal;
@@ -173,7 +174,7 @@ fn evict(entries: &mut BTreeMap<SubjectId, Entry>) {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }
 
 #[cfg(test)]

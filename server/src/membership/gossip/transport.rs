@@ -27,7 +27,7 @@ pub(super) struct Internode {
     cluster: Arc<Cluster>,
     /// This node's internode address.
     address: SocketAddr,
-    inbox: std::sync::Mutex<Option<mpsc::Receiver<Heartbeat>>>,
+    inbox: parking_lot::Mutex<Option<mpsc::Receiver<Heartbeat>>>,
 }
 
 impl Internode {
@@ -37,14 +37,14 @@ impl Internode {
         address: SocketAddr,
         inbox: mpsc::Receiver<Heartbeat>,
     ) -> Self {
-        Self { pool, cluster, address, inbox: std::sync::Mutex::new(Some(inbox)) }
+        Self { pool, cluster, address, inbox: parking_lot::Mutex::new(Some(inbox)) }
     }
 }
 
 #[async_trait]
 impl Transport for Internode {
     async fn open(&self, _: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
-        let inbox = self.inbox.lock().expect("nothing panics while it holds this lock").take();
+        let inbox = self.inbox.lock().take();
         let inbox =
             inbox.ok_or_else(|| anyhow::anyhow!("the gossip transport can be opened only once"))?;
         let (pool, cluster) = (Arc::clone(&self.pool), Arc::clone(&self.cluster));

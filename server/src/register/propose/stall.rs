@@ -5,9 +5,9 @@
 //! success shows that changes work again.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::MutexGuard;
 use ring::register::Proposer;
 use schema::{ChangeDeclined, ClusterMetadata};
 
@@ -62,6 +62,6 @@ impl Proposals {
     }
 
     fn stall_reason(&self) -> MutexGuard<'_, Option<String>> {
-        self.stall.lock().unwrap_or_else(PoisonError::into_inner)
+        self.stall.lock()
     }
 }

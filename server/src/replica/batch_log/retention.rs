@@ -9,9 +9,10 @@
 //! until the pause after the cut ends.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use repair::logged::{BatchId, LoggedBatch};
 use ring::StoreId;
 use schema::KeyRange;
@@ -157,6 +158,6 @@ impl BatchRecord {
 
 impl Retained {
     fn finished(&self) -> MutexGuard<'_, FinishedBatches> {
-        self.finished.lock().unwrap_or_else(PoisonError::into_inner)
+        self.finished.lock()
     }
 }

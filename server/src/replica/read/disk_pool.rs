@@ -138,9 +138,9 @@ impl DiskPool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::RwLock;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use parking_lot::RwLock;
     use tokio::sync::mpsc;
 
     use super::*;

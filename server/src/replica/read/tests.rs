@@ -8,13 +8,14 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, Mutex};
 use std::thread;
 
 use bytes::Bytes;
 use futures::executor::block_on;
+use parking_lot::Mutex;
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
 use repair::changes::Cause;
 use ring::Token;
@@ -170,7 +171,7 @@ impl Partition<'_> {
     }
 
     fn commit(&self, update: impl FnOnce(&mut Model), commit: impl FnOnce()) {
-        let mut history = self.history.lock().unwrap();
+        let mut history = self.history.lock();
         let number = history.len();
         let mut model = Model::clone(&history[number - 1]);
         update(&mut model);
@@ -290,7 +291,7 @@ impl Partition<'_> {
     ) {
         let first = self.visible.load(SeqCst);
         let found = read();
-        let models = self.history.lock().unwrap()[first..].to_vec();
+        let models = self.history.lock()[first..].to_vec();
         let allowed = || models.iter().map(|model| expect(model, &found));
         let Some(later) = allowed().position(|it| it == found) else {
             panic!(

@@ -6,10 +6,11 @@
 //! rows that it receives. That is as safe as the purge itself.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use repair::tombstone::ConfirmedPart;
 
 use super::rewrite::Shrunk;
@@ -66,7 +67,7 @@ impl RecentPurges {
     }
 
     fn generations(&self) -> MutexGuard<'_, [Generation; 2]> {
-        self.generations.lock().unwrap_or_else(PoisonError::into_inner)
+        self.generations.lock()
     }
 }
 

@@ -4,9 +4,9 @@
 //! it misses is reclaimed by RocksDB's own compactions, or together with later garbage.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use schema::KeyRange;
 use tokio::sync::Notify;
 
@@ -77,8 +77,7 @@ impl Garbage {
 
     /// Records that a range has lost most of its keys, so that it is compacted in any case.
     pub fn add_emptied(&self, family: Family, range: KeyRange) {
-        let (mut emptied, new) =
-            (self.emptied.lock().unwrap_or_else(PoisonError::into_inner), (family, range));
+        let (mut emptied, new) = (self.emptied.lock(), (family, range));
         if emptied.len() < REGIONS_MAX && !emptied.contains(&new) {
             emptied.push(new);
         }
@@ -87,7 +86,7 @@ impl Garbage {
 
     /// Removes and returns the emptied ranges.
     pub fn take_emptied(&self) -> Vec<(Family, KeyRange)> {
-        std::mem::take(&mut self.emptied.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.emptied.lock())
     }
 
     /// Waits until garbage has been added since the last call.
@@ -114,6 +113,6 @@ impl Garbage {
     }
 
     fn regions(&self) -> MutexGuard<'_, BTreeMap<[u8; PREFIX_LEN], GarbageRegion>> {
-        self.regions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.regions.lock()
     }
 }

@@ -15,11 +15,12 @@
 
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use repair::bucket::{Slice, buckets_of, slices_of};
 use repair::exchange::{PAGE_ROWS_MAX, Wanted};
 use repair::is_sound;
@@ -496,7 +497,7 @@ impl Digests {
     }
 
     fn known(&self) -> MutexGuard<'_, BTreeMap<(TableEpoch, u16), CachedPartition>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.known.lock()
     }
 }
 

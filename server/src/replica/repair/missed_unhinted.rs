@@ -5,8 +5,8 @@
 //! start sooner.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use ring::HostId;
 
 /// The replicas that have missed writes without a hint. Bounded by the members ever seen down.
@@ -33,6 +33,6 @@ impl MissedUnhinted {
     }
 
     fn hosts(&self) -> MutexGuard<'_, BTreeSet<HostId>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -5,9 +5,9 @@
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use repair::compare::Span;
 use repair::is_sound;
 use repair::merkle::Digest;
@@ -250,6 +250,6 @@ impl UnreadableRows {
     }
 
     fn keys(&self) -> MutexGuard<'_, BTreeSet<Bytes>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

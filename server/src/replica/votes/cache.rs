@@ -5,8 +5,9 @@
 //! only after its fsync.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use ring::serial::Ballot;
 
 use super::{GroupId, GroupState};
@@ -53,6 +54,6 @@ impl GroupCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, CachedGroup>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

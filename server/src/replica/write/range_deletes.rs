@@ -8,9 +8,10 @@
 //! it, or visible to the read that follows it.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use repair::version::{ClientClock, ClientId, Doubts, Origin, Write};
 use ring::Token;
 use schema::{KeyRange, RowKey};
@@ -65,7 +66,7 @@ struct Announce(Arc<RangeDeletes>, RangeDelete);
 impl Replica {
     /// How many announcements were dropped early for lack of memory.
     pub fn announcements_evicted(&self) -> u64 {
-        self.range_deletes.0.lock().unwrap_or_else(PoisonError::into_inner).evicted
+        self.range_deletes.0.lock().evicted
     }
 
     /// Records a range delete, and returns when all earlier writes are readable.
@@ -113,7 +114,7 @@ impl RangeDeletes {
         else {
             return Default::default();
         };
-        let announced = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let announced = self.0.lock();
         let at = |timestamp_us| (own.client, key.token(), timestamp_us, u64::MAX);
         let later = announced.ranges.range(at(own.timestamp_us)..=at(i64::MAX));
         let mut later = later.filter_map(|(_, (origin, range))| {
@@ -126,8 +127,7 @@ impl RangeDeletes {
     fn add(&self, delete: RangeDelete) {
         let (bytes, RangeDelete { origin, token, start, end, clock }) = (delete.bytes(), delete);
         let origin = Origin { clock, ..origin };
-        let Announced { ranges, queue, bytes: held, count, evicted } =
-            &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Announced { ranges, queue, bytes: held, count, evicted } = &mut *self.0.lock();
         *held += bytes;
         while let Some((key, bytes)) = queue.pop_front_if(|_| *held > BYTES_MAX) {
             let removed = ranges.remove(&key);
@@ -160,11 +160,11 @@ mod tests {
                 Token::new(1),
                 &KeyRange::new(Bytes::from(vec![0; 824]), None),
             ));
-            deletes.0.lock().unwrap().ranges.len()
+            deletes.0.lock().ranges.len()
         };
         assert_eq!((0..5_000).map(add).max(), Some(4_096));
         assert_eq!(add(6_000_000), 4_096);
-        assert_eq!(deletes.0.lock().unwrap().evicted, 5_000 - 4_096);
+        assert_eq!(deletes.0.lock().evicted, 5_000 - 4_096);
     }
 
     #[test]

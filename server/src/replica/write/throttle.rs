@@ -6,9 +6,9 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use repair::version::{Change, ColumnChange, Expiry};
 use schema::{PartitionWrite, ReplicaMutation, RowChange, TableId};
 use tokio::time::Instant;
@@ -98,7 +98,7 @@ impl GarbageThrottle {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -17,10 +17,11 @@ mod spans;
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Included, Unbounded};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 
 use bytes::Bytes;
+use parking_lot::{Condvar, Mutex, MutexGuard, RwLock};
 use repair::cells::Ranges;
 use schema::{KeyRange, Order};
 
@@ -127,7 +128,7 @@ impl RangeIndex {
         batch: &Batch,
         commit: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
-        let shared = self.writer.read().unwrap_or_else(PoisonError::into_inner);
+        let shared = self.writer.read();
         let created = self.state().start_sharing(batch);
         if let Some(created) = created {
             let committed = commit();
@@ -141,7 +142,7 @@ impl RangeIndex {
             return committed;
         }
         drop(shared);
-        let _writer = self.writer.write().unwrap_or_else(PoisonError::into_inner);
+        let _writer = self.writer.write();
         let before = engine.sequence();
         self.state().committing_after = Some(before);
         let committed = commit();
@@ -327,12 +328,13 @@ impl RangeIndex {
     /// Locks the state once it includes the commits up to `sequence`. Those are already visible in
     /// the engine, so this does not wait for their fsync.
     fn state_at(&self, sequence: u64) -> MutexGuard<'_, State> {
-        let state = self.applied.wait_while(self.state(), |state| state.is_behind(sequence));
-        state.unwrap_or_else(PoisonError::into_inner)
+        let mut state = self.state();
+        self.applied.wait_while(&mut state, |state| state.is_behind(sequence));
+        state
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

@@ -18,11 +18,12 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use hashbrown::HashTable;
+use parking_lot::{Mutex, MutexGuard};
 use schema::{KeyRange, Order, TableEpoch};
 use tokio::sync::watch;
 
@@ -191,12 +192,12 @@ impl RowCache {
 
     fn shard(&self, hash: u64) -> MutexGuard<'_, Shard> {
         // The hash table uses the lowest and the highest bits, so the shard uses the middle ones.
-        self.shards[(hash >> 32) as usize % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+        self.shards[(hash >> 32) as usize % SHARDS].lock()
     }
 
     /// Locks one shard after the other.
     fn all_shards(&self) -> impl Iterator<Item = MutexGuard<'_, Shard>> {
-        self.shards.iter().map(|shard| shard.lock().unwrap_or_else(PoisonError::into_inner))
+        self.shards.iter().map(|shard| shard.lock())
     }
 
     /// Runs `commit`, which changes the engine, and updates the caches as `batch` requires.

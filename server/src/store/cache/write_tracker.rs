@@ -11,8 +11,9 @@
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, fence};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Mutex, MutexGuard};
 use schema::KeyRange;
 
 use crate::faults::{Fault, Faults};
@@ -131,7 +132,7 @@ impl WriteTracker {
     }
 
     fn commits(&self) -> MutexGuard<'_, Commits> {
-        self.commits.lock().unwrap_or_else(PoisonError::into_inner)
+        self.commits.lock()
     }
 
     fn slot_of(&self, head: &KeyHead) -> usize {

@@ -3,9 +3,9 @@
 //! RocksDB computes the rate at which it wants writes, but does not apply it to unordered writes.
 //! They would continue at full speed until it stops them altogether.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rocksdb::{DB, properties};
 
 /// A waiting commit reads the rate again after this time.
@@ -22,8 +22,7 @@ impl Pacing {
             let rate = db.property_int_value(properties::ACTUAL_DELAYED_WRITE_RATE);
             rate.ok().flatten().filter(|rate| *rate > 0)
         };
-        let (_turn, mut left) =
-            (self.0.lock().unwrap_or_else(PoisonError::into_inner), bytes as u64);
+        let (_turn, mut left) = (self.0.lock(), bytes as u64);
         while left > 0
             && let Some(rate) = delayed_rate()
         {

@@ -14,9 +14,10 @@
 //! after a snapshot with its batch is published. A reader takes RocksDB's mutex only to release a
 //! snapshot that was replaced meanwhile.
 
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use arc_swap::{ArcSwap, Guard};
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rocksdb::{DB, Snapshot};
 
 self_cell::self_cell!(
@@ -97,13 +98,12 @@ impl Visibility {
     /// Waits for the next snapshot, if any write does.
     fn wait_for_round<'a>(&self, writers: MutexGuard<'a, Writers>) -> MutexGuard<'a, Writers> {
         let round = writers.round;
-        let waited =
-            self.has_published.wait_while(writers, |it| it.is_awaited && it.round == round);
-        waited.unwrap_or_else(PoisonError::into_inner)
+        self.has_published.wait_while(&mut writers, |it| it.is_awaited && it.round == round);
+        writers
     }
 
     fn writers(&self) -> MutexGuard<'_, Writers> {
-        self.writers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.writers.lock()
     }
 }
 

@@ -6,8 +6,7 @@
 //! Invariant: while a synced commit runs, every batch that becomes visible is durable. The commit can
 //! therefore raise the watermark to the latest sequence number.
 
-use std::sync::{MutexGuard, PoisonError, RwLockWriteGuard};
-
+use parking_lot::{MutexGuard, RwLockWriteGuard};
 use rocksdb::{ColumnFamily, ErrorKind, WaitForCompactOptions, WriteBatch, WriteOptions};
 use schema::{KeyRange, Order};
 
@@ -41,8 +40,7 @@ impl RocksEngine {
     /// See [`Engine::commit`](crate::store::engine::Engine::commit).
     pub(super) fn write(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
         let is_synced = durability == Durability::Synced;
-        let _shared =
-            is_synced.then(|| self.commits.read().unwrap_or_else(PoisonError::into_inner));
+        let _shared = is_synced.then(|| self.commits.read());
         let _paused = (!is_synced).then(|| self.pause_commits());
         let refusals = self.check_log()?;
         let removed = batch.removed().count();
@@ -88,11 +86,11 @@ impl RocksEngine {
 
     /// Waits for the running commits, and holds up all others. Take this before [`Self::log`].
     pub(super) fn pause_commits(&self) -> RwLockWriteGuard<'_, ()> {
-        self.commits.write().unwrap_or_else(PoisonError::into_inner)
+        self.commits.write()
     }
 
     pub(super) fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock().unwrap_or_else(PoisonError::into_inner)
+        self.log.lock()
     }
 
     /// Checks that RocksDB accepts writes, and returns the number of its refusals so far.

@@ -1,8 +1,9 @@
 //! The rate limiter for the rows that this node's repair sessions transfer.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::clock::Clock;
@@ -37,7 +38,7 @@ impl Budget {
         let now = self.clock.now();
         let price = u128::from(bytes) * 1_000_000 / u128::from(self.bytes_per_second);
         let price = Duration::from_micros(u64::try_from(price).unwrap_or(u64::MAX));
-        let mut paid_at = self.paid_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut paid_at = self.paid_at.lock();
         let paid = paid_at.map_or(now, |paid| paid.max(now)) + price;
         *paid_at = Some(paid);
         paid.saturating_duration_since(now)

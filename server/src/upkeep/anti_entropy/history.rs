@@ -7,8 +7,8 @@
 //! repaired. That time may lag behind. After a restart it applies until a newer repair completes.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use repair::exchange::ExchangeStats;
 use ring::{HostId, StoreId};
 use schema::TableEpoch;
@@ -142,7 +142,7 @@ impl RepairHistory {
     }
 
     fn kept_us(&self, store: StoreId, table_epoch: TableEpoch, peer: HostId) -> Option<i64> {
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.kept.lock();
         let (_, times) = Some(&*kept).filter(|(of, _)| *of == store)?;
         times.get(&(table_epoch, peer)).copied()
     }
@@ -188,7 +188,7 @@ impl RepairHistory {
         }
         let shared: BTreeSet<_> =
             shares.iter().map(|share| (share.table_epoch, share.peer)).collect();
-        let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let kept = self.kept.lock();
         let ended = kept.1.keys().filter(|key| !shared.contains(key));
         news.extend(ended.map(|(table_epoch, peer)| (*table_epoch, *peer, None)));
         news
@@ -196,7 +196,7 @@ impl RepairHistory {
 
     /// Records that the updates from [`Self::news`] are on disk.
     pub(super) fn keep(&self, store: StoreId, news: Vec<(TableEpoch, HostId, Option<i64>)>) {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         if kept.0 != store {
             *kept = (store, ExchangeTimes::new());
         }
@@ -244,7 +244,7 @@ impl RepairHistory {
     /// Clears the history and returns the deletions to persist.
     pub(super) fn forget(&self) -> Vec<(TableEpoch, HostId, Option<i64>)> {
         self.entries().clear();
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.kept.lock();
         let times = std::mem::take(&mut kept.1);
         times.into_keys().map(|(table_epoch, peer)| (table_epoch, peer, None)).collect()
     }
@@ -255,7 +255,7 @@ impl RepairHistory {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<(TableEpoch, HostId), Entries>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 }
 

@@ -5,9 +5,9 @@
 //! compares only what remains.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures::future::join_all;
+use parking_lot::{Mutex, MutexGuard};
 use repair::compare::Span;
 use repair::exchange::Mode;
 use repair::journal::Journal;
@@ -212,6 +212,6 @@ impl AntiEntropy {
 
 impl Origins {
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -4,10 +4,11 @@
 //! it without a comparison: the relay has all its rows, and the new node has all rows of the relay.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use repair::compare::{Reply, Request, Span, without};
 use repair::exchange::Mode;
 use repair::journal::{Position, Unverified};
@@ -180,7 +181,7 @@ impl AntiEntropy {
 
 impl PeerLanes {
     fn of(&self, peer: HostId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lanes = self.0.lock();
         lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
         Arc::clone(lanes.entry(peer).or_default())
     }

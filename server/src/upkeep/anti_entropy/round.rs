@@ -3,9 +3,9 @@
 //! The node compares all stored rows with every live replica, whatever its journal says.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use repair::compare::Request;
 use repair::exchange::Mode;
 use ring::HostId;
@@ -113,11 +113,11 @@ pub(super) struct Rounds {
 
 impl Rounds {
     fn last(&self) -> MutexGuard<'_, Option<Round>> {
-        self.last.lock().unwrap_or_else(PoisonError::into_inner)
+        self.last.lock()
     }
 
     fn earlier(&self) -> MutexGuard<'_, VecDeque<Round>> {
-        self.earlier.lock().unwrap_or_else(PoisonError::into_inner)
+        self.earlier.lock()
     }
 
     fn update(&self, change: impl FnOnce(&mut Round)) {

@@ -8,9 +8,10 @@
 //! saves the journal. After a crash, the stored rows of all other tables must be compared.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use repair::compare::Span;
 use repair::journal::{Journal, Position};
 use ring::{HostId, PartitionId, Placement, StoreId};
@@ -65,7 +66,7 @@ impl Trust {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

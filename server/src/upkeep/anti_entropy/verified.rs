@@ -9,8 +9,8 @@
 //! round began need no comparison, because they had no rows then.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use repair::completeness::{Completeness, CompletenessByPeer};
 use ring::{HostId, StoreId};
 use schema::Snapshot;
@@ -78,7 +78,7 @@ impl VerifiedRounds {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

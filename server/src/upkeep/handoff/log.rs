@@ -6,9 +6,10 @@
 //! logged in one [`WINDOW`]. An overloaded replica can cause a short handoff every second.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use ring::HostId;
 use schema::Snapshot;
 use tokio::time::Instant;
@@ -125,7 +126,7 @@ impl HandOffLog {
     }
 
     fn targets(&self) -> MutexGuard<'_, BTreeMap<HostId, TargetLog>> {
-        self.targets.lock().unwrap_or_else(PoisonError::into_inner)
+        self.targets.lock()
     }
 }
 

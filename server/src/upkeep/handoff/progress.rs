@@ -1,9 +1,9 @@
 //! Hinted handoff progress, for operators.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use ring::HostId;
 use tokio::time::Instant;
 
@@ -71,7 +71,7 @@ impl HandOffProgress {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -1,8 +1,8 @@
 //! The planted bugs of streaming that need code of their own. See [`crate::faults`].
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use ring::PartitionId;
 
 use super::Moves;
@@ -60,6 +60,6 @@ impl Moves {
 
 impl PastReports {
     pub(super) fn lock(&self) -> MutexGuard<'_, BTreeSet<u16>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

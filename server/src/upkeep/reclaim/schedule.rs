@@ -11,12 +11,13 @@
 //! they never catch up, the writes that create its garbage are slowed down.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use repair::expiry::ExpiryRules;
 use ring::PartitionId;
 use schema::{EpochState, Snapshot, TableEpoch, TableId};
@@ -187,7 +188,7 @@ impl Reclaimer {
     /// Returns the wall clock time, and the time at which values count as expired.
     pub(super) fn times(&self) -> (i64, i64) {
         let (wall_us, now) = (self.parts.clock.wall_us(), self.parts.clock.now());
-        let mut time = self.time.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut time = self.time.lock();
         (wall_us, time.advance(wall_us, now) - GRACE_US)
     }
 

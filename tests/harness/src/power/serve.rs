@@ -4,7 +4,7 @@
 //! the cut ever succeeds. It fails once its process has been killed.
 
 use std::ffi::{OsStr, OsString};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use fuser::{
@@ -12,6 +12,7 @@ use fuser::{
     INodeNo, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
     ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use super::Tear;
 use super::content::Content;
@@ -89,7 +90,7 @@ impl PoweredDisk {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Executes one request.
@@ -103,7 +104,7 @@ impl PoweredDisk {
     ) -> Reply<T> {
         let mut state = self.lock();
         while state.power == Power::Off {
-            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.changed.wait(&mut state);
         }
         if state.power == Power::Refusing {
             return Err(Errno::EIO);

@@ -2,9 +2,11 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use crate::wait;
 
@@ -64,7 +66,7 @@ impl OutageProxy {
         lasts: Duration,
         work: impl FnOnce() -> T,
     ) -> T {
-        let plan = || self.plan.lock().expect("no thread panics with the lock");
+        let plan = || self.plan.lock();
         *plan() = Some(Plan { outage, bytes_left: bytes, lasts, begun: None });
         let outcome = work();
         assert!(plan().take().is_some_and(|it| it.begun.is_some()), "{outage:?} did not begin");
@@ -110,7 +112,7 @@ fn pump(
         if bytes == 0 {
             return Ok(None);
         }
-        if let Some(plan) = &mut *plan.lock().expect("no thread panics with the lock") {
+        if let Some(plan) = &mut *plan.lock() {
             plan.bytes_left = plan.bytes_left.saturating_sub(bytes);
             if plan.bytes_left == 0
                 && plan.begun.get_or_insert_with(wait::now).elapsed() < plan.lasts

@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use server::clock::{Clock as _, SystemClock};
 use server::network::{Connection, ListenSocket, Network, Purpose, QuickAck, Reader, Writer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -192,5 +193,5 @@ impl Drop for PipeWriter {
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().expect("the lock is not poisoned")
+    mutex.lock()
 }

@@ -14,7 +14,7 @@ impl Restarted {
     }
 
     fn sent_to_peers(&self) -> usize {
-        self.peers.iter().map(|peer| peer.applied.lock().unwrap().len()).sum()
+        self.peers.iter().map(|peer| peer.applied.lock().len()).sum()
     }
 
     /// Makes both peers advertise support for the batch log.

@@ -29,7 +29,7 @@ impl Restarted {
 
     /// How often each peer was sent rows to merge.
     fn sent(&self) -> [usize; 2] {
-        [0, 1].map(|at| self.peers[at].applied.lock().unwrap().len())
+        [0, 1].map(|at| self.peers[at].applied.lock().len())
     }
 
     /// Makes both peers refuse requests because their metadata says that the tables were dropped.
@@ -77,7 +77,7 @@ async fn cells_go_to_every_replica_without_a_read_or_a_stamp() {
     assert_eq!(written, Ok(taken_by(3)));
     let row = (Bytes::from(restarted.cells_key()), Restarted::operand());
     for peer in &restarted.peers {
-        assert_eq!(*peer.applied.lock().unwrap(), [vec![row.clone()]]);
+        assert_eq!(*peer.applied.lock(), [vec![row.clone()]]);
         assert_eq!(peer.reads.load(Ordering::Relaxed), 0);
         assert_eq!(peer.writes.load(Ordering::Relaxed), 0, "nothing is forwarded");
     }

@@ -24,7 +24,7 @@ impl Restarted {
         for (peer, key) in
             self.peers.iter().flat_map(|peer| keys.iter().map(move |key| (peer, key)))
         {
-            peer.stored.lock().unwrap().insert(key.clone(), inserted(5).encode().into());
+            peer.stored.lock().insert(key.clone(), inserted(5).encode().into());
         }
         keys
     }
@@ -116,7 +116,7 @@ async fn a_local_row_is_hidden_by_a_range_tombstone_on_the_peers() {
     ranges.cover(Bytes::from_static(b"b"), None, 7);
     for peer in &restarted.peers {
         let head = (partition.as_bytes().clone(), ranges.encode().into());
-        peer.stored.lock().unwrap().extend([head]);
+        peer.stored.lock().extend([head]);
     }
     let tokens = Token::new(0)..=Token::new(0);
     let read = RangeRead { tokens, ..restarted.scan(partition.range(), 5) };

@@ -46,7 +46,7 @@ impl Restarted {
     fn repairs(&self) -> [usize; 2] {
         let row = (self.key(b"a").into(), self.fetch(b"a").unwrap().encode().into());
         let is_the_row = |rows: &&Vec<(Bytes, Bytes)>| rows[..] == *std::slice::from_ref(&row);
-        [0, 1].map(|at| self.peers[at].applied.lock().unwrap().iter().filter(is_the_row).count())
+        [0, 1].map(|at| self.peers[at].applied.lock().iter().filter(is_the_row).count())
     }
 }
 

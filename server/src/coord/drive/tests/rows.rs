@@ -33,7 +33,7 @@ async fn rows_of_one_write_are_stamped_together_and_sent_together() {
         written.iter().map(|it| it.row.clone().into_siblings().unwrap().versions().len()).collect();
     assert_eq!(versions.len(), 3, "each change is answered");
     for peer in &confirmed.peers {
-        let applied = peer.applied.lock().unwrap();
+        let applied = peer.applied.lock();
         let [rows] = &applied[..] else { panic!("{applied:?}") };
         let sent: BTreeSet<_> = rows.iter().map(|(key, _)| key.clone()).collect();
         let expected = [&b"a"[..], b"b"].map(|row| confirmed.key(row).into());
@@ -56,10 +56,10 @@ async fn a_row_is_replicated_during_the_local_fsync() {
     // The first actor epoch after a start must be on disk before any row is sent.
     let first = confirmed.coordinator.write(write(b"a")).await.unwrap();
     assert_eq!(first.written.len(), 1);
-    confirmed.peers[0].applied.lock().unwrap().clear();
+    confirmed.peers[0].applied.lock().clear();
     confirmed.commit_ms.store(500, Ordering::Relaxed);
     let sent = async {
-        while confirmed.peers[0].applied.lock().unwrap().is_empty() {
+        while confirmed.peers[0].applied.lock().is_empty() {
             tokio::task::yield_now().await;
         }
         confirmed.fetch(b"b")

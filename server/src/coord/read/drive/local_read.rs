@@ -12,12 +12,13 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::task::AtomicWaker;
+use parking_lot::Mutex;
 use repair::cells::RowPart;
 use ring::{HostId, Tally};
 use schema::{ReadDigest, RowCopy, RowKey, SpeculativeRetry, Table};
@@ -156,7 +157,7 @@ impl Coordinator {
     ) -> (HostId, Option<Duration>) {
         self.latencies.refill();
         let turn = self.random.below(candidates.hosts.len());
-        let mut ranked = candidates.ranked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ranked = candidates.ranked.lock();
         if let Some(RankedCandidates { fast, retry_delay, .. }) =
             ranked.as_ref().filter(|ranked| ranked.until > now && ranked.retry == retry)
         {
@@ -185,7 +186,7 @@ impl DigestRequest {
     pub(super) async fn response(&self) -> Result<PeerReply, CallError> {
         poll_fn(|cx| {
             self.waker.register(cx.waker());
-            let mut response = self.response.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut response = self.response.lock();
             response.take().map_or(Poll::Pending, Poll::Ready)
         })
         .await
@@ -200,7 +201,7 @@ impl OnReply for DigestRequest {
             reply.answer == PeerAnswer::Digest(self.local_digest.0)
                 && reply.epoch <= self.plan.snapshot.epoch()
         });
-        *self.response.lock().unwrap_or_else(PoisonError::into_inner) = Some(outcome);
+        *self.response.lock() = Some(outcome);
         self.waker.wake();
         if let Some(listener) = self.listener.get().and_then(Weak::upgrade) {
             listener.on_digest(is_confirmed);

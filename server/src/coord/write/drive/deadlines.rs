@@ -9,8 +9,9 @@
 use std::collections::VecDeque;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -46,7 +47,7 @@ impl fmt::Debug for Deadlines {
 impl Deadlines {
     /// Locks the queue and drops the finished writes at its front.
     fn queue(&self) -> MutexGuard<'_, DeadlineQueue> {
-        let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queue = self.queue.lock();
         while queue.writes.pop_front_if(|write| write.is_finished()).is_some() {}
         queue
     }

@@ -8,10 +8,11 @@
 //! Each event is handled on the thread that produces it, and no step runs under the lock. The
 //! attempt continues after its result is known, until all targets respond or the deadline passes.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use repair::changes::Cause;
 use ring::HostId;
 use smallvec::SmallVec;
@@ -193,7 +194,7 @@ impl WriteInFlight {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Like [`Self::event`]. `rows` is what the event's send steps send.
@@ -327,7 +328,7 @@ impl Drop for WriteInFlight {
     /// A write that did not fit into the deadline queue has no deadline event after its answer. The
     /// replicas that never responded to it are recorded here.
     fn drop(&mut self) {
-        let state = self.state.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let state = self.state.get_mut();
         if let Some(answer) = state.answer {
             state.op.on_deadline();
             self.coordinator.measure_late_responses(&mut state.op, answer);

@@ -145,7 +145,7 @@ impl Simulation {
 /// The inboxes of all nodes, and the sizes of the messages sent to them.
 #[derive(Default)]
 struct Channels {
-    inboxes: std::sync::Mutex<BTreeMap<SocketAddr, mpsc::Sender<Heartbeat>>>,
+    inboxes: parking_lot::Mutex<BTreeMap<SocketAddr, mpsc::Sender<Heartbeat>>>,
     sent_bytes: AtomicU64,
     largest_bytes: AtomicU64,
 }
@@ -168,7 +168,7 @@ struct Endpoint {
 impl Transport for Endpoint {
     async fn open(&self, address: SocketAddr) -> anyhow::Result<Box<dyn Socket>> {
         let (sender, inbox) = mpsc::channel(INBOX_MAX);
-        self.network.inboxes.lock().unwrap().insert(address, sender);
+        self.network.inboxes.lock().insert(address, sender);
         Ok(Box::new(ChannelSocket { endpoint: self.clone(), address, inbox }))
     }
 }
@@ -190,7 +190,7 @@ impl Socket for ChannelSocket {
         let bytes = Bytes::from(message.serialize_to_vec());
         network.sent_bytes.fetch_add(bytes.len() as u64, Ordering::Relaxed);
         network.largest_bytes.fetch_max(bytes.len() as u64, Ordering::Relaxed);
-        if let Some(inbox) = network.inboxes.lock().unwrap().get(&to) {
+        if let Some(inbox) = network.inboxes.lock().get(&to) {
             // A full inbox drops the message, as it does in a node.
             drop(inbox.try_send((self.address, bytes)));
         }

@@ -57,7 +57,7 @@ fn a_removed_row_leaves_the_cache_before_its_commit_counts_as_finished() {
     struct Reading(Weak<RowCache>, Mutex<Vec<Option<Bytes>>>);
     impl CommitObserver for Reading {
         fn on_commit(&self, _: &Batch, _: bool) {
-            self.1.lock().unwrap().push(get(&*self.0.upgrade().unwrap(), "k"));
+            self.1.lock().push(get(&*self.0.upgrade().unwrap(), "k"));
         }
     }
     let cache = Arc::new(cached(&MemoryDisk::new(), 1 << 20));
@@ -66,7 +66,7 @@ fn a_removed_row_leaves_the_cache_before_its_commit_counts_as_finished() {
     let reading = Arc::new(Reading(Arc::downgrade(&cache), Mutex::default()));
     assert!(cache.write_tracker.observe(reading.clone()));
     cache.remove_range(Family::Rows, &KeyRange::all()).unwrap();
-    assert_eq!(*reading.1.lock().unwrap(), [None]);
+    assert_eq!(*reading.1.lock(), [None]);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn memory_is_bounded_and_hot_rows_stay_cached() {
         cache.get(Family::Rows, &number.to_be_bytes()).unwrap();
         get(&cache, "used");
     }
-    let entries = |shard: &Mutex<Shard>| shard.lock().unwrap().rows.len();
+    let entries = |shard: &Mutex<Shard>| shard.lock().rows.len();
     let bytes: usize = cache.shards.iter().map(entries).sum::<usize>() * ENTRY_BYTES;
     assert!(bytes <= SHARDS * (4_096 + 2 * ENTRY_BYTES), "{bytes}");
     let before = cache.engine.stats().reads;
@@ -142,7 +142,7 @@ fn rows_that_grow_in_the_cache_are_counted_at_their_new_size() {
         }
     }
     let values = |shard: &Mutex<Shard>| {
-        shard.lock().unwrap().rows.iter().flat_map(|entry| &entry.value).map(Bytes::len).sum()
+        shard.lock().rows.iter().flat_map(|entry| &entry.value).map(Bytes::len).sum()
     };
     let longest: usize = cache.shards.iter().map(values).max().unwrap();
     assert!(longest <= 4_096 + 1_000, "{longest}");
