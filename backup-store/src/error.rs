@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 /// Why an operation on a repository failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RepositoryError {
     /// The URL is invalid. It is not shown, because it may contain a credential.
     #[error(
@@ -15,14 +16,7 @@ pub enum RepositoryError {
     Url(&'static str),
     /// A request to the store failed, after any retries.
     #[error("cannot {doing} {object}: {why}")]
-    Store {
-        /// The operation.
-        doing: &'static str,
-        /// The URL of the object or the prefix.
-        object: String,
-        /// The cause, without credentials.
-        why: String,
-    },
+    Store { doing: &'static str, object: String, why: String },
     /// An object does not exist.
     #[error("{0} is missing")]
     Missing(String),
@@ -34,39 +28,19 @@ pub enum RepositoryError {
     Newer(String),
     /// The repository has no backup of that name, or none at all.
     #[error("{url} has no {wanted}: see `starling backup --to {url} --list`")]
-    NoBackup {
-        /// The repository.
-        url: String,
-        /// A description of the backup.
-        wanted: String,
-    },
+    NoBackup { url: String, wanted: String },
     /// The newest backup was requested, and the choice is not obvious.
     #[error("{url} has {why}: name a backup from `starling backup --to {url} --list`")]
-    Ambiguous {
-        /// The repository.
-        url: String,
-        /// What it has.
-        why: &'static str,
-    },
+    Ambiguous { url: String, why: &'static str },
     /// A node has uploaded its part, but the command does not find it.
     #[error(
         "the part of {node} did not arrive: {source}. The nodes and this command must use the same \
          store"
     )]
-    NotShared {
-        /// The node's internode address.
-        node: String,
-        /// The object that is missing or damaged.
-        source: Box<Self>,
-    },
+    NotShared { node: String, source: Box<Self> },
     /// It is unknown which objects a backup needs.
     #[error("no file was deleted, because backup {name} cannot be read: {source}. Delete it")]
-    Unreadable {
-        /// The backup.
-        name: String,
-        /// The cause.
-        source: Box<Self>,
-    },
+    Unreadable { name: String, source: Box<Self> },
     /// The command was paused or cut off for so long that others may have ignored its lock.
     #[error("the lock {0} was not renewed in time: run the command again")]
     LockLost(String),
@@ -75,14 +49,7 @@ pub enum RepositoryError {
     Cancelled,
     /// An operation on a local file failed.
     #[error("cannot {doing} {}: {source}", path.display())]
-    Io {
-        /// The operation.
-        doing: &'static str,
-        /// The file or directory.
-        path: PathBuf,
-        /// The operating system's error.
-        source: io::Error,
-    },
+    Io { doing: &'static str, path: PathBuf, source: io::Error },
 }
 
 impl RepositoryError {

@@ -40,17 +40,14 @@ pub struct Hint<'a> {
 /// Why a stored hint cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum HintError {
     /// The key is too short to contain a host id.
     #[error("invalid hint key: only {len} bytes")]
-    Key {
-        /// The length of the key.
-        len: usize,
-    },
+    Key { len: usize },
     /// The value has the wrong length or an unknown format.
     #[error("invalid hint value: {len} bytes in format {format}")]
     Value {
-        /// The length of the value.
         len: usize,
         /// The first byte of the value, or 0 if it is empty.
         format: u8,

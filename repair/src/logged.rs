@@ -61,16 +61,14 @@ pub struct LoggedWrite {
 /// Why a batch log record cannot be decoded.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum LoggedError {
     /// The record is truncated or corrupt, or has trailing bytes.
     #[error("corrupt batch log record")]
     Damaged,
     /// A newer release wrote the record.
     #[error("unknown batch log format {format}: this release reads format {FORMAT}")]
-    UnknownFormat {
-        /// The first byte.
-        format: u8,
-    },
+    UnknownFormat { format: u8 },
 }
 
 impl From<Malformed> for LoggedError {

@@ -52,16 +52,14 @@ use crate::{HostId, Node};
 /// Why a claim cannot be computed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ClaimError {
     /// The list of nodes is empty.
     #[error("a ring needs at least one node")]
     NoNodes,
     /// Two members have the same host id.
     #[error("node {host} is listed twice")]
-    DuplicateNode {
-        /// The duplicate host id.
-        host: HostId,
-    },
+    DuplicateNode { host: HostId },
 }
 
 /// Returns the owner of each ring partition when `nodes` are the members. The result is balanced

@@ -70,21 +70,14 @@ pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
 /// Why a partition key is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum KeyError {
     /// The key or a component of it is longer than [`KEY_BYTES_MAX`].
     #[error("key length of {bytes} is longer than maximum of {KEY_BYTES_MAX}")]
-    TooLong {
-        /// Its length.
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
     /// A serialized key does not consist of as many components as its table has key columns.
     #[error("a partition key of {bytes} bytes does not hold {columns} columns")]
-    Malformed {
-        /// Its length.
-        bytes: usize,
-        /// The expected number of columns.
-        columns: usize,
-    },
+    Malformed { bytes: usize, columns: usize },
 }
 
 /// Serializes the partition key of a row. The result is the hash input, which drivers call the

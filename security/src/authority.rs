@@ -28,6 +28,7 @@ const BACKDATED: Duration = Duration::from_hours(24);
 
 /// Why a certificate cannot be made or used.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CertificateError {
     /// A certificate cannot be issued, usually because of an invalid name.
     #[error("cannot issue a certificate: {0}")]
@@ -37,12 +38,7 @@ pub enum CertificateError {
     Tls(#[from] rustls::Error),
     /// The operator's certificate or key is unusable.
     #[error("{}: {why}", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        why: String,
-    },
+    File { path: PathBuf, why: String },
 }
 
 /// Whose connections a CA secures. The CAs differ, so that a certificate which clients see cannot

@@ -47,15 +47,11 @@ pub struct SecretFile {
 
 /// Why a step of a rotation does not fit a secret file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RotationError {
     /// No secret has the fingerprint.
     #[error("it has no secret {wanted:?}, only {present}")]
-    Absent {
-        /// The fingerprint that was given.
-        wanted: String,
-        /// The fingerprints of the file.
-        present: String,
-    },
+    Absent { wanted: String, present: String },
     /// The secret to remove is in use.
     #[error("the secret {0} is in use: run `starling secret use` with the new one first")]
     InUse(SecretId),
@@ -66,19 +62,14 @@ pub enum RotationError {
 
 /// Why a secret file cannot be used.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum SecretError {
     /// The file cannot be opened or read.
     #[error("cannot read the secret file {}: {error}", path.display())]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The operating system's error.
-        error: io::Error,
-    },
+    Unreadable { path: PathBuf, error: io::Error },
     /// The file has the wrong contents.
     #[error("the secret file {} {why}; `starling secret new` makes a secret", path.display())]
     Invalid {
-        /// The file.
         path: PathBuf,
         /// What is wrong. It never quotes the file.
         why: String,

@@ -99,37 +99,19 @@ enum BenchError {
     Prepare(#[from] ExecuteError),
     /// The rows could not be written.
     #[error("cannot fill the tables: {why}")]
-    Fill {
-        /// The first error.
-        why: String,
-    },
+    Fill { why: String },
     /// A sibling or merge workload was combined with `--plain`.
     #[error(
         "{workload}: needs a {mode} table, which --plain disables; choose other workloads with \
          --workload"
     )]
-    NotPlain {
-        /// The workload.
-        workload: Workload,
-        /// The conflict mode of its table.
-        mode: &'static str,
-    },
+    NotPlain { workload: Workload, mode: &'static str },
     /// The operations of a workload all failed.
     #[error("{workload}: no operation succeeded: {why}")]
-    AllFailed {
-        /// The workload.
-        workload: Workload,
-        /// The first error.
-        why: String,
-    },
+    AllFailed { workload: Workload, why: String },
     /// A file cannot be read or written.
     #[error("{file}: {why}", file = file.display())]
-    File {
-        /// The path.
-        file: PathBuf,
-        /// The cause.
-        why: String,
-    },
+    File { file: PathBuf, why: String },
     /// The async runtime could not be started.
     #[error("cannot start the load: {0}")]
     Runtime(#[from] std::io::Error),

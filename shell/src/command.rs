@@ -153,22 +153,13 @@ pub(crate) enum CommandError {
     Level(#[from] UnknownConsistency),
     /// SERIAL CONSISTENCY was given a regular level.
     #[error("{level} is not a serial consistency level; expected SERIAL or LOCAL_SERIAL")]
-    NotSerial {
-        /// The level.
-        level: Consistency,
-    },
+    NotSerial { level: Consistency },
     /// The command has the wrong syntax.
     #[error("expected {form}")]
-    Form {
-        /// The expected syntax.
-        form: &'static str,
-    },
+    Form { form: &'static str },
     /// There is no such command.
     #[error("unknown command {name}; \\? lists all commands")]
-    Unknown {
-        /// What was entered.
-        name: String,
-    },
+    Unknown { name: String },
     /// A COPY command is invalid.
     #[error(transparent)]
     Copy(#[from] FormError),

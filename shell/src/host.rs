@@ -20,10 +20,7 @@ pub(crate) enum HostError {
     NoName,
     /// The port is invalid.
     #[error("invalid port {port:?}")]
-    Port {
-        /// The text after the colon.
-        port: String,
-    },
+    Port { port: String },
     /// A bracketed IPv6 address is not closed, or is followed by something other than a port.
     #[error("invalid IPv6 host: expected [address] or [address]:port")]
     Open,

@@ -87,14 +87,7 @@ enum PlaygroundError {
     Node(#[from] NodeError),
     /// The nodes did not become ready in time.
     #[error("not ready within {limit:?}: {why}; logs are in {dir}", dir = dir.display())]
-    NotReady {
-        /// The timeout.
-        limit: Duration,
-        /// The reason that a node gave.
-        why: String,
-        /// Where the logs are.
-        dir: PathBuf,
-    },
+    NotReady { limit: Duration, why: String, dir: PathBuf },
     /// The shell failed.
     #[error(transparent)]
     Shell(#[from] ShellError),

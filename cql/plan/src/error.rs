@@ -55,16 +55,14 @@ pub struct DamagedKey {
 /// The reason why a statement was rejected. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum PlanError {
     /// The row that `system_views.replicas` should show is not named correctly.
     #[error(transparent)]
     Lookup(#[from] LookupError),
     /// A language feature that is not implemented yet.
     #[error("{what} is not supported yet")]
-    Unsupported {
-        /// The feature's name.
-        what: String,
-    },
+    Unsupported { what: String },
     /// The statement names a table without its keyspace, and the session has none.
     #[error(
         "No keyspace has been specified. USE a keyspace, or explicitly specify keyspace.tablename"
@@ -72,205 +70,98 @@ pub enum PlanError {
     NoKeyspace,
     /// There is no such keyspace.
     #[error("keyspace {keyspace} does not exist")]
-    UnknownKeyspace {
-        /// The name given.
-        keyspace: String,
-    },
+    UnknownKeyspace { keyspace: String },
     /// USE names a keyspace that does not exist.
     #[error("Keyspace '{keyspace}' does not exist")]
-    NoSuchKeyspace {
-        /// The name given.
-        keyspace: String,
-    },
+    NoSuchKeyspace { keyspace: String },
     /// There is no such table.
     #[error("unconfigured table {table}: table {table} does not exist")]
-    UnknownTable {
-        /// The name given.
-        table: String,
-    },
+    UnknownTable { table: String },
     /// The table has no such column.
     #[error("Undefined column name {column} in table {table}")]
-    UnknownColumn {
-        /// The name given.
-        column: String,
-        /// The table, with its keyspace.
-        table: String,
-    },
+    UnknownColumn { column: String, table: String },
     /// There is no such function.
     #[error("Unknown function '{function}'")]
-    UnknownFunction {
-        /// The name given.
-        function: String,
-    },
+    UnknownFunction { function: String },
     /// A function is called with invalid arguments.
     #[error("{function}() takes {takes}")]
-    Arguments {
-        /// The function.
-        function: String,
-        /// A description of the expected arguments.
-        takes: String,
-    },
+    Arguments { function: String, takes: String },
     /// An aggregate or a function of a stored row, in a term.
     #[error("{function}() outside a list of selections is not allowed, because it reads rows")]
-    FunctionOfRows {
-        /// The function.
-        function: String,
-    },
+    FunctionOfRows { function: String },
     /// A CAST between incompatible types.
     #[error("{from} cannot be cast to {to}")]
-    Cast {
-        /// The source type.
-        from: CqlType,
-        /// The target type.
-        to: CqlType,
-    },
+    Cast { from: CqlType, to: CqlType },
     /// An element selection on a value that is not a collection.
     #[error("Invalid element selection: {name} is of type {kind}, which is not a collection")]
-    NoElements {
-        /// The name of the value.
-        name: String,
-        /// Its type.
-        kind: CqlType,
-    },
+    NoElements { name: String, kind: CqlType },
     /// A selection of a field that does not exist.
     #[error("{name} of type {kind} has no field {field}")]
-    NoField {
-        /// The name of the value.
-        name: String,
-        /// Its type.
-        kind: CqlType,
-        /// The field.
-        field: String,
-    },
+    NoField { name: String, kind: CqlType, field: String },
     /// A function result overflows its type.
     #[error("{function}() is out of the range of {kind}")]
-    Overflow {
-        /// The function.
-        function: &'static str,
-        /// The type.
-        kind: CqlType,
-    },
+    Overflow { function: &'static str, kind: CqlType },
     /// A term whose type cannot be inferred.
     #[error("Cannot infer the type of {term}: write (type) before it")]
-    Untyped {
-        /// The term.
-        term: String,
-    },
+    Untyped { term: String },
     /// A term of the wrong type.
     #[error("{term} is {}, not {}", gives.with_article(), wanted.with_article())]
-    OtherType {
-        /// The term.
-        term: String,
-        /// Its type.
-        gives: CqlType,
-        /// The expected type.
-        wanted: CqlType,
-    },
+    OtherType { term: String, gives: CqlType, wanted: CqlType },
     /// An operator that does not support its operand types.
     #[error("the '{operator}' operation is not supported between {left} and {right}")]
-    Operands {
-        /// The operator.
-        operator: sql::Operator,
-        /// The left operand, with its type.
-        left: String,
-        /// The right operand, with its type.
-        right: String,
-    },
+    Operands { operator: sql::Operator, left: String, right: String },
     /// An arithmetic operation failed.
     #[error("the operation '{}' failed: {source}", operation(*operator, arguments))]
     Arithmetic {
-        /// The operator.
         operator: sql::Operator,
         /// The operand types. Negation has only one.
         arguments: Vec<CqlType>,
-        /// The cause.
         source: ArithmeticError,
     },
     /// JSON that is invalid for the expected type.
     #[error("Error decoding JSON value for {name}: {source}")]
-    Json {
-        /// The column or function that receives the value.
-        name: String,
-        /// The cause.
-        source: JsonError,
-    },
+    Json { name: String, source: JsonError },
     /// `from_json()` cannot convert its argument.
     #[error("execution of 'system.from_json[text]' failed: {source}")]
-    FromJson {
-        /// The cause.
-        source: Box<PlanError>,
-    },
+    FromJson { source: Box<PlanError> },
     /// SELECT DISTINCT of a column outside the partition key.
     #[error("SELECT DISTINCT queries must only request partition key columns (not {name})")]
-    DistinctOther {
-        /// The offending selection.
-        name: String,
-    },
+    DistinctOther { name: String },
     /// SELECT DISTINCT of only part of the partition key.
     #[error(
         "SELECT DISTINCT queries must request all the partition key columns (missing {column})"
     )]
-    DistinctPart {
-        /// The missing column.
-        column: String,
-    },
+    DistinctPart { column: String },
     /// SELECT DISTINCT with a relation on the clustering key.
     #[error("SELECT DISTINCT with WHERE clause only supports restriction by partition key")]
     DistinctClustering,
     /// PER PARTITION LIMIT in a query that does not support it.
     #[error("PER PARTITION LIMIT is not allowed with {clause} queries")]
-    PerPartitionLimit {
-        /// The conflicting kind of query.
-        clause: &'static str,
-    },
+    PerPartitionLimit { clause: &'static str },
     /// A result with too many columns.
     #[error("A result has at most {max} columns")]
-    TooManySelections {
-        /// The limit.
-        max: usize,
-    },
+    TooManySelections { max: usize },
     /// A change to a system keyspace.
     #[error("{keyspace} keyspace is not user-modifiable.")]
-    SystemKeyspace {
-        /// Its name.
-        keyspace: String,
-    },
+    SystemKeyspace { keyspace: String },
     /// The number of values differs from the number of bind markers.
     #[error(
         "Invalid amount of bind variables: {markers} markers in the statement, {values} values"
     )]
-    ValueCount {
-        /// The number of markers.
-        markers: usize,
-        /// The number of values.
-        values: usize,
-    },
+    ValueCount { markers: usize, values: usize },
     /// The request uses named values, and one is missing.
     #[error("no value is bound to marker {name}")]
-    NoValue {
-        /// The marker's name.
-        name: String,
-    },
+    NoValue { name: String },
     /// A constant that is invalid for the expected type.
     #[error("Invalid value for {name}: {source}")]
-    Constant {
-        /// The column or parameter that receives the value.
-        name: String,
-        /// The cause.
-        source: ConstantError,
-    },
+    Constant { name: String, source: ConstantError },
     /// A literal of a kind that the expected type does not accept.
     #[error("Invalid {form} constant ({text}) for \"{name}\" of type {kind}: {source}")]
     LiteralKind {
-        /// Cassandra's name for the kind of literal, such as `STRING`.
         form: &'static str,
-        /// The literal without quotes, truncated if it is long.
         text: String,
-        /// The column or parameter that receives the value.
         name: String,
-        /// The expected type.
         kind: CqlType,
-        /// The cause.
         source: Box<ConstantError>,
     },
     /// A function or cast that returns the wrong type.
@@ -280,142 +171,79 @@ pub enum PlanError {
         wanted.with_article(),
         conversion(call, gives, wanted)
     )]
-    Returns {
-        /// The call, without its arguments.
-        call: String,
-        /// The type that it returns.
-        gives: CqlType,
-        /// The expected type.
-        wanted: CqlType,
-    },
+    Returns { call: String, gives: CqlType, wanted: CqlType },
     /// Bytes that are invalid for the expected type.
     #[error("Invalid value for {name}: {source}")]
-    Value {
-        /// The column or parameter that receives the value.
-        name: String,
-        /// The cause.
-        source: types::ValueError,
-    },
+    Value { name: String, source: types::ValueError },
     /// Null where a value is required.
     #[error("Invalid null value for {name}")]
-    Null {
-        /// The column or parameter that receives the value.
-        name: String,
-    },
+    Null { name: String },
     /// An unset value where a value is required.
     #[error("Invalid unset value for {name}")]
-    Unset {
-        /// The column or parameter that receives the value.
-        name: String,
-    },
+    Unset { name: String },
     /// A single-column partition key with an empty value.
     #[error("Key may not be empty")]
     EmptyKey,
     /// A key, or a part of it, that is too long.
     #[error("Key length of {len} is longer than maximum of {KEY_BYTES_MAX}")]
-    KeyTooLong {
-        /// Its length.
-        len: usize,
-    },
+    KeyTooLong { len: usize },
     /// Some partition key columns are missing.
     #[error("Some partition key parts are missing: {columns}")]
-    PartitionKeyMissing {
-        /// The columns.
-        columns: String,
-    },
+    PartitionKeyMissing { columns: String },
     /// Some clustering columns are missing.
     #[error("Some clustering keys are missing: {columns}")]
-    ClusteringMissing {
-        /// The columns.
-        columns: String,
-    },
+    ClusteringMissing { columns: String },
     /// A DELETE of single columns addresses a range of rows.
     #[error(
         "Range deletions are not supported for specific columns. Some clustering keys are \
          missing: {columns}"
     )]
-    RangeOfColumns {
-        /// The clustering columns without `=` or IN.
-        columns: String,
-    },
+    RangeOfColumns { columns: String },
     /// An UPDATE has a range restriction on a clustering column.
     #[error(
         "Slice restrictions are not supported on the clustering columns in UPDATE statements. Some \
          clustering keys are missing: {columns}"
     )]
-    SliceInUpdate {
-        /// The clustering columns without `=` or IN.
-        columns: String,
-    },
+    SliceInUpdate { columns: String },
     /// A clustering column is restricted, but a preceding one is not.
     #[error(
         "PRIMARY KEY column \"{column}\" cannot be restricted as preceding column \"{preceding}\" \
          is not restricted"
     )]
-    ClusteringGap {
-        /// The restricted column.
-        column: String,
-        /// The unrestricted column.
-        preceding: String,
-    },
+    ClusteringGap { column: String, preceding: String },
     /// A clustering column is restricted after one with a range restriction.
     #[error(
         "Clustering column \"{column}\" cannot be restricted (preceding column \"{preceding}\" is \
          restricted by a non-EQ relation)"
     )]
-    ClusteringBehindSlice {
-        /// The restricted column.
-        column: String,
-        /// The column with the range restriction.
-        preceding: String,
-    },
+    ClusteringBehindSlice { column: String, preceding: String },
     /// A range restriction on a partition key column.
     #[error(
         "Only EQ and IN relation are supported on the partition key (unless you use the token() \
          function), got a range of {column}"
     )]
-    PartitionKeyRange {
-        /// The column.
-        column: String,
-    },
+    PartitionKeyRange { column: String },
     /// A multi-column relation includes a non-clustering column.
     #[error(
         "Multi-column relations can only be applied to clustering columns but was applied to: \
          {column}"
     )]
-    TupleOfOther {
-        /// The column.
-        column: String,
-    },
+    TupleOfOther { column: String },
     /// A multi-column relation whose columns are not consecutive in the key.
     #[error(
         "Clustering columns must appear in the PRIMARY KEY order in multi-column relations: \
          ({columns})"
     )]
-    TupleOrder {
-        /// The columns as they were given.
-        columns: String,
-    },
+    TupleOrder { columns: String },
     /// A tuple whose length differs from the number of columns.
     #[error("Expected {expected} elements in value tuple, but got {given}")]
-    TupleLength {
-        /// The number of columns.
-        expected: usize,
-        /// The number of values.
-        given: usize,
-    },
+    TupleLength { expected: usize, given: usize },
     /// The arguments of `token()` are not the partition key.
     #[error("The token function arguments must be in the partition key order: {columns}")]
-    TokenOrder {
-        /// The partition key.
-        columns: String,
-    },
+    TokenOrder { columns: String },
     /// `token()` in the WHERE clause of a write.
     #[error("The token function cannot be used in WHERE clauses for {verb} statements")]
-    TokenInWrite {
-        /// The statement's first word.
-        verb: &'static str,
-    },
+    TokenInWrite { verb: &'static str },
     /// `token(k) IN (…)`.
     #[error("token() can only be compared with =, <, <=, > or >=")]
     TokenRelation,
@@ -424,10 +252,7 @@ pub enum PlanError {
         "the IN relations select more than {max} rows or ranges of rows, or very long keys: split \
          the statement"
     )]
-    TooManyCombinations {
-        /// The limit per statement.
-        max: u32,
-    },
+    TooManyCombinations { max: u32 },
     /// A paged query with ORDER BY over several partitions.
     #[error(
         "Cannot page queries with both ORDER BY and a IN restriction on the partition key; you \
@@ -446,85 +271,43 @@ pub enum PlanError {
     Nearest(#[from] NearestError),
     /// A write selects by a column outside the primary key.
     #[error("Non PRIMARY KEY columns found in where clause: {column}")]
-    NotKey {
-        /// The column.
-        column: String,
-    },
+    NotKey { column: String },
     /// Two conflicting relations on one column.
     #[error(
         "{column} cannot be restricted by more than one relation if it includes an Equal, nor \
          twice from the same side"
     )]
-    RestrictedTwice {
-        /// The column.
-        column: String,
-    },
+    RestrictedTwice { column: String },
     /// A relation that only a filter can test, in the WHERE clause of a write.
     #[error("Cannot use {verb} with {relation}: a write selects its rows by their primary key")]
-    FilterInWrite {
-        /// The statement's first word.
-        verb: &'static str,
-        /// The relation.
-        relation: String,
-    },
+    FilterInWrite { verb: &'static str, relation: String },
     /// `!=` on `token()`, or in the WHERE clause of a write.
     #[error("Unsupported \"!=\" relation on {column}")]
-    NotEqual {
-        /// The column.
-        column: String,
-    },
+    NotEqual { column: String },
     /// UPDATE sets a primary key column.
     #[error("PRIMARY KEY part {column} found in SET part")]
-    SetKey {
-        /// The column.
-        column: String,
-    },
+    SetKey { column: String },
     /// DELETE names a primary key column.
     #[error("Invalid identifier {column} for deletion (should not be a PRIMARY KEY part)")]
-    DeleteKey {
-        /// The column.
-        column: String,
-    },
+    DeleteKey { column: String },
     /// One column is written twice.
     #[error("Multiple definitions found for column {column}")]
-    ColumnTwice {
-        /// The column.
-        column: String,
-    },
+    ColumnTwice { column: String },
     /// INSERT has different numbers of columns and values.
     #[error("Unmatched column names/values")]
     ColumnCount,
     /// An operation that the column's type does not support.
     #[error("Invalid operation ({operation}) for column {column} of type {kind}")]
-    Operation {
-        /// The operation, in CQL syntax.
-        operation: String,
-        /// The column.
-        column: String,
-        /// Its type.
-        kind: CqlType,
-    },
+    Operation { operation: String, column: String, kind: CqlType },
     /// Arithmetic on the value of an ordinary column, in an UPDATE without IF.
     #[error(
         "Invalid operation ({column} = {column} {operator} …) for column {column} of type \
          {kind}: without a condition, such as IF EXISTS, only counters and collections allow it"
     )]
-    ArithmeticWithoutIf {
-        /// The operator.
-        operator: sql::Operator,
-        /// The column.
-        column: String,
-        /// Its type.
-        kind: CqlType,
-    },
+    ArithmeticWithoutIf { operator: sql::Operator, column: String, kind: CqlType },
     /// A function that requires a non-key column is applied to a key column.
     #[error("Cannot use selection function {function} on PRIMARY KEY part {column}")]
-    FunctionOfKey {
-        /// The function.
-        function: &'static str,
-        /// The column.
-        column: String,
-    },
+    FunctionOfKey { function: &'static str, column: String },
     /// A negative TTL.
     #[error("A TTL must be greater or equal to 0, but was {ttl}")]
     TtlNegative {
@@ -541,27 +324,16 @@ pub enum PlanError {
     },
     /// A USING attribute that the statement does not support.
     #[error("USING {attribute} is not allowed in {verb}")]
-    Attribute {
-        /// The attribute.
-        attribute: &'static str,
-        /// The statement's first word.
-        verb: &'static str,
-    },
+    Attribute { attribute: &'static str, verb: &'static str },
     /// USING TIMESTAMP on a siblings table.
     #[error(
         "USING TIMESTAMP is not allowed on {table}: timestamps order writes only in a table WITH \
          conflict = 'lww'"
     )]
-    Timestamp {
-        /// The table, with its keyspace.
-        table: String,
-    },
+    Timestamp { table: String },
     /// A timestamp equal to the value reserved for "no timestamp".
     #[error("Out of bound timestamp {timestamp}, it must be above {}", i64::MIN)]
-    TimestampBounds {
-        /// The timestamp.
-        timestamp: i64,
-    },
+    TimestampBounds { timestamp: i64 },
     /// A timestamp too far in the future. It would win over all writes until that time.
     #[error(
         "timestamp {timestamp} is {ahead:?} ahead of the server's clock; clock.future_max allows \
@@ -570,27 +342,15 @@ pub enum PlanError {
     Future {
         /// The timestamp, in microseconds.
         timestamp: i64,
-        /// How far it is ahead of the server's clock.
         ahead: Duration,
-        /// The configured limit.
         ahead_max: Duration,
     },
     /// A clause that requires a siblings table is used on an LWW table.
     #[error("{clause} is not allowed on {table}: conflict = 'lww' keeps no versions")]
-    NoSiblings {
-        /// The clause.
-        clause: &'static str,
-        /// The table, with its keyspace.
-        table: String,
-    },
+    NoSiblings { clause: &'static str, table: String },
     /// A list index is out of bounds.
     #[error("List index {index} out of bound, list has size {len}")]
-    ListIndex {
-        /// The index given.
-        index: i32,
-        /// The length of the list.
-        len: usize,
-    },
+    ListIndex { index: i32, len: usize },
     /// USING TTL on a whole BATCH.
     #[error("Global TTL on the BATCH statement is not supported.")]
     BatchTtl,
@@ -602,47 +362,29 @@ pub enum PlanError {
     BatchTimestamp,
     /// A statement or clause that is not allowed in a BATCH.
     #[error("{what} is not allowed in a BATCH")]
-    InBatch {
-        /// The statement or clause.
-        what: &'static str,
-    },
+    InBatch { what: &'static str },
     /// A BATCH with too many statements.
     #[error("Batch too large: {count} statements; guardrails.batch_statements_max is {max}")]
-    BatchTooLong {
-        /// The number of statements.
-        count: usize,
-        /// The limit.
-        max: u32,
-    },
+    BatchTooLong { count: usize, max: u32 },
     /// A BATCH that writes too many bytes.
     #[error("Batch too large: more than {bytes} bytes; guardrails.batch_bytes_max is {max}")]
     BatchTooLarge {
         /// The bytes counted when the limit was exceeded.
         bytes: usize,
-        /// The limit.
         max: usize,
     },
     /// A single-row clause in a statement that may address several rows.
     #[error("{clause} needs the whole primary key: a context covers only one row")]
-    NeedsRow {
-        /// The clause.
-        clause: &'static str,
-    },
+    NeedsRow { clause: &'static str },
     /// An expired causal context.
     #[error("expired context: read the row again")]
     ExpiredContext,
     /// A causal context that is invalid for this row.
     #[error("context not accepted: {source}")]
-    BadContext {
-        /// The cause.
-        source: SealError,
-    },
+    BadContext { source: SealError },
     /// A paging state that is invalid for this statement.
     #[error("paging state not accepted: {source}")]
-    BadPagingState {
-        /// The cause.
-        source: SealError,
-    },
+    BadPagingState { source: SealError },
     /// The paging state of a node-local table was sent to a different node.
     #[error("fetch this page from the node that returned the previous one")]
     PageOfOtherNode,
@@ -654,16 +396,10 @@ pub enum PlanError {
         "{level} is not supported as the consistency of a write: use a level such as QUORUM, and \
          IF for a linearizable write"
     )]
-    SerialLevel {
-        /// The level.
-        level: Consistency,
-    },
+    SerialLevel { level: Consistency },
     /// A limit that is zero or negative.
     #[error("{clause} must be strictly positive")]
-    Limit {
-        /// LIMIT or PER PARTITION LIMIT.
-        clause: &'static str,
-    },
+    Limit { clause: &'static str },
     /// An ORDER BY that is neither the clustering order nor its reverse.
     #[error(
         "Unsupported order by relation: only the clustering columns in their declared order, all \
@@ -675,29 +411,16 @@ pub enum PlanError {
         "Order by is currently only supported on the clustered columns of the PRIMARY KEY, got \
          {column}"
     )]
-    OrderByOther {
-        /// The column.
-        column: String,
-    },
+    OrderByOther { column: String },
     /// A partition or range DELETE matches too many rows.
     #[error(
         "a DELETE in a BATCH would remove more than {max} rows (guardrails.delete_rows_max): \
          nothing was removed; name a smaller range, or run the DELETE outside the batch"
     )]
-    TooManyRows {
-        /// The limit per statement.
-        max: u32,
-    },
+    TooManyRows { max: u32 },
     /// A guardrail's rejection threshold is exceeded.
     #[error("{what}; guardrails.{name}_max is {max}")]
-    Guardrail {
-        /// A description of the measured quantity.
-        what: String,
-        /// The guardrail.
-        name: &'static str,
-        /// The threshold.
-        max: u64,
-    },
+    Guardrail { what: String, name: &'static str, max: u64 },
     /// An unpaged result is too large.
     #[error(
         "the result has more than {max} bytes: read it in pages (a driver's fetch size), or select less"
@@ -747,12 +470,7 @@ pub enum PlanError {
     Group(#[from] GroupError),
     /// A Cassandra feature that Starling deliberately omits.
     #[error("{what}: {instead}")]
-    StaysOut {
-        /// The statement's first words.
-        what: &'static str,
-        /// What to do instead.
-        instead: &'static str,
-    },
+    StaysOut { what: &'static str, instead: &'static str },
     /// The client lacks a permission, or a role or a resource does not exist.
     #[error(transparent)]
     Access(#[from] AccessError),
@@ -764,10 +482,7 @@ pub enum PlanError {
         "{what}: there are no roles yet: this cluster is open to every client until it is secured \
          (see docs/security.md)"
     )]
-    NoRoles {
-        /// The statement's first words.
-        what: &'static str,
-    },
+    NoRoles { what: &'static str },
 }
 
 /// Formats an operation with its operand types, such as `int + text`.

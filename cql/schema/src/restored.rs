@@ -17,15 +17,11 @@ use super::{index_change, user_types};
 
 /// Why a table cannot accept the rows of a backed-up table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum SchemaMismatch {
     /// The conflict modes differ.
     #[error("it has conflict = '{there}', but the table in the backup has '{stored}'")]
-    Conflict {
-        /// The conflict mode of the existing table.
-        there: &'static str,
-        /// The conflict mode of the table in the backup.
-        stored: &'static str,
-    },
+    Conflict { there: &'static str, stored: &'static str },
     /// Only one of two merge tables was created with a counter.
     #[error("only one of it and the table in the backup was created with a counter")]
     Counters,
@@ -34,14 +30,7 @@ pub enum SchemaMismatch {
     Key,
     /// A column is missing or has an incompatible type.
     #[error("it has no {}column {column} of type {ty}", if *is_static { "static " } else { "" })]
-    Column {
-        /// The column name.
-        column: String,
-        /// The column's type in the backup.
-        ty: String,
-        /// Whether the column is static in the backup.
-        is_static: bool,
-    },
+    Column { column: String, ty: String, is_static: bool },
 }
 
 /// The id in an existing table for each column id in the rows of a backup. Values with other ids

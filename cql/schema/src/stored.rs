@@ -65,6 +65,7 @@ const ONE_LAYOUT: u8 = 3;
 
 /// Why cluster metadata could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum DecodeError {
     /// The bytes are truncated or invalid.
     #[error("malformed cluster metadata of {len} bytes")]
@@ -74,10 +75,7 @@ pub enum DecodeError {
     },
     /// A newer release wrote the metadata.
     #[error("cluster metadata of format {found}, this release reads up to {FORMAT}")]
-    Newer {
-        /// The format version that was found.
-        found: u8,
-    },
+    Newer { found: u8 },
 }
 
 impl ClusterMetadata {

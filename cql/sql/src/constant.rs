@@ -10,11 +10,11 @@ use crate::{Literal, Term, TermKind, TypeName};
 
 /// Why a term could not be evaluated as a constant of a type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ConstantError {
     /// The type does not accept this kind of constant.
     #[error("{given} is not {}{}", kind.with_article(), notation(kind))]
     WrongKind {
-        /// The expected type.
         kind: CqlType,
         /// The kind that was found, such as `an integer` or `a list`.
         given: &'static str,
@@ -24,44 +24,19 @@ pub enum ConstantError {
     Literal(#[from] LiteralError),
     /// Null inside a collection.
     #[error("null inside {kind}")]
-    NullElement {
-        /// The type of the collection.
-        kind: CqlType,
-    },
+    NullElement { kind: CqlType },
     /// A tuple of more values than its type has fields.
     #[error("{kind} takes {takes} values, not {given}")]
-    TupleLength {
-        /// The type.
-        kind: CqlType,
-        /// How many fields it has.
-        takes: usize,
-        /// How many values there are.
-        given: usize,
-    },
+    TupleLength { kind: CqlType, takes: usize, given: usize },
     /// A vector of more or fewer values than its type has.
     #[error("{kind} takes {takes} elements, not {given}")]
-    VectorLength {
-        /// The type.
-        kind: CqlType,
-        /// How many elements it has.
-        takes: u16,
-        /// How many there are.
-        given: usize,
-    },
+    VectorLength { kind: CqlType, takes: u16, given: usize },
     /// A field that the type does not have.
     #[error("Unknown field '{field}' in value of user defined type {kind}")]
-    NoField {
-        /// The type.
-        kind: CqlType,
-        /// The field given.
-        field: String,
-    },
+    NoField { kind: CqlType, field: String },
     /// A bind marker or a function call, whose value is not in the text.
     #[error("{given} is not a constant")]
-    NotConstant {
-        /// The kind of term that was found.
-        given: &'static str,
-    },
+    NotConstant { given: &'static str },
 }
 
 /// Returns a syntax hint for collections and tuples, whose literals differ in their brackets.

@@ -27,38 +27,23 @@ pub enum Compression {
 
 /// Why a body could not be decompressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CompressionError {
     /// The frame is marked as compressed, but `STARTUP` negotiated no algorithm.
     #[error("frame is compressed, but STARTUP named no compression")]
     NotNegotiated,
     /// The body is too short to contain the length prefix.
     #[error("compressed body of {bytes} bytes is too short for its length prefix")]
-    NoLength {
-        /// The length of the received body.
-        bytes: usize,
-    },
+    NoLength { bytes: usize },
     /// The uncompressed body would exceed the limit.
     #[error("compressed body declares {bytes} uncompressed bytes; the limit is {bytes_max}")]
-    TooLong {
-        /// The declared length.
-        bytes: usize,
-        /// The limit.
-        bytes_max: usize,
-    },
+    TooLong { bytes: usize, bytes_max: usize },
     /// The declared length exceeds what a block of this size can expand to.
     #[error("compressed body of {packed} bytes cannot hold the {bytes} that it declares")]
-    Implausible {
-        /// Length of the block.
-        packed: usize,
-        /// The declared length.
-        bytes: usize,
-    },
+    Implausible { packed: usize, bytes: usize },
     /// The block is corrupt, or does not expand to the declared length.
     #[error("compressed body does not decompress to the {bytes} bytes that it declares")]
-    Damaged {
-        /// The declared length.
-        bytes: usize,
-    },
+    Damaged { bytes: usize },
 }
 
 impl Compression {

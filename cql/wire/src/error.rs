@@ -68,6 +68,7 @@ impl From<&FramingError> for ErrorReply {
 
 /// A protocol error code with its fields. `Display` gives the default message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ErrorKind {
     /// An internal server error.
     #[error("internal error")]
@@ -80,14 +81,7 @@ pub enum ErrorKind {
     BadCredentials,
     /// Too few replicas are live. The request was not executed.
     #[error("{consistency} needs {required} replicas, and {alive} are alive")]
-    Unavailable {
-        /// The requested consistency level.
-        consistency: Consistency,
-        /// How many replicas the level requires.
-        required: u32,
-        /// How many replicas are live.
-        alive: u32,
-    },
+    Unavailable { consistency: Consistency, required: u32, alive: u32 },
     /// The node is overloaded. The request was not executed.
     #[error("node is overloaded")]
     Overloaded,
@@ -99,24 +93,12 @@ pub enum ErrorKind {
     Truncate,
     /// Too few replicas acknowledged in time. The write may still have been applied.
     #[error("{received} of {required} replicas acknowledged the write in time ({consistency})")]
-    WriteTimeout {
-        /// The requested consistency level.
-        consistency: Consistency,
-        /// How many replicas acknowledged.
-        received: u32,
-        /// How many replicas the level requires.
-        required: u32,
-        /// The kind of write.
-        write_type: WriteType,
-    },
+    WriteTimeout { consistency: Consistency, received: u32, required: u32, write_type: WriteType },
     /// Too few replicas responded in time.
     #[error("{received} of {required} replicas answered the read in time ({consistency})")]
     ReadTimeout {
-        /// The requested consistency level.
         consistency: Consistency,
-        /// How many replicas responded.
         received: u32,
-        /// How many replicas the level requires.
         required: u32,
         /// Whether the replica that was asked for data, rather than a digest, responded.
         has_data: bool,
@@ -124,13 +106,9 @@ pub enum ErrorKind {
     /// Replicas responded to the read with an error.
     #[error("{failures} replicas failed; {received} of {required} answered ({consistency})")]
     ReadFailure {
-        /// The requested consistency level.
         consistency: Consistency,
-        /// How many replicas responded.
         received: u32,
-        /// How many replicas the level requires.
         required: u32,
-        /// How many replicas failed.
         failures: u32,
         /// The failed replicas and their reasons. Protocol v5 sends these instead of `failures`.
         reasons: Vec<(IpAddr, FailureReason)>,
@@ -139,28 +117,16 @@ pub enum ErrorKind {
     },
     /// A user-defined function failed.
     #[error("function {keyspace}.{function} failed")]
-    FunctionFailure {
-        /// The function's keyspace.
-        keyspace: String,
-        /// The function.
-        function: String,
-        /// The types of its arguments.
-        argument_types: Vec<String>,
-    },
+    FunctionFailure { keyspace: String, function: String, argument_types: Vec<String> },
     /// Replicas responded to the write with an error. The write may still have been applied.
     #[error("{failures} replicas failed; {received} of {required} acknowledged ({consistency})")]
     WriteFailure {
-        /// The requested consistency level.
         consistency: Consistency,
-        /// How many replicas acknowledged.
         received: u32,
-        /// How many replicas the level requires.
         required: u32,
-        /// How many replicas failed.
         failures: u32,
         /// The failed replicas and their reasons. Protocol v5 sends these instead of `failures`.
         reasons: Vec<(IpAddr, FailureReason)>,
-        /// The kind of write.
         write_type: WriteType,
     },
     /// The log for change data capture is full.
@@ -168,14 +134,7 @@ pub enum ErrorKind {
     CdcWriteFailure,
     /// The outcome of a conditional write is unknown.
     #[error("{received} of {required} replicas answered; the write may have been applied")]
-    CasWriteUnknown {
-        /// The requested consistency level.
-        consistency: Consistency,
-        /// How many replicas responded.
-        received: u32,
-        /// How many replicas the level requires.
-        required: u32,
-    },
+    CasWriteUnknown { consistency: Consistency, received: u32, required: u32 },
     /// The statement is not valid CQL.
     #[error("syntax error")]
     Syntax,
@@ -191,17 +150,13 @@ pub enum ErrorKind {
     /// The keyspace or table to be created already exists.
     #[error("{} already exists", if table.is_empty() { keyspace } else { table })]
     AlreadyExists {
-        /// The keyspace.
         keyspace: String,
         /// The table, or empty if the error is about the keyspace.
         table: String,
     },
     /// This node does not know the prepared statement. The client must prepare it again.
     #[error("statement is not prepared on this node")]
-    Unprepared {
-        /// The id that the client sent.
-        id: Bytes,
-    },
+    Unprepared { id: Bytes },
 }
 
 impl ErrorKind {

@@ -93,6 +93,7 @@ pub struct Frame {
 
 /// An error after which the connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum FramingError {
     /// The protocol version is unsupported. Drivers match this message and retry with a lower
     /// version.
@@ -100,38 +101,19 @@ pub enum FramingError {
         "Invalid or unsupported protocol version ({version}); supported versions are ({})",
         Version::NAMES.join(", ")
     )]
-    UnsupportedVersion {
-        /// The client's protocol version.
-        version: u8,
-        /// The stream id of the frame.
-        stream: i16,
-    },
+    UnsupportedVersion { version: u8, stream: i16 },
     /// The frame's protocol version differs from the connection's.
     #[error(
         "a frame of protocol version {} on a connection of version {}",
         version.number(),
         connection.number()
     )]
-    OtherVersion {
-        /// The version of the frame.
-        version: Version,
-        /// The version of the connection.
-        connection: Version,
-        /// The stream to respond on.
-        stream: i16,
-    },
+    OtherVersion { version: Version, connection: Version, stream: i16 },
     /// A segment was corrupted in transit.
     #[error(
         "the checksum of a segment's {part} does not match: {sent:08x} was sent, {computed:08x} computed"
     )]
-    Checksum {
-        /// The part of the segment whose checksum is wrong.
-        part: &'static str,
-        /// The checksum that was received.
-        sent: u32,
-        /// The checksum that was computed.
-        computed: u32,
-    },
+    Checksum { part: &'static str, sent: u32, computed: u32 },
     /// A segment is marked as self-contained, but ends inside a frame.
     #[error("a segment is marked as self-contained, but ends inside a frame")]
     CutFrame,
@@ -140,30 +122,17 @@ pub enum FramingError {
     Segment(#[from] CompressionError),
     /// The frame is marked as a reply.
     #[error("frame is a reply, but only requests are expected")]
-    NotARequest {
-        /// The stream to respond on.
-        stream: i16,
-    },
+    NotARequest { stream: i16 },
     /// The frame exceeds the protocol's size limit, or the lower limit that applies before
     /// the client is admitted.
     #[error("frame declares a body of {bytes} bytes; the limit is {bytes_max}")]
-    TooLong {
-        /// The length that the header declares.
-        bytes: usize,
-        /// The limit.
-        bytes_max: usize,
-        /// The stream to respond on.
-        stream: i16,
-    },
+    TooLong { bytes: usize, bytes_max: usize, stream: i16 },
     /// The connection ended within a frame.
     #[error("connection ended within a frame")]
     Truncated,
     /// The connection failed.
     #[error("connection failed: {kind}")]
-    Io {
-        /// The kind of I/O error.
-        kind: io::ErrorKind,
-    },
+    Io { kind: io::ErrorKind },
 }
 
 impl FramingError {

@@ -239,28 +239,20 @@ pub enum Statement {
 /// Why a request could not be decoded. The connection stays usable, because the start of the next
 /// frame is known.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RequestError {
     /// No request has this opcode.
     #[error("unknown opcode 0x{opcode:02x} of a request")]
-    UnknownOpcode {
-        /// The opcode.
-        opcode: u8,
-    },
+    UnknownOpcode { opcode: u8 },
     /// The body exceeds the limit and was discarded unread.
     #[error("request of {bytes} bytes is too long; the limit is {bytes_max}")]
-    TooLong {
-        /// The body's length.
-        bytes: usize,
-        /// The limit.
-        bytes_max: usize,
-    },
+    TooLong { bytes: usize, bytes_max: usize },
     /// The body could not be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
     /// The body ends too early.
     #[error("request ends {missing} bytes before the end of its {field}")]
     Truncated {
-        /// The incomplete field.
         field: &'static str,
         /// The number of missing bytes.
         missing: usize,
@@ -273,67 +265,34 @@ pub enum RequestError {
     },
     /// A field has an invalid negative length.
     #[error("invalid negative length {length} of a {field}")]
-    NegativeLength {
-        /// The field.
-        field: &'static str,
-        /// The length.
-        length: i32,
-    },
+    NegativeLength { field: &'static str, length: i32 },
     /// A string is not valid UTF-8.
     #[error("{field} is not UTF-8")]
-    NotUtf8 {
-        /// The field.
-        field: &'static str,
-    },
+    NotUtf8 { field: &'static str },
     /// A list exceeds its limit, which is higher than any client needs.
     #[error("{count} entries of {field}; the limit is {count_max}")]
-    TooMany {
-        /// The list.
-        field: &'static str,
-        /// The number of entries that the body declares.
-        count: u16,
-        /// The limit.
-        count_max: u16,
-    },
+    TooMany { field: &'static str, count: u16, count_max: u16 },
     /// No consistency level has this code.
     #[error("unknown consistency level {code}")]
-    UnknownConsistency {
-        /// The code.
-        code: u16,
-    },
+    UnknownConsistency { code: u16 },
     /// The request sets flags that its protocol version does not define.
     #[error("unknown flags 0x{flags:02x} in a request")]
-    UnknownFlags {
-        /// The unknown flags.
-        flags: u32,
-    },
+    UnknownFlags { flags: u32 },
     /// No kind of batch has this number.
     #[error("unknown kind of batch {kind}")]
-    UnknownBatchKind {
-        /// The number.
-        kind: u8,
-    },
+    UnknownBatchKind { kind: u8 },
     /// No kind of statement in a batch has this number.
     #[error("unknown kind of statement in a batch {kind}")]
-    UnknownStatementKind {
-        /// The number.
-        kind: u8,
-    },
+    UnknownStatementKind { kind: u8 },
     /// A batch sets the flag for named values, which the batch format cannot represent.
     #[error("values in a batch cannot have names")]
     NamedBatchValues,
     /// No event has this name.
     #[error("unknown event {name:?}")]
-    UnknownEvent {
-        /// The name.
-        name: String,
-    },
+    UnknownEvent { name: String },
     /// `STARTUP` requests a compression algorithm that `SUPPORTED` does not list.
     #[error("unknown compression {name:?}")]
-    UnknownCompression {
-        /// The requested algorithm.
-        name: String,
-    },
+    UnknownCompression { name: String },
 }
 
 impl Request {

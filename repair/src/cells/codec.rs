@@ -67,6 +67,7 @@ pub struct RowPart {
 /// Why a value cannot be decoded. No partial result is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum DecodeError {
     /// The input ends too early.
     #[error("truncated")]
@@ -81,10 +82,7 @@ pub enum DecodeError {
     },
     /// The checksum is valid, but the kind or the format version is not the expected one.
     #[error("unknown format {format:#04x}")]
-    UnknownFormat {
-        /// The first byte.
-        format: u8,
-    },
+    UnknownFormat { format: u8 },
     /// An unreadable operand was merged into the value. The readable parts can be salvaged.
     #[error("poisoned by an unreadable merge operand")]
     Poisoned,
@@ -105,10 +103,7 @@ pub enum DecodeError {
     Stamps,
     /// A flags byte has unknown bits set, or a part that needs content is empty.
     #[error("unknown content {holds:#04x}")]
-    UnknownContent {
-        /// The byte.
-        holds: u8,
-    },
+    UnknownContent { holds: u8 },
     /// The value contains data that one of its own tombstones covers.
     #[error("a cell is covered by the row's own tombstone")]
     Covered,

@@ -34,6 +34,7 @@ const FORMAT: u8 = 1;
 /// Why a value cannot be decoded. No partial result is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum DecodeError {
     /// The input ends too early.
     #[error("truncated")]
@@ -48,10 +49,7 @@ pub enum DecodeError {
     },
     /// The checksum is valid, but this build does not know the format.
     #[error("unknown format {format}")]
-    UnknownFormat {
-        /// The first byte.
-        format: u8,
-    },
+    UnknownFormat { format: u8 },
     /// The input continues after the end of the value.
     #[error("{len} trailing bytes")]
     TrailingBytes {
@@ -78,10 +76,7 @@ pub enum DecodeError {
     UncoveredDot,
     /// A version has an unknown marker tag.
     #[error("unknown marker {marker}")]
-    UnknownMarker {
-        /// The byte.
-        marker: u8,
-    },
+    UnknownMarker { marker: u8 },
     /// The columns of a version are not in ascending order.
     #[error("columns out of order")]
     ColumnsOutOfOrder,

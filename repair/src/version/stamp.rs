@@ -67,6 +67,7 @@ impl Stamped {
 /// Why a write was rejected. Nothing was written, and no dot was exposed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum StampError {
     /// The local row does not include the client's context. Fetch the row, then stamp again.
     #[error("the context names writes that this replica has not seen")]
@@ -76,19 +77,13 @@ pub enum StampError {
     Contested,
     /// The versions that the context covers differ in columns that the statement does not set.
     #[error("the versions of the row differ in columns {columns:?}: set them, or write all of it")]
-    BasesDiffer {
-        /// The ids of those columns, ascending.
-        columns: Vec<u32>,
-    },
+    BasesDiffer { columns: Vec<u32> },
     /// The row has the maximum number of siblings.
     #[error(
         "row has {siblings} siblings: read context(), then write USING CONTEXT; or move the data to a \
          table WITH conflict = 'merge' (docs/how-to/change-conflict-mode.md)"
     )]
-    TooManySiblings {
-        /// The current number of siblings.
-        siblings: usize,
-    },
+    TooManySiblings { siblings: usize },
     /// The row, or all rows that the write produces, would exceed the size limit.
     #[error(
         "the row would have {bytes} bytes with all its siblings: more than siblings.bytes_max; or \
@@ -100,20 +95,13 @@ pub enum StampError {
     },
     /// A collection column or its operand is malformed, or the result has too many elements.
     #[error("column {column}: {source}")]
-    Set {
-        /// The column's id.
-        column: u32,
-        /// What is wrong.
-        source: ValueError,
-    },
+    Set { column: u32, source: ValueError },
     /// A list index is out of bounds.
     #[error("column {column}: List index {index} out of bound, list has size {len}")]
     ListIndex {
-        /// The column's id.
         column: u32,
         /// The zero-based index.
         index: i32,
-        /// How many elements the list has.
         len: usize,
     },
     /// A column or an element of a merge table has the maximum number of concurrent values.
@@ -121,25 +109,16 @@ pub enum StampError {
         "a cell of the row has {values} concurrent values: write it without USING CONTEXT, or with \
          the context of a new read"
     )]
-    TooManyValues {
-        /// The current number of values.
-        values: usize,
-    },
+    TooManyValues { values: usize },
     /// A row of a merge table would have more than [`CELLS_MAX`] cells.
     #[error(
         "the row would have {cells} columns and collection elements, and a merge table allows \
          {CELLS_MAX}: store the elements as rows, or use a table WITH conflict = 'lww'"
     )]
-    TooManyCells {
-        /// How many cells it would have.
-        cells: usize,
-    },
+    TooManyCells { cells: usize },
     /// An increment would take a counter out of the range of `bigint`.
     #[error("column {column}: the counter would be out of the range of bigint")]
-    CounterRange {
-        /// The column's id.
-        column: u32,
-    },
+    CounterRange { column: u32 },
     /// The store has used up its dots for this row.
     #[error(transparent)]
     Counter(#[from] CounterOverflow),

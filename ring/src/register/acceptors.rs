@@ -26,19 +26,14 @@ pub struct Stores(Vec<StoreId>);
 /// Why a set of stores is not a valid acceptor set.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum StoresError {
     /// The number of stores is not 1, 3 or 5.
     #[error("a cluster has 1, 3 or 5 seeds, not {count}")]
-    Count {
-        /// How many were given.
-        count: usize,
-    },
+    Count { count: usize },
     /// A store is listed twice, for example because two seed addresses resolve to one node.
     #[error("store {store} is named twice among the seeds")]
-    Duplicate {
-        /// The store.
-        store: StoreId,
-    },
+    Duplicate { store: StoreId },
 }
 
 impl Stores {
@@ -164,19 +159,14 @@ impl Acceptors {
 /// Why an acceptor cannot be replaced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ReplaceError {
     /// The store to replace is not an acceptor.
     #[error("store {store} is not a seed of the cluster")]
-    NoAcceptor {
-        /// The store.
-        store: StoreId,
-    },
+    NoAcceptor { store: StoreId },
     /// The new store is already an acceptor.
     #[error("store {store} is already a seed of the cluster")]
-    AlreadyAcceptor {
-        /// The store.
-        store: StoreId,
-    },
+    AlreadyAcceptor { store: StoreId },
 }
 
 /// A deserialized acceptor set that no valid change can produce.

@@ -153,25 +153,17 @@ pub struct SeedList(Arc<[String]>);
 /// Why a list of seeds cannot form a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum SeedListError {
     /// The number of seeds is not 1, 3 or 5.
     #[error("a cluster has 1, 3 or 5 seeds, not {count}")]
-    Count {
-        /// How many were given.
-        count: usize,
-    },
+    Count { count: usize },
     /// A seed is listed twice.
     #[error("seed {seed} is listed twice")]
-    Duplicate {
-        /// The address.
-        seed: String,
-    },
+    Duplicate { seed: String },
     /// A seed address is too long.
     #[error("a seed address has at most {SEED_BYTES_MAX} bytes, not {bytes}")]
-    Length {
-        /// The length of the address.
-        bytes: usize,
-    },
+    Length { bytes: usize },
 }
 
 impl SeedList {

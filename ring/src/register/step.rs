@@ -64,6 +64,7 @@ pub enum Step<V: RegisterValue> {
 /// Why a proposal failed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ProposeError {
     /// Too few acceptors responded, or other proposers preempted every ballot.
     ///
@@ -72,9 +73,7 @@ pub enum ProposeError {
     /// [`Self::SeedsLost`].
     #[error("the seeds did not agree in {attempts} attempts")]
     NoAgreement {
-        /// How many ballots were tried.
         attempts: u32,
-        /// The acceptors that did not respond to the last ballot.
         silent: Vec<StoreId>,
         /// Whether an acceptor may have accepted the change, so that it can still be chosen.
         may_have_applied: bool,
@@ -82,25 +81,16 @@ pub enum ProposeError {
     /// The caller gave up.
     #[error("the change was abandoned after {attempts} attempts")]
     GivenUp {
-        /// How many ballots were tried.
         attempts: u32,
         /// Whether an acceptor may have accepted the change, so that it can still be chosen.
         may_have_applied: bool,
     },
     /// The change function broke its contract; nothing was sent.
     #[error("the change produced an invalid value: {flaw}")]
-    BadChange {
-        /// The violation.
-        flaw: BadChange,
-    },
+    BadChange { flaw: BadChange },
     /// A seed is configured with a different seed list. All seeds must use the same list.
     #[error("another seed has a different seed list: {}", seeds.as_slice().join(", "))]
-    SeedsDiffer {
-        /// The store of that seed.
-        store: StoreId,
-        /// Its list.
-        seeds: SeedList,
-    },
+    SeedsDiffer { store: StoreId, seeds: SeedList },
     /// A seed promised earlier to form a cluster with stores of which most have since been lost.
     /// Those stores may have formed it, so the operator must decide how to recover. If any node has
     /// a cached value, [reform](super::Proposer::reform) from that node. Otherwise the cluster
@@ -109,18 +99,10 @@ pub enum ProposeError {
         "a seed previously agreed to form a cluster of the stores {}, most of which are lost",
         listed(stores)
     )]
-    SeedsLost {
-        /// The store that made the promise.
-        store: StoreId,
-        /// The store set that it promised.
-        stores: Stores,
-    },
+    SeedsLost { store: StoreId, stores: Stores },
     /// Another reform won. Adopt its value, or start a new reform from it.
     #[error("a concurrent seed reform already started generation {generation}")]
-    AlreadyReformed {
-        /// Its generation.
-        generation: Generation,
-    },
+    AlreadyReformed { generation: Generation },
     /// A majority of the acceptors hold only values older than a chosen one, so their disks were
     /// rolled back undetected. Only a forced reform from the cached value recovers from this.
     #[error("most seeds have lost cluster metadata: run `starling seed reform`")]
@@ -146,27 +128,17 @@ fn listed(stores: &Stores) -> String {
 /// How a change function broke its contract.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum BadChange {
     /// The epoch is not the next one.
     #[error("expected metadata epoch {expected}, found {found}")]
-    Epoch {
-        /// The next epoch.
-        expected: u64,
-        /// The actual epoch.
-        found: u64,
-    },
+    Epoch { expected: u64, found: u64 },
     /// The value does not record the id of the change that produced it.
     #[error("the value does not record change {change}")]
-    Forgotten {
-        /// The change.
-        change: ChangeId,
-    },
+    Forgotten { change: ChangeId },
     /// The acceptors are not the previous set, the given set, or the result of one replacement.
     #[error("invalid acceptor set: {}", listed(found.now()))]
-    Acceptors {
-        /// The actual acceptors.
-        found: Acceptors,
-    },
+    Acceptors { found: Acceptors },
     /// The change function returned a rejection instead of creating the first value.
     #[error("the first value was refused")]
     Refused,

@@ -33,19 +33,14 @@ const SUSPECT_PAUSE_FACTOR: u32 = 3;
 
 /// Why a client is not logged in.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum LoginError {
     /// The role does not exist or has another password. The client does not learn which.
     #[error("Provided username {user} and/or password are incorrect")]
-    Wrong {
-        /// The name that the client sent.
-        user: String,
-    },
+    Wrong { user: String },
     /// The password is right, but the role lacks LOGIN.
     #[error("{user} is not permitted to log in")]
-    NoLogin {
-        /// The role.
-        user: String,
-    },
+    NoLogin { user: String },
     /// Too many passwords wait to be hashed.
     #[error("too many passwords are waiting to be checked on this node: try again")]
     Overloaded,

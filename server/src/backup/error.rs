@@ -13,38 +13,27 @@ use crate::store::engine::EngineError;
 /// Why a backup failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum BackupError {
     /// The path is relative, is the root, contains `..` or is too long.
     #[error("{folder} is not a plain absolute path: name a new folder on the disk of each node")]
-    NotAbsolute {
-        /// The requested path.
-        folder: String,
-    },
+    NotAbsolute { folder: String },
     /// The path exists and is not a directory of backup parts.
     #[error("{} already exists: name a new folder", path.display())]
-    Exists {
-        /// The existing path.
-        path: PathBuf,
-    },
+    Exists { path: PathBuf },
     /// The directory already has a finished or unfinished part from this node.
     #[error(
         "{} already exists: name a new folder, or use --resume to finish that backup",
         path.display()
     )]
-    Begun {
-        /// The part.
-        path: PathBuf,
-    },
+    Begun { path: PathBuf },
     /// Hard links to the store cannot be made in the directory.
     #[error(
         "{} is not on the same mount as the data directory, so it cannot hold hard links: name a \
          folder inside the data directory, or write a tar archive with `starling backup -`",
         path.display()
     )]
-    OtherMount {
-        /// The directory.
-        path: PathBuf,
-    },
+    OtherMount { path: PathBuf },
     /// The node is fenced: it may hold rows that were deleted, and lack others.
     #[error("the node is recovering rows from the other replicas: wait until it is ready")]
     Recovering,
@@ -72,10 +61,7 @@ pub enum BackupError {
          other node has",
         nodes.join(", ")
     )]
-    Down {
-        /// Their internode addresses.
-        nodes: Vec<String>,
-    },
+    Down { nodes: Vec<String> },
     /// Some nodes failed to make their copy.
     #[error(
         "the backup is incomplete, because some nodes made no copy: {}. Fix the cause, and run \
@@ -83,12 +69,7 @@ pub enum BackupError {
         nodes.join("; "),
         if *can_resume { " with --resume" } else { "" }
     )]
-    Failed {
-        /// The address and the error of each such node.
-        nodes: Vec<String>,
-        /// Whether other nodes have finished their parts and keep them.
-        can_resume: bool,
-    },
+    Failed { nodes: Vec<String>, can_resume: bool },
     /// Ring partitions moved during the backup, so rows may be missing from all copies.
     #[error("partitions moved between nodes during the backup: take another backup")]
     Moved,
@@ -100,25 +81,16 @@ pub enum BackupError {
     Unsupported(#[from] UnsupportedFeature),
     /// No node has a part in the directory.
     #[error("no node has a backup in {folder}: see `starling backup --list`")]
-    NoBackup {
-        /// The requested directory.
-        folder: String,
-    },
+    NoBackup { folder: String },
     /// The parts of some nodes cannot be exported.
     #[error(
         "the backup lacks the part of {}: use --accept-missing to fetch the other parts",
         nodes.join(", ")
     )]
-    MissingParts {
-        /// The addresses of those nodes.
-        nodes: Vec<String>,
-    },
+    MissingParts { nodes: Vec<String> },
     /// A directory that is named like a part has other content.
     #[error("{} is not a file of a backup, so nothing was deleted", path.display())]
-    Foreign {
-        /// The first such file.
-        path: PathBuf,
-    },
+    Foreign { path: PathBuf },
     /// The node does not know the export or the file.
     #[error("the node has restarted or has given up this backup: run the command again")]
     NoExport,
@@ -138,18 +110,8 @@ pub enum BackupError {
     NoKey,
     /// A node did not respond to a request for its files.
     #[error("{node}: {why}")]
-    Unreachable {
-        /// Its internode address.
-        node: SocketAddr,
-        /// The cause.
-        why: String,
-    },
+    Unreachable { node: SocketAddr, why: String },
     /// A node could not execute a request for its files.
     #[error("{node}: {why}")]
-    AtNode {
-        /// Its internode address.
-        node: SocketAddr,
-        /// Its error.
-        why: String,
-    },
+    AtNode { node: SocketAddr, why: String },
 }

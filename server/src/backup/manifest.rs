@@ -104,56 +104,32 @@ pub(super) struct ManifestHeader {
 /// Why a part of a backup cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum PartError {
     /// A file operation failed.
     #[error("cannot {doing} {}: {source}", path.display())]
-    Io {
-        /// The operation.
-        doing: &'static str,
-        /// The file or directory.
-        path: PathBuf,
-        /// The operating system's error.
-        source: io::Error,
-    },
+    Io { doing: &'static str, path: PathBuf, source: io::Error },
     /// The manifest is corrupt, or a file does not match its digest.
     #[error("{} is damaged", path.display())]
-    Damaged {
-        /// The file.
-        path: PathBuf,
-    },
+    Damaged { path: PathBuf },
     /// The metadata cannot be decoded, for example because a later release wrote it.
     #[error("{}: {source}", path.display())]
-    Metadata {
-        /// The file.
-        path: PathBuf,
-        /// The decoding error.
-        source: DecodeError,
-    },
+    Metadata { path: PathBuf, source: DecodeError },
     /// A later release wrote the manifest.
     #[error("{} has format {found}, this release reads {FORMAT}", path.display())]
-    Newer {
-        /// The manifest.
-        path: PathBuf,
-        /// Its format version.
-        found: u32,
-    },
+    Newer { path: PathBuf, found: u32 },
     /// A file is missing.
     #[error("{} is missing: copy the whole folder", path.display())]
-    Missing {
-        /// The file.
-        path: PathBuf,
-    },
+    Missing { path: PathBuf },
     /// A file's length differs from that in the manifest.
     #[error(
         "{} has {found} bytes instead of {wanted}: copy the whole folder again",
         path.display()
     )]
     Length {
-        /// The file.
         path: PathBuf,
         /// The actual length in bytes.
         found: u64,
-        /// The length in the manifest.
         wanted: u64,
     },
 }

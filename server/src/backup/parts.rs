@@ -43,51 +43,33 @@ const TABLE_BYTES: usize = 8;
 /// Why a set of directories is not a usable backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum PartsError {
     /// A directory is not a part, or the part is incomplete.
     #[error(transparent)]
     Part(#[from] PartError),
     /// A directory contains no part.
     #[error("{} contains no backup part", folder.display())]
-    None {
-        /// The directory.
-        folder: PathBuf,
-    },
+    None { folder: PathBuf },
     /// Two parts are from different clusters.
     #[error("{} and {} are from different clusters", one.display(), other.display())]
-    Clusters {
-        /// A part.
-        one: PathBuf,
-        /// The other part.
-        other: PathBuf,
-    },
+    Clusters { one: PathBuf, other: PathBuf },
     /// Two parts are from the same node.
     #[error("{} and {} are from the same node: omit the older one", one.display(), other.display())]
-    Twice {
-        /// A part.
-        one: PathBuf,
-        /// The other part.
-        other: PathBuf,
-    },
+    Twice { one: PathBuf, other: PathBuf },
     /// The parts of some nodes are missing.
     #[error(
         "missing backup part of {}: copy it from that machine, or use --accept-missing to \
          restore without the writes that no other node had",
         nodes.join(", ")
     )]
-    Missing {
-        /// The addresses of those nodes.
-        nodes: Vec<String>,
-    },
+    Missing { nodes: Vec<String> },
     /// The copies are so far apart that rows deleted and purged between them would reappear.
     #[error(
         "the parts were made {hours} hours apart, so rows deleted in between may reappear: use \
          parts from a single backup"
     )]
-    Apart {
-        /// The time between the first and the last copy.
-        hours: i64,
-    },
+    Apart { hours: i64 },
     /// Ring partitions moved during the backup, so rows may be missing from all parts.
     #[error(
         "partitions moved between nodes while the parts were made, so rows may be missing: take \
@@ -96,32 +78,17 @@ pub enum PartsError {
     Moved,
     /// A copy of a store cannot be read.
     #[error("{}: {source}", part.display())]
-    Store {
-        /// The part.
-        part: PathBuf,
-        /// The engine's error.
-        source: EngineError,
-    },
+    Store { part: PathBuf, source: EngineError },
     /// The logged batches of a part cannot be read.
     #[error(
         "cannot read the batch log of {}: {why}. Copy the part again, or use --accept-missing to \
          restore without the logged batches that no other node had",
         part.display()
     )]
-    BatchLog {
-        /// The part.
-        part: PathBuf,
-        /// The cause.
-        why: String,
-    },
+    BatchLog { part: PathBuf, why: String },
     /// A row is corrupt.
     #[error("{} has a damaged row in {table}", part.display())]
-    Row {
-        /// The part.
-        part: PathBuf,
-        /// The qualified table name.
-        table: String,
-    },
+    Row { part: PathBuf, table: String },
 }
 
 /// The parts of a backup.

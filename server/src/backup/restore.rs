@@ -101,68 +101,42 @@ pub struct RestorePlan {
 /// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RestoreError {
     /// The backup has no such table.
     #[error("the backup has no {wanted}")]
-    NotInBackup {
-        /// A description of the requested tables.
-        wanted: String,
-    },
+    NotInBackup { wanted: String },
     /// The target name is invalid or reserved.
     #[error(
         "invalid keyspace or table name {name:?}: expected letters, digits and underscores, at \
          most {KEYSPACE_BYTES_MAX} for a keyspace and {TABLE_BYTES_MAX} for a table, outside the \
          system keyspaces"
     )]
-    Name {
-        /// The name.
-        name: String,
-    },
+    Name { name: String },
     /// The existing table is incompatible with the backup.
     #[error(
         "table {into} is incompatible with the backup: {why}. Alter or drop it, or restore into \
          another table with --into"
     )]
-    SchemaMismatch {
-        /// The existing table.
-        into: String,
-        /// The difference.
-        why: SchemaMismatch,
-    },
+    SchemaMismatch { into: String, why: SchemaMismatch },
     /// The rows need other column ids, and the sender is of a release that cannot renumber them.
     #[error("table {into} has other column ids than in the backup: use a newer `starling restore`")]
-    CannotRenumber {
-        /// The existing table.
-        into: String,
-    },
+    CannotRenumber { into: String },
     /// An existing user-defined type is incompatible with the backup.
     #[error(
         "type {kind} has other fields than in the backup. Drop it, or restore into another \
          keyspace with --into"
     )]
-    OtherType {
-        /// The existing type.
-        kind: String,
-    },
+    OtherType { kind: String },
     /// The backup is so old that rows deleted and purged since then would reappear.
     #[error(
         "this backup of table {into} is {days} days old, so rows deleted from the table since \
          then may reappear. TRUNCATE it first, or restore into another table with --into"
     )]
-    TooOld {
-        /// The table.
-        into: String,
-        /// The age of the backup.
-        days: i64,
-    },
+    TooOld { into: String, days: i64 },
     /// The schema could not be changed.
     #[error("cannot create {what}: {why}")]
-    NotMade {
-        /// The keyspace, the type, the table or the roles.
-        what: String,
-        /// The error from the metadata register.
-        why: ProposeFailure,
-    },
+    NotMade { what: String, why: ProposeFailure },
     /// The cluster cannot have the roles of the backup.
     #[error("cannot create the roles of the backup: {0}")]
     Roles(AccessError),

@@ -18,31 +18,17 @@ pub struct Layers {
 
 /// Why a configuration is refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ConfigError {
     /// The file is not valid TOML, or has an unknown key or an invalid value.
     #[error("{file}: {why}")]
-    File {
-        /// The file's name.
-        file: String,
-        /// What is wrong, with line and column.
-        why: String,
-    },
+    File { file: String, why: String },
     /// An environment variable or a flag has an unknown key or an invalid value.
     #[error("{origin}: {why}")]
-    Setting {
-        /// The variable or the flag.
-        origin: String,
-        /// What is wrong.
-        why: String,
-    },
+    Setting { origin: String, why: String },
     /// A value is well-formed but fails validation.
     #[error("{key}: {why}")]
-    Refused {
-        /// The key.
-        key: &'static str,
-        /// Why the value is not allowed.
-        why: String,
-    },
+    Refused { key: &'static str, why: String },
 }
 
 /// The prefix of the environment variables that set configuration keys.

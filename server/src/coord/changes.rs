@@ -22,16 +22,14 @@ pub struct ChangesPage {
 
 /// Why a read of the change stream has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ChangesError {
     /// Retention has removed entries that the consumer has not read.
     #[error(
         "change position is too old: {node} has removed later changes (cdc.retention, \
          cdc.bytes_max); take a new position and read the table again"
     )]
-    TooOld {
-        /// The name of the node.
-        node: String,
-    },
+    TooOld { node: String },
     /// All logs that had some write may be gone.
     #[error(
         "change position has lost its logs: too many nodes have lost their disks or were removed \
@@ -43,24 +41,10 @@ pub enum ChangesError {
         "not all nodes have confirmed cdc = true, so a new position needs all of them: start or \
          remove {nodes}"
     )]
-    Unconfirmed {
-        /// The names of the members that have not responded.
-        nodes: String,
-        /// The number of members.
-        required: u32,
-        /// The number that have responded.
-        alive: u32,
-    },
+    Unconfirmed { nodes: String, required: u32, alive: u32 },
     /// The members that have not responded could have all logs of a later write.
     #[error("too few nodes have responded for a new change position: start {nodes}, or try again")]
-    TooFewLogs {
-        /// The names of the members that have not responded.
-        nodes: String,
-        /// The number of members that must respond.
-        required: u32,
-        /// The number that have responded.
-        alive: u32,
-    },
+    TooFewLogs { nodes: String, required: u32, alive: u32 },
     /// The page needs too much memory, or the table has changed.
     #[error(transparent)]
     Read(#[from] ReadError),

@@ -14,27 +14,14 @@ use crate::replica::ReceiptError;
 /// Why a write was not acknowledged.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum WriteError {
     /// Too few replicas are live. Nothing was written.
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
-    Unavailable {
-        /// The requested consistency level.
-        level: Consistency,
-        /// The number of replicas that the level requires.
-        required: u32,
-        /// The number of live replicas.
-        alive: u32,
-    },
+    Unavailable { level: Consistency, required: u32, alive: u32 },
     /// Too few replicas acknowledged in time. The write may have been applied.
     #[error("{received} of {required} replicas acknowledged in time for consistency {level}")]
-    Timeout {
-        /// The requested consistency level.
-        level: Consistency,
-        /// The number of acknowledgements received.
-        received: u32,
-        /// The number of acknowledgements required.
-        required: u32,
-    },
+    Timeout { level: Consistency, received: u32, required: u32 },
     /// The statement cannot be applied to the row's current state. Nothing was written.
     #[error(transparent)]
     Invalid(#[from] RowError),
@@ -69,45 +56,30 @@ pub enum WriteError {
          with this key when that node is back, or take a new key if no earlier attempt may have \
          counted"
     )]
-    KeyReplicaDown {
-        /// The requested consistency level.
-        level: Consistency,
-        /// The name of the replica.
-        node: String,
-    },
+    KeyReplicaDown { level: Consistency, node: String },
 }
 
 /// Why a statement cannot be applied to a row. This is [`StampError`] without the case that only
 /// concerns one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RowError {
     /// The versions that the context covers differ in columns that the statement does not set.
     #[error("the versions of the row differ in columns that the statement does not set")]
-    BasesDiffer {
-        /// The ids of those columns.
-        columns: Vec<u32>,
-    },
+    BasesDiffer { columns: Vec<u32> },
     /// The row has the maximum number of siblings.
     #[error("{}", StampError::TooManySiblings { siblings: *siblings })]
-    TooManySiblings {
-        /// The row's number of siblings.
-        siblings: usize,
-    },
+    TooManySiblings { siblings: usize },
     /// The elements cannot be added to a collection.
     #[error("cannot add the elements to the collection in column {column}")]
-    Set {
-        /// The column's id.
-        column: u32,
-    },
+    Set { column: u32 },
     /// A list index is out of bounds.
     #[error("List index {index} out of bound, list has size {len}")]
     ListIndex {
-        /// The column's id.
         column: u32,
         /// The zero-based index.
         index: i32,
-        /// The length of the list.
         len: usize,
     },
     /// A counter in the context is so large that the next dot would overflow.
@@ -121,25 +93,16 @@ pub enum RowError {
     },
     /// A cell of a merge table has the maximum number of concurrent values.
     #[error("{}", StampError::TooManyValues { values: *values })]
-    TooManyValues {
-        /// The cell's number of values.
-        values: usize,
-    },
+    TooManyValues { values: usize },
     /// An increment would take a counter out of the range of `bigint`.
     #[error("the counter in column {column} would be out of the range of bigint")]
-    CounterRange {
-        /// The column's id.
-        column: u32,
-    },
+    CounterRange { column: u32 },
     /// The idempotency key of an increment cannot be used.
     #[error(transparent)]
     Receipt(ReceiptError),
     /// A row of a merge table would have too many cells.
     #[error("{}", StampError::TooManyCells { cells: *cells })]
-    TooManyCells {
-        /// How many cells it would have.
-        cells: usize,
-    },
+    TooManyCells { cells: usize },
 }
 
 impl RowError {
@@ -220,15 +183,11 @@ impl WriteError {
 /// Why a logged batch did not complete.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum BatchError {
     /// A CQL partition cannot be written. Nothing was written.
     #[error("{error}")]
-    Refused {
-        /// The cause.
-        error: WriteError,
-        /// One of the tables that the failed write touches.
-        table: Arc<Table>,
-    },
+    Refused { error: WriteError, table: Arc<Table> },
     /// No other live node can store the batch log. Nothing was written.
     #[error("{0}, or use an UNLOGGED batch")]
     Unsupported(#[from] UnsupportedFeature),
@@ -254,19 +213,13 @@ pub enum BatchError {
     Contended,
     /// No node has the log. Nothing was written.
     #[error("too few nodes could store the batch log: nothing was written")]
-    NotLogged {
-        /// The number of nodes that should have stored the log.
-        needed: usize,
-    },
+    NotLogged { needed: usize },
     /// Too few nodes confirmed the log in time, but one may have it and replay it.
     #[error(
         "too few nodes confirmed the batch log in time: the batch may still be applied, entirely \
          or not at all"
     )]
-    InDoubt {
-        /// The number of nodes that should have stored the log.
-        needed: usize,
-    },
+    InDoubt { needed: usize },
     /// The batch was logged but did not finish in time. A replay will apply all of it.
     #[error(
         "{received} of {required} replicas of a partition acknowledged in time for consistency \
@@ -274,15 +227,11 @@ pub enum BatchError {
          written)"
     )]
     Unfinished {
-        /// The requested consistency level.
         level: Consistency,
         /// The number of acknowledgements received for the first CQL partition that failed.
         received: u32,
-        /// The number of acknowledgements required.
         required: u32,
-        /// The number of CQL partitions that were written.
         done: usize,
-        /// The number of CQL partitions in the batch.
         partitions: usize,
     },
 }
@@ -324,37 +273,17 @@ impl From<PlacementError> for ReadError {
 /// Why a read failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ReadError {
     /// Too few replicas are live.
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
-    Unavailable {
-        /// The requested consistency level.
-        level: Consistency,
-        /// The number of replicas that the level requires.
-        required: u32,
-        /// The number of live replicas.
-        alive: u32,
-    },
+    Unavailable { level: Consistency, required: u32, alive: u32 },
     /// Too few replicas responded in time.
     #[error("{received} of {required} replicas answered in time for consistency {level}")]
-    Timeout {
-        /// The requested consistency level.
-        level: Consistency,
-        /// The number of responses received.
-        received: u32,
-        /// The number of responses required.
-        required: u32,
-    },
+    Timeout { level: Consistency, received: u32, required: u32 },
     /// The reachable nodes lack some of the writes that the client's context covers.
     #[error("no live replica has all writes that the context has seen")]
-    Behind {
-        /// The requested consistency level.
-        level: Consistency,
-        /// The number of responses received.
-        received: u32,
-        /// The number of responses required.
-        required: u32,
-    },
+    Behind { level: Consistency, received: u32, required: u32 },
     /// The table was truncated, dropped or replaced since the statement was planned. The statement
     /// must be planned again.
     #[error("the table has changed since the statement was planned")]
@@ -364,17 +293,11 @@ pub enum ReadError {
         "a row of about {bytes} bytes is too large to send between nodes: delete the row or some \
          of its collection elements, or raise internode.frame_bytes_max on all nodes"
     )]
-    TooLarge {
-        /// The size of the response that contains the row.
-        bytes: u32,
-    },
+    TooLarge { bytes: u32 },
     /// The memory for large rows was not free in time.
     #[error("overloaded: too many reads of large rows or pages are waiting for memory")]
     Overloaded,
     /// The read needs more memory than was reserved. The coordinator then reads again.
     #[error("the read needs at least {bytes} bytes of memory")]
-    OverLimit {
-        /// The size at which it has stopped.
-        bytes: usize,
-    },
+    OverLimit { bytes: usize },
 }

@@ -23,15 +23,11 @@ pub struct Frame {
 
 /// Why a frame cannot be read. Any such error closes the connection.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CodecError {
     /// The declared length exceeds the limit.
     #[error("frame of {len} bytes exceeds internode.frame_bytes_max ({max} bytes)")]
-    TooLong {
-        /// The declared length.
-        len: usize,
-        /// The limit.
-        max: usize,
-    },
+    TooLong { len: usize, max: usize },
     /// A checksum does not match.
     #[error("frame checksum mismatch")]
     Checksum,

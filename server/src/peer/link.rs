@@ -49,11 +49,11 @@ const FLUSH_PAUSE: Duration = Duration::from_millis(10);
 
 /// Why a call got no response.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CallError {
     /// The peer never received the request.
     #[error("not sent: {why}")]
     NotSent {
-        /// The reason.
         why: Arc<str>,
         /// Whether the peer's host refused or reset the connection, so no process is listening.
         nobody_listens: bool,

@@ -438,25 +438,17 @@ pub enum PeerAnswer {
 
 /// Why a node rejected a request. Nothing was done.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum Refusal {
     /// The node is not a replica of the row in its metadata epoch.
     #[error("not a replica of the row in epoch {epoch}")]
-    NotReplica {
-        /// The rejecting node's metadata epoch.
-        epoch: u64,
-    },
+    NotReplica { epoch: u64 },
     /// The node does not know the table, even after fetching the sender's metadata.
     #[error("unknown table {table}")]
-    UnknownTable {
-        /// The table id.
-        table: u32,
-    },
+    UnknownTable { table: u32 },
     /// The row state was read or created too long ago.
     #[error("the request is too old: the row was read {age_us} microseconds ago")]
-    Stale {
-        /// Its age.
-        age_us: i64,
-    },
+    Stale { age_us: i64 },
     /// Too many requests are queued.
     #[error("overloaded")]
     Overloaded,
@@ -474,10 +466,7 @@ pub enum Refusal {
     StoreFailed,
     /// The table was truncated or dropped. The request's rows are gone, even if some were written.
     #[error("the table was truncated or dropped in epoch {epoch}")]
-    TableEnded {
-        /// The rejecting node's metadata epoch.
-        epoch: u64,
-    },
+    TableEnded { epoch: u64 },
     /// The node's stand-in quota is used up.
     #[error("no space left for rows of other nodes")]
     NoStandIn,
@@ -486,17 +475,11 @@ pub enum Refusal {
     Fenced,
     /// The response to a read would exceed the internode message limit.
     #[error("the response of {bytes} bytes is too large to send")]
-    TooLarge {
-        /// The size of the response.
-        bytes: u64,
-    },
+    TooLarge { bytes: u64 },
     /// A read exceeds the limit of [`PeerRequest::ReadLarge`], or is large and was not sent as that.
     /// Needs `Feature::LargeRows`.
     #[error("the read needs at least {bytes} bytes")]
-    OverLimit {
-        /// The size at which the read has stopped.
-        bytes: u64,
-    },
+    OverLimit { bytes: u64 },
 }
 
 /// The head of a frame.

@@ -62,18 +62,14 @@ pub enum Proposed {
 
 /// Why a proposal failed, as far as this node knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ProposeFailure {
     /// The change is not valid for the current metadata. Nothing was changed.
     #[error(transparent)]
     Refused(#[from] ChangeError),
     /// Too few acceptors responded.
     #[error("{why}; reads and writes of rows still work")]
-    NoAgreement {
-        /// The cause, such as which acceptors did not respond.
-        why: String,
-        /// Whether the change may still take effect.
-        may_have_applied: bool,
-    },
+    NoAgreement { why: String, may_have_applied: bool },
     /// This node is not part of a cluster yet.
     #[error("the cluster is not formed yet")]
     NotFormed,

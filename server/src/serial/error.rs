@@ -10,17 +10,11 @@ use crate::coord::RowError;
 
 /// Why a conditional statement has no result. Nothing was written, unless the variant says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum SerialError {
     /// Too few replicas are live.
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
-    Unavailable {
-        /// SERIAL, or the statement's own level.
-        level: Consistency,
-        /// The number of replicas that the level requires.
-        required: u32,
-        /// The number of live replicas.
-        alive: u32,
-    },
+    Unavailable { level: Consistency, required: u32, alive: u32 },
     /// A member runs an earlier release. The message names it.
     #[error("{0}")]
     Unsupported(String),
@@ -50,32 +44,19 @@ pub enum SerialError {
         "the outcome of the conditional statement is unknown, because too few replicas confirmed \
          it: read the row at SERIAL"
     )]
-    Unknown {
-        /// The number of replicas in a quorum.
-        required: u32,
-    },
+    Unknown { required: u32 },
     /// The proposer did not respond. It may have applied the statement, or may still receive it.
     #[error(
         "the outcome of the conditional statement is unknown, because the key's proposer did not \
          respond: read the row at SERIAL"
     )]
-    NoResponse {
-        /// The number of replicas in a quorum.
-        required: u32,
-    },
+    NoResponse { required: u32 },
     /// The statement was applied at a quorum, but its own level was not met in time.
     #[error(
         "the statement was applied, but only {received} of {required} replicas acknowledged in \
          time for consistency {level}"
     )]
-    LevelNotMet {
-        /// The statement's level.
-        level: Consistency,
-        /// The number of acknowledgements received.
-        received: u32,
-        /// The number of acknowledgements required.
-        required: u32,
-    },
+    LevelNotMet { level: Consistency, received: u32, required: u32 },
     /// The memory for the statement's rows was not free in time.
     #[error("too many statements on large rows are waiting for memory")]
     Overloaded,

@@ -89,32 +89,20 @@ pub trait Mutation: Send + 'static {
 /// Why a mutation has no result.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CommitError {
     /// The queue is full; the mutation was not applied.
     #[error("{queued} writes of {queued_bytes} bytes are already waiting")]
-    Overloaded {
-        /// The number of queued mutations.
-        queued: usize,
-        /// Their total size.
-        queued_bytes: usize,
-    },
+    Overloaded { queued: usize, queued_bytes: usize },
     /// The disk is nearly full; the mutation was not applied.
     #[error("the disk is full: {free_bytes} bytes are free, {kept_bytes} are reserved")]
-    NoSpace {
-        /// The free disk space.
-        free_bytes: u64,
-        /// The space that such writes must leave free.
-        kept_bytes: u64,
-    },
+    NoSpace { free_bytes: u64, kept_bytes: u64 },
     /// The loop has ended; the mutation was not applied.
     #[error("the store no longer accepts writes")]
     Stopped,
     /// The commit of this mutation's group failed.
     #[error("the write may be lost: {source}")]
-    Failed {
-        /// The engine's error.
-        source: EngineError,
-    },
+    Failed { source: EngineError },
     /// The loop ended without reporting a result.
     #[error("the write may be lost: the store has stopped")]
     Lost,

@@ -28,25 +28,18 @@ pub trait Directory: Send + 'static {
 /// Why a data directory cannot be locked.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum DirectoryError {
     /// Another process holds the lock.
     #[error("{} is in use by {}", path.display(), holder(*pid))]
     Held {
-        /// The data directory.
         path: PathBuf,
         /// The id of that process, if it has written it to the lock file yet.
         pid: Option<u32>,
     },
     /// A file operation failed.
     #[error("cannot open the data directory {}: {reason}", path.display())]
-    Io {
-        /// The data directory.
-        path: PathBuf,
-        /// The kind of error.
-        kind: io::ErrorKind,
-        /// The operating system's message.
-        reason: String,
-    },
+    Io { path: PathBuf, kind: io::ErrorKind, reason: String },
 }
 
 fn holder(pid: Option<u32>) -> String {

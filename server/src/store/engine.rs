@@ -114,15 +114,11 @@ pub enum Recovery {
 /// Why a store operation failed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum EngineError {
     /// The disk is (nearly) full; nothing was written.
     #[error("the disk is full: {free_bytes} bytes are free, {kept_bytes} are reserved")]
-    NoSpace {
-        /// The free disk space.
-        free_bytes: u64,
-        /// The space that must stay free after this commit.
-        kept_bytes: u64,
-    },
+    NoSpace { free_bytes: u64, kept_bytes: u64 },
     /// Data on disk is corrupt.
     #[error("the store is damaged: {reason}")]
     Corrupt {
@@ -131,25 +127,14 @@ pub enum EngineError {
     },
     /// A file operation failed.
     #[error("the disk failed: {reason}")]
-    Io {
-        /// The kind of error.
-        kind: io::ErrorKind,
-        /// The engine's message.
-        reason: String,
-    },
+    Io { kind: io::ErrorKind, reason: String },
     /// A file of a backup could not be fetched from its object store.
     #[error("{reason}")]
-    Unfetched {
-        /// The object and the cause.
-        reason: String,
-    },
+    Unfetched { reason: String },
     /// The WAL could not be written or synced. Its state on disk is unknown, even if a retry
     /// succeeds. The process must exit.
     #[error("the log could not be synced: {reason}")]
-    SyncFailed {
-        /// The engine's message.
-        reason: String,
-    },
+    SyncFailed { reason: String },
     /// A read of [`Tier::Cache`] needs the disk. This says nothing about the row.
     #[error("the data is not cached")]
     NotCached,

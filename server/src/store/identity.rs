@@ -57,23 +57,14 @@ const FIRST_EPOCH: u64 = 1;
 /// Why the identity of a store cannot be determined.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum IdentityError {
     /// A later release wrote the data directory.
     #[error("the data directory has format {found}; this release knows formats up to {known}")]
-    NewerFormat {
-        /// The format found.
-        found: u32,
-        /// The newest format that this release supports.
-        known: u32,
-    },
+    NewerFormat { found: u32, known: u32 },
     /// The identity file and the rows belong to different nodes: two data directories were mixed.
     #[error("the file `identity` belongs to node {file}, but the rows to node {rows}")]
-    TwoNodes {
-        /// The host in the file.
-        file: HostId,
-        /// The host in the rows.
-        rows: HostId,
-    },
+    TwoNodes { file: HostId, rows: HostId },
     /// The disk failed.
     #[error(transparent)]
     Engine(#[from] EngineError),

@@ -32,36 +32,16 @@ const BODY_BYTES_MAX: u64 = 64 << 20;
 pub(crate) enum AdminError {
     /// The node did not respond.
     #[error("cannot reach {node}: {why}")]
-    Unreachable {
-        /// The node's address.
-        node: String,
-        /// What went wrong.
-        why: String,
-    },
+    Unreachable { node: String, why: String },
     /// The node rejected the request.
     #[error("{node}: {message}")]
-    Refused {
-        /// The node's address.
-        node: String,
-        /// The node's error message.
-        message: String,
-    },
+    Refused { node: String, message: String },
     /// The node is temporarily unavailable (HTTP 503 or 429).
     #[error("{node}: {message}")]
-    Busy {
-        /// The node's address.
-        node: String,
-        /// The node's error message.
-        message: String,
-    },
+    Busy { node: String, message: String },
     /// The response could not be parsed.
     #[error("invalid response from {node}: {why}")]
-    Malformed {
-        /// The node's address.
-        node: String,
-        /// What is wrong.
-        why: String,
-    },
+    Malformed { node: String, why: String },
     /// The options for TLS and login are invalid or insufficient.
     #[error(transparent)]
     Access(#[from] AccessError),

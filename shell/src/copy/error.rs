@@ -56,33 +56,16 @@ pub(crate) enum CopyError {
         "the header has only one column, {header}: if its fields are separated by {found:?}, use \
          WITH DELIMITER = '{found}'"
     )]
-    Delimiter {
-        /// The first line.
-        header: String,
-        /// The likely delimiter.
-        found: char,
-    },
+    Delimiter { header: String, found: char },
     /// The file has bytes that are invalid in its encoding.
     #[error("{file} is not valid {encoding}")]
-    Encoding {
-        /// Its name.
-        file: String,
-        /// The expected encoding.
-        encoding: &'static str,
-    },
+    Encoding { file: String, encoding: &'static str },
     /// The first line is not a valid header for the table.
     #[error(
         "the first line has '{column}', which is not a column of {table}: expected names from \
          {columns}; use SKIPROWS to skip lines above the header, or SKIPCOLS to skip columns"
     )]
-    Header {
-        /// The unknown name in the first line.
-        column: String,
-        /// The table.
-        table: String,
-        /// The columns that it has.
-        columns: String,
-    },
+    Header { column: String, table: String, columns: String },
     /// The file is not text.
     #[error("{file} is {format}")]
     Binary { file: String, format: &'static str },
@@ -130,13 +113,9 @@ pub(crate) enum CopyError {
         first.as_ref().map_or_else(String::new, |reason| format!("\nfirst failure: {reason}"))
     )]
     SomeFailed {
-        /// How many.
         failed: u64,
-        /// The error file.
         file: String,
-        /// The options needed to import the error file.
         options: String,
-        /// The target table.
         table: String,
         /// The reason for the first failure in this run, if any.
         first: Option<String>,

@@ -45,18 +45,10 @@ impl Direction {
 pub(crate) enum FormError {
     /// An unexpected token.
     #[error("expected {wanted} instead of {found}; {FORM}")]
-    Expected {
-        /// What was expected.
-        wanted: &'static str,
-        /// What was found.
-        found: String,
-    },
+    Expected { wanted: &'static str, found: String },
     /// A quote is not closed.
     #[error("{quote} is not closed")]
-    Open {
-        /// The quotation mark.
-        quote: char,
-    },
+    Open { quote: char },
     /// An option is unknown or has an invalid value.
     #[error(transparent)]
     Option(#[from] OptionError),

@@ -84,34 +84,16 @@ pub(crate) enum OptionError {
         "COPY {way} has no option {name}; valid options are {known}",
         known = known(way).join(", ")
     )]
-    Unknown {
-        /// The option.
-        name: String,
-        /// TO or FROM.
-        way: &'static str,
-    },
+    Unknown { name: String, way: &'static str },
     /// The option was given twice.
     #[error("{name} is given twice")]
-    Twice {
-        /// The option.
-        name: String,
-    },
+    Twice { name: String },
     /// The option's value is invalid.
     #[error("{name} must be {wanted}, not '{value}'")]
-    Value {
-        /// The option.
-        name: String,
-        /// The accepted values.
-        wanted: &'static str,
-        /// The value given.
-        value: String,
-    },
+    Value { name: String, wanted: &'static str, value: String },
     /// An option conflicts with another option, or with the direction or the file.
     #[error("{why}")]
-    Together {
-        /// A description of the conflict.
-        why: &'static str,
-    },
+    Together { why: &'static str },
 }
 
 /// Options for both directions.

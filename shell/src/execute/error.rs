@@ -27,12 +27,7 @@ pub(crate) enum ShellError {
     Changes(#[from] TableError),
     /// A statement has a syntax error, whose position is shown below the message.
     #[error("{error}\n{place}")]
-    Syntax {
-        /// The node's error.
-        error: ExecuteError,
-        /// The line, and a caret below it.
-        place: String,
-    },
+    Syntax { error: ExecuteError, place: String },
     /// A command is invalid.
     #[error(transparent)]
     Command(#[from] CommandError),
@@ -47,10 +42,7 @@ pub(crate) enum ShellError {
     NoStatistics,
     /// There is no such topic.
     #[error("no help on {topic}; HELP lists all topics")]
-    NoTopic {
-        /// The requested topic.
-        topic: String,
-    },
+    NoTopic { topic: String },
     /// LOGIN has no effect, because the node does not ask this client for a login.
     #[error("LOGIN failed: the cluster is not secured, or has logins only over TLS")]
     NoRoles,
@@ -59,33 +51,19 @@ pub(crate) enum ShellError {
     LoginWithoutPassword,
     /// The request was not traced, or its trace is gone.
     #[error("no trace of session {id} was found")]
-    NoTrace {
-        /// The trace's session id.
-        id: String,
-    },
+    NoTrace { id: String },
     /// No keyspace was given, and none is in use.
     #[error("no keyspace selected: name one, or run USE")]
     NoKeyspace,
     /// No name matches the pattern.
     #[error("no {kind} matches this name")]
-    NothingFits {
-        /// What was looked for.
-        kind: &'static str,
-    },
+    NothingFits { kind: &'static str },
     /// There is no such keyspace.
     #[error("there is no keyspace {keyspace}")]
-    UnknownKeyspace {
-        /// The name given.
-        keyspace: String,
-    },
+    UnknownKeyspace { keyspace: String },
     /// SHOW SIBLINGS or SHOW REPLICAS cannot be used with this table or key.
     #[error("{table}: {why}")]
-    Row {
-        /// The table.
-        table: String,
-        /// The cause.
-        why: String,
-    },
+    Row { table: String, why: String },
     /// There is no context to bind to `USING CONTEXT ?`.
     #[error("USING CONTEXT ? takes the last context that was shown: first SELECT context()")]
     NoContextShown,
@@ -94,10 +72,7 @@ pub(crate) enum ShellError {
     NothingToWatch,
     /// SOURCE commands are nested too deeply.
     #[error("SOURCE is nested more than {max} levels deep")]
-    TooDeep {
-        /// The maximum depth.
-        max: usize,
-    },
+    TooDeep { max: usize },
     /// A non-interactive shell has no history.
     #[error("HISTORY needs a terminal")]
     NoHistory,
@@ -106,44 +81,22 @@ pub(crate) enum ShellError {
     NoTerminal,
     /// The user's editor failed.
     #[error("{name}: {status}; set EDITOR to the editor of your choice")]
-    Editor {
-        /// The editor command.
-        name: String,
-        /// Its exit status.
-        status: ExitStatus,
-    },
+    Editor { name: String, status: ExitStatus },
     /// A file cannot be used.
     #[error("{name}: {error}")]
-    File {
-        /// Its name.
-        name: String,
-        /// The cause.
-        error: io::Error,
-    },
+    File { name: String, error: io::Error },
     /// A statement is too long.
     #[error(transparent)]
     TooLong(#[from] TooLong),
     /// A command or statement in a script failed.
     #[error("{name}, line {line}: {error}")]
-    At {
-        /// The script's name.
-        name: String,
-        /// Where the statement or command begins.
-        line: u64,
-        /// The cause.
-        error: Box<Self>,
-    },
+    At { name: String, line: u64, error: Box<Self> },
     /// The user pressed Ctrl-C.
     #[error("interrupted; a statement that was sent may still be applied")]
     Interrupted,
     /// A script cannot be read.
     #[error("{name}: {error}")]
-    Script {
-        /// Its name.
-        name: String,
-        /// The cause.
-        error: io::Error,
-    },
+    Script { name: String, error: io::Error },
     /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),

@@ -34,40 +34,16 @@ pub(crate) enum PlaceError {
         "{address}:{port} is already in use: another playground, a node or Cassandra may be \
          running there"
     )]
-    Taken {
-        /// The address.
-        address: IpAddr,
-        /// The port.
-        port: u16,
-    },
+    Taken { address: IpAddr, port: u16 },
     /// A node cannot listen there.
     #[error("cannot listen on {address}:{port}: {error}")]
-    Closed {
-        /// The address.
-        address: IpAddr,
-        /// The port.
-        port: u16,
-        /// The cause.
-        error: io::Error,
-    },
+    Closed { address: IpAddr, port: u16, error: io::Error },
     /// The directory contains a playground with a different number of nodes.
     #[error("{dir} holds a playground of {found} nodes, not {wanted}", dir = dir.display())]
-    OtherSize {
-        /// The directory.
-        dir: PathBuf,
-        /// How many nodes it holds.
-        found: usize,
-        /// How many were requested.
-        wanted: u8,
-    },
+    OtherSize { dir: PathBuf, found: usize, wanted: u8 },
     /// The directory cannot be used.
     #[error("{dir}: {error}", dir = dir.display())]
-    Directory {
-        /// The directory.
-        dir: PathBuf,
-        /// The cause.
-        error: io::Error,
-    },
+    Directory { dir: PathBuf, error: io::Error },
 }
 
 /// Parses the address of the first node. The nodes have no login, so it must be on loopback.

@@ -8,19 +8,14 @@ const START_AGAIN: &str = "take a new position with AFTER null, and read the tab
 /// The reason why a read of a change stream was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ChangeStreamError {
     /// A `change_*()` function in another statement.
     #[error("{function}() is only allowed in a SELECT with USING CHANGES AFTER")]
-    NoClause {
-        /// Its name.
-        function: &'static str,
-    },
+    NoClause { function: &'static str },
     /// A clause or selector that does not apply to events.
     #[error("USING CHANGES AFTER cannot be combined with {clause}")]
-    Clause {
-        /// Its name.
-        clause: &'static str,
-    },
+    Clause { clause: &'static str },
     /// A relation that does not bound the token.
     #[error(
         "USING CHANGES AFTER allows only bounds on token() in WHERE: filter the events in the \
@@ -35,19 +30,13 @@ pub enum ChangeStreamError {
     PagingState,
     /// The table does not have `cdc = true`.
     #[error("{table} has no change log: run ALTER TABLE {table} WITH cdc = true")]
-    NoLog {
-        /// The table.
-        table: String,
-    },
+    NoLog { table: String },
     /// The table has `cdc = true`, but no log.
     #[error(
         "{table} has no change log, because it got cdc = true from a restore or while a node ran \
          an earlier release: run ALTER TABLE {table} WITH cdc = true again"
     )]
-    NotStarted {
-        /// The table.
-        table: String,
-    },
+    NotStarted { table: String },
     /// This cluster did not seal the position with its current secret.
     #[error(
         "change position is invalid: it is damaged, from another cluster, or from before this \
@@ -62,39 +51,25 @@ pub enum ChangeStreamError {
         "change position is invalid: it belongs to another table than {table}, or to a dropped \
          table of that name; {START_AGAIN}"
     )]
-    OtherTable {
-        /// The table of the statement.
-        table: String,
-    },
+    OtherTable { table: String },
     /// The statement asks for tokens whose events the position has passed over.
     #[error(
         "change position is invalid: it covers only the tokens from {first} to {last}; stay \
          within that range, or {START_AGAIN}"
     )]
-    WiderRange {
-        /// The position's first token.
-        first: i64,
-        /// Its last token.
-        last: i64,
-    },
+    WiderRange { first: i64, last: i64 },
     /// The position belongs to an earlier log of the table.
     #[error(
         "change position is too old: {table} was truncated, or cdc was turned off and on again; \
          {START_AGAIN}"
     )]
-    EarlierLog {
-        /// The table.
-        table: String,
-    },
+    EarlierLog { table: String },
     /// The position's log has ended, and the table has no other.
     #[error(
         "change position is too old: cdc was turned off, and {table} has no change log; run ALTER \
          TABLE {table} WITH cdc = true, {START_AGAIN}"
     )]
-    EndedLog {
-        /// The table.
-        table: String,
-    },
+    EndedLog { table: String },
     /// The position's log began in a metadata epoch that this node has not seen.
     #[error("this node does not know the change log of the position yet: retry the request")]
     NodeBehind,
@@ -106,12 +81,7 @@ pub enum ChangeStreamError {
     },
     /// A log entry cannot be decoded.
     #[error("an entry in the change log of {table} is damaged: {cause}")]
-    Damaged {
-        /// The table.
-        table: String,
-        /// What is wrong with it.
-        cause: String,
-    },
+    Damaged { table: String, cause: String },
 }
 
 impl ChangeStreamError {

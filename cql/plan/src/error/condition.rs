@@ -3,6 +3,7 @@
 /// The reason why a conditional statement, or a read at SERIAL, was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ConditionError {
     /// A condition on a table with counters.
     #[error("Conditional updates are not supported on counter tables")]
@@ -24,66 +25,37 @@ pub enum ConditionError {
     Returning,
     /// IN on a key column.
     #[error("IN on the {key} is not supported with conditional {statements}")]
-    In {
-        /// The part of the primary key.
-        key: &'static str,
-        /// "updates" or "deletions".
-        statements: &'static str,
-    },
+    In { key: &'static str, statements: &'static str },
     /// A conditional DELETE of regular columns names a range of rows.
     #[error(
         "DELETE statements must restrict all PRIMARY KEY columns with equality relations in order \
          to {purpose} non static columns"
     )]
-    DeleteRange {
-        /// What the statement does with the regular columns.
-        purpose: &'static str,
-    },
+    DeleteRange { purpose: &'static str },
     /// A condition on a primary key column.
     #[error("PRIMARY KEY column '{column}' cannot have IF conditions")]
-    KeyColumn {
-        /// The column.
-        column: String,
-    },
+    KeyColumn { column: String },
     /// A relation that only a WHERE clause can have.
     #[error("Unsupported condition: {relation}")]
-    Relation {
-        /// The relation.
-        relation: String,
-    },
+    Relation { relation: String },
     /// `c[key]` on a column that is neither a list nor a map.
     #[error("Invalid element access syntax for {kind} column {column}")]
-    NoElements {
-        /// "set" or "non-collection".
-        kind: &'static str,
-        /// The column.
-        column: String,
-    },
+    NoElements { kind: &'static str, column: String },
     /// `c[null]`.
     #[error("Invalid null value for {kind} element access")]
-    NullKey {
-        /// "list" or "map".
-        kind: &'static str,
-    },
+    NullKey { kind: &'static str },
     /// A negative list index.
     #[error("Invalid negative list index {index}")]
-    NegativeIndex {
-        /// The index given.
-        index: i32,
-    },
+    NegativeIndex { index: i32 },
     /// An ordering comparison on a type that contains durations.
     #[error("Slice conditions ( {operator} ) are not supported on durations")]
-    NoOrder {
-        /// The operator.
-        operator: String,
-    },
+    NoOrder { operator: String },
     /// Null as the operand of an operator other than `=`, `!=` and IN.
     #[error(
         "Invalid comparison with {} for operator \"{operator}\"",
         if *may_be_empty { "an empty collection or null" } else { "null" }
     )]
     Null {
-        /// The operator.
         operator: String,
         /// Whether the operand is a non-frozen collection, which is null when it is empty.
         may_be_empty: bool,
@@ -96,16 +68,10 @@ pub enum ConditionError {
         "cannot compute with {column}, because the siblings of the row differ in it: set it to a \
          value first"
     )]
-    Ambiguous {
-        /// The column.
-        column: String,
-    },
+    Ambiguous { column: String },
     /// A batch has conditions of different kinds on one row.
     #[error("Cannot mix {kinds} for the same row")]
-    Mixed {
-        /// The two kinds.
-        kinds: &'static str,
-    },
+    Mixed { kinds: &'static str },
     /// A batch with conditions writes to several tables.
     #[error("Batch with conditions cannot span multiple tables")]
     Tables,

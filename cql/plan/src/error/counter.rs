@@ -3,25 +3,17 @@
 /// An invalid use of a counter or of an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CounterError {
     /// A counter in the primary key.
     #[error("counter type is not supported for PRIMARY KEY column '{column}'")]
-    Key {
-        /// The column.
-        column: String,
-    },
+    Key { column: String },
     /// A counter inside another type.
     #[error("Counters are not allowed inside collections, tuples or user-defined types: {kind}")]
-    Nested {
-        /// The type as it was written.
-        kind: String,
-    },
+    Nested { kind: String },
     /// A table with a counter has another conflict mode.
     #[error("a table with a counter has conflict = 'merge', not '{given}'")]
-    Conflict {
-        /// The mode given.
-        given: &'static str,
-    },
+    Conflict { given: &'static str },
     /// A table with a counter has a default TTL.
     #[error("Cannot set default_time_to_live on a table with counters")]
     DefaultTtl,
@@ -30,10 +22,7 @@ pub enum CounterError {
         "Cannot set the value of counter column {column} (counters can only be \
          incremented/decremented, not set)"
     )]
-    Set {
-        /// The column.
-        column: String,
-    },
+    Set { column: String },
     /// An INSERT names a counter, or its table has only counters.
     #[error("INSERT statements are not allowed on counters, use UPDATE instead")]
     Insert,
@@ -54,10 +43,7 @@ pub enum CounterError {
     OtherTable,
     /// Concurrent increments have taken a counter out of the range of `bigint`.
     #[error("counter {column} is out of the range of bigint: decrement or delete it")]
-    Range {
-        /// The column.
-        column: String,
-    },
+    Range { column: String },
     /// A statement that increments no counter has an idempotency key.
     #[error("USING IDEMPOTENCY KEY is only allowed in an UPDATE that increments a counter")]
     KeyWithoutIncrement,

@@ -8,140 +8,65 @@ pub(crate) const TABLE: &str = "Table";
 /// The reason why a definition was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum DefinitionError {
     /// An invalid keyspace, table or type name.
     #[error(
         "{kind} name must not be empty and must contain alphanumeric or underscore characters \
          only (got \"{name}\")"
     )]
-    Name {
-        /// The kind of object.
-        kind: &'static str,
-        /// The name, truncated if it is long.
-        name: String,
-    },
+    Name { kind: &'static str, name: String },
     /// A keyspace, table or type name that is too long.
     #[error(
         "{kind} name must not be more than {max} characters long (got {len} characters for \
          \"{name}\")"
     )]
-    NameTooLong {
-        /// The kind of object.
-        kind: &'static str,
-        /// The name, truncated if it is long.
-        name: String,
-        /// The name's length.
-        len: usize,
-        /// The maximum length.
-        max: usize,
-    },
+    NameTooLong { kind: &'static str, name: String, len: usize, max: usize },
     /// An empty or too long column name.
     #[error("Column name must not be empty or more than {max} bytes long")]
-    ColumnName {
-        /// The maximum length.
-        max: usize,
-    },
+    ColumnName { max: usize },
     /// An unknown option.
     #[error("Unknown property '{property}'")]
-    UnknownProperty {
-        /// Its name.
-        property: String,
-    },
+    UnknownProperty { property: String },
     /// An option value of the wrong type.
     #[error("Invalid value for property '{property}'. It should be {expected}.")]
-    PropertyValue {
-        /// The option.
-        property: String,
-        /// The expected type.
-        expected: &'static str,
-    },
+    PropertyValue { property: String, expected: &'static str },
     /// An invalid boolean option.
     #[error(
         "Invalid boolean value {given} for '{property}'. Positive values can be '1', 'true' or \
          'yes'. Negative values can be '0', 'false' or 'no'."
     )]
-    Boolean {
-        /// The option.
-        property: String,
-        /// The value given.
-        given: String,
-    },
+    Boolean { property: String, given: String },
     /// A numeric option that cannot be parsed or overflows.
     #[error("Invalid {kind} value {given} for '{property}'")]
-    Number {
-        /// The expected numeric type.
-        kind: &'static str,
-        /// The option.
-        property: String,
-        /// The value given.
-        given: String,
-    },
+    Number { kind: &'static str, property: String, given: String },
     /// An option that is out of range.
     #[error("{property} must be {bounds} (got {given})")]
-    Bounds {
-        /// The option.
-        property: String,
-        /// The allowed range.
-        bounds: String,
-        /// The value given.
-        given: String,
-    },
+    Bounds { property: String, bounds: String, given: String },
     /// Compaction or compression without a class.
     #[error("Missing sub-option 'class' for the '{property}' option")]
-    ClassMissing {
-        /// The option.
-        property: String,
-    },
+    ClassMissing { property: String },
     /// An unknown compaction strategy.
     #[error("Unable to find compaction strategy class '{class}'")]
-    UnknownCompaction {
-        /// The class given.
-        class: String,
-    },
+    UnknownCompaction { class: String },
     /// An unknown compressor.
     #[error("Could not create Compression for type {class}")]
-    UnknownCompressor {
-        /// The class given.
-        class: String,
-    },
+    UnknownCompressor { class: String },
     /// Unknown sub-options of a compaction strategy, a compressor or `caching`.
     #[error("Properties specified [{names}] are not understood by {class}")]
-    UnknownSettings {
-        /// Their names.
-        names: String,
-        /// The class or option that does not support them.
-        class: String,
-    },
+    UnknownSettings { names: String, class: String },
     /// A sub-option with an invalid value.
     #[error("Invalid value '{given}' for {property} sub-option '{name}': {expected}")]
-    Setting {
-        /// The option.
-        property: String,
-        /// The sub-option.
-        name: String,
-        /// The value given.
-        given: String,
-        /// A description of the allowed values.
-        expected: &'static str,
-    },
+    Setting { property: String, name: String, given: String, expected: &'static str },
     /// An invalid `additional_write_policy`.
     #[error("Invalid value {given} for option 'additional_write_policy'")]
-    WritePolicy {
-        /// The value given.
-        given: String,
-    },
+    WritePolicy { given: String },
     /// An invalid `read_repair` mode.
     #[error("read_repair must be 'BLOCKING' or 'NONE', not '{given}'")]
-    ReadRepair {
-        /// The value given.
-        given: String,
-    },
+    ReadRepair { given: String },
     /// An invalid table id.
     #[error("Invalid table id {given}")]
-    TableId {
-        /// The value given.
-        given: String,
-    },
+    TableId { given: String },
     /// An attempt to change the id of a table.
     #[error("Cannot alter table id.")]
     TableIdFixed,
@@ -168,42 +93,25 @@ pub enum DefinitionError {
     StrategyMissing,
     /// An unknown replication strategy.
     #[error("Unable to find replication strategy class '{class}'")]
-    UnknownStrategy {
-        /// The class given.
-        class: String,
-    },
+    UnknownStrategy { class: String },
     /// An invalid replication factor.
     #[error("Replication factor must be a number from 0 to 255; found {given}")]
-    Factor {
-        /// The value given.
-        given: String,
-    },
+    Factor { given: String },
     /// A total replication factor of zero.
     #[error("Replication factor must be positive: a row needs a replica")]
     NoReplicas,
     /// An option that the replication strategy does not support.
     #[error("Unrecognized strategy option {{{option}}} passed to {strategy}")]
-    StrategyOption {
-        /// The option.
-        option: String,
-        /// The strategy.
-        strategy: &'static str,
-    },
+    StrategyOption { option: String, strategy: &'static str },
     /// An unknown conflict mode.
     #[error("conflict must be 'siblings', 'merge' or 'lww', not '{given}'")]
-    Conflict {
-        /// The value given.
-        given: String,
-    },
+    Conflict { given: String },
     /// An invalid speculative retry policy.
     #[error(
         "speculative_retry must be a percentile like '99p', a time like '50ms', 'ALWAYS' or \
          'NEVER', not '{given}'"
     )]
-    SpeculativeRetry {
-        /// The value given.
-        given: String,
-    },
+    SpeculativeRetry { given: String },
     /// An attempt to change the conflict mode of a table.
     #[error(
         "conflict is fixed when a table is created: move the data to a new table instead \
@@ -212,135 +120,67 @@ pub enum DefinitionError {
     ConflictFixed,
     /// A table without a primary key.
     #[error("No PRIMARY KEY specified for table '{table}' (exactly one required)")]
-    KeyMissing {
-        /// The table.
-        table: String,
-    },
+    KeyMissing { table: String },
     /// A table with several primary keys.
     #[error("Multiple PRIMARY KEY specified for table '{table}' (exactly one required)")]
-    SeveralKeys {
-        /// The table.
-        table: String,
-    },
+    SeveralKeys { table: String },
     /// The primary key names an undeclared column.
     #[error("Unknown column '{column}' referenced in PRIMARY KEY for table '{table}'")]
-    UnknownKeyColumn {
-        /// The column.
-        column: String,
-        /// The table.
-        table: String,
-    },
+    UnknownKeyColumn { column: String, table: String },
     /// The primary key names a column twice.
     #[error("Duplicate column '{column}' in PRIMARY KEY clause for table '{table}'")]
-    KeyColumnTwice {
-        /// The column.
-        column: String,
-        /// The table.
-        table: String,
-    },
+    KeyColumnTwice { column: String, table: String },
     /// A column is declared twice.
     #[error("Duplicate column '{column}' declaration for table '{table}'")]
-    ColumnTwice {
-        /// The column.
-        column: String,
-        /// The table.
-        table: String,
-    },
+    ColumnTwice { column: String, table: String },
     /// A table with too many columns.
     #[error("A table has at most {max} columns")]
-    TooManyColumns {
-        /// The limit.
-        max: usize,
-    },
+    TooManyColumns { max: usize },
     /// A type that is not allowed in a primary key.
     #[error("{}", key_type(kind, column))]
-    KeyType {
-        /// The column.
-        column: String,
-        /// Its type.
-        kind: CqlType,
-    },
+    KeyType { column: String, kind: CqlType },
     /// A non-frozen collection inside another collection.
     #[error("Non-frozen collections are not allowed inside collections: {kind}")]
-    Unfrozen {
-        /// The outer type.
-        kind: CqlType,
-    },
+    Unfrozen { kind: CqlType },
     /// Set elements or map keys of a type that has no ordering.
     #[error("Durations are not allowed inside sets or as keys of maps: {kind}")]
-    UnorderedElement {
-        /// The type of the set or map.
-        kind: CqlType,
-    },
+    UnorderedElement { kind: CqlType },
     /// `frozen<>` on a type that cannot be frozen.
     #[error("frozen<> is only allowed on collections and tuples (got {kind})")]
-    NotFreezable {
-        /// The type.
-        kind: CqlType,
-    },
+    NotFreezable { kind: CqlType },
     /// An unknown type.
     #[error("Unknown type {kind}")]
-    UnknownType {
-        /// The type as it was given.
-        kind: String,
-    },
+    UnknownType { kind: String },
     /// A non-frozen UDT inside a collection.
     #[error("Non-frozen UDTs are not allowed inside collections: {kind}")]
-    UnfrozenType {
-        /// The outer type.
-        kind: CqlType,
-    },
+    UnfrozenType { kind: CqlType },
     /// A reference to a UDT in another keyspace.
     #[error(
         "Statement on keyspace {keyspace} cannot refer to a user type in keyspace {of}; user types \
          can only be used in the keyspace they are defined in"
     )]
-    ForeignType {
-        /// The keyspace of the definition.
-        keyspace: String,
-        /// The keyspace of the UDT.
-        of: String,
-    },
+    ForeignType { keyspace: String, of: String },
     /// A UDT with the name of a native type.
     #[error("{name} is a native type: choose another name for the new type")]
-    NativeType {
-        /// The name.
-        name: String,
-    },
+    NativeType { name: String },
     /// A UDT with a duplicate field name.
     #[error("Duplicate field name '{field}' in type '{kind}'")]
-    FieldTwice {
-        /// The field.
-        field: String,
-        /// The type.
-        kind: String,
-    },
+    FieldTwice { field: String, kind: String },
     /// A UDT with too many fields.
     #[error("A user-defined type has at most {max} fields")]
-    TooManyFields {
-        /// The limit.
-        max: usize,
-    },
+    TooManyFields { max: usize },
     /// The UDTs that a definition uses are too large after expansion.
     #[error(
         "the user-defined types in this definition expand to more than the limit of {max} bytes: \
          use fewer columns, fields or nested types"
     )]
-    TypesTooLarge {
-        /// The limit.
-        max: usize,
-    },
+    TypesTooLarge { max: usize },
     /// An attempt to change the type of a field.
     #[error("Altering field types is no longer supported")]
     FieldRetyped,
     /// A new field of a user-defined type that contains that type.
     #[error("Cannot add field {field} to type {kind}: it would create a circular reference")]
-    Circular {
-        /// The field.
-        field: String,
-        /// The user-defined type.
-        kind: String,
-    },
+    Circular { field: String, kind: String },
     /// An otherwise invalid type.
     #[error(transparent)]
     Type(#[from] types::TypeError),
@@ -349,33 +189,19 @@ pub enum DefinitionError {
         "Only clustering key columns can be defined in CLUSTERING ORDER directive: [{columns}] are \
          not clustering columns"
     )]
-    OrderOfOthers {
-        /// The columns.
-        columns: String,
-    },
+    OrderOfOthers { columns: String },
     /// CLUSTERING ORDER names a column twice.
     #[error("Duplicate column '{column}' in CLUSTERING ORDER BY clause")]
-    OrderTwice {
-        /// The column.
-        column: String,
-    },
+    OrderTwice { column: String },
     /// CLUSTERING ORDER skips a column.
     #[error("Missing CLUSTERING ORDER for column {column}")]
-    OrderMissing {
-        /// The skipped column.
-        column: String,
-    },
+    OrderMissing { column: String },
     /// CLUSTERING ORDER lists the columns in a different order than the key.
     #[error(
         "The order of columns in the CLUSTERING ORDER directive must match that of the clustering \
          columns ({first} must appear before {second})"
     )]
-    OrderOfColumns {
-        /// The column that comes first in the key.
-        first: String,
-        /// The column that was listed before it.
-        second: String,
-    },
+    OrderOfColumns { first: String, second: String },
 }
 
 /// Formats Cassandra's message for a type that is not allowed in a primary key.

@@ -3,6 +3,7 @@
 /// The reason why a filter was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum FilterError {
     /// The SELECT requires filtering but lacks ALLOW FILTERING.
     #[error(
@@ -13,10 +14,7 @@ pub enum FilterError {
     Needed,
     /// Like [`Self::Needed`], for a filter that new indexes would serve.
     #[error("{}. To use an index instead: {statements}", Self::Needed)]
-    NeedsIndex {
-        /// The statements that create the indexes.
-        statements: String,
-    },
+    NeedsIndex { statements: String },
     /// A relation on a column with a vector index.
     #[error("Vector indexes only support ANN queries")]
     VectorIndex,
@@ -25,82 +23,43 @@ pub enum FilterError {
         "the index on {column} serves only LIKE 'text' and LIKE 'prefix%': for a pattern that \
          starts with %, use ALLOW FILTERING"
     )]
-    LikePattern {
-        /// The column.
-        column: String,
-    },
+    LikePattern { column: String },
     /// A test that applies to one column only, on a tuple of columns.
     #[error("Unsupported restriction: {relation}")]
-    Restriction {
-        /// The relation.
-        relation: String,
-    },
+    Restriction { relation: String },
     /// LIKE on a column that is not text.
     #[error("LIKE is only supported on text columns. {relation} is not valid.")]
-    Like {
-        /// The relation.
-        relation: String,
-    },
+    Like { relation: String },
     /// A comparison of a whole non-frozen collection.
     #[error(
         "Collection column '{column}' ({kind}) cannot be restricted by a '{operator}' relation"
     )]
-    Collection {
-        /// The column.
-        column: String,
-        /// Its type.
-        kind: types::CqlType,
-        /// The operator.
-        operator: String,
-    },
+    Collection { column: String, kind: types::CqlType, operator: String },
     /// A comparison of a whole non-frozen UDT.
     #[error("Non-frozen UDT column '{column}' ({kind}) cannot be restricted by any relation")]
-    UserType {
-        /// The column.
-        column: String,
-        /// Its type.
-        kind: types::CqlType,
-    },
+    UserType { column: String, kind: types::CqlType },
     /// A range comparison on a type that has no ordering.
     #[error("Slice restrictions are not supported on duration columns")]
     NoOrder,
     /// CONTAINS on a column that is not a collection.
     #[error("Cannot use CONTAINS on non-collection column {column}")]
-    NoElements {
-        /// The column.
-        column: String,
-    },
+    NoElements { column: String },
     /// CONTAINS KEY on a column that is not a map.
     #[error("Cannot use CONTAINS KEY on non-map column {column}")]
-    NoKeys {
-        /// The column.
-        column: String,
-    },
+    NoKeys { column: String },
     /// A relation on a list element.
     #[error("Indexes on list entries ({column}[index] = value) are not supported.")]
-    ListEntry {
-        /// The column.
-        column: String,
-    },
+    ListEntry { column: String },
     /// An element relation on a column that is not a map.
     #[error("Column {column} cannot be used as a map")]
-    NoMap {
-        /// The column.
-        column: String,
-    },
+    NoMap { column: String },
     /// A relation on an entry of a frozen map.
     #[error("Map-entry equality predicates on frozen map column {column} are not supported")]
-    FrozenMap {
-        /// The column.
-        column: String,
-    },
+    FrozenMap { column: String },
     /// A relation on a map entry with an operator other than `=`.
     #[error("Only EQ relations are supported on map entries")]
     MapEntry,
     /// Too many filtering relations.
     #[error("a SELECT filters by at most {max} relations")]
-    TooMany {
-        /// The limit.
-        max: usize,
-    },
+    TooMany { max: usize },
 }

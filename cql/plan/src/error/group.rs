@@ -3,13 +3,11 @@
 /// The reason why a GROUP BY was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum GroupError {
     /// A column outside the primary key.
     #[error("Group by is currently only supported on the columns of the PRIMARY KEY, got {column}")]
-    Other {
-        /// The column.
-        column: String,
-    },
+    Other { column: String },
     /// Columns that are not a prefix of the primary key.
     #[error(
         "Group by currently only support groups of columns following their declared order in the \
@@ -27,26 +25,14 @@ pub enum GroupError {
     BehindFunction,
     /// A function that does not refer to exactly one column.
     #[error("GROUP BY functions must have one clustering column name as parameter, got: {columns}")]
-    FunctionColumns {
-        /// The columns.
-        columns: String,
-    },
+    FunctionColumns { columns: String },
     /// A function of a non-clustering column.
     #[error("Group by functions are only supported on clustering columns, got {column}")]
-    FunctionOfOther {
-        /// The column.
-        column: String,
-    },
+    FunctionOfOther { column: String },
     /// An aggregate.
     #[error("Aggregate functions are not supported within the GROUP BY clause, got: {function}")]
-    Aggregate {
-        /// The function.
-        function: String,
-    },
+    Aggregate { function: String },
     /// An element that is neither a column nor a function.
     #[error("GROUP BY takes columns and functions of them, got {given}")]
-    Neither {
-        /// The element.
-        given: String,
-    },
+    Neither { given: String },
 }

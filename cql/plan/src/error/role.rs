@@ -4,6 +4,7 @@ use schema::access::Resource;
 
 /// Why a statement about roles is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RoleError {
     /// An ALTER without options.
     #[error("ALTER [ROLE|USER] can't be empty")]
@@ -16,20 +17,14 @@ pub enum RoleError {
         "{option} is not supported: a role can log in on every node and from every address, so \
          restrict access with a firewall"
     )]
-    NetworkOption {
-        /// The option's keywords.
-        option: &'static str,
-    },
+    NetworkOption { option: &'static str },
     /// No permission of a GRANT or a REVOKE applies to its resource.
     #[error(
         "Resource type {} does not support any of the requested permissions: {resource} supports {}",
         kind_of(resource),
         resource.grantable()
     )]
-    Inapplicable {
-        /// The resource.
-        resource: Resource,
-    },
+    Inapplicable { resource: Resource },
 }
 
 /// Cassandra's name for the kind of a resource.

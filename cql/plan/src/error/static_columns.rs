@@ -3,16 +3,14 @@
 /// An invalid use of static columns.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum StaticError {
     /// A write to only static columns restricts clustering columns.
     #[error(
         "Invalid restrictions on clustering columns since the {verb} statement modifies only static \
          columns"
     )]
-    Restricted {
-        /// The statement's first word.
-        verb: &'static str,
-    },
+    Restricted { verb: &'static str },
     /// A SELECT of only static columns restricts clustering columns.
     #[error("Cannot restrict clustering columns when selecting only static columns")]
     Selected,
@@ -24,10 +22,7 @@ pub enum StaticError {
     NoClustering,
     /// A static column in the primary key.
     #[error("Static column '{column}' cannot be part of the PRIMARY KEY")]
-    Key {
-        /// The column.
-        column: String,
-    },
+    Key { column: String },
     /// A write to only static columns has a causal context that does not cover the static row.
     #[error(
         "context not accepted: it does not cover the static columns of this partition, or they \

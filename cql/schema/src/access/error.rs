@@ -10,69 +10,38 @@ use super::{
 
 /// Why a statement or a change of roles was refused. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum AccessError {
     /// The role lacks a permission.
     #[error("User {user} has no {permission} permission on {resource} or any of its parents")]
-    NoPermission {
-        /// The role that the client has logged in as.
-        user: String,
-        /// What it lacks.
-        permission: Permission,
-        /// Where it lacks it.
-        resource: Resource,
-    },
+    NoPermission { user: String, permission: Permission, resource: Resource },
     /// No permission would allow this role to do it.
     #[error("{why}")]
-    Forbidden {
-        /// The rule.
-        why: String,
-    },
+    Forbidden { why: String },
     /// An anonymous client asked for something that needs a role.
     #[error("You have to be logged in and not anonymous to perform this request")]
     Anonymous,
     /// The client's role was dropped or has lost LOGIN.
     #[error("{user} is no longer permitted to log in")]
-    LoginRevoked {
-        /// The role.
-        user: String,
-    },
+    LoginRevoked { user: String },
     /// The cluster has no roles, because it is not secured.
     #[error("this cluster is not secured: run `starling secure nodes` first")]
     NotSecured,
     /// A role with this name exists.
     #[error("{role} already exists")]
-    RoleExists {
-        /// The name.
-        role: String,
-    },
+    RoleExists { role: String },
     /// There is no such role.
     #[error("Role {role} doesn't exist")]
-    NoRole {
-        /// The name.
-        role: String,
-    },
+    NoRole { role: String },
     /// A grant names something that does not exist.
     #[error("Resource {resource} doesn't exist")]
-    NoResource {
-        /// What it names.
-        resource: Resource,
-    },
+    NoResource { resource: Resource },
     /// The membership exists already, or would form a cycle.
     #[error("{member} is a member of {role}")]
-    IsMember {
-        /// The role that inherits.
-        member: String,
-        /// The role that it inherits from.
-        role: String,
-    },
+    IsMember { member: String, role: String },
     /// The membership to revoke does not exist.
     #[error("{member} is not a member of {role}")]
-    NotMember {
-        /// The role that would inherit.
-        member: String,
-        /// The role that it would inherit from.
-        role: String,
-    },
+    NotMember { member: String, role: String },
     /// The name is empty or too long, or has a control character.
     #[error("a role's name must have 1 to {ROLE_NAME_BYTES_MAX} bytes and no control character")]
     InvalidName,
@@ -90,29 +59,16 @@ pub enum AccessError {
         "User {user} does not have sufficient privileges to perform the requested operation: it \
          needs {permission} on {resource}"
     )]
-    NoPrivilege {
-        /// The role that the client has logged in as.
-        user: String,
-        /// What it lacks.
-        permission: Permission,
-        /// Where it lacks it.
-        resource: Resource,
-    },
+    NoPrivilege { user: String, permission: Permission, resource: Resource },
     /// A client tried to drop the role that it has logged in as.
     #[error("Cannot DROP primary role for current login")]
     OwnRole,
     /// The identity belongs to a role already.
     #[error("{identity} already exists")]
-    IdentityExists {
-        /// The identity.
-        identity: String,
-    },
+    IdentityExists { identity: String },
     /// There is no such identity.
     #[error("identity '{identity}' doesn't exist")]
-    NoIdentity {
-        /// The identity.
-        identity: String,
-    },
+    NoIdentity { identity: String },
     /// The identity is empty or too long, or has a control character.
     #[error("an identity must have 1 to {IDENTITY_BYTES_MAX} bytes and no control character")]
     InvalidIdentity,

@@ -42,6 +42,7 @@ pub struct RoundRequest {
 /// Why a round cannot start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RoundRefusal {
     /// Another round is running.
     #[error("a repair is already running")]
@@ -51,10 +52,7 @@ pub enum RoundRefusal {
     Fenced,
     /// This node holds no replica of the table.
     #[error("this node is not a replica of {table}")]
-    NoTable {
-        /// The requested table.
-        table: String,
-    },
+    NoTable { table: String },
 }
 
 /// The progress of a requested round.
