@@ -96,7 +96,7 @@ impl Visibility {
     }
 
     /// Waits for the next snapshot, if any write does.
-    fn wait_for_round<'a>(&self, writers: MutexGuard<'a, Writers>) -> MutexGuard<'a, Writers> {
+    fn wait_for_round<'a>(&self, mut writers: MutexGuard<'a, Writers>) -> MutexGuard<'a, Writers> {
         let round = writers.round;
         self.has_published.wait_while(&mut writers, |it| it.is_awaited && it.round == round);
         writers
