@@ -15,9 +15,9 @@ use std::time::Duration;
 use sql::Statement;
 use types::{Consistency, UnknownConsistency};
 
-use crate::access::Password;
+use crate::common::access::Password;
+use crate::common::print::Expand;
 use crate::copy::{CopyCommand, FormError};
-use crate::print::Expand;
 
 use words::words;
 

@@ -14,6 +14,7 @@
 //! - An export of a siblings table has every version. Importing it into an empty table recreates
 //!   the conflicts.
 
+mod columns;
 mod counters;
 mod csv;
 mod detect;
@@ -39,16 +40,12 @@ mod late;
 mod ledger;
 mod locks;
 mod options;
-pub(crate) mod progress;
-pub(crate) mod ranges;
 mod record;
 mod records;
 mod repeats;
-pub(crate) mod retry;
 mod spelling;
 mod state;
 mod statics;
-pub(crate) mod table;
 mod target;
 mod value;
 mod writer;
@@ -63,9 +60,10 @@ pub(crate) use form::{CopyCommand, FormError, is_copy};
 use form::Direction;
 use options::{Options, Versions};
 use record::Layout;
-use retry::Retries;
 use spelling::Spelling;
-use table::Table;
+
+use crate::common::retry::Retries;
+use crate::common::table::Table;
 
 /// Executes COPY commands.
 #[derive(Debug, Clone, Copy)]
@@ -148,11 +146,12 @@ mod tests {
     use uuid::Uuid;
 
     use super::*;
+    use crate::common::table::example;
 
     #[test]
     fn the_identity_in_state_files_is_stable() {
         let copy = CopyCommand::parse("COPY k.t FROM 'f'").unwrap().unwrap();
-        let table = table::example::table();
+        let table = example::table();
         assert_eq!(
             copy.identity(&table, &Layout::new(&copy.options, table.columns.clone())),
             "FROM k.t (00000000-0000-0000-0000-000000000000) [\"a\", \"b\", \"V w\"] as Csv of \
@@ -168,7 +167,7 @@ mod tests {
         let identity = |table: &Table| {
             copy.identity(table, &Layout::new(&copy.options, table.columns.clone()))
         };
-        let table = table::example::table();
+        let table = example::table();
         let (mut made_again, mut altered) = (table.clone(), table.clone());
         assert_eq!(identity(&table), identity(&altered));
         made_again.id = Uuid::from_u128(1);

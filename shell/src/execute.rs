@@ -27,15 +27,15 @@ use driver::{Builder, Coordinator, Session};
 use sql::Names;
 use types::Consistency;
 
-use crate::access::{Access, Password};
 use crate::catalog::Catalog;
 use crate::causal::Contexts;
 use crate::command::Command;
+use crate::common::access::{Access, Password};
+use crate::common::print::{Expand, Format};
+use crate::common::screen::{Output, Screen, data};
 use crate::copy::{Copier, CopyCommand};
 use crate::help::help;
 use crate::playground::Playground;
-use crate::print::{Expand, Format};
-use crate::screen::{Output, Screen, data};
 
 use paging::PageSize;
 
@@ -119,7 +119,7 @@ impl Shell {
     pub(crate) async fn connect(hosts: &[String], options: Options) -> Result<Self, ShellError> {
         let (session, access) = options.access.connect(builder(options.keyspace), hosts).await?;
         access.warn_if_anonymous(&session);
-        let screen = Screen::new();
+        let screen = Screen::detect();
         Ok(Self {
             home: session.home(),
             session,

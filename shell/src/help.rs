@@ -365,7 +365,7 @@ const WIDTH: usize = 78;
 /// Wraps each paragraph of a text to `WIDTH`, indenting its first line by `first` and the rest by
 /// `others`.
 fn wrapped(text: &str, first: usize, others: usize) -> String {
-    let wrap = |paragraph| crate::print::wrapped(paragraph, WIDTH, first, others);
+    let wrap = |paragraph| crate::common::print::wrapped(paragraph, WIDTH, first, others);
     text.lines().map(wrap).collect::<Vec<_>>().join("\n\n")
 }
 

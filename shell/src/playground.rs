@@ -26,12 +26,13 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::Exit;
-use crate::access::Access;
 use crate::causal::CONTEXTS_MAX;
+use crate::common::access::Access;
+use crate::common::host::CQL_PORT;
+use crate::common::print::Format;
+use crate::common::screen::{Screen, note};
 use crate::execute::{Options, Shell, ShellError};
-use crate::print::Format;
-use crate::repl::{CQL_PORT, Repl, ended, interruptible};
-use crate::screen::{Screen, note};
+use crate::repl::{Repl, ended, interruptible};
 
 use place::PlaceError;
 use plan::Plan;
@@ -151,7 +152,7 @@ fn run(args: &PlaygroundArgs, version: &str) -> Result<(), PlaygroundError> {
         note(&playground.nodes().detach(playground.plan()));
         return Ok(());
     }
-    if args.execute.is_empty() && Screen::new().is_terminal() {
+    if args.execute.is_empty() && Screen::detect().is_terminal() {
         note(&tour::banner(home.nodes, args.listen));
     }
     let outcome = talk.statements_or_input(&args.execute);

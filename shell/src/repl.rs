@@ -23,20 +23,16 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 
 use crate::Exit;
-use crate::access::AccessArgs;
-use crate::admin::ADMIN_PORT;
 use crate::causal::CONTEXTS_MAX;
+use crate::common::access::AccessArgs;
+use crate::common::host::{ADMIN_PORT, CQL_PORT, Host};
+use crate::common::print::{Format, harmless_lines};
+use crate::common::screen::{data, note};
 use crate::execute::{Next, Options, Shell, ShellError};
-use crate::host::Host;
 use crate::input::{self, Item, Pending, TooLong};
-use crate::print::{Format, harmless_lines};
-use crate::screen::{data, note};
 
 use line::{Editor, Entry};
 use more::More;
-
-/// The default CQL port.
-pub(crate) const CQL_PORT: u16 = 9042;
 
 /// How many lines of standard input are read ahead. Each can be as long as a statement.
 const LINES_MAX: usize = 2;

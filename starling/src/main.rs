@@ -1,4 +1,4 @@
-//! The `starling` binary: parses the command line and calls the server or the shell.
+//! The `starling` binary: parses the command line and calls the server, the shell or a tool.
 
 mod addresses;
 mod allocator;
@@ -10,10 +10,11 @@ mod serve;
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
-use shell::{
-    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, Exit, HintsArgs, ImportArgs, LeaveArgs,
-    LockArgs, PlaygroundArgs, RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs,
-    SecureArgs, SeedArgs, SessionsArgs, ShellArgs, StatusArgs, StayArgs, ViewArgs,
+use shell::{Exit, PlaygroundArgs, ShellArgs};
+use tools::{
+    BackupArgs, BenchArgs, CancelArgs, ChangesArgs, HintsArgs, ImportArgs, LeaveArgs, LockArgs,
+    RemoveArgs, RepairArgs, RestoreArgs, RingArgs, SecretArgs, SecureArgs, SeedArgs, SessionsArgs,
+    StatusArgs, StayArgs, ViewArgs,
 };
 
 use generate::{CompletionsArgs, ManArgs};
@@ -91,25 +92,25 @@ fn main() -> ExitCode {
         Command::Serve(args) => serve::serve(&args, VERSION),
         Command::Playground(args) => shell::playground(&args, VERSION),
         Command::Shell(args) => shell::shell(&args, VERSION),
-        Command::Bench(args) => shell::bench(&args),
-        Command::Lock(args) => shell::lock(&args),
-        Command::Changes(args) => shell::changes(&args),
-        Command::Import(args) => shell::import(&args),
-        Command::Status(args) => shell::status(&args),
-        Command::Ring(args) => shell::ring(&args),
-        Command::Hints(args) => shell::hints(&args),
-        Command::View(args) => shell::view(&args),
-        Command::Cancel(args) => shell::cancel(&args),
-        Command::Repair(args) => shell::repair(&args),
-        Command::Backup(args) => shell::backup(&args),
+        Command::Bench(args) => tools::bench(&args),
+        Command::Lock(args) => tools::lock(&args),
+        Command::Changes(args) => tools::changes(&args),
+        Command::Import(args) => tools::import(&args),
+        Command::Status(args) => tools::status(&args),
+        Command::Ring(args) => tools::ring(&args),
+        Command::Hints(args) => tools::hints(&args),
+        Command::View(args) => tools::view(&args),
+        Command::Cancel(args) => tools::cancel(&args),
+        Command::Repair(args) => tools::repair(&args),
+        Command::Backup(args) => tools::backup(&args),
         Command::Restore(args) => restore::restore(&args),
-        Command::Leave(args) => shell::leave(&args),
-        Command::Remove(args) => shell::remove(&args),
-        Command::Stay(args) => shell::stay(&args),
-        Command::Seed(args) => shell::seed(&args),
-        Command::Secret(args) => shell::secret(&args),
-        Command::Secure(args) => shell::secure(&args),
-        Command::Sessions(args) => shell::sessions(&args),
+        Command::Leave(args) => tools::leave(&args),
+        Command::Remove(args) => tools::remove(&args),
+        Command::Stay(args) => tools::stay(&args),
+        Command::Seed(args) => tools::seed(&args),
+        Command::Secret(args) => tools::secret(&args),
+        Command::Secure(args) => tools::secure(&args),
+        Command::Sessions(args) => tools::sessions(&args),
         Command::Completions(args) => generate::completions(&args, Arguments::command()),
         Command::Man(args) => generate::man(&args, Arguments::command()),
     };

@@ -1,4 +1,4 @@
-//! `starling restore`: connects the server's backup reader to the shell's restore command.
+//! `starling restore`: connects the server's backup reader to the restore command.
 
 use std::path::PathBuf;
 
@@ -6,14 +6,15 @@ use schema::access::ADMIN;
 use schema::{ColumnIds, Table};
 use server::backup::BackupParts;
 use server::peer::RowList;
-use shell::{Exit, RestoreArgs, StoredPiece, StoredRows};
+use shell::Exit;
+use tools::{RestoreArgs, StoredPiece, StoredRows};
 
 /// Adapts the parts of a backup to [`StoredRows`].
 struct Backup(BackupParts);
 
 /// Runs `starling restore`.
 pub(crate) fn restore(args: &RestoreArgs) -> Exit {
-    shell::restore(args, |folders: &[PathBuf], accepts_missing, fetch| {
+    tools::restore(args, |folders: &[PathBuf], accepts_missing, fetch| {
         let parts = BackupParts::open_with(folders, accepts_missing, fetch);
         Ok(Box::new(Backup(parts.map_err(|error| error.to_string())?)))
     })

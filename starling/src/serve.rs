@@ -127,7 +127,7 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
     let runtime = threads.enable_all().build().context("cannot start the threads of the node")?;
     let data_dir = config.node.data_dir.clone();
     // In a container, a restore unpacks its archive there and dies with the node.
-    shell::remove_abandoned_restores(&data_dir);
+    tools::remove_abandoned_restores(&data_dir);
     let upkeep = Builder::new_multi_thread()
         .worker_threads(runtime.metrics().num_workers().div_ceil(THREADS_PER_UPKEEP_THREAD))
         .thread_name("upkeep")

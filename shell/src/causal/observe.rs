@@ -9,7 +9,7 @@ use types::Value;
 
 use super::rewrite::{APPENDED, KeyPlace};
 use super::{Contexts, RewrittenSelect, RewrittenWrite, RowName};
-use crate::print::Sibling;
+use crate::common::print::Sibling;
 
 /// The last seen state of a row.
 #[derive(Debug, Clone, PartialEq, Eq)]

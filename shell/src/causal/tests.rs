@@ -8,7 +8,7 @@ use types::{CqlType, Value};
 use super::observe::WriteOutcome;
 use super::rewrite::KeyPlace;
 use super::*;
-use crate::print::Sibling;
+use crate::common::print::Sibling;
 
 /// `k.t (k int, c text, v int, PRIMARY KEY (k, c))`.
 fn table() -> SiblingsTable {

@@ -13,8 +13,8 @@ use tokio::sync::Mutex;
 use super::CopyError;
 use super::feed::Line;
 use super::record::{Layout, MAY_HAVE_COUNTED};
-use super::table::{Column, Role, Scope, Table};
 use super::writer::{UnitOutcome, unsent};
+use crate::common::table::{Column, Role, Scope, Table};
 
 /// How many statements are cached. When full, the cache is cleared.
 const STATEMENTS_MAX: usize = 256;

@@ -13,13 +13,13 @@ use super::CopyError;
 use super::error::of_file;
 use super::form::CopyCommand;
 use super::options::FileFormat;
-use super::progress::now;
 use super::record::Layout;
 use super::state::StateFile;
-use super::table::Table;
-use crate::output_file::{OutputFile, partial_of};
-use crate::print::{harmless_json, harmless_lines};
-use crate::screen::note;
+use crate::common::clock::now;
+use crate::common::output_file::{OutputFile, partial_of};
+use crate::common::print::{harmless_json, harmless_lines};
+use crate::common::screen::note;
+use crate::common::table::Table;
 
 /// How often the checkpoint is saved.
 const SAVE_EVERY: Duration = Duration::from_secs(1);

@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use driver::{BindError, ExecuteError};
 
 use super::record::RecordError;
-use crate::print::count_of_rows;
+use crate::common::print::count_of_rows;
+use crate::common::table::TableError;
 
 /// Why a COPY failed. Work done before the failure is not rolled back.
 #[derive(Debug, thiserror::Error)]
@@ -15,15 +16,9 @@ pub(crate) enum CopyError {
     /// The table name has no keyspace, and none is in use.
     #[error("no keyspace selected: run USE, or write keyspace.table")]
     NoKeyspace,
-    /// There is no such table.
-    #[error("there is no table {table}")]
-    NoTable { table: String },
-    /// The server's description of the table could not be parsed.
-    #[error("{table}: this shell cannot parse the node's description of the columns")]
-    Schema { table: String },
-    /// A column has a type that COPY does not support.
-    #[error("column {column} has type {kind}, which COPY does not support")]
-    Kind { column: String, kind: String },
+    /// The table cannot be described.
+    #[error(transparent)]
+    Table(#[from] TableError),
     /// There is no such column.
     #[error("{table} has no column {column}")]
     NoColumn { column: String, table: String },

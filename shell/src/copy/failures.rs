@@ -12,8 +12,8 @@ use super::CopyError;
 use super::error::of_file;
 use super::options::Options;
 use super::record::Layout;
-use super::table::Table;
-use crate::file_name::with_suffix;
+use crate::common::file_name::with_suffix;
+use crate::common::table::Table;
 
 /// How much of a reason is shown on screen. The error file has the full text.
 const REASON_CHARS_MAX: usize = 200;
@@ -118,8 +118,8 @@ pub(super) fn name(wanted: PathBuf, copied: Option<&Path>) -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::common::table::example;
     use crate::copy::form::Direction;
-    use crate::copy::table::example;
 
     fn layout() -> Layout {
         Layout::new(&Options::new(Direction::From, None, vec![]).unwrap(), example::table().columns)

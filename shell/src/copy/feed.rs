@@ -182,10 +182,10 @@ mod tests {
     use std::fs;
 
     use super::*;
+    use crate::common::table::example;
     use crate::copy::form::Direction;
     use crate::copy::input::Input;
     use crate::copy::record::Layout;
-    use crate::copy::table::example;
 
     async fn units(text: &str, given: &[(&str, &str)], begin: Begin) -> Vec<Unit> {
         units_by(Some(vec![0, 1]), text, given, begin).await

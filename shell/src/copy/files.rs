@@ -14,12 +14,13 @@ use super::CopyError;
 use super::failures;
 use super::form::CopyCommand;
 use super::import::import;
-use super::progress::{Rate, now, wall_us};
 use super::state::{self, StateFile};
-use super::table::Table;
-use crate::file_name::{forms, with_suffix};
-use crate::print::harmless_lines;
-use crate::screen::note;
+use crate::common::clock::{now, wall_us};
+use crate::common::file_name::{forms, with_suffix};
+use crate::common::print::harmless_lines;
+use crate::common::progress::Rate;
+use crate::common::screen::note;
+use crate::common::table::Table;
 
 /// The maximum number of files in one COPY.
 const FILES_MAX: usize = 100_000;

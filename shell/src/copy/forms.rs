@@ -8,7 +8,7 @@ use types::Value;
 use super::form::CopyCommand;
 use super::header;
 use super::input::Input;
-use super::table::{Table, example};
+use crate::common::table::{Table, example};
 
 const HEADER: [&str; 5] = ["id", "name", "price", "at", "active"];
 const ROWS: [[&str; 5]; 3] = [

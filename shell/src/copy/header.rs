@@ -6,8 +6,8 @@ use super::form::CopyCommand;
 use super::input::Input;
 use super::options::{FileFormat, Options};
 use super::record::Layout;
-use super::table::Table;
-use crate::screen::note;
+use crate::common::screen::note;
+use crate::common::table::Table;
 
 /// Common field delimiters.
 const DELIMITERS: [char; 4] = [',', ';', '\t', '|'];

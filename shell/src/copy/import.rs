@@ -22,14 +22,14 @@ use super::input::Input;
 use super::late::DuplicateCheck;
 use super::ledger::{Ledger, Outcome};
 use super::options::Options;
-use super::progress::{Progress, Rate};
 use super::records::Records;
 use super::repeats::RepeatWarning;
-use super::retry::Retries;
-use super::table::Table;
 use super::target::Target;
 use super::writer::{PriorWrites, UnitOutcome};
-use crate::screen::note;
+use crate::common::progress::{Progress, Rate};
+use crate::common::retry::Retries;
+use crate::common::screen::note;
+use crate::common::table::Table;
 
 /// How long to wait when the rate limit is reached or the input stalls.
 const PAUSE: std::time::Duration = std::time::Duration::from_millis(10);

@@ -8,7 +8,7 @@
 use super::gather::Rows;
 use super::ledger::Outcome;
 use super::target::Target;
-use crate::screen::note;
+use crate::common::screen::note;
 
 /// The memory limit for these rows. Further rows are counted but not checked.
 const BYTES_MAX: usize = 16 << 20;

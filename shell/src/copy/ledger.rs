@@ -22,12 +22,12 @@ use super::feed::Begin;
 use super::form::CopyCommand;
 use super::frontier::{FilePosition, Frontier};
 use super::gather::Rows;
-use super::progress::now;
 use super::record::Layout;
 use super::state::StateFile;
-use super::table::Table;
 use super::writer::{PriorWrites, UnitOutcome};
-use crate::screen::note;
+use crate::common::clock::now;
+use crate::common::screen::note;
+use crate::common::table::Table;
 
 /// The longest time between checkpoints while the import makes progress.
 const SAVE_EVERY: Duration = Duration::from_secs(1);

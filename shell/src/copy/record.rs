@@ -13,8 +13,8 @@ use super::dialect::{Dialect, FORMULA_SIGNS, Style, needs_apostrophe};
 use super::jsonl::{self, JsonError};
 use super::options::{FileFormat, Options};
 use super::spelling::{Spelling, is_numeric};
-use super::table::{Column, Role, Scope, Table};
 use super::value::{FieldError, VALUES_MAX};
+use crate::common::table::{Column, Role, Scope, Table};
 
 /// The name of the context column.
 const CONTEXT: &str = "context()";

@@ -6,7 +6,7 @@ use super::dialect::Style;
 use super::input::{Input, Record};
 use super::options::Options;
 use super::record::Layout;
-use crate::screen::note;
+use crate::common::screen::note;
 
 /// An input whose header has been read.
 #[derive(Debug)]

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::feed::Line;
-use crate::screen::note;
+use crate::common::screen::note;
 
 /// Looks for two adjacent rows with one key and different values.
 #[derive(Debug)]

@@ -13,8 +13,8 @@ use serde::{Deserialize, Serialize};
 
 use super::CopyError;
 use super::error::of_file;
-use crate::file_name::{directory_of, with_suffix};
-use crate::output_file::PARTIAL_SUFFIX;
+use crate::common::file_name::{directory_of, with_suffix};
+use crate::common::output_file::PARTIAL_SUFFIX;
 
 /// The format version.
 const VERSION: u32 = 2;
@@ -55,7 +55,7 @@ impl StateFile {
 
     /// Loads the checkpoint, if there is one.
     pub(super) fn load<M: DeserializeOwned>(&self) -> Result<Option<M>, CopyError> {
-        let text = match crate::json_file::read(&self.path) {
+        let text = match crate::common::json_file::read(&self.path) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(of_file(&self.path)(error)),

@@ -11,8 +11,8 @@ use bytes::Bytes;
 use super::feed::Line;
 use super::locks::KeyLocks;
 use super::record::Layout;
-use super::table::{Column, Role, Table};
 use super::writer::{PriorWrites, UnitOutcome, Writer};
+use crate::common::table::{Column, Role, Table};
 
 /// The size of the largest values that are remembered. Larger ones are read again for each row.
 const REMEMBERED_BYTES_MAX: usize = 64 << 10;

@@ -16,8 +16,8 @@ use super::locks::KeyLocks;
 use super::options::Options;
 use super::record::Layout;
 use super::statics::StaticWriter;
-use super::table::{Role, Scope, Table};
 use super::writer::{PriorWrites, UnitOutcome, Writer};
+use crate::common::table::{Role, Scope, Table};
 
 /// The writers of one import.
 pub(super) struct Target<'a> {

@@ -24,8 +24,8 @@ use super::CopyError;
 use super::feed::Line;
 use super::options::Options;
 use super::record::Layout;
-use super::retry::{Retries, is_transient};
-use super::table::{Column, Role, Scope, Table, seeing};
+use crate::common::retry::{Retries, is_transient};
+use crate::common::table::{Column, Role, Scope, Table, seeing};
 
 /// Writes some columns of the file to the table.
 pub(super) struct Writer<'a> {

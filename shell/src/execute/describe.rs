@@ -15,7 +15,7 @@ use super::statement::report_metadata;
 use super::{Shell, ShellError};
 use crate::catalog::is_of_the_server;
 use crate::command::{Pattern, SearchTarget, unquoted};
-use crate::print::{Format, Page, Printer, harmless_lines};
+use crate::common::print::{Format, Page, Printer, harmless_lines};
 
 /// The width of name lists if the terminal width is unknown.
 const WIDTH: usize = 80;

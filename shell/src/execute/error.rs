@@ -6,9 +6,9 @@ use std::process::ExitStatus;
 use driver::{ExecuteError, ServerErrorKind, TableError};
 
 use crate::Exit;
-use crate::access::AccessError;
 use crate::caret::caret;
 use crate::command::CommandError;
+use crate::common::access::AccessError;
 use crate::copy::CopyError;
 use crate::input::{TooLong, has_password};
 use crate::playground::NodeError;

@@ -11,10 +11,10 @@ use types::{CqlType, Value};
 
 use super::{Shell, ShellError};
 use crate::command::{NodeAction, NodeCommand};
+use crate::common::host::CQL_PORT;
+use crate::common::print::{Page, Printer};
+use crate::common::screen::note;
 use crate::playground::{NodeSummary, Playground};
-use crate::print::{Page, Printer};
-use crate::repl::CQL_PORT;
-use crate::screen::note;
 
 impl Shell {
     /// Lets `\node` control the nodes of this playground.

@@ -4,8 +4,8 @@ use std::fmt;
 use std::io;
 use std::num::NonZeroU32;
 
-use crate::print::{Page, Printer};
-use crate::screen::note;
+use crate::common::print::{Page, Printer};
+use crate::common::screen::note;
 
 /// The paging settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Reader {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::print::{Cell, DisplayOptions, Format, Line};
+    use crate::common::print::{Cell, DisplayOptions, Format, Line};
     use types::Value;
 
     /// Returns these choices, and then always `Turn::Next`.

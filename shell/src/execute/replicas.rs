@@ -9,7 +9,7 @@ use super::show::check_key;
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
 use crate::command::terms;
-use crate::print::{Format, Table, harmless_lines};
+use crate::common::print::{Format, Table, harmless_lines};
 
 /// The width of the layout, in characters.
 const WIDTH: usize = 100;

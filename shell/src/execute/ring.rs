@@ -8,7 +8,7 @@ use types::Value;
 
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
-use crate::print::{Format, Table, percentage};
+use crate::common::print::{Format, Table, percentage};
 
 /// The owner of each ring partition, and the nodes that it is moving to.
 const RING: &str = "SELECT partition, end_token, address, port, data_center, rack, state, moves_to \

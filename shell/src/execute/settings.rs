@@ -7,7 +7,7 @@ use types::Consistency;
 use super::paging::PageSize;
 use super::{Shell, ShellError};
 use crate::command::{Capture, Command, Paging};
-use crate::print::Expand;
+use crate::common::print::Expand;
 
 impl Shell {
     /// Executes a settings command and prints the resulting setting.

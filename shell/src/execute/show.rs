@@ -7,7 +7,7 @@ use types::{CqlType, Value};
 use super::statement::{Showing, is_invalid, report_metadata};
 use super::{Shell, ShellError};
 use crate::command::{Show, terms, unquoted};
-use crate::print::Format;
+use crate::common::print::Format;
 
 impl Shell {
     /// Executes a SHOW command.

@@ -9,9 +9,9 @@ use types::Value;
 
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
-use crate::print::Format;
-use crate::repair_pairs::{Pair, layout};
-use crate::screen::note;
+use crate::common::print::Format;
+use crate::common::repair_pairs::{Pair, layout};
+use crate::common::screen::note;
 
 /// The pending hints for each target, summed over the nodes that store them.
 const CLUSTER_HINTS: &str = "SELECT address, port, state, sum(pending) AS pending, \

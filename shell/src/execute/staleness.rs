@@ -8,7 +8,7 @@ use types::Value;
 
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
-use crate::print::{Format, Table};
+use crate::common::print::{Format, Table};
 
 const SELECT: &str = "SELECT address, port, level, writes, fresh_at_once, p50_ms, p99_ms, p999_ms, \
                       missed, hints_pending, complete_as_of FROM system_views.cluster_staleness";

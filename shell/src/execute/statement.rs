@@ -15,10 +15,12 @@ use crate::causal::{
     Read, Recall, RewrittenSelect, RewrittenWrite, RowName, Seen, add_context, context_marker,
     is_conditional, table_in_batch,
 };
-use crate::clock::{HumanDuration, now};
+use crate::common::clock::{HumanDuration, now};
+use crate::common::print::{
+    Cell, DisplayOptions, Expand, Format, Line, Page, Printer, count_of_rows,
+};
+use crate::common::screen::note;
 use crate::input::has_password;
-use crate::print::{Cell, DisplayOptions, Expand, Format, Line, Page, Printer, count_of_rows};
-use crate::screen::note;
 
 /// The maximum number of traces shown for one statement. Each page has a separate trace.
 const TRACES_MAX: usize = 8;

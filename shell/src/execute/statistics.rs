@@ -9,8 +9,8 @@ use types::Value;
 
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
-use crate::print::{Line, Page, Printer};
-use crate::screen::note;
+use crate::common::print::{Line, Page, Printer};
+use crate::common::screen::note;
 
 /// The number of rows that a command shows.
 const ROWS_SHOWN: usize = 20;

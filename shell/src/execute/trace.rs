@@ -11,7 +11,7 @@ use driver::{Answer, Request, Row};
 use types::Value;
 
 use super::{Shell, ShellError};
-use crate::print::Table;
+use crate::common::print::Table;
 
 /// How long to wait for a trace to complete.
 const WAIT_MAX: Duration = Duration::from_secs(10);

@@ -4,9 +4,8 @@ use driver::{Change, Column, Event};
 use types::{CqlType, Value};
 
 use super::{Shell, ShellError};
-use crate::changes::warn;
-use crate::print::{Cell, Line, Page, Printer};
-use crate::screen::note;
+use crate::common::print::{Cell, Line, Page, Printer};
+use crate::common::screen::{note, warn};
 
 impl Shell {
     /// Prints the events of a table from now on. Returns only after an error.

@@ -17,8 +17,8 @@ use super::node::{Nodes, ProcessState};
 use super::place::{self, NODES_MAX};
 use super::plan::{NodeName, Plan};
 use super::probe::{self, Member};
-use crate::clock::now;
 use crate::command::NodeAction;
+use crate::common::clock::now;
 
 pub(crate) use error::NodeError;
 

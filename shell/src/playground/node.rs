@@ -12,7 +12,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::NodeError;
 use super::plan::Plan;
-use crate::screen::note;
+use crate::common::screen::note;
 
 /// How long a node may take to stop after SIGTERM. Its own shutdown limit is 10 s.
 const STOP_LIMIT: Duration = Duration::from_secs(15);

@@ -6,8 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use crate::admin::ADMIN_PORT;
-use crate::repl::CQL_PORT;
+use crate::common::host::{ADMIN_PORT, CQL_PORT};
 
 /// The internode port.
 pub(super) const INTERNODE_PORT: u16 = 7000;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde::Deserialize;
 use ureq::Agent;
 
-use crate::admin::ADMIN_PORT;
+use crate::common::host::ADMIN_PORT;
 
 /// The timeout of a query.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use crate::admin::ADMIN_PORT;
+use crate::common::host::ADMIN_PORT;
 
 /// Returns the five lines, ready to paste.
 fn lines(nodes: usize) -> [String; 5] {

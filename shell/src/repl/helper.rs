@@ -10,10 +10,10 @@ use rustyline::hint::{Hinter, HistoryHinter};
 use rustyline::validate::Validator;
 use sql::{Completion, Names, Tone, tones};
 
-use crate::clock::now;
 use crate::command::Command;
+use crate::common::clock::now;
+use crate::common::print::Ink;
 use crate::complete::{complete, hint};
-use crate::print::Ink;
 
 use super::tab::KeyTiming;
 

@@ -16,7 +16,7 @@ use sql::Names;
 
 use super::helper::Helper;
 use super::history::{self, ENTRIES_MAX};
-use crate::screen::{Screen, note};
+use crate::common::screen::{Screen, note};
 
 /// An editor of statements that may span lines.
 pub(super) struct Editor {

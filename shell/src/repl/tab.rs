@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use rustyline::{Cmd, ConditionalEventHandler, Event, EventContext, RepeatCount};
 
-use crate::clock::now;
+use crate::common::clock::now;
 
 /// Typed keys are further apart than this.
 const PASTED: Duration = Duration::from_millis(5);

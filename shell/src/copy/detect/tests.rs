@@ -2,10 +2,10 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
+use crate::common::table::example;
 use crate::copy::dialect::Dialect;
 use crate::copy::form::Direction;
 use crate::copy::options::Options;
-use crate::copy::table::example;
 
 /// Reads records of a number and a text. Returns the texts and the remarks, or the error.
 async fn read(file: &str, is_pipe: bool) -> Result<(Vec<String>, String), String> {

@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 
+use crate::common::table::{Column, Role, Table, list};
 use crate::copy::options::Versions;
-use crate::copy::table::{Column, Role, Table, list};
 
 /// Compares the key of each row with that of the previous row.
 pub(super) struct RowFilter {

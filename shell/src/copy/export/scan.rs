@@ -5,10 +5,10 @@ use std::collections::VecDeque;
 use driver::{Answer, ExecuteError, Pages, Prepared, Session};
 use types::Value;
 
+use crate::common::ranges::TokenRange;
+use crate::common::retry::Retries;
 use crate::copy::CopyError;
 use crate::copy::options::Options;
-use crate::copy::ranges::TokenRange;
-use crate::copy::retry::Retries;
 
 /// How many pages of a range are prefetched while it waits to be written.
 const PAGES_AHEAD: usize = 4;

@@ -12,9 +12,9 @@ use driver::{Prepared, Row, Session};
 use types::Value;
 
 use super::scan::Scan;
+use crate::common::table::{Column, Role, Scope, Table};
 use crate::copy::CopyError;
 use crate::copy::dump::Dump;
-use crate::copy::table::{Column, Role, Scope, Table};
 
 /// Selects the partition key, the static columns, the context if the file has one, the number of
 /// versions and the token.

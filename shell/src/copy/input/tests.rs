@@ -1,9 +1,9 @@
 use std::fs;
 
 use super::*;
+use crate::common::table::example;
 use crate::copy::form::Direction;
 use crate::copy::options::Options;
-use crate::copy::table::example;
 
 fn layout() -> Layout {
     Layout::new(&Options::new(Direction::From, None, vec![]).unwrap(), example::table().columns)

@@ -1,8 +1,8 @@
 use std::path::Path;
 
 use super::*;
+use crate::common::table::example;
 use crate::copy::form::Direction;
-use crate::copy::table::example;
 
 fn options(given: &[(&str, &str)]) -> Options {
     let given = given.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));

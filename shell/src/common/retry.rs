@@ -1,0 +1,119 @@
+//! Retries transient errors a limited number of times, with exponential backoff.
+
+use std::num::NonZeroU32;
+use std::time::Duration;
+
+use driver::{ExecuteError, ServerErrorKind};
+
+/// The first delay. Each later one is twice as long.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The maximum delay.
+const PAUSE_MAX: Duration = Duration::from_secs(10);
+
+/// The retry policy.
+#[derive(Debug, Clone, Copy)]
+pub struct Retries {
+    attempts_max: NonZeroU32,
+}
+
+/// The retry state of one request.
+#[derive(Debug, Clone)]
+pub struct Attempts {
+    left: u32,
+    pause: Duration,
+}
+
+impl Retries {
+    /// The first attempt counts too.
+    pub const fn new(attempts_max: NonZeroU32) -> Self {
+        Self { attempts_max }
+    }
+
+    /// Starts counting the attempts of a request.
+    pub fn begin(self) -> Attempts {
+        Attempts { left: self.attempts_max.get() - 1, pause: PAUSE }
+    }
+
+    /// Runs an idempotent request, retrying transient errors.
+    pub async fn of<T, F: Future<Output = Result<T, ExecuteError>>>(
+        self,
+        mut ask: impl FnMut() -> F,
+    ) -> Result<T, ExecuteError> {
+        let mut attempts = self.begin();
+        loop {
+            match ask().await {
+                Err(error) if attempts.again(&error).await => {}
+                outcome => return outcome,
+            }
+        }
+    }
+}
+
+impl Attempts {
+    /// Returns whether to retry after this error. If so, it sleeps first.
+    pub async fn again(&mut self, error: &ExecuteError) -> bool {
+        if self.left == 0 || !is_transient(error) {
+            return false;
+        }
+        self.left -= 1;
+        tokio::time::sleep(self.pause).await;
+        self.pause = (self.pause * 2).min(PAUSE_MAX);
+        true
+    }
+}
+
+/// Whether the error is transient.
+pub fn is_transient(error: &ExecuteError) -> bool {
+    match error {
+        ExecuteError::Server(error) => matches!(
+            error.kind,
+            ServerErrorKind::Bootstrapping
+                | ServerErrorKind::Overloaded
+                | ServerErrorKind::Unavailable { .. }
+                | ServerErrorKind::ReadTimeout { .. }
+                | ServerErrorKind::WriteTimeout { .. }
+                | ServerErrorKind::ReadFailure { .. }
+                | ServerErrorKind::WriteFailure { .. }
+                | ServerErrorKind::Server
+        ),
+        ExecuteError::NotConnected { .. }
+        | ExecuteError::Lost { .. }
+        | ExecuteError::Silent { .. } => true,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn attempts(left: u32) -> Retries {
+        Retries::new(NonZeroU32::new(left).unwrap())
+    }
+
+    #[tokio::test]
+    async fn transient_errors_are_retried_up_to_the_limit() {
+        let mut asked = 0;
+        let outcome: Result<(), _> = attempts(3)
+            .of(|| {
+                asked += 1;
+                async { Err(ExecuteError::NotConnected { why: "gone".to_owned() }) }
+            })
+            .await;
+        assert!(outcome.is_err());
+        assert_eq!(asked, 3);
+    }
+
+    #[tokio::test]
+    async fn permanent_errors_are_not_retried() {
+        let mut asked = 0;
+        let outcome: Result<(), _> = attempts(3)
+            .of(|| {
+                asked += 1;
+                async { Err(ExecuteError::Unsent { why: "too large".to_owned() }) }
+            })
+            .await;
+        assert!(outcome.is_err());
+        assert_eq!(asked, 1);
+    }
+}

@@ -1,0 +1,159 @@
+//! `starling backup`: makes each node copy its store into a new directory or an object store,
+//! writes the copies as a tar archive, and lists and deletes them.
+
+mod export;
+mod remote;
+mod stored;
+mod upload;
+
+use std::time::Duration;
+
+use backup_store::Keep;
+use serde::{Deserialize, Serialize};
+use shell::Exit;
+use shell::common::print::Table;
+use shell::common::screen::note;
+
+use super::http::Answer;
+use super::{AdminArgs, ended, warn};
+
+/// The request timeout. The nodes time out earlier.
+const LIMIT: Duration = Duration::from_mins(4);
+
+/// `starling backup`.
+#[derive(Debug, Clone, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each one is a flag")]
+pub struct BackupArgs {
+    #[command(flatten)]
+    admin: AdminArgs,
+    /// A new directory, which each node creates on its own machine. It must be on the same mount as
+    /// the node's data directory. With `-`, the backup of all nodes is written to standard output
+    /// as a tar archive instead. With --to, the name of a backup for --verify or --delete.
+    #[arg(value_name = "DIR", required_unless_present_any = ["list", "to"])]
+    folder: Option<String>,
+    /// Use the object store at this URL: `s3://`, `gs://`, `az://` or `file://`. Each node uploads
+    /// the files that are not there yet. Credentials come from the environment.
+    #[arg(long, value_name = "URL", conflicts_with_all = ["fetch", "this_node"])]
+    to: Option<String>,
+    /// With --to, delete the cluster's older backups afterwards, and keep this many (7) or those of
+    /// this age (30d). With --delete, no backup is taken first.
+    #[arg(long, value_name = "N|AGE", requires = "to", value_parser = remote::keep)]
+    #[arg(conflicts_with_all = ["list", "verify"])]
+    keep: Option<Keep>,
+    #[command(flatten)]
+    upload: upload::UploadArgs,
+    /// Use only the contacted node. With --delete, the snapshots of other nodes stay.
+    #[arg(long)]
+    this_node: bool,
+    /// Continue even if nodes are down. Writes that only those nodes have will be missing.
+    #[arg(long)]
+    accept_missing: bool,
+    /// Finish an interrupted backup in DIR. Nodes keep their completed parts, and the other nodes
+    /// write theirs. With --to, every backup resumes.
+    #[arg(long, group = "action")]
+    resume: bool,
+    /// Write the existing backup in DIR to standard output as a tar archive.
+    #[arg(long, group = "action")]
+    fetch: bool,
+    /// List the backups at the URL, or in DIR [default: the data directory of each node].
+    #[arg(long, group = "action")]
+    list: bool,
+    /// With --to, read all files of the named backup, or of all backups, and check their hashes.
+    #[arg(long, group = "action", requires = "to")]
+    verify: bool,
+    /// Delete the backup in DIR on all nodes, or the named backup at the URL.
+    #[arg(long, group = "action")]
+    delete: bool,
+}
+
+/// The request body for exporting, listing and deleting.
+#[derive(Debug, Serialize)]
+struct FilesRequest<'a> {
+    folder: Option<&'a str>,
+    this_node: bool,
+    accept_missing: bool,
+}
+
+/// The request body for taking a backup.
+#[derive(Debug, Serialize)]
+struct Request<'a> {
+    folder: &'a str,
+    this_node: bool,
+    accept_missing: bool,
+    resume: bool,
+}
+
+/// The response: the part that each node wrote.
+#[derive(Debug, Deserialize)]
+struct BackupResult {
+    parts: Vec<Part>,
+    /// Nodes of earlier releases send none.
+    #[serde(default)]
+    warnings: Vec<String>,
+}
+
+#[derive(Debug, Deserialize)]
+struct Part {
+    node: String,
+    folder: String,
+    bytes: u64,
+}
+
+/// Runs `starling backup`.
+pub fn backup(args: &BackupArgs) -> Exit {
+    if let Some(url) = &args.to {
+        return remote::run(args, url);
+    }
+    let BackupArgs { this_node, accept_missing, resume, .. } = *args;
+    let (admin, folder) = (&args.admin, args.folder.as_deref());
+    let files = FilesRequest { folder, this_node, accept_missing };
+    match folder {
+        _ if args.list => stored::show(admin, "/api/backup/list", &files),
+        _ if args.delete => stored::show(admin, "/api/backup/delete", &files),
+        _ if args.fetch => export::export(admin, &files),
+        Some("-") if resume => {
+            note("an archive cannot be resumed: run the command without --resume");
+            Exit::Usage
+        }
+        Some("-") | None => export::export(admin, &FilesRequest { folder: None, ..files }),
+        Some(folder) => take(admin, &Request { folder, this_node, accept_missing, resume }),
+    }
+}
+
+fn take(admin: &AdminArgs, request: &Request<'_>) -> Exit {
+    let answer = Answer::post_within(admin, "/api/backup", request, LIMIT);
+    let show = |taken: BackupResult| {
+        warn(&taken.warnings);
+        taken.text()
+    };
+    ended(answer.and_then(|answer| answer.text(admin, show)))
+}
+
+impl BackupResult {
+    fn text(&self) -> String {
+        let mut table = Table::new(["node", "bytes", "folder on its machine"]);
+        for Part { node, folder, bytes } in &self.parts {
+            table.line([node.as_str(), &bytes.to_string(), folder]);
+        }
+        table.align_right(1);
+        table.text()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_copy_is_listed_with_its_node_and_directory() {
+        let answer =
+            r#"{"parts": [{"node": "a:7000", "folder": "/b/node-h", "bytes": 12, "epoch": 3}]}"#;
+        let taken: BackupResult = serde_json::from_str(answer).unwrap();
+        let expected = concat!(
+            " node   | bytes | folder on its machine\n",
+            "--------+-------+-----------------------\n",
+            " a:7000 |    12 | /b/node-h\n",
+        );
+        assert_eq!(taken.text(), expected);
+    }
+}

@@ -1,0 +1,283 @@
+//! Writes the parts of all nodes to standard output as one tar archive.
+//!
+//! The nodes offer their files under a lease. This command reads them in chunks through one node,
+//! renews the lease meanwhile, and releases it at the end.
+//!
+//! Invariant: the archive gets its end marker only if it is complete.
+
+use std::fs::File;
+use std::io::{self, BufWriter, Cursor, IsTerminal as _, Read, Write};
+use std::mem::ManuallyDrop;
+use std::os::fd::AsFd as _;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use shell::Exit;
+use shell::common::clock;
+use shell::common::screen::note;
+use tar::{Builder, EntryType, Header};
+use uuid::Uuid;
+
+use super::super::http::{AdminError, Answer, Connection, retry};
+use super::super::{AdminArgs, ended, warn};
+use super::{FilesRequest, LIMIT};
+
+/// How often the lease is renewed. It lasts one minute.
+const RENEW_EVERY: Duration = Duration::from_secs(10);
+
+/// How long the output may accept nothing. Meanwhile, the nodes keep obsolete files for the export.
+const STALL_MAX: Duration = Duration::from_hours(1);
+
+/// How long a node may be unreachable before the command gives up.
+const PATIENCE: Duration = Duration::from_secs(20);
+
+/// The size of the output buffer.
+const BUFFER_BYTES: usize = 1 << 20;
+
+/// The files that the nodes offer.
+#[derive(Debug, Deserialize)]
+pub(super) struct Export {
+    #[serde(rename = "export")]
+    pub(super) id: String,
+    pub(super) parts: Vec<Part>,
+    pub(super) warnings: Vec<String>,
+    /// Nodes of earlier releases send neither the name nor the id of the cluster.
+    #[serde(default)]
+    pub(super) cluster: String,
+    #[serde(default)]
+    pub(super) cluster_id: Uuid,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Part {
+    pub(super) node: Node,
+    members: Vec<Node>,
+    taken_us: i64,
+    /// The name of its directory.
+    name: String,
+    /// The path within the part and the size of each file.
+    files: Vec<(String, u64)>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(super) struct Node {
+    pub(super) host: Uuid,
+    pub(super) address: String,
+}
+
+/// Reads one file of a part, chunk by chunk.
+struct RemoteFile<'a> {
+    connection: &'a Connection,
+    /// The request for a chunk, without its offset.
+    request: Value,
+    bytes: u64,
+    /// The end of `chunk` within the file.
+    offset: u64,
+    chunk: Cursor<Vec<u8>>,
+}
+
+/// An output that sets a flag whenever it has accepted bytes.
+struct WatchedOutput {
+    file: File,
+    has_moved: Arc<AtomicBool>,
+}
+
+/// Exports an existing backup, or a new one if the request names no directory.
+pub(super) fn export(admin: &AdminArgs, request: &FilesRequest<'_>) -> Exit {
+    if io::stdout().is_terminal() {
+        note("the backup is a tar archive: redirect standard output to a file or a program");
+        return Exit::Usage;
+    }
+    let answer = Answer::post_within(admin, "/api/backup/export", request, LIMIT);
+    let (export, raw): (Export, _) = match answer.and_then(Answer::read_as) {
+        Ok(read) => read,
+        Err(error) => return ended(Err(error)),
+    };
+    warn(&export.warnings);
+    let export = Arc::new(export);
+    let Err(error) = export.write_to_stdout(admin) else {
+        export.report_success(admin);
+        let files = export.parts.iter().flat_map(|part| &part.files);
+        let (nodes, bytes) = (export.parts.len(), files.map(|(_, bytes)| bytes).sum::<u64>());
+        let summary = format!("wrote {bytes} bytes from {nodes} node(s)");
+        note(if admin.json { raw.trim_end() } else { &summary });
+        return Exit::Done;
+    };
+    note(&format!("the archive is incomplete: {error}"));
+    error.downcast::<AdminError>().map_or(Exit::Failed, |error| error.exit())
+}
+
+/// Runs `work` on its own thread, because the output may block, and calls `renew` at each `interval`.
+/// Fails if the output accepts nothing for `stall_max`. That thread then ends with the process.
+fn write_watched(
+    file: File,
+    work: impl FnOnce(WatchedOutput) -> io::Result<()> + Send + 'static,
+    mut renew: impl FnMut(),
+    interval: Duration,
+    stall_max: Duration,
+) -> io::Result<()> {
+    let has_moved = Arc::new(AtomicBool::new(false));
+    let output = WatchedOutput { file, has_moved: Arc::clone(&has_moved) };
+    let (done, outcome) = mpsc::channel();
+    thread::Builder::new().spawn(move || drop(done.send(work(output))))?;
+    let mut moved_at = clock::now();
+    loop {
+        match outcome.recv_timeout(interval) {
+            Ok(outcome) => return outcome,
+            Err(RecvTimeoutError::Disconnected) => {
+                return Err(io::Error::other("the writer panicked"));
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+        if has_moved.swap(false, Ordering::Relaxed) {
+            moved_at = clock::now();
+        } else if moved_at.elapsed() >= stall_max {
+            let minutes = stall_max.as_secs() / 60;
+            let why = format!("standard output has accepted nothing for {minutes} minutes");
+            return Err(io::Error::new(io::ErrorKind::TimedOut, why));
+        }
+        renew();
+    }
+}
+
+impl Export {
+    /// When the first node took its snapshot.
+    pub(super) fn taken_us(&self) -> i64 {
+        self.parts.iter().map(|part| part.taken_us).min().unwrap_or(0)
+    }
+
+    /// The number of members at the time of the backup.
+    pub(super) fn member_count(&self) -> usize {
+        self.parts.iter().map(|part| part.members.len()).max().unwrap_or(0)
+    }
+
+    /// The body of the requests that concern the leases.
+    fn lease(&self) -> Value {
+        let hosts: Vec<_> = self.parts.iter().map(|part| part.node.host).collect();
+        json!({ "export": self.id, "hosts": hosts })
+    }
+
+    /// Ends the leases. If this fails, they expire.
+    pub(super) fn release(&self, admin: &AdminArgs) {
+        let _ = Answer::post(admin, "/api/backup/export/release", &self.lease());
+    }
+
+    /// Reports a backup of all members for the nodes' metrics. Earlier releases refuse this.
+    pub(super) fn report_success(&self, admin: &AdminArgs) {
+        if self.parts.len() >= self.member_count() {
+            let success = json!({ "taken_us": self.taken_us() });
+            let _ = Answer::post(admin, "/api/backup/export/succeeded", &success);
+        }
+    }
+
+    /// Writes the archive, and holds the lease meanwhile.
+    fn write_to_stdout(self: &Arc<Self>, admin: &AdminArgs) -> io::Result<()> {
+        let lease = &self.lease();
+        // A lease that is lost fails the next read.
+        let renew = || drop(Answer::post(admin, "/api/backup/export/renew", lease));
+        let (export, reader) = (Arc::clone(self), admin.clone());
+        let work = move |output| export.write_synced(&reader, output);
+        let stdout = io::stdout().as_fd().try_clone_to_owned();
+        let outcome =
+            stdout.and_then(|it| write_watched(it.into(), work, renew, RENEW_EVERY, STALL_MAX));
+        self.release(admin);
+        outcome
+    }
+
+    fn write_synced(&self, admin: &AdminArgs, output: WatchedOutput) -> io::Result<()> {
+        let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, output);
+        self.write(&Connection::new(admin).map_err(io::Error::other)?, &mut buffered)?;
+        buffered.flush()?;
+        let file = &buffered.get_ref().file;
+        if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
+    }
+
+    fn write(&self, connection: &Connection, output: &mut dyn Write) -> io::Result<()> {
+        // A builder writes the end marker when it is dropped, even after an error.
+        let mut archive = ManuallyDrop::new(Builder::new(output));
+        for part in &self.parts {
+            let mut directory = part.header(EntryType::Directory, 0o700, 0);
+            archive.append_data(&mut directory, &part.name, io::empty())?;
+            for (file, (name, bytes)) in part.files.iter().enumerate() {
+                let request = json!({ "export": self.id, "host": part.node.host, "file": file });
+                let (bytes, chunk) = (*bytes, Cursor::default());
+                let content = RemoteFile { connection, request, bytes, offset: 0, chunk };
+                let mut header = part.header(EntryType::Regular, 0o600, bytes);
+                archive.append_data(&mut header, format!("{}/{name}", part.name), content)?;
+            }
+        }
+        archive.finish()
+    }
+}
+
+impl Write for WatchedOutput {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let written = self.file.write(bytes)?;
+        self.has_moved.store(true, Ordering::Relaxed);
+        Ok(written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}
+
+impl Part {
+    fn header(&self, kind: EntryType, mode: u32, bytes: u64) -> Header {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(kind);
+        header.set_mode(mode);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(bytes);
+        header.set_mtime(u64::try_from(self.taken_us / 1_000_000).unwrap_or(0));
+        header
+    }
+}
+
+impl Read for RemoteFile<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        if self.chunk.position() == self.chunk.get_ref().len() as u64 && self.offset < self.bytes {
+            self.request["offset"] = self.offset.into();
+            let fetch = || self.connection.post("/api/backup/export/read", &self.request);
+            let chunk = retry(PATIENCE, fetch).map_err(io::Error::other)?;
+            self.offset += chunk.len() as u64;
+            if chunk.is_empty() || self.offset > self.bytes {
+                return Err(io::Error::other("a node sent a file of the wrong size"));
+            }
+            self.chunk = Cursor::new(chunk);
+        }
+        self.chunk.read(buffer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::OwnedFd;
+
+    use super::*;
+
+    #[test]
+    fn writing_stops_only_when_the_reader_takes_nothing() {
+        let (mut reader, writer) = io::pipe().unwrap();
+        let endless =
+            |mut output: WatchedOutput| io::copy(&mut io::repeat(0), &mut output).map(drop);
+        let (interval, stall_max) = (Duration::from_millis(10), Duration::from_millis(500));
+        // The reader is slow for longer than the limit, and then hangs.
+        let mut reads_left = 60;
+        let read = || {
+            if reads_left > 0 {
+                reads_left -= 1;
+                reader.read_exact(&mut [0; 8_192]).unwrap();
+            }
+        };
+        let outcome =
+            write_watched(OwnedFd::from(writer).into(), endless, read, interval, stall_max);
+        assert_eq!((outcome.unwrap_err().kind(), reads_left), (io::ErrorKind::TimedOut, 0));
+    }
+}

@@ -1,0 +1,392 @@
+//! The HTTP client for a node's admin port.
+
+use std::time::Duration;
+
+use driver::TlsFailure;
+use parking_lot::MutexGuard;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use shell::Exit;
+use shell::common::access::{Access, AccessError};
+use shell::common::clock;
+use shell::common::host::{ADMIN_PORT, CQL_PORT};
+use ureq::http::{Response, StatusCode};
+use ureq::{Agent, Body};
+
+use super::agent::agent;
+use super::{AdminArgs, DEFAULT_HOST};
+
+/// The default internode port, which the status shows in the address of a node.
+const INTERNODE_PORT: u16 = 7000;
+/// The request timeout. A metadata change can take up to ten seconds on the node.
+const LIMIT: Duration = Duration::from_secs(30);
+/// The delay between retries.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The maximum size of a response body.
+const BODY_BYTES_MAX: u64 = 64 << 20;
+
+/// Why an admin request failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum AdminError {
+    /// The node did not respond.
+    #[error("cannot reach {node}: {why}")]
+    Unreachable { node: String, why: String },
+    /// The node rejected the request.
+    #[error("{node}: {message}")]
+    Refused { node: String, message: String },
+    /// The node is temporarily unavailable (HTTP 503 or 429).
+    #[error("{node}: {message}")]
+    Busy { node: String, message: String },
+    /// The response could not be parsed.
+    #[error("invalid response from {node}: {why}")]
+    Malformed { node: String, why: String },
+    /// The options for TLS and login are invalid or insufficient.
+    #[error(transparent)]
+    Access(#[from] AccessError),
+}
+
+impl AdminError {
+    /// Returns the exit status for this error.
+    pub(super) fn exit(&self) -> Exit {
+        match self {
+            Self::Unreachable { .. } => Exit::Unreachable,
+            Self::Access(error) => error.exit(),
+            Self::Refused { .. } | Self::Busy { .. } | Self::Malformed { .. } => Exit::Failed,
+        }
+    }
+}
+
+/// A response body and the node that sent it.
+pub(super) struct Answer {
+    node: String,
+    text: String,
+}
+
+impl Answer {
+    /// Sends a GET request.
+    pub(super) fn get(args: &AdminArgs, path: &str) -> Result<Self, AdminError> {
+        Self::get_with(args, path, &[])
+    }
+
+    /// Sends a GET request with query parameters, which it escapes.
+    pub(super) fn get_with(
+        args: &AdminArgs,
+        path: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Self, AdminError> {
+        let send =
+            |agent: &Agent, url: String| agent.get(url).query_pairs(query.iter().copied()).call();
+        Self::request(args, path, LIMIT, send)
+    }
+
+    /// Sends a POST request with a JSON body.
+    pub(super) fn post(
+        args: &AdminArgs,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<Self, AdminError> {
+        Self::post_within(args, path, body, LIMIT)
+    }
+
+    /// Like [`Self::post`], but with a custom timeout for slow operations.
+    pub(super) fn post_within(
+        args: &AdminArgs,
+        path: &str,
+        body: &impl Serialize,
+        limit: Duration,
+    ) -> Result<Self, AdminError> {
+        Self::request(args, path, limit, |agent, url| agent.post(url).send_json(body))
+    }
+
+    /// Sends a POST request with a binary body.
+    pub(super) fn post_bytes(
+        args: &AdminArgs,
+        path: &str,
+        query: &[(&str, String)],
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<Self, AdminError> {
+        Self::request(args, path, LIMIT, |agent, url| {
+            let query = query.iter().map(|(name, value)| (*name, value.as_str()));
+            let mut request = agent.post(url).query_pairs(query);
+            for (name, value) in headers {
+                request = request.header(*name, *value);
+            }
+            request.send(body)
+        })
+    }
+
+    /// Returns the raw body with `--json`. Otherwise parses it and formats it with `show`.
+    pub(super) fn text<T: DeserializeOwned>(
+        self,
+        args: &AdminArgs,
+        show: impl FnOnce(T) -> String,
+    ) -> Result<String, AdminError> {
+        if args.json {
+            return Ok(format!("{}\n", self.text.trim_end()));
+        }
+        let Self { node, text } = self;
+        let read = serde_json::from_str(&text);
+        read.map(show).map_err(|error| AdminError::Malformed { node, why: error.to_string() })
+    }
+
+    /// Returns the raw body.
+    pub(super) fn into_text(self) -> String {
+        self.text
+    }
+
+    /// Returns both the parsed and the raw body.
+    pub(super) fn read_as<T: DeserializeOwned>(self) -> Result<(T, String), AdminError> {
+        let Self { node, text } = self;
+        match serde_json::from_str(&text) {
+            Ok(read) => Ok((read, format!("{}\n", text.trim_end()))),
+            Err(error) => Err(AdminError::Malformed { node, why: error.to_string() }),
+        }
+    }
+
+    /// Builds the error for something that the node reported earlier but no longer has.
+    pub(super) fn gone(args: &AdminArgs, message: &str) -> AdminError {
+        let (node, message) = (args.host.at(ADMIN_PORT), message.to_owned());
+        AdminError::Refused { node, message }
+    }
+
+    /// Sends a request. If the node demands a login, sends it once more with credentials.
+    fn request(
+        args: &AdminArgs,
+        path: &str,
+        limit: Duration,
+        send: impl Fn(&Agent, String) -> Sent,
+    ) -> Result<Self, AdminError> {
+        let mut connection = Connection::within(args, limit)?;
+        let mut sent = send(&connection.agent, connection.url(path));
+        let Connection { node, access, .. } = &connection;
+        let next = match sent.as_ref().ok().filter(|it| it.status() == StatusCode::UNAUTHORIZED) {
+            Some(demand) if demand.headers().contains_key("www-authenticate") => {
+                access.after_login_demand(std::slice::from_ref(node))?
+            }
+            Some(_) => access.after_tls_demand(node)?,
+            None => None,
+        };
+        if let Some(access) = next {
+            *args.last_access() = Some(access);
+            connection = Connection::within(args, limit)?;
+            sent = send(&connection.agent, connection.url(path));
+        }
+        let text = String::from_utf8_lossy(&connection.read_body(sent)?).into_owned();
+        Ok(Self { node: connection.node, text })
+    }
+}
+
+impl AdminArgs {
+    /// Returns the access of the last request. Before the first one, it reads the files that the
+    /// options name, and prompts for the password.
+    pub(super) fn access(&self) -> Result<Access, AdminError> {
+        Ok(match &mut *self.last_access() {
+            Some(access) => access.clone(),
+            none => none.insert(self.options.resolve()?).clone(),
+        })
+    }
+}
+
+/// A connection for any number of requests.
+pub(super) struct Connection {
+    node: String,
+    access: Access,
+    agent: Agent,
+}
+
+type Sent = Result<Response<Body>, ureq::Error>;
+
+impl Connection {
+    /// Uses the access of the command's last request.
+    pub(super) fn new(args: &AdminArgs) -> Result<Self, AdminError> {
+        Self::within(args, LIMIT)
+    }
+
+    /// Sends a POST request with a JSON body, and returns the body of the response.
+    pub(super) fn post(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, AdminError> {
+        self.read_body(self.agent.post(self.url(path)).send_json(body))
+    }
+
+    fn within(args: &AdminArgs, limit: Duration) -> Result<Self, AdminError> {
+        let access = args.access()?;
+        Ok(Self { node: args.host.at(ADMIN_PORT), agent: agent(&access, limit), access })
+    }
+
+    fn url(&self, path: &str) -> String {
+        let scheme = if self.access.tls().is_some() { "https" } else { "http" };
+        format!("{scheme}://{}{path}", self.node)
+    }
+
+    fn read_body(&self, sent: Sent) -> Result<Vec<u8>, AdminError> {
+        let mut answer = sent.map_err(|error| self.failed(&error))?;
+        let body = answer.body_mut().with_config().limit(BODY_BYTES_MAX).read_to_vec();
+        let (status, body) = (answer.status(), body.map_err(|error| self.failed(&error))?);
+        if status.is_success() {
+            return Ok(body);
+        }
+        let why = match status {
+            StatusCode::NOT_FOUND if body.is_empty() => {
+                "this command needs a newer release".to_owned()
+            }
+            _ => words(&String::from_utf8_lossy(&body)),
+        };
+        let (node, message) = (self.node.clone(), format!("{status}: {why}"));
+        if matches!(status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS) {
+            return Err(AdminError::Busy { node, message });
+        }
+        Err(AdminError::Refused { node, message })
+    }
+
+    fn failed(&self, error: &ureq::Error) -> AdminError {
+        let node = self.node.clone();
+        if let Some(why) = wrong_port(&node) {
+            return AdminError::Unreachable { node, why: format!("{why} ({error})") };
+        }
+        if let ureq::Error::Io(error) = error
+            && let Some(failure) = TlsFailure::of(error)
+        {
+            let message = format!("TLS failed: {failure}{}", self.access.tls_hint(&failure));
+            return AdminError::Refused { node, message };
+        }
+        // A node that listens on its machine's own address does not listen on the default host.
+        let is_default = node == format!("{DEFAULT_HOST}:{ADMIN_PORT}");
+        let hint =
+            if is_default { ". If the node listens on another address, use --host" } else { "" };
+        AdminError::Unreachable { node, why: format!("{error}{hint}") }
+    }
+}
+
+impl AdminArgs {
+    fn last_access(&self) -> MutexGuard<'_, Option<Access>> {
+        self.access.lock()
+    }
+}
+
+/// Repeats an idempotent request while the node is unreachable or busy, for at most `patience`.
+pub(super) fn retry<T>(
+    patience: Duration,
+    request: impl Fn() -> Result<T, AdminError>,
+) -> Result<T, AdminError> {
+    let begun = clock::now();
+    loop {
+        match request() {
+            Err(AdminError::Unreachable { .. } | AdminError::Busy { .. })
+                if begun.elapsed() < patience =>
+            {
+                std::thread::sleep(RETRY_PAUSE);
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Names the admin port if a request has failed at the default port of another service.
+fn wrong_port(node: &str) -> Option<String> {
+    let (host, port) = node.rsplit_once(':')?;
+    let users = match port.parse().ok()? {
+        CQL_PORT => "CQL clients",
+        INTERNODE_PORT => "other nodes",
+        _ => return None,
+    };
+    Some(format!(
+        "port {port} is for {users}, and this command needs the admin port: try {host}:{ADMIN_PORT}"
+    ))
+}
+
+/// Extracts an error message from a body: the JSON field `error`, or else the plain text.
+fn words(text: &str) -> String {
+    let json = serde_json::from_str::<serde_json::Value>(text).ok();
+    let error = json.as_ref().and_then(|json| json.get("error")?.as_str());
+    error.unwrap_or(text).trim().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+    use std::net::TcpListener;
+
+    /// Starts a mock node that sends `answer` to one request. The closure returns that request.
+    fn node(answer: &'static str) -> (AdminArgs, impl FnOnce() -> String) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let host = listener.local_addr().unwrap().to_string().parse().unwrap();
+        let (sender, asked) = std::sync::mpsc::channel();
+        std::thread::Builder::new()
+            .spawn(move || {
+                let (mut stream, _) = listener.accept().unwrap();
+                sender.send(request(&stream)).unwrap();
+                stream.write_all(answer.as_bytes()).unwrap();
+            })
+            .unwrap();
+        (AdminArgs::new(host, Access::default()), move || asked.recv().unwrap())
+    }
+
+    /// Reads a request, and returns its first line and its body.
+    fn request(stream: &std::net::TcpStream) -> String {
+        let mut reader = BufReader::new(stream);
+        let mut head = Vec::new();
+        loop {
+            let mut line = String::new();
+            reader.read_line(&mut line).unwrap();
+            if line.trim().is_empty() {
+                break;
+            }
+            head.push(line.trim().to_ascii_lowercase());
+        }
+        let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
+        let mut body = vec![0; length.map_or(0, |length| length.parse().unwrap())];
+        reader.read_exact(&mut body).unwrap();
+        let body: String = String::from_utf8(body).unwrap().split_whitespace().collect();
+        format!("{} {body}", head[0])
+    }
+
+    const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 7\r\n\r\n{\"a\":1}";
+
+    #[test]
+    fn an_answer_is_shown_or_printed_as_it_came() {
+        let (mut args, asked) = node(OK);
+        let answer = Answer::get(&args, "/api/x").unwrap();
+        assert_eq!(asked(), "get /api/x http/1.1 ");
+        let show = |value: serde_json::Value| value["a"].to_string();
+        assert_eq!(answer.text(&args, show).unwrap(), "1");
+
+        let _asked;
+        (args, _asked) = node(OK);
+        args.json = true;
+        assert_eq!(Answer::get(&args, "/").unwrap().text(&args, show).unwrap(), "{\"a\":1}\n");
+    }
+
+    #[test]
+    fn a_change_is_posted_as_json() {
+        let (args, asked) = node(OK);
+        Answer::post(&args, "/api/x", &serde_json::json!({"old": "a"})).unwrap();
+        assert_eq!(asked(), "post /api/x http/1.1 {\"old\":\"a\"}");
+    }
+
+    #[test]
+    fn an_error_shows_the_message_of_the_node() {
+        let (args, _asked) =
+            node("HTTP/1.1 409 Conflict\r\ncontent-length: 20\r\n\r\n{\"error\":\"no seed\"} ");
+        let error = Answer::get(&args, "/").err().unwrap();
+        assert!(error.to_string().ends_with(": 409 Conflict: no seed"), "{error}");
+        assert_eq!(error.exit(), Exit::Failed);
+    }
+
+    #[test]
+    fn an_invalid_response_is_reported_as_malformed() {
+        let (args, _asked) = node(OK);
+        let answer = Answer::get(&args, "/").unwrap();
+        let error = answer.text(&args, |_: Vec<u8>| String::new()).unwrap_err();
+        assert_eq!(error.exit(), Exit::Failed);
+    }
+
+    #[test]
+    fn a_closed_port_is_unreachable() {
+        let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let args = AdminArgs::new(free.to_string().parse().unwrap(), Access::default());
+        let error = Answer::get(&args, "/").err().unwrap();
+        assert_eq!(error.exit(), Exit::Unreachable);
+        assert!(error.to_string().starts_with(&format!("cannot reach {free}: ")), "{error}");
+    }
+}

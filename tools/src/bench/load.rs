@@ -1,0 +1,205 @@
+//! Runs concurrent operations for a fixed time.
+//!
+//! In a closed loop, each worker starts its next operation when the previous one completes. In an
+//! open loop, each operation has a scheduled start time, and waiting for a free worker counts as
+//! latency. This avoids coordinated omission: a one-second stall affects every operation scheduled
+//! during it.
+
+use std::collections::BTreeSet;
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use shell::common::clock::now;
+use tokio::task::JoinSet;
+use tokio::time::sleep_until;
+
+use super::times::Histogram;
+use super::workload::{Tables, Workload};
+
+/// The number of concurrent writes while the tables are filled.
+const FILL_IN_FLIGHT: u16 = 128;
+
+/// When operations begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// When a worker is free.
+    Closed,
+    /// At a fixed rate per second.
+    Open(NonZeroU32),
+}
+
+/// The settings shared by all workloads.
+#[derive(Debug)]
+pub(super) struct Load {
+    pub(super) tables: Tables,
+    pub(super) keys: u32,
+    pub(super) value_bytes: usize,
+    pub(super) in_flight: u16,
+}
+
+/// The results of a workload's operations.
+#[derive(Debug, Default)]
+pub(super) struct Done {
+    /// The latencies of successful operations.
+    pub(super) times: Histogram,
+    /// How many of those operations had a condition that was false.
+    pub(super) not_applied: u64,
+    /// How many operations failed.
+    pub(super) failures: u64,
+    /// The first error.
+    pub(super) failure: Option<String>,
+    /// The total elapsed time.
+    pub(super) took: Duration,
+}
+
+/// What all workers of a workload share.
+struct Shared {
+    workload: Workload,
+    load: Arc<Load>,
+    begun: Instant,
+    until: Until,
+    pace: Pace,
+    next: AtomicU64,
+}
+
+/// When a workload ends.
+enum Until {
+    Time(Duration),
+    /// After this many operations have started, one for each row.
+    Rows(u64),
+}
+
+impl Load {
+    /// Writes every row that one of the workloads reads.
+    pub(super) async fn fill(self: &Arc<Self>, workloads: &[Workload]) -> Result<(), String> {
+        let fills: BTreeSet<_> = workloads.iter().filter_map(|it| it.filled_by()).collect();
+        for workload in fills {
+            let until = Until::Rows(self.keys.into());
+            let done = self.work(workload, Pace::Closed, until, FILL_IN_FLIGHT).await;
+            if let Some(failure) = done.failure {
+                return Err(failure);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a workload for the given time.
+    pub(super) async fn run(
+        self: &Arc<Self>,
+        workload: Workload,
+        pace: Pace,
+        time: Duration,
+    ) -> Done {
+        self.work(workload, pace, Until::Time(time), self.in_flight).await
+    }
+
+    async fn work(
+        self: &Arc<Self>,
+        workload: Workload,
+        pace: Pace,
+        until: Until,
+        in_flight: u16,
+    ) -> Done {
+        let shared = Arc::new(Shared {
+            workload,
+            load: Arc::clone(self),
+            begun: now(),
+            until,
+            pace,
+            next: AtomicU64::new(0),
+        });
+        let mut workers = JoinSet::new();
+        for number in 0..in_flight {
+            let shared = Arc::clone(&shared);
+            workers.spawn(async move { shared.work(number).await });
+        }
+        let mut all = Done::default();
+        while let Some(Ok(done)) = workers.join_next().await {
+            all.times.add(&done.times);
+            all.not_applied += done.not_applied;
+            all.failures += done.failures;
+            all.failure = all.failure.or(done.failure);
+        }
+        all.took = shared.begun.elapsed();
+        all
+    }
+}
+
+impl Shared {
+    async fn work(&self, worker: u16) -> Done {
+        let mut random = Random::of(worker);
+        let mut done = Done::default();
+        loop {
+            let number = self.next.fetch_add(1, Ordering::Relaxed);
+            let due = match self.pace {
+                Pace::Closed => now(),
+                Pace::Open(rate) => self.begun + due_after(number, rate),
+            };
+            let key = match self.until {
+                Until::Time(time) if due.saturating_duration_since(self.begun) >= time => {
+                    return done;
+                }
+                Until::Rows(rows) if number >= rows => return done,
+                Until::Time(_) => random.next() % u64::from(self.load.keys),
+                Until::Rows(_) => number,
+            };
+            if self.pace != Pace::Closed {
+                sleep_until(due.into()).await;
+            }
+            let key = u32::try_from(key).expect("keys are below the key count");
+            let (tables, value) = (&self.load.tables, random.value(self.load.value_bytes));
+            let outcome = match self.until {
+                Until::Rows(_) => tables.fill_row(self.workload, key, &value).await,
+                Until::Time(_) => {
+                    tables.execute_operation(self.workload, key, &value, random.next()).await
+                }
+            };
+            match outcome {
+                Ok(is_applied) => {
+                    done.times.note(due.elapsed());
+                    done.not_applied += u64::from(!is_applied);
+                }
+                Err(why) => {
+                    done.failures += 1;
+                    done.failure.get_or_insert(why);
+                }
+            }
+        }
+    }
+}
+
+/// Returns the scheduled start of an operation, relative to the start of the workload.
+fn due_after(number: u64, rate: NonZeroU32) -> Duration {
+    let rate = u64::from(rate.get());
+    let part = number % rate * 1_000_000_000 / rate;
+    Duration::from_secs(number / rate) + Duration::from_nanos(part)
+}
+
+/// A deterministic pseudo-random number generator.
+struct Random(u64);
+
+impl Random {
+    fn of(worker: u16) -> Self {
+        Self(0x9E37_79B9_7F4A_7C15_u64.wrapping_mul(u64::from(worker) + 1))
+    }
+
+    /// Returns a value whose first half is random, so that it compresses to about half its size.
+    fn value(&mut self, len: usize) -> Bytes {
+        let mut value = vec![7; len];
+        for chunk in value[..len / 2].chunks_mut(8) {
+            chunk.copy_from_slice(&self.next().to_le_bytes()[..chunk.len()]);
+        }
+        value.into()
+    }
+
+    /// Marsaglia's xorshift.
+    fn next(&mut self) -> u64 {
+        self.0 ^= self.0 << 13;
+        self.0 ^= self.0 >> 7;
+        self.0 ^= self.0 << 17;
+        self.0
+    }
+}

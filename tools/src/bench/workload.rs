@@ -1,0 +1,296 @@
+//! The workloads' operations and the tables that they use.
+
+use std::fmt;
+
+use bytes::Bytes;
+use driver::{ExecuteError, Prepared, ServerErrorKind, Session};
+use serde::{Deserialize, Serialize};
+use shell::common::screen::note;
+
+use super::compare_and_set::{self, Registers};
+
+/// The keyspace of the tables.
+const KEYSPACE: &str = "starling_bench";
+
+const ONE_VALUE: &str = "k bigint PRIMARY KEY, v blob";
+
+/// The number of rows in each partition of the table `series`.
+const PARTITION_ROWS: u32 = 100;
+
+/// The row of `hot-cas`, which `cas` does not write.
+const CONTENDED_KEY: i64 = -1;
+
+/// A benchmark workload.
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, Serialize, Deserialize,
+)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum Workload {
+    /// Write rows of a last-write-wins table.
+    Write,
+    /// Read rows of a last-write-wins table.
+    Read,
+    /// Half writes, half reads, on a last-write-wins table.
+    Mixed,
+    /// Read a row of a siblings table, then write it with the context of the read.
+    Siblings,
+    /// Read pages of 1000 rows from a last-write-wins table.
+    Scan,
+    /// Read the newest ten of the 100 rows of a partition.
+    Partition,
+    /// Write rows of those partitions.
+    PartitionWrite,
+    /// Half writes, half reads of the newest ten rows, on the same partitions.
+    PartitionMixed,
+    /// Write a single row of a last-write-wins table repeatedly.
+    Hot,
+    /// Overwrite rows of a merge table.
+    MergeWrite,
+    /// Read rows of a merge table.
+    MergeRead,
+    /// Increment counters, one in each row.
+    Increment,
+    /// Increment a single counter repeatedly.
+    HotIncrement,
+    /// Compare and set rows of a last-write-wins table with conditional statements.
+    Cas,
+    /// Compare and set a single row, for which all operations compete.
+    HotCas,
+}
+
+impl Workload {
+    /// The conflict mode of the workload's table, if a standard CQL server does not have it.
+    pub(super) fn special_mode(self) -> Option<&'static str> {
+        match self {
+            Self::Siblings => Some("siblings"),
+            Self::MergeWrite | Self::MergeRead => Some("merge"),
+            _ => None,
+        }
+    }
+
+    /// Whether an operation has a condition, and so may not be applied.
+    pub(super) fn is_conditional(self) -> bool {
+        matches!(self, Self::Cas | Self::HotCas)
+    }
+
+    /// Whether the workload uses the table with clustering columns.
+    fn has_partitions(self) -> bool {
+        matches!(self, Self::Partition | Self::PartitionWrite | Self::PartitionMixed)
+    }
+
+    /// The workload that writes the rows that this one reads, on the client or on the replicas.
+    pub(super) fn filled_by(self) -> Option<Self> {
+        match self {
+            Self::Write | Self::Hot | Self::HotIncrement | Self::HotCas | Self::PartitionWrite => {
+                None
+            }
+            Self::Partition | Self::PartitionMixed => Some(Self::PartitionWrite),
+            Self::Read | Self::Mixed | Self::Scan => Some(Self::Write),
+            Self::MergeWrite | Self::MergeRead => Some(Self::MergeWrite),
+            Self::Siblings | Self::Increment | Self::Cas => Some(self),
+        }
+    }
+}
+
+impl fmt::Display for Workload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Write => "write",
+            Self::Read => "read",
+            Self::Mixed => "mixed",
+            Self::Siblings => "siblings",
+            Self::Scan => "scan",
+            Self::Partition => "partition",
+            Self::PartitionWrite => "partition-write",
+            Self::PartitionMixed => "partition-mixed",
+            Self::Hot => "hot",
+            Self::MergeWrite => "merge-write",
+            Self::MergeRead => "merge-read",
+            Self::Increment => "increment",
+            Self::HotIncrement => "hot-increment",
+            Self::Cas => "cas",
+            Self::HotCas => "hot-cas",
+        })
+    }
+}
+
+/// The statements of all workloads.
+#[derive(Debug)]
+pub(super) struct Tables {
+    session: Session,
+    write: Prepared,
+    read: Prepared,
+    scan: Prepared,
+    /// The read and the write for the siblings table.
+    siblings: Option<(Prepared, Prepared)>,
+    /// The read and the write for the merge table.
+    merge: Option<(Prepared, Prepared)>,
+    increment: Option<Prepared>,
+    /// The read and the write for the table with clustering columns.
+    series: Option<(Prepared, Prepared)>,
+    registers: Option<Registers>,
+}
+
+impl Tables {
+    /// Creates any missing tables and prepares the statements. With `plain`, creates only
+    /// standard CQL tables.
+    ///
+    /// The merge table and the counter table are created only for their workloads, because a
+    /// cluster with older nodes refuses them.
+    pub(super) async fn prepare(
+        session: Session,
+        workloads: &[Workload],
+        copies: u8,
+        plain: bool,
+    ) -> Result<Self, ExecuteError> {
+        let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {copies}}}");
+        let keyspace =
+            format!("CREATE KEYSPACE IF NOT EXISTS {KEYSPACE} WITH replication = {replication}");
+        session.execute(keyspace.as_str()).await?;
+        let create = async |table: &str, columns: &str, mode: Option<&str>| {
+            let options = mode.map(|it| format!(" WITH conflict = '{it}'")).unwrap_or_default();
+            let text =
+                format!("CREATE TABLE IF NOT EXISTS {KEYSPACE}.{table} ({columns}){options}");
+            session.execute(text.as_str()).await
+        };
+        let prepare = async |text: &str| {
+            let text = text.replace("FROM ", &format!("FROM {KEYSPACE}."));
+            let text = text.replace("INTO ", &format!("INTO {KEYSPACE}."));
+            let text = text.replace("UPDATE ", &format!("UPDATE {KEYSPACE}."));
+            session.prepare(&text).await.map(Prepared::routed)
+        };
+        create("cells", ONE_VALUE, (!plain).then_some("lww")).await?;
+        let (mut siblings, mut merge, mut increment, mut series) = (None, None, None, None);
+        if !plain {
+            create("versions", ONE_VALUE, Some("siblings")).await?;
+            let read = prepare("SELECT context(), v FROM versions WHERE k = ?").await?;
+            let write = "INSERT INTO versions (k, v) VALUES (?, ?) USING CONTEXT ?";
+            siblings = Some((read, prepare(write).await?));
+        }
+        if workloads.iter().any(|it| matches!(it, Workload::MergeWrite | Workload::MergeRead)) {
+            create("merged", ONE_VALUE, Some("merge")).await?;
+            let read = prepare("SELECT v FROM merged WHERE k = ?").await?;
+            merge = Some((read, prepare("INSERT INTO merged (k, v) VALUES (?, ?)").await?));
+        }
+        if workloads.iter().any(|it| matches!(it, Workload::Increment | Workload::HotIncrement)) {
+            create("counters", "k bigint PRIMARY KEY, n counter", None).await?;
+            increment = Some(prepare("UPDATE counters SET n = n + 1 WHERE k = ?").await?);
+        }
+        if workloads.iter().any(|it| it.has_partitions()) {
+            let columns = "k bigint, at bigint, v blob, PRIMARY KEY (k, at)";
+            create("series", columns, (!plain).then_some("lww")).await?;
+            let read = prepare("SELECT at, v FROM series WHERE k = ? ORDER BY at DESC LIMIT 10");
+            let write = prepare("INSERT INTO series (k, at, v) VALUES (?, ?, ?)");
+            series = Some((read.await?, write.await?));
+        }
+        let mut registers = None;
+        if workloads.iter().any(|it| it.is_conditional()) {
+            create("registers", compare_and_set::COLUMNS, (!plain).then_some("lww")).await?;
+            let insert = prepare(compare_and_set::INSERT).await?;
+            registers = Some(Registers::new(insert, prepare(compare_and_set::UPDATE).await?));
+        }
+        Ok(Self {
+            write: prepare("INSERT INTO cells (k, v) VALUES (?, ?)").await?,
+            read: prepare("SELECT v FROM cells WHERE k = ?").await?,
+            scan: prepare("SELECT k, v FROM cells WHERE token(k) >= ? LIMIT 1000").await?,
+            siblings,
+            merge,
+            increment,
+            series,
+            registers,
+            session,
+        })
+    }
+
+    /// The addresses of all nodes.
+    pub(super) async fn nodes(&self) -> Result<Vec<String>, ExecuteError> {
+        let answer = match self.session.execute("SELECT address FROM system_views.nodes").await {
+            Err(ExecuteError::Server(error)) if error.kind == ServerErrorKind::Unauthorized => {
+                note(&format!("warning: CPU time is not measured: {}", error.message));
+                return Ok(Vec::new());
+            }
+            answer => answer?,
+        };
+        let addresses = answer.rows.iter().filter_map(|row| row.value(0).ok().flatten());
+        let mut nodes: Vec<_> =
+            addresses.map(|address| address.to_string().trim_matches('\'').to_owned()).collect();
+        nodes.sort();
+        Ok(nodes)
+    }
+
+    /// Writes the row `key` before the measurement.
+    pub(super) async fn fill_row(
+        &self,
+        workload: Workload,
+        key: u32,
+        value: &Bytes,
+    ) -> Result<bool, String> {
+        if workload.is_conditional() {
+            return self.registers()?.reset(&self.session, key.into(), value).await.map(|()| true);
+        }
+        self.execute_operation(workload, key, value, 0).await
+    }
+
+    /// Executes one operation on the row `key`. `choice` is a random number. Returns `false` if the
+    /// operation had a condition that failed.
+    pub(super) async fn execute_operation(
+        &self,
+        workload: Workload,
+        key: u32,
+        value: &Bytes,
+        choice: u64,
+    ) -> Result<bool, String> {
+        if workload.is_conditional() {
+            let key = if workload == Workload::HotCas { CONTENDED_KEY } else { key.into() };
+            return self.registers()?.compare_and_set(&self.session, key, value).await;
+        }
+        let bytes = |number: i64| Some(Bytes::copy_from_slice(&number.to_be_bytes()));
+        let (partition, at) = (i64::from(key / PARTITION_ROWS), i64::from(key % PARTITION_ROWS));
+        let key = bytes(key.into());
+        let writes = match workload {
+            Workload::Mixed | Workload::PartitionMixed => choice.is_multiple_of(2),
+            workload => matches!(workload, Workload::Write | Workload::PartitionWrite),
+        };
+        let merge = || self.merge.as_ref().ok_or("there is no merge table");
+        let increment = || self.increment.as_ref().ok_or("there is no counter table");
+        let series = || self.series.as_ref().ok_or("there is no table with partitions");
+        match workload {
+            _ if workload.has_partitions() && writes => {
+                let values = vec![bytes(partition), bytes(at), Some(value.clone())];
+                self.send(&series()?.1, values).await?
+            }
+            _ if workload.has_partitions() => {
+                self.send(&series()?.0, vec![bytes(partition)]).await?
+            }
+            Workload::MergeRead => self.send(&merge()?.0, vec![key]).await?,
+            Workload::MergeWrite => self.send(&merge()?.1, vec![key, Some(value.clone())]).await?,
+            Workload::Increment => self.send(increment()?, vec![key]).await?,
+            Workload::HotIncrement => self.send(increment()?, vec![bytes(0)]).await?,
+            Workload::Hot => self.send(&self.write, vec![bytes(0), Some(value.clone())]).await?,
+            Workload::Scan => self.send(&self.scan, vec![bytes(choice.cast_signed())]).await?,
+            Workload::Siblings => {
+                let (read, write) = self.siblings.as_ref().ok_or("there is no siblings table")?;
+                let context = self.send(read, vec![key.clone()]).await?;
+                self.send(write, vec![key, Some(value.clone()), context]).await?
+            }
+            _ if writes => self.send(&self.write, vec![key, Some(value.clone())]).await?,
+            _ => self.send(&self.read, vec![key]).await?,
+        };
+        Ok(true)
+    }
+
+    fn registers(&self) -> Result<&Registers, &'static str> {
+        self.registers.as_ref().ok_or("there is no table for conditional statements")
+    }
+
+    /// Executes a statement, and returns the first column of the first row.
+    async fn send(
+        &self,
+        statement: &Prepared,
+        values: Vec<Option<Bytes>>,
+    ) -> Result<Option<Bytes>, String> {
+        let request = statement.bind_raw(values).map_err(|error| error.to_string())?;
+        let answer = self.session.execute(request).await.map_err(|error| error.to_string())?;
+        Ok(answer.rows.first().and_then(|row| row.raw(0).cloned()))
+    }
+}

@@ -1,0 +1,74 @@
+//! Why an import or a verification has failed.
+
+use std::io;
+use std::path::PathBuf;
+
+use driver::{BindError, ExecuteError};
+use shell::Exit;
+use shell::common::access::AccessError;
+use shell::common::print::count_of_rows;
+use shell::common::table::TableError;
+use types::ValueError;
+
+use super::layout::Layout;
+use super::schema::SchemaError;
+
+/// Why the command has failed. What it has written is not rolled back.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ImportError {
+    #[error("source: {}", .0.for_source())]
+    SourceAccess(AccessError),
+    #[error("target: {0}")]
+    TargetAccess(#[from] AccessError),
+    #[error("the source uses {partitioner}, and the import can read only Murmur3Partitioner")]
+    Partitioner { partitioner: String },
+    #[error(transparent)]
+    Schema(#[from] SchemaError),
+    #[error(transparent)]
+    Describe(#[from] TableError),
+    #[error("source: {0}")]
+    Source(ExecuteError),
+    #[error("target: {0}")]
+    Target(ExecuteError),
+    /// A write has failed once, and may be retried.
+    #[error("target: {0}")]
+    Write(ExecuteError),
+    #[error(transparent)]
+    Value(#[from] ValueError),
+    #[error(transparent)]
+    Bind(#[from] BindError),
+    #[error("{table}: {error}\nthe import is incomplete: run the same command again to resume it")]
+    Interrupted { table: String, error: Box<ImportError> },
+    #[error("the import is incomplete: the target has refused {}", count_of_rows(*rows))]
+    Refused { rows: u64 },
+    #[error("stopped, because the target has refused {}", count_of_rows(*rows))]
+    TooManyRefused { rows: u64 },
+    #[error("the source and the target differ; differences listed: {differences}")]
+    Differences { differences: usize },
+    #[error("another import uses {}: wait for it, or give another --state-file", path.display())]
+    StateInUse { path: PathBuf },
+    #[error("the state file {} is damaged: {why}; delete it to start over", path.display())]
+    StateDamaged { path: PathBuf, why: String },
+    #[error("cannot use the state file {}: {error}; give another --state-file", path.display())]
+    StateFile { path: PathBuf, error: io::Error },
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
+
+impl ImportError {
+    /// Adds the table at which the import has stopped.
+    pub(super) fn interrupting(self, layout: &Layout) -> Self {
+        Self::Interrupted { table: layout.shown(), error: Box::new(self) }
+    }
+
+    pub(super) fn exit(&self) -> Exit {
+        match self {
+            Self::SourceAccess(error) | Self::TargetAccess(error) => error.exit(),
+            Self::Schema(error) if error.is_usage() => Exit::Usage,
+            Self::Source(ExecuteError::NotConnected { .. })
+            | Self::Target(ExecuteError::NotConnected { .. }) => Exit::Unreachable,
+            Self::Interrupted { error, .. } => error.exit(),
+            _ => Exit::Failed,
+        }
+    }
+}

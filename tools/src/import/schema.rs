@@ -1,0 +1,188 @@
+//! Plans and creates the schema of an import: keyspaces, types, tables, indexes and roles.
+//!
+//! ```text
+//! catalog (system_schema of both sides) -> planner, roles -> Plan -> report, or apply
+//! ```
+//!
+//! Invariants:
+//!
+//! - Planning writes nothing. The target validates definitions with PREPARE.
+//! - Whatever the source has in the selection is created, exists already, or is named in the plan.
+//! - Nothing in the target is altered or dropped, so an interrupted import can be planned again.
+
+mod catalog;
+mod error;
+mod index;
+mod name;
+mod planner;
+mod query;
+mod roles;
+mod script;
+mod size;
+mod table;
+
+use std::collections::BTreeSet;
+
+use clap::{Args, ValueEnum};
+use driver::{ConflictMode, Session};
+use shell::common::print::harmless_lines;
+
+pub(super) use self::error::SchemaError;
+pub(super) use self::name::{TableName, keyspace_name};
+use self::planner::Planner;
+use self::script::Script;
+pub(super) use self::size::Size;
+
+/// The options of `starling import` that concern the schema.
+#[derive(Debug, Clone, Args)]
+pub(super) struct SchemaArgs {
+    /// The conflict mode of new tables; a table with counters is always a merge table
+    /// [default: lww, or the mode that the table has in a Starling source]
+    #[arg(long, value_name = "MODE")]
+    conflict: Option<Mode>,
+    /// Give a data center of the source another name in new keyspaces; can be repeated
+    #[arg(long, value_name = "OLD=NEW", value_parser = renaming)]
+    rename_dc: Vec<(String, String)>,
+    /// Also import the roles, with their password hashes and grants
+    #[arg(long)]
+    pub(super) roles: bool,
+}
+
+/// What to import.
+#[derive(Debug, Clone)]
+pub(super) enum Selection {
+    Keyspaces(Vec<String>),
+    Table { from: TableName, into: Option<TableName> },
+}
+
+/// What an import creates, copies and leaves out.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// The tables whose rows can be copied.
+    pub(super) tables: Vec<TableCopy>,
+    script: Script,
+    /// The tables that cannot be imported, each with the reason.
+    refused: Vec<(TableName, String)>,
+}
+
+/// A table whose rows are copied. The target has every column of the source, with the same type.
+#[derive(Debug, Clone)]
+pub(super) struct TableCopy {
+    pub(super) source: TableName,
+    pub(super) target: TableName,
+    /// The conflict mode of the target table.
+    pub(super) mode: ConflictMode,
+    /// `None` if the source is not Starling.
+    pub(super) source_mode: Option<ConflictMode>,
+    /// Whether the target table existed when the import was planned.
+    pub(super) exists: bool,
+    pub(super) size: Option<Size>,
+}
+
+/// Compares the schemas of both clusters.
+pub(super) async fn plan(
+    source: &Session,
+    target: &Session,
+    selection: &Selection,
+    args: &SchemaArgs,
+) -> Result<Plan, SchemaError> {
+    let mut planner = Planner::new(source, target, args);
+    match selection {
+        Selection::Keyspaces(names) => {
+            for name in names.iter().collect::<BTreeSet<_>>() {
+                planner.add_keyspace(name).await?;
+            }
+        }
+        Selection::Table { from, into } => {
+            planner.add_table(from, into.as_ref().unwrap_or(from)).await?;
+        }
+    }
+    let Planner { mut plan, keyspaces, .. } = planner;
+    if args.roles {
+        roles::plan(source, target, &keyspaces, &plan.tables, &mut plan.script).await?;
+    }
+    Ok(plan)
+}
+
+impl Plan {
+    /// Returns the output of `--dry-run`.
+    pub(super) fn report(&self) -> String {
+        let rows = self.tables.iter().map(TableCopy::summary);
+        let sizes: Vec<Size> = self.tables.iter().filter_map(|table| table.size).collect();
+        let total = (sizes.len() > 1).then(|| format!("total: {}", Size::sum(&sizes)));
+        let sections = [
+            ("Statements to run", self.script.statements()),
+            ("Rows to copy", rows.chain(total).collect()),
+            ("Left out or changed", self.warnings()),
+        ];
+        let section = |(title, mut lines): (&str, Vec<String>)| {
+            if lines.is_empty() {
+                lines.push("none".to_owned());
+            }
+            format!("{title}:\n  {}\n", lines.join("\n  "))
+        };
+        harmless_lines(&sections.map(section).join("\n")).into_owned()
+    }
+
+    /// Returns a line for everything that is left out or changed.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let refused = self.refused.iter().map(|(it, why)| format!("table {it} is left out: {why}"));
+        let lines = refused.chain(self.script.warnings.iter().cloned());
+        lines.map(|line| harmless_lines(&line).into_owned()).collect()
+    }
+
+    /// Fails if a table of the selection cannot be imported.
+    pub(super) fn check(&self) -> Result<(), SchemaError> {
+        if self.refused.is_empty() {
+            return Ok(());
+        }
+        let names: Vec<_> = self.refused.iter().map(|(table, _)| table.to_string()).collect();
+        Err(SchemaError::TablesLeftOut { tables: names.join(", ") })
+    }
+
+    /// Creates what the target lacks. Indexes precede the rows, so no node scans a table again.
+    pub(super) async fn apply(&self, target: &Session) -> Result<(), SchemaError> {
+        self.script.run(target).await
+    }
+}
+
+impl TableCopy {
+    fn summary(&self) -> String {
+        let Self { source, target, mode, source_mode, exists, size } = self;
+        let into = if source == target { String::new() } else { format!(" into {target}") };
+        let before = source_mode.filter(|before| before != mode);
+        let before = before.map_or(String::new(), |it| format!("{} to ", mode_name(it)));
+        let state = if *exists { "existing table" } else { "new table" };
+        let size = size.map_or("the source has no size estimate".to_owned(), |it| it.to_string());
+        format!("{source}{into} ({state}, {before}{}): {size}", mode_name(*mode))
+    }
+}
+
+/// The values of `--conflict`.
+#[derive(Debug, Clone, Copy, ValueEnum)]
+enum Mode {
+    Lww,
+    Merge,
+    Siblings,
+}
+
+impl From<Mode> for ConflictMode {
+    fn from(mode: Mode) -> Self {
+        match mode {
+            Mode::Lww => Self::Lww,
+            Mode::Merge => Self::Merge,
+            Mode::Siblings => Self::Siblings,
+        }
+    }
+}
+
+/// Returns the value of the table option `conflict`.
+fn mode_name(mode: ConflictMode) -> String {
+    format!("{mode:?}").to_lowercase()
+}
+
+fn renaming(text: &str) -> Result<(String, String), &'static str> {
+    let names = text.split_once('=').filter(|(old, new)| !old.is_empty() && !new.is_empty());
+    let (old, new) = names.ok_or("expected OLD=NEW, such as dc1=datacenter1")?;
+    Ok((old.to_owned(), new.to_owned()))
+}
