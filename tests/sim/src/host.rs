@@ -317,7 +317,7 @@ impl Host {
         config.gossip.interval = GOSSIP_INTERVAL;
         config.moves.settle = MOVES_SETTLE;
         config.repair.scrub_interval = plan.scrub_interval();
-        config.repair.journal_bytes = (self.seed % 5 == 1).then_some(ByteSize::kib(4));
+        config.repair.journal_bytes = plan.has_small_journal(self.seed).then_some(ByteSize::kib(4));
         if let Some(age) = plan.purge_age() {
             config.gc.age = age;
         }

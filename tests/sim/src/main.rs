@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! main ─ many ──> one process per seed, on all cores
+//!      ├ planted > the seeds that find the planted bugs
 //!      ├ run  ──> turmoil   : one runtime per host, one clock
 //!      │          fabric    : connections, with tracing, cuts, duplication and reordering
 //!      │          host      : server::node::run_on over store::simulated
@@ -45,6 +46,7 @@ mod ledger;
 mod many;
 mod members;
 mod plan;
+mod planted;
 mod record;
 mod run;
 mod scale;
@@ -63,6 +65,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result, bail, ensure};
 use server::faults::Fault;
 
+use crate::planted::Bug;
 use crate::scale::Experiment;
 
 /// Command-line options.
@@ -72,12 +75,13 @@ struct Options {
     seed: u64,
     /// A range of seeds to run instead, each in its own process.
     seeds: Option<RangeInclusive<u64>>,
-    /// Whether to stop at the first seed that finds a violation. Used with a planted bug.
-    is_search: bool,
+    /// A file with the seeds of the planted bugs, to check or to renew instead.
+    check: Option<PathBuf>,
+    renew: Option<PathBuf>,
     /// Whether to run only those seeds of the range that have merge tables and counters.
     is_merging: bool,
     /// The bug to plant in the nodes.
-    planted: Option<(Fault, &'static str)>,
+    planted: Option<Bug>,
     /// The number of rows of the staleness experiment, which then replaces the ordinary run.
     staleness: Option<u32>,
     /// An experiment on a large cluster, which then replaces the ordinary run.
@@ -89,8 +93,8 @@ struct Options {
 }
 
 const USAGE: &str = "--seed N [--trace FILE] [--log FILTER] [--planted BUG] [--staleness ROWS] | \
-                     --seeds FIRST-LAST [--merging] [--search] [--planted BUG] | --bugs | \
-                     --balance NODES | --cluster NODES";
+                     --seeds FIRST-LAST [--merging] [--planted BUG] | \
+                     --check FILE | --renew FILE | --balance NODES | --cluster NODES";
 
 impl Options {
     fn read(mut words: impl Iterator<Item = String>) -> Result<Self> {
@@ -100,7 +104,8 @@ impl Options {
             match word.as_str() {
                 "--seed" => options.seed = value()?.parse()?,
                 "--seeds" => options.seeds = Some(range(&value()?)?),
-                "--search" => options.is_search = true,
+                "--check" => options.check = Some(value()?.into()),
+                "--renew" => options.renew = Some(value()?.into()),
                 "--merging" => options.is_merging = true,
                 "--planted" => options.planted = Some(planted_bug(&value()?)?),
                 "--staleness" => options.staleness = Some(value()?.parse()?),
@@ -124,32 +129,29 @@ fn range(words: &str) -> Result<RangeInclusive<u64>> {
     Ok(first.parse()?..=last.parse()?)
 }
 
-fn planted_bug(name: &str) -> Result<(Fault, &'static str)> {
+fn planted_bug(name: &str) -> Result<Bug> {
     let found = Fault::BUGS.iter().copied().find(|(_, bug)| *bug == name);
-    found.with_context(|| format!("unknown bug {name}: --bugs lists them"))
+    found.with_context(|| format!("unknown bug {name}: tests/sim/planted.txt lists them"))
 }
 
 fn main() -> ExitCode {
-    if std::env::args().nth(1).is_some_and(|word| word == "--bugs") {
-        for (_, bug) in Fault::BUGS {
-            say(bug, ());
-        }
-        return ExitCode::SUCCESS;
-    }
     let options = match Options::read(std::env::args().skip(1)) {
         Ok(options) => options,
         Err(error) => return say(&format!("sim: {error:#}"), ExitCode::from(2)),
     };
-    if let Some(experiment) = options.scale {
-        entropy::follow(options.seed);
-        return match experiment.run() {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(error) => say(&format!("sim: {error:#}"), ExitCode::FAILURE),
-        };
-    }
-    match &options.seeds {
-        Some(seeds) => many::run(seeds.clone(), &options),
-        None => run_one(&options),
+    let outcome = match &options {
+        Options { check: Some(path), .. } => planted::check(path),
+        Options { renew: Some(path), .. } => planted::renew(path),
+        Options { scale: Some(experiment), .. } => {
+            entropy::follow(options.seed);
+            experiment.run()
+        }
+        Options { seeds: Some(seeds), .. } => return many::run(seeds.clone(), &options),
+        _ => return run_one(&options),
+    };
+    match outcome {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => say(&format!("sim: {error:#}"), ExitCode::FAILURE),
     }
 }
 

@@ -1,15 +1,12 @@
 //! Runs many seeds, each in its own process, one process per core.
 //!
-//! Prints one line for each failing seed, then a summary. Without `--search`, it succeeds if no
-//! seed fails. With `--search`, it stops and succeeds at the first seed that finds a violation.
+//! Prints one line for each failing seed, then a summary.
 
 use std::ops::RangeInclusive;
 use std::process::{Command, ExitCode};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
 use parking_lot::Mutex;
 
 use crate::figures::RunStats;
@@ -30,58 +27,70 @@ struct Outcomes {
 
 /// Runs the seeds and prints the results.
 pub(crate) fn run(seeds: RangeInclusive<u64>, options: &Options) -> ExitCode {
-    let (next, last) = (AtomicU64::new(*seeds.start()), *seeds.end());
-    let (outcomes, is_over) = (Mutex::new(Outcomes::default()), AtomicBool::new(false));
+    let outcomes = Mutex::new(Outcomes::default());
+    let planted: Vec<_> = options.planted.iter().flat_map(|(_, bug)| ["--planted", *bug]).collect();
+    on_all_cores(seeds.filter(|seed| !options.is_merging || Plan::merges(*seed)), |seed| {
+        let line = run_in_process(*seed, &planted);
+        outcomes.lock().note(&line);
+    });
+    let outcomes = outcomes.into_inner();
+    say(&outcomes.summary(), ExitCode::from(u8::from(outcomes.found > 0)))
+}
+
+/// Calls `work` for each item.
+pub(crate) fn on_all_cores<T: Send>(
+    items: impl Iterator<Item = T> + Send,
+    work: impl Fn(&T) + Sync,
+) {
+    find_on_all_cores(items, |item| {
+        work(item);
+        false
+    });
+}
+
+/// Returns the first item that matches. The result does not depend on the number of cores.
+pub(crate) fn find_on_all_cores<T: Send>(
+    items: impl Iterator<Item = T> + Send,
+    matches: impl Fn(&T) -> bool + Sync,
+) -> Option<T> {
+    let items = Mutex::new(items.enumerate());
+    let found = Mutex::new(Vec::new());
     let work = || {
-        while !is_over.load(Ordering::Relaxed) {
-            let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed > last {
-                return;
-            }
-            if options.is_merging && !Plan::merges(seed) {
-                continue;
-            }
-            let line = run_one(seed, options);
-            let mut outcomes = outcomes.lock();
-            let has_found = outcomes.note(&line, options.is_search);
-            drop(outcomes);
-            if has_found && !is_over.fetch_or(options.is_search, Ordering::Relaxed) {
-                say(&line.unwrap_or_else(|error| format!("seed {seed}: {error:#}")), ());
+        while found.lock().is_empty() {
+            let Some((index, item)) = items.lock().next() else { return };
+            if matches(&item) {
+                found.lock().push((index, item));
             }
         }
     };
     thread::scope(|scope| {
-        let cores = thread::available_parallelism().map_or(1, usize::from);
-        for _ in 0..cores {
+        for _ in 0..thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(work);
         }
     });
-    let outcomes = outcomes.into_inner();
-    let is_good = (outcomes.found > 0) == options.is_search;
-    say(&outcomes.summary(), if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+    found.into_inner().into_iter().min_by_key(|(index, _)| *index).map(|(_, item)| item)
 }
 
-/// Runs one seed in a child process and returns its last line of output.
-fn run_one(seed: u64, options: &Options) -> Result<String> {
-    let mut program = Command::new(std::env::current_exe()?);
-    program.args(["--seed", &seed.to_string()]);
-    if let Some((_, bug)) = options.planted {
-        program.args(["--planted", bug]);
+/// Runs one seed in a child process. Returns its last line of output, or why there is none.
+pub(crate) fn run_in_process(seed: u64, options: &[&str]) -> String {
+    let run =
+        |program| Command::new(program).args(["--seed", &seed.to_string()]).args(options).output();
+    match std::env::current_exe().and_then(run) {
+        Ok(output) => match String::from_utf8_lossy(&output.stdout).lines().last() {
+            Some(line) => line.to_owned(),
+            None => format!("seed {seed} printed nothing: {}", output.status),
+        },
+        Err(error) => format!("cannot start seed {seed}: {error}"),
     }
-    let output = program.output()?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    Ok(text.lines().last().context("the process printed nothing")?.to_owned())
 }
 
 impl Outcomes {
-    /// Adds a run. Returns whether it failed; in a search, only a violated guarantee counts.
-    fn note(&mut self, line: &Result<String>, is_search: bool) -> bool {
+    /// Adds a run, and prints its line if it has failed.
+    fn note(&mut self, line: &str) {
         self.runs += 1;
-        let line = line.as_deref().unwrap_or_default();
         let Some(run) = RunStats::read(line) else {
-            let has_found = !is_search || line.contains("promises broken");
-            self.found += u32::from(has_found);
-            return has_found;
+            self.found += 1;
+            return say(line, ());
         };
         self.most = self.most.max(run.cost);
         self.most_settled = self.most_settled.max(run.settled);
@@ -92,7 +101,6 @@ impl Outcomes {
         self.sum.stream = self.sum.stream + run.stream;
         self.sum.simulated += run.simulated;
         self.sum.cost += run.cost;
-        false
     }
 
     fn summary(&self) -> String {

@@ -21,7 +21,7 @@
 //! seed mod 11 = 7         Reads miss the caches and wait for the disk, except in scenarios.
 //! seed mod 32 = 17        Logged batches also write some of the rows.
 //! seed mod 16 = 4         Clients also add, delete and expire the elements of maps.
-//! seed mod 64 = 36        The scenario in which a replica misses the removal of map elements.
+//! seed mod 64 = 36        The scenario in which a replica misses the removal of rows and cells.
 //! seed mod 128 = 91       The scenario in which a batch builds on a stale replica's row.
 //! seed mod 128 = 35       The scenario in which a node with a batch log loses its disk.
 //! seed mod 64 = 28, 37, 46, 63   Clients also delete ranges of rows, in kinds 4 to 7.
@@ -40,6 +40,9 @@
 //! seed mod 128 = 67       The scenario in which clients share an address.
 //! seed mod 128 = 43       The scenario in which reads of several parts meet batches.
 //! seed mod 128 = 107      The scenario in which range deletes meet stalled disks.
+//! seed mod 128 = 53       The scenario in which a replica loses dots that its peers have.
+//! seed mod 128 = 50       The scenario in which a stand-in delivers hints during writes.
+//! seed mod 128 = 56       The scenario in which a seed node forgets a vote.
 //! ```
 //!
 //! One seed in eight has merge tables and counters instead of the other tables:
@@ -143,6 +146,9 @@ impl Plan {
             _ if seed % 128 == 67 => Self::Scenario(Scenario::SharedAddress),
             _ if seed % 128 == 43 => Self::Scenario(Scenario::WholeBatches),
             _ if seed % 128 == 107 => Self::Scenario(Scenario::StalledDelete),
+            _ if seed % 128 == 53 => Self::Scenario(Scenario::LostDots),
+            _ if seed % 128 == 50 => Self::Scenario(Scenario::BusyStandIn),
+            _ if seed % 128 == 56 => Self::Scenario(Scenario::ForgottenVote),
             _ if seed % 128 == 16 => Self::Rows,
             _ if seed % 128 == 80 => Self::Scenario(Scenario::numbered(seed / 128)),
             _ if seed % 64 == 48 => Self::Scenario(Scenario::of_merging(seed / 64)),
@@ -183,9 +189,10 @@ impl Plan {
     /// Whether replicas store no hints.
     pub(crate) fn forgets_hints(self, seed: u64) -> bool {
         match self {
-            Self::Scenario(scenario) => {
-                !matches!(scenario, Scenario::LeftFirst | Scenario::Securing)
-            }
+            Self::Scenario(scenario) => !matches!(
+                scenario,
+                Scenario::LeftFirst | Scenario::Securing | Scenario::BusyStandIn
+            ),
             Self::Conditional(_) | Self::Indexed(_) => self.is_scenario() || seed % 5 < 2,
             Self::Changes(_) => seed % 5 < 2,
             _ => matches!(self, Self::Unhinted | Self::Moves),
@@ -201,6 +208,11 @@ impl Plan {
     /// Whether clients also change map elements, as they do in half of the seeds that purge.
     pub(crate) fn writes_elements(self, seed: u64) -> bool {
         self == Self::Purges && seed % 16 == 4 || self == Self::Scenario(Scenario::DeadCells)
+    }
+
+    /// Whether the journal of recent changes overflows.
+    pub(crate) fn has_small_journal(self, seed: u64) -> bool {
+        seed % 5 == 1 || self == Self::Scenario(Scenario::IdleTables) && (seed / 128) % 2 == 1
     }
 
     /// Whether reads miss the caches, and then wait for the disk.
@@ -253,6 +265,9 @@ impl Plan {
                 | Scenario::SharedAddress
                 | Scenario::StalledDelete
                 | Scenario::WholeBatches
+                | Scenario::LostDots
+                | Scenario::BusyStandIn
+                | Scenario::ForgottenVote
                 | Scenario::ClientOrder,
             ) => 0,
             Self::Moves => 60,
@@ -322,7 +337,7 @@ impl Plan {
     /// Returns the initial replication factor.
     pub(crate) fn replicas(self) -> u8 {
         match self {
-            Self::StandIns => 1,
+            Self::StandIns | Self::Scenario(Scenario::BusyStandIn) => 1,
             Self::Conditional(Focus::FiveReplicas) => 5,
             _ => 3,
         }

@@ -6,6 +6,7 @@
 //! planted.
 
 mod accepted_loss;
+mod busy_stand_in;
 mod client_order;
 mod clock_ahead;
 mod conditional;
@@ -17,10 +18,12 @@ mod ended_logs;
 mod expired_winner;
 mod fewer_and_more;
 mod fewer_copies;
+mod forgotten_vote;
 mod idle_tables;
 mod late_answer;
 mod left_first;
 mod lost_answer;
+mod lost_dots;
 mod lost_log;
 mod lost_shard;
 mod merge_table;
@@ -59,6 +62,21 @@ use crate::ledger::{Ledger, RowId};
 use crate::record::Tracer;
 use crate::tables::{KEYSPACE, Table};
 use crate::writer::Writer;
+
+/// All nodes.
+const ALL: [u8; NODES as usize] = [0, 1, 2, 3, 4];
+
+/// Extra latency of a hanging disk, which lasts until a power cut.
+const HANGS: Duration = Duration::from_secs(5);
+
+/// The time for a write to be stamped, and to reach the replicas if it is sent at once.
+const SENT_AFTER: Duration = Duration::from_millis(100);
+
+/// The time for a restarted node to reach its peers.
+const RESTARTED_AFTER: Duration = Duration::from_secs(1);
+
+/// The time until an unreachable node is marked down.
+const DOWN_AFTER: Duration = Duration::from_secs(4);
 
 /// Polling interval for the progress of a move.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
@@ -106,7 +124,7 @@ pub(crate) enum Scenario {
     NewOwner,
     /// A replica is removed with `--accept-loss`, and only one of the others has a write.
     AcceptedLoss,
-    /// Map elements are deleted or expire while a replica that has them is unreachable.
+    /// Rows and map elements are removed while a replica that has them is unreachable.
     DeadCells,
     /// A coordinator of logged batches reads a replica that has missed its last batch.
     StaleActor,
@@ -144,6 +162,12 @@ pub(crate) enum Scenario {
     StalledDelete,
     /// Reads of several parts of a CQL partition run while batches change all parts.
     WholeBatches,
+    /// A replica loses power after it has replicated writes that are not on its own disk.
+    LostDots,
+    /// A stand-in delivers its hints while later writes wait for its disk.
+    BusyStandIn,
+    /// A seed node forgets its vote for a metadata change.
+    ForgottenVote,
 }
 
 impl Scenario {
@@ -230,10 +254,12 @@ impl Testbed {
             Scenario::CrossingClients => crossing_clients::run(self).await,
             Scenario::SharedAddress => shared_address::run(self).await,
             Scenario::StalledDelete => stalled_delete::run(self).await,
+            Scenario::LostDots => lost_dots::run(self, clients).await,
+            Scenario::BusyStandIn => busy_stand_in::run(self, clients).await,
+            Scenario::ForgottenVote => forgotten_vote::run(self, &mut clients[0]).await,
         };
         self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));
-        let all: Vec<u8> = (0..NODES).collect();
-        self.join(&all, &all);
+        self.join(&ALL, &ALL);
         clients.iter_mut().for_each(Writer::speak_to_all);
         self.act_at_random(clients).await;
     }
@@ -293,6 +319,21 @@ impl Testbed {
         for node in nodes {
             self.host(*node).slow_down(by);
         }
+    }
+
+    /// Cuts the power of `nodes`, and waits until they have restarted with fast disks.
+    async fn cut_power(&self, nodes: &[u8]) -> Option<()> {
+        for node in nodes {
+            self.host(*node).request_power_cut();
+        }
+        self.slow_down(nodes, Duration::ZERO);
+        self.until_restarted(*nodes.last()?).await
+    }
+
+    /// Waits for the next start of a node, which also heals its links.
+    async fn until_restarted(&self, node: u8) -> Option<()> {
+        let starts = self.host(node).starts();
+        self.until_at_most(STEP_MAX, || self.host(node).starts() > starts).await
     }
 
     /// Counts how many of `rows` are on a node's disk.

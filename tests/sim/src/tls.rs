@@ -19,9 +19,8 @@ pub(crate) struct SimulatedTls(Mutex<Arc<SecretFile>>);
 
 /// Returns the secrets with these numbers.
 pub(crate) fn secrets(numbers: &[u8]) -> SecretFile {
-    let line = |number: &u8| (*number..number + 32).map(|byte| format!("{byte:02x}")).collect();
-    let lines: Vec<Vec<String>> = numbers.iter().map(line).collect();
-    let lines: Vec<_> = lines.iter().map(|digits| digits.concat()).collect();
+    let line = |number: &u8| hex::encode((*number..number + 32).collect::<Vec<_>>());
+    let lines: Vec<String> = numbers.iter().map(line).collect();
     SecretFile::parse(lines.join("\n").as_bytes()).expect("they are valid")
 }
 

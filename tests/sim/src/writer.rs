@@ -424,7 +424,7 @@ impl Writer {
     }
 
     /// Creates a table.
-    async fn define(&mut self) -> Result<()> {
+    pub(crate) async fn define(&mut self) -> Result<()> {
         let name = format!("made_{}", self.name().replace('-', "_"));
         self.ledger.definitions.borrow_mut().insert(name.clone(), WriteOutcome::Open);
         let statement = format!("CREATE TABLE {KEYSPACE}.{name} (k int PRIMARY KEY)");

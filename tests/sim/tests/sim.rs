@@ -11,7 +11,6 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use harness::place::scratch;
 use harness::wait::count_of;
-use server::faults::Fault;
 
 /// A kind of run: its first seed, the number of seeds in `make test`, and the default number in
 /// all. `SIM_SEEDS` overrides the latter.
@@ -26,19 +25,8 @@ const CONDITIONAL: Seeds = Seeds { first: 1_000_001, quick: 12, all: 72 };
 const INDEXED: Seeds = Seeds { first: 2_000_001, quick: 12, all: 60 };
 const CHANGES: Seeds = Seeds { first: 3_000_001, quick: 9, all: 54 };
 
-/// A planted bug must be found by one of this many seeds.
-const SEARCHED: usize = 1_000;
-
-/// The seed that last found each planted bug. Code changes alter what a seed does. If a seed no
-/// longer finds its bug, the test searches again and prints the seed to record.
-const RECORDED: &str = include_str!("../planted.txt");
-
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;
-
-/// The bugs that only the staleness experiment exposes, and the rows that suffice for any seed.
-const STALENESS_BUGS: [Fault; 2] = [Fault::IgnoreLateAcks, Fault::IgnoreSilentReplicas];
-const STALENESS_BUG_ROWS: &str = "1500";
 
 /// The output of the simulator, and whether it succeeded.
 struct Outcome {
@@ -84,6 +72,19 @@ fn two_runs_of_a_seed_leave_one_trace_with_logs_and_without() -> Result<()> {
     repeated_trace(3).map(drop)
 }
 
+#[test]
+fn stale_missing_and_unknown_seeds_fail_the_check() -> Result<()> {
+    let home = scratch("sim-planted")?;
+    let path = home.path().join("planted.txt");
+    // Seed 1 has no consumer of the change stream.
+    std::fs::write(&path, "trim_silently 1\nno_such_bug 1\n")?;
+    let outcome = sim(&["--check", path.to_str().context("the path is not UTF-8")?])?;
+    for part in ["trim_silently", "reuse_dot", "no_such_bug", "make planted"] {
+        ensure!(!outcome.is_good && outcome.last().contains(part), "{}", outcome.text);
+    }
+    Ok(())
+}
+
 mod long {
     use super::*;
 
@@ -127,15 +128,9 @@ mod long {
 
     #[test]
     fn planted_bugs_are_found() -> Result<()> {
-        let mut missed = Vec::new();
-        for (fault, bug) in Fault::BUGS {
-            let found = if STALENESS_BUGS.contains(fault) { find_by_reads(bug) } else { find(bug) };
-            match found? {
-                Some(line) => eprintln!("{bug}: {line}"),
-                None => missed.push(bug),
-            }
-        }
-        ensure!(missed.is_empty(), "none of {SEARCHED} seeds has found {missed:?}");
+        let outcome = sim(&["--check", concat!(env!("CARGO_MANIFEST_DIR"), "/planted.txt")])?;
+        ensure!(outcome.is_good, "{}", outcome.text);
+        eprintln!("{}", outcome.last());
         Ok(())
     }
 }
@@ -172,46 +167,4 @@ fn repeated_trace(seed: usize) -> Result<String> {
     let first = one.lines().zip(other.lines()).enumerate().find(|(_, (one, other))| one != other);
     ensure!(one == other, "the runs of seed {seed} differ, from line {first:?}");
     Ok(one)
-}
-
-/// Returns the output line that reports a planted bug. Tries the recorded seed, then searches.
-fn find(bug: &str) -> Result<Option<String>> {
-    let mut first = 1;
-    if let Some(seed) = recorded(bug)? {
-        let number: usize = seed.parse()?;
-        let firsts = [CHANGES.first, INDEXED.first, CONDITIONAL.first];
-        first = firsts.into_iter().find(|it| *it <= number).unwrap_or(1);
-        let outcome = sim(&["--seed", seed, "--planted", bug])?;
-        if !outcome.is_good && outcome.last().contains("promises broken") {
-            return Ok(Some(outcome.last().to_owned()));
-        }
-    }
-    let seeds = format!("{first}-{}", first + SEARCHED - 1);
-    let outcome = sim(&["--seeds", &seeds, "--search", "--planted", bug])?;
-    let first = outcome.text.lines().next().unwrap_or_default();
-    Ok(outcome.is_good.then(|| format!("(to be noted in tests/sim/planted.txt) {first}")))
-}
-
-/// Like [`find`], but runs the staleness experiment.
-fn find_by_reads(bug: &str) -> Result<Option<String>> {
-    let seed = recorded(bug)?.with_context(|| format!("no seed is recorded for {bug}"))?;
-    let outcome = sim(&["--seed", seed, "--planted", bug, "--staleness", STALENESS_BUG_ROWS])?;
-    let is_found = !outcome.is_good && outcome.last().contains("reads were stale");
-    Ok(is_found.then(|| outcome.last().to_owned()))
-}
-
-fn recorded(bug: &str) -> Result<Option<&'static str>> {
-    let mut lines = RECORDED.lines().filter(|line| !line.starts_with('#'));
-    let line = lines.find_map(|line| line.strip_prefix(bug)?.strip_prefix(' '));
-    let seed = line.map(str::trim);
-    ensure!(seed.is_none_or(|seed| seed.parse::<u64>().is_ok()), "invalid seed for {bug:?}");
-    Ok(seed)
-}
-
-#[test]
-fn every_recorded_seed_is_of_a_bug_that_can_be_planted() {
-    for line in RECORDED.lines().filter(|line| !line.starts_with('#')) {
-        let is_of_line = |(_, bug): &(Fault, &str)| line.split(' ').next() == Some(bug);
-        assert!(Fault::BUGS.iter().any(is_of_line), "{line}");
-    }
 }

@@ -24,8 +24,13 @@ pub(super) struct Key {
 
 impl Key {
     pub(super) fn new(row: RowId, layout: Layout) -> Self {
-        let (history, last, deleted_at) = Default::default();
-        Self { row, layout, history, last, deleted_at }
+        Self {
+            row,
+            layout,
+            history: RefCell::default(),
+            last: Cell::default(),
+            deleted_at: Cell::default(),
+        }
     }
 
     /// Picks a write. Most writes apply unless another client has changed the key meanwhile.

@@ -15,12 +15,9 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use tokio::time::sleep;
 
-use super::{Testbed, pairs, replicas};
+use super::{ALL, Testbed, pairs, replicas};
 use crate::conditional::Contender;
-use crate::host::{NODES, address};
-
-/// All nodes.
-const ALL: [u8; NODES as usize] = [0, 1, 2, 3, 4];
+use crate::host::address;
 
 /// Extra commit latency of a proposer, which separates the steps of its statements.
 const SLOW_COMMIT: Duration = Duration::from_millis(250);

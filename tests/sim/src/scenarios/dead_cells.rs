@@ -1,9 +1,9 @@
-//! Map elements are deleted or expire while a replica that has them is unreachable.
+//! Rows and map elements are removed while a replica that has them is unreachable.
 //!
 //! ```text
-//! 1. All replicas have the elements. One node is then cut off.
+//! 1. All replicas have the rows and the elements. One node is then cut off.
 //! 2. The elements are deleted, or overwritten by values that expire. The other replicas drop those
-//!    values, but must keep the null cells.
+//!    values, but must keep the null cells. The rows are deleted, and their tombstones must stay.
 //! 3. The node comes back, and the null cells are purged everywhere.
 //! ```
 
@@ -12,7 +12,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use schema::{Conflict, RowCopy};
 
-use super::{PURGE_AGE, Testbed};
+use super::{DOWN_AFTER, PURGE_AGE, Testbed, write};
 use crate::copies;
 use crate::host::NODES;
 use crate::writer::Writer;
@@ -23,21 +23,22 @@ const ELEMENTS: usize = 2;
 /// The time for the last replica to get a write.
 const REPLICATED_AFTER: Duration = Duration::from_millis(200);
 
-/// The time until an unreachable node is marked down.
-const DOWN_AFTER: Duration = Duration::from_secs(4);
-
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
-    let mut rest: Vec<u8> = (0..NODES).collect();
-    let apart = rest.swap_remove(testbed.random.below(rest.len()));
+    // The first replica purges.
+    let (partition, [.., apart]) = testbed.any_partition()?;
+    let deleted = testbed.rows(partition, clients.len())?;
+    let rest: Vec<u8> = (0..NODES).filter(|node| *node != apart).collect();
     for client in &mut *clients {
         client.speak_to(rest[testbed.random.below(rest.len())]);
     }
     for _ in 0..ELEMENTS {
         join_all(clients.iter_mut().map(Writer::add_element)).await;
     }
+    write(clients, &deleted).await;
     testbed.pause(REPLICATED_AFTER).await;
     testbed.part(&[apart], &rest);
     testbed.pause(DOWN_AFTER).await;
+    join_all(clients.iter_mut().zip(&deleted).map(|(client, row)| client.erase(*row))).await;
     for _ in 0..ELEMENTS {
         join_all(clients.iter_mut().map(Writer::remove_element)).await;
     }

@@ -2,9 +2,9 @@
 //!
 //! ```text
 //! 1. The cluster is idle, until every pair of replicas trusts each other.
-//! 2. Rows are written again. That reaches A and B, but not C, whose disk is full. No hints are stored.
-//! 3. Writes to other rows follow, enough to overflow a small journal.
-//! 4. No client reads these rows, so anti-entropy alone must make the replicas converge.
+//! 2. Rows are written again. That reaches A and B, but not C, whose disk is full.
+//! 3. Writes to other rows reach all three, and overflow a small journal.
+//! 4. There are no hints and no reads, so anti-entropy alone must make the replicas converge.
 //! ```
 
 use std::time::Duration;
@@ -12,8 +12,7 @@ use std::time::Duration;
 use server::store::simulated::Room;
 use tokio::time::sleep;
 
-use super::roles::lists;
-use super::{Testbed, write};
+use super::{SENT_AFTER, Testbed, write};
 use crate::writer::Writer;
 
 /// Long enough for two rounds of anti-entropy.
@@ -23,10 +22,7 @@ const IDLE: Duration = Duration::from_secs(10);
 const LATER_WRITES: usize = 30;
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
-    let metadata = testbed.metadata()?;
-    let partitions: Vec<_> = metadata.ring.partitions().iter().collect();
-    let partition = partitions[testbed.random.below(partitions.len())];
-    let [ahead, _, behind] = lists(&metadata, partition)?.0.try_into().ok()?;
+    let (partition, [ahead, _, behind]) = testbed.any_partition()?;
     let rows = testbed.rows(partition, 2 * clients.len())?;
     let (rows, others) = rows.split_at(clients.len());
     sleep(IDLE).await;
@@ -36,10 +32,10 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     write(clients, rows).await;
     testbed.host(behind).set_room(Room::ReserveOnly);
     write(clients, rows).await;
+    testbed.pause(SENT_AFTER).await;
+    testbed.host(behind).set_room(Room::Ample);
     for _ in 0..LATER_WRITES {
         write(clients, others).await;
     }
-    testbed.pause(Duration::from_millis(500)).await;
-    testbed.host(behind).set_room(Room::Ample);
     Some(())
 }

@@ -7,22 +7,11 @@
 //! 4. A stamps new increments under its old actor. No peer may have those dots already.
 //! ```
 
-use std::time::Duration;
-
 use futures::future::{join, join_all};
 
-use super::{STEP_MAX, Testbed, read, write};
+use super::{HANGS, RESTARTED_AFTER, SENT_AFTER, Testbed, read, write};
 use crate::tables::Table;
 use crate::writer::Writer;
-
-/// Extra latency of the hanging disk, which lasts until the power cut.
-const HANGS: Duration = Duration::from_secs(5);
-
-/// The time for an increment to be stamped, and to reach the replicas if it is sent at once.
-const SENT_AFTER: Duration = Duration::from_millis(100);
-
-/// The time for a node to restart and to reach its peers.
-const RESTARTED_AFTER: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
     let (partition, [stamper, one, other]) = testbed.any_partition()?;
@@ -38,11 +27,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         testbed.pause(SENT_AFTER).await;
         testbed.part(&[stamper], &[one, other]);
         read(readers, &rows).await;
-        let host = testbed.host(stamper);
-        let starts = host.starts();
-        host.request_power_cut();
-        host.slow_down(Duration::ZERO);
-        testbed.until_at_most(STEP_MAX, || host.starts() > starts).await
+        testbed.cut_power(&[stamper]).await
     };
     join(write(writers, &rows), cut_power).await.1?;
     testbed.pause(RESTARTED_AFTER).await;

@@ -27,7 +27,7 @@ use server::peer::{
 use tokio::time::sleep;
 use types::Consistency;
 
-use super::Testbed;
+use super::{ALL, Testbed};
 use crate::client::Client;
 use crate::host::{NODES, SEEDS, address};
 use crate::tables::{KEYSPACE, Table};
@@ -36,8 +36,6 @@ use crate::writer::{self, Writer};
 
 /// A node notices a changed secret file within a second, and then dials its peers again.
 const RELOADED_AFTER: Duration = Duration::from_millis(1_500);
-
-const ALL: [u8; NODES as usize] = [0, 1, 2, 3, 4];
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
     let is_over = Cell::new(false);

@@ -10,13 +10,14 @@
 //! 5. A read goes to D and E.
 //! ```
 
+use futures::future::join_all;
 use ring::PartitionId;
 use schema::{MetadataChange, Snapshot};
 use server::store::simulated::Room;
 use tokio::time::timeout;
 
 use super::roles::lists;
-use super::{FETCHED_AFTER, Testbed, read, write};
+use super::{FETCHED_AFTER, Testbed, placement, read, write};
 use crate::host::NODES;
 use crate::writer::Writer;
 
@@ -54,7 +55,15 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         testbed.host(*node).set_room(Room::ReserveOnly);
     }
     write(clients, &rows).await;
-    read(clients, &rows).await;
+    let count_at = |node| testbed.count_at(&metadata, node, &rows);
+    let is_written = [stays, leave[0]].map(count_at) == [rows.len(); 2];
+    let reads = join_all(clients.iter_mut().zip(&rows).map(|(it, row)| it.read_of(*row))).await;
+    let is_joint = testbed
+        .metadata()
+        .is_some_and(|now| placement(&now).is_some_and(|it| it.is_moving(partition)));
+    if is_written && is_joint && reads.contains(&true) && come.map(count_at) == [0; 2] {
+        testbed.ledger.is_wrong("a read returned a write that a new quorum lacks".to_owned());
+    }
     testbed.join(&[come[1]], &[leave[1]]);
     let make_room = || full.iter().for_each(|node| testbed.host(*node).set_room(Room::Ample));
     let new_set = [stays, come[0], come[1]];

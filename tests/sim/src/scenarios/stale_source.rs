@@ -9,17 +9,22 @@
 use server::store::simulated::Room;
 
 use super::roles::Roles;
-use super::{FETCHED_AFTER, Testbed, read, write};
+use super::{FETCHED_AFTER, SENT_AFTER, STEP_MAX, Testbed, read, write};
 use crate::writer::Writer;
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
     let (Roles { partition, stays, unasked, leaves, comes, other }, change) = Roles::find(testbed)?;
-    let rows = testbed.rows(partition, clients.len())?;
+    let mut rows = testbed.rows(partition, 2 * clients.len())?;
+    let streamed = rows.split_off(clients.len());
+    write(clients, &streamed).await;
     testbed.part(&[comes], &[leaves]);
     testbed.agree(other, change).await?;
     testbed.until_known(&[comes, leaves]).await?;
     testbed.part(&[comes], &[stays, unasked, other]);
     testbed.join(&[comes], &[leaves]);
+    let metadata = testbed.metadata()?;
+    let has_streamed = || testbed.count_at(&metadata, comes, &streamed) == streamed.len();
+    testbed.until_at_most(STEP_MAX, has_streamed).await?;
     testbed.pause(FETCHED_AFTER).await;
     testbed.part(&[comes], &[leaves]);
     for client in &mut *clients {
@@ -27,6 +32,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     }
     testbed.host(stays).set_room(Room::ReserveOnly);
     write(clients, &rows).await;
+    testbed.pause(SENT_AFTER).await;
     testbed.host(stays).set_room(Room::Ample);
     testbed.part(&[unasked, leaves], &[stays, other]);
     testbed.join(&[comes], &[stays, other]);

@@ -13,8 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use server::store::engine::Family;
 
-use super::{ALL, CLOCK_AHEAD_US, SLOW_COMMIT, Script, reset_connections};
-use crate::scenarios::STEP_MAX;
+use super::{ALL, CLOCK_AHEAD_US, Script, reset_connections};
 
 /// The time for a new store to register and to fetch its rows.
 const REFILLED_AFTER: Duration = Duration::from_millis(1_500);
@@ -23,8 +22,7 @@ const REFILLED_AFTER: Duration = Duration::from_millis(1_500);
 const REPLACED_WITHIN: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
-    // The read of A's own rows waits for its slow disk too.
-    supersede_proposals(script, 2 * SLOW_COMMIT).await?;
+    supersede_proposals(script).await?;
     rejoin(script);
     script.read_and_write_some(script.replicas[0]).await
 }
@@ -32,7 +30,7 @@ pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
 pub(super) async fn run_with_rollback(script: &mut Script<'_>) -> Option<()> {
     let host = script.testbed.host(script.replicas[2]);
     let earlier = host.disk().copy();
-    supersede_proposals(script, Duration::ZERO).await?;
+    supersede_proposals(script).await?;
     host.request_rollback(earlier);
     rejoin_after_restart(script).await
 }
@@ -40,7 +38,7 @@ pub(super) async fn run_with_rollback(script: &mut Script<'_>) -> Option<()> {
 pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Option<()> {
     let (testbed, c) = (script.testbed, script.replicas[2]);
     let (disk, damage) = (testbed.host(c).disk(), Bytes::from("damage"));
-    supersede_proposals(script, Duration::ZERO).await?;
+    supersede_proposals(script).await?;
     for key in disk.content(Family::Local).keys().filter(|key| key.starts_with(b"serial/")) {
         disk.overwrite(Family::Local, key, &damage);
     }
@@ -56,8 +54,7 @@ pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Option<()> {
 /// Waits for the requested restart of C, and lets A return.
 async fn rejoin_after_restart(script: &mut Script<'_>) -> Option<()> {
     let (testbed, [a, b, c]) = (script.testbed, script.replicas);
-    let starts = testbed.host(c).starts();
-    testbed.until_at_most(STEP_MAX, || testbed.host(c).starts() > starts).await?;
+    testbed.until_restarted(c).await?;
     rejoin(script);
     testbed.pause(REFILLED_AFTER).await;
     // C may need both other replicas to lift its fence, and one of them may run that term.
@@ -66,15 +63,11 @@ async fn rejoin_after_restart(script: &mut Script<'_>) -> Option<()> {
     script.read_and_write_some(a).await
 }
 
-async fn supersede_proposals(script: &mut Script<'_>, cut_delay: Duration) -> Option<()> {
+async fn supersede_proposals(script: &mut Script<'_>) -> Option<()> {
     let (testbed, [a, b, _]) = (script.testbed, script.replicas);
-    script.write_all(a).await?;
     testbed.host(a).jump(CLOCK_AHEAD_US);
-    let cut = async {
-        tokio::time::sleep(cut_delay).await;
-        testbed.part(&[a], &ALL);
-    };
-    script.interrupt_writes(cut).await;
+    script.write_all(a).await?;
+    script.interrupt_writes(async { testbed.part(&[a], &ALL) }).await;
     script.read_and_write_some(b).await
 }
 

@@ -6,17 +6,9 @@
 //! 3. A is cut off. B and C must have every write that was acknowledged.
 //! ```
 
-use std::time::Duration;
-
 use super::{ALL, Script};
 use crate::conditional::Contender;
-use crate::scenarios::STEP_MAX;
-
-/// Extra latency of a hanging disk, which lasts until the power cut.
-const HANGS: Duration = Duration::from_secs(5);
-
-/// The time for a node to restart and to reach its peers.
-const RESTARTED_AFTER: Duration = Duration::from_secs(1);
+use crate::scenarios::{HANGS, RESTARTED_AFTER};
 
 pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
     let (testbed, replicas @ [a, b, _]) = (script.testbed, script.replicas);
@@ -24,13 +16,7 @@ pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
     script.write_all(a).await?;
     testbed.slow_down(hanging, HANGS);
     script.through(a, Contender::write).await;
-    let last = testbed.host(*hanging.last()?);
-    let starts = last.starts();
-    for node in hanging {
-        testbed.host(*node).request_power_cut();
-    }
-    testbed.slow_down(hanging, Duration::ZERO);
-    testbed.until_at_most(STEP_MAX, || last.starts() > starts).await?;
+    testbed.cut_power(hanging).await?;
     testbed.pause(RESTARTED_AFTER).await;
     testbed.part(&[a], &ALL);
     script.read_and_write_some(b).await

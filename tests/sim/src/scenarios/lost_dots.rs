@@ -1,0 +1,35 @@
+//! A replica loses power after it has replicated writes that are not on its own disk.
+//!
+//! ```text
+//! 1. A stamps writes. Its disk then hangs, so its next writes are stored only on B and C.
+//! 2. A loses power. It restarts on a full disk, so its peers cannot send those writes back.
+//! 3. A stamps new writes of the same rows. They must not get the dots of the lost ones.
+//! ```
+
+use futures::future::join;
+use server::store::simulated::Room;
+
+use super::{HANGS, RESTARTED_AFTER, SENT_AFTER, Testbed, read, write};
+use crate::tables::Table;
+use crate::writer::Writer;
+
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+    let (partition, [stamper, ..]) = testbed.any_partition()?;
+    let rows = testbed.rows_of(&[Table::Flock], partition, clients.len())?;
+    for client in &mut *clients {
+        client.speak_to(stamper);
+    }
+    write(clients, &rows).await;
+    testbed.slow_down(&[stamper], HANGS);
+    let crash = async {
+        testbed.pause(SENT_AFTER).await;
+        testbed.cut_power(&[stamper]).await;
+        testbed.host(stamper).set_room(Room::ReserveOnly);
+        testbed.pause(RESTARTED_AFTER).await;
+    };
+    join(write(clients, &rows), crash).await;
+    testbed.host(stamper).set_room(Room::Ample);
+    write(clients, &rows).await;
+    read(clients, &rows).await;
+    Some(())
+}
