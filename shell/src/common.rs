@@ -13,4 +13,5 @@ pub mod ranges;
 pub mod repair_pairs;
 pub mod retry;
 pub mod screen;
+pub mod state_file;
 pub mod table;

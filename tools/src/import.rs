@@ -46,7 +46,7 @@ use self::error::ImportError;
 use self::layout::Layout;
 use self::reader::{Endpoint, Reader};
 use self::schema::{Plan, SchemaArgs, Selection, TableCopy, TableName, keyspace_name};
-use self::state::{StateFile, Tally};
+use self::state::{ImportState, Tally};
 use self::throttle::Throttle;
 use self::transfer::Transfer;
 use self::writer::{SETTLE_TIME, Writer};
@@ -177,7 +177,7 @@ async fn connect(args: &ImportArgs) -> Result<(Option<Session>, Session), Import
 
 impl Import<'_> {
     async fn copy(&self, plan: &Plan) -> Result<(), ImportError> {
-        let mut state = StateFile::open(&self.args.state_file)?;
+        let mut state = ImportState::open(&self.args.state_file)?;
         // The last writes of a killed import may still be in flight.
         let settled = now() + SETTLE_TIME;
         plan.warnings().iter().for_each(|line| say(&format!("warning: {line}")));
@@ -201,7 +201,7 @@ impl Import<'_> {
         &self,
         table: &TableCopy,
         layout: &Layout,
-        state: &mut StateFile,
+        state: &mut ImportState,
     ) -> Result<u64, ImportError> {
         let (source, target) = self.readers(layout).await?;
         let writer = Writer::new(layout, (&source, &target), table.exists).await?;

@@ -103,7 +103,7 @@ impl Output {
     }
 
     /// Writes result data.
-    pub fn data(&mut self, text: &str) -> io::Result<()> {
+    pub(crate) fn data(&mut self, text: &str) -> io::Result<()> {
         match &mut self.capture {
             Some((_, file)) => file.write_all(text.as_bytes()),
             None => data(text),

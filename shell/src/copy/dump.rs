@@ -14,7 +14,7 @@ use super::error::of_file;
 use super::form::CopyCommand;
 use super::options::FileFormat;
 use super::record::Layout;
-use super::state::StateFile;
+use super::state::CopyState;
 use crate::common::clock::now;
 use crate::common::output_file::{OutputFile, partial_of};
 use crate::common::print::{harmless_json, harmless_lines};
@@ -58,7 +58,7 @@ enum Out {
         output: OutputFile,
         path: PathBuf,
         /// `None` if the output is not a regular file, such as a pipe, which cannot be resumed.
-        state: Option<StateFile>,
+        state: Option<CopyState<Checkpoint>>,
     },
     /// The export has finished.
     Closed,
@@ -106,10 +106,10 @@ impl Dump {
         let name = path.clone();
         let of_file = of_file(&name);
         // The target's own state file is that of an import, or of an export of an earlier release.
-        let of_target = StateFile::beside(&path, identity.clone());
-        let state = StateFile::beside(&partial_of(&path), identity);
+        let of_target = CopyState::beside(&path, identity.clone());
+        let state = CopyState::beside(&partial_of(&path), identity);
         let resumes = copy.options.resume == Some(true);
-        let load = |state: &StateFile| if resumes { state.load::<Checkpoint>() } else { Ok(None) };
+        let load = |state: &CopyState<Checkpoint>| if resumes { state.load() } else { Ok(None) };
         let (opened, state, mark) = if let Some(mark) = load(&state)? {
             (OutputFile::reopen(&path), state, mark)
         } else if let Some(mark) = load(&of_target)? {
@@ -117,7 +117,7 @@ impl Dump {
         } else {
             let output = OutputFile::create(&path).map_err(&of_file)?;
             let state = output.is_partial().then_some(state);
-            state.as_ref().map_or(Ok(()), StateFile::remove)?;
+            state.as_ref().map_or(Ok(()), CopyState::remove)?;
             return Ok((Out::File { output, path, state }, begin));
         };
         let mut output = opened.map_err(|error| match error.kind() {
@@ -173,7 +173,7 @@ impl Dump {
         self.flush()?;
         if let Out::File { output, path, state: Some(state) } = &self.out {
             output.file.sync_data().map_err(of_file(path))?;
-            state.save(&self.mark)?;
+            state.save(self.mark)?;
         }
         self.saved = (now(), self.mark);
         Ok(())
@@ -207,11 +207,11 @@ impl Dump {
         let out = std::mem::replace(&mut self.out, Out::Closed);
         if let Out::File { output, path, state } = out {
             // The checkpoint must not outlive the partial file.
-            state.as_ref().map_or(Ok(()), StateFile::remove)?;
+            state.as_ref().map_or(Ok(()), CopyState::remove)?;
             output.finish().map_err(of_file(&path))?;
             // The checkpoint of an interrupted import is about the previous content.
             if state.is_some() {
-                StateFile::beside(&path, String::new()).remove()?;
+                CopyState::<Checkpoint>::beside(&path, String::new()).remove()?;
             }
         }
         Ok(self.rows)

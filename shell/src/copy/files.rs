@@ -14,7 +14,7 @@ use super::CopyError;
 use super::failures;
 use super::form::CopyCommand;
 use super::import::import;
-use super::state::{self, StateFile};
+use super::state::{self, CopyState};
 use crate::common::clock::{now, wall_us};
 use crate::common::file_name::{forms, with_suffix};
 use crate::common::print::harmless_lines;
@@ -26,7 +26,7 @@ use crate::common::table::Table;
 const FILES_MAX: usize = 100_000;
 
 /// The progress through a list.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Checkpoint {
     /// How many files are finished.
     done: usize,
@@ -52,8 +52,8 @@ pub(super) async fn import_all(
         return import(session, &one, table, wall_us()).await?.summary(table);
     }
     let identity = format!("FROM {} ({}) of {} files", table.shown(), table.id, files.len());
-    let state = StateFile::beside(&with_suffix(&files[0], ".list"), identity);
-    let mut mark = match state.resume::<Checkpoint>(copy.options.resume)? {
+    let mut state = CopyState::<Checkpoint>::beside(&with_suffix(&files[0], ".list"), identity);
+    let mut mark = match state.resume(copy.options.resume)? {
         None => Checkpoint { next_us: wall_us(), ..Checkpoint::default() },
         Some(mark)
             if files.get(mark.done.wrapping_sub(1)).is_some_and(|it| shown(it) == mark.last) =>
@@ -79,7 +79,7 @@ pub(super) async fn import_all(
             Err(error) => return Err(error),
         }
         (rows, mark.next_us) = (rows + imported.rate.rows, imported.next_us);
-        state.save(&mark)?;
+        state.save(mark.clone())?;
     }
     state.remove()?;
     if mark.failed > 0 {
@@ -167,9 +167,16 @@ mod tests {
     #[test]
     fn lists_and_patterns_expand_to_data_files_in_order() {
         let directory = tempfile::tempdir().unwrap();
-        for name in
-            ["b.csv", "a.csv", "a.csv.copystate", ".hidden", "t.err", "t.err.2", "x,[1].csv"]
-        {
+        for name in [
+            "b.csv",
+            "a.csv",
+            "a.csv.copystate",
+            "a.csv.copystate.lock",
+            ".hidden",
+            "t.err",
+            "t.err.2",
+            "x,[1].csv",
+        ] {
             std::fs::write(directory.path().join(name), "").unwrap();
         }
         std::fs::create_dir(directory.path().join("folder")).unwrap();

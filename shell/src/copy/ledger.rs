@@ -23,7 +23,7 @@ use super::form::CopyCommand;
 use super::frontier::{FilePosition, Frontier};
 use super::gather::Rows;
 use super::record::Layout;
-use super::state::StateFile;
+use super::state::CopyState;
 use super::writer::{PriorWrites, UnitOutcome};
 use crate::common::clock::now;
 use crate::common::screen::note;
@@ -79,7 +79,7 @@ pub(super) struct Ledger {
     failures: Failures,
     pub(super) outcome: Outcome,
     /// The state file, if the input can be resumed.
-    state: Option<StateFile>,
+    state: Option<CopyState<Checkpoint>>,
     saved: (Instant, FilePosition),
     chunk_rows: u64,
     file_bytes: u64,
@@ -106,9 +106,9 @@ impl Ledger {
     ) -> Result<Self, CopyError> {
         let options = &copy.options;
         let state = copy.file.as_ref().filter(|_| file_len.is_some());
-        let state = state.map(|file| StateFile::beside(file, copy.identity(table, &layout)));
+        let mut state = state.map(|file| CopyState::beside(file, copy.identity(table, &layout)));
         let file_bytes = file_len.unwrap_or(0);
-        let mark = earlier(state.as_ref(), options.resume, file_bytes)?;
+        let mark = earlier(state.as_mut(), options.resume, file_bytes)?;
         let path = failures::name(failures::wanted(options, table), copy.file.as_deref());
         let failures = match &mark {
             Some(mark) => Failures::resume(path, mark.error_bytes)?,
@@ -128,7 +128,7 @@ impl Ledger {
             has_counters: !table.counters.is_empty(),
             beyond_failed: mark.map(|mark| mark.failed).unwrap_or_default(),
             failures,
-            state,
+            state: state.filter(|state| !state.is_in_use),
             saved: (now(), spot),
             chunk_rows: options.chunk_rows.get().into(),
             file_bytes,
@@ -236,7 +236,7 @@ impl Ledger {
         self.beyond_failed = self.beyond_failed.split_off(&spot.rows);
         if let Some(state) = &self.state {
             self.failures.sync()?;
-            state.save(&Checkpoint {
+            state.save(Checkpoint {
                 spot,
                 unsure_rows: self.unsure_rows(),
                 failed: self.beyond_failed.clone(),
@@ -294,12 +294,12 @@ impl Drop for Ledger {
 
 /// Loads the checkpoint of an earlier COPY, if this one resumes it.
 fn earlier(
-    state: Option<&StateFile>,
+    state: Option<&mut CopyState<Checkpoint>>,
     resume: Option<bool>,
     file_bytes: u64,
 ) -> Result<Option<Checkpoint>, CopyError> {
     let Some(state) = state else { return Ok(None) };
-    match state.resume::<Checkpoint>(resume)? {
+    match state.resume(resume)? {
         Some(mark) if mark.file_bytes != file_bytes => {
             Err(state.other("the file's length has changed".to_owned()))
         }

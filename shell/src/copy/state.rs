@@ -1,67 +1,61 @@
 //! The state file, which stores a COPY's checkpoint next to the data file.
 //!
-//! The file is replaced atomically and synced, so any interruption leaves a valid checkpoint. For
-//! an export, it says that the first n bytes are correct. For an import, it says that the first n
-//! rows are written. The file is removed when the COPY finishes.
+//! For an export, it says that the first n bytes are correct. For an import, it says that the first
+//! n rows are written. An import locks it, and an export locks its output instead. The file is
+//! removed when the COPY finishes.
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::Path;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::CopyError;
 use super::error::of_file;
-use crate::common::file_name::{directory_of, with_suffix};
+use crate::common::file_name::with_suffix;
 use crate::common::output_file::PARTIAL_SUFFIX;
+use crate::common::state_file::{LOCK_SUFFIX, StateError, StateFile};
 
 /// The format version.
 const VERSION: u32 = 2;
 
 /// The ending of a state file's name.
 const SUFFIX: &str = ".copystate";
-/// The further ending of a state file that is being written.
-const NEXT_SUFFIX: &str = ".next";
 
-/// Whether a file has the name of a state file or of an unfinished export.
+/// Whether a file has the name of a state file, of its lock or of an unfinished export.
 pub(super) fn is_state_file(path: &Path) -> bool {
     let name = path.to_string_lossy();
-    name.strip_suffix(NEXT_SUFFIX).unwrap_or(&name).ends_with(SUFFIX)
+    // A killed COPY of an earlier release may have left a `.next`.
+    name.trim_end_matches(LOCK_SUFFIX).trim_end_matches(".next").ends_with(SUFFIX)
         || name.ends_with(PARTIAL_SUFFIX)
 }
 
-/// The path of a state file, and the COPY that it belongs to.
-#[derive(Debug, Clone)]
-pub(super) struct StateFile {
-    path: PathBuf,
+/// A state file with checkpoints of type `M`, and the COPY that it belongs to.
+#[derive(Debug)]
+pub(super) struct CopyState<M> {
+    file: StateFile<Content<M>>,
     /// Everything that must be unchanged for the COPY to resume.
     copy: String,
+    /// Whether another import of the file has the lock. This one then saves and removes nothing.
+    pub(super) is_in_use: bool,
 }
 
-/// The contents of the file.
-#[derive(Serialize, Deserialize)]
-struct State<M> {
+#[derive(Debug, Serialize, Deserialize)]
+struct Content<M> {
     version: u32,
     copy: String,
     mark: M,
 }
 
-impl StateFile {
+impl<M: Serialize + DeserializeOwned> CopyState<M> {
     /// Returns the state file for a COPY of `file`.
     pub(super) fn beside(file: &Path, copy: String) -> Self {
-        Self { path: with_suffix(file, SUFFIX), copy }
+        Self { file: StateFile::at(with_suffix(file, SUFFIX)), copy, is_in_use: false }
     }
 
     /// Loads the checkpoint, if there is one.
-    pub(super) fn load<M: DeserializeOwned>(&self) -> Result<Option<M>, CopyError> {
-        let text = match crate::common::json_file::read(&self.path) {
-            Ok(text) => text,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(of_file(&self.path)(error)),
-        };
-        let state: State<M> =
-            serde_json::from_slice(&text).map_err(|error| self.other(error.to_string()))?;
+    pub(super) fn load(&self) -> Result<Option<M>, CopyError> {
+        let Some(state) = self.file.load().map_err(|it| self.failed(it))? else { return Ok(None) };
         if state.version != VERSION {
             return Err(self.other(format!("it has version {}", state.version)));
         }
@@ -71,56 +65,47 @@ impl StateFile {
         Ok(Some(state.mark))
     }
 
-    /// Loads or discards the checkpoint of an import, as the RESUME option says.
-    pub(super) fn resume<M: DeserializeOwned>(
-        &self,
-        resume: Option<bool>,
-    ) -> Result<Option<M>, CopyError> {
+    /// Locks the checkpoint of an import, and loads or discards it as the RESUME option says.
+    pub(super) fn resume(&mut self, resume: Option<bool>) -> Result<Option<M>, CopyError> {
+        // A COPY also works on a file system without locks.
+        self.is_in_use = matches!(self.file.lock(), Err(StateError::InUse));
         match resume {
-            None if self.exists() => Err(CopyError::Begun { state: self.shown() }),
+            None if self.file.path().exists() => Err(CopyError::Begun { state: self.shown() }),
             None | Some(false) => self.remove().map(|()| None),
             Some(true) => self.load(),
         }
     }
 
-    /// Whether some COPY of the file was interrupted.
-    fn exists(&self) -> bool {
-        self.path.exists()
-    }
-
     /// Saves a checkpoint.
-    pub(super) fn save<M: Serialize>(&self, mark: &M) -> Result<(), CopyError> {
-        let state = State { version: VERSION, copy: self.copy.clone(), mark };
-        let text = serde_json::to_vec(&state).expect("all map keys in a state are strings");
-        self.replace(&text).map_err(of_file(&self.path))
-    }
-
-    fn replace(&self, text: &[u8]) -> io::Result<()> {
-        let next = with_suffix(&self.path, NEXT_SUFFIX);
-        let mut file = File::create(&next)?;
-        file.write_all(text)?;
-        file.sync_data()?;
-        fs::rename(&next, &self.path)?;
-        File::open(directory_of(&self.path))?.sync_all()
+    pub(super) fn save(&self, mark: M) -> Result<(), CopyError> {
+        if self.is_in_use {
+            return Ok(());
+        }
+        let state = Content { version: VERSION, copy: self.copy.clone(), mark };
+        self.file.store(&state).map_err(|it| self.failed(it))
     }
 
     /// Removes the state file, because the COPY has finished or is starting over.
     pub(super) fn remove(&self) -> Result<(), CopyError> {
-        match fs::remove_file(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(of_file(&self.path)(error))
-            }
-            _ => Ok(()),
+        if self.is_in_use {
+            return Ok(());
         }
-    }
-
-    /// The name of the file.
-    pub(super) fn shown(&self) -> String {
-        self.path.display().to_string()
+        self.file.remove().map_err(|it| self.failed(it))
     }
 
     pub(super) fn other(&self, why: String) -> CopyError {
         CopyError::State { state: self.shown(), why }
+    }
+
+    fn shown(&self) -> String {
+        self.file.path().display().to_string()
+    }
+
+    fn failed(&self, error: StateError) -> CopyError {
+        match error {
+            StateError::Damaged(why) => self.other(why),
+            error => of_file(self.file.path())(io::Error::other(error)),
+        }
     }
 }
 
@@ -132,23 +117,26 @@ mod tests {
     fn a_state_file_belongs_to_one_copy_and_is_removed_at_its_end() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("t.csv");
-        let state = StateFile::beside(&file, "TO k.t".to_owned());
-        assert_eq!(state.load::<u64>().unwrap(), None);
+        let mut state = CopyState::beside(&file, "TO k.t".to_owned());
+        assert_eq!(state.resume(None).unwrap(), None);
         for mark in [7_u64, 8] {
-            state.save(&mark).unwrap();
+            state.save(mark).unwrap();
             assert_eq!(state.load().unwrap(), Some(mark));
         }
-        let other = StateFile::beside(&file, "FROM k.t".to_owned());
-        let error = other.load::<u64>().unwrap_err().to_string();
+        let mut other = CopyState::<u64>::beside(&file, "FROM k.t".to_owned());
+        let error = other.load().unwrap_err().to_string();
         assert!(
             error.ends_with(
                 "t.csv.copystate does not match this COPY: it was written by COPY TO k.t"
             ),
             "{error}"
         );
+        assert_eq!(other.resume(Some(false)).unwrap(), None);
+        other.save(9).unwrap();
+        assert_eq!(state.load().unwrap(), Some(8));
         state.remove().unwrap();
         state.remove().unwrap();
-        assert!(!state.exists());
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+        drop(state);
+        assert_eq!(directory.path().read_dir().unwrap().count(), 0);
     }
 }

@@ -1,28 +1,20 @@
 //! The position file of `starling changes`.
-//!
-//! The file is replaced by a rename, so the lock is on a second file beside it. That file stays,
-//! because removing it would let two commands lock different files.
 
-use std::fs::{File, TryLockError};
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use driver::ChangePosition;
 use serde::{Deserialize, Serialize};
-use shell::common::file_name::with_suffix;
-use shell::common::{json_file, output_file};
+use shell::common::state_file::{StateError, StateFile};
 
 /// The version of the file's format.
 const FORMAT: u32 = 1;
 
 /// A position file that this process has locked.
 #[derive(Debug)]
-pub(super) struct PositionFile {
-    path: PathBuf,
-    _lock: File,
-}
+pub(super) struct PositionFile(StateFile<Content>);
 
 /// How far the existing rows were written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +35,7 @@ pub(super) enum PositionFileError {
     Io { path: PathBuf, error: io::Error },
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 struct Content {
     format: u32,
     snapshot: Snapshot,
@@ -56,22 +48,10 @@ type Stored = (ChangePosition, Snapshot);
 impl PositionFile {
     /// Locks the file, and returns its content if it exists.
     pub(super) fn open(path: &Path) -> Result<(Self, Option<Stored>), PositionFileError> {
-        let failed = |error| PositionFileError::Io { path: path.to_owned(), error };
-        let target = output_file::regular_target(path).map_err(failed)?;
-        let target = target.ok_or_else(|| failed(io::Error::other("it is not a regular file")))?;
-        let lock_name = with_suffix(&target, ".lock");
-        let lock = File::options().append(true).create(true).open(lock_name).map_err(failed)?;
-        lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => PositionFileError::InUse { path: path.to_owned() },
-            TryLockError::Error(error) => failed(error),
-        })?;
-        let damaged = |why| PositionFileError::Damaged { path: path.to_owned(), why };
-        let stored = match json_file::read(path) {
-            Ok(bytes) => Some(decode(&bytes).map_err(damaged)?),
-            Err(error) if error.kind() == ErrorKind::NotFound => None,
-            Err(error) => return Err(failed(error)),
-        };
-        Ok((Self { path: path.to_owned(), _lock: lock }, stored))
+        let mut file = StateFile::at(path).with_line_feed();
+        let content = file.lock().and_then(|()| file.load()).map_err(|it| failed(path, it))?;
+        let damaged = |why| failed(path, StateError::Damaged(why));
+        Ok((Self(file), content.map(decode).transpose().map_err(damaged)?))
     }
 
     /// Replaces the content atomically and durably.
@@ -80,22 +60,22 @@ impl PositionFile {
         position: &ChangePosition,
         snapshot: Snapshot,
     ) -> Result<(), PositionFileError> {
-        output_file::write(&self.path, encode(position, snapshot).as_bytes())
-            .map_err(|error| PositionFileError::Io { path: self.path.clone(), error })
+        let position = STANDARD.encode(position.as_bytes());
+        let stored = self.0.store(&Content { format: FORMAT, snapshot, position });
+        stored.map_err(|it| failed(self.0.path(), it))
     }
 }
 
-fn encode(position: &ChangePosition, snapshot: Snapshot) -> String {
-    let content =
-        Content { format: FORMAT, snapshot, position: STANDARD.encode(position.as_bytes()) };
-    serde_json::to_string(&content).expect("a struct of plain fields is valid JSON") + "\n"
+fn failed(path: &Path, error: StateError) -> PositionFileError {
+    let path = path.to_owned();
+    match error {
+        StateError::InUse => PositionFileError::InUse { path },
+        StateError::Damaged(why) => PositionFileError::Damaged { path, why },
+        StateError::Io(error) => PositionFileError::Io { path, error },
+    }
 }
 
-fn decode(bytes: &[u8]) -> Result<Stored, String> {
-    if bytes.is_empty() {
-        return Err("it is empty".to_owned());
-    }
-    let content: Content = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
+fn decode(content: Content) -> Result<Stored, String> {
     if content.format != FORMAT {
         return Err(format!("this release cannot read its format {}", content.format));
     }
@@ -112,10 +92,14 @@ mod tests {
     fn the_format_stays_readable() {
         const GOLDEN: &str = "{\"format\":1,\"snapshot\":\"begun\",\"position\":\"AQID\"}\n";
         let position = ChangePosition::from_bytes(vec![1, 2, 3]);
-        assert_eq!(encode(&position, Snapshot::Begun), GOLDEN);
-        assert_eq!(decode(GOLDEN.as_bytes()), Ok((position, Snapshot::Begun)));
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("position");
+        PositionFile::open(&path).unwrap().0.store(&position, Snapshot::Begun).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), GOLDEN);
+        assert_eq!(PositionFile::open(&path).unwrap().1, Some((position, Snapshot::Begun)));
         for (from, to) in [(":1", ":2"), ("AQID", ""), ("AQID", "?"), ("}", "")] {
-            assert!(decode(GOLDEN.replace(from, to).as_bytes()).is_err(), "{from}");
+            std::fs::write(&path, GOLDEN.replace(from, to)).unwrap();
+            assert!(matches!(PositionFile::open(&path), Err(PositionFileError::Damaged { .. })));
         }
     }
 }

@@ -1,18 +1,13 @@
 //! The state file, which records how far each table has been imported.
 //!
-//! It is replaced atomically. Passes are named by the ids of both tables, so the entry of a table
-//! that was dropped is never used. The lock is on a second file, because a rename would end it.
+//! Passes are named by the ids of both tables, so the entry of a dropped table is never used.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, TryLockError};
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use shell::common::file_name::with_suffix;
 use shell::common::ranges::TokenRange;
-use shell::common::{json_file, output_file};
+use shell::common::state_file::{StateError, StateFile};
 
 use super::error::ImportError;
 use super::row::Row;
@@ -21,9 +16,8 @@ use super::row::Row;
 const FORMAT: u32 = 1;
 
 /// A state file that this process has locked.
-pub(super) struct StateFile {
-    path: PathBuf,
-    lock: (PathBuf, File),
+pub(super) struct ImportState {
+    file: StateFile<Content>,
     content: Content,
     /// The passes of this command. The others belong to another import that was interrupted.
     own: BTreeSet<String>,
@@ -64,31 +58,17 @@ pub(super) struct Tally {
     pub(super) only_keys: u64,
 }
 
-impl StateFile {
+impl ImportState {
     /// Locks the file, and reads it if it exists.
     pub(super) fn open(path: &Path) -> Result<Self, ImportError> {
-        let failed = |error| ImportError::StateFile { path: path.to_owned(), error };
-        let target = output_file::regular_target(path).map_err(failed)?;
-        let path = target.ok_or_else(|| failed(io::Error::other("it is not a regular file")))?;
-        let lock_path = with_suffix(&path, ".lock");
-        let lock = File::options().append(true).create(true).open(&lock_path).map_err(failed)?;
-        match lock.try_lock() {
-            // A file without a name was removed by an import that has just ended.
-            Ok(()) if lock.metadata().map_err(failed)?.nlink() > 0 => {}
-            Ok(()) | Err(TryLockError::WouldBlock) => return Err(ImportError::StateInUse { path }),
-            Err(TryLockError::Error(error)) => return Err(failed(error)),
+        let mut file = StateFile::at(path);
+        let stored = file.lock().and_then(|()| file.load()).map_err(|it| failed(path, it))?;
+        let content = stored.unwrap_or(Content { format: FORMAT, passes: BTreeMap::new() });
+        if content.format != FORMAT {
+            let why = format!("this release cannot read its format {}", content.format);
+            return Err(failed(path, StateError::Damaged(why)));
         }
-        let content = Content { format: FORMAT, passes: BTreeMap::new() };
-        let mut state = Self { path, lock: (lock_path, lock), content, own: BTreeSet::new() };
-        match json_file::read(&state.path) {
-            Ok(bytes) => {
-                let damaged = |why| ImportError::StateDamaged { path: state.path.clone(), why };
-                state.content = decode(&bytes).map_err(damaged)?;
-            }
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(failed(error)),
-        }
-        Ok(state)
+        Ok(Self { file, content, own: BTreeSet::new() })
     }
 
     pub(super) fn checkpoint(&self, pass: &str) -> Option<&Checkpoint> {
@@ -108,23 +88,9 @@ impl StateFile {
     }
 
     fn write(&self) -> Result<(), ImportError> {
-        let written = if self.content.passes.is_empty() {
-            fs::remove_file(&self.path).or_else(|error| match error.kind() {
-                ErrorKind::NotFound => Ok(()),
-                _ => Err(error),
-            })
-        } else {
-            let text = serde_json::to_vec(&self.content).expect("all map keys are strings");
-            output_file::write(&self.path, &text)
-        };
-        written.map_err(|error| ImportError::StateFile { path: self.path.clone(), error })
-    }
-}
-
-impl Drop for StateFile {
-    fn drop(&mut self) {
-        // A lock file that stays does no harm.
-        let _ = fs::remove_file(&self.lock.0);
+        let Self { file, content, .. } = self;
+        let written = if content.passes.is_empty() { file.remove() } else { file.store(content) };
+        written.map_err(|it| failed(file.path(), it))
     }
 }
 
@@ -166,16 +132,19 @@ impl Tally {
     }
 }
 
-fn decode(bytes: &[u8]) -> Result<Content, String> {
-    let content: Content = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-    if content.format != FORMAT {
-        return Err(format!("this release cannot read its format {}", content.format));
+fn failed(path: &Path, error: StateError) -> ImportError {
+    let path = path.to_owned();
+    match error {
+        StateError::InUse => ImportError::StateInUse { path },
+        StateError::Damaged(why) => ImportError::StateDamaged { path, why },
+        StateError::Io(error) => ImportError::StateFile { path, error },
     }
-    Ok(content)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
 
     const GOLDEN: &str = concat!(
@@ -189,14 +158,14 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("state");
         fs::write(&path, GOLDEN).unwrap();
-        let mut state = StateFile::open(&path).unwrap();
-        assert!(matches!(StateFile::open(&path), Err(ImportError::StateInUse { .. })));
+        let mut state = ImportState::open(&path).unwrap();
+        assert!(matches!(ImportState::open(&path), Err(ImportError::StateInUse { .. })));
         assert_eq!(state.checkpoint("other").unwrap().tokens_done(), u64::MAX - 8);
         state.store("own", Checkpoint::start()).unwrap();
         state.finish().unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), GOLDEN);
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
         fs::write(&path, GOLDEN.replace(r#""format":1"#, r#""format":2"#)).unwrap();
-        assert!(matches!(StateFile::open(&path), Err(ImportError::StateDamaged { .. })));
+        assert!(matches!(ImportState::open(&path), Err(ImportError::StateDamaged { .. })));
     }
 }

@@ -15,7 +15,7 @@ use super::error::ImportError;
 use super::layout::Layout;
 use super::reader::Reader;
 use super::say;
-use super::state::{Checkpoint, OpenRange, StateFile, Tally};
+use super::state::{Checkpoint, ImportState, OpenRange, Tally};
 use super::throttle::Throttle;
 use super::writer::Writer;
 
@@ -29,7 +29,7 @@ const REFUSED_MAX: u64 = 1_000;
 pub(super) struct Transfer<'a> {
     identity: String,
     source: &'a Reader<'a>,
-    state: RefCell<&'a mut StateFile>,
+    state: RefCell<&'a mut ImportState>,
     checkpoint: RefCell<Checkpoint>,
     /// The ranges that an earlier run has begun, and that no worker has taken yet.
     unfinished: RefCell<Vec<OpenRange>>,
@@ -43,7 +43,7 @@ impl<'a> Transfer<'a> {
     pub(super) async fn resume(
         layout: &Layout,
         (source, target): (&'a Reader<'a>, &Reader<'_>),
-        state: &'a mut StateFile,
+        state: &'a mut ImportState,
     ) -> Result<Self, ImportError> {
         let (identity, mut checkpoint) = (layout.identity(), Checkpoint::start());
         if let Some(stored) = state.checkpoint(&identity).filter(|it| it.tally.rows > 0) {
