@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fastrand::Rng;
 use shell::common::clock::now;
 use tokio::task::JoinSet;
 use tokio::time::sleep_until;
@@ -130,7 +131,7 @@ impl Load {
 
 impl Shared {
     async fn work(&self, worker: u16) -> Done {
-        let mut random = Random::of(worker);
+        let mut random = Rng::with_seed(worker.into());
         let mut done = Done::default();
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
@@ -143,18 +144,19 @@ impl Shared {
                     return done;
                 }
                 Until::Rows(rows) if number >= rows => return done,
-                Until::Time(_) => random.next() % u64::from(self.load.keys),
+                Until::Time(_) => random.u32(..self.load.keys).into(),
                 Until::Rows(_) => number,
             };
             if self.pace != Pace::Closed {
                 sleep_until(due.into()).await;
             }
             let key = u32::try_from(key).expect("keys are below the key count");
-            let (tables, value) = (&self.load.tables, random.value(self.load.value_bytes));
+            let tables = &self.load.tables;
+            let value = value(&mut random, self.load.value_bytes);
             let outcome = match self.until {
                 Until::Rows(_) => tables.fill_row(self.workload, key, &value).await,
                 Until::Time(_) => {
-                    tables.execute_operation(self.workload, key, &value, random.next()).await
+                    tables.execute_operation(self.workload, key, &value, random.u64(..)).await
                 }
             };
             match outcome {
@@ -178,28 +180,9 @@ fn due_after(number: u64, rate: NonZeroU32) -> Duration {
     Duration::from_secs(number / rate) + Duration::from_nanos(part)
 }
 
-/// A deterministic pseudo-random number generator.
-struct Random(u64);
-
-impl Random {
-    fn of(worker: u16) -> Self {
-        Self(0x9E37_79B9_7F4A_7C15_u64.wrapping_mul(u64::from(worker) + 1))
-    }
-
-    /// Returns a value whose first half is random, so that it compresses to about half its size.
-    fn value(&mut self, len: usize) -> Bytes {
-        let mut value = vec![7; len];
-        for chunk in value[..len / 2].chunks_mut(8) {
-            chunk.copy_from_slice(&self.next().to_le_bytes()[..chunk.len()]);
-        }
-        value.into()
-    }
-
-    /// Marsaglia's xorshift.
-    fn next(&mut self) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0
-    }
+/// Returns a value whose first half is random, so that it compresses to about half its size.
+fn value(random: &mut Rng, len: usize) -> Bytes {
+    let mut value = vec![7; len];
+    random.fill(&mut value[..len / 2]);
+    value.into()
 }
