@@ -46,8 +46,7 @@ mod views;
 
 pub use console::Console;
 pub use guard::AllowedHosts;
-pub use hints::{ClusterHints, HintTarget, Hints};
 pub use listen::serve;
 pub use observer::observe;
-pub use status::{AdminState, MemberStatus, RingPartition, Status};
+pub use status::AdminState;
 pub use views::Views;

@@ -35,7 +35,7 @@ use crate::common::print::{Expand, Format};
 use crate::common::screen::{Output, Screen, data};
 use crate::copy::{Copier, CopyCommand};
 use crate::help::help;
-use crate::playground::Playground;
+use crate::playground::control::Playground;
 
 use paging::PageSize;
 

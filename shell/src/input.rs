@@ -1,7 +1,7 @@
 //! Splits input lines into commands and statements.
 //!
 //! A statement ends at a semicolon, anywhere in a line. A command ends at the end of its line. The
-//! CQL grammar's [`split`] decides which semicolons count.
+//! CQL grammar's [`split_at_most`] decides which semicolons count.
 //!
 //! A line ends with LF, CRLF or CR. Inside quotes, a CR without LF is part of the value.
 

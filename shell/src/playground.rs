@@ -8,7 +8,7 @@
 //! Invariant: unless `--detach` is given, the playground stops its nodes when it ends, whether by
 //! shell exit, error, SIGTERM or SIGHUP.
 
-mod control;
+pub(crate) mod control;
 mod node;
 mod place;
 mod plan;
@@ -34,10 +34,9 @@ use crate::common::screen::{Screen, note};
 use crate::execute::{Options, Shell, ShellError};
 use crate::repl::{Repl, ended, interruptible};
 
+use control::{NodeError, Playground};
 use place::PlaceError;
 use plan::Plan;
-
-pub(crate) use control::{NodeError, NodeSummary, Playground};
 
 /// `starling playground`.
 #[derive(Debug, Clone, clap::Args)]

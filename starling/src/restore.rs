@@ -69,7 +69,7 @@ impl StoredRows for Backup {
         let table = self.tables().find(is_it);
         let table = table.ok_or_else(|| format!("the backup has no table {keyspace}.{name}"))?;
         let piece =
-            self.0.piece(table, from, new_ids, lives_on).map_err(|error| error.to_string())?;
+            self.0.page(table, from, new_ids, lives_on).map_err(|error| error.to_string())?;
         let mut rows = RowList::default();
         piece.rows.iter().for_each(|(key, row)| rows.push(key, row));
         Ok(StoredPiece {

@@ -1,8 +1,11 @@
 //! The backup and restore endpoints.
 //!
 //! These requests can read all rows, write to the disk of every node and write into every table.
-//! They all use POST, so `admin/access` accepts them only from the node's own machine.
+//! They all use POST, so `admin/access` requires a superuser or the admin token. A role with the
+//! BACKUP permission may take, list and export backups. Until clients are secured, anonymous
+//! callers on the node's own machine are accepted too.
 
+use api::{BackupRequest, FilesRequest, RestoreTargets};
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Query, State};
 use axum::http::{HeaderMap, StatusCode};
@@ -17,16 +20,13 @@ use uuid::Uuid;
 
 use super::audited::Effect;
 use super::status::AdminState;
-use crate::backup::{
-    BackupError, BackupRequest, FilesRequest, RestoreError, RestorePlan, Selection, UploadOrder,
-};
+use crate::backup::{BackupError, RestoreError, RestorePlan, Selection, UploadOrder};
 
 /// The limit on a request body. A chunk of restored rows is about 1 MiB, but a single row can be as
 /// large as an internode frame.
 pub(super) const BODY_BYTES_MAX: usize = 64 << 20;
 
-/// The header with which a sender declares that it can renumber columns. A query parameter would
-/// be refused by nodes of earlier releases.
+/// The header with which a sender declares that it can renumber columns.
 const RENUMBERS: &str = "starling-renumbers-columns";
 
 /// Returns the backup and restore routes.
@@ -185,11 +185,11 @@ async fn begin(
     let can_renumber = headers.contains_key(RENUMBERS);
     match state.restore.begin(&stored, taken_us, &selection, can_renumber).await {
         Ok(RestorePlan { tables, warnings }) => {
-            let cluster = state.status().cluster_id;
+            let cluster_id = state.status().cluster_id;
             let names =
                 tables.iter().map(|it| format!("{}.{} into {}", it.keyspace, it.name, it.into));
             let effect = format!("ready to restore {}", names.collect::<Vec<_>>().join(", "));
-            let plan = json!({ "cluster_id": cluster, "tables": tables, "warnings": warnings });
+            let plan = RestoreTargets { cluster_id, tables, warnings };
             (Extension(Effect(effect)), Json(plan)).into_response()
         }
         Err(error) => refused(&error),

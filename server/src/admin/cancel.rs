@@ -1,11 +1,11 @@
 //! `POST /api/cancel`: stops a running statement, on whichever node coordinates it.
 
+use api::Cancelled;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
-use serde_json::json;
 
 use super::status::AdminState;
 use crate::front::Cancellation;
@@ -21,7 +21,7 @@ pub(super) async fn serve(State(state): State<AdminState>, Json(asked): Json<Can
     let gathered = state.reports.gather::<Cancellation>(&asked.id).await;
     match gathered.reports.iter().find(|(_, report)| *report != Cancellation::Unknown) {
         Some((member, Cancellation::Cancelled)) => {
-            Json(json!({ "id": asked.id, "node": member.internode })).into_response()
+            Json(Cancelled { id: asked.id, node: member.internode }).into_response()
         }
         Some(_) => {
             let why = "this statement cannot be cancelled: it ends within its timeout\n";

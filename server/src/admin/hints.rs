@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use api::{ClusterHints, HintTarget, Hints, HintsResponse, MissingNode};
 use async_trait::async_trait;
 use axum::Json;
 use axum::extract::{Query, State};
@@ -10,56 +11,11 @@ use axum::response::{IntoResponse, Response};
 use plan::HintStats;
 use ring::HostId;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::status::AdminState;
 use super::views::Views;
-use crate::front::{MissingNode, NodeViews as _, ViewFailure};
+use crate::front::{NodeViews as _, ViewFailure};
 use crate::reports::{Report, Reporter};
-
-/// The hints stored on all nodes.
-#[derive(Debug, Serialize)]
-pub struct ClusterHints {
-    /// The sums over the nodes that responded.
-    #[serde(flatten)]
-    pub total: Hints,
-    /// The nodes that did not respond.
-    pub missing: Vec<MissingNode>,
-    /// A warning that names them, if there are any.
-    pub warnings: Vec<String>,
-}
-
-/// The hints stored on this node.
-#[derive(Debug, Default, Serialize)]
-pub struct Hints {
-    /// One entry for each node that has missed writes.
-    pub targets: Vec<HintTarget>,
-    /// The approximate bytes of rows that this node stores as a stand-in.
-    pub held_bytes: u64,
-    /// The number of hints delivered since this node started.
-    pub delivered: u64,
-    /// The bytes of rows sent for those hints.
-    pub delivered_bytes: u64,
-}
-
-/// The hints for one node.
-#[derive(Debug, Serialize)]
-pub struct HintTarget {
-    /// The host id of the target node.
-    pub host_id: String,
-    /// The target's internode address. Empty if it is no longer a member.
-    pub address: String,
-    /// `up` or `down`, as this node sees it.
-    pub state: &'static str,
-    /// The number of rows that the target has missed.
-    pub pending: u64,
-    /// The number of hints delivered in the current handoff.
-    pub delivered: u64,
-    /// Whether the target failed to accept the last batch.
-    pub stuck: bool,
-    /// The estimated remaining time, at the delivery rate so far.
-    pub seconds_left: Option<f64>,
-}
 
 /// A member's part of [`ClusterHints`].
 #[derive(Debug, Serialize, Deserialize)]
@@ -92,16 +48,17 @@ pub(super) async fn serve(
     State(state): State<AdminState>,
     Query(query): Query<HintsQuery>,
 ) -> Response {
-    let mut body = match state.hints().await {
-        Ok(hints) => json!(hints),
+    let local = match state.hints().await {
+        Ok(hints) => hints,
         Err(error) => {
             return (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response();
         }
     };
     if query.cluster {
-        body["cluster"] = json!(state.cluster_hints().await);
+        Json(HintsResponse { local, cluster: state.cluster_hints().await }).into_response()
+    } else {
+        Json(local).into_response()
     }
-    Json(body).into_response()
 }
 
 impl Report for HintsReport {
@@ -153,7 +110,7 @@ impl AdminState {
                 (snapshot.member(host).map(|it| it.internode), alive.contains(&host));
             let stats =
                 HintStats { host, address, is_up, pending, delivered, is_stuck, seconds_left };
-            total.targets.push(stats.into());
+            total.targets.push(target(&stats));
         }
         let missing = gathered.missing.iter().map(MissingNode::from).collect();
         Some(ClusterHints { total, missing, warnings: Vec::from_iter(gathered.warning()) })
@@ -166,7 +123,7 @@ impl AdminState {
     pub async fn hints(&self) -> Result<Hints, ViewFailure> {
         let (delivered, delivered_bytes) = self.handoff.delivered();
         Ok(Hints {
-            targets: self.front.views().hints().await?.into_iter().map(HintTarget::from).collect(),
+            targets: self.front.views().hints().await?.iter().map(target).collect(),
             held_bytes: self.replica.stand_in_quota().bytes(),
             delivered,
             delivered_bytes,
@@ -174,16 +131,14 @@ impl AdminState {
     }
 }
 
-impl From<HintStats> for HintTarget {
-    fn from(shown: HintStats) -> Self {
-        Self {
-            host_id: shown.host.to_string(),
-            address: shown.address.map(|address| address.to_string()).unwrap_or_default(),
-            state: if shown.is_up { "up" } else { "down" },
-            pending: shown.pending,
-            delivered: shown.delivered,
-            stuck: shown.is_stuck,
-            seconds_left: shown.seconds_left,
-        }
+fn target(shown: &HintStats) -> HintTarget {
+    HintTarget {
+        host_id: shown.host.to_string(),
+        address: shown.address.map(|address| address.to_string()).unwrap_or_default(),
+        state: if shown.is_up { "up" } else { "down" }.to_owned(),
+        pending: shown.pending,
+        delivered: shown.delivered,
+        stuck: shown.is_stuck,
+        seconds_left: shown.seconds_left,
     }
 }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{ReformSeeds, ReplaceSeed, Ring, ViewList, ViewSummary};
 use axum::Extension;
 use axum::Json;
 use axum::Router;
@@ -13,7 +14,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use ring::{HostId, StoreId};
 use schema::{Leaving, MetadataChange};
-use serde::Deserialize;
 use serde_json::json;
 
 use super::access::{CallerRole, check_access};
@@ -76,8 +76,9 @@ async fn status(State(state): State<AdminState>) -> Response {
 async fn list_views() -> Response {
     let mut views: Vec<_> = plan::views().map(|(name, about, _)| (name, about)).collect();
     views.sort_unstable();
-    let views = views.iter().map(|(name, about)| json!({ "name": name, "about": about }));
-    Json(json!({ "views": views.collect::<Vec<_>>() })).into_response()
+    let views =
+        views.iter().map(|&(name, about)| ViewSummary { name: name.into(), about: about.into() });
+    Json(ViewList { views: views.collect() }).into_response()
 }
 
 async fn view(
@@ -101,7 +102,7 @@ async fn metrics(State(state): State<AdminState>) -> Response {
 }
 
 async fn ring(State(state): State<AdminState>) -> Response {
-    Json(json!({ "partitions": state.ring() })).into_response()
+    Json(Ring { partitions: state.ring() }).into_response()
 }
 
 async fn epochs(State(state): State<AdminState>) -> Response {
@@ -109,21 +110,6 @@ async fn epochs(State(state): State<AdminState>) -> Response {
         Ok(records) => Json(json!({ "epochs": records })).into_response(),
         Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response(),
     }
-}
-
-/// The body of `/api/seed/replace`: store `new` replaces store `old` as an acceptor.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ReplaceSeed {
-    old: String,
-    new: String,
-}
-
-/// The body of `/api/seed/reform`: the stores that are forced to be the new acceptors.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ReformSeeds {
-    stores: Vec<String>,
 }
 
 async fn replace_seed(State(state): State<AdminState>, Json(asked): Json<ReplaceSeed>) -> Response {

@@ -1,5 +1,6 @@
 //! The membership endpoints: decommission a node, remove a lost node, or cancel either.
 
+use api::{MemberPlan, MemberRequest, MembershipPlan};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -7,8 +8,6 @@ use axum::routing::post;
 use axum::{Json, Router};
 use ring::register::ChangeId;
 use schema::{ChangeDeclined, Leaving, Member, MetadataChange, Snapshot};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::http::CHANGE_WAIT;
 use super::status::AdminState;
@@ -21,37 +20,6 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/api/members/leave", post(leave))
         .route("/api/members/remove", post(remove))
         .route("/api/members/stay", post(stay))
-}
-
-/// The body of a membership request.
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct MemberRequest {
-    /// The member's host id or address. `None` means this node.
-    #[serde(default)]
-    node: Option<String>,
-    /// Whether to return the plan without applying it.
-    #[serde(default)]
-    dry_run: bool,
-    /// Whether to accept the loss of rows that have too few replicas left.
-    #[serde(default)]
-    accept_loss: bool,
-}
-
-/// The effect of a plan on one member. A copy is one ring partition of one keyspace.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct MemberPlan {
-    address: String,
-    host_id: String,
-    /// The number of copies that the member holds now.
-    copies: usize,
-    /// The number of copies that it will hold.
-    planned: usize,
-    /// The number of planned copies that it must still stream.
-    to_copy: usize,
-    /// The size of `to_copy`, estimated from this node's average copy. `None` if this node holds no
-    /// copies.
-    bytes_to_copy: Option<u64>,
 }
 
 async fn leave(State(state): State<AdminState>, Json(asked): Json<MemberRequest>) -> Response {
@@ -125,9 +93,8 @@ async fn set_leaving(
 
 fn plan(state: &AdminState, snapshot: &Snapshot) -> Response {
     let given_up = snapshot.value.members.iter().filter(|it| snapshot.value.is_given_up(it.host));
-    let given_up: Vec<_> = given_up.map(|member| member.internode).collect();
-    Json(json!({ "shares": shares(state, snapshot), "with_accepted_loss": given_up }))
-        .into_response()
+    let with_accepted_loss = given_up.map(|member| member.internode.to_string()).collect();
+    Json(MembershipPlan { shares: shares(state, snapshot), with_accepted_loss }).into_response()
 }
 
 /// Finds a member by its host id, a prefix of its host id, or its address with or without a port.
@@ -159,7 +126,12 @@ fn find<'a>(
 fn shares(state: &AdminState, snapshot: &Snapshot) -> Vec<MemberPlan> {
     let copies = snapshot.copies();
     let held = copies.get(&state.cluster.me()).map_or(0, |own| own.held as u64);
-    let copy_bytes = state.engine.space().ok().and_then(|space| space.used_bytes.checked_div(held));
+    let copy_bytes = state
+        .engine
+        .maintenance()
+        .space()
+        .ok()
+        .and_then(|space| space.used_bytes.checked_div(held));
     let shares = snapshot.value.members.iter().map(|member| {
         let of = copies.get(&member.host).copied().unwrap_or_default();
         MemberPlan {

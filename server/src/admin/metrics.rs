@@ -68,11 +68,11 @@ fn store(registry: &mut Registry, state: &AdminState) {
         "Renewals of the actor epoch lease",
         &commits.lease_renewals,
     );
-    let engine = state.engine.stats();
+    let engine = state.replica.store_stats();
     total(registry, "store_reads", "Rows read by their key", engine.reads);
     total(registry, "store_rows_read", "Rows read by scans", engine.rows_read);
     total(registry, "store_operands_merged", "Merge operands applied", engine.operands_merged);
-    if let Some(times) = state.engine.sync_times() {
+    if let Some(times) = state.engine.maintenance().sync_times() {
         let help = "Time to write and fsync a group commit";
         durations(registry, "commit_sync_seconds", help, times.counted());
     }
@@ -80,7 +80,7 @@ fn store(registry: &mut Registry, state: &AdminState) {
     total(registry, "store_unreadable_operands", "Unreadable merge operands", unreadable);
     let pending = "Estimated bytes of SSTables pending compaction";
     gauge(registry, "store_compaction_pending_bytes", pending, engine.compaction_bytes);
-    if let Ok(space) = state.engine.space() {
+    if let Ok(space) = state.engine.maintenance().space() {
         gauge(registry, "store_bytes", "Size of the store in bytes", space.used_bytes);
         gauge(registry, "disk_free_bytes", "Free bytes on the store's disk", space.free_bytes);
         gauge(registry, "disk_size_bytes", "Size of the store's disk in bytes", space.disk_bytes);
@@ -102,7 +102,7 @@ fn cluster(registry: &mut Registry, state: &AdminState) {
     let members = snapshot.iter().flat_map(|snapshot| &snapshot.value.members);
     let down = members.filter(|member| !alive.contains(&member.host)).count() as u64;
     gauge(registry, "members_down", "Members that this node considers down", down);
-    let peers = &state.peers;
+    let peers = state.peers.pool.counters();
     let not_sent = "Row requests that could not be sent to a peer";
     counter(registry, "peer_requests_not_sent", not_sent, &peers.not_sent);
     let lost = "Row requests whose connection broke before the response";

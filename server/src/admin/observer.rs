@@ -17,16 +17,12 @@ use tokio::time::timeout;
 use super::console::version_of;
 use super::events::changes;
 use super::status::AdminState;
-use crate::cluster::{Cluster, EventKind, Feature};
+use crate::cluster::{Cluster, EventKind};
 use crate::reports::{Report, Reporter};
 use crate::store::identity::{Origin, RenewalReason};
 
 /// The interval at which restarts of members and of the store are looked for.
 const POLL: Duration = Duration::from_secs(1);
-
-/// The two releases that cannot report their version. Their features tell them apart.
-const FIRST_RELEASE: &str = "0.1.0 (72afc4c63c)";
-const SECOND_RELEASE: &str = "0.1.0 (372c66b9d9)";
 
 /// The members that a node has seen go down: since when, in milliseconds since the Unix epoch, and
 /// their releases.
@@ -153,13 +149,7 @@ impl Observer {
         generation: u64,
     ) -> Option<(HostId, u64)> {
         let AdminState { cluster, reports, .. } = &self.state;
-        let version = if cluster.supports(member.host, Feature::Reports)? {
-            version_of(reports, member).await?
-        } else if cluster.supports(member.host, Feature::MetadataV4)? {
-            SECOND_RELEASE.to_owned()
-        } else {
-            FIRST_RELEASE.to_owned()
-        };
+        let version = version_of(reports, member).await?;
         cluster.update_history(member.host, |it| it.version = Some(version));
         let is_down = |host: HostId| !cluster.alive().contains(&host);
         let is_unexplained =

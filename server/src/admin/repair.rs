@@ -1,6 +1,7 @@
 //! The anti-entropy endpoints: start a repair round, report its progress, and list this replica's
 //! Merkle roots.
 
+use api::{RepairStatus, RoundRequest, RoundStarted};
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -14,7 +15,7 @@ use serde_json::json;
 use super::status::AdminState;
 use crate::faults::Fault;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
-use crate::upkeep::anti_entropy::{RoundRefusal, RoundRequest};
+use crate::upkeep::anti_entropy::RoundRefusal;
 
 /// Returns the repair routes.
 pub(super) fn routes(state: &AdminState) -> Router<AdminState> {
@@ -67,7 +68,7 @@ async fn pairs(State(state): State<AdminState>, Query(query): Query<PairsQuery>)
 async fn show(State(state): State<AdminState>, Query(shown): Query<Shown>) -> Response {
     let all = &state.anti_entropy;
     let round = shown.round.map_or_else(|| all.last_round(), |id| all.round_numbered(id));
-    let mut body = json!({ "round": round });
+    let mut body = json!(RepairStatus { round });
     if shown.exchanges != Some(false) {
         body["exchanges"] = json!(all.exchanges_by_partition());
     }
@@ -80,7 +81,7 @@ async fn digests(State(state): State<AdminState>) -> Response {
 
 async fn ask(State(state): State<AdminState>, Json(request): Json<RoundRequest>) -> Response {
     match state.anti_entropy.ask_round(request) {
-        Ok(round) => Json(json!({ "round": round })).into_response(),
+        Ok(round) => Json(RoundStarted { round }).into_response(),
         Err(refusal) => {
             let status = match refusal {
                 RoundRefusal::NoTable { .. } => StatusCode::NOT_FOUND,
@@ -107,7 +108,7 @@ struct Forget {
 async fn forget(State(state): State<AdminState>, Json(asked): Json<Forget>) -> Response {
     let snapshot = state.cluster.snapshot();
     let table = snapshot.as_ref().and_then(|it| it.table(&asked.keyspace, &asked.table));
-    let keys: Option<Vec<_>> = asked.keys.iter().map(|digits| from_hex(digits)).collect();
+    let keys: Option<Vec<_>> = asked.keys.iter().map(|digits| hex::decode(digits).ok()).collect();
     let (Some(table), Some(keys)) = (table, keys) else {
         return (StatusCode::BAD_REQUEST, "unknown table or invalid keys\n").into_response();
     };
@@ -135,9 +136,4 @@ fn remove(
     }
     state.engine.commit(&batch, Durability::Synced)?;
     Ok(batch.len())
-}
-
-fn from_hex(digits: &str) -> Option<Vec<u8>> {
-    let pair = |at: usize| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-    (0..digits.len()).step_by(2).map(pair).collect()
 }

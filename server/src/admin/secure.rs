@@ -12,6 +12,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use api::{MemberSecurity, SecurityOverview};
 use async_trait::async_trait;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -22,14 +23,12 @@ use ring::HostId;
 use schema::access::{SecureStep, Stage};
 use schema::{Member, MetadataChange};
 use security::SecretId;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::http::CHANGE_WAIT;
-use super::sessions::outdated_warning;
 use super::status::AdminState;
 use crate::auth::{KeyReport, Security, SecurityReport};
-use crate::cluster::Feature;
-use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Target};
+use crate::peer::{Call, CallFailure, Class, PeerAnswer, PeerRequest};
 use crate::reports::{Report, Reporter};
 
 /// The timeout of a request for a member's report.
@@ -39,35 +38,7 @@ const REPORT_WAIT: Duration = Duration::from_secs(2);
 const REPORT_ROUNDS: u32 = 10;
 const REPORT_PAUSE: Duration = Duration::from_millis(100);
 
-type Outcome = Result<Json<Overview>, (StatusCode, String)>;
-
-/// The response of all routes.
-#[derive(Debug, Serialize)]
-struct Overview {
-    stage: Stage,
-    members: Vec<MemberSecurity>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    warnings: Vec<String>,
-}
-
-#[derive(Debug, Serialize)]
-struct MemberSecurity {
-    host: HostId,
-    address: SocketAddr,
-    /// Why the member keeps the cluster from being secured.
-    problem: Option<String>,
-    /// Whether it has a secret, and uses TLS with all members.
-    tls: bool,
-    /// The fingerprints of its secrets, beginning with the one in use.
-    secrets: Vec<String>,
-    insecure: bool,
-    anonymous_clients: u64,
-    /// The fingerprints of the spare secrets that its file marks as added and as replaced.
-    new_secrets: Vec<String>,
-    old_secrets: Vec<String>,
-    /// What is wrong with its keys and certificates. `None` if it has not reported on them.
-    warnings: Option<Vec<String>>,
-}
+type Outcome = Result<Json<SecurityOverview>, (StatusCode, String)>;
 
 /// The body of `/api/secure/clients`.
 #[derive(Debug, Deserialize)]
@@ -100,9 +71,9 @@ pub(super) fn routes() -> Router<AdminState> {
 
 async fn secure_nodes(State(state): State<AdminState>) -> Outcome {
     let Json(before) = overview(&state).await?;
-    if before.stage == Stage::Open {
+    if before.stage == Stage::Open.to_string() {
         require_ready(&before, "restart every member with the secret and --insecure first")?;
-        let members = before.members.iter().map(|member| member.host).collect();
+        let members = before.members.iter().map(|member| HostId(member.host)).collect();
         step(&state, SecureStep::Nodes { members }).await?;
     }
     replace_key(&state).await?;
@@ -114,10 +85,10 @@ async fn secure_clients(
     Json(asked): Json<SecureClients>,
 ) -> Outcome {
     let Json(before) = overview(&state).await?;
-    if before.stage == Stage::Open {
+    if before.stage == Stage::Open.to_string() {
         return Err(conflict("the nodes are not secured yet: run `starling secure nodes` first"));
     }
-    if before.stage == Stage::Nodes && !asked.force {
+    if before.stage == Stage::Nodes.to_string() && !asked.force {
         require_ready(&before, "its anonymous clients are unknown; start it, or pass --force")?;
         let anonymous = before.members.iter().filter(|member| member.anonymous_clients > 0);
         let anonymous: Vec<_> = anonymous
@@ -139,9 +110,8 @@ async fn secure_clients(
 async fn reset_admin(State(state): State<AdminState>) -> Outcome {
     step(&state, SecureStep::ResetAdmin).await?;
     let Json(overview) = overview(&state).await?;
-    let unconfirmed = state.proposals.unconfirmed_warning().await;
-    let warnings = unconfirmed.into_iter().chain(outdated_warning(&state)).collect();
-    Ok(Json(Overview { warnings, ..overview }))
+    let warnings = Vec::from_iter(state.proposals.unconfirmed_warning().await);
+    Ok(Json(SecurityOverview { warnings, ..overview }))
 }
 
 /// Replaces the key that seals contexts, unless that is done. Every member must have each step
@@ -174,7 +144,7 @@ async fn step(state: &AdminState, step: SecureStep) -> Result<(), (StatusCode, S
         .map_err(conflict)
 }
 
-fn require_ready(overview: &Overview, advice: &str) -> Result<(), (StatusCode, String)> {
+fn require_ready(overview: &SecurityOverview, advice: &str) -> Result<(), (StatusCode, String)> {
     let problem = |it: &MemberSecurity| Some(format!("{}: {}", it.address, it.problem.as_ref()?));
     let problems: Vec<_> = overview.members.iter().filter_map(problem).collect();
     if problems.is_empty() {
@@ -207,33 +177,22 @@ async fn overview(state: &AdminState) -> Outcome {
     let capable: Vec<_> = capable.map(|(member, _)| member.clone()).collect();
     let members = members.iter().zip(reports).zip(keys);
     let members = members.map(|((it, report), keys)| describe(it, report, keys.ok(), &capable));
-    Ok(Json(Overview {
-        stage: snapshot.value.access.stage,
+    Ok(Json(SecurityOverview {
+        stage: snapshot.value.access.stage.to_string(),
         members: members.collect(),
         warnings: Vec::new(),
     }))
 }
 
 async fn report_of(state: &AdminState, member: &Member) -> Result<SecurityReport, &'static str> {
-    const DOWN: &str = "it does not answer";
     if member.host == state.cluster.me() {
         return Ok(Security::report(state.security.as_deref(), &state.clients));
     }
-    if !state.cluster.supports(member.host, Feature::Security).ok_or(DOWN)? {
-        return Err("it runs an earlier release");
-    }
-    let target = Target { address: member.internode, host: Some(member.host) };
-    let (epoch, deadline) = (state.cluster.epoch(), state.clock.now() + REPORT_WAIT);
-    let call = state.pool.call(
-        target,
-        Class::Control,
-        epoch,
-        PeerRequest::Security,
-        Body::new(),
-        deadline,
-    );
-    let reply = call.await.ok().filter(|reply| reply.answer == PeerAnswer::Security).ok_or(DOWN)?;
-    postcard::from_bytes(&reply.body).map_err(|_| "its report is malformed")
+    let call = Call::postcard(PeerRequest::Security, &(), PeerAnswer::Security).on(Class::Control);
+    state.peers.call(member, &call, REPORT_WAIT).await.map_err(|failure| match failure {
+        CallFailure::BadResponse => "its report is malformed",
+        _ => "it does not answer",
+    })
 }
 
 fn describe(
@@ -251,7 +210,7 @@ fn describe(
     let report = report.unwrap_or_default();
     let fingerprints = |ids: &[u64]| ids.iter().map(|id| SecretId(*id).to_string()).collect();
     MemberSecurity {
-        host: member.host,
+        host: member.host.0,
         address: member.internode,
         tls: problem.is_none(),
         problem,

@@ -5,18 +5,17 @@
 
 use std::time::Duration;
 
+use api::{EndedSessions, View};
 use axum::extract::{Query, State};
 use axum::http::StatusCode;
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use schema::MetadataChange;
 use schema::access::{AccessError, SecureStep};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::http::CHANGE_WAIT;
 use super::status::AdminState;
-use crate::cluster::Feature;
-use crate::front::View;
 
 /// How long the members have to confirm that they have the change.
 const CONFIRM_WAIT: Duration = Duration::from_secs(2);
@@ -37,14 +36,6 @@ struct EndRequest {
     role: String,
 }
 
-#[derive(Debug, Serialize)]
-struct EndResponse {
-    role: String,
-    /// How many sessions were listed just before they were ended.
-    sessions: usize,
-    warnings: Vec<String>,
-}
-
 pub(super) fn routes() -> Router<AdminState> {
     Router::new().route("/api/sessions", get(list)).route("/api/sessions/end", post(end))
 }
@@ -56,7 +47,7 @@ async fn list(State(state): State<AdminState>, Query(query): Query<ListQuery>) -
 async fn end(
     State(state): State<AdminState>,
     Json(EndRequest { role }): Json<EndRequest>,
-) -> Outcome<EndResponse> {
+) -> Outcome<EndedSessions> {
     // This node may lag, so only the register decides whether the role exists.
     let sessions = sessions_of(&state, Some(role.clone())).await.map_or(0, |it| it.rows.len());
     let change = MetadataChange::Secure(SecureStep::EndSessions { role: role.clone() });
@@ -67,22 +58,8 @@ async fn end(
         let nodes = snapshot.node_names(lacking);
         format!("no confirmation from {nodes}: the sessions there end when the change arrives")
     });
-    let warnings = warning.into_iter().chain(outdated_warning(&state)).collect();
-    Ok(Json(EndResponse { role, sessions, warnings }))
-}
-
-/// Warns about the members that let a session with a replaced password change roles.
-pub(super) fn outdated_warning(state: &AdminState) -> Option<String> {
-    let members = &state.cluster.snapshot()?.value.members;
-    let outdated = state.cluster.require(Feature::Sessions, members).err()?.outdated;
-    let nodes: Vec<_> = outdated.iter().map(ToString::to_string).collect();
-    (!nodes.is_empty()).then(|| {
-        format!(
-            "an earlier release runs on {}. Its sessions have ended too, but they were not \
-             counted, and they may have changed the password before: check that yours works",
-            nodes.join(", ")
-        )
-    })
+    let warnings = Vec::from_iter(warning);
+    Ok(Json(EndedSessions { role, sessions, warnings }))
 }
 
 async fn sessions_of(

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use api::{MemberStatus, RingPartition, Status};
 use arc_swap::ArcSwap;
 use schema::{SchemaLimits, Snapshot};
-use serde::Serialize;
 
 use super::guard::AllowedHosts;
 use super::moves;
@@ -18,7 +18,7 @@ use crate::coord::{ClusterView, CoordCounters, Latencies};
 use crate::faults::Faults;
 use crate::front::Front;
 use crate::membership::MembershipWarnings;
-use crate::peer::{PeerCounters, Pool};
+use crate::peer::Peers;
 use crate::register::Proposals;
 use crate::replica::Replica;
 use crate::reports::Reports;
@@ -44,8 +44,6 @@ pub struct AdminState {
     pub proposals: Arc<Proposals>,
     /// The local replica and its counters.
     pub replica: Arc<Replica>,
-    /// Counters of failed internode requests and connections.
-    pub peers: Arc<PeerCounters>,
     /// Peer latencies and speculative retry counters.
     pub latencies: Arc<Latencies>,
     /// The storage engine.
@@ -85,96 +83,11 @@ pub struct AdminState {
     /// Whether `/metrics` needs no login.
     pub has_open_metrics: bool,
     /// Connections to other nodes.
-    pub pool: Arc<Pool>,
+    pub peers: Peers,
     /// Collects reports from all members.
     pub reports: Arc<Reports>,
     /// The source of keys.
     pub random: Random,
-}
-
-/// The response of `/api/status`: this node's view of the cluster.
-#[derive(Debug, Serialize)]
-pub struct Status {
-    /// The cluster name.
-    pub cluster: String,
-    /// The cluster id. `None` before the cluster is formed.
-    pub cluster_id: Option<String>,
-    /// The metadata epoch.
-    pub epoch: u64,
-    /// Whether enough nodes own ring partitions.
-    pub formed: bool,
-    /// Whether this node serves clients.
-    pub ready: bool,
-    /// Why the node is not ready. For a ready node, any warnings about it.
-    pub reason: String,
-    /// Problems that need an operator, one sentence each. Examples are down nodes and the requests
-    /// that fail without them, mismatched settings, and a seed that lost its vote.
-    pub problems: Vec<String>,
-    /// The problems about running nodes that cannot take part in this cluster.
-    pub refused: Vec<String>,
-    /// The number of logged batches stored here until all their CQL partitions are written.
-    pub logged_batches: usize,
-    /// The progress of each joining or leaving node and what the moves wait for, one sentence each.
-    pub moves: Vec<String>,
-    /// The approximate size of the store. `None` if it cannot be read.
-    pub disk_used_bytes: Option<u64>,
-    /// The free space on the store's disk.
-    pub disk_free_bytes: Option<u64>,
-    /// The release and the commit it was built from.
-    pub version: String,
-    /// This node's host id.
-    pub host_id: String,
-    /// This node's store id.
-    pub store_id: String,
-    /// Whether the store may lack acknowledged writes. A fenced store is being repaired from its
-    /// peers. It serves no reads and stamps no writes.
-    pub fenced: bool,
-    /// All registered nodes.
-    pub members: Vec<MemberStatus>,
-    /// The store ids of the metadata register's acceptors.
-    pub acceptors: Vec<String>,
-    /// The clock skew of each peer relative to this node, in milliseconds, by host id.
-    pub clock_skew_ms: BTreeMap<String, f64>,
-}
-
-/// A registered node.
-#[derive(Debug, Serialize)]
-pub struct MemberStatus {
-    /// The node's host id.
-    pub host_id: String,
-    /// Its store id.
-    pub store_id: String,
-    /// Its internode address.
-    pub address: String,
-    /// Its CQL address.
-    pub cql: String,
-    /// Its data center.
-    pub datacenter: String,
-    /// Its rack.
-    pub rack: String,
-    /// `up` or `down`, as this node sees it.
-    pub state: &'static str,
-    /// The number of ring partitions that it owns.
-    pub partitions: usize,
-    /// `replica`, or `coordinator` if it owns nothing. During a membership change: `joining`,
-    /// `leaving` or `lost`.
-    pub role: &'static str,
-    /// Its release. `None` if no running node has heard from it.
-    pub version: Option<String>,
-    /// When it was marked down, in milliseconds since the Unix epoch. `None` if it is up, or if no
-    /// running node has seen it go down.
-    pub down_since_ms: Option<i64>,
-}
-
-/// A ring partition in one data center.
-#[derive(Debug, Serialize)]
-pub struct RingPartition {
-    /// Its number.
-    pub number: usize,
-    /// Its last token.
-    pub end: i64,
-    /// The host id of its owner.
-    pub owner: String,
 }
 
 impl AdminState {
@@ -206,7 +119,7 @@ impl AdminState {
         let snapshot = self.cluster.snapshot();
         let store_identity = self.commits.store_identity();
         let unready = self.unready_reason();
-        let space = self.engine.space().ok();
+        let space = self.engine.maintenance().space().ok();
         let skews = self.skews.all().into_iter();
         let refused = self.cluster.refusals().recent(self.clock.now());
         let problems = snapshot.as_ref().map_or(Vec::new(), |s| self.problems(s));
@@ -309,9 +222,9 @@ impl AdminState {
                     cql: member.cql.to_string(),
                     datacenter: member.datacenter.clone(),
                     rack: member.rack.clone(),
-                    state: if alive.contains(&member.host) { "up" } else { "down" },
+                    state: if alive.contains(&member.host) { "up" } else { "down" }.to_owned(),
                     partitions,
-                    role: snapshot.value.role_of(member.host),
+                    role: snapshot.value.role_of(member.host).to_owned(),
                     version,
                     down_since_ms,
                 }

@@ -205,8 +205,9 @@ impl NodeViews for Views {
 /// Returns the size of a table in SSTables and memtables, and the number of rows read for it.
 pub(super) async fn measure_table(engine: &dyn Engine, table: &Table) -> (u64, usize) {
     let epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
-    let (in_memtables, rows_read) = engine.memtable_bytes_of(epoch);
-    let bytes = in_memtables.saturating_add(engine.bytes_of(Family::Rows, &epoch.range()));
+    let (in_memtables, rows_read) = engine.maintenance().memtable_bytes_of(epoch);
+    let bytes =
+        in_memtables.saturating_add(engine.maintenance().bytes_of(Family::Rows, &epoch.range()));
     if rows_read > 0 {
         tokio::task::yield_now().await;
     }

@@ -11,7 +11,7 @@ use crate::command::CommandError;
 use crate::common::access::AccessError;
 use crate::copy::CopyError;
 use crate::input::{TooLong, has_password};
-use crate::playground::NodeError;
+use crate::playground::control::NodeError;
 
 /// Why a command or statement failed.
 #[derive(Debug, thiserror::Error)]

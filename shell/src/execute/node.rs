@@ -14,7 +14,7 @@ use crate::command::{NodeAction, NodeCommand};
 use crate::common::host::CQL_PORT;
 use crate::common::print::{Page, Printer};
 use crate::common::screen::note;
-use crate::playground::{NodeSummary, Playground};
+use crate::playground::control::{NodeSummary, Playground};
 
 impl Shell {
     /// Lets `\node` control the nodes of this playground.

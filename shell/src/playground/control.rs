@@ -9,6 +9,7 @@ mod error;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use api::MemberStatus;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::process::Signal;
 
@@ -16,7 +17,7 @@ use super::REST;
 use super::node::{Nodes, ProcessState};
 use super::place::{self, NODES_MAX};
 use super::plan::{NodeName, Plan};
-use super::probe::{self, Member};
+use super::probe;
 use crate::command::NodeAction;
 use crate::common::clock::now;
 
@@ -79,7 +80,7 @@ impl Playground {
         let serving = self.serving();
         let view = serving.iter().find_map(|address| probe::view(*address).ok());
         let summary = |node: NodeName| {
-            let member = view.as_ref().and_then(|view| view.member(node.address));
+            let member = view.as_ref().and_then(|view| probe::member(view, node.address));
             let state = match self.state(node) {
                 ProcessState::Running if serving.contains(&node.address) => "up",
                 ProcessState::Running => "not ready",
@@ -89,7 +90,7 @@ impl Playground {
                 node,
                 state,
                 role: member.map(|member| member.role.clone()),
-                partitions: member.map(|member| member.partitions),
+                partitions: member.and_then(|member| member.partitions.try_into().ok()),
                 pid: self.nodes().pid(node.index).and_then(|pid| pid.try_into().ok()),
             }
         };
@@ -255,7 +256,8 @@ impl Playground {
 
     fn is_seen_down(&self, node: NodeName) -> Progress {
         self.running().into_iter().try_for_each(|other| {
-            let is_up = probe::view(other.address)?.member(node.address).is_some_and(Member::is_up);
+            let is_up = probe::member(&probe::view(other.address)?, node.address)
+                .is_some_and(MemberStatus::is_up);
             if is_up { Err(format!("{other} still sees it up")) } else { Ok(()) }
         })
     }
@@ -268,9 +270,10 @@ impl Playground {
         }
         self.running().into_iter().try_for_each(|other| {
             let theirs = probe::view(other.address)?;
-            let is_current = |member: &Member| member.is_up() && member.store_id == own.store_id;
-            let is_mutual = theirs.member(node.address).is_some_and(is_current)
-                && own.member(other.address).is_some_and(Member::is_up);
+            let is_current =
+                |member: &MemberStatus| member.is_up() && member.store_id == own.store_id;
+            let is_mutual = probe::member(&theirs, node.address).is_some_and(is_current)
+                && probe::member(&own, other.address).is_some_and(MemberStatus::is_up);
             if is_mutual { Ok(()) } else { Err(format!("it has no contact with {other} yet")) }
         })
     }
@@ -283,7 +286,8 @@ impl Playground {
     fn has_joined(&self, node: NodeName) -> Progress {
         self.running().into_iter().try_for_each(|other| {
             let view = probe::view(other.address)?;
-            let owns = view.member(node.address).is_some_and(|member| member.partitions > 0);
+            let owns =
+                probe::member(&view, node.address).is_some_and(|member| member.partitions > 0);
             match view.moves.into_iter().next() {
                 Some(moving) => Err(moving),
                 None if owns => Ok(()),
@@ -297,7 +301,7 @@ impl Playground {
         self.running().into_iter().filter(|node| node.index < self.plan.seed_count()).try_for_each(
             |seed| {
                 let view = probe::view(seed.address)?;
-                match view.lost_vote().filter(|_| !view.acceptors.contains(&view.store_id)) {
+                match probe::lost_vote(&view).filter(|_| !view.acceptors.contains(&view.store_id)) {
                     Some(old) => probe::replace_seed(seed.address, old, &view.store_id),
                     None => Ok(()),
                 }

@@ -5,7 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use serde::Deserialize;
+use api::{MemberStatus, ReplaceSeed, Status};
 use ureq::Agent;
 
 use crate::common::host::ADMIN_PORT;
@@ -15,55 +15,23 @@ const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// The timeout of a metadata change, which can take ten seconds on the node.
 const CHANGE_LIMIT: Duration = Duration::from_secs(15);
 
-/// One node's view of the cluster.
-#[derive(Debug, Deserialize)]
-pub(super) struct View {
-    /// Whether the node serves clients.
-    pub(super) ready: bool,
-    /// Why it does not.
-    pub(super) reason: String,
-    /// One sentence per move in progress.
-    pub(super) moves: Vec<String>,
-    /// The node's own store id.
-    pub(super) store_id: String,
-    /// The store ids of the seeds that vote on metadata changes.
-    pub(super) acceptors: Vec<String>,
-    pub(super) members: Vec<Member>,
+/// Returns the member at this address. Prefers a live one to one that it has replaced.
+pub(super) fn member(view: &Status, address: IpAddr) -> Option<&MemberStatus> {
+    let there = view
+        .members
+        .iter()
+        .filter(|member| member.address.parse().is_ok_and(|it: SocketAddr| it.ip() == address));
+    there.max_by_key(|member| member.is_up())
 }
 
-/// A member of the cluster, as some node sees it.
-#[derive(Debug, Deserialize)]
-pub(super) struct Member {
-    address: SocketAddr,
-    state: String,
-    pub(super) store_id: String,
-    pub(super) role: String,
-    pub(super) partitions: i32,
-}
-
-impl View {
-    /// Returns the member at this address. Prefers a live one to one that it has replaced.
-    pub(super) fn member(&self, address: IpAddr) -> Option<&Member> {
-        let there = self.members.iter().filter(|member| member.address.ip() == address);
-        there.max_by_key(|member| member.is_up())
-    }
-
-    /// Returns an acceptor whose store no member has any longer.
-    pub(super) fn lost_vote(&self) -> Option<&str> {
-        let is_held = |store: &str| self.members.iter().any(|member| member.store_id == store);
-        self.acceptors.iter().map(String::as_str).find(|store| !is_held(store))
-    }
-}
-
-impl Member {
-    /// Whether the node that reports this member considers it live.
-    pub(super) fn is_up(&self) -> bool {
-        self.state == "up"
-    }
+/// Returns an acceptor whose store no member has any longer.
+pub(super) fn lost_vote(view: &Status) -> Option<&str> {
+    let is_held = |store: &str| view.members.iter().any(|member| member.store_id == store);
+    view.acceptors.iter().map(String::as_str).find(|store| !is_held(store))
 }
 
 /// Fetches a node's view, or returns why that failed.
-pub(super) fn view(address: IpAddr) -> Result<View, String> {
+pub(super) fn view(address: IpAddr) -> Result<Status, String> {
     let response = agent(ANSWER_LIMIT).get(url(address, "/api/status")).call();
     let view = response.and_then(|mut response| response.body_mut().read_json());
     view.map_err(|_| format!("{address} is not responding yet"))
@@ -80,7 +48,7 @@ pub(super) fn unready(address: IpAddr) -> Option<String> {
 /// Gives the vote of the lost store `old` to the store `new`, as `starling seed replace` does.
 pub(super) fn replace_seed(address: IpAddr, old: &str, new: &str) -> Result<(), String> {
     let request = agent(CHANGE_LIMIT).post(url(address, "/api/seed/replace"));
-    let response = request.send_json(serde_json::json!({ "old": old, "new": new }));
+    let response = request.send_json(ReplaceSeed { old: old.into(), new: new.into() });
     response.map(drop).map_err(|error| format!("its vote as a seed is not restored yet: {error}"))
 }
 

@@ -8,8 +8,8 @@ mod upload;
 
 use std::time::Duration;
 
+use api::{BackupRequest, Copied, FilesRequest, TakenBackup};
 use backup_store::Keep;
-use serde::{Deserialize, Serialize};
 use shell::Exit;
 use shell::common::print::Table;
 use shell::common::screen::note;
@@ -66,39 +66,6 @@ pub struct BackupArgs {
     delete: bool,
 }
 
-/// The request body for exporting, listing and deleting.
-#[derive(Debug, Serialize)]
-struct FilesRequest<'a> {
-    folder: Option<&'a str>,
-    this_node: bool,
-    accept_missing: bool,
-}
-
-/// The request body for taking a backup.
-#[derive(Debug, Serialize)]
-struct Request<'a> {
-    folder: &'a str,
-    this_node: bool,
-    accept_missing: bool,
-    resume: bool,
-}
-
-/// The response: the part that each node wrote.
-#[derive(Debug, Deserialize)]
-struct BackupResult {
-    parts: Vec<Part>,
-    /// Nodes of earlier releases send none.
-    #[serde(default)]
-    warnings: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Part {
-    node: String,
-    folder: String,
-    bytes: u64,
-}
-
 /// Runs `starling backup`.
 pub fn backup(args: &BackupArgs) -> Exit {
     if let Some(url) = &args.to {
@@ -106,7 +73,7 @@ pub fn backup(args: &BackupArgs) -> Exit {
     }
     let BackupArgs { this_node, accept_missing, resume, .. } = *args;
     let (admin, folder) = (&args.admin, args.folder.as_deref());
-    let files = FilesRequest { folder, this_node, accept_missing };
+    let files = FilesRequest { folder: args.folder.clone(), this_node, accept_missing };
     match folder {
         _ if args.list => stored::show(admin, "/api/backup/list", &files),
         _ if args.delete => stored::show(admin, "/api/backup/delete", &files),
@@ -116,28 +83,29 @@ pub fn backup(args: &BackupArgs) -> Exit {
             Exit::Usage
         }
         Some("-") | None => export::export(admin, &FilesRequest { folder: None, ..files }),
-        Some(folder) => take(admin, &Request { folder, this_node, accept_missing, resume }),
+        Some(folder) => take(
+            admin,
+            &BackupRequest { folder: folder.to_owned(), this_node, accept_missing, resume },
+        ),
     }
 }
 
-fn take(admin: &AdminArgs, request: &Request<'_>) -> Exit {
+fn take(admin: &AdminArgs, request: &BackupRequest) -> Exit {
     let answer = Answer::post_within(admin, "/api/backup", request, LIMIT);
-    let show = |taken: BackupResult| {
+    let show = |taken: TakenBackup| {
         warn(&taken.warnings);
-        taken.text()
+        layout(&taken)
     };
     ended(answer.and_then(|answer| answer.text(admin, show)))
 }
 
-impl BackupResult {
-    fn text(&self) -> String {
-        let mut table = Table::new(["node", "bytes", "folder on its machine"]);
-        for Part { node, folder, bytes } in &self.parts {
-            table.line([node.as_str(), &bytes.to_string(), folder]);
-        }
-        table.align_right(1);
-        table.text()
+fn layout(taken: &TakenBackup) -> String {
+    let mut table = Table::new(["node", "bytes", "folder on its machine"]);
+    for Copied { node, folder, bytes, .. } in &taken.parts {
+        table.line([node.as_str(), &bytes.to_string(), folder]);
     }
+    table.align_right(1);
+    table.text()
 }
 
 #[cfg(test)]
@@ -146,14 +114,14 @@ mod tests {
 
     #[test]
     fn each_copy_is_listed_with_its_node_and_directory() {
-        let answer =
-            r#"{"parts": [{"node": "a:7000", "folder": "/b/node-h", "bytes": 12, "epoch": 3}]}"#;
-        let taken: BackupResult = serde_json::from_str(answer).unwrap();
+        let answer = r#"{"parts": [{"node": "a:7000", "folder": "/b/node-h", "bytes": 12,
+            "epoch": 3, "taken_us": 1}]}"#;
+        let taken: TakenBackup = serde_json::from_str(answer).unwrap();
         let expected = concat!(
             " node   | bytes | folder on its machine\n",
             "--------+-------+-----------------------\n",
             " a:7000 |    12 | /b/node-h\n",
         );
-        assert_eq!(taken.text(), expected);
+        assert_eq!(layout(&taken), expected);
     }
 }

@@ -1,6 +1,6 @@
 //! `starling cancel`: stops a running statement.
 
-use serde::Deserialize;
+use api::Cancelled;
 use serde_json::json;
 use shell::Exit;
 
@@ -16,14 +16,9 @@ pub struct CancelArgs {
     id: String,
 }
 
-#[derive(Debug, Deserialize)]
-struct Cancelled {
-    node: String,
-}
-
 /// Runs `starling cancel`.
 pub fn cancel(CancelArgs { admin, id }: &CancelArgs) -> Exit {
     let answer = Answer::post(admin, "/api/cancel", &json!({ "id": id }));
-    let text = |Cancelled { node }| format!("cancelled the statement on {node}\n");
+    let text = |Cancelled { node, .. }| format!("cancelled the statement on {node}\n");
     ended(answer.and_then(|answer| answer.text(admin, text)))
 }

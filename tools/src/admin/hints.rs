@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use serde::Deserialize;
+use api::{ClusterHints, HintTarget, Hints, HintsResponse};
 use shell::Exit;
 use shell::common::print::Table;
 
@@ -24,19 +24,22 @@ pub struct HintsArgs {
 pub fn hints(args: &HintsArgs) -> Exit {
     let admin = args.node.admin();
     let path = if args.local { "/api/hints" } else { "/api/hints?cluster=true" };
-    let text = |response: Response| {
-        let Some(ClusterHints { total, warnings }) = response.cluster else {
+    let text = |response: HintsResponse| {
+        let Some(ClusterHints { total, warnings, .. }) = response.cluster else {
             if !args.local {
                 warn(&[ONLY_LOCAL.to_owned()]);
             }
-            return response.local.text("this node stores no hints");
+            return layout(&response.local, "this node stores no hints");
         };
         warn(&warnings);
-        total.text(if warnings.is_empty() {
-            "all nodes are up to date"
-        } else {
-            "the nodes that responded store no hints"
-        })
+        layout(
+            &total,
+            if warnings.is_empty() {
+                "all nodes are up to date"
+            } else {
+                "the nodes that responded store no hints"
+            },
+        )
     };
     ended(Answer::get(&admin, path).and_then(|answer| answer.text(&admin, text)))
 }
@@ -44,88 +47,46 @@ pub fn hints(args: &HintsArgs) -> Exit {
 const ONLY_LOCAL: &str =
     "The result covers only this node, which runs an earlier release or has not joined a cluster";
 
-/// The response of the node.
-#[derive(Debug, Deserialize)]
-struct Response {
-    #[serde(flatten)]
-    local: Hints,
-    cluster: Option<ClusterHints>,
-}
-
-/// The sums over all nodes that responded. A warning names the others.
-#[derive(Debug, Deserialize)]
-struct ClusterHints {
-    #[serde(flatten)]
-    total: Hints,
-    warnings: Vec<String>,
-}
-
-/// The hints on one node or on several.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-struct Hints {
-    targets: Vec<Target>,
-    held_bytes: u64,
-    delivered: u64,
-    delivered_bytes: u64,
-}
-
-/// The hints for one target node.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-struct Target {
-    host_id: String,
-    address: String,
-    state: String,
-    pending: u64,
-    delivered: u64,
-    stuck: bool,
-    #[serde(default)]
-    seconds_left: Option<f64>,
-}
-
-impl Hints {
-    /// Formats the hints, or the line `if_none` if there are none.
-    fn text(&self, if_none: &str) -> String {
-        let mut text = String::new();
-        if self.targets.is_empty() {
-            text.push_str(if_none);
-            text.push('\n');
-        } else {
-            let mut table =
-                Table::new(["for", "state", "pending", "delivered", "time left", "host id"]);
-            for target in &self.targets {
-                table.line([
-                    target.address.as_str(),
-                    &target.state,
-                    &target.pending.to_string(),
-                    &target.delivered.to_string(),
-                    &target.time_left(),
-                    &target.host_id,
-                ]);
-            }
-            for numbers in [2, 3] {
-                table.align_right(numbers);
-            }
-            text.push_str(&table.text());
+/// Formats the hints, or the line `if_none` if there are none.
+fn layout(hints: &Hints, if_none: &str) -> String {
+    let mut text = String::new();
+    if hints.targets.is_empty() {
+        text.push_str(if_none);
+        text.push('\n');
+    } else {
+        let mut table =
+            Table::new(["for", "state", "pending", "delivered", "time left", "host id"]);
+        for target in &hints.targets {
+            table.line([
+                target.address.as_str(),
+                &target.state,
+                &target.pending.to_string(),
+                &target.delivered.to_string(),
+                &time_left(target),
+                &target.host_id,
+            ]);
         }
-        writeln!(
-            text,
-            "{} delivered since startup, {} bytes of rows; {} bytes held for others",
-            self.delivered, self.delivered_bytes, self.held_bytes
-        )
-        .expect("writing to a String cannot fail");
-        text
+        for numbers in [2, 3] {
+            table.align_right(numbers);
+        }
+        text.push_str(&table.text());
     }
+    writeln!(
+        text,
+        "{} delivered since startup, {} bytes of rows; {} bytes held for others",
+        hints.delivered, hints.delivered_bytes, hints.held_bytes
+    )
+    .expect("writing to a String cannot fail");
+    text
 }
 
-impl Target {
-    fn time_left(&self) -> String {
-        let left = self.seconds_left.filter(|left| left.is_finite() && *left >= 0.0);
-        match left.map(|left| Duration::try_from_secs_f64(left.ceil())) {
-            _ if self.state != "up" => "when it is back".to_owned(),
-            _ if self.stuck => "stuck".to_owned(),
-            Some(Ok(left)) => spelled(left),
-            _ => "not known yet".to_owned(),
-        }
+fn time_left(target: &HintTarget) -> String {
+    let left = target.seconds_left.filter(|left| left.is_finite() && *left >= 0.0);
+    match left.map(|left| Duration::try_from_secs_f64(left.ceil())) {
+        _ if target.state != "up" => "when it is back".to_owned(),
+        _ if target.stuck => "stuck".to_owned(),
+        Some(Ok(left)) => spelled(left),
+        _ => "not known yet".to_owned(),
     }
 }
 
@@ -142,8 +103,8 @@ fn spelled(time: Duration) -> String {
 mod tests {
     use super::*;
 
-    fn target(state: &str, seconds_left: Option<f64>, stuck: bool) -> Target {
-        Target {
+    fn target(state: &str, seconds_left: Option<f64>, stuck: bool) -> HintTarget {
+        HintTarget {
             host_id: "h".to_owned(),
             address: "a".to_owned(),
             state: state.to_owned(),
@@ -156,21 +117,21 @@ mod tests {
 
     #[test]
     fn the_remaining_time_is_shown_if_known() {
-        assert_eq!(target("up", Some(61.2), false).time_left(), "1m 2s");
-        assert_eq!(target("up", None, false).time_left(), "not known yet");
-        assert_eq!(target("down", Some(1.0), false).time_left(), "when it is back");
-        assert_eq!(target("up", Some(1.0), true).time_left(), "stuck");
-        assert_eq!(target("up", Some(f64::MAX), false).time_left(), "not known yet");
+        assert_eq!(time_left(&target("up", Some(61.2), false)), "1m 2s");
+        assert_eq!(time_left(&target("up", None, false)), "not known yet");
+        assert_eq!(time_left(&target("down", Some(1.0), false)), "when it is back");
+        assert_eq!(time_left(&target("up", Some(1.0), true)), "stuck");
+        assert_eq!(time_left(&target("up", Some(f64::MAX), false)), "not known yet");
     }
 
     #[test]
     fn hints_are_shown_by_the_node_that_has_missed_the_rows() {
         let targets = vec![target("up", Some(2.0), false)];
         let hints = Hints { targets, held_bytes: 5, delivered: 3, delivered_bytes: 99 };
-        let text = hints.text("none");
+        let text = layout(&hints, "none");
         assert!(text.contains("pending") && text.contains('7') && text.contains("2s"), "{text}");
         assert!(text.ends_with("99 bytes of rows; 5 bytes held for others\n"), "{text}");
         let none = Hints { targets: Vec::new(), ..hints };
-        assert!(none.text("none").starts_with("none\n3 delivered"));
+        assert!(layout(&none, "none").starts_with("none\n3 delivered"));
     }
 }

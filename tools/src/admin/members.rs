@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use api::{MemberRequest, MembershipPlan, Status};
 use shell::Exit;
 use shell::common::print::Table;
 use shell::common::screen::note;
@@ -58,55 +58,11 @@ struct PlanArgs {
     wait: bool,
 }
 
-/// The request body.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-struct Request<'a> {
-    node: Option<&'a str>,
-    dry_run: bool,
-    accept_loss: bool,
-}
-
-/// The effect of the change on each node.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct Plan {
-    shares: Vec<Share>,
-    /// The lost nodes whose rows the cluster no longer waits for.
-    #[serde(default)]
-    with_accepted_loss: Vec<String>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct Share {
-    address: String,
-    host_id: String,
-    copies: u64,
-    planned: u64,
-    to_copy: u64,
-    bytes_to_copy: Option<u64>,
-}
-
-/// The parts of a node's status that describe data movement.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct Status {
-    /// One sentence per move in progress. Empty when all moves are done.
-    #[serde(default)]
-    moves: Vec<String>,
-    #[serde(default)]
-    members: Vec<MemberRole>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct MemberRole {
-    role: String,
-}
-
-impl Status {
-    /// Whether the wait is over. A leave is done once no node is leaving, even if moves remain,
-    /// because a node that takes over its data may be down.
-    fn is_done(&self, leaves: bool) -> bool {
-        let mut members = self.members.iter();
-        self.moves.is_empty() || (leaves && members.all(|member| member.role != "leaving"))
-    }
+/// Whether the wait is over. A leave is done once no node is leaving, even if moves remain,
+/// because a node that takes over its data may be down.
+fn is_done(status: &Status, leaves: bool) -> bool {
+    let mut members = status.members.iter();
+    status.moves.is_empty() || (leaves && members.all(|member| member.role != "leaving"))
 }
 
 /// Runs `starling leave`.
@@ -138,14 +94,15 @@ enum End {
 }
 
 fn run(plan: &PlanArgs, path: &str, node: Option<&str>, accept_loss: bool, end: End) -> Exit {
-    let request = Request { node, dry_run: plan.dry_run, accept_loss };
+    let request =
+        MemberRequest { node: node.map(str::to_owned), dry_run: plan.dry_run, accept_loss };
     let answer = Answer::post(&plan.admin, path, &request);
-    let text = |plan: Plan| {
+    let text = |plan: MembershipPlan| {
         if !plan.with_accepted_loss.is_empty() {
             let nodes = plan.with_accepted_loss.join(", ");
             note(&format!("warning: rows that are only on {nodes} are given up"));
         }
-        plan.text()
+        layout(&plan)
     };
     let exit = ended(answer.and_then(|answer| answer.text(&plan.admin, text)));
     if plan.wait && exit == Exit::Done { wait(&plan.admin, end) } else { exit }
@@ -156,7 +113,7 @@ fn wait(admin: &AdminArgs, end: End) -> Exit {
     loop {
         std::thread::sleep(PAUSE);
         match Answer::get(admin, "/api/status").and_then(Answer::read_as::<Status>) {
-            Ok((status, _)) if status.is_done(end != End::Still) => return Exit::Done,
+            Ok((status, _)) if is_done(&status, end != End::Still) => return Exit::Done,
             Ok((status, _)) if status.moves != reported => {
                 note(&status.moves.join("; "));
                 reported = status.moves;
@@ -168,23 +125,20 @@ fn wait(admin: &AdminArgs, end: End) -> Exit {
     }
 }
 
-impl Plan {
-    fn text(&self) -> String {
-        let mut table =
-            Table::new(["address", "copies", "planned", "to copy", "about MiB", "host id"]);
-        for share in &self.shares {
-            let [copies, planned, to_copy] =
-                [share.copies, share.planned, share.to_copy].map(|count| count.to_string());
-            let size = share.bytes_to_copy.map(|bytes| bytes.div_ceil(1 << 20).to_string());
-            let size = size.unwrap_or_default();
-            table.line(
-                [&share.address, &copies, &planned, &to_copy, &size, &share.host_id]
-                    .map(String::as_str),
-            );
-        }
-        (1..5).for_each(|column| table.align_right(column));
-        table.text()
+fn layout(plan: &MembershipPlan) -> String {
+    let mut table = Table::new(["address", "copies", "planned", "to copy", "about MiB", "host id"]);
+    for share in &plan.shares {
+        let [copies, planned, to_copy] =
+            [share.copies, share.planned, share.to_copy].map(|count| count.to_string());
+        let size = share.bytes_to_copy.map(|bytes| bytes.div_ceil(1 << 20).to_string());
+        let size = size.unwrap_or_default();
+        table.line(
+            [&share.address, &copies, &planned, &to_copy, &size, &share.host_id]
+                .map(String::as_str),
+        );
     }
+    (1..5).for_each(|column| table.align_right(column));
+    table.text()
 }
 
 #[cfg(test)]
@@ -197,13 +151,13 @@ mod tests {
             {"address": "a:7000", "host_id": "h", "copies": 256, "planned": 0, "to_copy": 0},
             {"address": "b:7000", "host_id": "i", "copies": 0, "planned": 256, "to_copy": 256,
              "bytes_to_copy": 3000000}]}"#;
-        let plan: Plan = serde_json::from_str(answer).unwrap();
+        let plan: MembershipPlan = serde_json::from_str(answer).unwrap();
         let expected = concat!(
             " address | copies | planned | to copy | about MiB | host id\n",
             "---------+--------+---------+---------+-----------+---------\n",
             " a:7000  |    256 |       0 |       0 |           | h\n",
             " b:7000  |      0 |     256 |     256 |         3 | i\n",
         );
-        assert_eq!(plan.text(), expected);
+        assert_eq!(layout(&plan), expected);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize;
+use api::Status;
 
 use super::AdminArgs;
 use super::http::Answer;
@@ -11,21 +11,10 @@ use super::http::Answer;
 #[derive(Debug, Default)]
 pub(super) struct Names(BTreeMap<String, String>);
 
-#[derive(Debug, Deserialize)]
-struct Members {
-    members: Vec<Member>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Member {
-    host_id: String,
-    address: String,
-}
-
 impl Names {
     /// Fetches the addresses from the node. If that fails, host ids are shown unchanged.
     pub(super) fn ask(args: &AdminArgs) -> Self {
-        let answer = Answer::get(args, "/api/status").and_then(Answer::read_as::<Members>);
+        let answer = Answer::get(args, "/api/status").and_then(Answer::read_as::<Status>);
         let members = answer.map_or_else(|_| Vec::new(), |(answer, _)| answer.members);
         Self(members.into_iter().map(|member| (member.host_id, member.address)).collect())
     }

@@ -1,11 +1,10 @@
 //! `starling repair`: makes a node run anti-entropy with all other replicas immediately, or
 //! shows whether the replicas in the whole cluster agree.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use api::{RepairStatus, Round, RoundRequest, RoundStarted, View};
 use serde_json::Value;
 use shell::Exit;
 use shell::common::print::Table;
@@ -53,66 +52,10 @@ pub struct RepairArgs {
     status: bool,
 }
 
-/// The request body.
-#[derive(Debug, Serialize)]
-struct Request<'a> {
-    table: Option<&'a str>,
-    preview: bool,
-}
-
-/// The response to starting a round.
-#[derive(Debug, Deserialize)]
-struct RoundStarted {
-    round: u64,
-}
-
-/// The response to a progress poll.
-#[derive(Debug, Deserialize)]
-struct RepairStatus {
-    round: Option<Round>,
-}
-
-/// The comparison of all pairs of replicas.
-#[derive(Debug, Deserialize)]
-struct Pairs {
-    rows: Vec<Pair>,
-    warnings: Vec<String>,
-}
-
-/// The progress of a repair round.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct Round {
-    id: u64,
-    table: Option<String>,
-    preview: bool,
-    is_done: bool,
-    partitions: u64,
-    partitions_done: u64,
-    rows_compared: u64,
-    differences: u64,
-    mended_here: u64,
-    mended_there: u64,
-    bytes_sent: u64,
-    bytes_received: u64,
-    #[serde(default)]
-    peers: BTreeMap<String, Peer>,
-    #[serde(default)]
-    failures: Vec<String>,
-    took_ms: u64,
-}
-
-/// The counts for one peer.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
-struct Peer {
-    differences: u64,
-    bytes_sent: u64,
-    bytes_received: u64,
-}
-
 /// Runs `starling repair`.
 pub fn repair(args: &RepairArgs) -> Exit {
     if args.status {
-        let text = |pairs: Pairs| {
+        let text = |pairs: View<Pair>| {
             warn(&pairs.warnings);
             layout(&pairs.rows)
         };
@@ -129,12 +72,13 @@ pub fn repair(args: &RepairArgs) -> Exit {
         Ok(finished) => finished,
         Err(error) => return ended(Err(error)),
     };
-    let exit = ended(Ok(if args.admin.json { json } else { round.text(&Names::ask(&args.admin)) }));
+    let exit =
+        ended(Ok(if args.admin.json { json } else { report(&round, &Names::ask(&args.admin)) }));
     // A round covers only the pairs of one node, so a person also gets the state of the others. The
-    // round's result stands if that request fails, as it does with an earlier release.
+    // round's result stands if that request fails.
     if !args.admin.json
         && Screen::detect().is_terminal()
-        && let Ok((pairs, _)) = pairs(args).and_then(Answer::read_as::<Pairs>)
+        && let Ok((pairs, _)) = pairs(args).and_then(Answer::read_as::<View<Pair>>)
     {
         warn(&pairs.warnings);
         note(&format!("{:>16}: {}", "whole cluster", summary(&pairs.rows).trim_end()));
@@ -158,8 +102,8 @@ fn begin_or_join(args: &RepairArgs) -> Result<u64, AdminError> {
         let answer = Answer::get(&args.admin, "/api/repair?exchanges=false")?;
         let (RepairStatus { round }, _) = answer.read_as()?;
         let Some(running) = round.filter(|round| !round.is_done) else { continue };
-        let has_tables = running.table.is_none() || running.table == args.table;
-        if has_tables && running.preview == args.preview {
+        let has_tables = running.request.table.is_none() || running.request.table == args.table;
+        if has_tables && running.request.preview == args.preview {
             note(&format!("joining repair round {}, which is already running", running.id));
             return Ok(running.id);
         }
@@ -171,7 +115,7 @@ fn begin_or_join(args: &RepairArgs) -> Result<u64, AdminError> {
 
 /// Starts a round. Returns its number and the raw response.
 fn begin(args: &RepairArgs) -> Result<(u64, String), AdminError> {
-    let request = Request { table: args.table.as_deref(), preview: args.preview };
+    let request = RoundRequest { table: args.table.clone(), preview: args.preview };
     let answer = Answer::post(&args.admin, "/api/repair", &request)?;
     let (begun, text): (RoundStarted, String) = answer.read_as()?;
     Ok((begun.round, text))
@@ -211,38 +155,36 @@ fn wait(args: &RepairArgs, id: u64) -> Result<(Round, String), AdminError> {
     unreachable!("the range is unbounded")
 }
 
-impl Round {
-    fn text(&self, names: &Names) -> String {
-        let mut out = String::new();
-        let mut table = Table::new(["peer", "rows that differ", "bytes sent", "bytes received"]);
-        for (host, peer) in &self.peers {
-            let cells = [peer.differences, peer.bytes_sent, peer.bytes_received];
-            let [differences, sent, received] = cells.map(|count| count.to_string());
-            table.line([names.of(host), &differences, &sent, &received]);
-        }
-        (1..4).for_each(|column| table.align_right(column));
-        out.push_str(&table.text());
-        let (done, all) = (self.partitions_done, self.partitions);
-        let lines = [
-            ("partitions", format!("{done} of {all}, one for each table and peer")),
-            ("rows compared", self.rows_compared.to_string()),
-            ("rows that differ", self.differences.to_string()),
-            ("repaired here", self.mended_here.to_string()),
-            ("repaired there", self.mended_there.to_string()),
-            ("bytes sent", self.bytes_sent.to_string()),
-            ("bytes received", self.bytes_received.to_string()),
-            ("milliseconds", self.took_ms.to_string()),
-        ];
-        let is_shown = |name: &str| !(self.preview && name.starts_with("repaired"));
-        for (name, value) in lines.iter().filter(|(name, _)| is_shown(name)) {
-            // Writing to a `String` cannot fail.
-            let _ = writeln!(out, "{name:>16}: {value}");
-        }
-        for failure in &self.failures {
-            let _ = writeln!(out, "not compared: {}", names.in_text(failure));
-        }
-        out
+fn report(round: &Round, names: &Names) -> String {
+    let mut out = String::new();
+    let mut table = Table::new(["peer", "rows that differ", "bytes sent", "bytes received"]);
+    for (host, peer) in &round.peers {
+        let cells = [peer.differences, peer.bytes_sent, peer.bytes_received];
+        let [differences, sent, received] = cells.map(|count| count.to_string());
+        table.line([names.of(host), &differences, &sent, &received]);
     }
+    (1..4).for_each(|column| table.align_right(column));
+    out.push_str(&table.text());
+    let (done, all) = (round.partitions_done, round.partitions);
+    let lines = [
+        ("partitions", format!("{done} of {all}, one for each table and peer")),
+        ("rows compared", round.rows_compared.to_string()),
+        ("rows that differ", round.differences.to_string()),
+        ("repaired here", round.mended_here.to_string()),
+        ("repaired there", round.mended_there.to_string()),
+        ("bytes sent", round.bytes_sent.to_string()),
+        ("bytes received", round.bytes_received.to_string()),
+        ("milliseconds", round.took_ms.to_string()),
+    ];
+    let is_shown = |name: &str| !(round.request.preview && name.starts_with("repaired"));
+    for (name, value) in lines.iter().filter(|(name, _)| is_shown(name)) {
+        // Writing to a `String` cannot fail.
+        let _ = writeln!(out, "{name:>16}: {value}");
+    }
+    for failure in &round.failures {
+        let _ = writeln!(out, "not compared: {}", names.in_text(failure));
+    }
+    out
 }
 
 #[cfg(test)]
@@ -253,7 +195,7 @@ mod tests {
         let answer = format!(
             r#"{{"id": 1, "table": null, "preview": {preview}, "is_done": true, "partitions": 256,
             "partitions_done": 250, "rows_compared": 1000, "differences": 7, "mended_here": 3,
-            "mended_there": 4, "bytes_sent": 10, "bytes_received": 20, "took_ms": 5,
+            "mended_there": 4, "bytes_sent": 10, "bytes_received": 20, "took_ms": 5, "unknown": 1,
             "peers": {{"h2": {{"differences": 7, "bytes_sent": 10, "bytes_received": 20}}}},
             "failures": ["6 partitions of k.t with h3: the node is down"]}}"#
         );
@@ -277,7 +219,7 @@ mod tests {
             "not compared: 6 partitions of k.t with b:1: the node is down\n",
         );
         let names = Names::from([("h2", "a:1"), ("h3", "b:1")]);
-        assert_eq!(finished_round(false).text(&names), expected);
-        assert!(!finished_round(true).text(&names).contains("repaired"));
+        assert_eq!(report(&finished_round(false), &names), expected);
+        assert!(!report(&finished_round(true), &names).contains("repaired"));
     }
 }

@@ -26,14 +26,15 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{RestoreTarget, RestoreTargets};
 use backup_store::{Location, Repository};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use serde::{Deserialize, Serialize};
 use serde_json::json;
 use shell::Exit;
 use shell::common::file_name::with_suffix;
 use shell::common::print::Table;
 use shell::common::screen::{data, note};
+use shell::common::state_file::{StateError, StateFile};
 
 use self::progress::Progress;
 use super::http::{AdminError, Answer, retry};
@@ -48,7 +49,7 @@ const STDIN: &str = "-";
 /// How long a node may be unreachable or busy before the command gives up.
 const PATIENCE: Duration = Duration::from_mins(1);
 
-/// The header that tells the node that this program obeys [`Target::columns`].
+/// The header that tells the node that this program obeys [`RestoreTarget::columns`].
 const RENUMBERS: (&str, &str) = ("starling-renumbers-columns", "1");
 
 /// `starling restore`.
@@ -145,29 +146,6 @@ pub struct StoredPiece {
     pub count: u64,
     /// The start of the next chunk, or `None` if this is the last.
     pub rest: Option<Vec<u8>>,
-}
-
-/// The node's mapping from backup tables to target tables.
-#[derive(Debug, Deserialize)]
-struct Targets {
-    cluster_id: Option<String>,
-    tables: Vec<Target>,
-    /// Nodes of earlier releases send none.
-    #[serde(default)]
-    warnings: Vec<String>,
-}
-
-/// A table in the backup and the table that it is restored into.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Target {
-    keyspace: String,
-    name: String,
-    into: String,
-    table: u32,
-    epoch: u32,
-    lives_on: bool,
-    /// The target table's id for each column id of the backup, if they differ.
-    columns: Option<BTreeMap<u32, u32>>,
 }
 
 /// Keyspace and name of a table, and how many rows it has.
@@ -366,8 +344,9 @@ impl RestoreArgs {
         }
         let mut targets = self.targets(backup)?;
         let stored = backup.tables();
-        let place =
-            |it: &Target| stored.iter().position(|own| own.0 == it.keyspace && own.1 == it.name);
+        let place = |it: &RestoreTarget| {
+            stored.iter().position(|own| own.0 == it.keyspace && own.1 == it.name)
+        };
         targets.tables.sort_by_cached_key(place);
         warn(&targets.warnings);
         self.send_roles(roles.as_deref())?;
@@ -384,7 +363,6 @@ impl RestoreArgs {
             progress = noted;
         }
         self.send(backup, &mut progress, &path)?;
-        let _ = fs::remove_file(&path);
         let tables = progress.tables.iter().map(|table| table.into.clone());
         Ok(self.shown(tables.zip(progress.rows)))
     }
@@ -432,7 +410,7 @@ impl RestoreArgs {
     }
 
     /// Asks the node to create the missing tables.
-    fn targets(&self, backup: &dyn StoredRows) -> Result<Targets, RestoreError> {
+    fn targets(&self, backup: &dyn StoredRows) -> Result<RestoreTargets, RestoreError> {
         let mut query = vec![("taken_us", backup.taken_us().to_string())];
         query.extend(self.selection());
         let answer = Answer::post_bytes(
@@ -452,7 +430,11 @@ impl RestoreArgs {
         progress: &mut Progress,
         path: &Path,
     ) -> Result<(), RestoreError> {
-        let (mut pace, mut can_note) = (Throttle::new(), true);
+        let mut pace = Throttle::new();
+        let mut can_note = true;
+        let mut file = StateFile::at(path);
+        // The backup may be read-only, or being restored into another cluster at the same time.
+        let is_in_use = matches!(file.lock(), Err(StateError::InUse));
         while let Some(at) = progress.next_table() {
             let target = progress.tables[at].clone();
             let table = (target.keyspace.clone(), target.name.clone());
@@ -463,7 +445,8 @@ impl RestoreArgs {
                 self.send_piece(&target, backup.taken_us(), &piece.rows)?;
             }
             progress.advance(at, piece);
-            if let Err(error) = progress.write(path)
+            let stored = if is_in_use { Err(StateError::InUse) } else { file.store(progress) };
+            if let Err(error) = stored
                 && std::mem::take(&mut can_note)
             {
                 let path = path.display();
@@ -474,11 +457,19 @@ impl RestoreArgs {
             }
             pace.tell(|| format!("{}: {} rows", target.into, progress.rows[at]));
         }
+        if !is_in_use {
+            let _ = file.remove();
+        }
         Ok(())
     }
 
     /// Sends a chunk, retrying until the node accepts it or `PATIENCE` has elapsed.
-    fn send_piece(&self, to: &Target, taken_us: i64, rows: &[u8]) -> Result<(), RestoreError> {
+    fn send_piece(
+        &self,
+        to: &RestoreTarget,
+        taken_us: i64,
+        rows: &[u8],
+    ) -> Result<(), RestoreError> {
         let mut query = vec![("table", to.table.to_string()), ("epoch", to.epoch.to_string())];
         query.extend(to.lives_on.then(|| ("taken_us", taken_us.to_string())));
         let send = || Answer::post_bytes(&self.admin, "/api/restore/rows", &query, &[], rows);

@@ -1,6 +1,6 @@
 //! `starling ring`: which node owns which partition.
 
-use serde::Deserialize;
+use api::{Ring, RingPartition};
 use shell::Exit;
 use shell::common::print::Table;
 
@@ -19,46 +19,18 @@ pub struct RingArgs {
 pub fn ring(args: &RingArgs) -> Exit {
     let admin = args.node.admin();
     let answer = Answer::get(&admin, "/api/ring");
-    let text = |ring: Ring| ring.text(&Names::ask(&admin));
+    let text = |ring: Ring| layout(&ring, &Names::ask(&admin));
     ended(answer.and_then(|answer| answer.text(&admin, text)))
 }
 
-/// The partitions in the order of their tokens.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct Ring {
-    partitions: Vec<Partition>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-struct Partition {
-    number: u32,
-    /// The last token that belongs to the partition.
-    end: Token,
-    owner: String,
-}
-
-/// A token: text, for few readers of JSON keep all digits of such a number, or a number.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(untagged)]
-enum Token {
-    Text(String),
-    Number(i64),
-}
-
-impl Ring {
-    fn text(&self, names: &Names) -> String {
-        let mut table = Table::new(["partition", "last token", "owner", "host id"]);
-        for Partition { number, end, owner } in &self.partitions {
-            let end = match end {
-                Token::Text(end) => end.clone(),
-                Token::Number(end) => end.to_string(),
-            };
-            table.line([&number.to_string(), &end, names.of(owner), owner]);
-        }
-        table.align_right(0);
-        table.align_right(1);
-        table.text()
+fn layout(ring: &Ring, names: &Names) -> String {
+    let mut table = Table::new(["partition", "last token", "owner", "host id"]);
+    for RingPartition { number, end, owner } in &ring.partitions {
+        table.line([&number.to_string(), &end.to_string(), names.of(owner), owner]);
     }
+    table.align_right(0);
+    table.align_right(1);
+    table.text()
 }
 
 #[cfg(test)]
@@ -68,7 +40,7 @@ mod tests {
     #[test]
     fn partitions_are_listed_with_all_digits_of_their_tokens() {
         let answer = r#"{"partitions": [
-            {"number": 0, "end": "-9223372036854775807", "owner": "h1"},
+            {"number": 0, "end": -9223372036854775807, "owner": "h1"},
             {"number": 10, "end": 7, "owner": "h2", "replicas": ["h2"]}]}"#;
         let ring: Ring = serde_json::from_str(answer).unwrap();
         let expected = concat!(
@@ -77,6 +49,6 @@ mod tests {
             "         0 | -9223372036854775807 | 1.2.3.4:5 | h1\n",
             "        10 |                    7 | h2        | h2\n",
         );
-        assert_eq!(ring.text(&Names::from([("h1", "1.2.3.4:5")])), expected);
+        assert_eq!(layout(&ring, &Names::from([("h1", "1.2.3.4:5")])), expected);
     }
 }

@@ -10,9 +10,9 @@
 use std::collections::BTreeSet;
 
 /// The secrets of a member, by their fingerprints.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Keys<'a> {
-    pub(super) address: &'a str,
+    pub(super) address: String,
     /// Those that it accepts, beginning with the one in use. Empty if they are unknown.
     pub(super) secrets: &'a [String],
     /// Those that its file marks as added.
@@ -74,7 +74,7 @@ pub(super) fn objection(members: &[Keys<'_>], secrets: &[String]) -> Option<Stri
 
 /// Lists the members to which something applies, if there are any.
 fn addresses(members: &[Keys<'_>], applies: impl Fn(&Keys<'_>) -> bool) -> Option<String> {
-    let found: Vec<_> = members.iter().filter(|it| applies(it)).map(|it| it.address).collect();
+    let found: Vec<_> = members.iter().filter(|it| applies(it)).map(|it| &*it.address).collect();
     (!found.is_empty()).then(|| found.join(", "))
 }
 
@@ -85,7 +85,8 @@ mod tests {
     #[test]
     fn without_marks_both_readings_are_given() {
         let (one, both) = (["0a".to_owned()], ["0a".to_owned(), "0b".to_owned()]);
-        let keys = |address, secrets| Keys { address, secrets, new: &[], old: &[] };
+        let keys =
+            |address: &str, secrets| Keys { address: address.into(), secrets, new: &[], old: &[] };
         let expected = "the secret files do not say whether 0b is new or old. If it is new: the \
                         secret 0b is missing on x: run `starling secret add` with it there. If it \
                         is old: run `starling secret remove 0b` on z";
@@ -98,9 +99,14 @@ mod tests {
         for (old, new) in [("0a", "0b"), ("0b", "0a")] {
             let files = [vec![old], vec![old, new], vec![new, old], vec![new]];
             let files = files.map(|file| file.into_iter().map(str::to_owned).collect::<Vec<_>>());
-            let keys = |address, step: usize| {
+            let keys = |address: &str, step: usize| {
                 let marks = |at| if step == at { &files[step][1..] } else { &[] };
-                Keys { address, secrets: &files[step], new: marks(1), old: marks(2) }
+                Keys {
+                    address: address.into(),
+                    secrets: &files[step],
+                    new: marks(1),
+                    old: marks(2),
+                }
             };
             let commands = ["add`".to_owned(), format!("use {new}`"), format!("remove {old}`")];
             for (step, command) in commands.iter().enumerate() {
@@ -119,7 +125,7 @@ mod tests {
                     None => assert_eq!(next, None),
                 }
             }
-            let down = Keys { address: "x", secrets: &[], new: &[], old: &[] };
+            let down = Keys { address: "x".into(), secrets: &[], new: &[], old: &[] };
             assert_eq!(objection(&[down], &files[0]).unwrap(), "the secrets of x are unknown");
         }
     }

@@ -1,7 +1,7 @@
 //! `starling secure`: takes a running cluster from the stage `open` through `nodes` to `clients`.
 
+use api::{MemberSecurity, SecurityOverview};
 use security::SecretFile;
-use serde::Deserialize;
 use serde_json::json;
 use shell::Exit;
 use shell::common::access::Access;
@@ -38,47 +38,20 @@ enum SecureCommand {
     ResetAdmin(AdminArgs),
 }
 
-/// A node's report on the security of its cluster.
-#[derive(Debug, Deserialize)]
-struct Report {
-    stage: String,
-    members: Vec<Member>,
-    #[serde(default)]
-    warnings: Vec<String>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Member {
-    host: String,
-    address: String,
-    /// Why the member is not ready for the next stage.
-    problem: Option<String>,
-    tls: bool,
-    /// Fingerprints, beginning with that of the secret in use.
-    secrets: Vec<String>,
-    insecure: bool,
-    anonymous_clients: u64,
-    /// The spare secrets that are marked as added and as replaced. Earlier releases have no marks.
-    #[serde(default)]
-    new_secrets: Vec<String>,
-    #[serde(default)]
-    old_secrets: Vec<String>,
-    /// What is wrong with its keys and certificates. `None` if it has not reported on them.
-    warnings: Option<Vec<String>>,
-}
-
 /// Runs `starling secure`.
 pub fn secure(args: &SecureArgs) -> Exit {
-    let (admin, answer, show): (_, _, fn(Report) -> String) = match &args.command {
+    let (admin, answer, show): (_, _, fn(SecurityOverview) -> String) = match &args.command {
         SecureCommand::Status(admin) => {
-            (admin, Answer::get(admin, "/api/secure"), |it| it.text(""))
+            (admin, Answer::get(admin, "/api/secure"), |it| layout(&it, ""))
         }
         SecureCommand::Nodes(admin) => {
-            (admin, Answer::post(admin, "/api/secure/nodes", &json!({})), |it| it.text(ADMITTED))
+            (admin, Answer::post(admin, "/api/secure/nodes", &json!({})), |it| {
+                layout(&it, ADMITTED)
+            })
         }
         SecureCommand::Clients { admin, force } => {
             let answer = Answer::post(admin, "/api/secure/clients", &json!({ "force": force }));
-            (admin, answer, |it| it.text(""))
+            (admin, answer, |it| layout(&it, ""))
         }
         SecureCommand::ResetAdmin(admin) => {
             (admin, Answer::post(admin, "/api/secure/reset-admin", &json!({})), |it| {
@@ -94,8 +67,8 @@ pub fn secure(args: &SecureArgs) -> Exit {
 pub(crate) fn cut_off_by(host: &Host, access: Access, secrets: &SecretFile) -> Option<String> {
     let answer = Answer::get(&AdminArgs::new(host.clone(), access), "/api/secure");
     let ids: Vec<_> = secrets.all().iter().map(|it| it.id().to_string()).collect();
-    match answer.and_then(Answer::read_as::<Report>) {
-        Ok((report, _)) => rotation::objection(&report.keys(), &ids),
+    match answer.and_then(Answer::read_as::<SecurityOverview>) {
+        Ok((report, _)) => rotation::objection(&keys(&report), &ids),
         Err(error) => Some(error.to_string()),
     }
 }
@@ -109,99 +82,96 @@ const UNCHECKED: &str = "its keys and certificates were not checked: it or the a
 const RESET: &str =
     "admin is a superuser again, with the password that `starling secret password` prints\n";
 
-impl Report {
-    /// Formats the stage, the members after `preface`, and the next step.
-    fn text(&self, preface: &str) -> String {
-        let meaning = match self.stage.as_str() {
-            "open" => " (any node may join, and no client logs in)",
-            "nodes" => " (nodes need the secret; TLS clients log in, and the others are anonymous)",
-            "clients" => " (nodes need the secret, and all clients log in)",
-            _ => "",
-        };
-        let (stage, members, next) = (&self.stage, self.members(), self.next_step());
-        let warnings = self.members.iter().flat_map(|member| {
-            let unchecked = (member.tls && member.warnings.is_none()).then_some(UNCHECKED);
-            let all = member.warnings.iter().flatten().map(String::as_str).chain(unchecked);
-            all.map(|it| format!("warning: {}: {it}\n", member.address))
-        });
-        let last: String = warnings.chain([format!("next: {next}\n")]).collect();
-        format!("stage: {stage}{meaning}\n\n{preface}{members}\n{}", harmless_lines(&last))
-    }
+/// Formats the stage, the members after `preface`, and the next step.
+fn layout(report: &SecurityOverview, preface: &str) -> String {
+    let meaning = match report.stage.as_str() {
+        "open" => " (any node may join, and no client logs in)",
+        "nodes" => " (nodes need the secret; TLS clients log in, and the others are anonymous)",
+        "clients" => " (nodes need the secret, and all clients log in)",
+        _ => "",
+    };
+    let (stage, members, next) = (&report.stage, members(report), next_step(report));
+    let warnings = report.members.iter().flat_map(|member| {
+        let unchecked = (member.tls && member.warnings.is_none()).then_some(UNCHECKED);
+        let all = member.warnings.iter().flatten().map(String::as_str).chain(unchecked);
+        all.map(|it| format!("warning: {}: {it}\n", member.address))
+    });
+    let last: String = warnings.chain([format!("next: {next}\n")]).collect();
+    format!("stage: {stage}{meaning}\n\n{preface}{members}\n{}", harmless_lines(&last))
+}
 
-    fn keys(&self) -> Vec<Keys<'_>> {
-        let members = self.members.iter();
-        members
-            .map(|it| Keys {
-                address: &it.address,
-                secrets: &it.secrets,
-                new: &it.new_secrets,
-                old: &it.old_secrets,
-            })
-            .collect()
-    }
+fn keys(report: &SecurityOverview) -> Vec<Keys<'_>> {
+    let members = report.members.iter();
+    members
+        .map(|it| Keys {
+            address: it.address.to_string(),
+            secrets: &it.secrets,
+            new: &it.new_secrets,
+            old: &it.old_secrets,
+        })
+        .collect()
+}
 
-    fn members(&self) -> String {
-        let mut table = Table::new([
-            "address",
-            "tls",
-            "secrets",
-            "--insecure",
-            "anonymous clients",
-            "host id",
-            "problem",
+fn members(report: &SecurityOverview) -> String {
+    let mut table = Table::new([
+        "address",
+        "tls",
+        "secrets",
+        "--insecure",
+        "anonymous clients",
+        "host id",
+        "problem",
+    ]);
+    let yes_or_no = |is_so| if is_so { "yes" } else { "no" };
+    for member in &report.members {
+        table.line([
+            member.address.to_string().as_str(),
+            yes_or_no(member.tls),
+            &member.secrets.join(" "),
+            yes_or_no(member.insecure),
+            &member.anonymous_clients.to_string(),
+            &member.host.to_string(),
+            member.problem.as_deref().unwrap_or_default(),
         ]);
-        let yes_or_no = |is_so| if is_so { "yes" } else { "no" };
-        for member in &self.members {
-            table.line([
-                member.address.as_str(),
-                yes_or_no(member.tls),
-                &member.secrets.join(" "),
-                yes_or_no(member.insecure),
-                &member.anonymous_clients.to_string(),
-                &member.host,
-                member.problem.as_deref().unwrap_or_default(),
-            ]);
-        }
-        table.align_right(4);
-        table.text()
     }
+    table.align_right(4);
+    table.text()
+}
 
-    fn next_step(&self) -> String {
-        let those = |is_so: fn(&Member) -> bool| {
-            let found = self.members.iter().filter(|member| is_so(member));
-            let found: Vec<_> = found.map(|member| member.address.as_str()).collect();
-            (!found.is_empty()).then(|| found.join(", "))
-        };
-        let rotation = rotation::next_step(&self.keys());
-        match (self.stage.as_str(), those(|member| member.problem.is_some()), rotation) {
-            ("open", Some(nodes), _) => format!(
-                "restart each member that has a problem ({nodes}) with this release, the same \
-                 --secret-file and --insecure, one at a time; then run `starling secure nodes`"
-            ),
-            ("open", None, _) => "run `starling secure nodes`".to_owned(),
-            (_, Some(nodes), _) => format!(
-                "fix the problems of {nodes}, and run `starling secure status` again. A node that \
-                 runs but does not answer may have other secrets: `starling secret id` shows them"
-            ),
-            (_, None, Some(step)) => step,
-            ("nodes", ..) if those(|member| member.anonymous_clients > 0).is_some() => {
-                "create roles, and move the applications to TLS and login (`starling view clients` \
-                 lists the clients of a node); then run `starling secure clients`"
-                    .to_owned()
-            }
-            ("nodes", ..) => "create roles, and give every application TLS and a login; then run \
-                              `starling secure clients`"
-                .to_owned(),
-            _ => match (
-                those(|it| it.insecure),
-                those(|it| it.warnings.iter().flatten().count() > 0),
-            ) {
+fn next_step(report: &SecurityOverview) -> String {
+    let those = |is_so: fn(&MemberSecurity) -> bool| {
+        let found = report.members.iter().filter(|member| is_so(member));
+        let found: Vec<_> = found.map(|member| member.address.to_string()).collect();
+        (!found.is_empty()).then(|| found.join(", "))
+    };
+    let rotation = rotation::next_step(&keys(report));
+    match (report.stage.as_str(), those(|member| member.problem.is_some()), rotation) {
+        ("open", Some(nodes), _) => format!(
+            "restart each member that has a problem ({nodes}) with this release, the same \
+             --secret-file and --insecure, one at a time; then run `starling secure nodes`"
+        ),
+        ("open", None, _) => "run `starling secure nodes`".to_owned(),
+        (_, Some(nodes), _) => format!(
+            "fix the problems of {nodes}, and run `starling secure status` again. A node that \
+             runs but does not answer may have other secrets: `starling secret id` shows them"
+        ),
+        (_, None, Some(step)) => step,
+        ("nodes", ..) if those(|member| member.anonymous_clients > 0).is_some() => {
+            "create roles, and move the applications to TLS and login (`starling view clients` \
+             lists the clients of a node); then run `starling secure clients`"
+                .to_owned()
+        }
+        ("nodes", ..) => "create roles, and give every application TLS and a login; then run \
+                          `starling secure clients`"
+            .to_owned(),
+        _ => {
+            match (those(|it| it.insecure), those(|it| it.warnings.iter().flatten().count() > 0)) {
                 (Some(nodes), _) => format!(
                     "restart the members that have --insecure ({nodes}) without it, one at a time"
                 ),
                 (None, Some(nodes)) => format!("resolve the warnings about {nodes}"),
                 (None, None) => "nothing; the cluster is secured".to_owned(),
-            },
+            }
         }
     }
 }
@@ -210,8 +180,14 @@ impl Report {
 mod tests {
     use super::*;
 
-    fn report(stage: &str, problem: Option<&str>, insecure: bool, anonymous: u64) -> Report {
-        let member = json!({"host": "h1", "address": "a:7000", "problem": problem, "tls": true,
+    fn report(
+        stage: &str,
+        problem: Option<&str>,
+        insecure: bool,
+        anonymous: u64,
+    ) -> SecurityOverview {
+        let member = json!({"host": uuid::Uuid::nil(), "address": "[::1]:7",
+            "problem": problem, "tls": true,
             "secrets": ["0a"], "warnings": [], "insecure": insecure,
             "anonymous_clients": anonymous});
         serde_json::from_value(json!({"stage": stage, "members": [member]})).unwrap()
@@ -222,13 +198,13 @@ mod tests {
         let expected = "\
 stage: clients (nodes need the secret, and all clients log in)
 
- address | tls | secrets | --insecure | anonymous clients | host id | problem
----------+-----+---------+------------+-------------------+---------+---------
- a:7000  | yes | 0a      | no         |                 0 | h1      |
+ address | tls | secrets | --insecure | anonymous clients | host id                              | problem
+---------+-----+---------+------------+-------------------+--------------------------------------+---------
+ [::1]:7 | yes | 0a      | no         |                 0 | 00000000-0000-0000-0000-000000000000 |
 
 next: nothing; the cluster is secured
 ";
-        assert_eq!(report("clients", None, false, 0).text(""), expected);
+        assert_eq!(layout(&report("clients", None, false, 0), ""), expected);
     }
 
     #[test]
@@ -241,7 +217,7 @@ next: nothing; the cluster is secured
             (report("nodes", None, true, 0), "create roles, and give every application"),
             (report("clients", None, true, 0), "restart the members that have --insecure"),
         ] {
-            assert!(report.next_step().starts_with(step), "{report:?}");
+            assert!(next_step(&report).starts_with(step), "{report:?}");
         }
     }
 }

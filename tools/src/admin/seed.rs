@@ -1,6 +1,6 @@
 //! `starling seed`: changes the seeds, which vote on membership and schema changes.
 
-use serde::Serialize;
+use api::{ReformSeeds, ReplaceSeed};
 use serde_json::Value;
 use shell::Exit;
 
@@ -45,19 +45,6 @@ struct ReformArgs {
     stores: Vec<String>,
 }
 
-/// The request body of `seed replace`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Replacement<'a> {
-    old: &'a str,
-    new: &'a str,
-}
-
-/// The request body of `seed reform`.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-struct Reform<'a> {
-    stores: &'a [String],
-}
-
 /// Runs `starling seed`.
 pub fn seed(args: &SeedArgs) -> Exit {
     match &args.command {
@@ -68,14 +55,18 @@ pub fn seed(args: &SeedArgs) -> Exit {
 
 fn replace(args: &ReplaceArgs) -> Exit {
     let ReplaceArgs { admin, old, new } = args;
-    let answer = Answer::post(admin, "/api/seed/replace", &Replacement { old, new });
+    let answer = Answer::post(
+        admin,
+        "/api/seed/replace",
+        &ReplaceSeed { old: old.clone(), new: new.clone() },
+    );
     let done = |_: Value| format!("seed {old} is replaced by {new}\n");
     ended(answer.and_then(|answer| answer.text(admin, done)))
 }
 
 fn reform(args: &ReformArgs) -> Exit {
     let ReformArgs { admin, force: _, stores } = args;
-    let answer = Answer::post(admin, "/api/seed/reform", &Reform { stores });
+    let answer = Answer::post(admin, "/api/seed/reform", &ReformSeeds { stores: stores.clone() });
     let done = |_: Value| format!("the seeds are now: {}\n", stores.join(", "));
     ended(answer.and_then(|answer| answer.text(admin, done)))
 }

@@ -1,11 +1,11 @@
 //! `starling sessions`: lists and ends the CQL connections of a role on all nodes.
 
-use serde::Deserialize;
+use api::EndedSessions;
 use serde_json::json;
 use shell::Exit;
 
 use super::http::Answer;
-use super::view::View;
+use super::view::show;
 use super::{AdminArgs, ended, warn};
 
 /// `starling sessions`.
@@ -33,20 +33,13 @@ enum SessionsCommand {
     },
 }
 
-#[derive(Debug, Deserialize)]
-struct EndedSessions {
-    role: String,
-    sessions: u64,
-    warnings: Vec<String>,
-}
-
 /// Runs `starling sessions`.
 pub fn sessions(args: &SessionsArgs) -> Exit {
     match &args.command {
         SessionsCommand::List { admin, role } => {
             let query = Vec::from_iter(role.as_deref().map(|role| ("role", role)));
             let answer = Answer::get_with(admin, "/api/sessions", &query);
-            ended(answer.and_then(|answer| answer.text(admin, View::show)))
+            ended(answer.and_then(|answer| answer.text(admin, |view| show(&view))))
         }
         SessionsCommand::End { admin, role } => {
             let text = |EndedSessions { role, sessions, warnings }| {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use api::{MemberStatus, Status};
 use chrono::DateTime;
-use serde::Deserialize;
 use shell::Exit;
 use shell::common::print::{Table, harmless_lines, percentage, wrapped};
 use shell::common::screen::Screen;
@@ -34,11 +34,11 @@ pub fn status(args: &StatusArgs) -> Exit {
     let answer = Answer::get(&admin, "/api/status").and_then(Answer::read_as::<Status>);
     match answer {
         Ok((status, json)) => {
-            let is_well = status.is_well();
+            let is_well = is_well(&status);
             let text = match Screen::detect().report_width() {
                 _ if admin.json => json,
-                Some(width) if !args.wide => status.narrow_text(width),
-                _ => status.text(),
+                Some(width) if !args.wide => narrow_text(&status, width),
+                _ => wide_text(&status),
             };
             match ended(Ok(text)) {
                 Exit::Done if !is_well => Exit::Failed,
@@ -49,215 +49,156 @@ pub fn status(args: &StatusArgs) -> Exit {
     }
 }
 
-/// A node's report on itself and its cluster.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-struct Status {
-    /// The cluster's name.
-    cluster: String,
-    /// Generated when the cluster was formed.
-    cluster_id: Option<String>,
-    /// The node's metadata epoch.
-    epoch: u64,
-    /// Whether the cluster was formed.
-    formed: bool,
-    /// Whether the node is serving clients.
-    ready: bool,
-    /// Why it is not ready, or another notice for the operator. May be empty.
-    #[serde(default)]
-    reason: Option<String>,
-    /// One sentence per problem. Nodes of the first release omit this field.
-    #[serde(default)]
-    problems: Vec<String>,
-    /// The problems about running nodes that cannot take part in the cluster.
-    #[serde(default)]
-    refused: Vec<String>,
-    /// One sentence per move in progress.
-    #[serde(default)]
-    moves: Vec<String>,
-    version: String,
-    host_id: String,
-    members: Vec<Member>,
-    /// The store ids of the seeds that vote on metadata changes.
-    acceptors: Vec<String>,
-    /// How far each peer's clock is ahead.
-    #[serde(default)]
-    clock_skew_ms: BTreeMap<String, f64>,
+/// Whether the node is serving clients, all members are up and no node is refused.
+fn is_well(status: &Status) -> bool {
+    let are_up = status.members.iter().all(MemberStatus::is_up);
+    status.ready && are_up && status.refused.is_empty()
 }
 
-/// One node of the cluster.
-#[derive(Debug, Clone, PartialEq, Deserialize)]
-struct Member {
-    host_id: String,
-    store_id: String,
-    address: String,
-    cql: String,
-    datacenter: String,
-    rack: String,
-    /// `up` or `down`, as seen by the contacted node.
-    state: String,
-    partitions: u32,
-    /// `replica`, `coordinator`, `joining`, `leaving` or `lost`.
-    role: String,
-    /// Its release, if the contacted node knows it.
-    #[serde(default)]
-    version: Option<String>,
-    /// When it was marked down, in milliseconds since the Unix epoch.
-    #[serde(default)]
-    down_since_ms: Option<i64>,
+fn wide_text(status: &Status) -> String {
+    format!("{}\n{}", head(status, usize::MAX, Vec::new()), members(status))
 }
 
-impl Status {
-    /// Whether the node is serving clients, all members are up and no node is refused.
-    fn is_well(&self) -> bool {
-        let are_up = self.members.iter().all(|member| member.state == "up");
-        self.ready && are_up && self.refused.is_empty()
-    }
+/// Returns the text for a terminal: wrapped, and with fewer columns.
+fn narrow_text(status: &Status, width: usize) -> String {
+    format!("{}\n{}", head(status, width, releases(status)), members_by_rack(status))
+}
 
-    fn text(&self) -> String {
-        format!("{}\n{}", self.head(usize::MAX, Vec::new()), self.members())
+/// Returns the lines above the members, wrapped at `width`. They end with `releases`.
+fn head(status: &Status, width: usize, releases: Vec<String>) -> String {
+    /// The width of the labels, with the space after them.
+    const LABEL: usize = 9;
+    let id = status.cluster_id.as_deref().unwrap_or("none");
+    let formed = if status.formed { "formed" } else { "not formed yet" };
+    let seeds = status.acceptors.iter().map(|store| {
+        let member = status.members.iter().find(|member| member.store_id == *store);
+        member.map_or(store.as_str(), |member| &member.address)
+    });
+    let seeds: Vec<&str> = seeds.collect();
+    let me = status.members.iter().find(|member| member.host_id == status.host_id);
+    let me = me.map_or(status.host_id.as_str(), |member| &member.address);
+    let mut text = String::new();
+    let head = [
+        ("cluster", format!("{}, {formed}, epoch {}, id {id}", status.cluster, status.epoch)),
+        ("seeds", seeds.join(", ")),
+        ("asked", format!("{me}, version {}", status.version)),
+    ];
+    let findings = findings(status).into_iter().map(|line| ("", line));
+    let releases = releases.into_iter().map(|line| ("release", line));
+    for (name, value) in head.into_iter().chain(findings).chain(releases) {
+        let value = wrapped(&value, width, LABEL, LABEL + 2);
+        writeln!(text, "{name:LABEL$}{}", &value[LABEL..])
+            .expect("writing to a String cannot fail");
     }
+    text
+}
 
-    /// Returns the text for a terminal: wrapped, and with fewer columns.
-    fn narrow_text(&self, width: usize) -> String {
-        format!("{}\n{}", self.head(width, self.releases()), self.members_by_rack())
+/// Returns the readiness line, followed by the problems and moves.
+fn findings(status: &Status) -> Vec<String> {
+    let reason = Some(&status.reason).filter(|reason| !reason.is_empty());
+    // For a ready node, the reason only summarizes some of the problems.
+    let reason = reason.filter(|_| !status.ready || status.problems.is_empty());
+    let ready = if status.ready { "ready" } else { "not ready" };
+    let first = reason.map_or_else(|| ready.to_owned(), |reason| format!("{ready}: {reason}"));
+    let outages = status.members.iter().filter_map(|member| {
+        let since = DateTime::from_timestamp_millis(member.down_since_ms?)?;
+        Some(format!("{} is down since {}", member.address, since.format("%F %T UTC")))
+    });
+    let lines = std::iter::once(first).chain(status.problems.iter().cloned()).chain(outages);
+    lines.chain(status.moves.iter().cloned()).collect()
+}
+
+/// Returns a line for each release with the nodes that run it. There are none if the contacted
+/// node does not report releases.
+fn releases(status: &Status) -> Vec<String> {
+    let mut nodes: BTreeMap<Option<&str>, Vec<&str>> = BTreeMap::new();
+    for member in &status.members {
+        nodes.entry(member.version.as_deref()).or_default().push(&member.address);
     }
-
-    /// Returns the lines above the members, wrapped at `width`. They end with `releases`.
-    fn head(&self, width: usize, releases: Vec<String>) -> String {
-        /// The width of the labels, with the space after them.
-        const LABEL: usize = 9;
-        let id = self.cluster_id.as_deref().unwrap_or("none");
-        let formed = if self.formed { "formed" } else { "not formed yet" };
-        let seeds = self.acceptors.iter().map(|store| {
-            let member = self.members.iter().find(|member| member.store_id == *store);
-            member.map_or(store.as_str(), |member| &member.address)
-        });
-        let seeds: Vec<&str> = seeds.collect();
-        let me = self.members.iter().find(|member| member.host_id == self.host_id);
-        let me = me.map_or(self.host_id.as_str(), |member| &member.address);
-        let mut text = String::new();
-        let head = [
-            ("cluster", format!("{}, {formed}, epoch {}, id {id}", self.cluster, self.epoch)),
-            ("seeds", seeds.join(", ")),
-            ("asked", format!("{me}, version {}", self.version)),
-        ];
-        let findings = self.findings().into_iter().map(|line| ("", line));
-        let releases = releases.into_iter().map(|line| ("release", line));
-        for (name, value) in head.into_iter().chain(findings).chain(releases) {
-            let value = wrapped(&value, width, LABEL, LABEL + 2);
-            writeln!(text, "{name:LABEL$}{}", &value[LABEL..])
-                .expect("writing to a String cannot fail");
-        }
-        text
+    if nodes.len() == 1 {
+        return nodes.keys().flatten().map(|it| format!("{it} on all nodes")).collect();
     }
+    let lines = nodes.into_iter().rev().map(|(version, addresses)| {
+        format!("{} on {}", version.unwrap_or("unknown"), addresses.join(", "))
+    });
+    lines.collect()
+}
 
-    /// Returns the readiness line, followed by the problems and moves.
-    fn findings(&self) -> Vec<String> {
-        let reason = self.reason.as_deref().filter(|reason| !reason.is_empty());
-        // For a ready node, the reason only summarizes some of the problems.
-        let reason = reason.filter(|_| !self.ready || self.problems.is_empty());
-        let ready = if self.ready { "ready" } else { "not ready" };
-        let first = reason.map_or_else(|| ready.to_owned(), |reason| format!("{ready}: {reason}"));
-        let outages = self.members.iter().filter_map(|member| {
-            let since = DateTime::from_timestamp_millis(member.down_since_ms?)?;
-            Some(format!("{} is down since {}", member.address, since.format("%F %T UTC")))
-        });
-        let lines = std::iter::once(first).chain(self.problems.iter().cloned()).chain(outages);
-        lines.chain(self.moves.iter().cloned()).collect()
-    }
-
-    /// Returns a line for each release with the nodes that run it. There are none if the contacted
-    /// node does not report releases.
-    fn releases(&self) -> Vec<String> {
-        let mut nodes: BTreeMap<Option<&str>, Vec<&str>> = BTreeMap::new();
-        for member in &self.members {
-            nodes.entry(member.version.as_deref()).or_default().push(&member.address);
-        }
-        if nodes.len() == 1 {
-            return nodes.keys().flatten().map(|it| format!("{it} on all nodes")).collect();
-        }
-        let lines = nodes.into_iter().rev().map(|(version, addresses)| {
-            format!("{} on {}", version.unwrap_or("unknown"), addresses.join(", "))
-        });
-        lines.collect()
-    }
-
-    fn members(&self) -> String {
-        let mut table = Table::new([
-            "state",
-            "address",
-            "cql",
-            "datacenter",
-            "rack",
-            "partitions",
-            "role",
-            "seed",
-            "clock ms",
-            "host id",
-            "store id",
-            "release",
+fn members(status: &Status) -> String {
+    let mut table = Table::new([
+        "state",
+        "address",
+        "cql",
+        "datacenter",
+        "rack",
+        "partitions",
+        "role",
+        "seed",
+        "clock ms",
+        "host id",
+        "store id",
+        "release",
+    ]);
+    for member in &status.members {
+        let is_seed = status.acceptors.contains(&member.store_id);
+        table.line([
+            member.state.as_str(),
+            &member.address,
+            &member.cql,
+            &member.datacenter,
+            &member.rack,
+            &member.partitions.to_string(),
+            &member.role,
+            if is_seed { "yes" } else { "" },
+            &skew(status, member),
+            &member.host_id,
+            &member.store_id,
+            member.version.as_deref().unwrap_or("unknown"),
         ]);
-        for member in &self.members {
-            let is_seed = self.acceptors.contains(&member.store_id);
-            table.line([
-                member.state.as_str(),
-                &member.address,
-                &member.cql,
-                &member.datacenter,
-                &member.rack,
-                &member.partitions.to_string(),
-                &member.role,
-                if is_seed { "yes" } else { "" },
-                &self.skew(member),
-                &member.host_id,
-                &member.store_id,
-                member.version.as_deref().unwrap_or("unknown"),
-            ]);
-        }
-        for numbers in [5, 8] {
-            table.align_right(numbers);
-        }
-        table.text()
     }
+    for numbers in [5, 8] {
+        table.align_right(numbers);
+    }
+    table.text()
+}
 
-    /// Lists the members under a heading for each rack, with their shares of their data center.
-    fn members_by_rack(&self) -> String {
-        let mut members: Vec<&Member> = self.members.iter().collect();
-        members.sort_by_key(|member| (&member.datacenter, &member.rack));
-        let mut table = Table::new(["state", "address", "owns", "role", "clock ms", "host id"]);
-        for member in &members {
-            let near = members.iter().filter(|other| other.datacenter == member.datacenter);
-            let whole = near.map(|other| other.partitions as usize).sum();
-            table.line([
-                &member.state,
-                &member.address,
-                &percentage(member.partitions as usize, whole),
-                &member.role,
-                &self.skew(member),
-                &member.host_id,
-            ]);
-        }
-        for numbers in [2, 4] {
-            table.align_right(numbers);
-        }
-        let table = table.text();
-        let mut rows = table.split_inclusive('\n');
-        let mut text: String = rows.by_ref().take(2).collect();
-        for rack in members.chunk_by(|a, b| (&a.datacenter, &a.rack) == (&b.datacenter, &b.rack)) {
-            let heading = format!(" {}, {}:\n", rack[0].datacenter, rack[0].rack);
-            text.push_str(&harmless_lines(&heading));
-            text.extend(rows.by_ref().take(rack.len()));
-        }
-        text
+/// Lists the members under a heading for each rack, with their shares of their data center.
+fn members_by_rack(status: &Status) -> String {
+    let mut members: Vec<&MemberStatus> = status.members.iter().collect();
+    members.sort_by_key(|member| (&member.datacenter, &member.rack));
+    let mut table = Table::new(["state", "address", "owns", "role", "clock ms", "host id"]);
+    for member in &members {
+        let near = members.iter().filter(|other| other.datacenter == member.datacenter);
+        let whole = near.map(|other| other.partitions).sum();
+        table.line([
+            &member.state,
+            &member.address,
+            &percentage(member.partitions, whole),
+            &member.role,
+            &skew(status, member),
+            &member.host_id,
+        ]);
     }
+    for numbers in [2, 4] {
+        table.align_right(numbers);
+    }
+    let table = table.text();
+    let mut rows = table.split_inclusive('\n');
+    let mut text: String = rows.by_ref().take(2).collect();
+    for rack in members.chunk_by(|a, b| (&a.datacenter, &a.rack) == (&b.datacenter, &b.rack)) {
+        let heading = format!(" {}, {}:\n", rack[0].datacenter, rack[0].rack);
+        text.push_str(&harmless_lines(&heading));
+        text.extend(rows.by_ref().take(rack.len()));
+    }
+    text
+}
 
-    /// Formats how far a member's clock is ahead, in milliseconds.
-    fn skew(&self, member: &Member) -> String {
-        // Round to one decimal. Adding 0.0 turns a negative zero into a positive one.
-        let skew = self.clock_skew_ms.get(&member.host_id);
-        let skew = skew.map(|skew| (skew * 10.0).round() / 10.0 + 0.0);
-        skew.map(|skew| format!("{skew:+.1}")).unwrap_or_default()
-    }
+/// Formats how far a member's clock is ahead, in milliseconds.
+fn skew(status: &Status, member: &MemberStatus) -> String {
+    // Round to one decimal. Adding 0.0 turns a negative zero into a positive one.
+    let skew = status.clock_skew_ms.get(&member.host_id);
+    let skew = skew.map(|skew| (skew * 10.0).round() / 10.0 + 0.0);
+    skew.map(|skew| format!("{skew:+.1}")).unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -269,7 +210,7 @@ mod tests {
         "reason": "", "version": "0.1.0", "host_id": "h1", "store_id": "s1",
         "problems": ["1 of 2 nodes is down (127.0.0.2:7000): ALL fails"],
         "moves": ["127.0.0.1:7000 has 1 of 2 copies"],
-        "digest": "unknown to the shell",
+        "fenced": false, "digest": "unknown to the command",
         "members": [
             {"host_id": "h1", "store_id": "s1", "address": "127.0.0.1:7000",
              "cql": "127.0.0.1:9042", "datacenter": "datacenter1", "rack": "rack1",
@@ -297,8 +238,8 @@ asked    127.0.0.1:7000, version 0.1.0
  up    | 127.0.0.1:7000 | 127.0.0.1:9042 | datacenter1 | rack1 |        128 | replica     | yes  |     +0.0 | h1      | s1       | 0.1.0
  down  | 127.0.0.2:7000 | 127.0.0.2:9042 | datacenter1 | rack1 |          0 | coordinator |      |     -3.2 | h2      | s2       | unknown
 ";
-        assert_eq!(status.text(), expected);
-        assert!(!status.is_well());
+        assert_eq!(wide_text(&status), expected);
+        assert!(!is_well(&status));
     }
 
     #[test]
@@ -325,7 +266,7 @@ release  unknown on 127.0.0.2:7000
  datacenter1, rack2:
  up    | 127.0.0.1:7000 | 100.0% | replica     |     +0.0 | h1
 ";
-        assert_eq!(status.narrow_text(50), expected);
+        assert_eq!(narrow_text(&status, 50), expected);
     }
 
     #[test]
@@ -334,8 +275,8 @@ release  unknown on 127.0.0.2:7000
         status.ready = false;
         status.formed = false;
         status.cluster_id = None;
-        status.reason = Some("waiting for 2 seeds".to_owned());
-        let text = status.text();
+        status.reason = "waiting for 2 seeds".to_owned();
+        let text = wide_text(&status);
         assert!(text.contains("starling, not formed yet, epoch 12, id none\n"), "{text}");
         assert!(text.contains("not ready: waiting for 2 seeds\n"), "{text}");
     }

@@ -44,7 +44,7 @@ impl Report for Activity {
     type Query = u32;
 }
 
-/// Asks a member for its release. Every release with reports has this one.
+/// Asks a member for its release.
 pub(in crate::admin) async fn version_of(reports: &Reports, member: &Member) -> Option<String> {
     Some(reports.request::<Activity>(member, &0).await.ok()?.node.version)
 }
@@ -60,7 +60,8 @@ pub(super) struct ActivityReporter {
 impl Reporter<Activity> for ActivityReporter {
     async fn report(&self, age_max_ms: u32) -> Result<Activity, String> {
         let (state, samples) = (&self.state, self.sampler.samples(age_max_ms));
-        let (space, repair) = (state.engine.space().ok(), state.anti_entropy.counters());
+        let (space, repair) =
+            (state.engine.maintenance().space().ok(), state.anti_entropy.counters());
         let node = NodeState {
             version: state.version.to_owned(),
             admin_port: self.admin_port,

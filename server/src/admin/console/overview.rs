@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{MissingNode, Status};
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
@@ -20,8 +21,7 @@ use super::cache::Cached;
 use super::keeper::{KeptQuery, KeptSamples, age_ms};
 use super::sampler::{INTERVAL_MS, SAMPLES_MAX, Sample};
 use super::timeline::{Point, common_end, interval_start, points, sample_time};
-use crate::admin::status::{AdminState, Status};
-use crate::front::MissingNode;
+use crate::admin::status::AdminState;
 use crate::reports::Gathered;
 
 /// An interval is shown this long after its end, when all nodes have taken their samples.

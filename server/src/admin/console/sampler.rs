@@ -119,7 +119,13 @@ impl Sampler {
                 read_latency: totals.read_latency.since(&before.read_latency).sparse(),
                 write_latency: totals.write_latency.since(&before.write_latency).sparse(),
                 hints: self.hints().map(|hints| hints.iter().map(|it| it.pending).sum()),
-                disk_bytes: self.state.engine.space().ok().map(|space| space.used_bytes),
+                disk_bytes: self
+                    .state
+                    .engine
+                    .maintenance()
+                    .space()
+                    .ok()
+                    .map(|space| space.used_bytes),
                 members: self.state.cluster.snapshot().map_or(1, |it| it.value.members.len()),
             };
             before = totals;

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::MissingNode;
 use async_trait::async_trait;
 use axum::Json;
 use axum::extract::State;
@@ -13,7 +14,6 @@ use serde::{Deserialize, Serialize};
 
 use super::cache::Cached;
 use crate::admin::status::AdminState;
-use crate::front::MissingNode;
 use crate::reports::{Report, Reporter};
 
 /// The number of entries that each node contributes.

@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::View;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -14,7 +15,6 @@ use wire::ErrorReply;
 
 use super::cache::Cached;
 use crate::admin::status::AdminState;
-use crate::front::View;
 
 const LIFETIME: Duration = Duration::from_secs(4);
 

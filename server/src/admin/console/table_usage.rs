@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::MissingNode;
 use async_trait::async_trait;
 use axum::Json;
 use axum::extract::State;
@@ -18,7 +19,6 @@ use super::cache::Cached;
 use super::table_scan::{SEEK_WORK, SiblingCounts, count_siblings};
 use crate::admin::status::AdminState;
 use crate::admin::views::measure_table;
-use crate::front::MissingNode;
 use crate::reports::{Report, Reporter};
 
 /// A measurement is reused this long per unit of work and per member. A unit takes about 2 µs, so

@@ -15,17 +15,16 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
-use serde::Deserialize;
+use api::{Export, ExportedPart, FilesRequest};
 use serde_json::{Value, json};
 use shell::Exit;
 use shell::common::clock;
 use shell::common::screen::note;
 use tar::{Builder, EntryType, Header};
-use uuid::Uuid;
 
 use super::super::http::{AdminError, Answer, Connection, retry};
 use super::super::{AdminArgs, ended, warn};
-use super::{FilesRequest, LIMIT};
+use super::LIMIT;
 
 /// How often the lease is renewed. It lasts one minute.
 const RENEW_EVERY: Duration = Duration::from_secs(10);
@@ -38,37 +37,6 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 /// The size of the output buffer.
 const BUFFER_BYTES: usize = 1 << 20;
-
-/// The files that the nodes offer.
-#[derive(Debug, Deserialize)]
-pub(super) struct Export {
-    #[serde(rename = "export")]
-    pub(super) id: String,
-    pub(super) parts: Vec<Part>,
-    pub(super) warnings: Vec<String>,
-    /// Nodes of earlier releases send neither the name nor the id of the cluster.
-    #[serde(default)]
-    pub(super) cluster: String,
-    #[serde(default)]
-    pub(super) cluster_id: Uuid,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Part {
-    pub(super) node: Node,
-    members: Vec<Node>,
-    taken_us: i64,
-    /// The name of its directory.
-    name: String,
-    /// The path within the part and the size of each file.
-    files: Vec<(String, u64)>,
-}
-
-#[derive(Debug, Deserialize)]
-pub(super) struct Node {
-    pub(super) host: Uuid,
-    pub(super) address: String,
-}
 
 /// Reads one file of a part, chunk by chunk.
 struct RemoteFile<'a> {
@@ -88,7 +56,7 @@ struct WatchedOutput {
 }
 
 /// Exports an existing backup, or a new one if the request names no directory.
-pub(super) fn export(admin: &AdminArgs, request: &FilesRequest<'_>) -> Exit {
+pub(super) fn export(admin: &AdminArgs, request: &FilesRequest) -> Exit {
     if io::stdout().is_terminal() {
         note("the backup is a tar archive: redirect standard output to a file or a program");
         return Exit::Usage;
@@ -100,8 +68,8 @@ pub(super) fn export(admin: &AdminArgs, request: &FilesRequest<'_>) -> Exit {
     };
     warn(&export.warnings);
     let export = Arc::new(export);
-    let Err(error) = export.write_to_stdout(admin) else {
-        export.report_success(admin);
+    let Err(error) = write_to_stdout(&export, admin) else {
+        report_success(&export, admin);
         let files = export.parts.iter().flat_map(|part| &part.files);
         let (nodes, bytes) = (export.parts.len(), files.map(|(_, bytes)| bytes).sum::<u64>());
         let summary = format!("wrote {bytes} bytes from {nodes} node(s)");
@@ -145,74 +113,77 @@ fn write_watched(
     }
 }
 
-impl Export {
-    /// When the first node took its snapshot.
-    pub(super) fn taken_us(&self) -> i64 {
-        self.parts.iter().map(|part| part.taken_us).min().unwrap_or(0)
-    }
+/// When the first node took its snapshot.
+pub(super) fn taken_us(export: &Export) -> i64 {
+    export.parts.iter().map(|part| part.taken_us).min().unwrap_or(0)
+}
 
-    /// The number of members at the time of the backup.
-    pub(super) fn member_count(&self) -> usize {
-        self.parts.iter().map(|part| part.members.len()).max().unwrap_or(0)
-    }
+/// The number of members at the time of the backup.
+pub(super) fn member_count(export: &Export) -> usize {
+    export.parts.iter().map(|part| part.members.len()).max().unwrap_or(0)
+}
 
-    /// The body of the requests that concern the leases.
-    fn lease(&self) -> Value {
-        let hosts: Vec<_> = self.parts.iter().map(|part| part.node.host).collect();
-        json!({ "export": self.id, "hosts": hosts })
-    }
+/// The body of the requests that concern the leases.
+fn lease(export: &Export) -> Value {
+    let hosts: Vec<_> = export.parts.iter().map(|part| &part.node.host).collect();
+    json!({ "export": export.export, "hosts": hosts })
+}
 
-    /// Ends the leases. If this fails, they expire.
-    pub(super) fn release(&self, admin: &AdminArgs) {
-        let _ = Answer::post(admin, "/api/backup/export/release", &self.lease());
-    }
+/// Ends the leases. If this fails, they expire.
+pub(super) fn release(export: &Export, admin: &AdminArgs) {
+    let _ = Answer::post(admin, "/api/backup/export/release", &lease(export));
+}
 
-    /// Reports a backup of all members for the nodes' metrics. Earlier releases refuse this.
-    pub(super) fn report_success(&self, admin: &AdminArgs) {
-        if self.parts.len() >= self.member_count() {
-            let success = json!({ "taken_us": self.taken_us() });
-            let _ = Answer::post(admin, "/api/backup/export/succeeded", &success);
+/// Reports a backup of all members for the nodes' metrics. Earlier releases refuse this.
+pub(super) fn report_success(export: &Export, admin: &AdminArgs) {
+    if export.parts.len() >= member_count(export) {
+        let success = json!({ "taken_us": taken_us(export) });
+        let _ = Answer::post(admin, "/api/backup/export/succeeded", &success);
+    }
+}
+
+/// Writes the archive, and holds the lease meanwhile.
+fn write_to_stdout(export: &Arc<Export>, admin: &AdminArgs) -> io::Result<()> {
+    let lease = &lease(export);
+    // A lease that is lost fails the next read.
+    let renew = || drop(Answer::post(admin, "/api/backup/export/renew", lease));
+    let shared = Arc::clone(export);
+    let reader = admin.clone();
+    let work = move |output| write_synced(&shared, &reader, output);
+    let stdout = io::stdout().as_fd().try_clone_to_owned();
+    let outcome =
+        stdout.and_then(|it| write_watched(it.into(), work, renew, RENEW_EVERY, STALL_MAX));
+    release(export, admin);
+    outcome
+}
+
+fn write_synced(export: &Export, admin: &AdminArgs, output: WatchedOutput) -> io::Result<()> {
+    let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, output);
+    write_archive(export, &Connection::new(admin).map_err(io::Error::other)?, &mut buffered)?;
+    buffered.flush()?;
+    let file = &buffered.get_ref().file;
+    if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
+}
+
+fn write_archive(
+    export: &Export,
+    connection: &Connection,
+    output: &mut dyn Write,
+) -> io::Result<()> {
+    // A builder writes the end marker when it is dropped, even after an error.
+    let mut archive = ManuallyDrop::new(Builder::new(output));
+    for part in &export.parts {
+        let mut directory = header(part, EntryType::Directory, 0o700, 0);
+        archive.append_data(&mut directory, &part.name, io::empty())?;
+        for (file, (name, bytes)) in part.files.iter().enumerate() {
+            let request = json!({ "export": export.export, "host": part.node.host, "file": file });
+            let (bytes, chunk) = (*bytes, Cursor::default());
+            let content = RemoteFile { connection, request, bytes, offset: 0, chunk };
+            let mut header = header(part, EntryType::Regular, 0o600, bytes);
+            archive.append_data(&mut header, format!("{}/{name}", part.name), content)?;
         }
     }
-
-    /// Writes the archive, and holds the lease meanwhile.
-    fn write_to_stdout(self: &Arc<Self>, admin: &AdminArgs) -> io::Result<()> {
-        let lease = &self.lease();
-        // A lease that is lost fails the next read.
-        let renew = || drop(Answer::post(admin, "/api/backup/export/renew", lease));
-        let (export, reader) = (Arc::clone(self), admin.clone());
-        let work = move |output| export.write_synced(&reader, output);
-        let stdout = io::stdout().as_fd().try_clone_to_owned();
-        let outcome =
-            stdout.and_then(|it| write_watched(it.into(), work, renew, RENEW_EVERY, STALL_MAX));
-        self.release(admin);
-        outcome
-    }
-
-    fn write_synced(&self, admin: &AdminArgs, output: WatchedOutput) -> io::Result<()> {
-        let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, output);
-        self.write(&Connection::new(admin).map_err(io::Error::other)?, &mut buffered)?;
-        buffered.flush()?;
-        let file = &buffered.get_ref().file;
-        if file.metadata()?.is_file() { file.sync_all() } else { Ok(()) }
-    }
-
-    fn write(&self, connection: &Connection, output: &mut dyn Write) -> io::Result<()> {
-        // A builder writes the end marker when it is dropped, even after an error.
-        let mut archive = ManuallyDrop::new(Builder::new(output));
-        for part in &self.parts {
-            let mut directory = part.header(EntryType::Directory, 0o700, 0);
-            archive.append_data(&mut directory, &part.name, io::empty())?;
-            for (file, (name, bytes)) in part.files.iter().enumerate() {
-                let request = json!({ "export": self.id, "host": part.node.host, "file": file });
-                let (bytes, chunk) = (*bytes, Cursor::default());
-                let content = RemoteFile { connection, request, bytes, offset: 0, chunk };
-                let mut header = part.header(EntryType::Regular, 0o600, bytes);
-                archive.append_data(&mut header, format!("{}/{name}", part.name), content)?;
-            }
-        }
-        archive.finish()
-    }
+    archive.finish()
 }
 
 impl Write for WatchedOutput {
@@ -227,17 +198,15 @@ impl Write for WatchedOutput {
     }
 }
 
-impl Part {
-    fn header(&self, kind: EntryType, mode: u32, bytes: u64) -> Header {
-        let mut header = Header::new_gnu();
-        header.set_entry_type(kind);
-        header.set_mode(mode);
-        header.set_uid(0);
-        header.set_gid(0);
-        header.set_size(bytes);
-        header.set_mtime(u64::try_from(self.taken_us / 1_000_000).unwrap_or(0));
-        header
-    }
+fn header(part: &ExportedPart, kind: EntryType, mode: u32, bytes: u64) -> Header {
+    let mut header = Header::new_gnu();
+    header.set_entry_type(kind);
+    header.set_mode(mode);
+    header.set_uid(0);
+    header.set_gid(0);
+    header.set_size(bytes);
+    header.set_mtime(u64::try_from(part.taken_us / 1_000_000).unwrap_or(0));
+    header
 }
 
 impl Read for RemoteFile<'_> {

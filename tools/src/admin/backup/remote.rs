@@ -1,6 +1,7 @@
 //! `starling backup --to URL`: takes, lists, verifies and deletes the backups in an object store.
 //! Only taking one needs a cluster.
 
+use api::FilesRequest;
 use backup_store::{Backup, Keep, Listing, Location, Pruned, Repository, RepositoryError};
 use serde_json::json;
 use shell::Exit;
@@ -10,9 +11,9 @@ use shell::common::screen::{data, note};
 
 use super::super::http::AdminError;
 use super::super::throttle::Throttle;
+use super::BackupArgs;
 use super::stored::time_text;
 use super::upload::upload;
-use super::{BackupArgs, FilesRequest};
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]

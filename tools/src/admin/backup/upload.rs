@@ -10,18 +10,19 @@
 use std::thread;
 use std::time::Duration;
 
-use backup_store::{Backup, Object, Part, Repository, UploadProgress};
+use api::{Export, ExportedPart, FilesRequest};
+use backup_store::{Backup, Part, Repository, UploadState};
 use chrono::DateTime;
-use serde::Deserialize;
 use serde_json::json;
 use shell::common::screen::note;
+use uuid::Uuid;
 
 use super::super::http::{AdminError, Answer, retry};
 use super::super::throttle::Throttle;
 use super::super::{AdminArgs, warn};
-use super::export::Export;
+use super::LIMIT;
+use super::export::{member_count, release, report_success, taken_us};
 use super::remote::RemoteError;
-use super::{FilesRequest, LIMIT};
 
 /// The first and the longest pause between two polls.
 const POLL_PAUSE: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
@@ -42,18 +43,11 @@ pub(super) struct UploadArgs {
     node_credentials: bool,
 }
 
-/// The state of one node's upload.
-#[derive(Debug, Deserialize)]
-struct UploadState {
-    progress: UploadProgress,
-    index: Option<Object>,
-}
-
 /// Takes a backup into the repository, and returns its record.
 pub(super) fn upload(
     admin: &AdminArgs,
     args: &UploadArgs,
-    request: &FilesRequest<'_>,
+    request: &FilesRequest,
     repository: &Repository,
 ) -> Result<Backup, RemoteError> {
     let lock = repository.lock_for_backup(|| note("waiting for the deletion of other backups"))?;
@@ -61,18 +55,18 @@ pub(super) fn upload(
     let (export, _): (Export, _) = answer.read_as()?;
     warn(&export.warnings);
     let parts = start(admin, args, &export, repository).and_then(|()| wait(admin, &export));
-    export.release(admin);
-    let taken = DateTime::from_timestamp_micros(export.taken_us()).unwrap_or_default();
+    release(&export, admin);
+    let taken = DateTime::from_timestamp_micros(taken_us(&export)).unwrap_or_default();
     let backup = Backup {
-        name: format!("{}-{:.6}", taken.format("%Y%m%dT%H%M%SZ"), export.id),
+        name: format!("{}-{}", taken.format("%Y%m%dT%H%M%SZ"), &export.export.to_string()[..6]),
         cluster: export.cluster.clone(),
         cluster_id: export.cluster_id,
-        taken_us: export.taken_us(),
-        members: export.member_count(),
+        taken_us: taken_us(&export),
+        members: member_count(&export),
         parts: parts.map_err(RemoteError::Interrupted)?,
     };
     repository.complete(&backup, lock)?;
-    export.report_success(admin);
+    report_success(&export, admin);
     Ok(backup)
 }
 
@@ -82,9 +76,9 @@ fn start(
     export: &Export,
     repository: &Repository,
 ) -> Result<(), AdminError> {
-    let hosts: Vec<_> = export.parts.iter().map(|part| part.node.host.to_string()).collect();
+    let hosts: Vec<_> = export.parts.iter().map(|part| part.node.host.as_str()).collect();
     let mut query = vec![
-        ("export", export.id.clone()),
+        ("export", export.export.to_string()),
         ("hosts", hosts.join(",")),
         ("url", repository.location().to_string()),
     ];
@@ -97,26 +91,34 @@ fn start(
 /// Waits until all nodes have uploaded their parts. A node that has finished may then restart.
 fn wait(admin: &AdminArgs, export: &Export) -> Result<Vec<Part>, AdminError> {
     let (mut pace, mut pause) = (Throttle::new(), POLL_PAUSE.0);
-    let (mut running, mut parts): (Vec<_>, Vec<Part>) = (export.parts.iter().collect(), Vec::new());
+    let mut running = Vec::new();
+    for ExportedPart { node, .. } in &export.parts {
+        let host = Uuid::parse_str(&node.host).map_err(|error| AdminError::Malformed {
+            node: node.address.clone(),
+            why: error.to_string(),
+        })?;
+        running.push((host, &node.address));
+    }
+    let mut parts: Vec<Part> = Vec::new();
     while !running.is_empty() {
         thread::sleep(pause);
         pause = (pause * 2).min(POLL_PAUSE.1);
-        let hosts: Vec<_> = running.iter().map(|part| part.node.host).collect();
-        let lease = json!({ "export": export.id, "hosts": hosts });
+        let hosts: Vec<_> = running.iter().map(|(host, _)| host).collect();
+        let lease = json!({ "export": export.export, "hosts": hosts });
         let poll = || Answer::post(admin, "/api/backup/export/progress", &lease);
         let (states, _): (Vec<UploadState>, _) = retry(PATIENCE, poll)?.read_as()?;
         let mut sent: u64 = parts.iter().map(|part| part.uploaded_bytes).sum();
-        for (part, UploadState { progress, index }) in running.iter().zip(states) {
+        for (&(host, address), UploadState { progress, index }) in running.iter().zip(states) {
             sent += progress.sent_bytes;
             parts.extend(index.map(|index| Part {
-                host: part.node.host,
-                node: part.node.address.clone(),
+                host,
+                node: address.clone(),
                 index,
                 bytes: progress.done_bytes,
                 uploaded_bytes: progress.sent_bytes,
             }));
         }
-        running.retain(|part| parts.iter().all(|done| done.host != part.node.host));
+        running.retain(|(host, _)| parts.iter().all(|done| done.host != *host));
         pace.tell(|| format!("{} MiB uploaded; {} node(s) left", sent >> 20, running.len()));
     }
     Ok(parts)

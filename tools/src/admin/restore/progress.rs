@@ -1,18 +1,19 @@
 //! The progress file from which an interrupted restore resumes.
 
 use std::path::Path;
-use std::{fs, io};
 
+use api::RestoreTarget;
 use serde::{Deserialize, Serialize};
+use shell::common::state_file::StateFile;
 
-use super::{StoredPiece, Target};
+use super::StoredPiece;
 
 /// The contents of the progress file next to the backup.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) backup: String,
     pub(super) cluster: Option<String>,
-    pub(super) tables: Vec<Target>,
+    pub(super) tables: Vec<RestoreTarget>,
     /// How many rows of each table have been restored. The last table may be incomplete.
     pub(super) rows: Vec<u64>,
     /// The position at which the last table continues.
@@ -23,14 +24,7 @@ pub(super) struct Progress {
 
 impl Progress {
     pub(super) fn read(path: &Path) -> Option<Self> {
-        serde_json::from_slice(&shell::common::json_file::read(path).ok()?).ok()
-    }
-
-    /// Writes a temporary file and renames it, so that readers never see a partial file.
-    pub(super) fn write(&self, path: &Path) -> io::Result<()> {
-        let aside = path.with_extension("new");
-        fs::write(&aside, serde_json::to_vec(self)?)?;
-        fs::rename(aside, path)
+        StateFile::at(path).load().ok()?
     }
 
     /// Whether both describe the same cluster and target tables, with no TRUNCATE in between.
@@ -58,10 +52,10 @@ impl Progress {
 mod tests {
     use super::*;
 
-    fn target(name: &str) -> Target {
+    fn target(name: &str) -> RestoreTarget {
         let (keyspace, name) = ("app".to_owned(), name.to_owned());
         let into = format!("app.{name}");
-        Target { keyspace, name, into, table: 1, epoch: 0, lives_on: false, columns: None }
+        RestoreTarget { keyspace, name, into, table: 1, epoch: 0, lives_on: false, columns: None }
     }
 
     #[test]
@@ -92,12 +86,12 @@ mod tests {
             from: Some(vec![0, 255]),
             remote: None,
         };
-        progress.write(&path).unwrap();
+        StateFile::at(&path).store(&progress).unwrap();
         assert_eq!(Progress::read(&path), Some(progress.clone()));
         let mut emptied = progress.clone();
         emptied.tables[0].epoch = 1;
         assert!(progress.is_of(&progress) && !progress.is_of(&emptied));
-        fs::write(&path, "{").unwrap();
+        std::fs::write(&path, "{").unwrap();
         assert_eq!(Progress::read(&path), None);
     }
 }

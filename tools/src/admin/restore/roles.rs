@@ -1,18 +1,11 @@
 //! `starling restore --roles`: has the node create the roles of a backup.
 
-use serde::Deserialize;
+use api::RolesReport;
 use shell::common::screen::note;
 
 use super::super::http::Answer;
 use super::super::warn;
 use super::{RestoreArgs, RestoreError, StoredRows};
-
-/// The node's response.
-#[derive(Debug, Deserialize)]
-struct RolesReport {
-    roles: Vec<String>,
-    warnings: Vec<String>,
-}
 
 impl RestoreArgs {
     /// Reads the roles if they are to be restored, and checks that the cluster can have roles.

@@ -1,0 +1,27 @@
+//! The JSON bodies of the admin port that both the server and the commands use.
+//!
+//! Programs rely on the names and the order of the fields. A command may contact a node of another
+//! release, so responses tolerate unknown fields, and a new field needs `#[serde(default)]`.
+
+mod backup;
+mod hints;
+mod members;
+mod repair;
+mod restore;
+mod secure;
+mod sessions;
+mod status;
+mod view;
+
+pub use backup::{
+    BackupRequest, Copied, Export, ExportedPart, FilesRequest, FoundPart, FoundParts, NodeName,
+    StoredPart, TakenBackup,
+};
+pub use hints::{ClusterHints, HintTarget, Hints, HintsResponse};
+pub use members::{MemberPlan, MemberRequest, MembershipPlan, ReformSeeds, ReplaceSeed};
+pub use repair::{PeerRound, RepairStatus, Round, RoundRequest, RoundStarted};
+pub use restore::{RestoreTarget, RestoreTargets, RolesReport};
+pub use secure::{MemberSecurity, SecurityOverview};
+pub use sessions::{Cancelled, EndedSessions};
+pub use status::{MemberStatus, Ring, RingPartition, Status};
+pub use view::{MissingNode, View, ViewList, ViewSummary};

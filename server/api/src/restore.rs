@@ -1,0 +1,45 @@
+//! `/api/restore/…`. The progress file of a restore stores [`RestoreTarget`] too.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+/// The response of `/api/restore/tables`.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RestoreTargets {
+    /// The id of the target cluster.
+    pub cluster_id: Option<String>,
+    /// The selected tables.
+    pub tables: Vec<RestoreTarget>,
+    /// What the operator should know before the rows are sent.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+}
+
+/// A table in the backup, and the target table for its rows.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreTarget {
+    /// The keyspace in the backup.
+    pub keyspace: String,
+    /// The table in the backup.
+    pub name: String,
+    /// The qualified name of the target table.
+    pub into: String,
+    /// The id of the target table.
+    pub table: u32,
+    /// The table epoch of the target table.
+    pub epoch: u32,
+    /// Whether the target is the table that was backed up, neither dropped nor truncated since.
+    pub lives_on: bool,
+    /// The column ids with which the sender must renumber the rows, if the target has other ids.
+    pub columns: Option<BTreeMap<u32, u32>>,
+}
+
+/// The result of restoring roles.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolesReport {
+    /// The roles that were created.
+    pub roles: Vec<String>,
+    /// What was left out.
+    pub warnings: Vec<String>,
+}
