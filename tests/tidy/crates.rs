@@ -15,16 +15,33 @@ const OURS: &[(&str, &[&str])] = &[
     ("cql/plan", &["repair", "ring", "schema", "sql", "types", "wire"]),
     ("security", &[]),
     ("backup-store", &[]),
+    ("server/api", &[]),
     (
         "server",
-        &["plan", "repair", "backup-store", "ring", "schema", "security", "sql", "types", "wire"],
+        &[
+            "api",
+            "backup-store",
+            "plan",
+            "repair",
+            "ring",
+            "schema",
+            "security",
+            "sql",
+            "types",
+            "wire",
+        ],
     ),
     ("driver", &["types"]),
-    ("shell", &["driver", "backup-store", "security", "sql", "types"]),
-    ("starling", &["schema", "security", "server", "shell"]),
-    ("tests", &["driver", "repair", "ring", "security", "sql", "types", "wire"]),
+    ("shell", &["api", "driver", "security", "sql", "types"]),
+    ("tools", &["api", "backup-store", "driver", "security", "shell", "sql", "types"]),
+    ("starling", &["schema", "server", "shell", "tools"]),
+    ("tests/harness", &["driver", "ring", "security", "sql", "types"]),
+    (
+        "tests",
+        &["driver", "harness", "repair", "ring", "schema", "security", "sql", "types", "wire"],
+    ),
     ("tests/driver-api", &["driver"]),
-    ("tests/sim", &["ring", "schema", "security", "server", "tests", "types"]),
+    ("tests/sim", &["harness", "ring", "schema", "security", "server", "types"]),
 ];
 
 /// Third-party crates that only the listed crates may depend on.
@@ -33,12 +50,27 @@ const THEIRS: &[(&str, &[&str])] = &[
     ("rocksdb", &["server"]),
     ("chitchat", &["server"]),
     ("object_store", &["backup-store"]),
-    ("scylla", &["driver", "tests"]),
-    ("tokio", &["server", "driver", "backup-store", "shell", "starling", "tests", "tests/sim"]),
+    ("scylla", &["driver", "tests", "tests/harness"]),
+    (
+        "tokio",
+        &[
+            "server",
+            "driver",
+            "backup-store",
+            "shell",
+            "tools",
+            "starling",
+            "tests",
+            "tests/harness",
+            "tests/sim",
+        ],
+    ),
     ("turmoil", &["tests/sim"]),
     ("rand", &["server"]),
+    // Applications that use the driver get the locks of `std`.
+    ("parking_lot", &["server", "shell", "tools", "tests", "tests/harness", "tests/sim"]),
     ("tracing", &["server", "starling"]),
-    ("anyhow", &["server", "shell", "starling", "tests", "tests/sim"]),
+    ("anyhow", &["server", "starling", "tests", "tests/harness", "tests/sim"]),
 ];
 
 /// A manifest.

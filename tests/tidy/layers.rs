@@ -1,4 +1,4 @@
-//! Checks the layering of the server's top-level modules.
+//! Checks the layering of the top-level modules of the shell and of the server:
 //!
 //! ```text
 //! node                              wires everything together
@@ -26,6 +26,7 @@ const BASE: &[&str] = &[
     "memory",
     "network",
     "outbox",
+    "pacer",
     "row_list",
     "trace",
 ];
@@ -67,10 +68,26 @@ const LAYERS: &[(&str, &[&str])] = &[
 /// These modules may import every layer.
 const WIRING: &[&str] = &["lib", "node"];
 
-/// Returns the top-level module of a file in `server/src`.
+/// The shell's modules. Each imports only those after it.
+const SHELL: &[&str] = &[
+    "lib",
+    "playground",
+    "repl",
+    "execute",
+    "input",
+    "complete",
+    "help",
+    "command",
+    "copy",
+    "catalog",
+    "causal",
+    "caret",
+    "common",
+];
+
+/// Returns the top-level module of a file in `server/src` or `shell/src`.
 fn layer(source: &Source) -> String {
-    let below = source.path.strip_prefix("server/src").expect("it was found there");
-    let first = below.components().next().expect("a file has a name");
+    let first = source.path.components().nth(2).expect("the file is in src");
     first.as_os_str().to_string_lossy().trim_end_matches(".rs").to_owned()
 }
 
@@ -123,10 +140,9 @@ fn may_import(from: &str, path: &str) -> bool {
         || row.is_some_and(|(_, layers)| layers.contains(&to))
 }
 
-#[test]
-fn imports_inside_the_server_run_one_way() {
+fn check_imports(folder: &str, may_import: impl Fn(&str, &str) -> bool) {
     let mut findings = Vec::new();
-    for source in rust_files(&["server/src"]).iter().filter(|source| !source.is_test()) {
+    for source in rust_files(&[folder]).iter().filter(|source| !source.is_test()) {
         let from = layer(source);
         let code = source.program().map(|(_, line)| line).collect::<Vec<_>>().join("\n");
         for (at, path) in
@@ -138,6 +154,23 @@ fn imports_inside_the_server_run_one_way() {
         }
     }
     assert_none(&findings);
+}
+
+#[test]
+fn imports_inside_the_server_run_one_way() {
+    check_imports("server/src", may_import);
+}
+
+#[test]
+fn imports_inside_the_shell_run_one_way() {
+    let place = |path: &str| SHELL.iter().position(|it| path.split("::").next() == Some(it));
+    check_imports("shell/src", |from, path| {
+        // The playground opens a shell, whose `\node` commands control its nodes.
+        let controls_nodes = from == "execute" && path.starts_with("playground::control::");
+        controls_nodes
+            || path == "Exit"
+            || place(from).is_some_and(|from| Some(from) <= place(path))
+    });
 }
 
 #[test]

@@ -25,12 +25,25 @@ const CRATES: &[&str] = &[
     "security",
     "backup-store",
     "server",
+    "server/api",
     "driver",
     "shell",
+    "tools",
     "starling",
     "tests",
     "tests/driver-api",
+    "tests/harness",
     "tests/sim",
+];
+
+/// The pages at the root of the repository.
+const ROOT_PAGES: [&str; 6] = [
+    "README.md",
+    "ARCHITECTURE.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    "DIFFERENCES.md",
+    "SECURITY.md",
 ];
 
 /// A file of the repository and its text.
@@ -73,6 +86,7 @@ fn files(folders: &[&str]) -> Vec<PathBuf> {
         collect(&repository().join(folder), &mut found);
     }
     found.sort();
+    found.dedup();
     found
 }
 

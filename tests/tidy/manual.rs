@@ -6,7 +6,7 @@ use anyhow::Result;
 use harness::manual::examples;
 use harness::place::repository;
 
-use super::{Source, assert_none};
+use super::{ROOT_PAGES, Source, assert_none};
 
 #[test]
 fn the_index_lists_every_page() -> Result<()> {
@@ -49,9 +49,8 @@ fn a_test_runs_every_example() -> Result<()> {
 
 #[test]
 fn links_to_sections_lead_to_headings() -> Result<()> {
-    let outside = ["README.md", "ARCHITECTURE.md", "DIFFERENCES.md", "CONTRIBUTING.md"];
     let mut broken = Vec::new();
-    for page in outside.map(str::to_owned).into_iter().chain(examples::pages()?) {
+    for page in ROOT_PAGES.map(str::to_owned).into_iter().chain(examples::pages()?) {
         let page = Path::new(&page);
         let text = Source::read(page).text;
         let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());

@@ -13,6 +13,7 @@ const PURE_CRATES: &[&str] = &[
     "cql/sql/src",
     "cql/schema/src",
     "cql/plan/src",
+    "server/api/src",
 ];
 /// The server's pure module. Only its submodules named `drive` have side effects.
 const PURE_MODULE: &str = "server/src/coord";
@@ -32,6 +33,7 @@ const BANNED: &[&str] = &[
     "UdpSocket",
     "tokio::",
     "rand::",
+    "fastrand::",
     "println!",
 ];
 /// Also banned in pure crates, where `now` is a number of microseconds.

@@ -2,7 +2,7 @@
 
 use harness::place::repository;
 
-use super::{CRATES, Source, assert_none, files, has_extension, read, rust_files};
+use super::{CRATES, ROOT_PAGES, Source, assert_none, files, has_extension, read, rust_files};
 
 #[test]
 fn every_module_says_what_it_is() {
@@ -20,11 +20,9 @@ fn every_module_says_what_it_is() {
 
 /// The pages of the manual.
 fn pages() -> Vec<Source> {
-    let outside =
-        ["README.md", "ARCHITECTURE.md", "DIFFERENCES.md", "CONTRIBUTING.md", "SECURITY.md"];
     let folders = files(&["docs", "tests/sim"]);
     let pages = folders.into_iter().filter(|path| has_extension(path, "md")).map(read);
-    outside.iter().map(|path| Source::read(path.as_ref())).chain(pages).collect()
+    ROOT_PAGES.iter().map(|path| Source::read(path.as_ref())).chain(pages).collect()
 }
 
 /// The lines of prose: neither code nor tables.
