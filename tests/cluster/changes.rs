@@ -35,7 +35,6 @@ fn follow(client: &mut Client, table: &str) -> Result<Consumer> {
 fn each_kind_of_write_is_an_event_and_a_wrong_position_is_an_error() -> Result<()> {
     let tables = MODES.map(table);
     let cluster = Cluster::builder("changes").start_app(&tables.each_ref().map(String::as_str))?;
-    cluster.wait_alive()?;
     cluster.define(&["CREATE TABLE app.hits (k int PRIMARY KEY, n counter) WITH cdc = true"])?;
     // One node returns the positions and coordinates the writes. Another one serves the events.
     let [mut writer, mut reader, _] = cluster.clients()?;

@@ -119,9 +119,8 @@ async fn the_scylla_driver_pages_through_a_partition() -> Result<()> {
         .await?;
     let insert = "INSERT INTO app.lines (day, at, body) VALUES ('monday', ?, ?)";
     let insert = prepare(&session, insert, Consistency::Quorum).await?;
-    for at in 0..1_000 {
-        session.execute_unpaged(&insert, (at, format!("line {at}"))).await?;
-    }
+    let write = |at| session.execute_unpaged(&insert, (at, format!("line {at}")));
+    futures::future::try_join_all((0..1_000).map(write)).await?;
     let select = "SELECT at, body FROM app.lines WHERE day = ?";
     let mut select = prepare(&session, select, Consistency::Quorum).await?;
     select.set_page_size(100);
@@ -370,8 +369,7 @@ fn the_python_driver_passes_the_same_checks() -> Result<()> {
 fn models_of_the_python_driver_are_saved_and_counted_on_merge_tables() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let builder = Cluster::builder("python-merge").set("tables.default_conflict=merge");
-    // A write skips a replica that does not respond within a tenth of this timeout.
-    let cluster = builder.set("timeouts.write=20s").start()?;
+    let cluster = builder.start()?;
     let arguments = [cluster.addresses()[0].to_string()];
     let found = driver.run("saves.py", &arguments, Duration::from_mins(2))?;
     let wanted = serde_json::json!({

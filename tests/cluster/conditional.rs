@@ -32,7 +32,6 @@ fn start(builder: Builder, modes: &[&str], tables: &[&str]) -> Result<Cluster> {
         let statements: Vec<_> = [&keyspace].into_iter().chain(&tables).map(|it| &**it).collect();
         cluster.define(&statements)?;
     }
-    cluster.wait_alive()?;
     Ok(cluster)
 }
 

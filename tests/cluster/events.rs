@@ -78,10 +78,8 @@ fn every_node_sends_a_schema_event_only_after_applying_the_change() -> Result<()
 
 #[test]
 fn events_announce_when_a_node_joins_goes_down_or_comes_up() -> Result<()> {
-    let builder = Cluster::builder("events-nodes").seeds(1).set("cluster.nodes_min=2");
-    let mut cluster = builder.listed(log::PEER_LOSS).build()?;
-    (0..2).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let builder = Cluster::builder("events-nodes").seeds(1);
+    let mut cluster = builder.listed(log::PEER_LOSS).start_first(2)?;
     let mut listeners = listeners(&cluster, &["TOPOLOGY_CHANGE", "STATUS_CHANGE"])?;
     let third = cluster.nodes()[2].address();
     cluster.node(2).start()?;

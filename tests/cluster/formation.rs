@@ -5,14 +5,10 @@ mod lost_seed;
 mod refused;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::{Cluster, Consistency, Node, admin};
 use uuid::Uuid;
-
-/// Target time for five nodes to form a ring. A busy machine gets three times that.
-const FORMED: Duration = Duration::from_secs(10);
 
 /// The tokens of each host, as a node reports them to drivers.
 type Tokens = BTreeMap<Uuid, BTreeSet<String>>;

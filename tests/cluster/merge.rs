@@ -21,7 +21,6 @@ const KEYSPACE: &str = "CREATE KEYSPACE app WITH replication = \
 fn start<const N: usize>(builder: Builder, tables: &[&str]) -> Result<(Cluster, [Client; N])> {
     let cluster = builder.nodes(N).start()?;
     cluster.define(&[&[KEYSPACE], tables].concat())?;
-    cluster.wait_alive()?;
     let clients = cluster.nodes().iter().map(Node::client).collect::<Result<Vec<_>>>()?;
     Ok((cluster, clients.try_into().ok().context("one client per node")?))
 }

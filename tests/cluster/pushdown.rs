@@ -7,20 +7,23 @@ const ROWS: usize = 4_000;
 const PARTITIONS: usize = 200;
 const MODES: [&str; 3] = ["lww", "siblings", "merge"];
 
-/// Creates a table in which row `i` has `n = i`, a text of `bytes`, and a set.
+/// Creates a table in which row `i` has `n = i`, a text of `bytes`, and a set. It has no
+/// speculative retry, which would fetch a whole page instead of a count.
 fn fill(cluster: &Cluster, mode: &str, rows: usize, bytes: usize) -> Result<()> {
     cluster.define(&[&format!(
         "CREATE TABLE app.{mode} (p int, c int, n int, v text, s set<int>, PRIMARY KEY (p, c)) \
-         WITH conflict = '{mode}'"
+         WITH conflict = '{mode}' AND speculative_retry = 'NONE'"
     )])?;
     let (mut client, v) = (cluster.nodes()[0].client()?, "v".repeat(bytes));
-    (0..PARTITIONS.min(rows)).try_for_each(|p| {
+    (0..PARTITIONS.min(rows)).step_by(10).try_for_each(|first| {
         let insert = |i| {
+            let p = i % PARTITIONS;
             format!(
                 "INSERT INTO app.{mode} (p, c, n, v, s) VALUES ({p}, {i}, {i}, '{v}', {{1, 2}});"
             )
         };
-        let inserts: String = (p..rows).step_by(PARTITIONS).map(insert).collect();
+        let numbers = (first..first + 10).flat_map(|p| (p..rows).step_by(PARTITIONS));
+        let inserts: String = numbers.map(insert).collect();
         client.run_at(&format!("BEGIN UNLOGGED BATCH {inserts} APPLY BATCH"), Consistency::All)
     })
 }
@@ -34,11 +37,11 @@ fn expect(client: &mut Client, select: &str, level: Consistency, wanted: &[&str]
 
 #[test]
 fn counts_and_filters_send_a_tenth_of_the_bytes_of_a_scan() -> Result<()> {
-    let builder = Cluster::builder("pushdown-bytes").nodes(5).set("timeouts.write=20s");
+    let builder = Cluster::builder("pushdown-bytes").without_anti_entropy().nodes(5);
     let cluster = builder.behind_proxies().start_app(&[])?;
     fill(&cluster, "lww", ROWS, 1_000)?;
     let mut client = cluster.nodes()[0].client()?;
-    // Other traffic only adds to the bytes.
+    // Gossip only adds to the bytes.
     let mut bytes_of = |select: &str, wanted: &str| {
         (0..3).try_fold(u64::MAX, |least, _| {
             let before = cluster.links().bytes();
@@ -57,8 +60,7 @@ fn counts_and_filters_send_a_tenth_of_the_bytes_of_a_scan() -> Result<()> {
 #[test]
 fn a_stale_replica_does_not_decide_which_rows_match() -> Result<()> {
     let builder = Cluster::builder("pushdown-stale").nodes(4).listed(log::PEER_LOSS);
-    let builder = builder.set("testing.forget_hints=true").listed(&["testing.forget_hints"]);
-    let mut cluster = builder.set("repair.interval=1h").start_app(&[])?;
+    let mut cluster = builder.keeping_replicas_stale().start_app(&[])?;
     MODES.iter().try_for_each(|mode| fill(&cluster, mode, 40, 1))?;
     cluster.node(3).kill()?;
     cluster.wait_alive()?;

@@ -1,9 +1,12 @@
 //! Rows survive a kill of all nodes, and a round trip through COPY. The program `long` has the
-//! same tests under load.
+//! same tests under load. A data directory serves one process at a time.
 
-use anyhow::Result;
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::READY_LIMIT;
 use harness::commands::succeed_on;
-use harness::{Cluster, log, place};
+use harness::{Cluster, log, place, wait};
 
 #[test]
 fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<()> {
@@ -22,5 +25,22 @@ fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<
     cluster.wait_alive()?;
     succeed_on(second, &["shell", "-e", &format!("COPY app.t TO '{}'", export.display())])?;
     assert_eq!(std::fs::read_to_string(export)?.lines().collect::<Vec<_>>(), rows);
+    cluster.finish()
+}
+
+#[test]
+fn a_second_process_on_a_data_directory_reports_the_lock_holder() -> Result<()> {
+    let mut cluster = Cluster::builder("held").nodes(1).seeds(0).start()?;
+    let node = cluster.node(0);
+    let mut second = Command::new(place::binary()?);
+    second.arg("serve").arg("--data-dir").arg(node.data_dir());
+    second.arg("--listen").arg(node.address().to_string());
+    let outcome = wait::run(&mut second, READY_LIMIT)?;
+    assert_eq!(outcome.status.code(), Some(1), "{}", outcome.stderr);
+    let holder = node.process_id()?.to_string();
+    let last = outcome.stderr.lines().last().context("stderr is empty")?;
+    ensure!(last.contains(&holder), "it does not name process {holder}: {last}");
+    ensure!(last.contains(&node.data_dir().display().to_string()), "no directory in: {last}");
+    cluster.node(0).wait_ready(READY_LIMIT)?;
     cluster.finish()
 }

@@ -23,7 +23,7 @@ fn send_all(client: &mut Client, statement: &str, level: Consistency, count: i16
 fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> Result<()> {
     let table =
         "CREATE TABLE app.t (p int, n int, c int, PRIMARY KEY (p, n)) WITH conflict = 'lww'";
-    // With the default timeout, a slow machine refuses the scans that wait for memory.
+    // The scans wait for memory for as long as the test runs.
     let builder = Cluster::builder("running").set("node.threads=1").set("timeouts.read=10m");
     let cluster = builder.start_app(&[table])?;
     let [mut scanner, mut operator, _] = cluster.clients()?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
-use harness::{Cluster, admin, log};
+use harness::{Cluster, log};
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
@@ -24,10 +24,7 @@ fn definitions_that_are_too_large_are_refused_and_others_send_only_their_differe
         format!("CREATE TYPE app.u{level} ({})", fields.collect::<Vec<_>>().join(", "))
     };
     (1..4).try_for_each(|level| cluster.define(&[&nested(level)]))?;
-    let exchanged = || -> Result<u64> {
-        let counter = |node| admin::counter(node, "starling_peer_metadata_bytes_total");
-        cluster.addresses().into_iter().map(counter).sum()
-    };
+    let exchanged = || cluster.total("starling_peer_metadata_bytes_total");
     let before = exchanged()?;
     for (number, node) in cluster.nodes().iter().enumerate() {
         let mut client = node.client()?;
@@ -36,8 +33,8 @@ fn definitions_that_are_too_large_are_refused_and_others_send_only_their_differe
             ensure!(refusal.code == 0x2200 && refusal.message.contains("1048576"), "{refusal:?}");
         }
         client.run(&commented(&format!("t{number}"), 0))?;
+        cluster.wait_schema()?;
     }
-    cluster.wait_schema()?;
     let bytes = exchanged()? - before;
     ensure!((1..100_000).contains(&bytes), "three changes of a 500 kB schema sent {bytes} bytes");
     cluster.finish()

@@ -130,11 +130,7 @@ fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> 
     let mut client = cluster.node(0).client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     cluster.node(2).kill()?;
-    settle("the node to be marked down", || {
-        let refusal = client.refusal_at("SELECT v FROM app.t WHERE k = 1", Consistency::All)?;
-        ensure!(refusal.code == UNAVAILABLE, "{refusal:?}");
-        Ok(())
-    })?;
+    cluster.wait_alive()?;
     let refusal = client.refusal("TRUNCATE app.t")?;
     assert_eq!((refusal.code, refusal.counts), (UNAVAILABLE, Some((3, 2))), "{refusal:?}");
     let down = cluster.addresses()[2];

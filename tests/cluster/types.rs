@@ -27,12 +27,6 @@ fn cell(client: &mut Client, select: &str) -> Result<Option<Vec<u8>>> {
     }
 }
 
-/// Decodes a hexadecimal string.
-fn unhex(digits: &str) -> Result<Vec<u8>> {
-    let pairs = digits.as_bytes().chunks(2);
-    pairs.map(|pair| Ok(u8::from_str_radix(std::str::from_utf8(pair)?, 16)?)).collect()
-}
-
 /// Formats the first bytes for a failure message.
 fn shown(bytes: Option<&[u8]>) -> String {
     bytes.map_or("null".to_owned(), |bytes| {
@@ -57,7 +51,7 @@ fn python_reads_back(driver: &Python, options: &str) -> Result<()> {
         let (column, key) = (value[0].as_str().context("a column")?, &value[1]);
         let theirs = match &value[2] {
             Value::Null => None,
-            digits => Some(unhex(digits.as_str().context("digits")?)?),
+            digits => Some(hex::decode(digits.as_str().context("digits")?)?),
         };
         let ours =
             cell(&mut client, &format!("SELECT {column} FROM python.things WHERE k = {key}"))?;

@@ -8,8 +8,8 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::settle;
-use harness::cql::{Batch, BatchStatement, blob_literal};
+use harness::cluster::{settle, wait_equal_at};
+use harness::cql::{Batch, BatchStatement};
 use harness::{Client, Cluster, Consistency, Reply, admin, log, place, wait};
 use serde_json::{Value, json};
 
@@ -26,14 +26,7 @@ const DIGEST_BYTES: u64 = 16;
 /// Timeout of a repair round, even with a million rows.
 const ROUND_LIMIT: Duration = Duration::from_mins(8);
 
-/// Disables automatic anti-entropy for the length of a test.
-const NEVER: &str = "repair.interval=1day";
 const FORGETS: &str = "testing.forgets=true";
-
-#[expect(clippy::disallowed_methods, reason = "the environment sets the test size")]
-fn row_count() -> usize {
-    std::env::var("ANTI_ENTROPY_ROWS").ok().and_then(|rows| rows.parse().ok()).unwrap_or(100_000)
-}
 
 fn int(number: usize) -> Vec<u8> {
     i32::try_from(number).expect("the row number fits in i32").to_be_bytes().to_vec()
@@ -81,11 +74,7 @@ fn write(node: IpAddr, partitions: impl Iterator<Item = usize>) -> Result<()> {
 /// Silently drops one row from each of `rows` CQL partitions on one node's disk.
 fn forget(node: IpAddr, rows: usize, partitions: usize) -> Result<()> {
     let step = partitions / rows;
-    let hex = |partition| {
-        let literal = blob_literal(&int(partition));
-        literal.trim_start_matches("0x").to_owned()
-    };
-    let keys: Vec<String> = (0..rows).map(|row| hex(row * step)).collect();
+    let keys: Vec<String> = (0..rows).map(|row| hex::encode(int(row * step))).collect();
     let asked = json!({ "keyspace": "app", "table": "t", "keys": keys, "rows_each": 1 });
     let answer = admin::change(node, "testing/forget", &asked)?;
     ensure!(answer["rows"] == rows, "{answer}");
@@ -117,29 +106,18 @@ fn traffic(round: &Value) -> Result<Vec<u64>> {
     peers.map(|it| Ok(number(it, "bytes_sent")? + number(it, "bytes_received")?)).collect()
 }
 
-/// Waits until all nodes report the same digests.
-fn wait_equal(cluster: &Cluster) -> Result<()> {
-    let nodes = cluster.addresses();
-    wait::until_ok("equal digests", Duration::from_mins(2), || {
-        let digests: Vec<_> =
-            nodes.iter().map(|node| admin::api(*node, "digests")).collect::<Result<_>>()?;
-        ensure!(digests.iter().all(|it| *it == digests[0]), "the digests differ");
-        Ok(())
-    })
-}
-
 #[test]
 fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Result<()> {
-    let rows = row_count();
-    let builder = Cluster::builder("anti-entropy").set(NEVER).set(FORGETS);
+    let rows = wait::count_of("ANTI_ENTROPY_ROWS", 20_000)?;
+    let builder = Cluster::builder("anti-entropy").without_anti_entropy().set(FORGETS);
     let cluster = builder.listed(&["testing.forgets"]).start()?;
     define(&cluster)?;
     let [asked, _, victim] = cluster.addresses()[..] else { anyhow::bail!("three nodes") };
     let start = wait::now();
     load(asked, rows)?;
-    wait_equal(&cluster)?;
+    wait_equal_at(&cluster.addresses(), 3, ROUND_LIMIT)?;
     eprintln!("{rows} rows on each of 3 nodes, written in {:?}", start.elapsed());
-    for missing in [10_usize, 100, 1_000, 10_000] {
+    for missing in [10, 100, 1_000, 10_000].into_iter().filter(|it| it * PARTITION_ROWS <= rows) {
         let count = missing as u64;
         forget(victim, missing, rows / PARTITION_ROWS)?;
         if missing == 100 {
@@ -167,7 +145,7 @@ fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Res
     let bytes = traffic(&again)?;
     eprintln!("none missing: {bytes:?} bytes with each peer, {} ms", number(&again, "took_ms")?);
     ensure!(bytes.iter().all(|bytes| *bytes < 64 << 10), "{bytes:?}");
-    wait_equal(&cluster)?;
+    wait_equal_at(&cluster.addresses(), 3, ROUND_LIMIT)?;
     eprintln!("{}", repair_output(asked, &[])?);
     cluster.finish()
 }
@@ -179,7 +157,7 @@ fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
     define(&cluster)?;
     let nodes = cluster.addresses();
     load(nodes[0], 2_000)?;
-    wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     for node in &nodes {
         forget(*node, 40, 200)?;
         settle("the rows that vanished", || {
@@ -198,14 +176,14 @@ fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
 
 #[test]
 fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
-    let builder = Cluster::builder("fence").seeds(1).set(NEVER);
+    let builder = Cluster::builder("fence").seeds(1).without_anti_entropy();
     let mut cluster = builder.listed(log::PEER_LOSS).start()?;
     define(&cluster)?;
     for node in cluster.addresses() {
         ensure!(admin::api(node, "status")?["fenced"] == false, "a new cluster must not be fenced");
     }
     load(cluster.addresses()[0], 5_000)?;
-    wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     cluster.node(2).stop()?;
     // Remove the rows but keep the identity, so the node still owns its ring partitions.
     std::fs::remove_dir_all(cluster.nodes()[2].data_dir().join("rows"))?;
@@ -214,7 +192,7 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
     let filled = cluster.addresses()[2];
     ensure!(admin::api(filled, "status")?["fenced"] == false, "the node is ready but still fenced");
     ensure!(fences_lowered(&cluster)? == 1, "the node must have been fenced once");
-    wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     let mut client = Client::connect(filled)?;
     let rows = client.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;
     ensure!(rows.integer_at(0, 0)? == 5_000, "{rows:?}");
@@ -228,18 +206,18 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
 
 #[test]
 fn a_node_whose_data_was_rolled_back_is_filled_behind_its_fence() -> Result<()> {
-    let builder = Cluster::builder("went-back").seeds(1).set(NEVER);
+    let builder = Cluster::builder("went-back").seeds(1).without_anti_entropy();
     let mut cluster = builder.listed(&[log::PEER_LOSS, &[log::ROLLED_BACK]].concat()).start()?;
     define(&cluster)?;
     load(cluster.addresses()[0], 1_000)?;
-    wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     cluster.node(2).stop()?;
     cluster.node(2).back_up()?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     // The node stamps new siblings and new rows that are not in its backup.
     load(cluster.addresses()[2], 2_000)?;
-    wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     cluster.node(2).stop()?;
     cluster.node(2).go_back()?;
     cluster.node(2).start()?;
@@ -247,7 +225,7 @@ fn a_node_whose_data_was_rolled_back_is_filled_behind_its_fence() -> Result<()> 
     ensure!(fences_lowered(&cluster)? == 1, "the node must have been fenced once");
     // Writes that the node stamps now must not replace any existing version.
     load(cluster.addresses()[2], 1_000)?;
-    wait_equal(&cluster)?;
+    cluster.wait_equal()?;
     for node in cluster.addresses() {
         let rows =
             Client::connect(node)?.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;

@@ -191,11 +191,16 @@ fn five_nodes_under_load_are_restored_into_three_with_every_version_and_no_delet
     let mut client = source.nodes()[1].client()?;
     WRITTEN.iter().try_for_each(|statement| client.run(statement))?;
     fill(&mut client)?;
-    thread::sleep(Duration::from_secs(2)); // Let the short TTL expire.
+    settle("the short TTL to expire", || {
+        ensure!(client.rows("SELECT who FROM app.carts WHERE who = 'dave'")?.count() == 0);
+        Ok(())
+    })?;
     let before = shown(&source.nodes()[0], SHOWN)?;
     let acknowledged = AtomicUsize::new(0);
     let promised = writing(source.nodes(), &acknowledged, || {
-        thread::sleep(Duration::from_secs(1));
+        wait::until("writes", LIMIT, || {
+            Ok((acknowledged.load(Ordering::Relaxed) > 100).then_some(()))
+        })?;
         let promised = acknowledged.load(Ordering::Relaxed);
         done(&source.nodes()[2], &["backup", name])?;
         Ok(promised)
@@ -243,14 +248,13 @@ fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
         folder.to_str().context("the path is not UTF-8")?,
         late.to_str().context("the path is not UTF-8")?,
     );
-    let cluster = Cluster::builder("resumed-backup").nodes(3).set("gc.age=20s").start()?;
+    let cluster = Cluster::builder("resumed-backup").nodes(3).with_test_clock().start()?;
     let one_copy = DEFINITIONS[0].replace(": 3", ": 1");
     cluster.define(&[&one_copy, DEFINITIONS[4]])?;
     let (node, mut client) = (&cluster.nodes()[0], cluster.nodes()[0].client()?);
     (0..100)
         .try_for_each(|k| client.run(&format!("INSERT INTO app.log (k, v) VALUES ({k}, '')")))?;
     done(node, &["backup", late, "--this-node"])?;
-    let begun = wait::now();
     done(node, &["backup", name])?;
     // Simulate one node that finished, one that crashed while copying, and one that never began.
     let made = parts(&folder)?;
@@ -267,7 +271,7 @@ fn a_backup_is_resumed_where_a_node_has_made_no_copy() -> Result<()> {
     fs::remove_file(made[0].join("metadata"))?;
     let damaged = refusal(node, &["backup", name, "--resume"])?;
     ensure!(damaged.contains("metadata is missing"), "{damaged}");
-    thread::sleep(Duration::from_secs(11).saturating_sub(begun.elapsed()));
+    cluster.advance_clocks(Duration::from_hours(5 * 24 + 1))?;
     let apart = refusal(node, &["backup", late, "--resume"])?;
     ensure!(apart.contains("half of gc.age apart"), "{apart}");
     cluster.finish()
@@ -441,10 +445,8 @@ fn count_of(shown: &str, table: &str) -> Result<usize> {
 #[test]
 fn a_backup_during_joins_has_every_row_or_does_not_look_complete() -> Result<()> {
     let home = place::scratch("backup-folders")?;
-    let builder = Cluster::builder("backup-joins").nodes(5).set("cluster.nodes_min=3");
-    let mut cluster = builder.set("moves.settle=1s").build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let builder = Cluster::builder("backup-joins").nodes(5);
+    let mut cluster = builder.set("moves.settle=1s").start_first(3)?;
     cluster.define(DEFINITIONS)?;
     (3..5).try_for_each(|node| cluster.node(node).start())?;
     let (node, acknowledged) = (&cluster.nodes()[0], AtomicUsize::new(0));
@@ -488,7 +490,7 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("older");
     let name = folder.to_str().context("the path is not UTF-8")?;
-    let builder = Cluster::builder("restore-purged").nodes(3).set("gc.age=10s");
+    let builder = Cluster::builder("restore-purged").nodes(3).set("gc.age=10s").with_test_clock();
     let cluster = builder.set("repair.interval=1s").start()?;
     cluster.define(&[
         DEFINITIONS[0],
@@ -511,7 +513,7 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
         "INSERT INTO TABLE (k, v) VALUES (3, 'old')",
     ])?;
     done(node, &["backup", name])?;
-    thread::sleep(Duration::from_secs(6));
+    cluster.advance_clocks(Duration::from_secs(6))?;
     // Tombstones of this table epoch may be purged by now, so a restore could silently revive rows.
     let lives_on = refusal(node, &["restore", name])?;
     ensure!(lives_on.contains("TRUNCATE it first"), "{lives_on}");
@@ -523,6 +525,8 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
         "INSERT INTO TABLE (k, v) VALUES (2, 'new')",
         "DELETE FROM TABLE WHERE k = 3",
     ])?;
+    cluster.wait_equal()?;
+    cluster.advance_clocks(Duration::from_secs(11))?;
     settle("removed rows to be purged", || {
         for node in cluster.nodes() {
             let purged = admin::counter(node.address(), "starling_purged_rows_total")?;

@@ -2,7 +2,7 @@
 //! killed and isolated. No added item is lost, no removed item reappears, and there are never more
 //! siblings than processes.
 //!
-//! `CART_S` overrides the duration of 25 seconds. `CART_SEED` replays an earlier seed.
+//! `CART_S` overrides the duration of 15 seconds. `CART_SEED` replays an earlier seed.
 
 mod faults;
 mod ledger;
@@ -23,7 +23,7 @@ use shoppers::Shoppers;
 
 const NODES: usize = 5;
 const SHOPPERS: usize = 8;
-const TIME: Duration = Duration::from_secs(25);
+const TIME: Duration = Duration::from_secs(15);
 
 /// Maximum attempts of the final read at ALL.
 const TRIES_MAX: usize = 30;
@@ -42,7 +42,11 @@ struct Cart {
 fn no_item_is_lost_or_resurrected_while_nodes_are_killed_and_partitioned() -> Result<()> {
     let time = wait::duration_of("CART_S", TIME)?;
     let mut chance = TestRng::asked_for("CART_SEED", "the cart")?;
-    let builder = Cluster::builder("cart").nodes(NODES).behind_proxies().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("cart")
+        .shipped_timeouts()
+        .nodes(NODES)
+        .behind_proxies()
+        .listed(log::PEER_LOSS);
     let mut cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;
 

@@ -73,11 +73,12 @@ fn the_python_driver_misses_no_write_through_kills_moves_and_a_lost_disk() -> Re
 
 /// Also fills the table `quiet`, which gets no write after the consumer has started.
 fn start_three_of_six() -> Result<Cluster> {
-    let builder = Cluster::builder("changes-faults").nodes(6).with_lanes().listed(log::PEER_LOSS);
-    let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=500ms").build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
-    cluster.wait_alive()?;
+    let builder = Cluster::builder("changes-faults")
+        .shipped_timeouts()
+        .nodes(6)
+        .with_lanes()
+        .listed(log::PEER_LOSS);
+    let mut cluster = builder.set("moves.settle=500ms").start_first(3)?;
     cluster.define_app(3, &[])?;
     for (table, mode) in TABLES.into_iter().zip(TABLES).chain([("quiet", "lww")]) {
         cluster.define(&[&format!(

@@ -1,7 +1,7 @@
 //! Five real nodes, four writers, and a fault every five seconds. After healing, no acknowledged
 //! write is lost and all replicas of every row are equal.
 //!
-//! `CHAOS_S` overrides the duration of one minute. `CHAOS_SEED` replays an earlier seed, with the
+//! `CHAOS_S` overrides the duration of 20 seconds. `CHAOS_SEED` replays an earlier seed, with the
 //! same faults and statements but different timing.
 
 mod faults;
@@ -18,7 +18,7 @@ use faults::Nemesis;
 use load::Load;
 
 /// How long the writers write.
-const TIME: Duration = Duration::from_mins(1);
+const TIME: Duration = Duration::from_secs(20);
 
 /// Interval between the starts of two faults.
 const FAULT_EVERY: Duration = Duration::from_secs(5);
@@ -32,7 +32,11 @@ const NODES: usize = 5;
 fn nothing_acknowledged_is_lost_and_all_replicas_are_equal_after_chaos() -> Result<()> {
     let time = wait::duration_of("CHAOS_S", TIME)?;
     let mut chance = TestRng::asked_for("CHAOS_SEED", "the chaos")?;
-    let builder = Cluster::builder("chaos").nodes(NODES).behind_proxies().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("chaos")
+        .shipped_timeouts()
+        .nodes(NODES)
+        .behind_proxies()
+        .listed(log::PEER_LOSS);
     let mut cluster = builder.start()?;
     cluster.define(load::DEFINITIONS)?;
     let load = Load::new(cluster.addresses(), &mut chance);

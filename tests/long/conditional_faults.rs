@@ -42,11 +42,11 @@ fn no_value_or_token_is_won_twice_under_kills_pauses_cuts_and_power_cuts() -> Re
 
 fn run(mode: &str, rng: &mut TestRng) -> Result<()> {
     eprintln!("conflict mode: {mode}");
-    let builder = Cluster::builder("conditional-faults").behind_proxies().on_power_disks();
+    let builder =
+        Cluster::builder("conditional-faults").shipped_timeouts().behind_proxies().on_power_disks();
     let [counter, guarded] = [counter::TABLE, guarded::TABLE]
         .map(|it| format!("CREATE TABLE app.{it} WITH conflict = '{mode}'"));
     let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[&counter, &guarded])?;
-    cluster.wait_alive()?;
     let runtime = Runtime::new()?;
     let builder = cluster.through_proxies().keyspace("app").request_limit(REQUEST_LIMIT);
     let sessions = runtime.block_on(try_join_all((0..SESSIONS).map(|_| builder.clone().connect())));

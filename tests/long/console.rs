@@ -38,9 +38,7 @@ fn visit(page: &mut Browser, view: &str, texts: &[&str]) -> Result<()> {
 fn the_page_shows_a_node_that_joins_and_what_moves_to_it() -> Result<()> {
     // The new node begins to copy only after the test.
     let builder = Cluster::builder("page-moves").nodes(4).set_on(3, "moves.settle=10min");
-    let mut cluster = builder.set("cluster.nodes_min=3").build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let mut cluster = builder.start_first(3)?;
     cluster.define(DEFINITIONS)?;
     let mut page = Browser::open(&console_url(cluster.node(0).address()), 1200, 900)?;
     visit(&mut page, "ring", &["3 of 3", "ring partitions"])?;

@@ -1,4 +1,4 @@
-//! `docker/compose.yaml` on Docker: startup time, and durability when containers are killed,
+//! `docker/compose.yaml` on Docker: the image, and durability when containers are killed,
 //! paused, disconnected or given new addresses.
 
 mod backup;
@@ -12,6 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use harness::cluster::wait_equal_at;
 use harness::compose::{self, Compose, NODES};
 use harness::python::Python;
 use harness::{Client, Consistency, admin, place, wait};
@@ -19,16 +20,10 @@ use serde_json::Value;
 
 use load::Load;
 
-/// Target time from nothing to five healthy nodes. A busy machine gets three times that.
-const UP: Duration = Duration::from_secs(30);
-
 /// The limit for the shipped image, which `make prove-image` names in `CONTAINER_IMAGE`, and for
 /// that of the program under test, whose 16 codegen units have more code and symbols.
 const SHIPPED_BYTES_MAX: u64 = 60_000_000;
 const TESTED_BYTES_MAX: u64 = 74_000_000;
-
-/// Environment variable with the number of starts, set by `make docker-test`.
-const STARTS: &str = "CONTAINER_STARTS";
 
 const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = \
@@ -36,35 +31,11 @@ const DEFINITIONS: &[&str] = &[
     "CREATE TABLE app.t (k bigint PRIMARY KEY, v text)",
 ];
 
-fn require_engine() -> Result<()> {
+pub(crate) fn require_engine() -> Result<()> {
     ensure!(
         compose::is_there(),
         "no container engine responds; `make test-long` skips these tests then"
     );
-    Ok(())
-}
-
-#[test]
-fn five_nodes_are_there_in_half_a_minute_and_form_one_ring() -> Result<()> {
-    require_engine()?;
-    let (compose, mut times) = (Compose::new("up")?, Vec::new());
-    for _ in 0..wait::count_of(STARTS, 1)? {
-        let begun = wait::now();
-        compose.up()?;
-        let took = begun.elapsed();
-        times.push(format!("{:.1} s", took.as_secs_f32()));
-        ensure!(took < 3 * UP, "{took:?}");
-        wait_members(&compose, NODES.len())?;
-        let rings = NODES.map(|node| admin::api(compose.address(node)?, "ring"));
-        let rings = rings.into_iter().collect::<Result<Vec<_>>>()?;
-        ensure!(rings.iter().all(|ring| *ring == rings[0]), "more than one ring: {rings:#?}");
-        let status = compose.run(&["run", "--rm", "-T", "shell", "status", "--host", "south2"])?;
-        ensure!(status.matches(" up ").count() == 5, "{status}");
-        let words = ["run", "--rm", "-T", "shell", "shell", "north1", "-e", "SHOW HOST"];
-        ensure!(compose.run(&words)?.contains("connected to starling at"), "no shell");
-        compose.clear()?;
-    }
-    eprintln!("from nothing to five healthy nodes: {}", times.join(", "));
     Ok(())
 }
 
@@ -79,6 +50,11 @@ fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Resul
         "the image has {bytes} bytes"
     );
     compose.up()?;
+    wait_members(&compose, NODES.len())?;
+    let status = compose.run(&["run", "--rm", "-T", "shell", "status", "--host", "south2"])?;
+    ensure!(status.matches(" up ").count() == 5, "{status}");
+    let words = ["run", "--rm", "-T", "shell", "shell", "north1", "-e", "SHOW HOST"];
+    ensure!(compose.run(&words)?.contains("connected to starling at"), "no shell");
     let locked = compose.inspect("north2", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}")?;
     assert_eq!(locked, "10001:10001 true");
     let mut client = Client::connect(compose.address("north1")?)?;
@@ -153,12 +129,8 @@ fn nothing_acknowledged_is_lost_whatever_happens_to_the_containers() -> Result<(
         load.find(&compose)
     })?;
     // Check before any read can trigger read repair. Every node replicates every row.
-    wait::until_ok("all replicas to be equal", Duration::from_mins(2), || {
-        let roots = NODES.map(|node| admin::api(compose.address(node)?, "digests"));
-        let roots = roots.into_iter().collect::<Result<Vec<_>>>()?;
-        ensure!(roots.iter().all(|it| it["tables"] == roots[0]["tables"]), "the digests differ");
-        Ok(())
-    })?;
+    let nodes = NODES.iter().map(|node| compose.address(node)).collect::<Result<Vec<_>>>()?;
+    wait_equal_at(&nodes, NODES.len(), Duration::from_mins(2))?;
     find_all(&compose, &load)?;
     for node in NODES {
         let log = compose.log(node)?;
@@ -195,7 +167,7 @@ fn five_nodes_become_seven_and_five_again_by_scale_alone() -> Result<()> {
 }
 
 /// Waits until all nodes know `count` members, each up and done streaming.
-fn wait_members(compose: &Compose, count: usize) -> Result<()> {
+pub(crate) fn wait_members(compose: &Compose, count: usize) -> Result<()> {
     wait::until_ok(&format!("{count} members"), Duration::from_mins(2), || {
         for node in NODES {
             let address = compose.address(node)?;
@@ -276,7 +248,7 @@ fn the_image_can_build_its_dependencies_from_the_manifests_alone() -> Result<()>
                  docker/without-sources cargo metadata --offline --no-deps --format-version 1";
     let mut command = Command::new("sh");
     command.args(["-c", steps]).arg(copy.path()).current_dir(place::repository());
-    let outcome = wait::run(&mut command, UP)?;
+    let outcome = wait::run(&mut command, Duration::from_mins(2))?;
     ensure!(outcome.status.success(), "{}", outcome.stderr);
     let metadata: Value = serde_json::from_str(&outcome.stdout)?;
     let packages = metadata["packages"].as_array().context("packages")?;

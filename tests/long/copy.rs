@@ -20,8 +20,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use harness::cluster::wait_equal_at;
 use harness::wait::Outcome;
-use harness::{Cluster, admin, place, wait};
+use harness::{Cluster, place, wait};
 use tempfile::TempDir;
 
 /// Timeout of a COPY, even of a million rows.
@@ -110,14 +111,8 @@ impl Place {
 
     /// Waits until all nodes report the same digests.
     fn wait_equal(&self) -> Result<()> {
-        let nodes = self.cluster.addresses();
         // Digesting a million rows takes minutes, because a node throttles it to half of the time.
-        wait::until_ok("equal digests", Duration::from_mins(10), || {
-            let digests: Vec<_> =
-                nodes.iter().map(|node| admin::api(*node, "digests")).collect::<Result<_>>()?;
-            ensure!(digests.iter().all(|it| *it == digests[0]), "the digests differ");
-            Ok(())
-        })
+        wait_equal_at(&self.cluster.addresses(), 3, Duration::from_mins(10))
     }
 
     fn finish(self) -> Result<()> {
@@ -150,11 +145,7 @@ fn ensure_same(a: &BTreeMap<String, usize>, b: &BTreeMap<String, usize>) -> Resu
 
 /// How many rows the large tables have.
 fn row_count() -> Result<usize> {
-    #[expect(clippy::disallowed_methods, reason = "long runs are configured by the environment")]
-    match std::env::var("COPY_ROWS") {
-        Ok(rows) => rows.parse().context("COPY_ROWS is not a number"),
-        Err(_) => Ok(100_000),
-    }
+    wait::count_of("COPY_ROWS", 10_000)
 }
 
 /// Generates CSV for `rows` rows. Every tenth has two siblings and every hundredth has three. In

@@ -66,11 +66,13 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("hits");
     let folder = folder.to_str().context("the path is not UTF-8")?;
-    let builder = Cluster::builder("counter-kills").nodes(4).with_lanes().listed(log::PEER_LOSS);
-    let builder = builder.set("cluster.nodes_min=3").set("cluster.partitions=16");
-    let mut cluster = builder.set("moves.settle=200ms").build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let builder = Cluster::builder("counter-kills")
+        .shipped_timeouts()
+        .nodes(4)
+        .with_lanes()
+        .listed(log::PEER_LOSS);
+    let builder = builder.set("cluster.partitions=16");
+    let mut cluster = builder.set("moves.settle=200ms").start_first(3)?;
     cluster.define_app(3, &[TABLE])?;
     let load = Load::default();
 

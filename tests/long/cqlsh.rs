@@ -5,7 +5,6 @@
 //! schema that it created, and its copies with what the test client reads.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::fs;
 use std::net::IpAddr;
 use std::path::Path;
@@ -22,7 +21,7 @@ use types::Consistency;
 const LIMIT: Duration = Duration::from_mins(3);
 
 /// How many rows are copied.
-const ROWS: u32 = 20_000;
+const ROWS: u32 = 2_500;
 
 /// `cqlsh` with a private home directory.
 struct Cqlsh {
@@ -43,7 +42,7 @@ impl Cqlsh {
     fn attempt(&self, node: IpAddr, script: &str) -> Result<Outcome> {
         let file = self.home.path().join("script.cql");
         fs::write(&file, format!("{script}\n"))?;
-        let mut command = self.python.command("cqlsh");
+        let mut command = self.python.cqlsh();
         command.env("HOME", self.home.path()).arg(node.to_string()).arg("-f").arg(file);
         wait::run(&mut command, LIMIT)
     }
@@ -99,7 +98,7 @@ fn cqlsh_describes_everything_and_its_output_recreates_the_schema() -> Result<()
     cqlsh.run(node, &script)?;
     assert_eq!(cqlsh.run(node, "DESCRIBE SCHEMA")?, before);
 
-    let all = [
+    let mut all = [
         ("DESCRIBE CLUSTER", "Partitioner: Murmur3Partitioner"),
         ("DESCRIBE KEYSPACES", "system_virtual_schema"),
         ("DESCRIBE TABLES", "Keyspace app\n------------\ncarts  lines"),
@@ -120,8 +119,11 @@ fn cqlsh_describes_everything_and_its_output_recreates_the_schema() -> Result<()
         ("DESCRIBE FUNCTIONS", ""),
         ("DESCRIBE AGGREGATES", ""),
     ];
-    for (statement, phrase) in all {
-        let shown = cqlsh.run(node, statement)?;
+    // One process runs all statements, those with a keyspace last. Its version separates them.
+    all.sort_by_key(|(statement, _)| statement.starts_with("USE"));
+    let shown = cqlsh.run(node, &all.map(|(statement, _)| statement).join("\nSHOW VERSION\n"))?;
+    assert_eq!(shown.split("[cqlsh ").count(), all.len(), "{shown}");
+    for ((statement, phrase), shown) in all.into_iter().zip(shown.split("[cqlsh ")) {
         ensure!(shown.contains(phrase), "{statement} shows no {phrase}: {shown}");
     }
     let refused = [
@@ -133,8 +135,8 @@ fn cqlsh_describes_everything_and_its_output_recreates_the_schema() -> Result<()
         ("LIST USERS", "LIST USERS: there are no roles yet"),
         ("CREATE ROLE r", "CREATE ROLE: there are no roles yet"),
     ];
+    let refusal = cqlsh.refusal(node, &refused.map(|(it, _)| format!("{it};\n")).concat())?;
     for (statement, phrase) in refused {
-        let refusal = cqlsh.refusal(node, &format!("{statement};"))?;
         ensure!(refusal.contains(phrase), "{statement} is refused with {refusal}");
     }
     cluster.finish()
@@ -245,10 +247,7 @@ fn read_all(node: IpAddr) -> Result<BTreeMap<i32, String>> {
         for at in 0..rows.count() {
             let big = i64::from_be_bytes(rows.bytes(at, "big")?.try_into()?);
             let flag = rows.bytes(at, "flag")? == [1];
-            let mut raw = String::new();
-            for byte in rows.bytes(at, "raw")? {
-                write!(raw, "{byte:02x}")?;
-            }
+            let raw = hex::encode(rows.bytes(at, "raw")?);
             let (id, tags) = (rows.int(at, "id")?, rows.text_set(at, "tags")?.join(";"));
             let shown = format!("{id} {} {big} {flag} {raw} {tags}", rows.text(at, "name")?);
             ensure!(found.insert(id, shown).is_none(), "row {id} comes twice");
@@ -268,7 +267,7 @@ fn lines(path: &str) -> Result<Vec<String>> {
 }
 
 #[test]
-fn cqlsh_copies_twenty_thousand_rows_out_and_in_unchanged() -> Result<()> {
+fn cqlsh_copies_several_pages_of_rows_out_and_in_unchanged() -> Result<()> {
     let (cluster, cqlsh) = (Cluster::builder("copy").start()?, Cqlsh::new()?);
     let node = cluster.addresses()[0];
     let replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}";

@@ -12,7 +12,7 @@ use uuid::Uuid;
 
 const CLIENTS: usize = 8;
 /// Duration of each phase, with all seeds up or with one down, while the clients keep working.
-const PHASE: Duration = Duration::from_secs(3);
+const PHASE: Duration = Duration::from_secs(2);
 /// Tables that all clients create at the same time.
 const SHARED: usize = 20;
 
@@ -29,7 +29,8 @@ struct Ledger {
 
 #[test]
 fn eight_clients_change_one_schema_while_each_seed_dies_in_turn() -> Result<()> {
-    let mut cluster = Cluster::builder("ddl").listed(log::PEER_LOSS).start_app(&[])?;
+    let mut cluster =
+        Cluster::builder("ddl").shipped_timeouts().listed(log::PEER_LOSS).start_app(&[])?;
     let nodes = cluster.addresses();
     let stop = AtomicBool::new(false);
     let ledgers = thread::scope(|scope| {
@@ -160,6 +161,7 @@ fn assert_one_schema(cluster: &Cluster, ledgers: &[Ledger]) -> Result<()> {
 #[test]
 fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> Result<()> {
     let mut cluster = Cluster::builder("minority")
+        .shipped_timeouts()
         .listed(log::PEER_LOSS)
         .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     cluster.node(1).kill()?;

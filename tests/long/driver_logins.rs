@@ -47,9 +47,9 @@ fn cqlsh(python: &Python, cluster: &Cluster, password: &str, options: &[&str]) -
     let text = format!("[PlainTextAuthProvider]\nusername = admin\npassword = {password}\n");
     fs::write(&credentials, text)?;
     fs::set_permissions(&credentials, Permissions::from_mode(0o600))?;
-    let mut command = python.command("cqlsh");
+    let mut command = python.cqlsh();
     command.env("HOME", home.path()).env("SSL_CERTFILE", cluster.ca_file());
     command.arg(cluster.addresses()[0].to_string()).arg("--credentials").arg(credentials);
     let clients = "SELECT username, ssl_enabled, protocol_version FROM system_views.clients";
-    wait::run(command.args(options).args(["--connect-timeout", "30", "-e", clients]), LIMIT)
+    wait::run(command.args(options).args(["-e", clients]), LIMIT)
 }

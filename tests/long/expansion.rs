@@ -11,7 +11,7 @@ const MIB: usize = 1 << 20;
 /// Starts one node under a memory cap.
 fn capped(builder: Builder) -> Result<(Cluster, Client)> {
     let table = "CREATE TABLE app.notes (note_id int PRIMARY KEY, body text, tags set<text>)";
-    let builder = builder.nodes(1).seeds(0).memory_capped().set("timeouts.write=20s");
+    let builder = builder.nodes(1).seeds(0).memory_capped();
     let cluster = builder.start_app(&[table])?;
     let [client] = cluster.clients()?;
     Ok((cluster, client))

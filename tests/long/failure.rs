@@ -1,10 +1,8 @@
 //! Failure detection, with real processes and a fault-injecting network.
 
-mod kills;
 mod links;
 mod pauses;
 mod saturation;
-mod slow;
 
 use std::collections::BTreeMap;
 use std::thread;
@@ -14,23 +12,20 @@ use anyhow::{Context as _, Result, ensure};
 use harness::{Cluster, Node, admin, wait};
 use uuid::Uuid;
 
-/// Target time to detect a SIGKILL. A busy machine gets three times that.
-const SEEN: Duration = Duration::from_secs(3);
-
 /// The keyspace and the tables that these tests write to.
-const DEFINITIONS: &[&str] = &[
+pub(crate) const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
     "CREATE TABLE app.t (k int PRIMARY KEY, v text)",
     "CREATE TABLE app.load (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
 ];
 
 /// Returns the host ids of all nodes, in order.
-fn hosts(cluster: &Cluster) -> Result<Vec<Uuid>> {
+pub(crate) fn hosts(cluster: &Cluster) -> Result<Vec<Uuid>> {
     cluster.nodes().iter().map(|node| Ok(admin::status(node.address())?.host)).collect()
 }
 
 /// Waits until all `watchers` report `other` in `state`.
-fn wait_seen<'a>(
+pub(crate) fn wait_seen<'a>(
     watchers: impl IntoIterator<Item = &'a Node>,
     other: Uuid,
     state: &str,
@@ -38,7 +33,7 @@ fn wait_seen<'a>(
     for watcher in watchers {
         let address = watcher.address();
         let what = format!("{address} to see {other} {state}");
-        wait::until(&what, 20 * SEEN, || {
+        wait::until(&what, Duration::from_mins(1), || {
             Ok((admin::states(address)?.get(&other).context("a member")? == state).then_some(()))
         })?;
     }
@@ -46,7 +41,7 @@ fn wait_seen<'a>(
 }
 
 /// Waits until every running node reports every node as up.
-fn wait_all_up(cluster: &Cluster, hosts: &[Uuid]) -> Result<()> {
+pub(crate) fn wait_all_up(cluster: &Cluster, hosts: &[Uuid]) -> Result<()> {
     hosts.iter().try_for_each(|host| wait_seen(cluster.running(), *host, "up"))
 }
 

@@ -33,7 +33,7 @@ const BUDGETS: [&str; 3] = ["intermediate results", "changes to all rows", "a ro
 #[test]
 fn every_statement_ends_with_a_result_or_a_clear_error() -> Result<()> {
     let duration = wait::duration_of("STATEMENT_FUZZ_S", Duration::ZERO)?;
-    let builder = Cluster::builder("fuzz").nodes(1).seeds(0).memory_capped();
+    let builder = Cluster::builder("fuzz").shipped_timeouts().nodes(1).seeds(0).memory_capped();
     // A lower limit makes the fixed sequence quick. It does not hide a missing check.
     let (builder, rng) = if duration.is_zero() {
         (builder.set("guardrails.statement_bytes_max=4MiB"), TestRng::of(1))
@@ -117,7 +117,8 @@ fn send(client: &mut Client, generator: &mut Generator, text: &str) -> Result<Op
     client.exchange(opcode::QUERY, &body).map(Some)
 }
 
-/// Names the outcome of a request, by its first words if it is an error. Fails if it is not an acceptable one.
+/// Names the outcome of a request, by its first words if it is an error. Fails if it is not an
+/// acceptable one.
 fn classify(reply: Option<Reply>) -> Result<String> {
     let refusal = match reply {
         None => return Ok("not sent".to_owned()),

@@ -41,10 +41,8 @@ fn leave(cluster: &mut Cluster, node: usize) -> Result<()> {
 fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> {
     let rounds = wait::count_of("GROWTH_ROUNDS", 1)?;
     let mut chance = TestRng::asked_for("GROWTH_SEED", "the growth")?;
-    let builder = Cluster::builder("growth").nodes(5).listed(log::PEER_LOSS);
-    let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=1s").build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let builder = Cluster::builder("growth").shipped_timeouts().nodes(5).listed(log::PEER_LOSS);
+    let mut cluster = builder.set("moves.settle=1s").start_first(3)?;
     cluster.define(DEFINITIONS)?;
     let load = Load::new(cluster.addresses()[..3].to_vec(), &mut chance.split());
     let wrong = load.run_while(|| {
@@ -167,7 +165,8 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
 fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_is_back()
 -> Result<()> {
     const ROWS: i32 = 300;
-    let builder = Cluster::builder("leaves-first").nodes(4).listed(log::PEER_LOSS);
+    let builder =
+        Cluster::builder("leaves-first").shipped_timeouts().nodes(4).listed(log::PEER_LOSS);
     let mut cluster = builder.set("moves.settle=1s").start()?;
     cluster.define(DEFINITIONS)?;
     cluster.define(&[
@@ -223,7 +222,7 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
 fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<()> {
     const REMOVED: &str = "this node was removed from the cluster as lost";
     const NO_MEMBER: &str = "start with an empty one";
-    let builder = Cluster::builder("falsely-lost").nodes(4).behind_proxies();
+    let builder = Cluster::builder("falsely-lost").shipped_timeouts().nodes(4).behind_proxies();
     let builder =
         builder.listed(log::PEER_LOSS).listed(&[REMOVED, NO_MEMBER]).set("moves.settle=1s");
     let mut cluster = builder.start()?;
@@ -273,7 +272,7 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
 
 #[test]
 fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result<()> {
-    let builder = Cluster::builder("lost-node").nodes(3).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("lost-node").shipped_timeouts().nodes(3).listed(log::PEER_LOSS);
     let mut cluster = builder.set("moves.settle=1s").start()?;
     cluster.define(DEFINITIONS)?;
     let mut chance = TestRng::asked_for("GROWTH_SEED", "the loss")?;

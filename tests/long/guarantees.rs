@@ -38,8 +38,11 @@ const DEFINITIONS: &[&str] = &[
 #[test]
 fn a_causal_session_never_reads_stale_data_at_one_and_a_plain_one_does() -> Result<()> {
     let mut chance = TestRng::asked_for("GUARANTEES_SEED", "the sessions")?;
-    let builder =
-        Cluster::builder("guarantees").nodes(NODES).behind_proxies().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("guarantees")
+        .shipped_timeouts()
+        .nodes(NODES)
+        .behind_proxies()
+        .listed(log::PEER_LOSS);
     let cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;
     let runtime = Runtime::new()?;

@@ -16,10 +16,11 @@ use rustix::process::{Pid, Signal, kill_process};
 const LIMIT: Duration = Duration::from_mins(2);
 
 #[test]
-fn packages_run_with_the_configuration_that_they_bring() -> Result<()> {
+fn packages_are_reproducible_and_run_with_the_configuration_that_they_bring() -> Result<()> {
     let directory = place::scratch("install")?;
     let packages = Packages::build(&directory.path().join("packages"))?;
 
+    check_second_build(&packages)?;
     let debian = directory.path().join("debian");
     succeed(Command::new("dpkg-deb").arg("--extract").args([&packages.debian, &debian]))?;
     has_help_files(&debian.join("usr/share"), "1.gz", "vendor-completions")?;
@@ -53,10 +54,9 @@ fn man_pages_and_completions_report_bad_arguments() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn the_same_program_gives_the_same_packages_that_say_what_they_need() -> Result<()> {
+/// Checks that the same program gives the same packages, and that they say what they need.
+fn check_second_build(first: &Packages) -> Result<()> {
     let directory = place::scratch("install-again")?;
-    let first = Packages::build(&directory.path().join("first"))?;
     let second = Packages::build(&directory.path().join("second"))?;
     for (one, other) in [(&first.debian, &second.debian), (&first.tarball, &second.tarball)] {
         succeed(Command::new("cmp").args([one, other]))?;

@@ -12,7 +12,6 @@ fn the_vector_store_of_langchain_works_unmodified() -> Result<()> {
     let langchain = Python::with(python::LANGCHAIN)?;
     let cluster = Cluster::builder("index-langchain")
         .start_app(&["ALTER KEYSPACE app WITH conflict = 'lww'"])?;
-    cluster.wait_alive()?;
     let arguments = [cluster.addresses()[0].to_string(), "app".to_owned()];
     let found = langchain.run("vector_store.py", &arguments, Duration::from_mins(3))?;
     let expected = json!({

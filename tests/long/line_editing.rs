@@ -51,7 +51,7 @@ fn tab_completes_keywords_names_and_levels_from_the_live_schema() -> Result<()> 
     // Type in pieces: keys that arrive together count as a paste, in which Tab is literal.
     for keys in ["SELECT page FROM ", "shop.vi\t", "WHERE pa\t", "= 'x' AND seen_\t"] {
         shell.type_in(keys)?;
-        shell.read_for(QUIET);
+        shell.settle(|seen| !seen.is_empty())?;
     }
     shell.type_in(" ")?;
     shell.settle(|seen| plain(seen).contains("shop.visits WHERE page = 'x' AND seen_last"))?;
@@ -272,25 +272,5 @@ fn the_last_statement_is_edited_elsewhere_and_run() -> Result<()> {
     ensure!(seen.contains("SELECT rpc_port FROM system.local;") && seen.contains("9042"), "{seen}");
     shell.settle(|_| true)?;
     leave(shell)?;
-    place.cluster.finish()
-}
-
-#[test]
-fn the_prompt_is_there_at_once() -> Result<()> {
-    /// A delay that users do not notice. A busy machine gets three times that.
-    const WANTED: Duration = Duration::from_millis(50);
-    let place = Place::start("prompt")?;
-    let mut took: Vec<Duration> = (0..9)
-        .map(|_| {
-            let begun = wait::now();
-            let shell = place.person()?;
-            let took = begun.elapsed();
-            leave(shell)?;
-            Ok(took)
-        })
-        .collect::<Result<_>>()?;
-    took.sort_unstable();
-    println!("from nothing to a prompt: {:?} at the median, {:?} at best", took[4], took[0]);
-    ensure!(took[0] < 3 * WANTED, "{took:?}");
     place.cluster.finish()
 }

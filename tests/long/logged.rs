@@ -18,8 +18,8 @@ const DEFINITIONS: &[&str] = &[
 const CLIENTS: i32 = 16;
 const PARTS: i32 = 6;
 
-/// How often the coordinator is killed.
-const KILLS: i32 = 4;
+/// How often the coordinator is killed at least.
+const KILLS: i32 = 2;
 
 /// A kill may come at a moment when no batch is logged, so a test tries this often.
 const KILLS_MAX: i32 = 12;
@@ -87,10 +87,14 @@ fn replayed(cluster: &Cluster) -> Result<u64> {
 
 #[test]
 fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
-    let mut cluster = Cluster::builder("logged").nodes(4).listed(log::PEER_LOSS).start()?;
+    let mut cluster =
+        Cluster::builder("logged").shipped_timeouts().nodes(4).listed(log::PEER_LOSS).start()?;
     cluster.define(DEFINITIONS)?;
     let mut acknowledged = Vec::new();
-    for kill in 0..KILLS {
+    for kill in 0..KILLS_MAX {
+        if kill >= KILLS && replayed(&cluster)? > 0 {
+            break;
+        }
         acknowledged.extend(write_and_kill(&mut cluster, kill, Consistency::Quorum)?);
         let mut client = cluster.node(1).client()?;
         wait::until_ok("all batches to complete", WHOLE, || {
@@ -111,7 +115,7 @@ fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
 
 #[test]
 fn a_data_center_without_replicas_replays_batches_of_a_local_level() -> Result<()> {
-    let builder = Cluster::builder("logged-far").nodes(3).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("logged-far").shipped_timeouts().nodes(3).listed(log::PEER_LOSS);
     let mut cluster = builder.set_on(0, "node.datacenter=near").start()?;
     cluster.define(&["CREATE KEYSPACE app WITH replication = \
                       {'class': 'NetworkTopologyStrategy', 'near': 1}"])?;

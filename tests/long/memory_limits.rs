@@ -117,3 +117,12 @@ fn a_thousand_declared_frames_cost_what_was_sent() -> Result<()> {
     })?;
     cluster.finish()
 }
+
+#[test]
+fn an_idle_node_is_small() -> Result<()> {
+    let cluster = Cluster::builder("idle").nodes(1).seeds(0).start()?;
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    let resident = cluster.nodes()[0].resident_bytes()?;
+    ensure!(resident < 64 * MIB, "{resident} bytes resident");
+    cluster.finish()
+}

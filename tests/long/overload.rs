@@ -90,7 +90,11 @@ fn a_light_client_has_no_errors_beside_any_heavy_one() -> Result<()> {
 fn start(name: &str) -> Result<(Containers, Cluster)> {
     let nodes = wait::count_of("OVERLOAD_NODES", 3)?;
     let containers = Containers::new(wait::count_of("OVERLOAD_MIB", 512)?)?;
-    let builder = Cluster::builder(name).nodes(nodes).seeds(if nodes == 1 { 0 } else { nodes });
+    let builder = Cluster::builder(name).shipped_timeouts().nodes(nodes).seeds(if nodes == 1 {
+        0
+    } else {
+        nodes
+    });
     let cluster = containers.run(builder)?.listed(kinds::WARNINGS).start()?;
     cluster.define_app(nodes.min(3), kinds::SCHEMA)?;
     let mut client = cluster.nodes()[0].client()?;

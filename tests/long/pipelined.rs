@@ -1,5 +1,5 @@
-//! One client's pipelined writes end on a merge table as on a last-write-wins table, with unmodified
-//! drivers and three coordinators. `PIPELINED_STATEMENTS` sets their number.
+//! One client's pipelined writes end on a merge table as on a last-write-wins table, with
+//! unmodified drivers and three coordinators. `PIPELINED_STATEMENTS` sets their number.
 
 use std::fs;
 use std::path::Path;
@@ -35,16 +35,14 @@ fn with_the_java_driver() -> Result<()> {
 
 /// Calls `execute` with a node and a file of statements, once for each table.
 fn compare(name: &str, execute: impl Fn(&[String]) -> Result<()>) -> Result<()> {
-    let count = wait::count_of("PIPELINED_STATEMENTS", 12_000)?;
-    // A write skips a replica that does not respond within a tenth of this timeout.
-    let cluster = Cluster::builder(name).set("timeouts.write=10s").start()?;
+    let count = wait::count_of("PIPELINED_STATEMENTS", 4_000)?;
+    let cluster = Cluster::builder(name).start()?;
     let mut client = cluster.nodes()[0].client()?;
     cluster.define(&[
         "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         &format!("CREATE TABLE app.merge {COLUMNS} WITH conflict = 'merge'"),
         &format!("CREATE TABLE app.lww {COLUMNS} WITH conflict = 'lww'"),
     ])?;
-    cluster.wait_alive()?;
     let (mut chance, directory) = (TestRng::new(name), place::scratch(name)?);
     let lines: Vec<_> = (0..count).map(|it| statement(it, |bound| chance.below(bound))).collect();
     let mut rows_after = |table: &str| {

@@ -149,5 +149,6 @@ fn make_crate(place: &Path, programs: &[(&str, &String)]) -> Result<()> {
 fn cargo(place: &Path) -> Result<Command> {
     let mut command = Command::new("cargo");
     command.current_dir(place).env("CARGO_TARGET_DIR", place::shared()?.join("outside"));
+    command.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
     Ok(command)
 }

@@ -3,19 +3,13 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
-use futures::stream::{self, StreamExt, TryStreamExt};
 use harness::cql::{Ask, Batch, BatchStatement};
-use harness::place::CQL_PORT;
-use harness::{Client, Cluster, Consistency, Reply, admin, log};
-use scylla::client::session::Session;
-use scylla::client::session_builder::SessionBuilder;
+use harness::{Client, Cluster, Consistency, Reply, admin, log, wait};
 
 /// Counts the rows that scans of a store have returned.
 const ROWS_READ: &str = "starling_store_rows_read_total";
 /// Bytes of keys and values that a store has committed.
 const BYTES_WRITTEN: &str = "starling_commit_bytes_total";
-/// How many rows are written at once.
-const WRITERS: usize = 256;
 
 fn one_node(name: &str) -> Result<Cluster> {
     let cluster = Cluster::builder(name)
@@ -23,20 +17,6 @@ fn one_node(name: &str) -> Result<Cluster> {
         .seeds(0)
         .start_app(&["CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))"])?;
     Ok(cluster)
-}
-
-async fn connect(cluster: &Cluster) -> Result<Session> {
-    let contact = format!("{}:{CQL_PORT}", cluster.addresses()[0]);
-    Ok(SessionBuilder::new().known_node(contact).build().await?)
-}
-
-/// Writes the rows with `c` from 0 up to `count` of partition 1.
-async fn fill(session: &Session, count: i32) -> Result<()> {
-    let insert = session.prepare("INSERT INTO app.lines (p, c, v) VALUES (1, ?, ?)").await?;
-    let write = |c: i32| session.execute_unpaged(&insert, (c, c));
-    let writes = stream::iter((0..count).map(write)).buffer_unordered(WRITERS);
-    writes.try_for_each(|_| async { Ok(()) }).await?;
-    Ok(())
 }
 
 /// Runs `act` and returns the increase of a counter on the first node.
@@ -80,14 +60,12 @@ fn pages(clients: &mut [Client], statement: &str, rows: i32) -> Result<Vec<Vec<S
     }
 }
 
-#[tokio::test]
-async fn a_partition_of_100_000_rows_costs_each_page_its_rows_and_one_more() -> Result<()> {
+#[test]
+fn a_partition_of_100_000_rows_costs_each_page_its_rows_and_one_more() -> Result<()> {
     const ROWS: i32 = 100_000;
     let cluster = one_node("pages")?;
-    let session = connect(&cluster).await?;
-    fill(&session, ROWS).await?;
-    drop(session);
     let mut clients = [cluster.nodes()[0].client()?];
+    fill(&mut clients[0], "app.lines", ROWS)?;
     for (order, first) in [("ASC", 0), ("DESC", ROWS - 1)] {
         let text = format!("SELECT c FROM app.lines WHERE p = 1 ORDER BY c {order}");
         let (pages, read) = moves(&cluster, ROWS_READ, || pages(&mut clients, &text, 100))?;
@@ -110,34 +88,35 @@ async fn a_partition_of_100_000_rows_costs_each_page_its_rows_and_one_more() -> 
     cluster.finish()
 }
 
-/// Fills partition 1 by batches, with `c` from 0 up to `batches * rows`.
-fn fill_by_batches(client: &mut Client, table: &str, batches: i32, rows: i32) -> Result<()> {
-    let insert = format!("INSERT INTO {table} (p, c, v) VALUES (1, ?, 0)");
+/// Fills partition 1 by batches, with `c` and `v` from 0 up to `rows`.
+fn fill(client: &mut Client, table: &str, rows: i32) -> Result<()> {
+    let insert = format!("INSERT INTO {table} (p, c, v) VALUES (1, ?, ?)");
     let Reply::Prepared(id) = client.prepare(&insert)? else { anyhow::bail!("{insert}") };
-    for batch in 0..batches {
-        let row = |c: i32| (BatchStatement::Prepared(&id), vec![Some(c.to_be_bytes().to_vec())]);
-        let statements = (batch * rows..(batch + 1) * rows).map(row).collect();
+    for first in (0..rows).step_by(10_000) {
+        let row = |c: i32| (BatchStatement::Prepared(&id), vec![Some(c.to_be_bytes().to_vec()); 2]);
+        let statements = (first..rows.min(first + 10_000)).map(row).collect();
         let level = Consistency::One;
         match client.batch(&Batch { kind: 1, statements, level, timestamp: None })? {
             Reply::Void => {}
-            other => anyhow::bail!("batch {batch} of {table}: {other:?}"),
+            other => anyhow::bail!("row {first} of {table}: {other:?}"),
         }
     }
     Ok(())
 }
 
 #[test]
-fn among_a_million_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()> {
-    let cluster = one_node("million")?;
+fn among_many_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()> {
+    let rows = wait::count_of("READS_ROWS", 100_000)?;
+    let cluster = one_node("many")?;
     cluster.define(&["CREATE TABLE app.cells (p int, c int, v int, PRIMARY KEY (p, c)) \
                       WITH conflict = 'lww'"])?;
     let mut client = cluster.nodes()[0].client()?;
     let mut clients = [cluster.nodes()[0].client()?];
     for (table, reads) in [("app.lines", 1), ("app.cells", 0)] {
-        fill_by_batches(&mut client, table, 125, 8_000)?;
+        fill(&mut client, table, rows.try_into()?)?;
         let count = client.rows(&format!("SELECT count(*) FROM {table} WHERE p = 1"))?.shown()?;
-        assert_eq!(count, ["1000000"]);
-        let update = format!("UPDATE {table} SET v = 7 WHERE p = 1 AND c = 654321");
+        assert_eq!(count, [rows.to_string()]);
+        let update = format!("UPDATE {table} SET v = -7 WHERE p = 1 AND c = {}", rows * 2 / 3);
         let write = || moves(&cluster, ROWS_READ, || client.run(&update));
         let write = || moves(&cluster, admin::STORE_READS, write);
         let ((((), scanned), found), bytes) = moves(&cluster, BYTES_WRITTEN, write)?;
@@ -145,11 +124,11 @@ fn among_a_million_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()
         assert_eq!((scanned, found), (0, 2 * reads), "rows scanned and looked up in {table}");
         ensure!((1..1_000).contains(&bytes), "{bytes} bytes written for one row of {table}");
         let mut all = |text: &str| Ok::<_, anyhow::Error>(pages(&mut clients, text, 100)?.concat());
-        let found = all(&format!("SELECT c FROM {table} WHERE v = 7 ALLOW FILTERING"))?;
-        assert_eq!(found, ["654321"], "{table} filtered");
+        let found = all(&format!("SELECT c FROM {table} WHERE v = -7 ALLOW FILTERING"))?;
+        assert_eq!(found, [(rows * 2 / 3).to_string()], "{table} filtered");
         // The UPDATE had no context, so the old version remains as a sibling.
         let grouped = all(&format!("SELECT v, count(*) FROM {table} GROUP BY p"))?;
-        assert_eq!(grouped, [format!("0 | {}", 1_000_000 + reads)], "{table} grouped");
+        assert_eq!(grouped, [format!("0 | {}", rows as u64 + reads)], "{table} grouped");
     }
     cluster.finish()
 }

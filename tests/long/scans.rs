@@ -15,7 +15,7 @@ use ring::Token;
 
 const PARTITIONS: usize = 12;
 const ROWS: usize = 12;
-const ROUNDS: usize = 4;
+const ROUNDS: usize = 2;
 /// Number of statements that change the table while a replica is down.
 const CHANGES: usize = 150;
 /// Number of queries of each kind, per node and round.

@@ -1,4 +1,5 @@
-//! Background work follows the changes, not the size of the data. `make prove-size` runs these tests.
+//! Background work follows the changes, not the size of the data. `make prove-size` runs these
+//! tests.
 //!
 //! `SIZE_ROWS` sets the rows per node. Costs and rates are printed, never asserted.
 
@@ -29,11 +30,9 @@ const WRITES_PER_SECOND: u32 = 2_000;
 #[ignore = "loads millions of rows: make prove-size"]
 fn repair_streaming_and_index_builds_keep_up() -> Result<()> {
     let rows = u32::try_from(wait::count_of("SIZE_ROWS", 2_000_000)?)?;
-    let builder = Cluster::builder("size").nodes(4).set("cluster.nodes_min=3");
+    let builder = Cluster::builder("size").shipped_timeouts().nodes(4);
     let builder = builder.set_on(0, "testing.forget_hints=true").listed(log::PEER_LOSS);
-    let mut cluster = builder.listed(&["testing.forget_hints"]).build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let mut cluster = builder.listed(&["testing.forget_hints"]).start_first(3)?;
     cluster.define_app(3, &[TABLE])?;
     let clients = Clients::connect(cluster.addresses()[0])?;
     let begun = wait::now();
@@ -61,8 +60,9 @@ fn repair_streaming_and_index_builds_keep_up() -> Result<()> {
 #[ignore = "runs for five minutes: make prove-size"]
 fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
     // On a small machine, the nodes fall behind until they have slowed the client down.
-    let builder =
-        Cluster::builder("expiring").listed(&["purging is behind", "anti-entropy is behind"]);
+    let builder = Cluster::builder("expiring")
+        .shipped_timeouts()
+        .listed(&["purging is behind", "anti-entropy is behind"]);
     let cluster = builder.set("gc.age=30s").start()?;
     cluster.define_app(3, &[&format!("{TABLE} AND default_time_to_live = 10")])?;
     let (clients, node) = (Clients::connect(cluster.addresses()[0])?, cluster.addresses()[0]);

@@ -113,7 +113,7 @@ type SampledClient<'a> = (Box<dyn Workload>, &'a Samples);
 #[ignore = "takes 30 minutes: run it with `make prove-soak`"]
 fn disk_memory_contexts_and_latency_stay_flat() -> Result<()> {
     let time = wait::duration_of("SOAK_S", TIME)?;
-    let builder = Cluster::builder("soak").nodes(3).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("soak").shipped_timeouts().nodes(3).listed(log::PEER_LOSS);
     let mut cluster = SETTINGS.iter().fold(builder, |builder, it| builder.set(it)).start()?;
     let tables = [KEYSPACE, queue::TABLE, siblings::TABLE, cells::TABLE, counters::TABLE];
     cluster.define(&[&tables, expiring::SETUP, deleted::TABLES, INDEXES].concat())?;
@@ -241,11 +241,6 @@ fn restart(cluster: &mut Cluster, number: usize, may_crash: bool) -> Result<()> 
 
 fn sleep_until(moment: Instant) {
     thread::sleep(moment.saturating_duration_since(wait::now()));
-}
-
-/// Returns random bytes, which the store cannot compress.
-fn random_bytes(random: &mut TestRng, length: usize) -> Vec<u8> {
-    (0..length).map(|_| random.below(256).to_le_bytes()[0]).collect()
 }
 
 /// Returns the elements of a `set<int>` in the first row.

@@ -14,6 +14,7 @@ from cassandra import ConsistencyLevel
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
 from cassandra.policies import DCAwareRoundRobinPolicy, FallthroughRetryPolicy, TokenAwarePolicy
 from cassandra.query import BatchStatement, BatchType, SimpleStatement
+from timeouts import TIMEOUTS
 
 
 def main(nodes, datacenter):
@@ -23,7 +24,7 @@ def main(nodes, datacenter):
         consistency_level=ConsistencyLevel.QUORUM,
         request_timeout=30,
     )
-    cluster = Cluster(nodes, execution_profiles={EXEC_PROFILE_DEFAULT: profile}, connect_timeout=30)
+    cluster = Cluster(nodes, execution_profiles={EXEC_PROFILE_DEFAULT: profile}, **TIMEOUTS)
     try:
         session = cluster.connect("app")
         for table in ["siblings", "lww"]:

@@ -17,6 +17,7 @@ from pathlib import Path
 from cassandra import OperationTimedOut, RequestExecutionException
 from cassandra.cluster import Cluster, NoHostAvailable, Session
 from cassandra.policies import ConstantReconnectionPolicy
+from timeouts import TIMEOUTS
 
 # The time without any event after which the missing events are reported.
 PATIENCE_S = 30
@@ -47,8 +48,9 @@ def page_or_nothing(stream: Stream) -> list:
 
 def main(node: str, directory: Path, tables: list[str]) -> None:
     reconnection = ConstantReconnectionPolicy(0.5, max_attempts=None)
-    with Cluster([node], connect_timeout=30, reconnection_policy=reconnection) as cluster:
+    with Cluster([node], reconnection_policy=reconnection, **TIMEOUTS) as cluster:
         session = cluster.connect("app", wait_for_all_pools=True)
+        session.default_timeout = 30
         quiet, *streams = (Stream(session, table) for table in ["quiet", *tables])
         (directory / "started").touch()
         seen, counts, acknowledged = set(), Counter(), None

@@ -13,7 +13,9 @@ import uuid
 
 from cassandra import ConsistencyLevel
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
+from cassandra.concurrent import execute_concurrent_with_args
 from cassandra.policies import DCAwareRoundRobinPolicy, FallthroughRetryPolicy, TokenAwarePolicy
+from timeouts import TIMEOUTS
 
 READS = 1000
 
@@ -25,7 +27,7 @@ def main(nodes, datacenter):
         consistency_level=ConsistencyLevel.QUORUM,
         request_timeout=30,
     )
-    cluster = Cluster(nodes, execution_profiles={EXEC_PROFILE_DEFAULT: profile}, connect_timeout=30)
+    cluster = Cluster(nodes, execution_profiles={EXEC_PROFILE_DEFAULT: profile}, **TIMEOUTS)
     try:
         session = cluster.connect()
         session.execute(
@@ -87,8 +89,7 @@ def page_sizes(session):
     """One partition in pages of 100: every row once, in the order of the clustering column."""
     session.execute("CREATE TABLE lines (day text, at int, body text, PRIMARY KEY (day, at))")
     insert = session.prepare("INSERT INTO lines (day, at, body) VALUES ('monday', ?, ?)")
-    for at in range(1000):
-        session.execute(insert, (at, f"line {at}"))
+    execute_concurrent_with_args(session, insert, [(at, f"line {at}") for at in range(1000)])
     select = session.prepare("SELECT at FROM lines WHERE day = 'monday'")
     select.fetch_size = 100
     result = session.execute(select)

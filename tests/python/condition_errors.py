@@ -16,6 +16,7 @@ from pathlib import Path
 from cassandra import ConsistencyLevel, Unavailable, WriteTimeout, WriteType
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile, ResponseFuture, Session
 from cassandra.policies import FallthroughRetryPolicy, WhiteListRoundRobinPolicy
+from timeouts import TIMEOUTS
 
 
 def main(node: str, pid: int | None) -> None:
@@ -51,7 +52,8 @@ def connect(node: str, version: int) -> Session:
         request_timeout=30,
     )
     profiles = {EXEC_PROFILE_DEFAULT: profile}
-    return Cluster([node], protocol_version=version, execution_profiles=profiles).connect()
+    cluster = Cluster([node], protocol_version=version, execution_profiles=profiles, **TIMEOUTS)
+    return cluster.connect()
 
 
 def error_of(future: ResponseFuture) -> str:

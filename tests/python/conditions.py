@@ -15,6 +15,7 @@ from cassandra.cqlengine import columns, connection
 from cassandra.cqlengine.models import Model
 from cassandra.cqlengine.query import BatchQuery, LWTException
 from cassandra.query import BatchStatement, SimpleStatement, dict_factory
+from timeouts import TIMEOUTS
 
 
 class User(Model):
@@ -27,9 +28,10 @@ class User(Model):
 def main(node, keyspaces):
     passed = {}
     for version in [4, 5]:
-        cluster = Cluster([node], protocol_version=version, connect_timeout=30)
+        cluster = Cluster([node], protocol_version=version, **TIMEOUTS)
         try:
             session = cluster.connect()
+            session.default_timeout = 30
             session.row_factory = dict_factory
             session.default_consistency_level = ConsistencyLevel.QUORUM
             connection.register_connection("test", session=session, default=True)

@@ -17,14 +17,16 @@ from cassandra import ConsistencyLevel
 from cassandra.cluster import Cluster
 from cassandra.concurrent import execute_concurrent_with_args
 from cassandra.query import SimpleStatement
+from timeouts import TIMEOUTS
 
 ROUND = 500
 SECONDS_MAX = 150
 
 
 def main(node: str, stop: Path) -> None:
-    with Cluster([node], connect_timeout=30) as cluster:
+    with Cluster([node], **TIMEOUTS) as cluster:
         session = cluster.connect("app", wait_for_all_pools=True)
+        session.default_timeout = 30
         insert = session.prepare("INSERT INTO t (k) VALUES (?)")
         outcomes: Counter[bool] = Counter()
         until = time.monotonic() + SECONDS_MAX

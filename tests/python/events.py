@@ -13,12 +13,14 @@ import threading
 import time
 
 from cassandra.cluster import Cluster
+from timeouts import TIMEOUTS
 
 PATIENCE_S = 150
 
 
 def main(node, victim):
-    cluster = Cluster([node], connect_timeout=30, schema_event_refresh_window=0, topology_event_refresh_window=0)
+    at_once = {"schema_event_refresh_window": 0, "topology_event_refresh_window": 0}
+    cluster = Cluster([node], **at_once, **TIMEOUTS)
     events, changed = [], threading.Condition()
 
     def note(event):

@@ -11,6 +11,7 @@ import sys
 
 from cassandra.cqlengine import columns, connection, management
 from cassandra.cqlengine.models import Model
+from timeouts import TIMEOUTS
 
 
 class Film(Model):
@@ -26,7 +27,8 @@ def westerns() -> list[int]:
 
 def main(node: str, keyspace: str) -> None:
     os.environ["CQLENG_ALLOW_SCHEMA_MANAGEMENT"] = "1"
-    connection.setup([node], keyspace, connect_timeout=30)
+    connection.setup([node], keyspace, **TIMEOUTS)
+    connection.get_session().default_timeout = 30
     cluster = connection.get_cluster()
     try:
         # The second call must recognize the index in the schema.

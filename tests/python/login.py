@@ -13,13 +13,14 @@ from pathlib import Path
 from cassandra import AuthenticationFailed
 from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import Cluster, NoHostAvailable
+from timeouts import TIMEOUTS
 
 CLIENTS = "SELECT port, username, ssl_enabled, protocol_version FROM system_views.clients"
 
 
 def connect(node, password, **options):
     login = password and PlainTextAuthProvider("admin", password)
-    return Cluster([node], auth_provider=login, connect_timeout=30, control_connection_timeout=30, **options)
+    return Cluster([node], auth_provider=login, **TIMEOUTS, **options)
 
 
 def expect_login(node, password, **options):

@@ -18,6 +18,7 @@ from cassandra.cqlengine.query import BatchQuery
 from cassandra.cqlengine.usertype import UserType
 from cassandra.metadata import SchemaParserV4
 from cassandra.policies import RoundRobinPolicy
+from timeouts import TIMEOUTS
 
 KEYSPACE = "models"
 
@@ -113,9 +114,10 @@ def remake(cluster, session):
 def main():
     os.environ["CQLENG_ALLOW_SCHEMA_MANAGEMENT"] = "1"
     warnings.simplefilter("ignore")
-    profile = ExecutionProfile(load_balancing_policy=RoundRobinPolicy())
+    profile = ExecutionProfile(load_balancing_policy=RoundRobinPolicy(), request_timeout=30)
     profiles = {EXEC_PROFILE_DEFAULT: profile}
-    cluster = Cluster([sys.argv[1]], protocol_version=int(sys.argv[2]), execution_profiles=profiles)
+    node, version = sys.argv[1], int(sys.argv[2])
+    cluster = Cluster([node], protocol_version=version, execution_profiles=profiles, **TIMEOUTS)
     session = cluster.connect()
     connection.set_session(session)
     management.create_keyspace_simple(KEYSPACE, 1)

@@ -12,6 +12,7 @@ import sys
 from cassandra import ConsistencyLevel, InvalidRequest
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
 from cassandra.policies import FallthroughRetryPolicy, RoundRobinPolicy
+from timeouts import TIMEOUTS
 
 
 def main(nodes, changes):
@@ -21,7 +22,7 @@ def main(nodes, changes):
         consistency_level=ConsistencyLevel.QUORUM,
         request_timeout=30,
     )
-    cluster = Cluster(nodes, execution_profiles={EXEC_PROFILE_DEFAULT: profile}, connect_timeout=30)
+    cluster = Cluster(nodes, execution_profiles={EXEC_PROFILE_DEFAULT: profile}, **TIMEOUTS)
     try:
         session = cluster.connect("app")
         session.execute(changes[0])

@@ -17,6 +17,7 @@ from cassandra.concurrent import execute_concurrent_with_args
 from cassandra.policies import FallthroughRetryPolicy, RoundRobinPolicy
 from cassandra.protocol import QueryMessage, write_consistency_level, write_int, write_longstring, write_uint
 from cassandra.query import BatchStatement, SimpleStatement
+from timeouts import TIMEOUTS
 
 REPLICATION = "{'class': 'SimpleStrategy', 'replication_factor': 3}"
 MEGABYTE = 1 << 20
@@ -29,7 +30,7 @@ def connect(nodes, **options):
         consistency_level=ConsistencyLevel.QUORUM,
         request_timeout=60,
     )
-    return Cluster(nodes, execution_profiles={EXEC_PROFILE_DEFAULT: profile}, connect_timeout=30, **options)
+    return Cluster(nodes, execution_profiles={EXEC_PROFILE_DEFAULT: profile}, **TIMEOUTS, **options)
 
 
 def main(nodes, compression):

@@ -15,6 +15,7 @@ import warnings
 from cassandra import ConsistencyLevel
 from cassandra.cqlengine import columns, connection, management
 from cassandra.cqlengine.models import Model
+from timeouts import TIMEOUTS
 
 KEYSPACE = "saves"
 
@@ -84,8 +85,9 @@ def count_views():
 def main():
     os.environ["CQLENG_ALLOW_SCHEMA_MANAGEMENT"] = "1"
     warnings.simplefilter("ignore")
-    connection.setup([sys.argv[1]], KEYSPACE)
+    connection.setup([sys.argv[1]], KEYSPACE, **TIMEOUTS)
     session = connection.get_session()
+    session.default_timeout = 30
     management.create_keyspace_simple(KEYSPACE, 3)
     for model in [User, Page, User, Page]:  # The second time finds that nothing has changed.
         management.sync_table(model)

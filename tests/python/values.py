@@ -21,6 +21,7 @@ from cassandra import util
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
 from cassandra.policies import FallthroughRetryPolicy, RoundRobinPolicy
 from cassandra.query import tuple_factory
+from timeouts import TIMEOUTS
 
 LITERAL_MAX = 900_000
 MEBIBYTE = 1 << 20
@@ -99,7 +100,7 @@ def main(node, options):
         row_factory=tuple_factory,
         request_timeout=60,
     )
-    cluster = Cluster([node], execution_profiles={EXEC_PROFILE_DEFAULT: profile}, connect_timeout=30)
+    cluster = Cluster([node], execution_profiles={EXEC_PROFILE_DEFAULT: profile}, **TIMEOUTS)
     try:
         session = cluster.connect()
         # As the driver's manual says: otherwise it makes lists of tuples.

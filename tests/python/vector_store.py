@@ -13,6 +13,7 @@ from cassandra import ConsistencyLevel
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
 from langchain_community.vectorstores import Cassandra
 from langchain_core.embeddings import Embeddings
+from timeouts import TIMEOUTS
 
 
 class Angles(Embeddings):
@@ -29,8 +30,9 @@ class Angles(Embeddings):
 
 def main(node: str, keyspace: str) -> None:
     # At the driver's default level, a search may miss the write just before it.
-    profiles = {EXEC_PROFILE_DEFAULT: ExecutionProfile(consistency_level=ConsistencyLevel.QUORUM)}
-    cluster = Cluster([node], connect_timeout=30, execution_profiles=profiles)
+    profile = ExecutionProfile(consistency_level=ConsistencyLevel.QUORUM, request_timeout=30)
+    profiles = {EXEC_PROFILE_DEFAULT: profile}
+    cluster = Cluster([node], execution_profiles=profiles, **TIMEOUTS)
     try:
         session = cluster.connect()
         store = Cassandra(Angles(), session=session, keyspace=keyspace, table_name="texts")

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::cql::code::PROTOCOL_ERROR;
 use harness::cql::{self, Ask, HEADER_BYTES, frame_bytes, header_bytes, opcode, query_body};
-use harness::{Client, Cluster, Consistency, Reply};
+use harness::{Client, Cluster, Consistency, Reply, TestRng};
 
 use super::{assert_alive, one_node};
 
@@ -39,14 +39,7 @@ fn connect(cluster: &Cluster) -> Result<Client> {
 
 /// Returns pseudo-random bytes that are the same in every run.
 fn noise(seed: u64, length: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_be_bytes()[3]
-    };
-    (0..length).map(|_| next()).collect()
+    TestRng::of(seed).bytes(length)
 }
 
 #[test]

@@ -231,7 +231,7 @@ fn a_paging_state_of_another_statement_or_cluster_is_refused() -> Result<()> {
 
 #[test]
 fn a_paging_state_that_has_expired_is_refused() -> Result<()> {
-    let builder = Cluster::builder("states-expired").set("gc.age=10s");
+    let builder = Cluster::builder("states-expired").with_test_clock();
     let (cluster, mut client, state) = page_state(one_node_of(builder)?.0)?;
     let ask = Ask {
         level: Consistency::One,
@@ -240,7 +240,7 @@ fn a_paging_state_that_has_expired_is_refused() -> Result<()> {
         timestamp_us: None,
     };
     ensure!(client.rows_asked(SCAN, &ask)?.count() == 2, "a fresh state must be accepted");
-    std::thread::sleep(Duration::from_secs(6)); // More than half of `gc.age`.
+    cluster.advance_clocks(Duration::from_hours(5 * 24 + 1))?; // More than half of `gc.age`.
     let refusal = refused(&mut client, SCAN, &state)?;
     ensure!(refusal.code == INVALID, "{refusal:?}");
     ensure!(refusal.message.contains("expired"), "{refusal:?}");

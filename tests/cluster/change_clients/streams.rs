@@ -34,7 +34,6 @@ struct Cells {
 async fn streams_deliver_events_and_keep_a_mirror_through_the_death_of_their_node() -> Result<()> {
     let mut cluster =
         Cluster::builder("change-streams").listed(log::PEER_LOSS).start_app(&TABLES)?;
-    cluster.wait_alive()?;
     let contact = cluster.addresses()[0].to_string();
     let session = Session::builder().contact(contact).keyspace("app").stay().connect().await?;
     read_events(&session).await?;

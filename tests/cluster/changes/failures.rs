@@ -14,12 +14,12 @@ const ACTIVE: &str = "SELECT is_active FROM system_views.change_logs";
 
 #[test]
 fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
-    let builder = Cluster::builder("changes-failures").listed(log::PEER_LOSS);
+    // A lost log is given up after three write timeouts.
+    let builder = Cluster::builder("changes-failures").shipped_timeouts().listed(log::PEER_LOSS);
     let mut cluster = builder.set("moves.settle=200ms").start_app(&[
         &table("siblings"),
         "CREATE TABLE app.late (k int, c int, v text, PRIMARY KEY (k, c))",
     ])?;
-    cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;
     let mut consumer = follow(&mut client, "siblings")?;
     client.run(&insert("siblings", 1, "before the kill"))?;

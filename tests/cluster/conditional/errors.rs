@@ -8,7 +8,7 @@ use driver::{ExecuteError, Request, ServerErrorKind};
 use harness::cluster::settle;
 use harness::cql::{Ask, frame_bytes, opcode, query_body};
 use harness::python::{self, Python};
-use harness::{Client, Cluster, Consistency, log, wait};
+use harness::{Client, Cluster, Consistency, log};
 use serde_json::json;
 
 use super::{session_with, start};
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 #[tokio::test(flavor = "multi_thread")]
 async fn both_protocol_versions_have_the_same_errors() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
-    let builder = Cluster::builder("conditional-errors").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("conditional-errors").shipped_timeouts().listed(log::PEER_LOSS);
     let mut cluster = start(builder, &["lww"], &[TABLE])?;
     let session = session_with(cluster.addresses()[0]).await?;
     ensure!(session.execute(INSERT).await?.applied()?);
@@ -58,7 +58,7 @@ async fn both_protocol_versions_have_the_same_errors() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_driver_does_not_repeat_a_statement_whose_connection_broke() -> Result<()> {
-    let builder = Cluster::builder("conditional-retry").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("conditional-retry").shipped_timeouts().listed(log::PEER_LOSS);
     let mut cluster = start(builder, &["lww"], &[TABLE])?;
     let session = session_with(cluster.addresses()[0]).await?;
     let inserted = session.execute(INSERT).await?;
@@ -68,7 +68,6 @@ async fn the_driver_does_not_repeat_a_statement_whose_connection_broke() -> Resu
     let home = cluster.addresses().iter().position(is_coordinator).context("an unknown node")?;
 
     cluster.node(home).pause()?;
-    wait_stopped(cluster.node(home).process_id()?)?;
     let update = Request::from("UPDATE lww.t SET v = 1 WHERE k = 1 IF v = 0").idempotent();
     let kill = async {
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -88,14 +87,13 @@ async fn the_driver_does_not_repeat_a_statement_whose_connection_broke() -> Resu
 /// The manual's advice for a client that has timed out, and abandons its write.
 #[test]
 fn a_paused_coordinator_applies_a_statement_late_unless_it_was_abandoned() -> Result<()> {
-    let builder = Cluster::builder("conditional-late").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("conditional-late").shipped_timeouts().listed(log::PEER_LOSS);
     let mut cluster = start(builder, &["lww"], &[TABLE])?;
     let [mut paused, mut other, _] = cluster.clients()?;
     for k in [1, 2] {
         paused.rows(&format!("INSERT INTO lww.t (k, v) VALUES ({k}, 0) IF NOT EXISTS"))?;
     }
     cluster.node(0).pause()?;
-    wait_stopped(cluster.node(0).process_id()?)?;
     for k in [1, 2] {
         let late = format!("UPDATE lww.t SET v = -1 WHERE k = {k} IF v = 0");
         let body = query_body(&late, &Ask::at(Consistency::Quorum));
@@ -116,18 +114,4 @@ fn a_paused_coordinator_applies_a_statement_late_unless_it_was_abandoned() -> Re
         assert_eq!(read(&mut other, 2)?, -1);
     }
     cluster.finish()
-}
-
-/// Waits until all threads of a paused process have stopped. On a busy machine, some of them can
-/// still serve a request after the signal was sent.
-fn wait_stopped(process: u32) -> Result<()> {
-    wait::until("the node stops", LIMIT, || {
-        for thread in std::fs::read_dir(format!("/proc/{process}/task"))? {
-            let status = std::fs::read_to_string(thread?.path().join("status"));
-            if !status.is_ok_and(|status| status.contains("(stopped)")) {
-                return Ok(None);
-            }
-        }
-        Ok(Some(()))
-    })
 }

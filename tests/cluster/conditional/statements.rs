@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use driver::{ExecuteError, ReadError, Request, Session, Value};
 use futures::future::try_join_all;
+use harness::cluster::rounds;
 use harness::commands::succeed;
 use harness::python::{self, Python};
 use harness::{Cluster, Consistency, admin, place};
@@ -73,8 +74,8 @@ async fn the_driver_sends_a_prepared_condition_to_the_proposer() -> Result<()> {
     cluster.finish()
 }
 
-/// Each batch moves the only row to the other end of a run of tombstones, and sets the static column
-/// to the row's value. Every read therefore takes several rounds.
+/// Each batch moves the only row to the other end of a run of tombstones, and sets the static
+/// column to the row's value. Every read therefore takes several rounds.
 #[tokio::test]
 async fn a_page_at_serial_never_shows_half_of_a_batch() -> Result<()> {
     let table = "t (k int, c int, s int static, v int, PRIMARY KEY (k, c))";
@@ -85,7 +86,7 @@ async fn a_page_at_serial_never_shows_half_of_a_batch() -> Result<()> {
     }
     session.execute("INSERT INTO lww.t (k, c, s, v) VALUES (1, 0, 0, 0) IF NOT EXISTS").await?;
     let write = async {
-        for v in 1..300 {
+        for v in 1..rounds(300) {
             let (from, to) = if v % 2 == 0 { (9, 0) } else { (0, 9) };
             let batch = format!(
                 "BEGIN BATCH UPDATE lww.t SET s = {v} WHERE k = 1 IF s < {v}; \

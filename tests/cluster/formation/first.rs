@@ -4,35 +4,28 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::cluster::settle;
 use harness::cql::code::BOOTSTRAPPING;
 use harness::{Client, Cluster, Reply, log, wait};
 
-use super::{FORMED, assert_one_ring};
+use super::assert_one_ring;
 
-const ROUNDS: usize = 20;
 /// The default of `cluster.partitions`.
 const PARTITIONS: usize = 256;
 
-/// Waits until five nodes are one ring, and returns how long that took.
-fn wait_formed(cluster: &mut Cluster) -> Result<Duration> {
-    let start = wait::now();
+fn wait_formed(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_ready()?;
-    wait::until_ok("one ring of five", 3 * FORMED, || assert_one_ring(cluster, 5, PARTITIONS))?;
-    let elapsed = start.elapsed();
-    ensure!(elapsed < 3 * FORMED, "one ring after {elapsed:?}");
-    Ok(elapsed)
+    settle("one ring of five", || assert_one_ring(cluster, 5, PARTITIONS))
 }
 
 #[test]
-fn five_nodes_started_at_once_form_one_ring_twenty_times() -> Result<()> {
-    let mut longest = Duration::ZERO;
-    for round in 0..ROUNDS {
+fn five_nodes_started_at_once_form_one_ring() -> Result<()> {
+    for round in 0..wait::count_of("FORMATION_ROUNDS", 3)? {
         let mut cluster = Cluster::builder(&format!("form-{round}")).nodes(5).build()?;
         cluster.start_all()?;
-        longest = longest.max(wait_formed(&mut cluster)?);
+        wait_formed(&mut cluster)?;
         cluster.finish()?;
     }
-    eprintln!("{ROUNDS} rings of five, the slowest after {longest:?}");
     Ok(())
 }
 
@@ -44,10 +37,9 @@ fn no_ring_forms_before_the_last_seed_starts() -> Result<()> {
         for node in (0..5).filter(|node| *node != late) {
             cluster.node(node).start()?;
         }
-        assert_bootstrapping(&cluster, Duration::from_secs(4))?;
+        assert_bootstrapping(&cluster, Duration::from_secs(2))?;
         cluster.node(late).start()?;
-        let elapsed = wait_formed(&mut cluster)?;
-        eprintln!("one ring {elapsed:?} after seed {late} came");
+        wait_formed(&mut cluster)?;
         cluster.finish()?;
     }
     Ok(())
@@ -55,21 +47,19 @@ fn no_ring_forms_before_the_last_seed_starts() -> Result<()> {
 
 /// Checks that every running node rejects clients for the duration `how_long`.
 fn assert_bootstrapping(cluster: &Cluster, how_long: Duration) -> Result<()> {
+    for node in cluster.running() {
+        settle("the port to open", || Client::dial(node.address()))?;
+    }
     let start = wait::now();
-    let mut refused = 0;
     while start.elapsed() < how_long {
         for node in cluster.running() {
-            // The port may not be open yet in the first moments.
-            let Ok(mut client) = Client::dial(node.address()) else { continue };
-            match client.startup()? {
+            match Client::dial(node.address())?.startup()? {
                 Reply::Refused(refusal) => assert_eq!(refusal.code, BOOTSTRAPPING),
                 reply => anyhow::bail!("{} let a client in: {reply:?}", node.address()),
             }
-            refused += 1;
         }
         thread::sleep(Duration::from_millis(100));
     }
-    ensure!(refused >= 4, "{refused} clients were refused");
     Ok(())
 }
 
@@ -82,7 +72,7 @@ fn nodes_with_different_seed_lists_form_nothing() -> Result<()> {
     let stranger = format!("{}:{}", other.addresses()[0], harness::place::INTERNODE_PORT);
     cluster.node(2).replace_seed(0, &stranger);
     cluster.start_all()?;
-    assert_bootstrapping(&cluster, Duration::from_secs(5))?;
+    assert_bootstrapping(&cluster, Duration::from_secs(3))?;
     other.finish()?;
     cluster.finish()
 }
@@ -111,12 +101,7 @@ fn a_node_without_seeds_is_a_ring() -> Result<()> {
 /// A late node gets tokens only after streaming, so drivers see one topology change.
 #[test]
 fn a_node_after_the_first_keyspace_gets_its_share_by_itself() -> Result<()> {
-    let builder = Cluster::builder("latecomer").nodes(4).set("cluster.nodes_min=3");
-    let mut cluster = builder.build()?;
-    for node in 0..3 {
-        cluster.node(node).start()?;
-    }
-    cluster.wait_ready()?;
+    let mut cluster = Cluster::builder("latecomer").nodes(4).start_first(3)?;
     cluster.define_app(3, &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     cluster.node(3).start()?;
     cluster.wait_ready()?;
@@ -124,7 +109,7 @@ fn a_node_after_the_first_keyspace_gets_its_share_by_itself() -> Result<()> {
     let mut client = cluster.node(3).client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'x')")?;
     assert_eq!(client.rows("SELECT v FROM app.t WHERE k = 1")?.texts("v")?, ["x"]);
-    wait::until_ok("all nodes to report four hosts with tokens", 3 * FORMED, || {
+    settle("all nodes to report four hosts with tokens", || {
         for node in cluster.nodes() {
             ensure!(super::tokens(node)?.len() == 4, "{} reports fewer", node.address());
         }

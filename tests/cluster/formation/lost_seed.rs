@@ -14,7 +14,8 @@ const DEFINITIONS: &[&str] = &[
 #[test]
 fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
     let listed = [log::PEER_LOSS, &["cannot vote on cluster metadata", "seed replace"]].concat();
-    let mut cluster = Cluster::builder("emptied").nodes(3).listed(&listed).start()?;
+    let mut cluster =
+        Cluster::builder("emptied").shipped_timeouts().nodes(3).listed(&listed).start()?;
     cluster.define(DEFINITIONS)?;
     cluster.node(1).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     let before = status(cluster.addresses()[0])?;
@@ -62,7 +63,8 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
 #[test]
 fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result<()> {
     let listed = [log::PEER_LOSS, &["seed reform"]].concat();
-    let mut cluster = Cluster::builder("reform").nodes(3).listed(&listed).start()?;
+    let mut cluster =
+        Cluster::builder("reform").shipped_timeouts().nodes(3).listed(&listed).start()?;
     cluster.define(DEFINITIONS)?;
     let before = status(cluster.addresses()[0])?;
     cluster.node(1).kill()?;

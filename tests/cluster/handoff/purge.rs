@@ -4,9 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
-use harness::{Cluster, Consistency, admin, wait};
-
-use super::cluster;
+use harness::{Cluster, Consistency, admin, log};
 
 const ROWS: i32 = 50;
 
@@ -16,8 +14,13 @@ const TABLES: [&str; 3] = [
     "CREATE TABLE app.days (k int, day int, v text, PRIMARY KEY (k, day)) WITH conflict = 'lww'",
 ];
 
-/// Intervals short enough for a test.
-const SETTINGS: [&str; 2] = ["gc.age=4s", "repair.interval=1s"];
+/// A purge round runs every tenth of this age.
+const GC_AGE: Duration = Duration::from_secs(10);
+
+fn start(name: &str) -> Result<Cluster> {
+    let builder = Cluster::builder(name).with_test_clock().listed(log::PEER_LOSS);
+    builder.set(&format!("gc.age={GC_AGE:?}")).set("repair.interval=1s").start_app(&TABLES)
+}
 
 fn fill_and_remove(cluster: &Cluster) -> Result<()> {
     let mut client = cluster.nodes()[0].client()?;
@@ -46,8 +49,10 @@ fn purged(cluster: &Cluster) -> Result<Vec<u64>> {
 
 #[test]
 fn deleted_rows_are_purged_from_every_replica_and_live_rows_stay() -> Result<()> {
-    let cluster = cluster("purge", 3, &SETTINGS, &TABLES)?;
+    let cluster = start("purge")?;
     fill_and_remove(&cluster)?;
+    cluster.wait_equal()?;
+    cluster.advance_clocks(2 * GC_AGE)?;
     // The rows of two tables, the expired row, 40 rows under a range tombstone, and that tombstone.
     let expected = 2 * u64::from(ROWS.unsigned_abs()) + 1 + 40 + 1;
     settle("every replica to purge all", || {
@@ -71,23 +76,25 @@ fn deleted_rows_are_purged_from_every_replica_and_live_rows_stay() -> Result<()>
 
 #[test]
 fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> Result<()> {
-    let mut cluster = cluster("purge-blocked", 3, &SETTINGS, &TABLES)?;
+    let mut cluster = start("purge-blocked")?;
     let mut client = cluster.node(0).client()?;
     for key in 0..ROWS {
         for table in ["flock", "latest"] {
             let insert = format!("INSERT INTO app.{table} (k, v) VALUES ({key}, 'old')");
-            client.run_at(&insert, Consistency::All)?;
+            client.run(&insert)?;
         }
     }
+    cluster.wait_equal()?;
     cluster.node(2).kill()?;
     cluster.wait_alive_count(2)?;
     fill_and_remove(&cluster)?;
     let rounds = |cluster: &Cluster| -> Result<u64> {
         admin::counter(cluster.nodes()[0].address(), "starling_purge_rounds_total")
     };
+    cluster.advance_clocks(2 * GC_AGE)?;
     let before = rounds(&cluster)?;
-    wait::until_ok("purge rounds beyond gc.age", Duration::from_mins(1), || {
-        ensure!(rounds(&cluster)? > before + 20);
+    settle("purge rounds beyond gc.age", || {
+        ensure!(rounds(&cluster)? > before + 5);
         Ok(())
     })?;
     ensure!(purged(&cluster)? == [0, 0], "{:?}", purged(&cluster)?);
@@ -113,16 +120,15 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
     cluster.finish()
 }
 
-/// Twelve seconds with these settings correspond to a year with production settings.
 #[test]
 fn a_cluster_that_was_off_for_longer_than_any_age_serves_at_once() -> Result<()> {
-    let settings = [&SETTINGS[..], &["hints.window=2s", "repair.scrub_interval=2s"]].concat();
-    let mut cluster = cluster("off", 3, &settings, &TABLES)?;
+    let builder = Cluster::builder("off").with_test_clock().listed(log::PEER_LOSS);
+    let mut cluster = builder.start_app(&TABLES)?;
     fill_and_remove(&cluster)?;
     let insert = "INSERT INTO app.flock (k, v) VALUES (2000, 'kept')";
     cluster.node(0).client()?.run_at(insert, Consistency::Quorum)?;
     (0..3).try_for_each(|node| cluster.node(node).stop())?;
-    std::thread::sleep(Duration::from_secs(12));
+    cluster.advance_clocks(Duration::from_hours(365 * 24))?;
     cluster.start_all()?;
     cluster.wait_ready()?;
     let mut client = cluster.node(1).client()?;
@@ -131,6 +137,7 @@ fn a_cluster_that_was_off_for_longer_than_any_age_serves_at_once() -> Result<()>
         let expected: &[&str] = if table == "flock" { &["kept"] } else { &[] };
         ensure!(rows.texts("v")? == expected, "{table}: {rows:?}");
     }
+    cluster.wait_alive()?;
     client.run_at("INSERT INTO app.flock (k, v) VALUES (1, 'again')", Consistency::All)?;
     for node in cluster.addresses() {
         ensure!(admin::api(node, "status")?["fenced"] == false, "{node} is fenced");

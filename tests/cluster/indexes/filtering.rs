@@ -47,20 +47,20 @@ const QUERIES: [&str; 18] = [
     "p, q, count(*) FROM $t WHERE s = ? GROUP BY p, q",
 ];
 
-/// The indexes are created between the writes. One node misses the last writes and gets no hints, so
-/// the first queries find replicas that disagree.
+/// The indexes are created between the writes. One node misses the last writes and gets no hints,
+/// so the first queries find replicas that disagree.
 #[test]
 fn indexed_queries_return_what_filtering_returns() -> Result<()> {
+    // The test makes a stale replica itself, after 1 200 sequential writes at ALL.
     let builder = Cluster::builder("index-filtering").nodes(4).listed(log::PEER_LOSS);
-    let builder = builder.set("testing.forget_hints=true").listed(&["testing.forget_hints"]);
-    let mut cluster = builder.set("repair.interval=1h").set("cluster.partitions=16").start()?;
+    let mut cluster =
+        builder.keeping_replicas_stale().without_lag().set("cluster.partitions=16").start()?;
     let mut rng = TestRng::new("indexed queries");
     cluster.define_app(3, &[])?;
     for table in MODES.iter().flat_map(|mode| tables(mode).map(|name| (name, mode))) {
         let options = format!("conflict = '{}' AND sloppy_quorum = false", table.1);
         cluster.define(&[&format!("CREATE TABLE {} ({COLUMNS}) WITH {options}", table.0)])?;
     }
-    cluster.wait_alive()?;
     write(&cluster, &mut rng, Consistency::All)?;
     let mut client = cluster.node(0).client()?;
     for mode in MODES {

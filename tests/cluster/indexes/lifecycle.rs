@@ -18,8 +18,7 @@ const SIDE: i32 = 200;
 #[test]
 fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
     let builder = Cluster::builder("index-lifecycle").nodes(3).listed(log::PEER_LOSS);
-    let mut cluster = builder.set("timeouts.write=20s").start_app(&[TABLE])?;
-    cluster.wait_alive()?;
+    let mut cluster = builder.start_app(&[TABLE])?;
     let mut client = cluster.node(0).client()?;
     fill(&mut client, 0)?;
     let refusal = client.refusal("SELECT p FROM app.t WHERE v = 7")?;
@@ -82,10 +81,8 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
 fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
     let builder = Cluster::builder("index-salvage").nodes(3).set("store.memtable_bytes=1MiB");
     let mut cluster = builder
-        .set("timeouts.write=20s")
         .listed(&[log::PEER_LOSS, log::DAMAGE].concat())
         .start_app(&[TABLE, "CREATE INDEX ON app.t (v)"])?;
-    cluster.wait_alive()?;
     fill(&mut cluster.node(0).client()?, 0)?;
     cluster.node(2).stop()?;
     damage::flip_in_largest_table(&cluster.node(2).data_dir())?;
@@ -128,10 +125,12 @@ fn the_entries_of_expired_values_are_deleted_without_a_search() -> Result<()> {
 
 /// Gives row `c` of each CQL partition the value `first + c`.
 fn fill(client: &mut Client, first: i32) -> Result<()> {
-    for p in 0..SIDE {
-        let insert = |c| format!("INSERT INTO app.t (p, c, v) VALUES ({p}, {c}, {});", first + c);
-        let rows: String = (0..SIDE).map(insert).collect();
-        client.run_at(&format!("BEGIN BATCH {rows} APPLY BATCH"), Consistency::All)?;
+    let partitions = (0..SIDE).map(|p| p.to_string()).collect::<Vec<_>>();
+    for some in partitions.chunks(10).map(|some| some.join(",")) {
+        let update =
+            |c| format!("UPDATE app.t SET v = {} WHERE p IN ({some}) AND c = {c};", first + c);
+        let rows: String = (0..SIDE).map(update).collect();
+        client.run_at(&format!("BEGIN UNLOGGED BATCH {rows} APPLY BATCH"), Consistency::All)?;
     }
     Ok(())
 }

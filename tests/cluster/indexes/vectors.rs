@@ -16,7 +16,6 @@ fn the_nearest_rows_are_current_before_and_after_they_are_cached() -> Result<()>
         "CREATE INDEX ON app.t (e) USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}",
         "CREATE INDEX ON app.t (rare) USING 'sai'",
     ])?;
-    cluster.wait_alive()?;
     wait_built(&cluster, 2)?;
     let mut client = cluster.nodes()[0].client()?;
     for p in 0..ROWS / 100 {

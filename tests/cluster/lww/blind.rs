@@ -7,19 +7,13 @@ use super::assert_shown;
 
 #[test]
 fn a_thousand_writes_read_no_row_on_any_node() -> Result<()> {
-    let cluster = Cluster::builder("blind").start_app(&[
+    let cluster = Cluster::builder("blind").without_anti_entropy().start_app(&[
         "CREATE TABLE app.t (k int PRIMARY KEY, v text, s set<text>) WITH conflict = 'lww'",
         "CREATE TABLE app.lines (p int, c int, v text, PRIMARY KEY (p, c)) WITH conflict = 'lww'",
     ])?;
     let mut clients = cluster.clients::<3>()?;
-    let reads = || -> Result<u64> {
-        let reads = |node| admin::counter(node, admin::STORE_READS);
-        cluster.addresses().into_iter().map(reads).sum()
-    };
-    let mutations = || -> Result<u64> {
-        let mutations = |node| admin::counter(node, admin::MUTATIONS);
-        cluster.addresses().into_iter().map(mutations).sum()
-    };
+    let reads = || cluster.total(admin::STORE_READS);
+    let mutations = || cluster.total(admin::MUTATIONS);
     let (reads_before, mutations_before) = (reads()?, mutations()?);
     for n in 0..1_000 {
         let (client, k) = (&mut clients[n % 3], n % 50);
@@ -40,11 +34,6 @@ fn a_thousand_writes_read_no_row_on_any_node() -> Result<()> {
     assert_eq!(reads, 0, "rows were read before they were written");
     // Check that the counter works at all.
     assert_shown(&mut clients, "SELECT v FROM app.t WHERE k = 10000", &[])?;
-    let after: u64 = cluster
-        .addresses()
-        .into_iter()
-        .map(|node| admin::counter(node, admin::STORE_READS))
-        .sum::<Result<_>>()?;
-    ensure!(after > reads_before, "a read is not counted");
+    ensure!(cluster.total(admin::STORE_READS)? > reads_before, "a read is not counted");
     cluster.finish()
 }

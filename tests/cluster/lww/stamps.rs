@@ -1,13 +1,12 @@
 //! Which of two writes wins.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{rounds, settle};
 use harness::cql::code::INVALID;
 use harness::cql::{Batch, BatchStatement};
-use harness::{Client, Cluster};
-use harness::{Consistency, Reply};
+use harness::{Client, Cluster, Consistency, Reply, wait};
 
 use super::{assert_shown, shown};
 
@@ -17,7 +16,7 @@ const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w int) WITH 
 fn a_write_without_a_timestamp_is_later_than_what_its_writer_saw() -> Result<()> {
     let cluster = Cluster::builder("clock").start_app(&[TABLE])?;
     let mut clients = cluster.clients::<3>()?;
-    for round in 0..60 {
+    for round in 0..usize::from(rounds(60)) {
         let client = &mut clients[round % 3];
         client.run(&format!("INSERT INTO app.t (k, v) VALUES (1, '{round}')"))?;
         assert_eq!(shown(client, "SELECT v FROM app.t WHERE k = 1")?, [round.to_string()]);
@@ -47,7 +46,7 @@ fn the_first_write_of_a_restarted_node_is_taken_and_loses_against_a_later_one() 
 fn all_cells_of_one_statement_win_or_lose_together_under_equal_timestamps() -> Result<()> {
     let cluster = Cluster::builder("together").start_app(&[TABLE])?;
     let mut clients = cluster.clients::<3>()?;
-    for key in 0..100 {
+    for key in 0..rounds(100) {
         for (writer, client) in clients.iter_mut().enumerate() {
             client.run(&format!(
                 "INSERT INTO app.t (k, v, w) VALUES ({key}, '{writer}', {writer}) \
@@ -60,11 +59,6 @@ fn all_cells_of_one_statement_win_or_lose_together_under_equal_timestamps() -> R
         assert_shown(&mut clients, &select, &[first[0].as_str()])?;
     }
     cluster.finish()
-}
-
-#[expect(clippy::disallowed_methods, reason = "the client uses its own clock")]
-fn now_us() -> Result<i64> {
-    Ok(i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_micros())?)
 }
 
 /// Sends an INSERT with the client's own timestamp, as drivers do.
@@ -83,7 +77,7 @@ fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> R
     let cluster = Cluster::builder("future").start_app(&[TABLE])?;
     let [mut client, ..] = cluster.clients::<3>()?;
     let minutes = |count: u64| i64::try_from(Duration::from_mins(count).as_micros());
-    let far = now_us()? + minutes(11)?;
+    let far = wait::wall_us() + minutes(11)?;
     let Reply::Refused(refusal) = insert_at(&mut client, 1, far)? else {
         anyhow::bail!("a far-future timestamp was accepted")
     };
@@ -91,7 +85,7 @@ fn a_timestamp_from_the_far_future_is_refused_and_one_of_the_past_is_kept() -> R
     let stated = format!("INSERT INTO app.t (k) VALUES (1) USING TIMESTAMP {far}");
     assert_eq!(client.refusal(&stated)?.code, INVALID);
 
-    let near = now_us()? + minutes(5)?;
+    let near = wait::wall_us() + minutes(5)?;
     ensure!(insert_at(&mut client, 2, near)? == Reply::Void);
     client.run("UPDATE app.t SET v = 'later, by the server' WHERE k = 2")?;
     let select = "SELECT v, writetime(v) FROM app.t WHERE k = 2";

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::{Client, Cluster, Consistency, wait};
 
-use super::{assert_shown, shown};
+use super::assert_shown;
 
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, v text, w text) WITH conflict = 'lww'";
 
@@ -47,17 +47,14 @@ fn a_row_with_a_ttl_expires_on_all_nodes_at_the_same_time() -> Result<()> {
 
 #[test]
 fn only_the_cells_of_an_update_with_a_ttl_expire() -> Result<()> {
-    let cluster = Cluster::builder("cells-ttl").start_app(&[TABLE])?;
+    let cluster = Cluster::builder("cells-ttl").with_test_clock().start_app(&[TABLE])?;
     let mut clients = cluster.clients::<3>()?;
     clients[0].run("INSERT INTO app.t (k, v, w) VALUES (1, 'v', 'w')")?;
-    clients[1].run("UPDATE app.t USING TTL 5 SET v = 'short' WHERE k = 1")?;
+    clients[1].run("UPDATE app.t USING TTL 600 SET v = 'short' WHERE k = 1")?;
     let rows = clients[2].rows("SELECT ttl(v), ttl(w) FROM app.t WHERE k = 1")?;
-    ensure!((0..=5).contains(&rows.integer_at(0, 0)?), "{rows:?}");
+    ensure!((500..=600).contains(&rows.integer_at(0, 0)?), "{rows:?}");
     ensure!(rows.cells[0][1].is_none(), "{rows:?}");
-    wait::until("the cell to go", Duration::from_secs(30), || {
-        let rows = shown(&mut clients[0], "SELECT v, w FROM app.t WHERE k = 1")?;
-        Ok((rows == ["null | w"]).then_some(()))
-    })?;
+    cluster.advance_clocks(Duration::from_secs(601))?;
     assert_shown(&mut clients, "SELECT v, w FROM app.t WHERE k = 1", &["null | w"])?;
     cluster.finish()
 }

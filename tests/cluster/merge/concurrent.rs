@@ -103,6 +103,7 @@ fn writes_on_both_sides_of_a_network_partition_are_merged() -> Result<()> {
     // The read of this write finds no quorum, so the replica must not store the value.
     let refusal = minority.refusal("UPDATE app.t SET name = 'refused' WHERE k = 1 AND c = 1")?;
     ensure!([WRITE_TIMEOUT, UNAVAILABLE].contains(&refusal.code), "{refusal:?}");
+    cluster.wait_parted(&[&[0, 1], &[2]])?;
     run_all(&mut majority, FIRST_SIDE, Consistency::Quorum)?;
     run_all(&mut minority, SECOND_SIDE, Consistency::LocalOne)?;
     cluster.links().heal();

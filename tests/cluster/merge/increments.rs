@@ -3,7 +3,7 @@
 use anyhow::Result;
 use harness::cluster::settle;
 use harness::cql::code::INVALID;
-use harness::{Cluster, Consistency, admin, log};
+use harness::{Cluster, Consistency, log};
 
 use super::{expect, start};
 
@@ -23,6 +23,7 @@ fn a_delete_removes_exactly_the_increments_that_it_has_seen() -> Result<()> {
     let [majority, _, minority] = &mut clients;
     assert_eq!(majority.refusal_at(&increment(1, 1), Consistency::Any)?.code, INVALID);
     cluster.links().part(&[&[0, 1], &[2]]);
+    cluster.wait_parted(&[&[0, 1], &[2]])?;
     // Neither side deletes row 1, one side deletes row 2, and both delete row 3.
     majority.run("DELETE FROM app.hits WHERE k IN (2, 3)")?;
     minority.run_at("DELETE FROM app.hits WHERE k = 3", Consistency::LocalOne)?;
@@ -44,13 +45,7 @@ fn a_node_that_replaces_a_lost_disk_keeps_the_increments_of_that_disk() -> Resul
     let builder = Cluster::builder("counter-disk").listed(log::PEER_LOSS).seeds(1);
     let (mut cluster, mut clients) = start::<3>(builder.set("moves.settle=200ms"), &[TABLE])?;
     clients.iter_mut().try_for_each(|client| client.run_at(&increment(1, 1), Consistency::All))?;
-    let lost = admin::status(cluster.addresses()[2])?.host.to_string();
-    cluster.node(2).kill()?;
-    cluster.node(2).empty()?;
-    cluster.node(2).start()?;
-    cluster.wait_ready()?;
-    settle("the old member to be removed", || cluster.command(0, &["remove", &lost]))?;
-    cluster.wait_settled(3)?;
+    cluster.replace_disk(2)?;
     cluster.wait_alive()?;
     cluster.nodes()[2].client()?.run(&increment(1, 10))?;
     settle("the sum", || expect(&mut clients[0], "SELECT n FROM app.hits", &["13"]))?;
@@ -58,12 +53,13 @@ fn a_node_that_replaces_a_lost_disk_keeps_the_increments_of_that_disk() -> Resul
 }
 
 /// The peers restart too and forget the node's recent progress, so they cannot detect the rollback.
+/// Only the read before the increment finds the lost dots. It waits for a tenth of
+/// `timeouts.write`, and the increment is lost if no peer responds in that time. This test does not
+/// cover that case.
 #[test]
 fn a_node_that_was_rolled_back_by_a_moment_loses_no_increment() -> Result<()> {
     let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();
-    let builder = Cluster::builder("counter-rollback").set("repair.interval=1h").listed(&listed);
-    // The read that detects the rollback waits for a tenth of this.
-    let builder = builder.set("timeouts.write=20s");
+    let builder = Cluster::builder("counter-rollback").without_anti_entropy().listed(&listed);
     let (mut cluster, [mut client, ..]) = start::<3>(builder, &[TABLE])?;
     client.run_at(&increment(1, 1), Consistency::All)?;
     cluster.node(0).pause()?;

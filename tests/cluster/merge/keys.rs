@@ -1,5 +1,7 @@
 //! An increment with an idempotency key counts once, however often the client repeats it.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
@@ -17,7 +19,8 @@ fn increment(key: &str) -> String {
 
 #[test]
 fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
-    let builder = Cluster::builder("counter-keys").behind_proxies().listed(log::PEER_LOSS);
+    let builder =
+        Cluster::builder("counter-keys").shipped_timeouts().behind_proxies().listed(log::PEER_LOSS);
     let (mut cluster, [mut first, mut second, mut third]) = start(builder, &[TABLE])?;
     // Every node is a replica, so a key names the node that made it. The first increment opens the
     // connection that then loses its responses.
@@ -53,10 +56,12 @@ fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
 
 #[test]
 fn a_key_whose_receipt_was_deleted_is_refused() -> Result<()> {
-    let builder = Cluster::builder("counter-receipts").set("counters.receipt_age=2s");
+    let builder =
+        Cluster::builder("counter-receipts").set("counters.receipt_age=10s").with_test_clock();
     let (cluster, [mut client, _, _]) = start(builder, &[TABLE])?;
     let statement = increment(&client.idempotency_key("app.hits", 1)?);
     client.run(&statement)?;
+    cluster.advance_clocks(Duration::from_mins(1))?;
     settle("the receipt to be deleted", || {
         ensure!(cluster.total("starling_receipts_deleted_total")? == 1);
         Ok(())

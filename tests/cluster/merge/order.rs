@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
-use harness::cluster::settle;
+use harness::cluster::{rounds, settle};
 use harness::cql::{Ask, code, frame_bytes, named_startup_body, opcode, query_body, read_reply};
 use harness::{Client, Cluster, Consistency, Reply};
 
@@ -33,7 +33,7 @@ fn connect_as(cluster: &Cluster, node: usize, id: &str) -> Result<Client> {
 #[test]
 fn a_late_write_loses_to_its_clients_later_one_for_a_few_seconds() -> Result<()> {
     // With four nodes, some writes are forwarded.
-    let builder = Cluster::builder("merge-order").set("timeouts.write=20s");
+    let builder = Cluster::builder("merge-order");
     let (cluster, _) = start::<4>(builder, &[TABLE])?;
     let clients = (0..4).map(|node| connect_as(&cluster, node, "one"));
     let mut clients = clients.collect::<Result<Vec<_>>>()?;
@@ -71,7 +71,8 @@ fn clients_whose_writes_cross_leave_the_last_write_of_one() -> Result<()> {
     for (id, turn, node) in [("a", 2, 0), ("b", 2, 1), ("b", 1, 0), ("a", 1, 1)] {
         links.push((connect_as(&cluster, node, id)?, turn));
     }
-    for k in 0..200 {
+    let rows = rounds(200);
+    for k in 0..i32::from(rows) {
         for (link, turn) in &mut links {
             let delete = format!("DELETE FROM app.t WHERE k = {k} AND c = 0");
             let statement = if *turn == 1 && k % 2 == 1 { delete } else { set(k, *turn) };
@@ -83,7 +84,7 @@ fn clients_whose_writes_cross_leave_the_last_write_of_one() -> Result<()> {
             ensure!(reply == (Reply::Void, Vec::new()), "{reply:?}");
         }
     }
-    expect(&mut reader, "SELECT v FROM app.t", &["2"; 200])?;
+    expect(&mut reader, "SELECT v FROM app.t", &vec!["2"; rows.into()])?;
     ensure!(cluster.total("starling_contested_rows_total")? > 0);
     cluster.finish()
 }
@@ -121,7 +122,7 @@ fn the_setting_makes_each_connection_a_client() -> Result<()> {
 
 #[test]
 fn a_replica_that_hangs_causes_warnings_and_a_refused_delete_cancels_nothing() -> Result<()> {
-    let (cluster, _) = start::<3>(Cluster::builder("merge-hanging"), &[TABLE])?;
+    let (cluster, _) = start::<3>(Cluster::builder("merge-hanging").shipped_timeouts(), &[TABLE])?;
     let statements = [
         (Consistency::All, "DELETE FROM app.t WHERE k = 1".to_owned(), None),
         (

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{Builder, rounds};
 use harness::{Client, Cluster, Consistency, wait};
 
 use super::{expect, start};
@@ -21,9 +21,8 @@ const TABLES: &[&str] = &[
 struct RoundRobin([Client; 4]);
 
 impl RoundRobin {
-    fn start(name: &str) -> Result<(Cluster, Self)> {
-        // A write skips a replica that does not respond within a tenth of this timeout.
-        let (cluster, clients) = start(Cluster::builder(name).set("timeouts.write=25s"), TABLES)?;
+    fn start(builder: Builder) -> Result<(Cluster, Self)> {
+        let (cluster, clients) = start(builder, TABLES)?;
         Ok((cluster, Self(clients)))
     }
 
@@ -39,8 +38,8 @@ impl RoundRobin {
 
 #[test]
 fn many_saves_of_one_row_leave_the_last_value_and_no_conflicts() -> Result<()> {
-    let saves = wait::count_of("MERGE_SAVES", 400)?;
-    let (cluster, mut session) = RoundRobin::start("merge-saves")?;
+    let saves = wait::count_of("MERGE_SAVES", rounds(400).into())?;
+    let (cluster, mut session) = RoundRobin::start(Cluster::builder("merge-saves"))?;
     for save in 1..=saves {
         session.run(&format!(
             "INSERT INTO app.t (k, c, owner, v, l, s) VALUES (1, 1, 'o{save}', {save}, [{save}], \
@@ -63,7 +62,7 @@ fn many_saves_of_one_row_leave_the_last_value_and_no_conflicts() -> Result<()> {
 
 #[test]
 fn a_delete_right_after_an_insert_removes_it() -> Result<()> {
-    let (cluster, mut session) = RoundRobin::start("merge-deletes")?;
+    let (cluster, mut session) = RoundRobin::start(Cluster::builder("merge-deletes"))?;
     // Seven statements per round, so each DELETE meets every coordinator.
     for k in 0..24 {
         let insert =
@@ -84,7 +83,7 @@ fn a_delete_right_after_an_insert_removes_it() -> Result<()> {
 
 #[test]
 fn list_edits_and_logged_batches_see_the_previous_write() -> Result<()> {
-    let (cluster, mut session) = RoundRobin::start("merge-batches")?;
+    let (cluster, mut session) = RoundRobin::start(Cluster::builder("merge-batches"))?;
     for round in 0..20 {
         session.run(&format!(
             "BEGIN BATCH INSERT INTO app.t (k, c, owner, v) VALUES (1, 1, 'o{round}', {round}); \
@@ -112,11 +111,11 @@ fn list_edits_and_logged_batches_see_the_previous_write() -> Result<()> {
 
 #[test]
 fn only_the_cells_and_elements_with_a_ttl_expire() -> Result<()> {
-    const TTL: Duration = Duration::from_secs(3);
     const SELECT: &str = "SELECT c, owner, v, w, s FROM app.t";
-    let (cluster, mut session) = RoundRobin::start("merge-ttl")?;
+    let (cluster, mut session) =
+        RoundRobin::start(Cluster::builder("merge-ttl").with_test_clock())?;
     session.run("INSERT INTO app.t (k, c, v, w, s) VALUES (1, 1, 1, 'old', {1})")?;
-    let (written, ttl) = (wait::now(), TTL.as_secs());
+    let ttl = 600;
     session.run(&format!(
         "UPDATE app.t USING TTL {ttl} SET owner = 'ann', w = 'new', s = s + {{2}} \
          WHERE k = 1 AND c = 1"
@@ -124,8 +123,12 @@ fn only_the_cells_and_elements_with_a_ttl_expire() -> Result<()> {
     session.run(&format!("INSERT INTO app.t (k, c, v) VALUES (1, 2, 2) USING TTL {ttl}"))?;
     session.run(&format!("INSERT INTO app.t (k, c, v) VALUES (1, 3, 3) USING TTL {ttl}"))?;
     session.run("UPDATE app.t SET w = 'kept' WHERE k = 1 AND c = 3")?;
+    cluster.advance_clocks(Duration::from_secs(ttl - 100))?;
+    let all =
+        ["1 | ann | 1 | new | {1, 2}", "2 | ann | 2 | null | null", "3 | ann | 3 | kept | null"];
+    session.expect(SELECT, &all)?;
+    cluster.advance_clocks(Duration::from_secs(101))?;
     let left = ["1 | null | 1 | null | {1}", "3 | null | null | kept | null"];
-    settle("the cells to expire", || session.expect(SELECT, &left))?;
-    ensure!(written.elapsed() >= TTL, "the cells expired after {:?}", written.elapsed());
+    session.expect(SELECT, &left)?;
     cluster.finish()
 }

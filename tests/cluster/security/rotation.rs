@@ -35,7 +35,7 @@ struct Operator {
 
 #[test]
 fn the_status_names_a_forgotten_node_and_no_step_cuts_it_off() -> Result<()> {
-    let builder = Cluster::builder("rotation").nodes(NODES).secured().set("timeouts.write=20s");
+    let builder = Cluster::builder("rotation").nodes(NODES).secured();
     let mut cluster = builder.set("cluster.nodes_min=3").build()?;
     let (user, mut nodes) = (User::of(&cluster)?, Vec::new());
     for (index, address) in cluster.addresses().into_iter().enumerate() {
@@ -80,7 +80,7 @@ fn write_everywhere(nodes: &[IpAddr], is_done: &AtomicBool) -> Result<()> {
             client
                 .run_at(&format!("INSERT INTO app.t (k, v) VALUES ({key}, 1)"), Consistency::All)?;
         }
-        thread::sleep(Duration::from_millis(5));
+        thread::sleep(Duration::from_millis(50));
     }
     ensure!(key > 30, "only {key} writes");
     Ok(())

@@ -19,7 +19,8 @@ use super::shell::User;
 
 #[test]
 fn the_manual_takes_a_role_back_from_its_old_sessions() -> Result<()> {
-    let builder = Cluster::builder("leaked").nodes(3).secured().listed(log::PEER_LOSS);
+    let builder =
+        Cluster::builder("leaked").shipped_timeouts().nodes(3).secured().listed(log::PEER_LOSS);
     let mut cluster = builder.start_app(&[
         "CREATE TABLE app.t (k int PRIMARY KEY)",
         "CREATE USER shop WITH PASSWORD 'leaked' SUPERUSER",
@@ -131,9 +132,8 @@ fn an_admin_command_cannot_be_held_back_beyond_its_password() -> Result<()> {
 
 #[test]
 fn a_change_of_the_schema_or_of_roles_names_the_node_that_has_not_confirmed_it() -> Result<()> {
-    let builder = Cluster::builder("unconfirmed").nodes(3).seeds(1).secured();
+    let builder = Cluster::builder("unconfirmed").shipped_timeouts().nodes(3).seeds(1).secured();
     let mut cluster = builder.listed(log::PEER_LOSS).start_app(&["CREATE ROLE shop"])?;
-    cluster.wait_alive()?;
     // This node forwards its changes to the seed.
     let (mut client, user) = (cluster.nodes()[1].client()?, User::of(&cluster)?);
     client.run("GRANT SELECT ON KEYSPACE app TO shop")?;

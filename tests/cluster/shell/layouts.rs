@@ -17,7 +17,6 @@ fn ensure_fits(text: &str) -> Result<()> {
 #[test]
 fn terminals_get_narrow_layouts_and_scripts_keep_theirs() -> Result<()> {
     let cluster = Cluster::builder("layouts").start()?;
-    cluster.wait_alive()?;
     cluster.define(&[
         "CREATE KEYSPACE zoo WITH replication = \
          {'class': 'SimpleStrategy', 'replication_factor': 3}",

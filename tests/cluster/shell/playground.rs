@@ -68,7 +68,7 @@ const PID: usize = 5;
 fn command(directory: &Path, network: &Network) -> Result<Command> {
     let mut command = Command::new(place::binary()?);
     command.args(["playground", "--listen", &network.address(0).to_string(), "--dir"]);
-    command.arg(directory.join("nodes")).env("HOME", directory);
+    command.arg(directory.join("nodes")).env("HOME", directory).envs(place::LONG_TIMEOUTS);
     Ok(command)
 }
 

@@ -30,7 +30,7 @@ fn the_tutorial_prints_what_it_shows() -> Result<()> {
     let (_lock, home) = (place::lock("playground")?, place::scratch("tutorial")?);
     let start = parts[1].strip_prefix("sh\nstarling ").context("the first block starts it")?;
     let mut command = Command::new(place::binary()?);
-    command.args(start.split_whitespace()).env("HOME", home.path());
+    command.args(start.split_whitespace()).env("HOME", home.path()).envs(place::LONG_TIMEOUTS);
     let (mut shell, _) = Playground::open(&command)?;
 
     let steps = parts[3..].chunks_mut(4);

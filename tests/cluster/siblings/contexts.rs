@@ -75,12 +75,12 @@ fn a_context_of_another_row_table_or_cluster_is_refused() -> Result<()> {
 /// Contexts are valid for half of `gc.age`.
 #[test]
 fn an_old_context_is_refused_by_name() -> Result<()> {
-    let builder = Cluster::builder("expired").set("gc.age=4s");
-    let cluster = builder.start_app(TABLE)?;
+    let cluster = Cluster::builder("expired").with_test_clock().start_app(TABLE)?;
     let [mut client, ..] = cluster.clients::<3>()?;
     insert(&mut client, 1, "a")?;
     let context = look(&mut client, 1)?.context;
-    std::thread::sleep(std::time::Duration::from_secs(3));
+    cluster.wait_equal()?;
+    cluster.advance_clocks(std::time::Duration::from_hours(5 * 24 + 1))?;
     let refusal = client
         .refusal(&format!("INSERT INTO app.t (k, v) VALUES (1, 'b') USING CONTEXT {context}"))?;
     assert_eq!(refusal.code, INVALID);

@@ -32,11 +32,8 @@ fn a_delete_of_a_large_partition_runs_in_steps_unless_it_is_in_a_batch() -> Resu
 
 #[test]
 fn at_the_drivers_default_level_a_delete_removes_the_insert_before_it() -> Result<()> {
-    // A DELETE skips a replica that does not respond within a tenth of the timeout. Without hints
-    // and anti-entropy, the restarted replica lacks the rows.
-    let builder = Cluster::builder("delete-after-insert").set("timeouts.write=20s");
-    let builder = builder.listed(&["testing.forget_hints"]);
-    let mut cluster = builder.set("testing.forget_hints=true").set("repair.interval=1h").start()?;
+    let builder = Cluster::builder("delete-after-insert");
+    let mut cluster = builder.keeping_replicas_stale().start()?;
     cluster.define(&[
         "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
         "CREATE TABLE app.t (k int, c int, PRIMARY KEY (k, c))",

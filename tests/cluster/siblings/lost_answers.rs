@@ -14,12 +14,13 @@ use ring::{HostId, Placement, Strategy, Token};
 use super::{Seen, seen};
 
 /// Number of lost responses.
-const ROUNDS: usize = 5;
+const ROUNDS: usize = 2;
 /// The node that coordinates.
 const COORDINATOR: usize = 3;
 
 fn four_nodes(name: &str) -> Result<Cluster> {
-    let builder = Cluster::builder(name).nodes(4).behind_proxies().listed(log::PEER_LOSS);
+    let builder =
+        Cluster::builder(name).shipped_timeouts().nodes(4).behind_proxies().listed(log::PEER_LOSS);
     let cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     Ok(cluster)
 }

@@ -9,7 +9,6 @@ use driver::{
     CausalSession, ConflictMode, Context, CqlType, DeserializeRow, IncrementError, SerializeRow,
     Session, TableError, Value, scylla,
 };
-use harness::cluster::settle;
 use harness::{Cluster, Consistency, Node, admin, log};
 
 use super::{DEFINITIONS, Note, Person, connected, person};
@@ -107,8 +106,8 @@ async fn counters_are_bigints() -> Result<()> {
 
 #[tokio::test]
 async fn an_increment_counts_once_or_says_whether_it_may_have() -> Result<()> {
-    let builder = Cluster::builder("driver-increments").listed(log::PEER_LOSS);
-    let mut cluster = builder.set("timeouts.write=300ms").start()?;
+    let builder = Cluster::builder("driver-increments").shipped_timeouts().listed(log::PEER_LOSS);
+    let mut cluster = builder.set("timeouts.write=300ms").without_lag().start()?;
     cluster.define(&[DEFINITIONS[0], HITS])?;
     let node = cluster.addresses()[0];
     let session = Session::builder().contact(format!("{node}:9042")).stay().connect().await?;
@@ -133,10 +132,7 @@ async fn an_increment_counts_once_or_says_whether_it_may_have() -> Result<()> {
     ensure!(admin::counter(node, "starling_increments_repeated_total")? > 0);
 
     cluster.node(2).kill()?;
-    settle("the node to be down", || {
-        ensure!(admin::gauge(node, "starling_nodes_alive")? == 2);
-        Ok(())
-    })?;
+    cluster.wait_alive()?;
     let refused = add.bind_values((10_000_i64, "/", "s"))?.at(Consistency::All);
     let refused = session.increment(refused.within(Duration::from_secs(3))).await;
     // The time limit may end while an attempt awaits its response.

@@ -141,8 +141,7 @@ async fn scalars_come_back(options: &'static str) -> Result<()> {
         .map(|id| CqlTimeuuid::from_u128(id | 0xFFFF_FFFF_FFFF_0000 << 64));
     let addresses = ["0.0.0.0", "255.255.255.255", "::", "::1", "2001:db8::ff"];
     let addresses = addresses.map(|address| address.parse::<IpAddr>().expect("an address"));
-    let long = "7f".repeat(416); // A varint of 1 002 digits.
-    let long = super::unhex(&long)?;
+    let long = vec![0x7f; 416]; // A varint of 1 002 digits.
     let varints = [&[0][..], &[0xFF], &[0x7F], &[0, 0x80], &[0x80], &[0xFF, 0x7F], &long];
     let varints = varints.map(CqlVarint::from_signed_bytes_be_slice);
     let decimals = [

@@ -26,12 +26,7 @@ fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down()
 
     cluster.node(3).kill()?;
     cluster.node(4).kill()?;
-    for node in live {
-        settle("the two nodes to be marked down", || {
-            ensure!(admin::gauge(*node, "starling_nodes_alive")? == 3);
-            Ok(())
-        })?;
-    }
+    cluster.wait_alive()?;
     let shown = succeed_on(live[0], &["hints"])?;
     ensure!(shown.stdout.starts_with("the nodes that responded store no hints"), "{shown:?}");
     names_exactly(&shown.stderr, live, down)?;

@@ -18,13 +18,12 @@ const SHOW: [&str; 3] = ["shell", "-e", "SHOW REPAIR app.t"];
 #[test]
 fn a_difference_is_shown_until_a_repair_has_removed_it() -> Result<()> {
     // Only a requested repair restores the rows that a node misses.
-    let builder = Cluster::builder("show-repair").set("repair.interval=1day");
-    let builder = builder.set("testing.forget_hints=true").set("cluster.partitions=16");
-    let mut cluster =
-        builder.listed(log::PEER_LOSS).listed(&["testing.forget_hints"]).start_app(&[
-            "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'",
-            "CREATE TABLE app.other (k int PRIMARY KEY)",
-        ])?;
+    let builder = Cluster::builder("show-repair").keeping_replicas_stale();
+    let builder = builder.set("cluster.partitions=16");
+    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[
+        "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'",
+        "CREATE TABLE app.other (k int PRIMARY KEY)",
+    ])?;
     let nodes = cluster.addresses();
     cluster.node(2).stop()?;
     let mut client = Client::connect(nodes[0])?;

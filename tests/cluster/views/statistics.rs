@@ -55,7 +55,6 @@ fn send_requests(client: &mut Client, node: usize) -> Result<()> {
 #[test]
 fn the_requests_of_all_nodes_add_up_by_statement_table_and_key() -> Result<()> {
     let mut cluster = Cluster::builder("statistics").listed(log::PEER_LOSS).start_app(TABLES)?;
-    cluster.wait_alive()?;
     for (number, node) in cluster.nodes().iter().enumerate() {
         send_requests(&mut node.client()?, number)?;
     }

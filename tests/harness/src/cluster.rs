@@ -9,6 +9,9 @@
 //! cluster.finish()                             // reads the logs
 //! ```
 //!
+//! With `LAG=1`, the last node of each cluster delays every commit by 200 ms. A test that forgets
+//! to wait for a replica then fails every time.
+//!
 //! Invariant: dropping a cluster kills all its processes. A cluster dropped before
 //! [`Cluster::finish`] belongs to a failed test, so it prints the tail of each log and keeps its
 //! directory.
@@ -19,6 +22,7 @@ mod replicas;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
+use std::fs;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,7 +37,7 @@ use crate::place::{self, INTERNODE_PORT, Network};
 use crate::proxy::{Links, ProxyAddresses};
 use crate::{Client, TestRng, TestSecret, admin, log};
 
-pub use converge::{MOVED_WITHIN, settle, wait_settled_at};
+pub use converge::{MOVED_WITHIN, settle, wait_equal_at, wait_settled_at};
 pub use node::Node;
 
 /// Startup timeout, sized for a heavily loaded machine.
@@ -42,9 +46,13 @@ pub const READY_LIMIT: Duration = Duration::from_mins(1);
 /// How many lines of each log a failing test prints.
 const TAIL_LINES: usize = 40;
 
+/// The file with the milliseconds that the nodes add to their wall clocks.
+const CLOCK_FILE: &str = "clock";
+
 /// The configuration of a test cluster.
 #[must_use]
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent options")]
 pub struct Builder {
     name: String,
     nodes: usize,
@@ -56,6 +64,9 @@ pub struct Builder {
     is_behind_proxies: bool,
     has_power_disks: bool,
     is_secured: bool,
+    has_long_timeouts: bool,
+    has_lag: bool,
+    has_test_clock: bool,
     listed: Vec<String>,
 }
 
@@ -106,10 +117,41 @@ impl Builder {
         self.under(&["prlimit", "--as=4294967296"])
     }
 
-    /// Runs a different binary, such as an earlier release.
+    /// Runs a different binary, such as an earlier release, with its own timeouts and without lag.
     pub fn program(mut self, program: &Path) -> Self {
         self.program = Some(program.to_owned());
+        self.shipped_timeouts().without_lag()
+    }
+
+    /// Leaves out [`place::LONG_TIMEOUTS`], for a test that waits for a timeout or runs a load
+    /// through faults.
+    pub fn shipped_timeouts(mut self) -> Self {
+        self.has_long_timeouts = false;
         self
+    }
+
+    /// Ignores `LAG=1`.
+    pub fn without_lag(mut self) -> Self {
+        self.has_lag = false;
+        self
+    }
+
+    /// Allows [`Cluster::advance_clocks`]. The nodes then read a file whenever they read the time.
+    pub fn with_test_clock(mut self) -> Self {
+        self.has_test_clock = true;
+        self
+    }
+
+    /// Runs anti-entropy only on request, so that it neither repairs rows nor adds to a count.
+    pub fn without_anti_entropy(self) -> Self {
+        self.set("repair.interval=1day")
+    }
+
+    /// Turns off hints and anti-entropy, so that a replica stays stale after an outage.
+    pub fn keeping_replicas_stale(self) -> Self {
+        self.set("testing.forget_hints=true")
+            .listed(&["testing.forget_hints"])
+            .without_anti_entropy()
     }
 
     /// Puts a proxy in front of each node's internode port.
@@ -118,7 +160,7 @@ impl Builder {
         self
     }
 
-    /// Gives each node several commit lanes, as on a large machine.
+    /// Gives each node three commit lanes instead of two, as on a large machine.
     pub fn with_lanes(self) -> Self {
         self.set("store.commit_lanes=3")
     }
@@ -141,12 +183,20 @@ impl Builder {
         self
     }
 
-    /// Starts all nodes at the same moment and waits until every one of them is ready.
+    /// Starts all nodes at the same moment and waits until each is ready and sees the others.
     pub fn start(self) -> Result<Cluster> {
-        let nodes_min = format!("cluster.nodes_min={}", self.nodes);
-        let mut cluster = self.set(&nodes_min).build()?;
-        cluster.start_all()?;
+        let count = self.nodes;
+        self.start_first(count)
+    }
+
+    /// Forms a cluster of the first `count` nodes. The others can join later.
+    pub fn start_first(self, count: usize) -> Result<Cluster> {
+        let mut cluster = self.set(&format!("cluster.nodes_min={count}")).build()?;
+        cluster.nodes[..count].iter_mut().try_for_each(Node::start)?;
         cluster.wait_ready()?;
+        if count > 1 {
+            cluster.wait_alive()?;
+        }
         Ok(cluster)
     }
 
@@ -159,10 +209,19 @@ impl Builder {
     }
 
     /// Creates the nodes and their directories without starting them.
-    pub fn build(self) -> Result<Cluster> {
+    pub fn build(mut self) -> Result<Cluster> {
         let network = Network::take()?;
         let directory = place::scratch(&self.name)?;
         let secret = TestSecret::create(&directory.path().join("secret"))?;
+        if self.has_test_clock {
+            let file = directory.path().join(CLOCK_FILE);
+            fs::write(&file, "0")?;
+            self = self.set(&format!("testing.clock_file={}", file.display()));
+        }
+        if self.has_lag && self.nodes > 1 {
+            let last = self.nodes - 1;
+            self = self.set_on(last, "testing.commit_delay_ms=200");
+        }
         let seed_count = self.seeds.unwrap_or(if self.nodes < 3 { 1 } else { 3 });
         let seeds: Vec<String> = (0..seed_count)
             .map(|seed| format!("{}:{INTERNODE_PORT}", network.address(seed)))
@@ -187,6 +246,7 @@ impl Builder {
                     address,
                     home: directory.path().join(format!("node{index}")),
                     seeds: seeds.clone(),
+                    has_long_timeouts: self.has_long_timeouts,
                     settings,
                 })
             })
@@ -225,6 +285,9 @@ impl Cluster {
             is_behind_proxies: false,
             has_power_disks: false,
             is_secured: false,
+            has_long_timeouts: true,
+            has_lag: is_lagging(),
+            has_test_clock: false,
             listed: vec![log::LATE_GREETING.to_owned()],
         }
     }
@@ -307,6 +370,15 @@ impl Cluster {
             .iter_mut()
             .filter(|node| node.is_running())
             .try_for_each(|node| node.wait_ready(READY_LIMIT))
+    }
+
+    /// Advances the wall clocks of all nodes at one instant, including nodes that are down. Timers
+    /// do not advance. A write that is in flight ages too, so its replicas may refuse it.
+    pub fn advance_clocks(&self, by: Duration) -> Result<()> {
+        let file =
+            self.directory.as_ref().context("the cluster has ended")?.path().join(CLOCK_FILE);
+        let skipped_ms = fs::read_to_string(&file).context("the cluster has no test clock")?;
+        Ok(fs::write(file, (skipped_ms.parse::<u128>()? + by.as_millis()).to_string())?)
     }
 
     /// Executes DDL statements and waits for schema agreement.
@@ -404,4 +476,13 @@ impl Drop for Cluster {
             eprintln!("the directory of the cluster is kept: {}", directory.keep().display());
         }
     }
+}
+
+/// Returns the length of a loop that waits for the last node in each round: a tenth with `LAG=1`.
+pub fn rounds(usual: u16) -> u16 {
+    if is_lagging() { usual / 10 } else { usual }
+}
+
+fn is_lagging() -> bool {
+    std::env::var_os("LAG").is_some_and(|value| value == "1")
 }

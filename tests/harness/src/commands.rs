@@ -53,5 +53,6 @@ pub fn rows(stdout: &str, column: &str) -> Vec<Value> {
 fn command(words: &[&str]) -> Result<Command> {
     let mut command = Command::new(place::binary()?);
     command.args(words).env("HOME", place::shared()?); // Keep out of the user's history.
+    command.envs(place::LONG_TIMEOUTS); // For the nodes of a playground.
     Ok(command)
 }

@@ -5,6 +5,7 @@
 //! still point into it.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::net::IpAddr;
 use std::process::{Command, Output};
 use std::time::Duration;
@@ -67,19 +68,28 @@ fn docker(words: &[&str]) -> Result<String> {
     run(&[&["docker"], words].concat(), &BTreeMap::new())
 }
 
+/// Builds or tags [`IMAGE`], once for all tests of a run.
+fn build_image() -> Result<()> {
+    let _one_at_a_time = place::lock("image")?;
+    let marker = place::shared()?.join("image-run");
+    let this_run = std::env::var_os("NEXTEST_RUN_ID").unwrap_or_default().into_encoded_bytes();
+    if !this_run.is_empty() && fs::read(&marker).is_ok_and(|built| built == this_run) {
+        return Ok(());
+    }
+    let (script, program) = (place::repository().join("docker/image"), place::binary()?);
+    match std::env::var_os(OTHER_IMAGE) {
+        Some(other) => docker(&["tag", &other.to_string_lossy(), IMAGE])?,
+        None => {
+            run(&[&script.to_string_lossy(), &program.to_string_lossy(), IMAGE], &BTreeMap::new())?
+        }
+    };
+    Ok(fs::write(marker, this_run)?)
+}
+
 impl Compose {
     /// Builds the image of the binary under test and creates a project without containers.
     pub fn new(name: &str) -> Result<Self> {
-        // All tests share the image layers, so Docker builds them once.
-        let _one_at_a_time = place::lock("image")?;
-        let (script, program) = (place::repository().join("docker/image"), place::binary()?);
-        let other = std::env::var_os(OTHER_IMAGE);
-        let words = match &other {
-            Some(other) => vec![Some("docker"), Some("tag"), other.to_str(), Some(IMAGE)],
-            None => vec![script.to_str(), program.to_str(), Some(IMAGE)],
-        };
-        let words: Option<Vec<&str>> = words.into_iter().collect();
-        run(&words.context("the path is not UTF-8")?, &BTreeMap::new())?;
+        build_image()?;
         // Let Docker choose the ports, because several projects may run at once.
         let environment = [
             ("STARLING_IMAGE", IMAGE),
@@ -131,9 +141,10 @@ impl Compose {
     /// Waits until Docker reports all nodes healthy.
     pub fn wait_healthy(&self) -> Result<()> {
         wait::until("five healthy containers", LIMIT, || {
-            let states = NODES.map(|node| self.inspect(node, "{{.State.Health.Status}}"));
-            let are_healthy = states.iter().all(|it| it.as_ref().is_ok_and(|it| it == "healthy"));
-            Ok(are_healthy.then_some(()))
+            let is_healthy = |node| {
+                self.inspect(node, "{{.State.Health.Status}}").is_ok_and(|it| it == "healthy")
+            };
+            Ok(NODES.into_iter().all(is_healthy).then_some(()))
         })
     }
 
@@ -147,7 +158,10 @@ impl Compose {
 
     /// Returns the id of a node's container.
     pub fn container(&self, node: &str) -> Result<String> {
-        let id = self.run(&["ps", "--quiet", node])?;
+        // Compose itself takes up to a second of CPU time to answer this.
+        let label = |name, value| format!("--filter=label=com.docker.compose.{name}={value}");
+        let (project, service) = (label("project", self.project.as_str()), label("service", node));
+        let id = docker(&["ps", "--all", "--quiet", &project, &service])?;
         let id = id.trim();
         ensure!(!id.is_empty(), "{node} has no container");
         Ok(id.to_owned())

@@ -21,7 +21,7 @@ use crate::place::CQL_PORT;
 pub use reply::{Refusal, Reply, Rows, read as read_reply};
 
 /// Response timeout, longer than every server timeout.
-const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+const ANSWER_LIMIT: Duration = Duration::from_mins(1);
 /// The protocol's maximum size of a response body.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 /// Version, flags, stream (two bytes), opcode, length (four bytes).
@@ -269,7 +269,7 @@ impl Client {
         Ok(blob_literal(rows.bytes(0, "idempotency_key()")?))
     }
 
-    /// Returns the warnings of the last response. of the last response.
+    /// Returns the warnings of the last response.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
@@ -492,11 +492,7 @@ pub fn put_string(out: &mut Vec<u8>, text: &str) {
 
 /// Formats a CQL blob literal.
 pub fn blob_literal(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    bytes.iter().fold("0x".to_owned(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a String cannot fail");
-        text
-    })
+    format!("0x{}", hex::encode(bytes))
 }
 
 fn length_u32(bytes: &[u8]) -> u32 {

@@ -117,6 +117,7 @@ impl Machines {
         let line = format!("cd /var/lib/home && PATH=/var/lib/bin:$PATH && {line}");
         let mut command = enter(&self.holders[&machine], &line);
         command.env_clear().env("PATH", std::env::var_os("PATH").unwrap_or_default());
+        command.envs(place::LONG_TIMEOUTS);
         command
     }
 

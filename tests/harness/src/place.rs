@@ -52,7 +52,15 @@ pub fn binary() -> Result<PathBuf> {
 
 /// The options that give a node the same store sizes on every machine. Later options override them.
 pub const STORE_SIZES: &str = "--set store.cache_bytes=256MiB --set store.memtable_bytes=64MiB \
-                               --set store.background_jobs=2 --set store.commit_lanes=1";
+                               --set store.background_jobs=2 --set store.commit_lanes=2";
+
+/// The environment that gives a node timeouts which a busy machine or a stalled disk does not
+/// reach. Options override it. The clients of the tests wait for at least 30 s.
+pub const LONG_TIMEOUTS: [(&str, &str); 3] = [
+    ("STARLING_TIMEOUTS__READ", "20s"),
+    ("STARLING_TIMEOUTS__WRITE", "20s"),
+    ("STARLING_TIMEOUTS__METADATA", "20s"),
+];
 
 /// The directory under target/ that all tests share.
 pub fn shared() -> Result<PathBuf> {

@@ -36,9 +36,9 @@ pub struct Python {
 impl Python {
     /// Returns the environment with these packages, created once per target directory.
     pub fn with(package: &str) -> Result<Self> {
-        let _lock = place::lock("python")?;
-        let home =
-            place::shared()?.join(format!("venv-{}", package.replace("==", "-").replace(' ', "-")));
+        let name = format!("venv-{}", package.replace("==", "-").replace(' ', "-"));
+        let _lock = place::lock(&name)?;
+        let home = place::shared()?.join(name);
         let interpreter = home.join("bin/python");
         let complete = home.join("complete");
         if !complete.exists() {
@@ -53,11 +53,18 @@ impl Python {
         Command::new(self.interpreter.with_file_name(program))
     }
 
+    /// Returns a command for `cqlsh`, which waits longer than the nodes do.
+    pub fn cqlsh(&self) -> Command {
+        let mut command = self.command("cqlsh");
+        command.args(["--connect-timeout=30", "--request-timeout=30"]);
+        command
+    }
+
     /// Runs a script of `python/` and returns the JSON in its last line.
     pub fn run(&self, script: &str, arguments: &[String], limit: Duration) -> Result<Value> {
-        let path = crate::place::repository().join("tests/python").join(script);
+        let path = place::repository().join("tests/python").join(script);
         let mut command = Command::new(&self.interpreter);
-        command.arg(path).args(arguments);
+        command.arg("-B").arg(path).args(arguments);
         let outcome = wait::run(&mut command, limit)?;
         let (status, stdout, stderr) = (outcome.status, outcome.stdout, outcome.stderr);
         ensure!(status.success(), "{script} ended with {status}:\n{stdout}\n{stderr}");

@@ -6,7 +6,7 @@ use crate::wait;
 
 /// A seeded random number generator.
 #[derive(Debug, Clone)]
-pub struct TestRng(u64);
+pub struct TestRng(fastrand::Rng);
 
 impl TestRng {
     /// Creates a generator with a fresh seed, and prints the seed with the label `what`.
@@ -28,18 +28,17 @@ impl TestRng {
     /// Derives another generator from this one.
     #[must_use]
     pub fn split(&mut self) -> Self {
-        Self::of(self.next())
+        Self(self.0.fork())
     }
 
     /// Creates a generator from a seed.
     pub fn of(seed: u64) -> Self {
-        Self(seed)
+        Self(fastrand::Rng::with_seed(seed))
     }
 
     /// Returns a random number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: usize) -> usize {
-        let bound = u64::try_from(bound).expect("the bound is small");
-        usize::try_from(self.next() % bound).expect("it is below a usize")
+        self.0.usize(..bound)
     }
 
     /// Returns a random element of `choices`, which must not be empty.
@@ -47,28 +46,10 @@ impl TestRng {
         &choices[self.below(choices.len())]
     }
 
-    /// One step of `SplitMix64`.
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        mixed ^ (mixed >> 31)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_seed_makes_the_same_choices_and_all_of_them() {
-        let choices = |seed| {
-            let mut chance = TestRng::of(seed);
-            (0..100).map(|_| chance.below(5)).collect::<Vec<_>>()
-        };
-        assert_eq!(choices(7), choices(7));
-        assert_ne!(choices(7), choices(8));
-        assert!((0..5).all(|choice| choices(7).contains(&choice)));
+    /// Returns random bytes.
+    pub fn bytes(&mut self, count: usize) -> Vec<u8> {
+        let mut bytes = vec![0; count];
+        self.0.fill(&mut bytes);
+        bytes
     }
 }

@@ -6,8 +6,9 @@ use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, Result, bail};
 
-/// The polling interval.
+/// The usual polling interval, and the longest.
 const PAUSE: Duration = Duration::from_millis(20);
+const PAUSE_MAX: Duration = Duration::from_millis(300);
 
 /// The monotonic clock.
 #[expect(clippy::disallowed_methods, reason = "tests watch real processes, so they read real time")]
@@ -53,13 +54,14 @@ pub fn until<T>(
 ) -> Result<T> {
     let start = now();
     loop {
+        let probed = now();
         if let Some(found) = probe().with_context(|| format!("while waiting for {what}"))? {
             return Ok(found);
         }
         if start.elapsed() > limit {
             bail!("timed out after {limit:?} waiting for {what}");
         }
-        thread::sleep(PAUSE);
+        pause(start, probed);
     }
 }
 
@@ -67,12 +69,13 @@ pub fn until<T>(
 pub fn until_ok<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Result<T>) -> Result<T> {
     let start = now();
     loop {
+        let probed = now();
         match probe() {
             Ok(found) => return Ok(found),
             Err(error) if start.elapsed() > limit => {
                 return Err(error.context(format!("timed out after {limit:?} waiting for {what}")));
             }
-            Err(_) => thread::sleep(PAUSE),
+            Err(_) => pause(start, probed),
         }
     }
 }
@@ -106,4 +109,11 @@ pub fn run(command: &mut Command, limit: Duration) -> Result<Outcome> {
     let (stdout, stderr) = (read(&stdout)?, read(&stderr)?);
     let status = ended.with_context(|| format!("stdout:\n{stdout}\nstderr:\n{stderr}"))?;
     Ok(Outcome { status, stdout, stderr })
+}
+
+/// Sleeps between two probes. A wait begins with short pauses. An expensive probe gets a long one,
+/// so that polling leaves the CPU to the nodes.
+fn pause(start: Instant, probed: Instant) {
+    let usual = (start.elapsed() / 4).clamp(PAUSE / 10, PAUSE);
+    thread::sleep((3 * probed.elapsed()).clamp(usual, PAUSE_MAX));
 }

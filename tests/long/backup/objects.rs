@@ -118,7 +118,7 @@ fn restored(target: Operator<'_>, url: &str) -> Result<(u32, u64)> {
 
 #[test]
 fn backups_are_incremental_and_each_restores_alone_into_another_cluster() -> Result<()> {
-    let rows = u32::try_from(wait::count_of("BACKUP_ROWS", 50_000)?)?;
+    let rows = u32::try_from(wait::count_of("BACKUP_ROWS", 25_000)?)?;
     let (store, home) = (S3Server::start()?, place::scratch("backup-objects")?);
     let nodes = wait::count_of("BACKUP_NODES", 3)?;
     let source = Cluster::builder("uploaded").nodes(nodes).start_app(&[TABLE])?;

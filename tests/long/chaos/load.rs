@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicI64, Ordering};
+use std::thread;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use harness::checkers::latest::LatestRow;
@@ -65,7 +67,13 @@ impl Load {
 
     /// Runs the writers while `disturb` runs, and returns the violations that their reads found.
     pub(crate) fn run_while(&self, disturb: impl FnOnce() -> Result<()>) -> Result<Vec<String>> {
-        self.writers.run_while(|writer| self.step(writer), disturb)?;
+        // The pause leaves CPU time to the tests that run beside this one. The proofs set it to 0.
+        let pause = Duration::from_millis(wait::count_of("LOAD_PAUSE_MS", 20)?.try_into()?);
+        let step = |writer: &mut Writer<'_>| {
+            self.step(writer);
+            thread::sleep(pause);
+        };
+        self.writers.run_while(step, disturb)?;
         eprintln!("{}", self.writers.summary());
         Ok(std::mem::take(&mut *lock(&self.wrong)))
     }

@@ -32,9 +32,9 @@ struct Outcomes {
 
 #[test]
 fn a_cut_link_leaves_under_half_a_percent_of_the_outcomes_unknown() -> Result<()> {
-    let builder = Cluster::builder("conditional-cut-link").set("cluster.partitions=16");
+    let builder =
+        Cluster::builder("conditional-cut-link").shipped_timeouts().set("cluster.partitions=16");
     let cluster = builder.behind_proxies().listed(log::PEER_LOSS).start_app(&[TABLE])?;
-    cluster.wait_alive()?;
     let mut clients = Vec::new();
     for node in cluster.nodes().iter().cycle().take(3 * CLIENTS_PER_NODE) {
         let (mut client, first_key) = (node.client()?, clients.len() * KEYS_PER_CLIENT);

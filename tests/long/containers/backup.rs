@@ -18,7 +18,9 @@ impl Container {
         let options = "run --detach --rm --read-only --network none --env \
                        STARLING_LISTEN__ADDRESS=127.0.0.1 --env STARLING_PORT=tcp://10.0.0.1:9042";
         let mut run = Command::new("docker");
-        run.args(options.split(' ')).arg(IMAGE);
+        run.args(options.split(' '));
+        run.args(place::LONG_TIMEOUTS.map(|(name, value)| format!("--env={name}={value}")))
+            .arg(IMAGE);
         let container = Self(output(&mut run)?.trim().to_owned());
         settle("a container to be ready", || output(&mut container.exec(&["status", "--ready"])))?;
         Ok(container)

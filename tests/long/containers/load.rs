@@ -78,6 +78,6 @@ impl Load {
             lock(&self.acknowledged).insert(key);
         }
         // Keep the load steady without saturating the machine.
-        thread::sleep(Duration::from_millis(5));
+        thread::sleep(Duration::from_millis(20));
     }
 }

@@ -10,7 +10,7 @@ use super::{COLUMNS, LIMIT, Place, counted, create, ensure_same, row_count};
 
 /// Executes one statement in cqlsh and returns its output.
 pub(crate) fn cqlsh(place: &Place, python: &Python, statement: &str) -> Result<String> {
-    let mut command = python.command("cqlsh");
+    let mut command = python.cqlsh();
     command.current_dir(place.directory.path()).env("HOME", place.directory.path());
     command.arg(place.cluster.addresses()[0].to_string()).arg("-e").arg(statement);
     let outcome = wait::run(&mut command, LIMIT)?;

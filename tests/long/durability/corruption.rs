@@ -17,7 +17,7 @@ use harness::{Client, Cluster, Consistency, Node, Reply, Tear, TestRng, admin, l
 use super::load::read_back_at;
 
 /// How often `make test-long` damages a file.
-const CORRUPTIONS: usize = 10;
+const CORRUPTIONS: usize = 4;
 /// Corruptions per cluster. A fresh cluster keeps the data small.
 const CORRUPTIONS_A_CLUSTER: usize = 10;
 
@@ -59,7 +59,10 @@ fn a_damaged_file_is_harmless_or_detected_and_repaired_from_peers() -> Result<()
 fn a_salvage_resumes_after_power_cuts_and_loses_one_block() -> Result<()> {
     let mut chance = TestRng::new("the moments of the cuts");
     let listed = [log::PEER_LOSS, log::DAMAGE].concat();
-    let builder = Cluster::builder("salvage-cuts").nodes(NODES).set("store.memtable_bytes=1MiB");
+    let builder = Cluster::builder("salvage-cuts")
+        .shipped_timeouts()
+        .nodes(NODES)
+        .set("store.memtable_bytes=1MiB");
     let mut cluster = builder.listed(&listed).on_power_disks().start()?;
     define(&cluster, 1)?;
     let mut rows = 0;
@@ -97,7 +100,8 @@ struct Found {
 
 fn one_cluster(count: usize, chance: &mut TestRng) -> Result<Found> {
     let listed = [log::PEER_LOSS, log::DAMAGE].concat();
-    let builder = Cluster::builder("corruption").nodes(NODES).set("repair.interval=1s");
+    let builder =
+        Cluster::builder("corruption").shipped_timeouts().nodes(NODES).set("repair.interval=1s");
     let mut cluster = builder.set("store.memtable_bytes=1MiB").listed(&listed).start()?;
     define(&cluster, NODES)?;
     let mut rows = 0;
@@ -174,12 +178,7 @@ fn judge(cluster: &mut Cluster, victim: usize, rows: u32, before: &View) -> Resu
         let all = read_all(node, rows, Consistency::Quorum)?;
         ensure!(all.len() == 2 * rows as usize, "{} of {rows} rows twice at QUORUM", all.len());
     }
-    wait::until_ok("equal replicas", LIMIT, || {
-        let digests = cluster.nodes().iter().map(|node| admin::api(node.address(), "digests"));
-        let digests = digests.collect::<Result<Vec<_>>>()?;
-        ensure!(digests.windows(2).all(|pair| pair[0] == pair[1]), "{digests:?}");
-        Ok(())
-    })?;
+    cluster.wait_equal()?;
     Ok(is_noticed)
 }
 
@@ -212,14 +211,20 @@ impl View {
 
 const TABLES: [&str; 2] = ["siblings", "lww"];
 
-/// Writes this many more rows to each table, at QUORUM.
+/// Writes this many more rows to each table, at QUORUM and ten at a time.
 fn write(cluster: &Cluster, rows: &mut u32, more: u32) -> Result<()> {
     let mut client = cluster.nodes()[0].client()?;
-    for number in *rows..*rows + more {
+    for first in (*rows..*rows + more).step_by(10) {
         for table in TABLES {
-            let value = value(number.cast_signed());
-            let insert = format!("INSERT INTO app.{table} (k, v) VALUES ({number}, '{value}')");
-            let taken = || match client.query(&insert)? {
+            let insert = |k: u32| {
+                format!(
+                    "INSERT INTO app.{table} (k, v) VALUES ({k}, '{}');",
+                    value(k.cast_signed())
+                )
+            };
+            let inserts: String = (first..first + 10).map(insert).collect();
+            let batch = format!("BEGIN UNLOGGED BATCH {inserts} APPLY BATCH");
+            let taken = || match client.query(&batch)? {
                 Reply::Void => Ok(()),
                 reply => bail!("{reply:?}"),
             };

@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cql::blob_literal;
 use harness::cql::code::OVERLOADED;
 use harness::power::Mounted;
-use harness::{Client, Cluster, History, Reply, Tear, admin, wait};
+use harness::{Client, Cluster, History, Reply, Tear, TestRng, admin, wait};
 
 use super::load::{define, verify, write_while};
 
@@ -40,7 +40,11 @@ const END_LIMIT: Duration = Duration::from_secs(10);
 #[test]
 fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_when_there_is_room()
 -> Result<()> {
-    let builder = Cluster::builder("disk-full").nodes(1).seeds(0).set("cluster.nodes_min=1");
+    let builder = Cluster::builder("disk-full")
+        .shipped_timeouts()
+        .nodes(1)
+        .seeds(0)
+        .set("cluster.nodes_min=1");
     let builder = builder.set("store.reserve_bytes=16MiB").set("store.memtable_bytes=4MiB");
     let mut cluster = builder.set("store.cache_bytes=8MiB").with_lanes().build()?;
     let data = cluster.node(0).data_dir();
@@ -97,7 +101,8 @@ fn a_full_disk_refuses_writes_serves_reads_and_deletes_and_takes_writes_again_wh
 
 /// Starts a single node on a small disk, with a last-write-wins table.
 fn on_a_small_disk(name: &str, disk_bytes: u64) -> Result<(Cluster, Mounted)> {
-    let builder = Cluster::builder(name).nodes(1).seeds(0).set("cluster.nodes_min=1");
+    let builder =
+        Cluster::builder(name).shipped_timeouts().nodes(1).seeds(0).set("cluster.nodes_min=1");
     let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=4MiB");
     // Both a compaction and an update of the clock bound log errors when they run out of space.
     let mut cluster = builder.listed(&["rocksdb", "the disk is full"]).build()?;
@@ -111,8 +116,7 @@ fn on_a_small_disk(name: &str, disk_bytes: u64) -> Result<(Cluster, Mounted)> {
 
 /// Writes a row of the table `t`. Returns whether the write was accepted.
 fn write_again(client: &mut Client, key: i32, round: i32) -> Result<bool> {
-    let value: Vec<u8> = (0..AGAIN_BYTES).map(|at| noise(key ^ round << 16, at)).collect();
-    let value = blob_literal(&value);
+    let value = blob_literal(&noise(key ^ round << 16, AGAIN_BYTES));
     match client.query(&format!("INSERT INTO app.t (k, v) VALUES ({key}, {value})"))? {
         Reply::Void => Ok(true),
         Reply::Refused(refusal) if refusal.message.contains(FULL) => Ok(false),
@@ -134,7 +138,7 @@ fn repeated_overwrites_do_not_fill_a_disk_permanently() -> Result<()> {
     for key in (0..AGAIN_ROWS).step_by(37) {
         let rows = client.rows(&format!("SELECT v FROM app.t WHERE k = {key}"))?;
         let value = rows.cells.first().and_then(|row| row[0].as_ref()).context("a row is lost")?;
-        ensure!(value[7] == noise(key ^ (ROUNDS - 1) << 16, 7), "row {key} is stale");
+        ensure!(*value == noise(key ^ (ROUNDS - 1) << 16, AGAIN_BYTES), "row {key} is stale");
     }
     cluster.node(0).stop()?;
     drop(mounted);
@@ -204,7 +208,7 @@ fn a_node_recovers_under_load_after_another_program_has_filled_its_disk() -> Res
 /// Unsynced data stays in the page cache, so a power cut reveals whether the node relied on it.
 #[test]
 fn a_sync_that_fails_ends_the_node_at_once_and_nothing_unsynced_was_acknowledged() -> Result<()> {
-    let builder = Cluster::builder("disk-sync").nodes(1).seeds(0).with_lanes();
+    let builder = Cluster::builder("disk-sync").shipped_timeouts().nodes(1).seeds(0).with_lanes();
     let mut cluster = builder.on_power_disks().listed(&["sync", "rocksdb", "No such"]).start()?;
     define(&cluster, 1)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
@@ -230,8 +234,7 @@ fn write(client: &mut Client, next: &mut i32, history: &mut History) -> Result<b
     let table = table_of(number);
     let element = number.to_string();
     history.try_write(&element);
-    let value: Vec<u8> = (0..ROW_BYTES).map(|at| noise(number, at)).collect();
-    let value = blob_literal(&value);
+    let value = blob_literal(&noise(number, ROW_BYTES));
     let insert = format!("INSERT INTO app.{table} (k, v) VALUES ({number}, {value})");
     match client.query(&insert)? {
         Reply::Void => {
@@ -250,13 +253,9 @@ fn table_of(number: i32) -> &'static str {
     if number % 2 == 0 { "siblings" } else { "lww" }
 }
 
-/// Returns a pseudo-random byte determined by the row number and the offset.
-fn noise(number: i32, at: usize) -> u8 {
-    let mixed = (u64::from(number.cast_unsigned()) << 32 | at as u64)
-        .wrapping_mul(0x9E37_79B9_7F4A_7C15)
-        .rotate_left(29)
-        .wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    mixed.to_be_bytes()[0]
+/// Returns the pseudo-random value of a row.
+fn noise(number: i32, bytes: usize) -> Vec<u8> {
+    TestRng::of(number.cast_unsigned().into()).bytes(bytes)
 }
 
 /// Reads every acknowledged row and checks its contents.
@@ -268,7 +267,7 @@ fn check(client: &mut Client, history: &History) -> Result<()> {
         let rows = client.rows(&format!("SELECT v FROM app.{table} WHERE k = {number}"))?;
         let value = rows.cells.first().and_then(|row| row[0].as_ref());
         let value = value.with_context(|| format!("row {number} is lost"))?;
-        ensure!(value.iter().enumerate().all(|(at, byte)| *byte == noise(number, at)));
+        ensure!(*value == noise(number, ROW_BYTES), "row {number} has changed");
         found.push(element.to_owned());
     }
     let verdict = history.check(found.iter().map(String::as_str));

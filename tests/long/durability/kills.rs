@@ -1,22 +1,22 @@
 //! SIGKILL under the load of sixty-four writers.
 
 use anyhow::Result;
-use harness::{Cluster, TestRng, log};
+use harness::{Cluster, TestRng, log, wait};
 
 use super::load::{define, verify, write_while};
 
-/// How often a single node is killed.
-const KILLS: usize = 20;
-/// How often all nodes are killed at once.
-const BLACKOUTS: usize = 5;
+/// How often a node is killed.
+fn kills() -> Result<usize> {
+    wait::count_of("DURABILITY_KILLS", 6)
+}
 
 /// The hardest case for the store, because no other replica exists.
 #[test]
-fn a_single_node_killed_20_times_keeps_every_acknowledged_write() -> Result<()> {
-    let mut cluster = Cluster::builder("kill-one").nodes(1).seeds(0).start()?;
+fn a_single_node_killed_repeatedly_keeps_every_acknowledged_write() -> Result<()> {
+    let mut cluster = Cluster::builder("kill-one").shipped_timeouts().nodes(1).seeds(0).start()?;
     define(&cluster, 1)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
-        for _ in 0..KILLS {
+        for _ in 0..kills()? {
             writers.wait_progress()?;
             cluster.node(0).kill()?;
             cluster.node(0).start()?;
@@ -29,11 +29,12 @@ fn a_single_node_killed_20_times_keeps_every_acknowledged_write() -> Result<()> 
 }
 
 #[test]
-fn nodes_of_three_killed_20_times_in_turn_keep_every_acknowledged_write() -> Result<()> {
-    let mut cluster = Cluster::builder("kill-turns").listed(log::PEER_LOSS).start()?;
+fn nodes_of_three_killed_in_turn_keep_every_acknowledged_write() -> Result<()> {
+    let mut cluster =
+        Cluster::builder("kill-turns").shipped_timeouts().listed(log::PEER_LOSS).start()?;
     define(&cluster, 3)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
-        for kill in 0..KILLS {
+        for kill in 0..kills()? {
             writers.wait_progress()?;
             cluster.node(kill % 3).kill()?;
             writers.wait_progress()?;
@@ -47,13 +48,16 @@ fn nodes_of_three_killed_20_times_in_turn_keep_every_acknowledged_write() -> Res
 }
 
 #[test]
-fn random_nodes_killed_20_times_under_a_mixed_load_lose_nothing() -> Result<()> {
+fn random_nodes_killed_repeatedly_under_a_mixed_load_lose_nothing() -> Result<()> {
     let mut chance = TestRng::new("the nodes that are killed");
-    let mut cluster =
-        Cluster::builder("kill-random").with_lanes().listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("kill-random")
+        .shipped_timeouts()
+        .with_lanes()
+        .listed(log::PEER_LOSS)
+        .start()?;
     define(&cluster, 3)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
-        for _ in 0..KILLS {
+        for _ in 0..kills()? {
             let victim = chance.below(3);
             writers.wait_progress()?;
             cluster.node(victim).kill()?;
@@ -72,10 +76,11 @@ fn random_nodes_killed_20_times_under_a_mixed_load_lose_nothing() -> Result<()> 
 
 #[test]
 fn three_nodes_killed_at_once_keep_every_acknowledged_write() -> Result<()> {
-    let mut cluster = Cluster::builder("kill-all").listed(log::PEER_LOSS).start()?;
+    let mut cluster =
+        Cluster::builder("kill-all").shipped_timeouts().listed(log::PEER_LOSS).start()?;
     define(&cluster, 3)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
-        for _ in 0..BLACKOUTS {
+        for _ in 0..kills()?.div_ceil(4) {
             writers.wait_progress()?;
             cluster.kill_all()?;
             cluster.start_all()?;

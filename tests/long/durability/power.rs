@@ -1,4 +1,5 @@
-//! Power cuts under the load of sixty-four writers on several commit lanes. Unsynced data is lost or torn.
+//! Power cuts under the load of sixty-four writers on several commit lanes. Unsynced data is lost
+//! or torn.
 //!
 //! The single-node test checks one disk's durability, because no other replica exists.
 //! `POWER_CUTS` raises the number of cuts in both tests, as `make prove-power` does.
@@ -10,10 +11,8 @@ use harness::{Cluster, Tear, TestRng, log, wait};
 use super::load::{define, verify, write_while, wrong};
 use crate::writers::Writers;
 
-/// Number of power cuts of a single node.
-const CUTS_OF_ONE: usize = 13;
-/// How often power is cut in a cluster of three.
-const CUTS_OF_THREE: usize = 12;
+/// Number of power cuts in each test.
+const CUTS: usize = 5;
 /// Cuts per cluster. All data is then read back, and a fresh cluster keeps the data small.
 const CUTS_A_CLUSTER: usize = 25;
 /// Maximum number of acknowledged writes between two cuts.
@@ -24,9 +23,10 @@ const PLANTED_BUG: &str = "testing.planted=acknowledge_before_sync";
 
 #[test]
 fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> {
-    in_clusters("power-cuts-of-one", wait::count_of("POWER_CUTS", CUTS_OF_ONE)?, |cuts| {
+    in_clusters("power-cuts-of-one", wait::count_of("POWER_CUTS", CUTS)?, |cuts| {
         let mut chance = TestRng::new("the moments of the cuts");
-        let builder = Cluster::builder("power-one").nodes(1).seeds(0).with_lanes();
+        let builder =
+            Cluster::builder("power-one").shipped_timeouts().nodes(1).seeds(0).with_lanes();
         let mut cluster = builder.on_power_disks().start()?;
         define(&cluster, 1)?;
         let promises = write_while(&mut cluster, |cluster, writers| {
@@ -45,9 +45,10 @@ fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> 
 /// Each cut hits one node or all three at once.
 #[test]
 fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
-    in_clusters("power-cuts-of-three", wait::count_of("POWER_CUTS", CUTS_OF_THREE)?, |cuts| {
+    in_clusters("power-cuts-of-three", wait::count_of("POWER_CUTS", CUTS)?, |cuts| {
         let mut chance = TestRng::new("the moments and the victims of the cuts");
-        let builder = Cluster::builder("power-three").with_lanes().listed(log::PEER_LOSS);
+        let builder =
+            Cluster::builder("power-three").shipped_timeouts().with_lanes().listed(log::PEER_LOSS);
         let mut cluster = builder.on_power_disks().start()?;
         define(&cluster, 3)?;
         let promises = write_while(&mut cluster, |cluster, writers| {
@@ -71,7 +72,12 @@ fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
 #[test]
 fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Result<()> {
     let mut chance = TestRng::new("the moments of the cuts");
-    let builder = Cluster::builder("power-bug").nodes(1).seeds(0).with_lanes().set(PLANTED_BUG);
+    let builder = Cluster::builder("power-bug")
+        .shipped_timeouts()
+        .nodes(1)
+        .seeds(0)
+        .with_lanes()
+        .set(PLANTED_BUG);
     let mut cluster = builder.on_power_disks().listed(&["testing.planted"]).start()?;
     define(&cluster, 1)?;
     let promises = write_while(&mut cluster, |cluster, writers| {

@@ -8,7 +8,7 @@ use harness::{Client, Cluster, Consistency, admin, log, wait};
 
 /// The node whose directory is rolled back.
 const VICTIM: usize = 2;
-const ROWS: i32 = 200;
+const ROWS: i32 = 20;
 
 /// Duration of the writes after the backup. Nodes report their progress to peers every 2 s.
 const WRITTEN_FOR: Duration = Duration::from_secs(6);

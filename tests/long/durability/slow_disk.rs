@@ -1,5 +1,5 @@
-//! On a slow disk, reads and writes of rows that are not cached use the disk pool, and give the same
-//! results.
+//! On a slow disk, reads and writes of rows that are not cached use the disk pool, and give the
+//! same results.
 
 use std::thread;
 
@@ -60,7 +60,6 @@ fn in_parallel(cluster: &Cluster, work: fn(&mut Client, usize) -> Result<()>) ->
 fn rows_that_are_not_cached_are_read_and_changed_through_the_disk_pool() -> Result<()> {
     let builder = Cluster::builder("slow-disk").nodes(2).listed(log::PEER_LOSS);
     let builder = builder.set("store.cache_bytes=1MiB").set("store.memtable_bytes=2MiB");
-    let builder = builder.set("timeouts.read=20s").set("timeouts.write=20s");
     let mut cluster = builder.under(&SLOW_READS.split(' ').collect::<Vec<_>>()).start()?;
     cluster.define_app(2, &[])?;
     for table in TABLES {
@@ -74,6 +73,7 @@ fn rows_that_are_not_cached_are_read_and_changed_through_the_disk_pool() -> Resu
     cluster.kill_all()?;
     cluster.start_all()?;
     cluster.wait_ready()?;
+    cluster.wait_alive()?;
     in_parallel(&cluster, change_and_read)?;
     for node in cluster.addresses() {
         ensure!(

@@ -14,7 +14,7 @@ use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up, wait_seen};
 const LONG: Duration = Duration::from_secs(12);
 
 fn four_nodes(name: &str) -> Result<(Cluster, Vec<Uuid>)> {
-    let builder = Cluster::builder(name).nodes(4).behind_proxies();
+    let builder = Cluster::builder(name).shipped_timeouts().nodes(4).behind_proxies();
     let builder = builder.listed(log::PEER_LOSS);
     let cluster = builder.start()?;
     let hosts = hosts(&cluster)?;

@@ -10,7 +10,7 @@ use harness::{Cluster, admin, log};
 use super::{hosts, wait_all_up, wait_seen};
 
 fn four_nodes(name: &str) -> Result<Cluster> {
-    let builder = Cluster::builder(name).nodes(4);
+    let builder = Cluster::builder(name).shipped_timeouts().nodes(4);
     builder.listed(log::PEER_LOSS).start()
 }
 

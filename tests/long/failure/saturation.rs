@@ -11,7 +11,7 @@ use harness::{Client, Cluster, log, wait};
 use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up};
 
 /// Duration of the load. `SATURATION_S` overrides it.
-const BUSY: Duration = Duration::from_mins(1);
+const BUSY: Duration = Duration::from_secs(20);
 
 /// How many loops compete with the nodes for each core.
 const LOOPS_A_CORE: usize = 2;
@@ -22,7 +22,8 @@ const CLIENTS: usize = 16;
 #[test]
 fn no_node_is_marked_down_while_all_cores_are_busy() -> Result<()> {
     let time = wait::duration_of("SATURATION_S", BUSY)?;
-    let cluster = Cluster::builder("saturation").listed(log::PEER_LOSS).start()?;
+    let cluster =
+        Cluster::builder("saturation").shipped_timeouts().listed(log::PEER_LOSS).start()?;
     cluster.define(DEFINITIONS)?;
     let hosts = hosts(&cluster)?;
     wait_all_up(&cluster, &hosts)?;

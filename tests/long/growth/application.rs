@@ -12,13 +12,11 @@ use anyhow::{Result, ensure};
 use futures::TryStreamExt as _;
 use futures::future::join_all;
 use harness::place::CQL_PORT;
-use harness::wait;
 use parking_lot::Mutex;
 use scylla::client::execution_profile::ExecutionProfile;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use scylla::errors::{ExecutionError, RequestAttemptError};
-use scylla::observability::history::HistoryCollector;
 use scylla::policies::retry::FallthroughRetryPolicy;
 use scylla::response::query_result::QueryResult;
 use scylla::statement::Consistency;
@@ -37,7 +35,7 @@ pub(crate) const DEFINITIONS: &[&str] = &[
 const WRITERS_PER_TABLE: usize = 2;
 
 /// Pause between actions, which keeps the load steady without saturating the machine.
-const PAUSE: Duration = Duration::from_millis(10);
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// A driver session and its history.
 pub(crate) struct Application {
@@ -62,21 +60,11 @@ struct Table {
 #[derive(Debug, Default)]
 pub(crate) struct Errors {
     /// Error responses, in order of arrival.
-    pub(crate) refused: Vec<Refused>,
+    pub(crate) refused: Vec<String>,
     /// Requests whose connection ended.
     pub(crate) cut_off: usize,
     /// Reads that returned a wrong result.
     wrong: Vec<String>,
-}
-
-/// A request that has failed.
-#[derive(Debug)]
-pub(crate) struct Refused {
-    pub(crate) text: String,
-    /// Its coordinator, if it was sent to any.
-    pub(crate) by: Option<IpAddr>,
-    /// When the error came, in microseconds since 1970.
-    pub(crate) at_us: i64,
 }
 
 /// Opens a session at QUORUM without retries, so that every error is visible.
@@ -187,23 +175,14 @@ impl Application {
     }
 
     async fn execute(&self, statement: &PreparedStatement, key: i64) -> Option<QueryResult> {
-        let (mut statement, history) = (statement.clone(), Arc::new(HistoryCollector::new()));
-        statement.set_history_listener(history.clone());
-        match self.session.execute_unpaged(&statement, (key,)).await {
+        match self.session.execute_unpaged(statement, (key,)).await {
             Ok(result) => return Some(result),
             Err(ExecutionError::LastAttemptError(RequestAttemptError::BrokenConnectionError(
                 _,
             ))) => {
                 lock(&self.errors).cut_off += 1;
             }
-            Err(error) => {
-                let requests = history.take_structured_history().requests;
-                let mut attempts =
-                    requests.iter().flat_map(|it| &it.non_speculative_fiber.attempts);
-                let by = attempts.next().map(|attempt| attempt.node_addr.ip());
-                let refused = Refused { text: error.to_string(), by, at_us: wait::wall_us() };
-                lock(&self.errors).refused.push(refused);
-            }
+            Err(error) => lock(&self.errors).refused.push(error.to_string()),
         }
         None
     }

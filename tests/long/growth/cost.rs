@@ -119,15 +119,14 @@ fn schedule(node: &Node, policy: &str) -> Result<()> {
 }
 
 #[test]
+#[ignore = "a measurement, which `make prove-growth` runs"]
 fn a_fourth_node_takes_its_share_while_clients_are_timed() -> Result<()> {
     let rows = i64::try_from(wait::count_of("GROWTH_ROWS", 50_000)?)?;
     let mut cluster = Cluster::builder("fourth")
+        .shipped_timeouts()
         .nodes(4)
         .listed(log::PEER_LOSS)
-        .set("cluster.nodes_min=3")
-        .build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+        .start_first(3)?;
     cluster.define(DEFINITIONS)?;
     let own_disk = std::env::var_os("GROWTH_APART").map(tempfile::tempdir_in).transpose()?;
     if let Some(folder) = &own_disk {
@@ -181,9 +180,7 @@ fn copies(cluster: &Cluster) -> Result<BTreeSet<(IpAddr, String)>> {
 #[test]
 fn a_join_or_leave_moves_little_more_than_the_share_of_the_node() -> Result<()> {
     let builder = Cluster::builder("copies").nodes(6).listed(log::PEER_LOSS);
-    let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=200ms").build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let mut cluster = builder.set("moves.settle=200ms").start_first(3)?;
     cluster.define(DEFINITIONS)?;
     for (from, to) in [(3, 4), (4, 5), (5, 6), (6, 5), (5, 4), (4, 3)] {
         let before = copies(&cluster)?;

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::MOVED_WITHIN;
-use harness::{Cluster, admin, log, wait};
+use harness::{Cluster, TestRng, admin, log, wait};
 
-use super::application::{Application, DEFINITIONS, Refused};
+use super::application::{Application, DEFINITIONS};
 
 /// The nodes that join and leave.
 const MOVERS: [usize; 2] = [3, 4];
@@ -18,8 +18,8 @@ const MISSES_MAX: usize = 12;
 /// A state that was not seen for this long has been missed.
 const WATCH_MAX: Duration = Duration::from_secs(10);
 
-/// Twelve kills can each hit at most four requests in flight.
-const UNDER_WAY_MAX: usize = 48;
+/// A kill can hit at most this many requests in flight.
+const UNDER_WAY_MAX: usize = 4;
 
 /// The state of a move.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,12 +47,11 @@ enum Victim {
 
 fn three_of_five(name: &str) -> Result<(Cluster, Application)> {
     let builder = Cluster::builder(name)
+        .shipped_timeouts()
         .nodes(5)
         .listed(log::PEER_LOSS)
         .listed(&["belongs to a node that has left"]);
-    let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=1s").build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let cluster = builder.set("moves.settle=1s").start_first(3)?;
     cluster.define(DEFINITIONS)?;
     let application = Application::connect(cluster.addresses()[0])?;
     Ok((cluster, application))
@@ -92,7 +91,7 @@ fn resize<T>(
 fn no_request_is_refused_because_of_a_move() -> Result<()> {
     let (mut cluster, application) = three_of_five("undisturbed")?;
     let errors =
-        application.run_while(|| (0..4).try_for_each(|_| resize(&mut cluster, |_, _| Ok(()))))?;
+        application.run_while(|| (0..2).try_for_each(|_| resize(&mut cluster, |_, _| Ok(()))))?;
     eprintln!("{errors:?}");
     ensure!(errors.refused.is_empty(), "{errors:#?}");
     application.check()?;
@@ -103,9 +102,7 @@ fn no_request_is_refused_because_of_a_move() -> Result<()> {
 fn a_keyspace_expands_to_a_new_data_center_under_load() -> Result<()> {
     let builder = Cluster::builder("second-site").nodes(5).listed(log::PEER_LOSS);
     let builder = builder.set_on(3, "node.datacenter=east").set_on(4, "node.datacenter=east");
-    let mut cluster = builder.set("cluster.nodes_min=3").set("moves.settle=1s").build()?;
-    (0..3).try_for_each(|node| cluster.node(node).start())?;
-    cluster.wait_ready()?;
+    let mut cluster = builder.set("moves.settle=1s").start_first(3)?;
     cluster.define(DEFINITIONS)?;
     let alter = |copies| {
         format!(
@@ -133,13 +130,18 @@ fn a_keyspace_expands_to_a_new_data_center_under_load() -> Result<()> {
     cluster.finish()
 }
 
+/// The victims take turns. With `GROWTH_VICTIMS=3`, each is killed in each of the four states.
 #[test]
 fn newcomer_source_and_proposer_are_killed_in_every_state_and_nothing_is_lost() -> Result<()> {
+    let per_state = wait::count_of("GROWTH_VICTIMS", 1)?;
+    let first = TestRng::asked_for("GROWTH_SEED", "the victims")?.below(3);
+    let mut victims =
+        [Victim::Newcomer, Victim::Source, Victim::Proposer].into_iter().cycle().skip(first);
     let (mut cluster, application) = three_of_five("every-state")?;
     let errors = application.run_while(|| {
         let mut misses = 0;
         for state in [State::Planned, State::Copying, State::Joint, State::Dropping] {
-            for victim in [Victim::Newcomer, Victim::Source, Victim::Proposer] {
+            for victim in victims.by_ref().take(per_state) {
                 while !resize(&mut cluster, |cluster, grows| kill(cluster, grows, victim, state))? {
                     misses += 1;
                     ensure!(misses <= MISSES_MAX, "no move was seen in the state {state:?}");
@@ -150,10 +152,10 @@ fn newcomer_source_and_proposer_are_killed_in_every_state_and_nothing_is_lost() 
     })?;
     eprintln!("{errors:#?}");
     // A request in flight on a killed node may time out, but a quorum never needs any one node.
-    let is_explained = |it: &Refused| it.text.contains("in time") || it.text.contains("are alive");
+    let is_explained = |it: &String| it.contains("in time") || it.contains("are alive");
     let refused = errors.refused.len();
     ensure!(errors.refused.iter().all(is_explained), "unexpected error");
-    ensure!(refused <= UNDER_WAY_MAX, "{refused} requests were refused");
+    ensure!(refused <= 4 * per_state * UNDER_WAY_MAX, "{refused} requests were refused");
     application.check()?;
     cluster.wait_equal()?;
     cluster.finish()

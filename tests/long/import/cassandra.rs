@@ -173,7 +173,7 @@ impl Sides {
                       AND FLOATPRECISION = 20 AND DOUBLEPRECISION = 20";
         let copy = "COPY shop.orders FROM 'orders.csv' WITH HEADER = true AND NULL = '<null>' \
                     AND DIALECT = 'cqlsh'";
-        let mut cqlsh = Python::with(CQLSH)?.command("cqlsh");
+        let mut cqlsh = Python::with(CQLSH)?.cqlsh();
         let exported = timed(cqlsh.args([&self.cassandra.address().to_string(), "-e", export]))?;
         for mode in MODES {
             let imported = timed(&mut self.importer.command(&self.options("shop", mode))?)?;

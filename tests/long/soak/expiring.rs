@@ -9,7 +9,7 @@ use harness::{TestRng, wait};
 
 use super::report::Size;
 use super::session::Session;
-use super::{Workload, int_set, random_bytes};
+use super::{Workload, int_set};
 
 pub(super) const SETUP: &[&str] = &[
     "CREATE TABLE soak.series (sensor int, id int, value blob, PRIMARY KEY (sensor, id)) \
@@ -72,7 +72,7 @@ impl Expiring {
 
     fn next_statement(&mut self) -> String {
         let (id, ttl, table) = (self.next, TTL.as_secs(), self.layout.table());
-        let mut value = |length| blob_literal(&random_bytes(&mut self.random, length));
+        let mut value = |length| blob_literal(&self.random.bytes(length));
         match self.layout {
             Layout::TimeSeries => format!(
                 "INSERT INTO soak.{table} (sensor, id, value) VALUES (0, {id}, {}) USING TTL {ttl}",

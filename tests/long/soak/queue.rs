@@ -6,8 +6,8 @@ use anyhow::{Result, ensure};
 use harness::TestRng;
 use harness::cql::blob_literal;
 
+use super::Workload;
 use super::session::Session;
-use super::{Workload, random_bytes};
 
 pub(super) const TABLE: &str = "CREATE TABLE soak.jobs (queue int, id int, job blob, \
                                 PRIMARY KEY (queue, id)) WITH conflict = 'lww'";
@@ -77,5 +77,5 @@ impl Workload for Queue {
 }
 
 fn job(id: i32) -> Vec<u8> {
-    random_bytes(&mut TestRng::of(id.unsigned_abs().into()), JOB_BYTES)
+    TestRng::of(id.unsigned_abs().into()).bytes(JOB_BYTES)
 }

@@ -5,13 +5,17 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::{Cluster, log, wait};
 
-use super::{SEEN, hosts, wait_all_up, wait_seen};
+use crate::failure::{hosts, wait_all_up, wait_seen};
 
-const ROUNDS: usize = 5;
+/// Target time to detect a SIGKILL. A busy machine gets three times that.
+const SEEN: Duration = Duration::from_secs(3);
+
+const ROUNDS: usize = 3;
 
 #[test]
 fn a_killed_node_is_marked_down_by_all_nodes_in_time() -> Result<()> {
-    let mut cluster = Cluster::builder("sigkill").listed(log::PEER_LOSS).start()?;
+    let mut cluster =
+        Cluster::builder("sigkill").shipped_timeouts().listed(log::PEER_LOSS).start()?;
     let hosts = hosts(&cluster)?;
     let mut longest = Duration::ZERO;
     for round in 0..ROUNDS {

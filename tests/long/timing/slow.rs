@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::proxy::Condition;
 use harness::{Client, Cluster, Consistency, admin, log, wait};
 
-use super::{DEFINITIONS, hosts, wait_all_up};
+use crate::failure::{DEFINITIONS, hosts, wait_all_up};
 
 /// Extra latency of the slow replica's responses.
 const DELAY: Duration = Duration::from_millis(300);
@@ -38,7 +38,7 @@ fn reads_served(node: IpAddr) -> Result<u64> {
 
 #[test]
 fn a_replica_behind_a_slow_link_is_asked_seldom_and_holds_up_no_read() -> Result<()> {
-    let builder = Cluster::builder("slow-replica").behind_proxies();
+    let builder = Cluster::builder("slow-replica").shipped_timeouts().behind_proxies();
     let builder = builder.listed(log::PEER_LOSS);
     let cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;

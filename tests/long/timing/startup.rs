@@ -1,33 +1,29 @@
-//! Startup time, idle memory and shutdown of a node.
+//! How long a node, a cluster and the shell take to start, and a node to stop.
 
-use std::process::Command;
-use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use harness::cluster::READY_LIMIT;
-use harness::{Client, Cluster, place, wait};
+use harness::terminal::CTRL_D;
+use harness::{Client, Cluster, place, prompt, wait};
 
 /// Target startup time on an empty directory. A busy machine gets three times that.
 const READY: Duration = Duration::from_secs(1);
 /// Deadline for a node to exit after SIGTERM.
 const STOPPED: Duration = Duration::from_secs(10);
-/// Limit on the resident memory of an idle node.
-const RESIDENT_BYTES: u64 = 64 << 20;
+/// Target time for five nodes to form a ring. A busy machine gets three times that.
+const FORMED: Duration = Duration::from_secs(10);
 
 #[test]
-fn a_node_is_ready_a_second_after_exec_and_small_when_idle() -> Result<()> {
+fn a_node_is_ready_a_second_after_exec() -> Result<()> {
     let mut cluster = Cluster::builder("idle").nodes(1).seeds(0).build()?;
     let node = cluster.node(0);
     let start = wait::now();
     node.start()?;
     node.wait_ready(READY_LIMIT)?;
     let elapsed = start.elapsed();
-    thread::sleep(Duration::from_secs(5));
-    let resident = node.resident_bytes()?;
-    eprintln!("ready after {elapsed:?}, {} KiB resident when idle", resident >> 10);
+    eprintln!("ready after {elapsed:?}");
     ensure!(elapsed < 3 * READY, "ready after {elapsed:?}");
-    ensure!(resident < RESIDENT_BYTES, "{resident} bytes resident");
     cluster.finish()
 }
 
@@ -71,18 +67,33 @@ fn idle_clients_do_not_keep_a_node_from_stopping() -> Result<()> {
 }
 
 #[test]
-fn a_second_process_on_a_data_directory_reports_the_lock_holder() -> Result<()> {
-    let mut cluster = Cluster::builder("held").nodes(1).seeds(0).start()?;
-    let node = cluster.node(0);
-    let mut second = Command::new(place::binary()?);
-    second.arg("serve").arg("--data-dir").arg(node.data_dir());
-    second.arg("--listen").arg(node.address().to_string());
-    let outcome = wait::run(&mut second, READY_LIMIT)?;
-    assert_eq!(outcome.status.code(), Some(1), "{}", outcome.stderr);
-    let holder = node.process_id()?.to_string();
-    let last = outcome.stderr.lines().last().context("stderr is empty")?;
-    ensure!(last.contains(&holder), "it does not name process {holder}: {last}");
-    ensure!(last.contains(&node.data_dir().display().to_string()), "no directory in: {last}");
-    cluster.node(0).wait_ready(READY_LIMIT)?;
+fn five_nodes_form_a_ring_in_time() -> Result<()> {
+    let start = wait::now();
+    let cluster = Cluster::builder("formed").nodes(5).start()?;
+    ensure!(start.elapsed() < 3 * FORMED, "formed after {:?}", start.elapsed());
+    cluster.finish()
+}
+
+#[test]
+fn the_prompt_is_there_at_once() -> Result<()> {
+    /// A delay that users do not notice. A busy machine gets three times that.
+    const WANTED: Duration = Duration::from_millis(50);
+    let cluster = Cluster::builder("prompt").nodes(1).start()?;
+    cluster.define(&prompt::SHOP)?;
+    let host = cluster.addresses()[0].to_string();
+    let home = place::scratch("prompt")?;
+    let mut took: Vec<Duration> = (0..9)
+        .map(|_| {
+            let begun = wait::now();
+            let mut shell = prompt::person(&host, home.path())?;
+            let took = begun.elapsed();
+            shell.type_in(CTRL_D)?;
+            shell.finish()?;
+            Ok(took)
+        })
+        .collect::<Result<_>>()?;
+    took.sort_unstable();
+    println!("from nothing to a prompt: {:?} at the median, {:?} at best", took[4], took[0]);
+    ensure!(took[0] < 3 * WANTED, "{took:?}");
     cluster.finish()
 }

@@ -13,6 +13,9 @@ use harness::cql::code::{READ_TIMEOUT, WRITE_TIMEOUT};
 use harness::cql::{Ask, frame_bytes, opcode, query_body};
 use harness::{Client, Cluster, Consistency, Node, log, wait};
 
+/// [`SlowFsync`] delays only one commit thread.
+const ONE_LANE: &str = "store.commit_lanes=1";
+
 const TRACING_FLAG: u8 = 0x02;
 
 /// `timeouts.read` and `timeouts.write`, where a test waits for them.
@@ -21,7 +24,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 #[test]
 fn a_siblings_write_behind_a_stalled_fsync_times_out_in_time_and_is_replicated_later() -> Result<()>
 {
-    let builder = Cluster::builder("stalled").set("timeouts.write=2s").set("repair.interval=1h");
+    let builder =
+        Cluster::builder("stalled").set(ONE_LANE).set("timeouts.write=2s").without_anti_entropy();
     let cluster = builder.start()?;
     define(&cluster, 3)?;
     let mut client = cluster.nodes()[0].client()?;
@@ -52,7 +56,7 @@ fn a_siblings_write_behind_a_stalled_fsync_times_out_in_time_and_is_replicated_l
 fn plain_traced_batched_and_forwarded_writes_wait_for_one_fsync() -> Result<()> {
     const FSYNC: Duration = Duration::from_millis(200);
     const TRIES: usize = 8;
-    let cluster = Cluster::builder("one-fsync").set("timeouts.write=10s").start()?;
+    let cluster = Cluster::builder("one-fsync").set(ONE_LANE).start()?;
     // With two replicas on three nodes, one node forwards each siblings write.
     define(&cluster, 2)?;
     let slow = cluster.nodes().iter().map(|node| SlowFsync::attach(node, FSYNC));

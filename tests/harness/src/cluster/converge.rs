@@ -1,6 +1,7 @@
 //! Waits until the running nodes of a cluster agree: on liveness, schema, members or rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,6 +12,8 @@ use crate::{admin, wait};
 /// Deadline for moves to finish after the last fault.
 pub const MOVED_WITHIN: Duration = Duration::from_mins(1);
 
+const SETTLED_WITHIN: Duration = Duration::from_mins(1);
+
 impl Cluster {
     /// Waits until every running node sees exactly the running nodes as live.
     pub fn wait_alive(&self) -> Result<()> {
@@ -19,12 +22,13 @@ impl Cluster {
 
     /// Waits until every running node sees this many nodes as live.
     pub fn wait_alive_count(&self, alive: u64) -> Result<()> {
-        settle("the nodes to agree on liveness", || {
-            self.running().try_for_each(|node| {
-                let seen = admin::gauge(node.address(), "starling_nodes_alive")?;
-                ensure!(seen == alive, "{} sees {seen} of {alive} nodes", node.address());
-                Ok(())
-            })
+        self.running().try_for_each(|node| wait_sees(node, alive))
+    }
+
+    /// Waits until each node of a partitioned cluster sees only its own side as live.
+    pub fn wait_parted(&self, sides: &[&[usize]]) -> Result<()> {
+        sides.iter().try_for_each(|side| {
+            side.iter().try_for_each(|node| wait_sees(&self.nodes[*node], side.len() as u64))
         })
     }
 
@@ -45,27 +49,32 @@ impl Cluster {
 
     /// Waits until the three replicas of every ring partition hold the same rows, byte for byte.
     pub fn wait_equal(&self) -> Result<()> {
-        settle("all replicas to be equal", || {
-            let mut roots = BTreeMap::new();
-            for node in self.running() {
-                let digests = admin::api(node.address(), "digests")?;
-                let tables = digests["tables"].as_object().context("tables")?;
-                for (table, partitions) in tables {
-                    for (partition, root) in partitions.as_object().context("partitions")? {
-                        let of_node = (node.address(), root.clone());
-                        let place = (table.clone(), partition.clone());
-                        roots.entry(place).or_insert_with(Vec::new).push(of_node);
-                    }
+        wait_equal_at(&self.running().map(Node::address).collect::<Vec<_>>(), 3, SETTLED_WITHIN)
+    }
+}
+
+/// Like [`Cluster::wait_equal`], for any nodes, replication factor and amount of data.
+pub fn wait_equal_at(nodes: &[IpAddr], replicas: usize, limit: Duration) -> Result<()> {
+    wait::until_ok("all replicas to be equal", limit, || {
+        let mut roots = BTreeMap::new();
+        for node in nodes {
+            let digests = admin::api(*node, "digests")?;
+            let tables = digests["tables"].as_object().context("tables")?;
+            for (table, partitions) in tables {
+                for (partition, root) in partitions.as_object().context("partitions")? {
+                    let of_node = (*node, root.clone());
+                    let place = (table.clone(), partition.clone());
+                    roots.entry(place).or_insert_with(Vec::new).push(of_node);
                 }
             }
-            ensure!(!roots.is_empty(), "no node reports any digest");
-            for (place, roots) in &roots {
-                let is_one = roots.iter().all(|(_, root)| *root == roots[0].1);
-                ensure!(is_one && roots.len() == 3, "{place:?} differs: {roots:?}");
-            }
-            Ok(())
-        })
-    }
+        }
+        ensure!(!roots.is_empty(), "no node reports any digest");
+        for (place, roots) in &roots {
+            let is_one = roots.iter().all(|(_, root)| *root == roots[0].1);
+            ensure!(is_one && roots.len() == replicas, "{place:?} differs: {roots:?}");
+        }
+        Ok(())
+    })
 }
 
 /// Like [`Cluster::wait_settled`], but only for `nodes`.
@@ -85,7 +94,15 @@ pub fn wait_settled_at<'a>(nodes: impl Iterator<Item = &'a Node>, members: usize
     })
 }
 
-/// Retries `probe` for up to 30 s, until the nodes have noticed a change.
+/// Retries `probe` for up to a minute, until the nodes have noticed a change.
 pub fn settle<T>(what: &str, probe: impl FnMut() -> Result<T>) -> Result<T> {
-    wait::until_ok(what, Duration::from_secs(30), probe)
+    wait::until_ok(what, SETTLED_WITHIN, probe)
+}
+
+fn wait_sees(node: &Node, alive: u64) -> Result<()> {
+    settle("the nodes to agree on liveness", || {
+        let seen = admin::gauge(node.address(), "starling_nodes_alive")?;
+        ensure!(seen == alive, "{} sees {seen} of {alive} nodes", node.address());
+        Ok(())
+    })
 }

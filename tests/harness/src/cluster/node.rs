@@ -23,6 +23,7 @@ pub(super) struct Plan {
     pub home: PathBuf,
     pub seeds: Vec<String>,
     pub settings: Vec<String>,
+    pub has_long_timeouts: bool,
 }
 
 /// One node: its process, if it is running, and the state that outlives the process.
@@ -96,8 +97,8 @@ impl Node {
         self.plan.settings.push(setting.to_owned());
     }
 
-    /// Gives the node a secret file, from its next start on. [`Self::client`] then logs in as `admin`
-    /// if the node asks for it.
+    /// Gives the node a secret file, from its next start on. [`Self::client`] then logs in as
+    /// `admin` if the node asks for it.
     pub fn use_secret(&mut self, secret: &TestSecret) {
         self.set(&format!("security.secret_file={}", secret.file().display()));
         self.secret = Some(secret.clone());
@@ -152,9 +153,16 @@ impl Node {
         Ok(())
     }
 
-    /// Pauses the process with SIGSTOP.
+    /// Pauses the process with SIGSTOP, and waits until all its threads have stopped.
     pub fn pause(&self) -> Result<()> {
-        self.signal("STOP")
+        self.signal("STOP")?;
+        let threads = format!("/proc/{}/task", self.process_id()?);
+        wait::until_ok("the node to pause", STOP_LIMIT, || {
+            fs::read_dir(&threads)?.try_for_each(|thread| {
+                ensure!(fs::read_to_string(thread?.path().join("status"))?.contains("(stopped)"));
+                Ok(())
+            })
+        })
     }
 
     /// Lets a paused process continue.
@@ -268,6 +276,9 @@ impl Node {
             if name.starts_with("STARLING_") || name == "RUST_LOG" {
                 command.env_remove(name);
             }
+        }
+        if plan.has_long_timeouts {
+            command.envs(place::LONG_TIMEOUTS);
         }
         command
     }
