@@ -26,8 +26,6 @@
 mod baseline;
 #[path = "beside/cassandra.rs"]
 mod cassandra;
-#[path = "beside/nodes.rs"]
-mod nodes;
 #[path = "beside/secured.rs"]
 mod secured;
 #[path = "beside/uncached.rs"]
@@ -37,16 +35,18 @@ use std::collections::BTreeMap;
 use std::env;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use harness::cluster::Builder;
+use harness::{Cluster, place, wait};
 use rocksdb::{DB, Options, WriteBatch, WriteOptions};
+use rustix::time::{ClockId, clock_gettime};
 use serde_json::Value;
-use starling_server::clock::{Stopwatch, cpu_time};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use self::cassandra::Cassandra;
-use self::nodes::Nodes;
 
 const ROUNDS: usize = 3;
 const SECONDS: u32 = 20;
@@ -108,9 +108,9 @@ fn median(mut values: Vec<f64>) -> Option<f64> {
 fn main() -> Result<()> {
     let starling =
         env::var("STARLING").context("set STARLING to the path of the starling binary")?;
-    let home = tempfile::tempdir()?;
+    let home = place::scratch("bench-raw")?;
     if let Ok(other) = env::var("BASELINE") {
-        return baseline::compare(&starling, &other, home.path());
+        return baseline::compare(&starling, &other);
     }
     let mut costs = Costs::default();
     let database = Database::open(&home.path().join("raw"))?;
@@ -118,24 +118,35 @@ fn main() -> Result<()> {
     if let Some(cassandra) = &cassandra {
         cassandra.warm_up(&starling)?;
     }
-    let nodes = Nodes::start(&starling, home.path(), 5, &[])?;
+    let cluster = builder(&starling).start()?;
     for round in 1..=ROUNDS {
         eprintln!("round {round} of {ROUNDS}");
         costs.note("echo", echo()?);
         costs.note("put", database.write()?);
         costs.note("get", database.read()?);
         for workload in WORKLOADS {
-            costs.note(workload, bench(&starling, "127.0.5.1", workload, &[])?);
+            costs.note(workload, bench(&starling, &host(&cluster), workload, &[])?);
         }
         if let Some(cassandra) = &cassandra {
             cassandra.measure(&starling, &mut costs)?;
         }
     }
-    drop(nodes);
-    uncached::measure(&starling, &home.path().join("uncached"), &mut costs)?;
-    secured::measure(&starling, &home.path().join("secured"), &mut costs)?;
+    cluster.finish()?;
+    uncached::measure(&starling, &mut costs)?;
+    secured::measure(&starling, &mut costs)?;
     show(&costs);
     Ok(())
+}
+
+/// Three nodes with the sizes of a playground on two cores. They may log any warning under load.
+fn builder(program: &str) -> Builder {
+    let sizes = ["store.cache_bytes=256MiB", "store.memtable_bytes=64MiB", "node.threads=1"];
+    let builder = Cluster::builder("bench").program(Path::new(program)).listed(&[""]);
+    sizes.into_iter().fold(builder, Builder::set)
+}
+
+fn host(cluster: &Cluster) -> String {
+    cluster.addresses()[0].to_string()
 }
 
 fn show(costs: &Costs) {
@@ -207,10 +218,12 @@ fn bench_each(starling: &str, host: &str, workloads: &[&str], more: &[&str]) -> 
 
 /// Measures `count` operations in this process.
 fn timed(count: u32, operations: impl FnOnce() -> Result<()>) -> Result<Cost> {
-    let (stopwatch, cpu) = (Stopwatch::start(), cpu_time());
+    let cpu_time =
+        || Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default();
+    let (begun, cpu) = (wait::now(), cpu_time());
     operations()?;
     let cpu_us = cpu_time().saturating_sub(cpu).as_secs_f64() * 1e6 / f64::from(count);
-    Ok(Cost { cpu_us, per_second: f64::from(count) / stopwatch.elapsed().as_secs_f64() })
+    Ok(Cost { cpu_us, per_second: f64::from(count) / begun.elapsed().as_secs_f64() })
 }
 
 /// Echoes 200-byte messages over loopback, 64 at a time. The CPU time covers both ends.

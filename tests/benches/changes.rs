@@ -82,7 +82,7 @@ async fn main() -> Result<()> {
 
 fn start(name: &str) -> Result<Cluster> {
     let sizes = place::STORE_SIZES.split(' ').filter(|word| *word != "--set");
-    let mut builder = sizes.fold(Cluster::builder(name), Builder::set);
+    let mut builder = sizes.fold(Cluster::builder(name), Builder::set).set("store.commit_lanes=1");
     if let Some(program) = std::env::var_os("STARLING") {
         builder = builder.program(Path::new(&program));
     }

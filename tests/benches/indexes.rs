@@ -1,7 +1,7 @@
 //! Measures secondary indexes and vector search: `make bench-indexes`.
 //!
-//! It starts three nodes, and uses replication factor 3 and QUORUM. If `CASSANDRA` names a node of a
-//! running Cassandra 5 cluster, the same steps then run there, after a warm-up. `INDEX_ROWS` and
+//! It starts three nodes, and uses replication factor 3 and QUORUM. If `CASSANDRA` names a node of
+//! a running Cassandra 5 cluster, the same steps then run there, after a warm-up. `INDEX_ROWS` and
 //! `INDEX_VECTORS` change the sizes.
 
 #![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
@@ -65,11 +65,18 @@ struct Target {
 async fn main() -> Result<()> {
     let (rows, vectors) =
         (wait::count_of("INDEX_ROWS", 1_000_000)?, wait::count_of("INDEX_VECTORS", 200_000)?);
-    let cluster = Cluster::builder("bench-indexes").nodes(3).start()?;
+    let cluster = Cluster::builder("bench-indexes")
+        .shipped_timeouts()
+        .set("store.commit_lanes=1")
+        .nodes(3)
+        .start()?;
     Target::starling("Starling", &cluster).await?.measure(rows, vectors).await?;
     cluster.finish()?;
     if rows > 0 {
-        let cluster = Cluster::builder("bench-indexes-uncached").nodes(3);
+        let cluster = Cluster::builder("bench-indexes-uncached")
+            .shipped_timeouts()
+            .set("store.commit_lanes=1")
+            .nodes(3);
         let cluster = cluster.set("store.cache_bytes=16MiB").start()?;
         let uncached = Target::starling("Starling with a 16 MiB cache", &cluster).await?;
         uncached.create_keyspace().await?;

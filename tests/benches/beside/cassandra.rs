@@ -7,7 +7,7 @@ use std::env;
 use std::time::Duration;
 
 use anyhow::Result;
-use starling_server::clock::Stopwatch;
+use harness::wait;
 
 use super::{Cost, Costs, bench, median};
 
@@ -49,10 +49,10 @@ impl Cassandra {
 
     /// Repeats the workloads until all their costs are steady, or until the time limit.
     pub(super) fn warm_up(&self, starling: &str) -> Result<()> {
-        let stopwatch = Stopwatch::start();
+        let begun = wait::now();
         let mut histories = WORKLOADS.map(|_| Vec::new());
         while !histories.iter().all(|history| is_steady(history)) {
-            if stopwatch.elapsed() >= WARM_UP_MAX {
+            if begun.elapsed() >= WARM_UP_MAX {
                 println!("Cassandra was still warming up after {WARM_UP_MAX:?}.\n");
                 break;
             }

@@ -9,26 +9,22 @@
 //! all on loopback.
 
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::path::Path;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::place::CQL_PORT;
+use harness::{Cluster, wait};
 use schema::access::{ADMIN, Access, Actor, Permission, Resource, Role, RoleId};
 use schema::testing::formed;
 use schema::{ClusterMetadata, Snapshot};
-use starling_server::clock::Stopwatch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task::JoinSet;
 
-use super::nodes::{Nodes, run};
-use super::{Cost, Costs, ROUNDS, bench, timed};
+use super::{Cost, Costs, ROUNDS, bench, builder, host, timed};
 
-const OPEN: &str = "127.0.1.1";
-const SECURED: &str = "127.0.2.1";
-const TARGET: (Ipv4Addr, u16) = (Ipv4Addr::new(127, 0, 2, 1), 9042);
 const PASSWORD: &str = "of the benchmark";
 
 /// The flood opens this many silent connections in each millisecond, until there are 10 000.
@@ -44,42 +40,39 @@ const EQUAL_RATE: [&str; 2] = ["--rate", "4000"];
 const AUTH_SUCCESS: u8 = 0x10;
 
 /// Runs the rounds, and adds their costs.
-pub(super) fn measure(starling: &str, home: &Path, costs: &mut Costs) -> Result<()> {
-    fs::create_dir_all(home)?;
-    let (secret, password) = (format!("{}/secret", home.display()), home.join("password"));
-    run(starling, &["secret", "new", &secret])?;
+pub(super) fn measure(starling: &str, costs: &mut Costs) -> Result<()> {
+    let clusters = [builder(starling).start()?, builder(starling).secured().start()?];
+    let [open_host, secured_host] = &clusters.each_ref().map(host);
+    let secret = clusters[1].secret_file().display().to_string();
+    let password = format!("{secret}.password");
     fs::write(&password, PASSWORD)?;
-    let password = password.display().to_string();
-    let superuser = ["--secret-file", &secret];
-    let role = [&superuser[..], &["-u", "bench", "--password-file", &password]].concat();
-    let _clusters =
-        [Nodes::start(starling, home, 1, &[])?, Nodes::start(starling, home, 2, &superuser)?];
+    let role = ["--secret-file", &secret, "-u", "bench", "--password-file", &password];
     // The role creates the benchmark's keyspace, and so gets its grants on it.
-    let create = format!(
-        "CREATE ROLE bench WITH PASSWORD = '{PASSWORD}' AND LOGIN = true; \
-         GRANT CREATE ON ALL KEYSPACES TO bench; GRANT SELECT ON KEYSPACE system_views TO bench"
-    );
-    run(starling, &[&["shell", SECURED, "-e", &create], &superuser[..]].concat())?;
+    clusters[1].define(&[
+        &format!("CREATE ROLE bench WITH PASSWORD = '{PASSWORD}' AND LOGIN = true"),
+        "GRANT CREATE ON ALL KEYSPACES TO bench",
+        "GRANT SELECT ON KEYSPACE system_views TO bench",
+    ])?;
     for round in (1..).take(ROUNDS) {
         eprintln!("secured round {round} of {ROUNDS}");
         for (workload, open, secured) in
             [("write", "open write", "secured write"), ("read", "open read", "secured read")]
         {
             std::thread::scope(|scope| {
-                let other = scope.spawn(|| bench(starling, OPEN, workload, &EQUAL_RATE));
+                let other = scope.spawn(|| bench(starling, open_host, workload, &EQUAL_RATE));
                 let options = [&role[..], &EQUAL_RATE].concat();
-                costs.note(secured, bench(starling, SECURED, workload, &options)?);
+                costs.note(secured, bench(starling, secured_host, workload, &options)?);
                 costs.note(open, other.join().expect("a benchmark does not panic")?);
                 anyhow::Ok(())
             })?;
         }
         costs.note("check", check_permissions()?);
         let options = [&role[..], &["--seconds", "5"]].concat();
-        let read = || bench(starling, SECURED, "read", &options);
+        let read = || bench(starling, secured_host, "read", &options);
         costs.note("calm read", read()?);
-        costs.note("flood read", during_flood(round, read)?);
+        costs.note("flood read", during_flood(clusters[1].addresses()[0], round, read)?);
     }
-    Ok(())
+    clusters.into_iter().try_for_each(Cluster::finish)
 }
 
 /// Times what binding a statement does for permissions, among 1 000 roles. The role has a grant on
@@ -106,29 +99,31 @@ fn check_permissions() -> Result<Cost> {
     })
 }
 
-fn during_flood<T>(round: u8, work: impl FnOnce() -> Result<T>) -> Result<T> {
+fn during_flood<T>(node: IpAddr, round: u8, work: impl FnOnce() -> Result<T>) -> Result<T> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let is_over = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        let flood = scope.spawn(|| runtime.block_on(flood(round, &is_over)));
+        let flood = scope.spawn(|| runtime.block_on(flood(node, round, &is_over)));
         let outcome = work();
         is_over.store(true, Ordering::Relaxed);
         flood.join().expect("the flood does not panic").and(outcome)
     })
 }
 
-async fn flood(round: u8, is_over: &AtomicBool) -> Result<()> {
+async fn flood(node: IpAddr, round: u8, is_over: &AtomicBool) -> Result<()> {
     static ANSWERED: AtomicU32 = AtomicU32::new(0);
     let (mut tasks, mut ticks) = (JoinSet::new(), tokio::time::interval(Duration::from_millis(1)));
-    let (stopwatch, mut logins, mut sent) = (Stopwatch::start(), JoinSet::new(), 0);
+    let (begun, mut logins, mut sent) = (wait::now(), JoinSet::new(), 0);
     while sent < FLOOD_MS_MAX && !is_over.load(Ordering::Relaxed) {
         ticks.tick().await;
         sent += 1;
         for _ in (0..SILENT_PER_MS).filter(|_| sent * SILENT_PER_MS <= SILENT_MAX) {
-            tasks.spawn(async { Ok(connect([127, 0, 3, 1]).await?.read_u8().await.map(drop)?) });
+            tasks.spawn(async move {
+                Ok(connect(node, [127, 0, 3, 1]).await?.read_u8().await.map(drop)?)
+            });
         }
         tasks.spawn(async move {
-            log_in([127, 0, 3, 2], &format!("guess {sent}")).await?;
+            log_in(node, [127, 0, 3, 2], &format!("guess {sent}")).await?;
             ANSWERED.fetch_add(1, Ordering::Relaxed);
             anyhow::Ok(())
         });
@@ -136,9 +131,12 @@ async fn flood(round: u8, is_over: &AtomicBool) -> Result<()> {
             // Each of these is a new machine with the right password of the role under attack.
             let from = [127, 1, round, u8::try_from(sent / 1_000)?];
             logins.spawn(async move {
-                let stopwatch = Stopwatch::start();
-                ensure!(log_in(from, PASSWORD).await? == AUTH_SUCCESS, "a right password failed");
-                Ok(stopwatch.elapsed())
+                let begun = wait::now();
+                ensure!(
+                    log_in(node, from, PASSWORD).await? == AUTH_SUCCESS,
+                    "a right password failed"
+                );
+                Ok(begun.elapsed())
             });
         }
         while tasks.try_join_next().is_some() {}
@@ -146,24 +144,24 @@ async fn flood(round: u8, is_over: &AtomicBool) -> Result<()> {
     let slowest =
         logins.join_all().await.into_iter().collect::<Result<Vec<_>>>()?.into_iter().max();
     let slowest = slowest.unwrap_or_default();
-    let (answered, took) = (ANSWERED.swap(0, Ordering::Relaxed), stopwatch.elapsed());
+    let (answered, took) = (ANSWERED.swap(0, Ordering::Relaxed), begun.elapsed());
     eprintln!(
         "flood of {took:.1?}: {answered} of {sent} guesses answered, slowest login {slowest:.2?}"
     );
     Ok(())
 }
 
-async fn connect(from: [u8; 4]) -> Result<TcpStream> {
+async fn connect(node: IpAddr, from: [u8; 4]) -> Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::from((from, 0)))?;
-    Ok(socket.connect(TARGET.into()).await?)
+    Ok(socket.connect((node, CQL_PORT).into()).await?)
 }
 
 /// Sends STARTUP and a password of the role `bench`. Returns the opcode of the second reply.
-async fn log_in(from: [u8; 4], password: &str) -> Result<u8> {
+async fn log_in(node: IpAddr, from: [u8; 4], password: &str) -> Result<u8> {
     let token = format!("\0bench\0{password}");
     let token = [&u32::try_from(token.len())?.to_be_bytes(), token.as_bytes()].concat();
-    let (mut stream, mut header) = (connect(from).await?, [0; 5]);
+    let (mut stream, mut header) = (connect(node, from).await?, [0; 5]);
     for (opcode, body) in [(0x01, &b"\0\x01\0\x0bCQL_VERSION\0\x053.0.0"[..]), (0x0F, &token)] {
         let length = u32::try_from(body.len())?.to_be_bytes();
         stream.write_all(&[&[4, 0, 0, 0, opcode], &length[..], body].concat()).await?;
