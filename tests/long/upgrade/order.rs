@@ -4,28 +4,22 @@ use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cql::{Ask, opcode, put_string};
-use harness::{Client, Cluster, Consistency, Reply, log, place, wait};
+use harness::{Client, Cluster, Consistency, Reply, place, wait};
 
-use super::{FOURTH, released, wait_all_up};
+use super::{PREVIOUS, cluster_of, released, restart_with};
 
 const TABLE: &str =
     "CREATE TABLE app.t (k int, c int, v int, PRIMARY KEY (k, c)) WITH conflict = 'merge'";
 
-/// With one upgraded node of four, that node forwards only to the earlier release. With three, the
+/// With one upgraded node of four, that node forwards only to the previous release. With three, the
 /// last node forwards only to this release.
 #[test]
-fn writes_and_range_deletes_keep_their_order_beside_the_fourth_release() -> Result<()> {
-    let (released, _directory) = released(FOURTH)?;
-    let builder = Cluster::builder("upgrade-order").nodes(4).program(&released);
-    let builder = builder.listed(log::PEER_LOSS).set("timeouts.write=20s");
-    let mut cluster = builder.start_app(&[TABLE])?;
+fn writes_and_range_deletes_keep_their_order_beside_the_previous_release() -> Result<()> {
+    let (released, _directory) = released(PREVIOUS)?;
+    let mut cluster = cluster_of(&released).nodes(4).start_app(&[TABLE])?;
     let keys = (0..4).map(|node| forwarded_by(&cluster, node)).collect::<Result<Vec<_>>>()?;
     for upgraded in 0..4 {
-        cluster.node(upgraded).stop()?;
-        cluster.node(upgraded).replace_program(place::binary()?);
-        cluster.node(upgraded).start()?;
-        cluster.wait_ready()?;
-        wait_all_up(&cluster)?;
+        restart_with(&mut cluster, upgraded, &place::binary()?)?;
         let nodes = cluster.addresses();
         for (node, k) in keys.iter().enumerate() {
             let (forwarder, replica) = (nodes[node], nodes[(node + 1) % 4]);

@@ -1,4 +1,4 @@
-//! A released cluster is upgraded, secured and given a new secret, all under load.
+//! Upgrades of secured clusters, and of an open one that is secured afterwards.
 
 use std::sync::Arc;
 use std::thread::sleep;
@@ -11,42 +11,40 @@ use scylla::client::session_builder::SessionBuilder;
 use security::Secret;
 use serde_json::Value;
 
-use super::{SECOND, THIRD, UPGRADE_FIRST, released, wait_all_up};
+use super::{PREVIOUS, THIRD, WAY_OUT, cluster_of, released, restart_with};
 use crate::growth::application::{Application, DEFINITIONS};
 
 /// A node closes the connections under a removed secret after three seconds.
 const REVOKED_AFTER: Duration = Duration::from_secs(5);
 
 #[test]
-fn an_identity_is_refused_until_all_nodes_can_read_it() -> Result<()> {
-    const ADD: &str = "ADD IDENTITY 'spiffe://test/admin' TO ROLE admin";
-    let (released, _directory) = released(THIRD)?;
-    let builder = Cluster::builder("upgrade-identity").nodes(2).secured();
-    let mut cluster = builder.set("cluster.nodes_min=2").listed(log::PEER_LOSS).build()?;
-    cluster.node(0).replace_program(released);
-    cluster.start_all()?;
-    cluster.wait_ready()?;
-    cluster.wait_alive()?;
-    let refusal = cluster.node(1).client()?.refusal(ADD)?;
-    ensure!(refusal.message.contains(UPGRADE_FIRST), "{refusal:?}");
-
+fn over_tls_an_older_release_is_refused_and_the_previous_one_is_accepted() -> Result<()> {
+    let (older, _directory) = released(THIRD)?;
+    let (previous, _directory) = released(PREVIOUS)?;
+    let builder = cluster_of(&older).nodes(2).secured().listed(&[WAY_OUT]);
+    let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     cluster.node(0).stop()?;
     cluster.node(0).replace_program(place::binary()?);
     cluster.node(0).start()?;
-    cluster.wait_ready()?;
-    settle("the upgrade to be known", || cluster.node(1).client()?.run(ADD))?;
-    let mut client = cluster.node(0).client()?;
-    settle("the identity to reach the upgraded node", || {
-        let stored = client.rows("SELECT role FROM system_auth.identity_to_role")?;
-        ensure!(stored.texts("role")? == ["admin"]);
+    settle("the refusal", || {
+        ensure!(cluster.node(0).log()?.contains(WAY_OUT));
         Ok(())
     })?;
+    (0..2).try_for_each(|node| restart_with(&mut cluster, node, &previous))?;
+    for upgraded in 0..2 {
+        restart_with(&mut cluster, upgraded, &place::binary()?)?;
+        for (k, node) in (2 * upgraded..).zip(cluster.nodes()) {
+            let mut client = node.client()?;
+            client.run(&format!("INSERT INTO app.t (k) VALUES ({k})"))?;
+            assert_eq!(client.rows("SELECT k FROM app.t")?.count(), k + 1);
+        }
+    }
     cluster.finish()
 }
 
 #[test]
 fn a_released_cluster_is_secured_and_its_secret_rotated_without_a_failed_request() -> Result<()> {
-    let (released, directory) = released(SECOND)?;
+    let (released, directory) = released(PREVIOUS)?;
     let builder = Cluster::builder("upgrade-secure").program(&released);
     let mut cluster = builder.listed(log::PEER_LOSS).start()?;
     cluster.define(DEFINITIONS)?;
@@ -60,18 +58,9 @@ fn a_released_cluster_is_secured_and_its_secret_rotated_without_a_failed_request
     let application = Application::connect(first)?;
     let errors = application.run_while(|| {
         for node in (0..3).rev() {
-            if node == 0 {
-                let refusal = secure(&cluster, 2, &["nodes"]).err().context("it was secured")?;
-                let named = format!("{first}:7000: it runs an earlier release");
-                ensure!(refusal.to_string().contains(&named), "{refusal}");
-            }
-            cluster.node(node).stop()?;
-            cluster.node(node).replace_program(place::binary()?);
             cluster.node(node).use_secret(&files[node]);
             cluster.node(node).set("listen.insecure=true");
-            cluster.node(node).start()?;
-            cluster.wait_ready()?;
-            wait_all_up(&cluster)?;
+            restart_with(&mut cluster, node, &place::binary()?)?;
         }
         Ok(())
     })?;

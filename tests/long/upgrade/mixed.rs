@@ -1,0 +1,175 @@
+//! Nodes of the previous release and of this one serve, repair and back up together.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use harness::changes::Consumer;
+use harness::cluster::{READY_LIMIT, settle};
+use harness::{Cluster, Consistency, admin, place, wait};
+
+use super::{PREVIOUS, cluster_of, released, start_and_wait};
+
+const QUEUE: &str =
+    "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
+
+#[test]
+fn both_releases_coordinate_every_kind_of_request() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let mut cluster = cluster_of(&previous).start()?;
+    cluster.wait_alive()?;
+    let tables = [
+        "CREATE TABLE app.kept (k int PRIMARY KEY, v text)",
+        "CREATE TABLE app.last (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
+        "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)",
+        "CREATE TABLE app.turns (k int PRIMARY KEY, v int) WITH conflict = 'merge'",
+        "CREATE INDEX ON app.turns (v)",
+        "CREATE TABLE app.logged (k int PRIMARY KEY) WITH cdc = true",
+        QUEUE,
+    ];
+    cluster.define_app(3, &tables)?;
+    cluster.node(0).client()?.run("INSERT INTO app.turns (k, v) VALUES (0, 0)")?;
+    let mut rows = 0;
+    for upgraded in 0..3 {
+        cluster.node(upgraded).stop()?;
+        write_and_read(&cluster, &mut rows)?; // Two of three nodes are a quorum.
+        cluster.node(upgraded).replace_program(place::binary()?);
+        start_and_wait(&mut cluster, upgraded)?;
+        write_and_read(&cluster, &mut rows)?;
+        for (number, node) in cluster.nodes().iter().enumerate() {
+            node.client()?.run(&format!("ALTER TABLE app.kept ADD v{upgraded}_{number} int"))?;
+            cluster.wait_schema()?;
+        }
+        show_the_releases(&cluster)?;
+        take_turns(&cluster, 3 * upgraded)?;
+        follow_changes(&cluster)?;
+    }
+    cluster.finish()
+}
+
+#[test]
+fn either_release_takes_and_reads_a_backup() -> Result<()> {
+    let (previous, directory) = released(PREVIOUS)?;
+    let cluster = one_of_each(&previous)?;
+    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let mut client = cluster.nodes()[0].client()?;
+    (0..30).try_for_each(|k| client.run(&format!("INSERT INTO app.t (k) VALUES ({k})")))?;
+    for coordinator in 0..2 {
+        let folder = format!("{}/{coordinator}", directory.path().display());
+        cluster.command(coordinator, &["backup", &folder])?;
+        for program in [&place::binary()?, &previous] {
+            let mut restore = Command::new(program);
+            let read = wait::run(restore.args(["restore", &folder, "--dry-run"]), READY_LIMIT)?;
+            ensure!(read.stdout.trim_end().ends_with(" 30"), "{}: {read:?}", program.display());
+        }
+        cluster.command(coordinator, &["backup", "--to", &format!("file://{folder}-store")])?;
+    }
+    cluster.finish()
+}
+
+#[test]
+fn either_release_repairs_differences_in_both_directions() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let mut cluster = one_of_each(&previous)?;
+    cluster.define_app(2, &[QUEUE])?;
+    // The rows make a Merkle tree of several levels, in which only a few leaves will differ.
+    let insert = |c| format!("INSERT INTO app.queue (k, c) VALUES (0, {c});");
+    for first in (0..4_000).step_by(200) {
+        let rows: String = (first..first + 200).step_by(2).map(insert).collect();
+        cluster.node(0).client()?.run(&format!("BEGIN BATCH {rows} APPLY BATCH"))?;
+    }
+    let nodes = cluster.addresses();
+    for initiator in 0..2 {
+        for (writer, absent) in [(0, 1), (1, 0)] {
+            cluster.node(absent).kill()?;
+            cluster.wait_alive()?;
+            let c = 2_000 * initiator + 1_000 * writer;
+            let delete = format!("DELETE FROM app.queue WHERE k = 0 AND c = {c}");
+            for statement in [delete, insert(c + 301), insert(c + 601)] {
+                cluster.node(writer).client()?.run_at(&statement, Consistency::One)?;
+            }
+            start_and_wait(&mut cluster, absent)?;
+        }
+        cluster.command(initiator, &["repair"])?;
+        let digests = [admin::api(nodes[0], "digests")?, admin::api(nodes[1], "digests")?];
+        assert_eq!(digests[0]["tables"], digests[1]["tables"], "after node {initiator}'s repair");
+    }
+    let count = cluster.node(0).client()?.rows("SELECT count(*) FROM app.queue WHERE k = 0")?;
+    assert_eq!(count.shown()?, ["2004"]);
+    cluster.finish()
+}
+
+/// Starts a node of each release, without hints and periodic anti-entropy.
+fn one_of_each(previous: &Path) -> Result<Cluster> {
+    let builder = cluster_of(previous).nodes(2).set("cluster.nodes_min=2");
+    let builder = builder.set("hints.window=0s").set("repair.interval=1h");
+    let mut cluster = builder.build()?;
+    cluster.node(1).replace_program(place::binary()?);
+    cluster.node(0).start()?;
+    start_and_wait(&mut cluster, 1)?;
+    Ok(cluster)
+}
+
+/// Checks that the first node's status has the version that each node reports for itself.
+fn show_the_releases(cluster: &Cluster) -> Result<()> {
+    let nodes = cluster.addresses();
+    settle("the releases to be shown", || {
+        let status = admin::api(nodes[0], "status")?;
+        for (place, node) in nodes.iter().enumerate() {
+            let own = admin::api(*node, "status")?;
+            ensure!(status["members"][place]["version"] == own["version"], "{status} {own}");
+        }
+        Ok(())
+    })
+}
+
+/// Uses a counter, a condition and an index through each node, after `turns` earlier turns.
+fn take_turns(cluster: &Cluster, turns: usize) -> Result<()> {
+    for (turn, node) in (turns + 1..).zip(cluster.nodes()) {
+        let mut client = node.client()?;
+        client.run("UPDATE app.hits SET n = n + 1 WHERE k = 0")?;
+        assert_eq!(client.rows("SELECT n FROM app.hits")?.shown()?, [turn.to_string()]);
+        let update = format!("UPDATE app.turns SET v = {turn} WHERE k = 0 IF v = {}", turn - 1);
+        assert_eq!(client.rows(&update)?.shown()?, ["true"]);
+        let search = format!("SELECT k FROM app.turns WHERE v = {turn}");
+        assert_eq!(client.rows(&search)?.shown()?, ["0"]);
+    }
+    Ok(())
+}
+
+/// Checks that each node continues from a position that another one has returned.
+fn follow_changes(cluster: &Cluster) -> Result<()> {
+    let mut clients = cluster.clients::<3>()?;
+    let consumer = Consumer::new("logged", "k").start(&mut clients[2])?;
+    for (k, client) in clients.iter_mut().enumerate() {
+        client.run_at(&format!("INSERT INTO app.logged (k) VALUES ({k})"), Consistency::All)?;
+    }
+    let events = [0, 1, 2].map(|k| format!("upsert | {k}"));
+    clients.iter_mut().try_for_each(|client| consumer.clone().expect(client, &events))
+}
+
+/// Writes a row through each running node, and reads all rows through each.
+fn write_and_read(cluster: &Cluster, rows: &mut usize) -> Result<()> {
+    for node in cluster.running() {
+        let mut client = node.client()?;
+        for table in ["kept", "last"] {
+            client.run(&format!("INSERT INTO app.{table} (k, v) VALUES ({rows}, 'x')"))?;
+        }
+        client.run(&format!("INSERT INTO app.queue (k, c) VALUES (0, {rows})"))?;
+        client.run(&format!("DELETE FROM app.queue WHERE k = 0 AND c < {rows}"))?;
+        *rows += 1;
+    }
+    for node in cluster.running() {
+        let mut client = node.client()?;
+        for table in ["kept", "last"] {
+            let found = client.rows(&format!("SELECT k FROM app.{table}"))?.cells.len();
+            ensure!(found == *rows, "{found} of {rows} rows in {table} through {}", node.address());
+        }
+        for clause in ["", "WHERE k = 0", "WHERE k = 0 ORDER BY c DESC"] {
+            let found = client.rows(&format!("SELECT c FROM app.queue {clause}"))?.cells;
+            let last = i32::try_from(*rows - 1)?.to_be_bytes().to_vec();
+            ensure!(found == [[Some(last)]], "{found:?} in the queue through {}", node.address());
+        }
+    }
+    Ok(())
+}

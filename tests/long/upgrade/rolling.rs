@@ -1,0 +1,70 @@
+//! Rolling upgrades under load: no request fails, no row is lost and no deleted row returns.
+
+use anyhow::{Result, ensure};
+use harness::cluster::READY_LIMIT;
+use harness::{Cluster, admin, log, place, wait};
+
+use super::{PREVIOUS, THIRD, WAY_OUT, released, restart_with};
+use crate::growth::application::{Application, DEFINITIONS};
+
+/// The join streams rows from the previous release to this one, and the leave streams them back.
+#[test]
+fn a_cluster_of_the_previous_release_grows_and_shrinks_during_its_upgrade() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let current = place::binary()?;
+    let builder = Cluster::builder("upgrade-rolling").nodes(4).program(&previous);
+    let mut cluster = builder.listed(log::PEER_LOSS).set("cluster.nodes_min=3").build()?;
+    (0..3).try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_ready()?;
+    under_load(cluster, |cluster| {
+        cluster.node(3).replace_program(current.clone());
+        cluster.node(3).start()?;
+        cluster.wait_settled(4)?;
+        ensure!(cluster.total("starling_moved_bytes_total")? > 0, "no row was streamed");
+        restart_with(cluster, 2, &current)?;
+        restart_with(cluster, 1, &current)?;
+        cluster.command(3, &["leave", "--wait"])?;
+        ensure!(cluster.node(3).wait_end(READY_LIMIT)?.success());
+        cluster.wait_settled(3)?;
+        restart_with(cluster, 0, &current)
+    })
+}
+
+#[test]
+fn an_older_cluster_is_refused_and_then_upgraded_through_the_previous_release() -> Result<()> {
+    let (older, _directory) = released(THIRD)?;
+    let (previous, _directory) = released(PREVIOUS)?;
+    let current = place::binary()?;
+    let builder = Cluster::builder("upgrade-through").program(&older).listed(&[WAY_OUT]);
+    under_load(builder.listed(log::PEER_LOSS).start()?, |cluster| {
+        cluster.node(0).stop()?;
+        cluster.node(0).replace_program(current.clone());
+        cluster.node(0).start()?;
+        let nodes = cluster.addresses();
+        wait::until_ok("the node to name an older member", READY_LIMIT, || {
+            let (status, reason) = admin::readiness(nodes[0])?;
+            let is_named = |node| reason.contains(&format!("{node}:{}", place::INTERNODE_PORT));
+            ensure!(status == 503 && reason.contains(WAY_OUT), "{status} {reason}");
+            ensure!(nodes[1..].iter().any(is_named), "{reason}");
+            Ok(())
+        })?;
+        ensure!(cluster.node(0).client().is_err(), "the node accepts clients");
+        cluster.node(1).client()?.run("CREATE TABLE app.meanwhile (k int PRIMARY KEY)")?;
+
+        (0..3).try_for_each(|node| restart_with(cluster, node, &previous))?;
+        (0..3).try_for_each(|node| restart_with(cluster, node, &current))
+    })
+}
+
+fn under_load(
+    mut cluster: Cluster,
+    upgrade: impl FnOnce(&mut Cluster) -> Result<()>,
+) -> Result<()> {
+    cluster.define(DEFINITIONS)?;
+    let application = Application::connect(cluster.addresses()[0])?;
+    let errors = application.run_while(|| upgrade(&mut cluster))?;
+    ensure!(errors.refused.is_empty(), "{errors:#?}");
+    application.check()?;
+    cluster.wait_equal()?;
+    cluster.finish()
+}
