@@ -5,29 +5,35 @@ SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
-.PHONY: playground test test-long test-deps unit shipped prove proofs sim cluster reference prove-repair prove-network prove-power prove-copy prove-import prove-growth prove-merge prove-counters prove-conditional prove-changes prove-backup prove-soak prove-console prove-scale prove-size prove-overload prove-image prove-kubernetes bench bench-indexes bench-changes bench-lanes bench-parts fuzz package image docker-test prove-install prove-examples deny build deps build-deps
+.PHONY: playground build shipped package image deny build-deps test-deps deps \
+    test test-long test-build lint unit cluster reference sim planted fuzz docker-test \
+    bench bench-indexes bench-changes bench-lanes bench-parts prove proofs \
+    $(addprefix prove-,growth scale overload size power image kubernetes install examples)
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
-RUST := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+RUST := $(shell sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
 NEXTEST := 0.9.143
 ONLY ?= all()
 SEEDS ?= 100
 LOG ?= info
 FUZZ_S ?= 60
 SHIPPED := $(TARGET)/shipped/starling
-# Only the simulation turns on fault injection. With the other members, most dependencies are reused.
-WITHOUT_FAULTS := --release --locked --workspace --exclude starling-sim --bin starling
 QUICK := --config .cargo/quick.toml --release --locked --workspace
-EDIT := --config .cargo/edit.toml --release --locked --workspace
+# With `--workspace` and any test, cargo gives the dependencies the features that the tests need.
+# All builds therefore share them. `changelog` is the smallest test.
+PROGRAM := --bin starling --test changelog
+# The only default feature is the simulation's, which turns on fault injection.
+WITHOUT_FAULTS := --release --locked --workspace --no-default-features $(PROGRAM)
 # Runs a benchmark that starts the shipped program, and only sends requests itself.
 BENCH := cargo bench --config .cargo/quick.toml --profile release --locked --workspace --bench
 # Runs tests on real processes.
 PROCESSES := cargo nextest run $(QUICK) --test cluster --test long
+PROOF := $(PROCESSES) --profile prove --no-capture --run-ignored all
 
 export PATH := $(or $(CARGO_HOME),$(HOME)/.cargo)/bin:$(PATH)
-# Select the toolchain that Cargo.toml names, unless it is already in use.
-ifeq ($(findstring rustc $(RUST).,$(shell rustc --version 2>/dev/null)),)
-export RUSTUP_TOOLCHAIN := $(RUST)
+# If the default toolchain is the right version under another name, rustup need not download it.
+ifneq ($(findstring rustc $(RUST) ,$(shell cd / && rustc --version 2>/dev/null)),)
+export RUSTUP_TOOLCHAIN := $(firstword $(shell cd / && rustup show active-toolchain 2>/dev/null))
 endif
 ifneq ($(shell command -v ccache),)
 export CC := ccache gcc
@@ -39,39 +45,72 @@ playground:
 	    echo '==> Rebuilding what has changed, if anything.'; \
 	else \
 	    echo '==> Installing missing build tools, then compiling Starling and RocksDB.'; \
-	    echo '    This first build takes about 15 minutes on 2 cores, and less on more.'; \
+	    echo '    This first build takes 15 to 35 minutes on 2 cores, and less on more.'; \
 	fi
 	@$(MAKE) --no-print-directory build
 	@echo '==> Starting three nodes and a shell.'
 	$(TARGET)/release/starling playground
 
-# The patterns `[!l]*` and `l*` divide the test programs between the two commands: cargo cannot
-# leave out `long` by name. One build for the programs and the tests keeps all cores busy.
-test: test-deps
-	cargo fmt --all --check
-	cargo build $(QUICK) --bins --examples --test '[!l]*'
-	cargo nextest run $(EDIT) --lib --no-fail-fast
-	cargo nextest run $(QUICK) --bins --test '[!l]*' --profile quick -E "$$(tests/runnable)"
-	@echo 'Left to `make test-long`: clippy, the doc tests, the tests under load and faults, those with'
-	@echo 'Docker, a browser or earlier releases, most simulation seeds, and the planted bugs.'
+test: test-build
+	@tests/stage format cargo fmt --all --check
+	@runnable=$$(tests/runnable); \
+	    tests/stage 'quick tests' cargo nextest run $(QUICK) --tests --profile quick -E "$$runnable"
+	@echo 'Left to `make test-long`: the lints, the doc tests, the tests under load and faults, those'
+	@echo 'with Docker, a browser or earlier releases, most simulation seeds, and the planted bugs.'
 
-test-long: deps
+# Tests on real processes often wait, so other checks use the idle time. Those of `timing` run alone.
+test-long: deps test-build
+	@runnable=$$(tests/runnable long); \
+	    $(MAKE) --no-print-directory --keep-going --jobs --output-sync RUNNABLE="$$runnable" \
+	        long-processes long-simulation long-lint; \
+	    tests/stage timing cargo nextest run $(QUICK) --test long --profile timing -E "$$runnable"
+
+.PHONY: long-processes long-simulation long-lint
+# With `+`, make does not hold back the output.
+long-processes:
+	+@tests/stage 'long tests' cargo nextest run $(QUICK) --test long --profile long -E "$$RUNNABLE"
+
+long-simulation:
+	@tests/stage 'simulation, in idle time' nice -n 19 cargo nextest run $(QUICK) --test sim --profile seeds
+
+# The doc tests come first, because clippy holds a lock that the other tests need to start.
+long-lint:
+	@tests/stage 'doc tests, in idle time' nice -n 19 cargo test $(QUICK) --doc
+	@tests/stage 'lint, in idle time' nice -n 19 make --no-print-directory lint
+
+test-build: test-deps
+	@tests/stage build cargo build $(QUICK) --bins --examples --tests
+
+# Clippy records this directory, and so does not reuse its result for another checkout.
+lint: export CLIPPY_CONF_DIR := $(CURDIR)
+lint: test-deps
+	tests/lint
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	cargo clippy $(WITHOUT_FAULTS) -- -D warnings
-	cargo build $(QUICK) --bins --examples --test 'l*' --test sim
-	cargo nextest run $(QUICK) --test 'l*' --test sim --profile long -E "$$(tests/runnable long)"
-	cargo test $(QUICK) --doc
+	RUSTDOCFLAGS='-D warnings -A rustdoc::private_intra_doc_links' \
+	    cargo doc $(QUICK) --no-deps --lib --keep-going
 
 unit: test-deps
-	cargo nextest run $(EDIT) --lib -E '$(ONLY)'
+	cargo nextest run $(QUICK) --lib -E '$(ONLY)'
+
+cluster: test-deps build
+	$(PROCESSES) --profile cluster -E '($(ONLY)) and '"$$(tests/runnable long)"
+
+reference: test-deps build
+	REFERENCE=write $(PROCESSES) --profile cluster --no-fail-fast \
+	    -E 'test(/^(reference::|sql::scripts_return)/)'
 
 sim: test-deps
 ifdef SEED
-	cargo build $(QUICK) --bin sim --test version
+	cargo build $(QUICK) $(PROGRAM) --bin sim
 	$(TARGET)/release/sim --seed $(SEED) --log $(LOG) --trace $(TARGET)/sim-$(SEED).trace
 else
-	SIM_SEEDS=$(SEEDS) cargo nextest run $(QUICK) --test sim --success-output immediate
+	SIM_SEEDS=$(SEEDS) cargo nextest run $(QUICK) --test sim --profile prove
 endif
+
+planted: build-deps
+	cargo build $(QUICK) $(PROGRAM) --bin sim
+	$(TARGET)/release/sim --renew tests/sim/planted.txt
 
 # Each proof is a file with its figures. It is kept until the program changes.
 PROVED := $(TARGET)/prove
@@ -80,11 +119,10 @@ SIM := $(PROVED)/sim
 # those from 3000001 the change stream.
 SIM_FIRST := $(shell seq 1 500 9501; for m in 1 2 3; do seq $${m}000001 500 $${m}009501; done)
 SIM_PROOFS := $(PROVED)/sim-planted.txt $(SIM_FIRST:%=$(PROVED)/sim-from-%.txt)
-NODE_PROOFS := $(PROVED)/repair.txt $(PROVED)/network.txt $(PROVED)/power.txt $(PROVED)/copy.txt $(PROVED)/growth.txt \
-    $(PROVED)/merge.txt $(PROVED)/counters.txt $(PROVED)/conditional.txt $(PROVED)/changes.txt
+NODE_PROOFS := $(patsubst %,$(PROVED)/%.txt,repair network power copy growth merge counters conditional changes)
 
 prove: deps
-	cargo build $(QUICK) --bins --test version
+	cargo build $(QUICK) $(PROGRAM) --bin sim
 	@mkdir -p $(PROVED)
 	@outcome=0; $(MAKE) --no-print-directory --keep-going proofs || outcome=$$?; \
 	    for proof in $(SIM_PROOFS); do \
@@ -107,110 +145,61 @@ $(SIM): $(TARGET)/release/sim
 $(PROVED)/sim-from-%.txt: $(SIM)
 	$(SIM) --seeds $*-$$(( $* + 499 )) >$@ || { cat $@; false; }
 
-$(PROVED)/sim-planted.txt: $(SIM)
-	for bug in $$($(SIM) --bugs); do \
-	    million=$$(sed -En "s/^$$bug ([0-9])[0-9]{6}$$/\1/p" tests/sim/planted.txt); \
-	    seeds=1-1000; \
-	    if [ -n "$$million" ]; then seeds=$${million}000001-$${million}000500; fi; \
-	    found=$$($(SIM) --seeds $$seeds --search --planted $$bug | head -n 1) || found='NOT FOUND'; \
-	    printf '%s: %s\n' "$$bug" "$$found"; \
-	done >$@
-	! grep 'NOT FOUND' $@
+$(PROVED)/sim-planted.txt: $(SIM) tests/sim/planted.txt
+	$(SIM) --check tests/sim/planted.txt >$@ || { cat $@; false; }
 
-cluster: deps build
-	$(PROCESSES) --profile cluster -E '($(ONLY)) and '"$$(tests/runnable long)"
+# For `make prove-NAME`: how the names of its tests begin, and then their sizes.
+proof.backup := backup::objects::backups_are BACKUP_ROWS=5000000 BACKUP_NODES=1
+proof.changes := changes:: CHANGES_WRITES=100000
+proof.conditional := conditional_faults:: CONDITIONAL_RUNS=3 CONDITIONAL_ROUNDS=3 CONDITIONAL_PAUSE_S=60
+proof.console := console::scale::
+proof.copy := copy::.*(makes_the_same_table_again|rates_are_compared) COPY_ROWS=1000000
+proof.counters := counter_kills:: COUNTER_KILLS=100
+proof.import := import::cassandra:: IMPORT_ROWS=1000000
+proof.merge := merge::sequential::many_saves MERGE_SAVES=10000
+proof.network := cart::|chaos::|failure::saturation|formation::first::five \
+    CART_S=25 CHAOS_S=600 SATURATION_S=600 FORMATION_ROUNDS=20 LOAD_PAUSE_MS=0
+proof.repair := anti_entropy::.*one_round|reads::among ANTI_ENTROPY_ROWS=1000000 READS_ROWS=1000000
+proof.soak := soak:: SOAK_S=$(or $(SOAK_S),1800)
+TABLED := $(patsubst proof.%,prove-%,$(filter proof.%,$(.VARIABLES)))
 
-reference: test-deps build
-	REFERENCE=write $(PROCESSES) --profile cluster --no-fail-fast \
-	    -E 'test(/^(reference::|sql::scripts_return)/)'
-
-prove-repair: deps build
-	ANTI_ENTROPY_ROWS=1000000 $(PROCESSES) --profile cluster \
-	    -E 'test(/^anti_entropy::.*one_round/)'
-
-prove-network: deps build
-	SATURATION_S=600 CHAOS_S=600 $(PROCESSES) --profile prove \
-	    -E 'test(/^chaos::/) or test(/^failure::saturation/)'
-
-prove-copy: deps build
-	COPY_ROWS=1000000 $(PROCESSES) --profile prove \
-	    -E 'test(/^copy::.*(makes_the_same_table_again|rates_are_compared)/)'
-
-prove-import: deps build
-	IMPORT_ROWS=1000000 $(PROCESSES) --profile prove \
-	    -E 'test(/^import::cassandra::/)'
+.PHONY: $(TABLED)
+$(TABLED): prove-%: deps build
+	$(wordlist 2,9,$(proof.$*)) $(PROOF) -E 'test(/^($(firstword $(proof.$*)))/)'
 
 prove-growth: deps build
-	GROWTH_ROWS=1000000 $(PROCESSES) --profile prove \
-	    -E 'test(/^growth::cost::/)'
+	GROWTH_ROWS=1000000 GROWTH_VICTIMS=3 LOAD_PAUSE_MS=0 $(PROOF) -E 'test(/^growth::/)'
 	GROWTH_ROWS=1000000 GROWTH_APART=$(or $(GROWTH_APART),/dev/shm) \
-	$(PROCESSES) --profile prove -E 'test(/^growth::cost::a_fourth/)'
+	    $(PROOF) -E 'test(/^growth::cost::a_fourth/)'
 
-prove-merge: deps build
-	MERGE_SAVES=10000 $(PROCESSES) --profile prove \
-	    -E 'test(/^merge::sequential::many_saves/)'
-
-prove-counters: deps build
-	COUNTER_KILLS=100 $(PROCESSES) --profile prove \
-	    -E 'test(/^counter_kills::/)'
-
-prove-conditional: deps build
-	CONDITIONAL_RUNS=3 CONDITIONAL_ROUNDS=3 CONDITIONAL_PAUSE_S=60 \
-	$(PROCESSES) --profile prove \
-	    -E 'test(/^conditional_faults::/)'
-
-prove-changes: deps build
-	CHANGES_WRITES=100000 $(PROCESSES) --profile prove \
-	    -E 'binary(=long) and test(/^changes::/)'
-
-# docs/reference/object-storage.md has the results.
-prove-backup: deps build
-	BACKUP_ROWS=5000000 BACKUP_NODES=1 $(PROCESSES) --profile prove \
-	    -E 'test(/^backup::objects::backups_are/)'
-
-prove-soak: deps build
-	SOAK_S=$(or $(SOAK_S),1800) $(PROCESSES) --profile prove \
-	    --run-ignored only --no-capture -E 'test(/^soak::/)'
-
-# CONSOLE_NODES, CONSOLE_TABLES and CONSOLE_S change the size and the duration.
-prove-console: deps build
-	$(PROCESSES) --profile prove \
-	    --run-ignored only --no-capture -E 'test(/^console::scale::/)'
-
-# docs/scaling.md has the results.
-prove-scale: deps
-	cargo build $(QUICK) --bin sim --test version
+prove-scale: test-deps
+	cargo build $(QUICK) $(PROGRAM) --bin sim
 	$(TARGET)/release/sim --balance 100
 	$(TARGET)/release/sim --balance 500
 	$(TARGET)/release/sim --cluster 100
-	cargo nextest run $(EDIT) --lib --profile prove \
-	    --run-ignored only --no-capture -E 'test(/^membership::gossip::tests::scale::/)'
+	$(PROOF) --lib -E 'test(/^membership::gossip::tests::scale::/)'
 
-# docs/concepts/overload.md has the results. It needs a container engine.
+# It needs a container engine.
 prove-overload: deps build
 	for mib in $(or $(OVERLOAD_MIB),512 2048); do \
-	    OVERLOAD_MIB=$$mib $(PROCESSES) --profile prove --no-fail-fast \
-	        --run-ignored only --no-capture -E 'test(/^overload::/)'; \
+	    OVERLOAD_MIB=$$mib $(PROOF) --no-fail-fast -E 'binary(=long) and test(/^overload::/)'; \
 	done
 
-# docs/scaling.md has the results. The larger size needs 25 GB of disk.
+# The larger size needs 25 GB of disk.
 prove-size: deps build
-	PURGED_ROWS=1000000 cargo nextest run $(EDIT) --lib --profile prove \
-	    -E 'test(/^upkeep::reclaim::schedule::tests::all_dead_rows/)'
+	PURGED_ROWS=1000000 $(PROOF) --lib -E 'test(/^upkeep::reclaim::schedule::tests::all_dead_rows/)'
 	for rows in $(or $(SIZE_ROWS),2000000 20000000); do \
-	    SIZE_ROWS=$$rows $(PROCESSES) --profile prove \
-	        --run-ignored only --no-capture -E 'test(/^size::repair/)'; \
+	    SIZE_ROWS=$$rows $(PROOF) -E 'test(/^size::repair/)'; \
 	done
-	$(PROCESSES) --profile prove --run-ignored only --no-capture -E 'test(/^size::the_disk/)'
+	$(PROOF) -E 'test(/^size::the_disk/)'
 
 # Results that are older than the program are discarded.
 prove-power: deps build
 	@mkdir -p $(PROVED)
 	@find $(PROVED) \( -name 'power-cuts-*' -o -name corruptions \) \
 	    ! -newer $(TARGET)/release/starling -delete
-	PROVE=$(abspath $(PROVED)) POWER_CUTS=250 CORRUPTIONS=100 \
-	$(PROCESSES) --profile prove \
-	    -E 'test(/^durability::.*(over_power_cuts|damaged_file)/)'
+	PROVE=$(abspath $(PROVED)) POWER_CUTS=250 CORRUPTIONS=100 DURABILITY_KILLS=20 \
+	    $(PROOF) -E 'test(/^durability::.*(kills::|over_power_cuts|damaged_file)/)'
 	@cd $(PROVED) && grep -H . power-cuts-* corruptions
 
 # BASELINE=PROGRAM compares with another build of Starling instead.
@@ -218,14 +207,8 @@ prove-power: deps build
 bench: shipped
 	STARLING=$(abspath $(SHIPPED)) $(BENCH) beside
 
-bench-indexes: shipped
-	$(BENCH) indexes
-
-bench-changes: shipped
-	STARLING=$(abspath $(SHIPPED)) $(BENCH) changes
-
-bench-lanes: shipped
-	STARLING=$(abspath $(SHIPPED)) $(BENCH) lanes
+bench-indexes bench-changes bench-lanes: bench-%: shipped
+	STARLING=$(abspath $(SHIPPED)) $(BENCH) $*
 
 bench-parts: build-deps
 	cargo bench --profile release --locked --workspace --bench parts
@@ -244,14 +227,13 @@ image: shipped
 	docker/image $(SHIPPED) starling:latest
 
 docker-test: deps build
-	CONTAINER_STARTS=$(or $(CONTAINER_STARTS),3) $(PROCESSES) --profile prove \
-	    -E 'test(/^containers::/)'
+	CONTAINER_STARTS=$(or $(CONTAINER_STARTS),3) $(PROOF) -E 'test(/containers::/)'
 
 prove-image: deps build
 	$(call apt,debootstrap)
 	docker/test/sources starling:from-sources
 	CONTAINER_IMAGE=starling:from-sources CONTAINER_STARTS=10 \
-	$(PROCESSES) --profile prove -E 'test(/^containers::(five_nodes_are|the_image_is)/)'
+	    $(PROOF) -E 'test(/containers::(five_nodes_are|the_image_is)/)'
 
 prove-kubernetes: image
 	$(call apt,busybox-static containernetworking-plugins iproute2 jq openssl)
@@ -265,20 +247,16 @@ prove-examples: deps build
 	@[ -d '$(JAVA_DRIVER)' ] || { echo 'Set JAVA_DRIVER to a directory with the jars of' \
 	    'org.apache.cassandra:java-driver-core and its dependencies.'; exit 1; }
 	$(call apt,default-jdk-headless golang-go golang-github-gocql-gocql-dev)
-	JAVA_DRIVER=$(abspath $(JAVA_DRIVER)) $(PROCESSES) --profile prove \
-	    --run-ignored only -E 'test(/^examples::/)'
-	JAVA_DRIVER=$(abspath $(JAVA_DRIVER)) PIPELINED_STATEMENTS=100000 $(PROCESSES) --profile prove \
-	    --run-ignored all -E 'test(/^pipelined::/)'
+	JAVA_DRIVER=$(abspath $(JAVA_DRIVER)) PIPELINED_STATEMENTS=100000 \
+	    $(PROOF) -E 'test(/^(examples|pipelined)::/)'
 
 deny:
 	@cargo deny --version >/dev/null 2>&1 || \
 	    { echo 'cargo-deny is missing: cargo install --locked cargo-deny'; exit 1; }
 	cargo deny --locked check
 
-# With any test, cargo also enables the features that the tests' dependencies need. Otherwise the
-# tests would compile the server again.
 build: build-deps
-	cargo build $(QUICK) --bin starling --test version
+	cargo build $(QUICK) $(PROGRAM)
 
 # The program for packages and images. PGO=1 adds profile-guided optimization.
 shipped: build-deps
@@ -302,8 +280,8 @@ define apt
 endef
 
 build-deps:
-	$(call apt,ca-certificates g++ libclang-dev)
-	@rustc --version 2>/dev/null | grep -qF 'rustc $(RUST).' || { \
+	$(call apt,ca-certificates curl g++ libclang-dev)
+	@rustc --version 2>/dev/null | grep -qF 'rustc $(RUST) ' || { \
 	    command -v rustup >/dev/null \
 	        || curl --proto '=https' --tlsv1.2 -fsS https://sh.rustup.rs \
 	            | sh -s -- -y --profile minimal --default-toolchain $(RUST); \
