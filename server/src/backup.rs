@@ -14,7 +14,7 @@
 //! what a read from all replicas would return.
 //!
 //! **No row is lost.** A restore merges rows and never overwrites them. Versions, tombstones and
-//! range tombstones can be merged in any order and any number of times. So a piece may be sent
+//! range tombstones can be merged in any order and any number of times. So a page may be sent
 //! again, and several parts may hold the same row. A ring partition that moved while the copies
 //! were made may be missing from all of them. Such a backup is rejected: [`parts`] checks the
 //! metadata epoch that each node knew.
@@ -59,14 +59,10 @@ mod steps;
 mod take;
 mod uploads;
 
-pub use catalog::StoredPart;
 pub use error::BackupError;
-pub use exports::ExportedPart;
-pub use files::{Export, FilesRequest, FoundPart, FoundParts};
-pub use manifest::{NodeName, PartError};
+pub use manifest::PartError;
 pub use parts::{BackupPage, BackupParts, PartsError};
-pub use restore::{Restore, RestoreError, RestoreParts, RestorePlan, RestoreTarget};
-pub use roles::RolesReport;
+pub use restore::{Restore, RestoreError, RestoreParts, RestorePlan};
 pub use selection::Selection;
-pub use take::{BackupParts, BackupRequest, Backups, Copied, TakenBackup};
-pub use uploads::{UploadOrder, UploadState};
+pub use take::{BackupServiceParts, Backups};
+pub use uploads::UploadOrder;

@@ -27,7 +27,7 @@ use schema::{Member, PeerMetadata, Snapshot};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-pub use self::features::{Feature, Features, UnsupportedFeature};
+pub use self::features::{Feature, Features};
 use self::history::History;
 pub use self::history::{EVENTS_MAX, Event, EventKind, NodeHistory};
 pub use self::phase::Phase;

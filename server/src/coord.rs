@@ -4,7 +4,7 @@
 //! ```text
 //! write   replica plan -> [stamp] -> send -> count acks -> answer -> store hints
 //! read    replica plan -> request -> gather -> merge -> read repair -> answer
-//! scan    split by ring partition -> read the pieces -> concatenate -> answer
+//! scan    split by ring partition -> read the segments -> concatenate -> answer
 //! ```
 //!
 //! Each operation has a folder. [`WriteOp`], [`ReadOp`] and [`ScanOp`] are pure state machines that

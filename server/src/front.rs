@@ -66,7 +66,7 @@ pub use roles::{NextPassword, PasswordNoted};
 pub use running::Cancellation;
 pub use staleness::StalenessReport;
 pub use statistics::{StatisticsQuery, StatisticsReport};
-pub use views::{Coverage, MissingNode, NodeViews, View, ViewFailure, ViewQuery, ViewRows};
+pub use views::{Coverage, NodeViews, ViewFailure, ViewQuery, ViewRows};
 
 use crate::auth::{Audit, Clients, Logins, Security};
 use crate::clock::{Clock, HybridClock, Random};

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -33,7 +34,7 @@ use tokio::time::{Instant, timeout};
 pub use self::remarks::MembershipWarnings;
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, Phase};
-use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
+use crate::peer::{Call, Class, PeerAnswer, PeerReply, PeerRequest, Peers, Target};
 use crate::register::{MetadataCache, Proposals, ProposeFailure};
 use crate::replica::Fence;
 use crate::store::commit::CommitHandle;
@@ -79,7 +80,7 @@ pub struct Membership {
     /// The highest write time bound that peers may have been sent before this start.
     pub announced_bound_us: i64,
     /// Connections to other nodes.
-    pub pool: Arc<Pool>,
+    pub peers: Peers,
     /// The clock for deadlines.
     pub clock: Arc<dyn Clock>,
     /// The source of ids, keys and jitter.
@@ -226,10 +227,16 @@ impl Membership {
         }
         self.fence.note_asked();
         let refusal = if self.is_only_member() { self.foreign_seed() } else { self.wrong_name() };
-        if let Some(obstacle) = refusal.or_else(|| self.open_cluster()) {
+        if let Some(obstacle) = self.outdated().or(refusal).or_else(|| self.open_cluster()) {
             return Phase::Registering { obstacle: Some(obstacle) };
         }
         if is_confirmed { self.register().await } else { Phase::Confirming }
+    }
+
+    /// Returns an error message if this node has started among nodes of an unsupported release.
+    fn outdated(&self) -> Option<String> {
+        let is_starting = **self.phase.load() != Phase::Member;
+        self.cluster.outdated_obstacle(self.clock.now()).filter(|_| is_starting)
     }
 
     /// Returns an error message if this node requires a login, but the cluster has no roles yet.
@@ -335,9 +342,8 @@ impl Membership {
     }
 
     async fn ask(&self, target: Target, request: PeerRequest) -> Option<PeerReply> {
-        let (epoch, deadline) = (self.cluster.epoch(), self.clock.now() + SEED_WAIT);
-        let call = self.pool.call(target, Class::Control, epoch, request, Body::new(), deadline);
-        call.await.ok()
+        let call = Call::applied(request, Bytes::new()).on(Class::Control);
+        self.peers.send(target, &call, self.clock.now() + SEED_WAIT).await.ok()
     }
 
     /// Proposes the first value once all seeds have responded and it is this seed's turn.
@@ -346,7 +352,7 @@ impl Membership {
         let silent: Vec<String> = silent.map(|(seed, _)| seed.clone()).collect();
         if !silent.is_empty() {
             *all_answered_at = None;
-            return match self.refusing_seed() {
+            return match self.outdated().or_else(|| self.refusing_seed()) {
                 Some(obstacle) => Phase::Registering { obstacle: Some(obstacle) },
                 None => Phase::Seeds { silent },
             };
@@ -559,12 +565,11 @@ impl Membership {
 
     /// Returns an error message if another node with this host id runs at the registered address.
     async fn twin(&self, known: &Member) -> Option<String> {
-        let (me, here) = (self.cluster.me(), self.address.internode);
+        let here = self.address.internode;
         if known.internode == here {
             return None;
         }
-        let target = Target { address: known.internode, host: Some(me) };
-        let reply = self.ask(target, PeerRequest::Ping).await?;
+        let reply = self.ask(known.into(), PeerRequest::Ping).await?;
         (reply.from.internode != here).then(|| {
             let address = known.internode;
             format!("the node at {address} has the same host id: one data directory is a copy")

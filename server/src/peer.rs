@@ -1,7 +1,7 @@
 //! The internode protocol: messages, framing and connections.
 //!
 //! ```text
-//! caller -> Pool::call -> Link (queue, one connection per peer and class) ~> listen -> Handler
+//! Peers::call -> Pool -> Link (queue, one connection per peer and class) ~> listen -> Handler
 //! ```
 //!
 //! Invariant: a message is delivered at most once. On a failure, the caller learns whether its
@@ -9,14 +9,17 @@
 //!
 //! This module only transports messages. The node supplies a [`Handler`] that executes them.
 
+mod call;
 mod codec;
 mod counters;
 mod link;
 mod listen;
 mod message;
 mod pool;
+mod release;
 mod silence;
 
+pub use call::{Call, CallFailure, Peers, decode, encode};
 pub use codec::{CodecError, Frame};
 pub use counters::PeerCounters;
 pub use link::{CallError, OnReply, PeerReply};

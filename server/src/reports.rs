@@ -1,4 +1,5 @@
-//! Reports: requests that one node sends to all members, for cluster-wide views. They change no data.
+//! Reports: requests that one node sends to all members, mostly for cluster-wide views. Two kinds
+//! are commands: one cancels a statement, and one announces a password change.
 //!
 //! A kind of report is a type that implements [`Report`]. Each node registers a [`Reporter`] for
 //! it, and [`Reports::gather`] collects the reports of all members. All kinds share one internode
@@ -23,9 +24,9 @@ use schema::Member;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::clock::Clock;
-use crate::cluster::{Cluster, Feature};
-use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Pool, Target};
+use crate::peer::{
+    Body, Call, CallError, CallFailure, PeerAnswer, PeerRequest, Peers, decode, encode,
+};
 
 /// How long a member has to send its report.
 pub const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -86,20 +87,18 @@ pub struct Gathered<R> {
 
 /// Serves this node's reports, and requests those of other members.
 pub struct Reports {
-    cluster: Arc<Cluster>,
-    pool: Arc<Pool>,
-    clock: Arc<dyn Clock>,
+    peers: Peers,
     reporters: Mutex<BTreeMap<&'static str, EncodedReporter>>,
 }
 
 /// Turns an encoded query into an encoded report.
 type EncodedReporter = Arc<dyn Fn(Bytes) -> BoxFuture<'static, EncodedReport> + Send + Sync>;
-type EncodedReport = Result<Vec<u8>, String>;
+type EncodedReport = Result<Bytes, String>;
 
 impl Reports {
     /// Creates a registry without reporters.
-    pub fn new(cluster: Arc<Cluster>, pool: Arc<Pool>, clock: Arc<dyn Clock>) -> Self {
-        Self { cluster, pool, clock, reporters: Mutex::default() }
+    pub fn new(peers: Peers) -> Self {
+        Self { peers, reporters: Mutex::default() }
     }
 
     /// Lets `reporter` produce this node's reports of kind `R`. The reference is weak, because most
@@ -110,7 +109,7 @@ impl Reports {
             let reporter = reporter.upgrade();
             async move {
                 let reporter = reporter.ok_or("the node is stopping")?;
-                let query = postcard::from_bytes(&query).map_err(|_| "malformed query")?;
+                let query = decode(&query).map_err(|_| "malformed query")?;
                 Ok(encode(&reporter.report(query).await?))
             }
             .boxed()
@@ -121,7 +120,7 @@ impl Reports {
     /// Requests a report from every member, this node included. The result is empty before the
     /// cluster has formed.
     pub async fn gather<R: Report>(&self, query: &R::Query) -> Gathered<R> {
-        let snapshot = self.cluster.snapshot_with_liveness(self.clock.as_ref()).await;
+        let snapshot = self.peers.cluster.snapshot_with_liveness(self.peers.clock.as_ref()).await;
         let members = snapshot.as_ref().map_or(&[][..], |snapshot| &snapshot.value.members);
         let outcomes = join_all(members.iter().map(|it| self.request::<R>(it, query))).await;
         let mut gathered = Gathered { reports: Vec::new(), missing: Vec::new() };
@@ -140,8 +139,8 @@ impl Reports {
         member: &Member,
         query: &R::Query,
     ) -> Result<R, MissingMember> {
-        let query = Bytes::from(encode(query));
-        let encoded = if member.host == self.cluster.me() {
+        let query = encode(query);
+        let encoded = if member.host == self.peers.cluster.me() {
             Ok(self.produce(R::NAME, query).await)
         } else {
             self.fetch(member, R::NAME, query).await
@@ -149,7 +148,7 @@ impl Reports {
         let report = encoded.and_then(|encoded| {
             let bytes =
                 encoded.ok_or(MissingReason::Unsupported)?.map_err(MissingReason::Failed)?;
-            postcard::from_bytes(&bytes).map_err(|_| malformed())
+            decode(&bytes).map_err(|_| malformed())
         });
         report.map_err(|reason| MissingMember {
             host: member.host,
@@ -160,9 +159,9 @@ impl Reports {
 
     /// Executes [`PeerRequest::Report`], and returns the body of the response.
     pub(crate) async fn serve(&self, name: &str, query: Bytes) -> Body {
-        let body = |report: &Option<EncodedReport>| Body::from_iter([Bytes::from(encode(report))]);
+        let body = |report: &Option<EncodedReport>| Body::from_iter([encode(report)]);
         let whole = body(&self.produce(name, query).await);
-        if self.pool.can_send(&whole) {
+        if self.peers.pool.can_send(&whole) {
             whole
         } else {
             body(&Some(Err("its report exceeds internode.frame_bytes_max".to_owned())))
@@ -181,26 +180,17 @@ impl Reports {
         name: &str,
         query: Bytes,
     ) -> Result<Option<EncodedReport>, MissingReason> {
-        if !self.cluster.alive().contains(&member.host) {
+        if !self.peers.cluster.alive().contains(&member.host) {
             return Err(MissingReason::Down);
         }
-        if !self.cluster.supports(member.host, Feature::Reports).ok_or(MissingReason::Down)? {
-            return Err(MissingReason::Unsupported);
-        }
-        let target = Target { address: member.internode, host: Some(member.host) };
-        let (epoch, deadline) = (self.cluster.epoch(), self.clock.now() + REPORT_TIMEOUT);
-        let (request, body) = (PeerRequest::Report { name: name.to_owned() }, [query]);
-        let call =
-            self.pool.call(target, Class::Upkeep, epoch, request, Body::from_iter(body), deadline);
-        let reply = call.await.map_err(|error| match error {
-            CallError::NotSent { .. } => MissingReason::Down,
-            CallError::Lost => MissingReason::Timeout,
-        })?;
-        match reply.answer {
-            PeerAnswer::Report => postcard::from_bytes(&reply.body).map_err(|_| malformed()),
-            PeerAnswer::Refused(refusal) => Err(MissingReason::Failed(refusal.to_string())),
-            _ => Err(malformed()),
-        }
+        let request = PeerRequest::Report { name: name.to_owned() };
+        let call = Call::new(request, query, PeerAnswer::Report, |body| decode(&body).ok());
+        self.peers.call(member, &call, REPORT_TIMEOUT).await.map_err(|failure| match failure {
+            CallFailure::NoResponse(CallError::Lost) => MissingReason::Timeout,
+            CallFailure::NoResponse(_) | CallFailure::Down => MissingReason::Down,
+            CallFailure::Refused(refusal) => MissingReason::Failed(refusal.to_string()),
+            CallFailure::BadResponse => malformed(),
+        })
     }
 }
 
@@ -229,10 +219,6 @@ impl fmt::Debug for Reports {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Reports").finish_non_exhaustive()
     }
-}
-
-fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("serializing to memory cannot fail")
 }
 
 fn malformed() -> MissingReason {

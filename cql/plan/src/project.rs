@@ -204,8 +204,14 @@ impl Projection {
     ) -> Result<Self, PlanError> {
         let is_json = select.is_some_and(|select| select.is_json);
         let reads_changes = select.is_some_and(|select| select.using.changes_after().is_some());
-        let (terms, parts, conflicts) = Default::default();
-        let mut resolver = Resolver { table, markers, terms, parts, conflicts, reads_changes };
+        let mut resolver = Resolver {
+            table,
+            markers,
+            terms: Vec::default(),
+            parts: Vec::default(),
+            conflicts: BTreeSet::default(),
+            reads_changes,
+        };
         let mut named = Vec::new();
         for selection in selections {
             match &selection.selector {

@@ -12,7 +12,7 @@ use types::UserType;
 use uuid::Uuid;
 
 pub use self::error::ChangeError;
-use super::access::{self, Access, Actor, Permission, RestoredRoles, Role, RoleChange, SecureStep};
+use super::access::{self, Access, Actor, RestoredRoles, RoleChange, SecureStep};
 use super::alter::{Alteration, truncate};
 use super::change_log::{self, ChangeLogs, LogId, LostEntries};
 use super::index_change::{self, IndexSpec};
@@ -348,72 +348,6 @@ impl MetadataChange {
             Some(Err(ChangeDeclined::Refused(ChangeError::TooLarge(error)))) => Err(error),
             _ => Ok(()),
         }
-    }
-
-    /// Whether the change names a merge table or a counter, which earlier releases do not know.
-    pub fn names_merge(&self) -> bool {
-        let is_merge = |conflict: Option<Conflict>| conflict.is_some_and(Conflict::is_merge);
-        match self {
-            Self::CreateKeyspace { keyspace, .. } => is_merge(keyspace.conflict),
-            Self::AlterKeyspace { conflict, .. } => is_merge(*conflict),
-            Self::CreateTable { spec, default_conflict, .. } => {
-                is_merge(spec.conflict) || default_conflict.is_merge()
-            }
-            Self::AlterTable { alteration: Alteration::Add { columns, .. }, .. } => {
-                columns.iter().any(|(_, _, ty)| ty.is_counter())
-            }
-            Self::RestoreTable { table } => table.conflict.is_merge(),
-            Self::OnBehalfOf { change, .. } | Self::WithLog(change) => change.names_merge(),
-            _ => false,
-        }
-    }
-
-    /// Whether the change names a secondary index, which earlier releases do not know.
-    pub fn names_index(&self) -> bool {
-        match self {
-            Self::CreateIndex { .. } | Self::DropIndex { .. } => true,
-            Self::RestoreTable { table } => !table.indexes.is_empty(),
-            Self::OnBehalfOf { change, .. } => change.names_index(),
-            _ => false,
-        }
-    }
-
-    /// Whether the change ends sessions or depends on one's login. Earlier releases do neither.
-    pub fn concerns_sessions(&self) -> bool {
-        matches!(
-            self,
-            Self::WithProof { .. }
-                | Self::Secure(SecureStep::ResetAdmin | SecureStep::EndSessions { .. })
-        )
-    }
-
-    /// Whether the change adds or drops an identity, which earlier releases cannot decode.
-    pub fn names_identity(&self) -> bool {
-        match self {
-            Self::Role(RoleChange::AddIdentity { .. } | RoleChange::DropIdentity { .. }) => true,
-            Self::OnBehalfOf { change, .. } => change.names_identity(),
-            Self::WithProof { change, .. } => Self::Role(change.clone()).names_identity(),
-            Self::RestoreRoles(restored) => !restored.identities.is_empty(),
-            _ => false,
-        }
-    }
-
-    /// Whether the change grants BACKUP. Earlier releases would store it without any check.
-    pub fn grants_backup(&self) -> bool {
-        match self {
-            Self::Role(RoleChange::Grant { permissions, .. })
-            | Self::WithProof { change: RoleChange::Grant { permissions, .. }, .. } => {
-                permissions.contains(Permission::Backup)
-            }
-            Self::OnBehalfOf { change, .. } => change.grants_backup(),
-            Self::RestoreRoles(restored) => restored.roles.values().any(Role::has_backup_grant),
-            _ => false,
-        }
-    }
-
-    /// Whether the change concerns a change log, which earlier releases cannot decode.
-    pub fn names_log(&self) -> bool {
-        matches!(self, Self::WithLog(_) | Self::ConfirmLog(_) | Self::LeftWithLogs { .. })
     }
 
     /// The match has no wildcard, so that a new change cannot skip the limits by accident.

@@ -106,14 +106,6 @@ impl ClusterMetadata {
         bytes.expect("serializing to a Vec cannot fail").into()
     }
 
-    /// Returns whether releases that predate layouts can decode this metadata.
-    pub fn is_readable_by_all(&self) -> bool {
-        self.access.stage == Stage::Open
-            && self.change_logs.is_empty()
-            && self.only_owners().is_some()
-            && SchemaV3::can_represent(&self.schema)
-    }
-
     /// Returns the owner of each ring partition, if that list fully describes ownership.
     fn only_owners(&self) -> Option<Vec<HostId>> {
         let ([Layout { owners, .. }], true, true) =
@@ -286,8 +278,12 @@ impl Owners for Vec<HostId> {
         let partition_states = vec![PartitionState::default(); self.len()];
         let owners = DatacenterOwners { datacenter: only.map(ToString::to_string), hosts: self };
         let layout = Layout { owners: vec![owners], strategies: BTreeMap::new() };
-        let (weights, leaving) = Default::default();
-        Plans { layouts: vec![layout], partition_states, weights, leaving }
+        Plans {
+            layouts: vec![layout],
+            partition_states,
+            weights: BTreeMap::default(),
+            leaving: BTreeMap::default(),
+        }
     }
 }
 

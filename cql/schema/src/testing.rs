@@ -51,9 +51,7 @@ pub fn founded(nodes_min: u32) -> ClusterMetadata {
 
 /// Decodes the hexadecimal digits of a golden file, ignoring line breaks.
 pub fn golden(text: &str) -> Vec<u8> {
-    let digits: Vec<u32> = text.chars().filter_map(|digit| digit.to_digit(16)).collect();
-    let byte = |pair: &[u32]| u8::try_from(pair[0] * 16 + pair[1]).expect("two digits are a byte");
-    digits.chunks(2).map(byte).collect()
+    hex::decode(text.split_whitespace().collect::<String>()).expect("a golden file is hexadecimal")
 }
 
 /// An empty keyspace with the given strategy and default options.

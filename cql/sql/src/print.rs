@@ -351,10 +351,7 @@ impl Display for Literal {
             Self::Boolean(claim) => claim.fmt(f),
             Self::Integer(text) | Self::Float(text) | Self::Duration(text) => f.write_str(text),
             Self::Text(text) => write!(f, "'{}'", text.replace('\'', "''")),
-            Self::Blob(bytes) => {
-                f.write_str("0x")?;
-                bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-            }
+            Self::Blob(bytes) => write!(f, "0x{}", hex::encode(bytes)),
             Self::Uuid(id) => id.fmt(f),
         }
     }

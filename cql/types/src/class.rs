@@ -1,7 +1,5 @@
 //! Cassandra's Java class names for types. The protocol uses them for types without a type code.
 
-use std::fmt::Write as _;
-
 use crate::CqlType;
 use crate::native::NATIVES;
 
@@ -24,9 +22,10 @@ impl CqlType {
             Self::Tuple(of) => format!("TupleType({})", all(of)),
             Self::Vector(of, len) => format!("VectorType({} , {len})", of.class()),
             Self::User(user) => {
-                let field = |(name, kind): (&str, &Self)| format!("{}:{}", hex(name), kind.class());
+                let field =
+                    |(name, kind): (&str, &Self)| format!("{}:{}", hex::encode(name), kind.class());
                 let fields = user.fields().map(field).collect::<Vec<_>>().join(",");
-                format!("UserType({},{},{fields})", user.keyspace, hex(&user.name))
+                format!("UserType({},{},{fields})", user.keyspace, hex::encode(&user.name))
             }
             native => native.native().map_or_else(String::new, |native| native.class.to_owned()),
         };
@@ -41,13 +40,6 @@ impl CqlType {
         }
         NATIVES.iter().find(|native| native.class == class).map(|native| native.kind.clone())
     }
-}
-
-fn hex(name: &str) -> String {
-    name.bytes().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}"); // Writing to a `String` cannot fail.
-        text
-    })
 }
 
 #[cfg(test)]

@@ -152,10 +152,7 @@ impl fmt::Display for Value {
             Self::Double(number) => write_float(f, number, number.is_infinite()),
             Self::Float(number) => write_float(f, number, number.is_infinite()),
             Self::Uuid(id) => write!(f, "{id}"),
-            Self::Blob(bytes) => {
-                f.write_str("0x")?;
-                bytes.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
-            }
+            Self::Blob(bytes) => write!(f, "0x{}", hex::encode(bytes)),
             Self::Text(text) => write!(f, "'{}'", text.replace('\'', "''")),
             Self::Inet(address) => write!(f, "'{address}'"),
             Self::Timestamp(ms) => match Shown::new(*ms) {
@@ -225,10 +222,7 @@ fn write_listed<T>(
 
 fn parse_blob(text: &str) -> Option<Bytes> {
     let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X"))?;
-    let (pairs, odd) = digits.as_bytes().as_chunks::<2>();
-    let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
-    let byte = |pair: &[u8; 2]| Some(digit(pair[0])? << 4 | digit(pair[1])?);
-    if odd.is_empty() { pairs.iter().map(byte).collect() } else { None }
+    hex::decode(digits).ok().map(Bytes::from)
 }
 
 fn parse_boolean(text: &str) -> Option<bool> {

@@ -12,12 +12,7 @@ pub(crate) const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// Parses hexadecimal bytes such as `04 00 00ff`.
 pub(crate) fn hex(text: &str) -> Vec<u8> {
-    let digits = text.split_whitespace().collect::<String>();
-    assert!(digits.len().is_multiple_of(2), "two digits a byte: {text}");
-    (0..digits.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap())
-        .collect()
+    hex::decode(text.split_whitespace().collect::<String>()).unwrap()
 }
 
 /// A request frame on stream 1 around `body`.

@@ -94,8 +94,17 @@ impl Logins {
         random: Random,
         cost: Cost,
     ) -> Self {
-        let (key, state, queued) = Default::default();
-        Self { cluster, security, audit, clock, random, cost, key, state, queued }
+        Self {
+            cluster,
+            security,
+            audit,
+            clock,
+            random,
+            cost,
+            key: OnceLock::default(),
+            state: Mutex::default(),
+            queued: Notify::default(),
+        }
     }
 
     /// Checks a name and a password. A failure is written to the audit log.

@@ -9,7 +9,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
+use api::StoredPart;
 use uuid::Uuid;
 
 use super::error::BackupError;
@@ -20,23 +20,6 @@ use super::manifest::{
 
 /// The maximum number of entries in a directory that is searched for backups.
 const ENTRIES_MAX: usize = 10_000;
-
-/// A part on a node's disk.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredPart {
-    /// The directory of the backup that it belongs to.
-    pub backup: String,
-    /// The host id of the node that wrote it.
-    pub host: String,
-    /// The total size of its files. The store may share them.
-    pub bytes: u64,
-    /// The time of the copy in microseconds since the Unix epoch, or `None` if the part is
-    /// unfinished or its manifest is unreadable.
-    pub taken_us: Option<i64>,
-    /// The inode and the change time of its directory. They are equal for nodes that see the same
-    /// directory, and differ for a copy.
-    pub directory_id: String,
-}
 
 /// Returns the parts of the backup in `folder`, and of the backups in its subdirectories.
 pub(super) fn list(folder: &Path) -> Result<Vec<StoredPart>, PartError> {

@@ -7,7 +7,6 @@ use backup_store::RepositoryError;
 
 use super::exports::EXPORTS_MAX;
 use super::manifest::PartError;
-use crate::cluster::UnsupportedFeature;
 use crate::store::engine::EngineError;
 
 /// Why a backup failed.
@@ -76,9 +75,6 @@ pub enum BackupError {
     /// The copies are so far apart that rows deleted and purged between them would reappear.
     #[error("the copies were made more than half of gc.age apart: take another backup")]
     Apart,
-    /// Some nodes run a release that cannot export, list or delete backups.
-    #[error(transparent)]
-    Unsupported(#[from] UnsupportedFeature),
     /// No node has a part in the directory.
     #[error("no node has a backup in {folder}: see `starling backup --list`")]
     NoBackup { folder: String },

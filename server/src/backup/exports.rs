@@ -16,17 +16,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::ExportedPart;
+use backup_store::UploadState;
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::error::BackupError;
-use super::manifest::{Manifest, NodeName, PartError, failed, places};
+use super::manifest::{Manifest, PartError, failed, places};
 use super::steps::SESSION_MAX;
-use super::uploads::{RunningUpload, UploadOrder, UploadState};
+use super::uploads::{RunningUpload, UploadOrder};
 use crate::clock::Clock;
 
 /// How long an export lives after it was opened or renewed.
@@ -44,21 +45,6 @@ const CHUNK_BYTES: u64 = 2 << 20;
 /// The directory of a temporary part is named by the export's id between these two.
 const PREFIX: &str = "export-";
 const SUFFIX: &str = ".tmp";
-
-/// One node's part in an export.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ExportedPart {
-    /// The node.
-    pub node: NodeName,
-    /// All members of the cluster at the time of the backup.
-    pub members: Vec<NodeName>,
-    /// The time of the copy, in microseconds since the Unix epoch.
-    pub taken_us: i64,
-    /// The name of the part's directory.
-    pub name: String,
-    /// The path within the part and the size of each file.
-    pub files: Vec<(String, u64)>,
-}
 
 /// This node's exports. All methods except [`Self::run`] may block on the disk.
 pub(super) struct Exports {

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{Export, ExportedPart, FilesRequest, FoundPart, FoundParts, StoredPart};
+use backup_store::UploadState;
 use bytes::Bytes;
 use futures::future::join_all;
 use ring::HostId;
@@ -13,70 +15,18 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::catalog::{self, StoredPart};
+use super::catalog;
 use super::error::BackupError;
-use super::exports::ExportedPart;
 use super::part_writer::checked;
-use super::steps::encode;
-use super::take::{Backups, NodeChoice, Storage, decode};
-use super::uploads::{UploadOrder, UploadState};
-use crate::cluster::Feature;
-use crate::peer::{Class, PeerRequest};
+use super::take::{Backups, NodeChoice, Storage};
+use super::uploads::UploadOrder;
+use crate::peer::{Call, PeerAnswer, PeerRequest, Refusal, decode, encode};
 
 /// The timeout for verifying, listing or deleting a part.
 const PART_MAX: Duration = Duration::from_secs(30);
 
 /// The timeout for reading a chunk and for renewing or releasing a lease.
 const CHUNK_MAX: Duration = Duration::from_secs(10);
-
-/// A request of `starling backup` about the files of a backup.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct FilesRequest {
-    /// The directory. The default is a new temporary backup for an export, and each node's data
-    /// directory for a list.
-    folder: Option<String>,
-    /// Whether only this node is asked.
-    #[serde(default)]
-    this_node: bool,
-    /// Whether to proceed without members that are down, or whose part is missing.
-    #[serde(default)]
-    accept_missing: bool,
-}
-
-/// A backup whose files can be read.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Export {
-    /// The id of the export.
-    pub export: Uuid,
-    /// The part of each node.
-    pub parts: Vec<ExportedPart>,
-    /// The reasons why a logged batch may be restored only in part.
-    pub warnings: Vec<String>,
-    /// The name of the cluster.
-    pub cluster: String,
-    /// The id of the cluster.
-    pub cluster_id: Uuid,
-}
-
-/// The parts that were listed or deleted.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct FoundParts {
-    /// The parts.
-    pub parts: Vec<FoundPart>,
-    /// The address and the error of each node that could not be asked or has failed.
-    pub failures: Vec<String>,
-}
-
-/// A part, and the node that has it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct FoundPart {
-    /// The node's internode address.
-    pub node: String,
-    /// The part.
-    #[serde(flatten)]
-    pub part: StoredPart,
-}
 
 /// The body of [`PeerRequest::BackupFiles`]. Variants may only be appended. Each comment names the
 /// type of the response.
@@ -113,7 +63,6 @@ impl Backups {
         let snapshot = self.snapshot().await?;
         let FilesRequest { this_node, accept_missing, .. } = request;
         let members = self.live_members(&snapshot, NodeChoice { this_node, accept_missing })?;
-        self.parts.cluster.require(Feature::BackupFiles, members.iter().copied())?;
         let export = self.parts.random.next_u128();
         let opened = self.open(&snapshot, &members, export, request).await;
         if opened.is_err() {
@@ -166,11 +115,10 @@ impl Backups {
 
     /// Tells the live members that a backup of all members is complete, for their metrics.
     pub async fn record_success(&self, taken_us: i64) {
-        let cluster = &self.parts.cluster;
-        let Some(snapshot) = cluster.snapshot() else { return };
-        let (mut live, _) = self.members(&snapshot, false);
-        live.retain(|member| cluster.require(Feature::BackupUploads, [*member]).is_ok());
-        let order = FileOrder::Succeeded { taken_us: taken_us.min(self.parts.clock.wall_us()) };
+        let Some(snapshot) = self.parts.peers.cluster.snapshot() else { return };
+        let (live, _) = self.members(&snapshot, false);
+        let order =
+            FileOrder::Succeeded { taken_us: taken_us.min(self.parts.peers.clock.wall_us()) };
         self.ask_all::<()>(&live, order, CHUNK_MAX).await;
     }
 
@@ -211,10 +159,9 @@ impl Backups {
         }
     }
 
-    /// Executes a [`PeerRequest::BackupFiles`] and returns the body of its response. Returns `None`
-    /// if the request cannot be decoded.
-    pub async fn files_for(&self, order: &[u8]) -> Option<Bytes> {
-        Some(self.execute(postcard::from_bytes(order).ok()?).await)
+    /// Executes a [`PeerRequest::BackupFiles`] and returns the body of its response.
+    pub async fn files_for(&self, order: &[u8]) -> Result<Bytes, Refusal> {
+        Ok(self.execute(decode(order)?).await)
     }
 
     /// Removes the temporary parts of exports whose leases have expired. Never returns.
@@ -294,12 +241,11 @@ impl Backups {
         let snapshot = self.snapshot().await?;
         let members = hosts.iter().map(|host| snapshot.member(*host).ok_or(BackupError::Moved));
         let members = members.collect::<Result<Vec<_>, _>>()?;
-        self.parts.cluster.require(Feature::BackupUploads, members.iter().copied())?;
         self.ask_all(&members, order, CHUNK_MAX).await.into_iter().collect()
     }
 
     async fn tell(&self, hosts: &[HostId], order: FileOrder) {
-        let Some(snapshot) = self.parts.cluster.snapshot() else { return };
+        let Some(snapshot) = self.parts.peers.cluster.snapshot() else { return };
         let members = snapshot.value.members.iter().filter(|it| hosts.contains(&it.host));
         self.ask_all::<()>(&members.collect::<Vec<_>>(), order, CHUNK_MAX).await;
     }
@@ -320,21 +266,20 @@ impl Backups {
         timeout: Duration,
     ) -> Result<T, BackupError> {
         let node = member.internode;
-        let body = if member.host == self.parts.cluster.me() {
-            self.execute(order.clone()).await
+        let outcome: Result<T, String> = if member.host == self.parts.peers.cluster.me() {
+            decode(&self.execute(order.clone()).await).unwrap_or_else(|it| Err(it.to_string()))
         } else {
-            self.parts.cluster.require(Feature::BackupFiles, [member])?;
-            let request = PeerRequest::BackupFiles;
-            let body = self.call(member, Class::Upkeep, request, encode(order), timeout).await;
-            body.map_err(|why| BackupError::Unreachable { node, why })?
+            let call = Call::postcard(PeerRequest::BackupFiles, order, PeerAnswer::Copied);
+            let outcome = self.call(member, &call, timeout).await;
+            outcome.map_err(|why| BackupError::Unreachable { node, why })?
         };
-        decode(&body).map_err(|why| BackupError::AtNode { node, why })
+        outcome.map_err(|why| BackupError::AtNode { node, why })
     }
 
     /// Executes an order on this node, and returns the encoded result.
     async fn execute(&self, order: FileOrder) -> Bytes {
         let (exports, data_dir) = (Arc::clone(&self.exports), self.parts.data_dir.clone());
-        let (HostId(me), last) = (self.parts.cluster.me(), Arc::clone(&self.last));
+        let (HostId(me), last) = (self.parts.peers.cluster.me(), Arc::clone(&self.last));
         let host = me.to_string();
         let path = |folder: Option<String>| folder.as_deref().map(checked).transpose();
         let executed = tokio::task::spawn_blocking(move || match order {
@@ -366,7 +311,8 @@ fn respond<T: Serialize>(outcome: Result<T, BackupError>) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use super::super::NodeName;
+    use api::NodeName;
+
     use super::*;
 
     #[test]

@@ -18,6 +18,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Component, Path, PathBuf};
 
+use api::NodeName;
 use schema::{ClusterMetadata, DecodeError};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -42,15 +43,6 @@ const PARTIAL: &str = ".partial";
 
 /// The maximum size of a file that is read into memory.
 const SMALL_BYTES_MAX: u64 = 256 << 20;
-
-/// Identifies a node in a backup.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct NodeName {
-    /// Its host id.
-    pub host: String,
-    /// Its internode address.
-    pub address: String,
-}
 
 /// Describes a part and lists its files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,16 +10,14 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
+use api::{Copied, NodeName};
 use ring::HostId;
 use schema::Member;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::error::BackupError;
-use super::manifest::{
-    Manifest, ManifestHeader, NodeName, PartError, ROWS, failed, is_part_of, places,
-};
-use super::take::Copied;
+use super::manifest::{Manifest, ManifestHeader, PartError, ROWS, failed, is_part_of, places};
 use crate::cluster::Cluster;
 use crate::replica::Replica;
 use crate::store::engine::EngineError;
@@ -88,7 +86,12 @@ impl PartWriter {
             return Err(BackupError::Begun { path: begun.clone() });
         }
         make_new(&self.partial).inspect_err(|_| self.remove_new_folder())?;
-        match replica.engine().copy_to(&self.partial.join(ROWS)).inspect_err(|_| self.discard()) {
+        match replica
+            .engine()
+            .maintenance()
+            .copy_to(&self.partial.join(ROWS))
+            .inspect_err(|_| self.discard())
+        {
             Err(EngineError::Io { kind: ErrorKind::CrossesDevices, .. }) => {
                 Err(BackupError::OtherMount { path: self.folder.clone() })
             }

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use api::NodeName;
 use bytes::Bytes;
 use repair::cells::{Kind, Row, kind_of, merge_counted};
 use repair::version::{Actor, Siblings, rename_legacy_serial};
@@ -23,19 +24,19 @@ use repair::{is_sound, renumber};
 use schema::{ClusterMetadata, ColumnIds, Conflict, KeyRange, Table, TableEpoch};
 
 use super::logged_rows::LoggedRows;
-use super::manifest::{Manifest, NodeName, PartError, ROWS, parts_in};
+use super::manifest::{Manifest, PartError, ROWS, parts_in};
 use crate::store::engine::{EngineError, Family};
 use crate::store::rocks::{CheckpointReader, FetchTable};
 
-/// The bounds of the bytes that are read from each part at a time. A piece becomes a file on each of
-/// its replicas, so the pieces of a large table are large.
+/// The bounds of the bytes that are read from each part at a time. A page becomes a file on each of
+/// its replicas, so the pages of a large table are large.
 const PAGE_BYTES: (usize, usize) = (1 << 20, 16 << 20);
 
 /// The limit of the pages of all parts together, within those bounds.
 const PAGES_BYTES_MAX: usize = 48 << 20;
 
-/// Within those bounds, a table has about this many pieces, so that its progress is visible.
-const PIECES_MIN: u64 = 32;
+/// Within those bounds, a table has about this many pages, so that its progress is visible.
+const PAGES_MIN: u64 = 32;
 
 /// The length of the key prefix with the table id and table epoch, which a restore replaces.
 const TABLE_BYTES: usize = 8;
@@ -110,7 +111,7 @@ pub(super) struct Part {
 pub struct BackupPage {
     /// Each row's key without the table id and table epoch, and its stored value.
     pub rows: Vec<(Bytes, Bytes)>,
-    /// The start of the next piece, or `None` if this is the last.
+    /// The start of the next page, or `None` if this is the last.
     pub rest: Option<Bytes>,
 }
 
@@ -204,12 +205,12 @@ impl BackupParts {
     }
 
     /// Returns the next rows of a table. `from` is the previous [`BackupPage::rest`], or `None` for the
-    /// first piece. With `new_ids`, the columns are renumbered for another table. `lives_on` tells
+    /// first page. With `new_ids`, the columns are renumbered for another table. `lives_on` tells
     /// whether the target is the table epoch that was backed up.
     ///
     /// # Errors
     /// [`PartsError::Store`] or [`PartsError::Row`] if data cannot be read.
-    pub fn piece(
+    pub fn page(
         &self,
         table: &Table,
         from: Option<&[u8]>,
@@ -220,7 +221,7 @@ impl BackupParts {
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));
         let stored = self.opened.iter().map(|part| part.rows.bytes_of(&all)).max().unwrap_or(0);
-        let page_bytes = usize::try_from(stored / PIECES_MIN).unwrap_or(usize::MAX);
+        let page_bytes = usize::try_from(stored / PAGES_MIN).unwrap_or(usize::MAX);
         let page_bytes =
             page_bytes.min(PAGES_BYTES_MAX / self.opened.len()).clamp(PAGE_BYTES.0, PAGE_BYTES.1);
         let mut pages = Vec::new();

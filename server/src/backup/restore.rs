@@ -2,18 +2,19 @@
 //!
 //! ```text
 //! begin   creates the missing tables and checks that the existing ones are compatible
-//! merge   a piece ──> grouped by replicas ──> a sorted file on each of them
+//! merge   a page ──> grouped by replicas ──> a sorted file on each of them
 //!                     small, or a replica is down ──> merged by all replicas, durable on a quorum
 //! ```
 //!
 //! Invariant: restored rows reach all their replicas, or take the normal replication path, with hints
-//! for the replicas that miss them. The node keeps no state about a piece. A piece that is
-//! sent again is merged again, and an acknowledged piece need not be resent. Merging one piece at a
+//! for the replicas that miss them. The node keeps no state about a page. A page that is
+//! sent again is merged again, and an acknowledged page need not be resent. Merging one page at a
 //! time bounds memory use, and waiting for a quorum's fsync limits the rate.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::RestoreTarget;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use repair::cells::{Kind, kind_of};
@@ -21,10 +22,9 @@ use repair::is_sound;
 use ring::{Strategy, Token};
 use schema::access::AccessError;
 use schema::{
-    ClusterMetadata, Column, ColumnIds, Conflict, MetadataChange, RowKey, SchemaMismatch, Snapshot,
-    Table, TableEpoch, TableId,
+    ClusterMetadata, Column, Conflict, MetadataChange, RowKey, SchemaMismatch, Snapshot, Table,
+    TableEpoch, TableId,
 };
-use serde::Serialize;
 use tokio::sync::Mutex;
 
 use super::replication::adapt;
@@ -45,7 +45,7 @@ const MERGE_MAX: Duration = Duration::from_secs(10);
 /// The maximum number of rows per commit. Client writes queue behind them.
 const TOGETHER: usize = 500;
 
-/// The maximum number of concurrent commits for one piece.
+/// The maximum number of concurrent commits for one page.
 const AT_ONCE: usize = 8;
 
 /// The dependencies of [`Restore`].
@@ -68,25 +68,6 @@ pub struct RestoreParts {
 pub struct Restore {
     parts: RestoreParts,
     merging: Mutex<()>,
-}
-
-/// A table in the backup, and the target table for its rows.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct RestoreTarget {
-    /// The keyspace in the backup.
-    pub keyspace: String,
-    /// The table in the backup.
-    pub name: String,
-    /// The qualified name of the target table.
-    pub into: String,
-    /// The id of the target table.
-    pub table: u32,
-    /// The table epoch of the target table.
-    pub epoch: u32,
-    /// Whether the target is the table that was backed up, neither dropped nor truncated since.
-    pub lives_on: bool,
-    /// The column ids with which the sender must renumber the rows, if the target has other ids.
-    pub columns: Option<ColumnIds>,
 }
 
 /// The tables that are ready for the rows of a backup.
@@ -143,7 +124,7 @@ pub enum RestoreError {
     /// The table was truncated or dropped.
     #[error("the table was truncated or dropped during the restore")]
     Ended,
-    /// The piece is not a valid list of rows for the table.
+    /// The page is not a valid list of rows for the table.
     #[error("the request contains damaged rows: none of its rows were merged")]
     Damaged,
     /// Too few replicas merged the rows.
@@ -152,7 +133,7 @@ pub enum RestoreError {
 }
 
 impl RestoreError {
-    /// Whether a retry of the same piece may succeed.
+    /// Whether a retry of the same page may succeed.
     pub fn is_temporary(&self) -> bool {
         use WriteError::{NotReady, Overloaded, Timeout, Unavailable};
         let Self::Write(error) = self else { return false };
@@ -234,9 +215,9 @@ impl Restore {
         proposed.map(drop).map_err(|why| RestoreError::NotMade { what, why })
     }
 
-    /// Merges a piece on all replicas. Returns the number of rows once each is durable on a quorum.
+    /// Merges a page on all replicas. Returns the number of rows once each is durable on a quorum.
     ///
-    /// The piece is a [`RowList`] of keys without the table id and table epoch, and of stored
+    /// The page is a [`RowList`] of keys without the table id and table epoch, and of stored
     /// values. `taken_us` is the time of the backup, and is set if the target is the table that was
     /// backed up.
     ///
@@ -246,7 +227,7 @@ impl Restore {
         &self,
         table_epoch: TableEpoch,
         taken_us: Option<i64>,
-        piece: Bytes,
+        page: Bytes,
     ) -> Result<usize, RestoreError> {
         let _turn = self.merging.lock().await;
         let snapshot = self.snapshot()?;
@@ -254,7 +235,7 @@ impl Restore {
         let table = table.filter(|table| table.epoch == table_epoch.epoch);
         let table = table.ok_or(RestoreError::Ended)?;
         taken_us.map_or(Ok(()), |taken_us| self.refuse_old(table, taken_us))?;
-        let rows = read(table, piece).ok_or(RestoreError::Damaged)?;
+        let rows = read(table, page).ok_or(RestoreError::Damaged)?;
         let count = rows.len();
         let rows = self.load(&snapshot, table, rows).await;
         let groups = groups(&snapshot, rows).into_iter().map(async |(token, rows)| {
@@ -361,8 +342,8 @@ fn log(warnings: &[String]) {
     }
 }
 
-/// Decodes a piece and prefixes its keys for `table`. Returns `None` if any row is invalid.
-fn read(table: &Table, piece: Bytes) -> Option<Vec<(RowKey, Bytes)>> {
+/// Decodes a page and prefixes its keys for `table`. Returns `None` if any row is invalid.
+fn read(table: &Table, page: Bytes) -> Option<Vec<(RowKey, Bytes)>> {
     let [id, epoch] = [table.id.0, table.epoch].map(u32::to_be_bytes);
     let read = |(rest, row): (Bytes, Bytes)| {
         let key = RowKey::read([&id[..], &epoch, &rest].concat()).ok()?;
@@ -376,7 +357,7 @@ fn read(table: &Table, piece: Bytes) -> Option<Vec<(RowKey, Bytes)>> {
         let is_placed = Token::of_key(&key.partition_key()) == key.token();
         (is_of_table && is_placed && is_sound(&row)).then_some((key, row))
     };
-    RowList::read(piece)?.into_iter().map(read).collect()
+    RowList::read(page)?.into_iter().map(read).collect()
 }
 
 /// Keys and rows from one ring partition that are merged in one commit.
@@ -417,8 +398,8 @@ pub(super) mod tests {
         create_table(false).apply(&value, ChangeId(2)).unwrap()
     }
 
-    /// A piece with one row, whose key lacks the table id and table epoch.
-    fn piece(token: Token, key: &[u8], clustering: &[u8], row: &[u8]) -> Bytes {
+    /// A page with one row, whose key lacks the table id and table epoch.
+    fn page(token: Token, key: &[u8], clustering: &[u8], row: &[u8]) -> Bytes {
         let key = RowKey::new(TableEpoch { table: 9, epoch: 9 }, token, key, clustering);
         let mut list = RowList::default();
         list.push(&key.as_bytes()[8..], row);
@@ -431,14 +412,14 @@ pub(super) mod tests {
         let lww = Table { conflict: Conflict::Lww, ..siblings.clone() };
         let (row, ranges) = (Row::default().encode(), Ranges::default().encode());
         let token = Token::of_key(b"k");
-        let taken = read(&lww, piece(token, b"k", b"", &row)).unwrap();
+        let taken = read(&lww, page(token, b"k", b"", &row)).unwrap();
         let own = TableEpoch { table: lww.id.0, epoch: lww.epoch };
         assert_eq!(taken[0].0, RowKey::new(own, token, b"k", b""));
-        assert!(read(&lww, piece(token, b"k", b"", &ranges)).is_some());
-        assert_eq!(read(&lww, piece(token, b"k", b"c", &ranges)), None);
-        assert_eq!(read(&siblings, piece(token, b"k", b"", &row)), None, "wrong kind of table");
-        assert_eq!(read(&lww, piece(Token::new(1), b"k", b"", &row)), None, "wrong token");
-        assert_eq!(read(&lww, piece(token, b"k", b"", &row[1..])), None, "damaged");
+        assert!(read(&lww, page(token, b"k", b"", &ranges)).is_some());
+        assert_eq!(read(&lww, page(token, b"k", b"c", &ranges)), None);
+        assert_eq!(read(&siblings, page(token, b"k", b"", &row)), None, "wrong kind of table");
+        assert_eq!(read(&lww, page(Token::new(1), b"k", b"", &row)), None, "wrong token");
+        assert_eq!(read(&lww, page(token, b"k", b"", &row[1..])), None, "damaged");
     }
 
     #[test]
@@ -452,7 +433,7 @@ pub(super) mod tests {
         let (stored, v) = (stored(), "v".to_owned());
         let table = &stored.schema.keyspaces["app"].tables["t"];
         for (ty, epoch, can_renumber, columns) in [
-            (CqlType::Text, 1, true, Some(ColumnIds::from([(2, 3)]))),
+            (CqlType::Text, 1, true, Some(schema::ColumnIds::from([(2, 3)]))),
             (CqlType::Text, 1, false, None),
             (CqlType::Text, 0, true, None),
             (CqlType::Int, 1, true, None),

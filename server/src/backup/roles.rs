@@ -8,13 +8,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use api::RolesReport;
 use ring::register::RegisterValue as _;
 use schema::access::{
     Access, AccessError, GRANTS_MAX, Permissions, Resource, RestoredRoles, Role, Stage,
     is_system_keyspace,
 };
 use schema::{ClusterMetadata, KeyRange, MetadataChange};
-use serde::Serialize;
 
 use super::manifest::{PartError, ROWS};
 use super::parts::{Part, PartsError};
@@ -22,15 +22,6 @@ use super::restore::{Restore, RestoreError};
 use super::selection::Selection;
 use crate::register::CHOSEN;
 use crate::store::engine::Family;
-
-/// The result of restoring roles.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct RolesReport {
-    /// The roles that were created.
-    pub roles: Vec<String>,
-    /// What was left out.
-    pub warnings: Vec<String>,
-}
 
 impl Restore {
     /// Checks that the cluster can have roles.

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
+use api::Copied;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
@@ -24,7 +24,6 @@ use super::error::BackupError;
 use super::exports::Exports;
 use super::logged_rows::encode_cut;
 use super::part_writer::{CopyOrder, PartWriter, checked};
-use super::take::Copied;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::replica::{Replica, Retention};
@@ -120,7 +119,7 @@ impl Participant {
         outcome
     }
 
-    /// Writes a whole part without a cut, for a coordinator of an earlier release.
+    /// Writes a whole part without a cut, for a coordinator of 0.1.4 without this node's gossip.
     pub(super) async fn copy_at_once(&self, order: CopyOrder) -> Result<Copied, BackupError> {
         let folder = checked(&order.folder)?;
         let part = self.checkpoint(order, folder).await?;
@@ -235,19 +234,16 @@ impl Participant {
     }
 }
 
-/// Encodes the body of a request or response.
-pub(super) fn encode(message: &impl Serialize) -> Bytes {
-    postcard::to_stdvec(message).expect("encoding to memory cannot fail").into()
-}
-
 #[cfg(test)]
 mod tests {
     use tokio::time::timeout;
 
-    use super::super::NodeName;
+    use api::NodeName;
+
     use super::*;
     use crate::clock::SystemClock;
     use crate::faults::Faults;
+    use crate::peer::encode;
     use crate::replica::StandInQuota;
     use crate::store::commit::{QueueLimits, queue};
     use crate::store::open_in_memory;

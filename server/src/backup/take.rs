@@ -7,22 +7,20 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::{BackupRequest, Copied, TakenBackup};
 use bytes::Bytes;
 use futures::future::join_all;
 use schema::{Member, Snapshot};
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use super::error::BackupError;
 use super::exports::Exports;
 use super::last_backup::LastBackup;
 use super::part_writer::{CopyOrder, checked, name_of};
-use super::steps::{
-    Coverage, PAUSE_MAX, Participant, RETAINED_BYTES_MAX, Step, StepOutcome, encode,
+use super::steps::{Coverage, PAUSE_MAX, Participant, RETAINED_BYTES_MAX, Step, StepOutcome};
+use crate::clock::Random;
+use crate::peer::{
+    Call, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Refusal, decode, encode,
 };
-use crate::clock::{Clock, Random};
-use crate::cluster::{Cluster, Feature};
-use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
 use crate::register::MetadataCache;
 use crate::replica::Replica;
 
@@ -36,17 +34,13 @@ const FINISH_MAX: Duration = Duration::from_secs(30);
 const STEP_MAX: Duration = Duration::from_secs(10);
 
 /// The dependencies of [`Backups`].
-pub struct BackupParts {
-    /// Membership and liveness.
-    pub cluster: Arc<Cluster>,
+pub struct BackupServiceParts {
     /// Fetches newer metadata.
     pub metadata_cache: Arc<MetadataCache>,
-    /// Connections to the other nodes.
-    pub pool: Arc<Pool>,
+    /// The other nodes.
+    pub peers: Peers,
     /// The local replica.
     pub replica: Arc<Replica>,
-    /// Used for deadlines and the time of a copy.
-    pub clock: Arc<dyn Clock>,
     /// Generates backup ids.
     pub random: Random,
     /// The minimum time for which tombstones are kept.
@@ -57,51 +51,10 @@ pub struct BackupParts {
 
 /// Takes backups, and manages their files.
 pub struct Backups {
-    pub(super) parts: BackupParts,
+    pub(super) parts: BackupServiceParts,
     pub(super) exports: Arc<Exports>,
     pub(super) last: Arc<LastBackup>,
     participant: Participant,
-}
-
-/// The target directory of a backup, and the nodes to include.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct BackupRequest {
-    folder: String,
-    /// Whether only this node's store is copied.
-    #[serde(default)]
-    this_node: bool,
-    /// Whether to proceed without members that are down.
-    #[serde(default)]
-    accept_missing: bool,
-    /// Whether to reuse finished parts in the directory. Never the default, because an old backup
-    /// would be mistaken for a new one.
-    #[serde(default)]
-    resume: bool,
-}
-
-/// A finished backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct TakenBackup {
-    /// The part of each node.
-    pub parts: Vec<Copied>,
-    /// The reasons why a logged batch may be restored only in part.
-    pub warnings: Vec<String>,
-}
-
-/// Describes the finished copy of one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Copied {
-    /// The node's internode address.
-    pub node: String,
-    /// The part's directory on the node's machine.
-    pub folder: String,
-    /// The total size of the part's files.
-    pub bytes: u64,
-    /// The node's metadata epoch before the copy was made.
-    pub(super) epoch: u64,
-    /// The time of the copy, in microseconds since the Unix epoch.
-    pub(super) taken_us: i64,
 }
 
 /// Which members take part in a backup.
@@ -123,17 +76,16 @@ pub(super) enum Storage {
 enum Progress {
     /// The node expects the next step.
     Running,
-    /// The part is finished. A node of an earlier release reports no coverage.
-    Finished(Copied, Option<Coverage>),
+    Finished(Copied, Coverage),
     Failed(String),
 }
 
 impl Backups {
     /// Creates the backup service.
-    pub fn new(parts: BackupParts) -> Self {
-        let (cluster, replica) = (Arc::clone(&parts.cluster), Arc::clone(&parts.replica));
-        let exports = Arc::new(Exports::new(parts.data_dir.clone(), Arc::clone(&parts.clock)));
-        let clock = Arc::clone(&parts.clock);
+    pub fn new(parts: BackupServiceParts) -> Self {
+        let Peers { cluster, clock, .. } = parts.peers.clone();
+        let replica = Arc::clone(&parts.replica);
+        let exports = Arc::new(Exports::new(parts.data_dir.clone(), Arc::clone(&clock)));
         let participant =
             Participant::new(cluster, replica, clock, parts.gc_age, Arc::clone(&exports));
         let last = Arc::new(LastBackup::load(&parts.data_dir));
@@ -162,21 +114,20 @@ impl Backups {
 
     /// The age of the last complete backup of all members, if this node knows of one.
     pub fn last_age(&self) -> Option<Duration> {
-        let age_us = self.parts.clock.wall_us().saturating_sub(self.last.taken_us()?);
+        let age_us = self.parts.peers.clock.wall_us().saturating_sub(self.last.taken_us()?);
         Some(Duration::from_micros(age_us.try_into().unwrap_or(0)))
     }
 
     /// Executes a [`PeerRequest::BackupStep`] and returns the body for [`PeerAnswer::Copied`].
-    /// Returns `None` if the request cannot be decoded.
-    pub async fn step_for(&self, step: &[u8]) -> Option<Bytes> {
-        let outcome = self.participant.execute(postcard::from_bytes(step).ok()?).await;
-        Some(encode(&outcome.map_err(|error| error.to_string())))
+    pub async fn step_for(&self, step: &[u8]) -> Result<Bytes, Refusal> {
+        let outcome = self.participant.execute(decode(step)?).await;
+        Ok(encode(&outcome.map_err(|error| error.to_string())))
     }
 
-    /// Like [`Self::step_for`], but for the [`PeerRequest::Copy`] of an earlier release.
-    pub async fn copy_for(&self, order: &[u8]) -> Option<Bytes> {
-        let copied = self.participant.copy_at_once(postcard::from_bytes(order).ok()?).await;
-        Some(encode(&copied.map_err(|error| error.to_string())))
+    /// Like [`Self::step_for`], for [`PeerRequest::Copy`]. 0.1.4 sends it before gossip arrives.
+    pub async fn copy_for(&self, order: &[u8]) -> Result<Bytes, Refusal> {
+        let copied = self.participant.copy_at_once(decode(order)?).await;
+        Ok(encode(&copied.map_err(|error| error.to_string())))
     }
 
     /// Frees the state of backups that their coordinators have abandoned. Never returns.
@@ -185,7 +136,8 @@ impl Backups {
     }
 
     pub(super) async fn snapshot(&self) -> Result<Arc<Snapshot>, BackupError> {
-        let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
+        let snapshot =
+            self.parts.peers.cluster.snapshot_with_liveness(self.parts.peers.clock.as_ref()).await;
         snapshot.ok_or(BackupError::NoCluster)
     }
 
@@ -195,7 +147,7 @@ impl Backups {
         snapshot: &'a Snapshot,
         this_node: bool,
     ) -> (Vec<&'a Member>, Vec<&'a Member>) {
-        let (alive, me) = (self.parts.cluster.alive(), self.parts.cluster.me());
+        let (alive, me) = (self.parts.peers.cluster.alive(), self.parts.peers.cluster.me());
         let members = snapshot.value.members.iter().filter(|it| !this_node || it.host == me);
         members.partition(|member| member.host == me || alive.contains(&member.host))
     }
@@ -236,7 +188,7 @@ impl Backups {
             return Err(BackupError::Apart);
         }
         let oldest = parts.iter().map(|copy| copy.epoch).min().unwrap_or(0);
-        let now = self.parts.cluster.snapshot().ok_or(BackupError::NoCluster)?;
+        let now = self.parts.peers.cluster.snapshot().ok_or(BackupError::NoCluster)?;
         if now.value.has_moved_since(oldest) {
             return Err(BackupError::Moved);
         }
@@ -250,22 +202,14 @@ impl Backups {
         is_temporary: bool,
     ) -> Result<TakenBackup, BackupError> {
         let copy = if is_temporary { Step::CopyTemporarily } else { Step::Copy };
-        let BackupParts { cluster, clock, .. } = &self.parts;
-        let knows_steps =
-            |member: &&Member| cluster.supports(member.host, Feature::BackupSteps) == Some(true);
-        let (stepping, older): (Vec<_>, Vec<_>) = members.iter().copied().partition(knows_steps);
-        let mut nodes: Vec<_> = stepping.into_iter().map(|it| (it, Progress::Running)).collect();
+        let clock = &self.parts.peers.clock;
+        let mut nodes: Vec<_> = members.iter().map(|it| (*it, Progress::Running)).collect();
         self.step_all(&mut nodes, Step::Begin(order.backup), STEP_MAX).await;
-        let (older, ()) = futures::join!(
-            join_all(older.into_iter().map(|member| self.copy_at_older(member, &order))),
-            self.step_all(&mut nodes, copy(order.clone()), COPY_MAX),
-        );
+        self.step_all(&mut nodes, copy(order.clone()), COPY_MAX).await;
         let cut_begun = clock.now();
         self.step_all(&mut nodes, Step::Cut(order.backup), STEP_MAX).await;
         let was_cut_late = nodes.len() > 1 && clock.now() > cut_begun + PAUSE_MAX;
         self.step_all(&mut nodes, Step::Finish(order.backup), FINISH_MAX).await;
-        nodes.extend(older);
-        nodes.sort_by_key(|(node, _)| members.iter().position(|it| it.host == node.host));
         summarize(nodes, was_cut_late, is_temporary)
     }
 
@@ -282,61 +226,32 @@ impl Backups {
     }
 
     async fn step_at(&self, member: &Member, step: &Step, timeout: Duration) -> Progress {
-        let outcome: Result<StepOutcome, String> = if member.host == self.parts.cluster.me() {
+        let outcome: Result<StepOutcome, String> = if member.host == self.parts.peers.cluster.me() {
             self.participant.execute(step.clone()).await.map_err(|error| error.to_string())
         } else {
-            let request = PeerRequest::BackupStep;
-            let body = self.call(member, Class::Control, request, encode(step), timeout).await;
-            body.and_then(|body| decode(&body))
+            let call = Call::postcard(PeerRequest::BackupStep, step, PeerAnswer::Copied);
+            self.call(member, &call.on(Class::Control), timeout).await.flatten()
         };
         match outcome {
             Ok(None) => Progress::Running,
-            Ok(Some((copied, coverage))) => Progress::Finished(copied, Some(coverage)),
+            Ok(Some((copied, coverage))) => Progress::Finished(copied, coverage),
             Err(why) => Progress::Failed(why),
         }
     }
 
-    /// Has a node of an earlier release write its whole part.
-    async fn copy_at_older<'a>(
-        &self,
-        member: &'a Member,
-        order: &CopyOrder,
-    ) -> (&'a Member, Progress) {
-        let body =
-            self.call(member, Class::Control, PeerRequest::Copy, encode(order), COPY_MAX).await;
-        let copied = body.and_then(|body| decode(&body));
-        (member, copied.map_or_else(Progress::Failed, |copied| Progress::Finished(copied, None)))
-    }
-
-    /// Sends a request to another member, and returns the body of its response.
-    pub(super) async fn call(
+    /// Calls another member, and fetches its metadata, which may show that partitions have moved.
+    pub(super) async fn call<R>(
         &self,
         member: &Member,
-        class: Class,
-        request: PeerRequest,
-        body: Bytes,
+        call: &Call<R>,
         timeout: Duration,
-    ) -> Result<Bytes, String> {
-        let deadline = self.parts.clock.now() + timeout;
-        let target = Target { address: member.internode, host: Some(member.host) };
-        let (epoch, body) = (self.parts.cluster.epoch(), Body::from_iter([body]));
-        let call = self.parts.pool.call(target, class, epoch, request, body, deadline);
-        let reply = call.await.map_err(|error| error.to_string())?;
-        // The member may have newer metadata that shows that ring partitions have moved.
-        self.parts.metadata_cache.catch_up(member.internode, reply.epoch, deadline).await;
-        match reply.answer {
-            PeerAnswer::Copied => Ok(reply.body),
-            PeerAnswer::Refused(refusal) => Err(refusal.to_string()),
-            _ => Err(UNEXPECTED.to_owned()),
-        }
+    ) -> Result<R, String> {
+        let BackupServiceParts { peers, metadata_cache, .. } = &self.parts;
+        let deadline = peers.clock.now() + timeout;
+        let reply = peers.send(member, call, deadline).await.map_err(|error| error.to_string())?;
+        metadata_cache.catch_up(member.internode, reply.epoch, deadline).await;
+        call.response(reply).map_err(|failure| failure.to_string())
     }
-}
-
-const UNEXPECTED: &str = "it sent an unexpected response";
-
-/// Decodes a node's result.
-pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    postcard::from_bytes(body).unwrap_or_else(|_| Err(UNEXPECTED.to_owned()))
 }
 
 /// Returns the parts and the warnings, or the errors of all nodes that made no part.
@@ -354,7 +269,7 @@ fn summarize(
                 causes.extend(gap_in(coverage).map(|gap| format!("{node} {gap}")));
             }
             Progress::Failed(why) => failures.push(format!("{node}: {why}")),
-            Progress::Running => failures.push(format!("{node}: {UNEXPECTED}")),
+            Progress::Running => failures.push(format!("{node}: {}", CallFailure::BadResponse)),
         }
     }
     if !failures.is_empty() {
@@ -373,18 +288,17 @@ fn summarize(
 }
 
 /// Says why a node's part may lack logged batches, and what to do about it.
-fn gap_in(coverage: Option<Coverage>) -> Option<String> {
+fn gap_in(coverage: Coverage) -> Option<String> {
     Some(match coverage {
-        Some(Coverage::Complete) => return None,
-        Some(Coverage::Gaps) => format!(
+        Coverage::Complete => return None,
+        Coverage::Gaps => format!(
             "could not retain all finished batches (limit {} MiB). Take another backup under less \
              load",
             RETAINED_BYTES_MAX >> 20
         ),
-        Some(Coverage::EarlierAttempt) => {
+        Coverage::EarlierAttempt => {
             "kept its part from an earlier attempt. Take a backup into a new folder".to_owned()
         }
-        None => "runs an earlier release. Upgrade it and take another backup".to_owned(),
     })
 }
 
@@ -403,12 +317,11 @@ mod tests {
             let nodes = vec![(&member, Progress::Finished(copied, coverage))];
             summarize(nodes, was_cut_late, false).unwrap().warnings.concat()
         };
-        assert_eq!(warnings(Some(Coverage::Complete), false), "");
-        assert!(warnings(Some(Coverage::Complete), true).contains("more than 500ms"));
+        assert_eq!(warnings(Coverage::Complete, false), "");
+        assert!(warnings(Coverage::Complete, true).contains("more than 500ms"));
         for (coverage, cause) in [
-            (Some(Coverage::Gaps), "could not retain all finished batches (limit 64 MiB)"),
-            (Some(Coverage::EarlierAttempt), "kept its part"),
-            (None, "runs an earlier release"),
+            (Coverage::Gaps, "could not retain all finished batches (limit 64 MiB)"),
+            (Coverage::EarlierAttempt, "kept its part"),
         ] {
             let warning = warnings(coverage, false);
             assert!(warning.contains(&format!("{} {cause}", member.internode)), "{warning}");

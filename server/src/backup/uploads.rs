@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
-use backup_store::{Location, Object, Repository, Settings, Upload, UploadProgress};
+use backup_store::{Location, Object, Repository, Settings, Upload, UploadState};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -22,15 +22,6 @@ pub struct UploadOrder {
     pub rate: Option<u64>,
     /// The command's key for the store. Without one, the node uses its own environment.
     pub settings: Option<Settings>,
-}
-
-/// The state of one node's upload.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UploadState {
-    /// How far it has come.
-    pub progress: UploadProgress,
-    /// The object that lists the files, once all of them are stored.
-    pub index: Option<Object>,
 }
 
 /// An upload that is cancelled on drop.
@@ -91,8 +82,10 @@ fn run(
 
 #[cfg(test)]
 mod tests {
-    use super::super::steps::encode;
+    use backup_store::UploadProgress;
+
     use super::*;
+    use crate::peer::encode;
 
     #[test]
     fn an_order_and_a_state_keep_their_bytes() {

@@ -10,6 +10,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
+use super::Cluster;
+
 /// The maximum number of addresses. The oldest entry makes room for a new one.
 const ADDRESSES_MAX: usize = 64;
 
@@ -22,6 +24,8 @@ const REPORTED_FOR: Duration = Duration::from_secs(30);
 /// The direction and cause of a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RefusalKind {
+    /// The other node runs a release that this one cannot work with.
+    Outdated,
     /// This node refused the other node's handshake.
     ByThisNode,
     /// The other node refused this node's handshake.
@@ -86,8 +90,30 @@ impl Refusals {
     }
 }
 
+impl Cluster {
+    /// Describes a running member or seed of an unsupported release, if this node must not write
+    /// anything that such a release cannot read. That is so if the live nodes do not outnumber
+    /// those nodes, or if one of them is live itself: it then gets data through nodes of 0.1.4.
+    pub fn outdated_obstacle(&self, now: Instant) -> Option<String> {
+        let mut outdated = self.refusals.entries().clone();
+        outdated.retain(|(address, kind), (_, at)| {
+            *kind == RefusalKind::Outdated
+                && now < *at + REPORTED_FOR
+                && self.contacts().contains(address)
+        });
+        let (reason, _) = outdated.values().next()?;
+        let (snapshot, alive) = (self.snapshot(), self.alive());
+        let is_relayed = snapshot.iter().flat_map(|it| &it.value.members).any(|member| {
+            alive.contains(&member.host)
+                && outdated.contains_key(&(member.internode, RefusalKind::Outdated))
+        });
+        (is_relayed || outdated.len() >= alive.len()).then(|| reason.clone())
+    }
+}
+
 fn describe(address: SocketAddr, kind: RefusalKind, reason: &str) -> String {
     match kind {
+        RefusalKind::Outdated => reason.to_owned(),
         RefusalKind::ByThisNode => format!("refused a connection from {address}: {reason}"),
         RefusalKind::ByPeer => format!("{address} refused a connection from this node: {reason}"),
         RefusalKind::CannotRegister => {
@@ -102,6 +128,20 @@ mod tests {
 
     fn address(port: u16) -> SocketAddr {
         ([10, 0, 0, 1], port).into()
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the test needs a start time")]
+    fn an_outdated_contact_is_an_obstacle_until_it_stops_or_is_outnumbered() {
+        let [me, other] = [1, 2].map(|number| schema::testing::member(number).host);
+        let (cluster, now) = (Cluster::new(me), Instant::now());
+        cluster.refusals().note(address(1), RefusalKind::Outdated, "old", now);
+        assert_eq!(cluster.outdated_obstacle(now), None, "it is a stranger");
+        cluster.note_seed("seed", address(1));
+        assert_eq!(cluster.outdated_obstacle(now).as_deref(), Some("old"));
+        assert_eq!(cluster.outdated_obstacle(now + REPORTED_FOR), None);
+        cluster.set_alive([other].into());
+        assert_eq!(cluster.outdated_obstacle(now), None);
     }
 
     #[test]

@@ -41,10 +41,11 @@ use super::read::drive::speculation::kind_of;
 use super::timeouts::Timeouts;
 use super::write::drive::deadlines::Deadlines;
 use crate::clock::{Clock, Random};
-use crate::cluster::{Cluster, Feature};
+use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
 use crate::peer::{
     Body, CallError, Class, OnReply, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target,
+    encode,
 };
 use crate::register::MetadataCache;
 use crate::replica::{Missed, Replica};
@@ -152,22 +153,13 @@ impl Coordinator {
         self.heavy.as_ref().unwrap_or(&self.runtime).spawn(work);
     }
 
-    /// Returns the class of the connection to `to` for a message that `is_large` or not.
-    pub fn class_for(&self, to: HostId, is_large: bool) -> Class {
-        let is_large = is_large && self.cluster.supports(to, Feature::LargeRows) == Some(true);
-        if is_large { Class::LargeRows } else { Class::Rows }
-    }
-
     /// Chooses the connection for a request, and adds the limit to a large read. A forwarded write
     /// waits for other nodes, so it must not fill the connection that they need.
-    fn route(&self, to: HostId, request: PeerRequest, body: &Body) -> (Class, PeerRequest) {
+    fn route(&self, request: PeerRequest, body: &Body) -> (Class, PeerRequest) {
         if let Some(limit) = self.limit.as_ref().filter(|_| request.is_read()) {
-            let class @ Class::LargeRows = self.class_for(to, true) else {
-                return (Class::Rows, request);
-            };
-            let read = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
+            let read = encode(&request);
             let (bytes_max, known) = (limit.bytes_max as u64, limit.known.clone());
-            return (class, PeerRequest::ReadLarge { bytes_max, known, read: read.into() });
+            return (Class::LargeRows, PeerRequest::ReadLarge { bytes_max, known, read });
         }
         let is_large = matches!(
             request,
@@ -175,7 +167,7 @@ impl Coordinator {
                 | PeerRequest::ApplyOther { .. }
                 | PeerRequest::KeepBatch { .. }
         ) && body.iter().map(Bytes::len).sum::<usize>() > self.memory().large_bytes;
-        (self.class_for(to, is_large), request)
+        (Class::of_rows(is_large), request)
     }
 
     /// Gives tests mutable access to the components, before the coordinator is cloned.
@@ -251,7 +243,7 @@ impl Coordinator {
         let target = Target { address: member.internode, host: Some(to) };
         let epoch = plan.snapshot.epoch();
         let kind = kind_of(&request);
-        let (class, request) = self.route(to, request, &body);
+        let (class, request) = self.route(request, &body);
         let target = (target, class);
         let call = if self.trace.is_on() {
             // The rare case is boxed. Otherwise it would enlarge the future of every request.
@@ -301,7 +293,7 @@ impl Coordinator {
         let member =
             plan.snapshot.member(to).expect("a plan's replicas are members of its snapshot");
         let (address, epoch) = (member.internode, plan.snapshot.epoch());
-        let (class, request) = self.route(to, request, &body);
+        let (class, request) = self.route(request, &body);
         if self.trace.is_on() {
             let target = Target { address, host: Some(to) };
             let call = self.call_traced((target, class), epoch, request, body, deadline);

@@ -8,7 +8,6 @@ use schema::{PartitionWrite, Table};
 use serde::{Deserialize, Serialize};
 use types::Consistency;
 
-use crate::cluster::UnsupportedFeature;
 use crate::replica::ReceiptError;
 
 /// Why a write was not acknowledged.
@@ -188,9 +187,6 @@ pub enum BatchError {
     /// A CQL partition cannot be written. Nothing was written.
     #[error("{error}")]
     Refused { error: WriteError, table: Arc<Table> },
-    /// No other live node can store the batch log. Nothing was written.
-    #[error("{0}, or use an UNLOGGED batch")]
-    Unsupported(#[from] UnsupportedFeature),
     /// The log exceeds the internode message limit. Nothing was written.
     #[error(
         "the batch would be logged with {bytes} bytes, and at most {max} can be: write fewer rows \

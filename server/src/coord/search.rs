@@ -1,7 +1,7 @@
 //! The rules of an index search across replicas. It performs no I/O.
 //!
 //! ```text
-//! search   as many replicas of each piece as the level needs; one request per node
+//! search   as many replicas of each segment as the level needs; one request per node
 //! merge    all their keys, up to the lowest frontier
 //! read     these rows at the same level, like any range
 //! ```
@@ -25,10 +25,10 @@ use super::error::ReadError;
 use super::read::gather::{Hosts, ReplicaSelector};
 use crate::replica::{CANDIDATE_BYTES_MAX, Candidates};
 
-/// The pieces that each node must search, by their numbers.
+/// The segments that each node must search, by their numbers.
 pub(super) type Requests = BTreeMap<HostId, Vec<usize>>;
 
-/// The request state of each replica of each piece.
+/// The request state of each replica of each segment.
 #[derive(Debug)]
 pub(super) struct SearchOp(Vec<ReplicaSelector>);
 
@@ -42,46 +42,46 @@ pub(super) struct Selection {
 }
 
 impl SearchOp {
-    /// Starts a search. Each piece is given by its replicas, best first, and its tally.
-    pub(super) fn begin(pieces: impl Iterator<Item = (Hosts, Tally)>) -> (Self, Requests) {
+    /// Starts a search. Each segment is given by its replicas, best first, and its tally.
+    pub(super) fn begin(segments: impl Iterator<Item = (Hosts, Tally)>) -> (Self, Requests) {
         let (selectors, first): (_, Vec<_>) =
-            pieces.map(|(replicas, tally)| ReplicaSelector::begin(&replicas, tally)).unzip();
+            segments.map(|(replicas, tally)| ReplicaSelector::begin(&replicas, tally)).unzip();
         (Self(selectors), by_node(first.into_iter().enumerate()))
     }
 
-    /// Records that a node has searched `pieces`.
-    pub(super) fn on_answer(&mut self, from: HostId, pieces: &[usize]) {
-        for piece in pieces {
-            self.0[*piece].on_answer(from);
+    /// Records that a node has searched `segments`.
+    pub(super) fn on_answer(&mut self, from: HostId, segments: &[usize]) {
+        for segment in segments {
+            self.0[*segment].on_answer(from);
         }
     }
 
-    /// Records that a node has failed to search `pieces`. Returns its replacements.
-    pub(super) fn on_failed(&mut self, from: HostId, pieces: &[usize]) -> Requests {
-        by_node(pieces.iter().map(|piece| (*piece, self.0[*piece].on_failed(from))))
+    /// Records that a node has failed to search `segments`. Returns its replacements.
+    pub(super) fn on_failed(&mut self, from: HostId, segments: &[usize]) -> Requests {
+        by_node(segments.iter().map(|segment| (*segment, self.0[*segment].on_failed(from))))
     }
 
     /// Returns the requests of a speculative retry.
     pub(super) fn on_slow(&mut self) -> Requests {
         let open = self.0.iter_mut().enumerate().filter(|(_, selector)| !selector.is_met());
-        by_node(open.map(|(piece, selector)| (piece, selector.on_slow())))
+        by_node(open.map(|(segment, selector)| (segment, selector.on_slow())))
     }
 
-    /// Returns the timeout of the first piece whose level is not met, or `None` if all are met.
+    /// Returns the timeout of the first segment whose level is not met, or `None` if all are met.
     pub(super) fn unmet(&self) -> Option<ReadError> {
         self.0.iter().find(|selector| !selector.is_met()).map(ReplicaSelector::timeout)
     }
 }
 
 /// Returns how many of `keys_max` keys a node is asked for, given the ascending numbers of its
-/// pieces.
+/// segments.
 ///
-/// Frequent matches fill the page from the first few pieces, and rare ones from all. The node gets
-/// twice its largest share of any such run of pieces. With less, its frontier would cut off the
+/// Frequent matches fill the page from the first segments, and rare ones from all. The node gets
+/// twice its largest share of any such run of segments. With less, its frontier would cut off the
 /// keys of the other nodes, and the search would need further rounds.
-pub(super) fn key_quota(keys_max: u32, pieces: &[usize]) -> u32 {
-    let share = |(own, piece): (usize, &usize)| (keys_max as usize * own).div_ceil(piece + 1);
-    let largest = (1..).zip(pieces).map(share).max().unwrap_or(0);
+pub(super) fn key_quota(keys_max: u32, segments: &[usize]) -> u32 {
+    let share = |(own, segment): (usize, &usize)| (keys_max as usize * own).div_ceil(segment + 1);
+    let largest = (1..).zip(segments).map(share).max().unwrap_or(0);
     u32::try_from(2 * largest).unwrap_or(u32::MAX).min(keys_max)
 }
 
@@ -165,11 +165,11 @@ fn push(ranges: &mut Vec<KeyRange>, range: KeyRange) -> bool {
     is_new
 }
 
-fn by_node(pieces: impl Iterator<Item = (usize, Hosts)>) -> Requests {
+fn by_node(segments: impl Iterator<Item = (usize, Hosts)>) -> Requests {
     let mut requests = Requests::new();
-    for (piece, hosts) in pieces {
+    for (segment, hosts) in segments {
         for host in hosts {
-            requests.entry(host).or_default().push(piece);
+            requests.entry(host).or_default().push(segment);
         }
     }
     requests

@@ -76,9 +76,7 @@ impl Front {
         let spares_unread = has(Feature::SparedDots) && !faults.on(Fault::WholeVector);
         let clock =
             clock.filter(|_| has(Feature::ClientClocks) && !faults.on(Fault::OneClockPerAddress));
-        // A replica of an earlier release would misplace list elements beside ordered ones.
-        let client = context.client.id.get().filter(|_| has(Feature::ClientOrder));
-        let client = client.map(|id| (*id, clock));
+        let client = context.client.id.get().map(|id| (*id, clock));
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
                 let keyspace = context.keyspace.as_deref();
@@ -267,12 +265,15 @@ impl RecentStatements {
         }
         let mut until = None;
         let is_supported = |feature: &Feature| {
-            cluster.require(*feature, &snapshot.value.members).err().is_none_or(|lacking| {
-                until = Some(now + FEATURES_AGE_MAX);
-                lacking.outdated.is_empty()
+            snapshot.value.members.iter().all(|member| {
+                let supports = cluster.supports(member.host, *feature);
+                if supports != Some(true) {
+                    until = Some(now + FEATURES_AGE_MAX);
+                }
+                supports != Some(false)
             })
         };
-        let all = [Feature::ClientOrder, Feature::ClientClocks, Feature::SparedDots];
+        let all = [Feature::ClientClocks, Feature::SparedDots];
         let features = all.into_iter().filter(is_supported).collect();
         self.features = Some((until, features));
         features

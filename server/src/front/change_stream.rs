@@ -14,7 +14,6 @@ use wire::{ErrorKind, ErrorReply};
 
 use super::request::{Done, InFlightRequest, Outcome};
 use super::{Front, errors};
-use crate::cluster::Feature;
 use crate::coord::{ChangesError, ChangesPage, Coordinator};
 
 impl Front {
@@ -41,32 +40,6 @@ impl Front {
             warnings.push(format!("no response from {nodes}: some changes may come later"));
         }
         Ok(Done { warnings, _memory: self.memory.share(bytes)?, ..Outcome::Rows(rows).into() })
-    }
-
-    /// Makes a change that sets `cdc = true` begin the table's log.
-    ///
-    /// While a member may run a release without logs, the change only stores the option, as in that
-    /// release, and gets a warning.
-    pub(super) async fn with_log(
-        &self,
-        change: MetadataChange,
-        warnings: &mut Vec<String>,
-    ) -> Result<MetadataChange, ErrorReply> {
-        if change.sets_cdc().is_none() {
-            return Ok(change);
-        }
-        let (cluster, serving) = (&self.parts.cluster, self.snapshot()?);
-        let snapshot = cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
-        let snapshot = snapshot.unwrap_or(serving);
-        if snapshot.value.change_logs.is_empty()
-            && let Err(cause) = cluster.require(Feature::ChangeLogs, &snapshot.value.members)
-        {
-            warnings.push(format!(
-                "cdc = true is stored, but no change log is written until it is set again: {cause}"
-            ));
-            return Ok(change);
-        }
-        Ok(MetadataChange::WithLog(Box::new(change)))
     }
 
     /// Records that all members write the table's log, if they do. Returns a warning otherwise.

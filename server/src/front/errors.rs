@@ -156,7 +156,7 @@ pub(super) fn of_batch(error: &BatchError, level: Consistency, may_read: bool) -
             }
             return reply;
         }
-        BatchError::Unsupported(_) | BatchError::Contended => ErrorKind::Overloaded,
+        BatchError::Contended => ErrorKind::Overloaded,
         BatchError::NoLogHolder => {
             ErrorKind::Unavailable { consistency: Consistency::Two, required: 2, alive: 1 }
         }

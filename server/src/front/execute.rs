@@ -128,7 +128,8 @@ impl Front {
         let logged =
             change.sets_cdc().map(|(keyspace, name)| (keyspace.to_owned(), name.to_owned()));
         let mut of_log = Vec::new();
-        let change = self.with_log(change, &mut of_log).await?;
+        let change =
+            if logged.is_some() { MetadataChange::WithLog(Box::new(change)) } else { change };
         let proposed = self.propose(change, None, context, deadline).await?;
         if let Some((keyspace, name)) = &logged {
             of_log.extend(self.confirm_log(keyspace, name).await);

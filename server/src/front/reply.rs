@@ -4,14 +4,11 @@ use std::borrow::Cow;
 
 use bytes::BytesMut;
 use plan::PlanError;
-use schema::Snapshot;
 use wire::{ErrorReply, Prepare, ReplyWriter, RowsHead};
 
 use super::bind::RecentStatements;
 use super::request::{ClientReply, Done, Outcome, RequestContext};
-use super::statement_id::{Ids, StatementId};
 use super::{Front, FrontCounters};
-use crate::cluster::Feature;
 
 /// The usual size of a result without its rows. Reserving it saves growing the buffer.
 const HEAD_BYTES: usize = 256;
@@ -31,10 +28,8 @@ impl Front {
         context.note_asked("Preparing CQL3 query", &prepare.text, None);
         let known = self.snapshot().and_then(|snapshot| {
             let keyspace = context.keyspace.as_ref();
-            let choose = |ids| {
-                let awaited = recent.take_unprepared(ids, self.parts.clock.now());
-                awaited.unwrap_or_else(|| self.id_on_all_nodes(ids, &snapshot))
-            };
+            let choose =
+                |ids| recent.take_unprepared(ids, self.parts.clock.now()).unwrap_or(ids.shared);
             let (text, actor) = (&prepare.text, &context.actor);
             let known = self.statements.prepare(text, keyspace, &snapshot, actor, choose)?;
             let prepared = known.under(&snapshot)?;
@@ -57,13 +52,6 @@ impl Front {
         }
         self.end_trace(context, reply.bytes.len());
         reply
-    }
-
-    /// Returns the id that every member computes. Some drivers require all nodes to agree.
-    fn id_on_all_nodes(&self, ids: Ids, snapshot: &Snapshot) -> StatementId {
-        let supports = |host| self.parts.cluster.supports(host, Feature::QualifiedIds);
-        let is_mixed = snapshot.value.members.iter().any(|it| supports(it.host) == Some(false));
-        if is_mixed { ids.of_session } else { ids.shared }
     }
 
     /// Encodes the result or the error of a request.

@@ -234,7 +234,13 @@ pub(super) struct Done {
 
 impl From<Outcome> for Done {
     fn from(outcome: Outcome) -> Self {
-        let (warnings, doubts) = Default::default();
-        Self { outcome, warnings, doubts, collects: None, is_final: false, _memory: None }
+        Self {
+            outcome,
+            warnings: Vec::default(),
+            doubts: Doubts::default(),
+            collects: None,
+            is_final: false,
+            _memory: None,
+        }
     }
 }

@@ -13,7 +13,9 @@ use types::Consistency;
 use wire::ErrorReply;
 
 use super::errors;
-use crate::coord::{Coordinator, FoundRow, ReadError, RowState, WriteResult, WrittenRow};
+use crate::coord::{
+    AckCount, Coordinator, FoundRow, ReadError, RowState, StandInNames, WriteResult, WrittenRow,
+};
 
 /// Reads a row, and its static row if the result includes static columns.
 pub(super) async fn read_with_static_row(
@@ -29,8 +31,11 @@ pub(super) async fn read_with_static_row(
     if let Some([static_row, row]) = Box::pin(read_together(&beside, &read, coordinator)).await? {
         coordinator.note_merged(&row);
         answer.set_static_row(Some(static_row));
-        let (ack_count, stand_ins) = Default::default();
-        return Ok(FoundRow { row, ack_count, stand_ins });
+        return Ok(FoundRow {
+            row,
+            ack_count: AckCount::default(),
+            stand_ins: StandInNames::default(),
+        });
     }
     let both = join(coordinator.read_row(read), coordinator.read_row(beside));
     let (found, beside) = Box::pin(both).await;

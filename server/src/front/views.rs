@@ -15,8 +15,7 @@ use repair::completeness::CompletenessByPeer;
 use schema::{Order, Table};
 use wire::{ErrorKind, ErrorReply};
 
-pub use self::gathered::{Coverage, MissingNode, ViewQuery, ViewRows};
-pub use self::read::View;
+pub use self::gathered::{Coverage, ViewQuery, ViewRows};
 use super::Front;
 use super::request::{Done, Outcome};
 use crate::config::ByteSize;

@@ -26,7 +26,6 @@ use super::request::{Done, Outcome};
 use super::running::cancelled;
 use super::static_row::Returning;
 use super::{Front, FrontCounters, errors};
-use crate::cluster::Feature;
 use crate::coord::{Coordinator, RangeDeleter, RowError, WriteError, WriteResult, WrittenRow};
 use crate::heavy::TimeSlice;
 
@@ -76,7 +75,7 @@ impl Front {
         let Changes { mut writes, warnings, is_logged } = changes.finish();
         let has_counters = writes.iter().any(PartitionWrite::has_counters);
         if has_counters && !may_read {
-            self.skip_range_checks(&mut writes);
+            Self::skip_range_checks(&mut writes);
         }
         let rows = writes.iter().map(|write| write.changes.len()).sum();
         FrontCounters::add(&self.counters.writes, rows);
@@ -100,13 +99,7 @@ impl Front {
 
     /// Lets increments exceed the range of `bigint`. A client could otherwise find a counter's
     /// value by bisection, from which increments are refused.
-    fn skip_range_checks(&self, writes: &mut [PartitionWrite]) {
-        let cluster = &self.parts.cluster;
-        let Some(snapshot) = cluster.snapshot() else { return };
-        let supported = cluster.require(Feature::UncheckedAdd, &snapshot.value.members);
-        if supported.is_err_and(|lacking| !lacking.outdated.is_empty()) {
-            return;
-        }
+    fn skip_range_checks(writes: &mut [PartitionWrite]) {
         for row in writes.iter_mut().flat_map(|write| &mut write.changes) {
             if let ReplicaMutation::Versioned { write, .. } = &mut row.change
                 && let Change::Cells(cells) = &mut write.change

@@ -46,7 +46,7 @@ use transport::{ANY_CONTACT, Internode};
 use super::liveness::{Liveness, LivenessChange, Outcome};
 use crate::clock::Clock;
 use crate::cluster::{Cluster, Feature, Features, Phase, RefusalKind};
-use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Pool, Target};
+use crate::peer::{Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Target};
 
 /// The gossip key for a node's metadata version.
 const VERSION_KEY: &str = "version";
@@ -119,16 +119,15 @@ pub struct PeerAhead {
 /// Fails if chitchat's task ends. Without it, this node would never see a peer come up again.
 pub async fn run(
     options: GossipOptions,
-    pool: Arc<Pool>,
-    clock: Arc<dyn Clock>,
-    cluster: Arc<Cluster>,
+    peers: Peers,
     phase: Arc<ArcSwap<Phase>>,
     inbox: mpsc::Receiver<Heartbeat>,
     ahead: watch::Sender<Option<PeerAhead>>,
 ) -> anyhow::Result<()> {
-    let transport = Internode::new(Arc::clone(&pool), Arc::clone(&cluster), options.address, inbox);
+    let Peers { cluster, pool, clock } = peers.clone();
+    let transport = Internode::new(pool, Arc::clone(&cluster), options.address, inbox);
     let handle = start(&options, transport, &cluster).await?;
-    let watcher = Watcher { pool, clock, cluster, liveness: Liveness::default(), turn: 0, ahead };
+    let watcher = Watcher { peers, clock, cluster, liveness: Liveness::default(), turn: 0, ahead };
     supervise(&handle, follow(&handle, &options, watcher, &phase)).await
 }
 
@@ -187,16 +186,15 @@ async fn follow(
 }
 
 /// Starts chitchat with this release's features in the initial state. Peers must see the features
-/// first, because they assume that a live node without them runs the first release.
+/// first, because they assume that a live node without them runs an earlier release.
 async fn start(
     options: &GossipOptions,
     transport: impl Transport,
     cluster: &Arc<Cluster>,
 ) -> anyhow::Result<ChitchatHandle> {
-    let entries = Feature::ALL.map(Feature::gossip_entry);
-    let entries = entries.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let entries = Feature::gossip_entries().map(|(key, value)| (key.to_owned(), value.to_owned()));
     let filter = DigestFilter::new(transport, Arc::clone(cluster));
-    let handle = spawn_chitchat(chitchat_config(options), entries.into(), &filter).await?;
+    let handle = spawn_chitchat(chitchat_config(options), entries.collect(), &filter).await?;
     filter.attach(&handle);
     Ok(handle)
 }
@@ -286,7 +284,7 @@ struct ProbeResult {
 
 /// Derives the set of live nodes from chitchat's state and from probes.
 struct Watcher {
-    pool: Arc<Pool>,
+    peers: Peers,
     clock: Arc<dyn Clock>,
     cluster: Arc<Cluster>,
     liveness: Liveness,
@@ -363,11 +361,11 @@ impl Watcher {
         let asked = open.into_iter().filter_map(|host| {
             let target = Target { address: self.address_of(host)?, host: Some(host) };
             let helpers = self.helpers(host);
-            let (pool, clock) = (Arc::clone(&self.pool), Arc::clone(&self.clock));
-            let begun = clock.now();
+            let peers = self.peers.clone();
+            let begun = self.clock.now();
             let asked: BoxFuture<'static, ProbeResult> = Box::pin(async move {
-                let (outcome, relay) = ask(&pool, clock.as_ref(), host, target, helpers).await;
-                let took = clock.now().saturating_duration_since(begun);
+                let (outcome, relay) = ask(&peers, host, target, helpers).await;
+                let took = peers.clock.now().saturating_duration_since(begun);
                 ProbeResult { host, outcome, relay, took }
             });
             Some(asked)
@@ -422,25 +420,22 @@ impl Watcher {
 /// Probes a node directly and, if that fails, through `helpers`. Also returns the helper that has
 /// reached it.
 async fn ask(
-    pool: &Pool,
-    clock: &dyn Clock,
+    peers: &Peers,
     host: HostId,
     target: Target,
     helpers: Vec<Target>,
 ) -> (Outcome, Option<HostId>) {
     // Use the gossip connection, which this thread serves.
-    let call = |target, request, wait| {
-        pool.call(target, Class::Gossip, 0, request, Body::new(), clock.now() + wait)
-    };
-    let is_gone = match call(target, PeerRequest::Ping, PROBE_WAIT).await {
-        Ok(reply) if reply.answer == PeerAnswer::Pong => return (Outcome::Answers, None),
-        Err(CallError::NotSent { nobody_listens, .. }) => nobody_listens,
+    let [ping, probe] = [PeerRequest::Ping, PeerRequest::Probe { host }]
+        .map(|it| Call::<()>::postcard(it, &(), PeerAnswer::Pong).on(Class::Gossip).at_epoch(0));
+    let is_gone = match peers.call(target, &ping, PROBE_WAIT).await {
+        Ok(()) => return (Outcome::Answers, None),
+        Err(CallFailure::NoResponse(CallError::NotSent { nobody_listens, .. })) => nobody_listens,
         _ => false,
     };
-    let others = helpers.into_iter().map(|it| call(it, PeerRequest::Probe { host }, INDIRECT_WAIT));
-    let answers = join_all(others).await;
-    if let Some(reply) = answers.iter().flatten().find(|reply| reply.answer == PeerAnswer::Pong) {
-        return (Outcome::Answers, Some(reply.from.host));
+    let answers = join_all(helpers.iter().map(|it| peers.call(*it, &probe, INDIRECT_WAIT))).await;
+    if let Some(at) = answers.iter().position(Result::is_ok) {
+        return (Outcome::Answers, helpers[at].host);
     }
     (if is_gone { Outcome::Gone } else { Outcome::NoResponse }, None)
 }

@@ -34,8 +34,8 @@ use crate::faults::{Fault, Faults};
 use crate::front::Front;
 use crate::membership::gossip::Heartbeat;
 use crate::peer::{
-    Answers, Body, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Pool,
-    ReceivedRequest, Refusal, Target,
+    Answers, Body, Call, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Peers,
+    ReceivedRequest, Refusal, encode,
 };
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, WriteFailure};
@@ -45,14 +45,14 @@ use crate::store::engine::Engine;
 use crate::store::records::clock_bound::peer_bound;
 use crate::store::records::peer_epochs::peer_epoch;
 use crate::trace::{Component, Trace, Traces, encode_trace};
-use crate::upkeep::anti_entropy::{AntiEntropy, RepairRequestHeader};
+use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::shared_time;
 
 /// Executes requests from other nodes.
 pub(crate) struct PeerHandler {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) metadata_cache: Arc<MetadataCache>,
-    pub(crate) pool: Arc<Pool>,
+    pub(crate) peers: Peers,
     pub(crate) proposals: Arc<Proposals>,
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) serial: Arc<Serial>,
@@ -108,7 +108,7 @@ impl Handler for PeerHandler {
                 );
                 return HandlerStart::UnderWay;
             }
-            _ => self.read_now(from.host, &received),
+            _ => self.read_now(&received),
         };
         match read.map(response) {
             Some((answer, body)) => HandlerStart::Done(answer, body),
@@ -175,6 +175,7 @@ impl PeerHandler {
 
     async fn execute(&self, from: &Hello, received: ReceivedRequest) -> Outcome {
         let wait = Duration::from_millis(received.wait_ms.into());
+        let copied = |body: Bytes| with_body(PeerAnswer::Copied, body);
         match received.request {
             PeerRequest::Ping | PeerRequest::Gossip => Ok((PeerAnswer::Pong, self.shared_time())),
             PeerRequest::Metadata => self.metadata(None),
@@ -182,8 +183,8 @@ impl PeerHandler {
             PeerRequest::Register => self.vote(received.body, None).await,
             PeerRequest::RegisterDelta { base } => self.vote(received.body, Some(base)).await,
             PeerRequest::Propose => {
-                let outcome = self.proposals.propose_forwarded(&received.body, wait).await;
-                Ok((PeerAnswer::Proposed, Body::from_iter([outcome.ok_or(Refusal::Damaged)?])))
+                let outcome = self.proposals.propose_forwarded(&received.body, wait).await?;
+                Ok(with_body(PeerAnswer::Proposed, encode(&outcome)))
             }
             PeerRequest::HighestEpoch { store } => {
                 let epoch = peer_epoch(self.engine.as_ref(), store);
@@ -201,9 +202,9 @@ impl PeerHandler {
             | PeerRequest::SeekRange { .. }
             | PeerRequest::ReadSlices { .. }
             | PeerRequest::EvaluateRange { .. }
-            | PeerRequest::ReadSelected(_) => self.read_small(from.host, &received).await,
+            | PeerRequest::ReadSelected(_) => self.read_small(&received).await,
             PeerRequest::ReadLarge { bytes_max, ref known, ref read } => {
-                self.read_large(from.host, &received, bytes_max, known, read).await
+                self.read_large(&received, bytes_max, known, read).await
             }
             PeerRequest::Apply { created_us, missed, as_stand_in } => {
                 let (body, cause) = (received.body, Cause::Write);
@@ -217,21 +218,15 @@ impl PeerHandler {
             }
             PeerRequest::ReadChanges => self.read_changes(&received.body, wait).await,
             PeerRequest::InheritChanges => self.inherit_changes(&received.body).await,
-            PeerRequest::RepairRows { created_us } => {
-                self.repair_rows(received.body, created_us).await
-            }
             PeerRequest::AnnounceDelete => self.announce_delete(&received.body).await,
             PeerRequest::Search => self.search(&received.body, wait).await,
             PeerRequest::Probe { host } => self.probe(host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
-            PeerRequest::Exchange { table, table_epoch, is_fenced, created_us } => {
-                let table_epoch = TableEpoch { table, epoch: table_epoch };
-                let asked =
-                    RepairRequestHeader { from: from.host, table_epoch, is_fenced, created_us };
-                let answer = self.anti_entropy.answer_legacy(asked, &received.body);
-                answer.await.map(exchanged)
-            }
-            PeerRequest::CompareTables { .. } => Err(Refusal::NotReady),
+            // 0.1.4 sends these while it has only a part of this node's gossip, and tries again.
+            PeerRequest::Exchange { .. }
+            | PeerRequest::Holding { .. }
+            | PeerRequest::RepairRows { .. }
+            | PeerRequest::CompareTables { .. } => Err(Refusal::NotReady),
             PeerRequest::Compare { created_us } => {
                 self.anti_entropy.answer(from.host, created_us, &received.body).await.map(exchanged)
             }
@@ -240,10 +235,6 @@ impl PeerHandler {
             PeerRequest::CoveredRows => self.covered_rows(&received.body),
             PeerRequest::HasHints { table, table_epoch, partition } => {
                 self.has_hints(TableEpoch { table, epoch: table_epoch }, partition)
-            }
-            PeerRequest::Holding { table, table_epoch, partition } => {
-                let table_epoch = TableEpoch { table, epoch: table_epoch };
-                self.holding(table_epoch, partition, received.body).await
             }
             PeerRequest::Purge { created_us } => self.purge(received.body, created_us).await,
             PeerRequest::DropExpired { expired_us } => {
@@ -254,23 +245,26 @@ impl PeerHandler {
             }
             PeerRequest::Recall => {
                 let recalls = self.anti_entropy.recall(from.host, received.body).await?;
-                Ok((PeerAnswer::Recall, Body::from_iter([Bytes::from(recalls)])))
+                Ok(with_body(PeerAnswer::Recall, recalls))
             }
             PeerRequest::KeepBatch { id } => self.keep_batch(id, received.body).await,
             PeerRequest::ForgetBatch { id, is_withdrawn } => {
                 self.forget_batch(id, is_withdrawn).await
             }
             PeerRequest::Trace { session } => Ok((PeerAnswer::Trace, self.trace_of(session))),
-            PeerRequest::Security => Ok((PeerAnswer::Security, self.security_report())),
+            PeerRequest::Security => {
+                let report = Security::report(self.security.as_deref(), &self.clients);
+                Ok(with_body(PeerAnswer::Security, encode(&report)))
+            }
             PeerRequest::Report { name } => {
                 Ok((PeerAnswer::Report, self.reports.serve(&name, received.body).await))
             }
             PeerRequest::Conditional => self.conditional(from.host, &received.body, wait).await,
             PeerRequest::Paxos => Ok((PeerAnswer::Paxos, self.serial.serve(&received.body).await?)),
             PeerRequest::PaxosGroups => Ok((PeerAnswer::Paxos, self.serial.serve_groups().await?)),
-            PeerRequest::BackupStep => copied(self.backups.step_for(&received.body).await),
-            PeerRequest::BackupFiles => copied(self.backups.files_for(&received.body).await),
-            PeerRequest::Copy => copied(self.backups.copy_for(&received.body).await),
+            PeerRequest::BackupStep => self.backups.step_for(&received.body).await.map(copied),
+            PeerRequest::BackupFiles => self.backups.files_for(&received.body).await.map(copied),
+            PeerRequest::Copy => self.backups.copy_for(&received.body).await.map(copied),
         }
     }
 
@@ -278,12 +272,6 @@ impl PeerHandler {
     fn trace_of(&self, session: Uuid) -> Body {
         let kept = self.traces.find(session, self.clock.now());
         Body::from_iter(kept.map(|session| encode_trace(&session.show())))
-    }
-
-    fn security_report(&self) -> Body {
-        let report = Security::report(self.security.as_deref(), &self.clients);
-        let report = postcard::to_stdvec(&report).expect("serializing to memory cannot fail");
-        Body::from_iter([Bytes::from(report)])
     }
 
     fn shared_time(&self) -> Body {
@@ -294,12 +282,9 @@ impl PeerHandler {
     async fn probe(&self, host: HostId, wait: Duration) -> Outcome {
         let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
         let member = snapshot.member(host).ok_or(Refusal::NotReady)?;
-        let target = Target { address: member.internode, host: Some(host) };
         // Leave a quarter of the sender's timeout for the response.
-        let deadline = self.clock.now() + wait / 4 * 3;
-        let (class, body) = (Class::Control, Body::new());
-        let asked = self.pool.call(target, class, 0, PeerRequest::Ping, body, deadline).await;
-        let answers = asked.is_ok_and(|reply| reply.answer == PeerAnswer::Pong);
+        let answers =
+            self.peers.call(member, &Call::ping().at_epoch(0), wait / 4 * 3).await.is_ok();
         Ok((if answers { PeerAnswer::Pong } else { PeerAnswer::NoResponse }, Body::new()))
     }
 }
@@ -421,10 +406,9 @@ fn refusal(failure: &WriteFailure) -> Refusal {
 }
 
 fn exchanged((is_fenced, reply): (bool, Vec<u8>)) -> (PeerAnswer, Body) {
-    (PeerAnswer::Exchanged { is_fenced }, Body::from_iter([Bytes::from(reply)]))
+    with_body(PeerAnswer::Exchanged { is_fenced }, reply)
 }
 
-/// Wraps the response to a step of a backup. It is `None` if the request was unreadable.
-fn copied(response: Option<Bytes>) -> Outcome {
-    Ok((PeerAnswer::Copied, Body::from_iter([response.ok_or(Refusal::Damaged)?])))
+fn with_body(answer: PeerAnswer, body: impl Into<Bytes>) -> (PeerAnswer, Body) {
+    (answer, Body::from_iter([body.into()]))
 }

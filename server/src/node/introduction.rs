@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::auth::Security;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, RefusalKind, Skews};
+use crate::network::Network;
 use crate::peer::{Class, Handshake, Hello, PROTOCOL};
 use crate::store::commit::CommitHandle;
 
@@ -16,6 +17,7 @@ pub(crate) struct NodeHandshake {
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) commits: CommitHandle,
     pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) network: Arc<dyn Network>,
     pub(crate) cluster_name: String,
     pub(crate) internode: SocketAddr,
     pub(crate) skew_warn: Duration,
@@ -61,6 +63,17 @@ impl Handshake for NodeHandshake {
 
     fn security(&self) -> Option<&Arc<Security>> {
         self.security.as_ref()
+    }
+
+    fn network(&self) -> Option<&dyn Network> {
+        Some(self.network.as_ref())
+    }
+
+    fn checked_release(&self, peer: SocketAddr, refusal: Option<&str>) {
+        match refusal {
+            Some(why) => self.note_refusal(peer, RefusalKind::Outdated, why),
+            None => self.cluster.refusals().clear(peer, RefusalKind::Outdated),
+        }
     }
 
     fn refused(&self, peer: SocketAddr, why: &str) {

@@ -17,7 +17,7 @@ use super::environment::{Environment, Threads};
 use super::handler::PeerHandler;
 use super::introduction::NodeHandshake;
 use crate::admin::{AdminState, AllowedHosts, Views};
-use crate::backup::{BackupParts, Backups, Restore, RestoreParts};
+use crate::backup::{BackupServiceParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::{Cluster, Phase, Skews};
 use crate::config::{ByteSize, Config, Machine, MemorySizes};
@@ -30,18 +30,17 @@ use crate::membership::gossip::Heartbeat;
 use crate::membership::{FormationSettings, MemberAddress, Membership};
 use crate::memory::{LARGE_BYTES, Memory};
 use crate::network::Network;
-use crate::peer::{Pool, PoolOptions};
+use crate::peer::{Peers, Pool, PoolOptions};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::replica::{DigestOptions, Digests, Fence, Replica, StandInQuota};
 use crate::reports::Reports;
 use crate::serial::{Serial, SerialLimits};
 use crate::store::OpenStore;
-use crate::store::cache::row_cache::RowCache;
 use crate::store::commit::{CommitHandle, CommitLoop, QueueLimits, queue};
 use crate::store::engine::Engine;
 use crate::store::records::clock_bound;
 use crate::trace::{TraceLimits, Traces};
-use crate::upkeep::anti_entropy::{AntiEntropy, AntiEntropyOptions, AntiEntropyParts};
+use crate::upkeep::anti_entropy::{AntiEntropy, AntiEntropyOptions, AntiEntropyParts, Streaming};
 use crate::upkeep::handoff::{HandOff, HandOffProgress};
 use crate::upkeep::index::IndexWorker;
 use crate::upkeep::moves::{DepartureState, MoveProgress, Moves, PastReports};
@@ -75,7 +74,7 @@ pub(super) struct NodeParts {
     pub(super) cluster: Arc<Cluster>,
     pub(super) auth: AuthParts,
     pub(super) introduction: Arc<NodeHandshake>,
-    pub(super) pool: Arc<Pool>,
+    pub(super) peers: Peers,
     pub(super) metadata_cache: Arc<MetadataCache>,
     pub(super) replica: Arc<Replica>,
     pub(super) coordinator: Arc<Coordinator>,
@@ -102,7 +101,8 @@ impl NodeParts {
         let cluster = view_of_cluster(&config, &opened);
         let auth = AuthParts::new(&config, &cluster, &environment);
         let Environment { clock, random, network, threads, .. } = environment;
-        let engine = cached(&config, &mut opened);
+        opened.add_cache(cache_bytes(&config) / ROW_CACHE_DIVISOR, config.faults());
+        let engine = Arc::clone(&opened.engine);
         let start = clock_bound::boot(engine.as_ref(), clock.wall_us(), LEASE_US)?;
         let write_clock = Arc::new(HybridClock::new(clock.clone(), start.floor_us, start.bound_us));
         let (memory, limits) = memory_limits(&config, &threads);
@@ -113,9 +113,10 @@ impl NodeParts {
         }
         let (commits, commit_loop) = queue(opened, limits, faults)?;
         commits.logs().follow(Arc::clone(&cluster), Arc::clone(&clock));
-        let introduction = introduction(&config, &cluster, &commits, &clock, &auth);
+        let introduction = introduction(&config, &cluster, &commits, &clock, &network, &auth);
         let pool = Pool::new(introduction.clone(), pool_options(&config, &clock, network));
         let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
+        let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
         let metadata_cache = Arc::new(MetadataCache::new(
             Arc::clone(&cluster),
             commits.clone(),
@@ -149,9 +150,9 @@ impl NodeParts {
         let anti_entropy = Arc::new(AntiEntropy::new(AntiEntropyParts {
             cluster: Arc::clone(&cluster),
             metadata_cache: Arc::clone(&metadata_cache),
-            pool: Arc::clone(&pool),
+            peers: peers.clone(),
             replica: Arc::clone(&replica),
-            digests: digests(&config, &engine, &commits, &pool, &clock),
+            digests: digests(&config, &engine, &commits, &clock),
             fence,
             serial: Some(Arc::clone(&serial)),
             scrub: scrub(&engine, &clock, &threads),
@@ -160,19 +161,17 @@ impl NodeParts {
             options: exchanges(&config),
         }));
         let (proposals, queued) = Proposals::new(
-            Arc::clone(&cluster),
+            peers.clone(),
             Arc::clone(&metadata_cache),
             commits.clone(),
-            Arc::clone(&pool),
-            Arc::clone(&clock),
             random.clone(),
             seeds(&config)?,
         );
         let votes_blank = |_: &_| faults.on(Fault::LetBlankSeedVote);
         let voter = commits.store_identity().retired().filter(votes_blank);
         let parts = Self {
-            reclaimer: reclaimer(&config, &coordinator),
-            reports: Arc::new(Reports::new(cluster.clone(), pool.clone(), clock.clone())),
+            reclaimer: reclaimer(&config, &coordinator, peers.clone()),
+            reports: Arc::new(Reports::new(peers.clone())),
             clock,
             write_clock,
             announced_bound_us: start.announced_us,
@@ -183,7 +182,7 @@ impl NodeParts {
             cluster,
             auth,
             introduction,
-            pool,
+            peers,
             metadata_cache,
             replica,
             coordinator,
@@ -272,7 +271,7 @@ impl NodeParts {
         Arc::new(PeerHandler {
             cluster: Arc::clone(&self.cluster),
             metadata_cache: Arc::clone(&self.metadata_cache),
-            pool: Arc::clone(&self.pool),
+            peers: self.peers.clone(),
             proposals: Arc::clone(&self.proposals),
             coordinator: Arc::clone(&self.coordinator),
             serial: Arc::clone(&self.serial),
@@ -301,12 +300,10 @@ impl NodeParts {
     /// Creates backups of this node's store, and requests them from other nodes.
     pub(super) fn backups(&self) -> Arc<Backups> {
         let data_dir = &self.config.node.data_dir;
-        Arc::new(Backups::new(BackupParts {
-            cluster: Arc::clone(&self.cluster),
+        Arc::new(Backups::new(BackupServiceParts {
             metadata_cache: Arc::clone(&self.metadata_cache),
-            pool: Arc::clone(&self.pool),
+            peers: self.peers.clone(),
             replica: Arc::clone(&self.replica),
-            clock: Arc::clone(&self.clock),
             random: self.random.clone(),
             gc_age: self.config.gc.age,
             data_dir: std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.clone()),
@@ -328,7 +325,7 @@ impl NodeParts {
     pub(super) fn handoff(&self) -> HandOff {
         HandOff {
             cluster: Arc::clone(&self.cluster),
-            pool: Arc::clone(&self.pool),
+            peers: self.peers.clone(),
             replica: Arc::clone(&self.replica),
             clock: Arc::clone(&self.clock),
             rate: self.config.hints.rate.bytes(),
@@ -371,7 +368,7 @@ impl NodeParts {
         Moves {
             cluster: Arc::clone(&self.cluster),
             proposals: Arc::clone(&self.proposals),
-            anti_entropy: Arc::clone(&self.anti_entropy),
+            streaming: Streaming::new(Arc::clone(&self.anti_entropy)),
             serial: Arc::clone(&self.serial),
             replica: Arc::clone(&self.replica),
             clock: Arc::clone(&self.clock),
@@ -381,7 +378,7 @@ impl NodeParts {
             clients: front.clone(),
             gone: Arc::clone(&self.gone),
             removing: Mutex::default(),
-            pool: Arc::clone(&self.pool),
+            peers: self.peers.clone(),
             handed_logs: Mutex::default(),
             faults: self.config.faults(),
             past_reports: PastReports::default(),
@@ -408,7 +405,7 @@ impl NodeParts {
             engine: Arc::clone(&self.engine),
             fence: Arc::clone(self.anti_entropy.fence()),
             announced_bound_us: self.announced_bound_us,
-            pool: Arc::clone(&self.pool),
+            peers: self.peers.clone(),
             clock: Arc::clone(&self.clock),
             random: self.random.clone(),
             terms: FormationSettings {
@@ -438,7 +435,6 @@ impl NodeParts {
             commits: self.commits.clone(),
             proposals: Arc::clone(&self.proposals),
             replica: Arc::clone(&self.replica),
-            peers: Arc::clone(self.pool.counters()),
             latencies: Arc::clone(&self.coordinator.latencies),
             engine: Arc::clone(&self.engine),
             skews: self.introduction.skews.clone(),
@@ -458,7 +454,7 @@ impl NodeParts {
             clients: Arc::clone(&self.auth.clients),
             audit: Arc::clone(&self.auth.audit),
             has_open_metrics: self.config.admin.open_metrics,
-            pool: Arc::clone(&self.pool),
+            peers: self.peers.clone(),
             reports: Arc::clone(&self.reports),
             random: self.random.clone(),
         }
@@ -479,14 +475,6 @@ fn memory_sizes(config: &Config, threads: &Threads) -> MemorySizes {
 /// What the row cache and the partition cache leave of the store's cache.
 pub(super) fn block_cache_bytes(bytes: usize) -> usize {
     bytes - bytes / ROW_CACHE_DIVISOR - bytes / PARTITION_CACHE_DIVISOR
-}
-
-/// Wraps the storage engine in a row cache.
-fn cached(config: &Config, opened: &mut OpenStore) -> Arc<dyn Engine> {
-    let bytes_max = cache_bytes(config) / ROW_CACHE_DIVISOR;
-    let cache = RowCache::before(Arc::clone(&opened.engine), bytes_max, config.faults());
-    opened.engine = Arc::new(cache);
-    Arc::clone(&opened.engine)
 }
 
 fn replica(
@@ -518,13 +506,11 @@ fn digests(
     config: &Config,
     engine: &Arc<dyn Engine>,
     commits: &CommitHandle,
-    pool: &Pool,
     clock: &Arc<dyn Clock>,
 ) -> Arc<Digests> {
     let options = DigestOptions {
         trusted_for: config.repair.scrub_interval,
         host: commits.store_identity().host,
-        row_bytes_max: pool.row_bytes_max(),
     };
     let marks = Arc::clone(commits.marks());
     Arc::new(Digests::new(Arc::clone(engine), marks, Arc::clone(clock), options))
@@ -535,12 +521,14 @@ fn introduction(
     cluster: &Arc<Cluster>,
     commits: &CommitHandle,
     clock: &Arc<dyn Clock>,
+    network: &Arc<dyn Network>,
     auth: &AuthParts,
 ) -> Arc<NodeHandshake> {
     Arc::new(NodeHandshake {
         cluster: Arc::clone(cluster),
         commits: commits.clone(),
         clock: Arc::clone(clock),
+        network: Arc::clone(network),
         cluster_name: config.cluster.name.clone(),
         internode: advertised(config, config.internode.port),
         skew_warn: config.clock.skew_warn,
@@ -573,10 +561,10 @@ fn exchanges(config: &Config) -> AntiEntropyOptions {
     }
 }
 
-fn reclaimer(config: &Config, coordinator: &Coordinator) -> Arc<Reclaimer> {
+fn reclaimer(config: &Config, coordinator: &Coordinator, peers: Peers) -> Arc<Reclaimer> {
     Arc::new(Reclaimer::new(ReclaimerParts {
         cluster: Arc::clone(&coordinator.cluster),
-        pool: Arc::clone(&coordinator.pool),
+        peers,
         replica: Arc::clone(&coordinator.replica),
         clock: Arc::clone(&coordinator.clock),
         random: coordinator.random.clone(),
@@ -608,6 +596,7 @@ fn memory_limits(config: &Config, threads: &Threads) -> (Arc<Memory>, QueueLimit
         queue_max: config.store.queue_max as usize,
         queue_bytes_max: sizes.coordinator,
         large_bytes,
+        delay: config.commit_delay(),
         ..QueueLimits::default()
     };
     (Arc::new(Memory::new(&sizes, large_bytes)), queue)

@@ -76,13 +76,17 @@ pub async fn run(
     leave: impl Future<Output = ()>,
 ) -> anyhow::Result<Ended> {
     let mut environment = Environment::system(config.listen.address, upkeep, heavy);
+    #[cfg(feature = "faults")]
+    if let Some(file) = config.testing.clock_file.clone() {
+        environment.clock = Arc::new(crate::clock::SkippingClock::new(file));
+    }
     environment.credentials = credentials(&config, &environment.clock)?;
     let files = Files::take(&mut config);
     let sizes = size_store(&mut config);
     let Some(opened) = open(&config, sizes, files, environment.random.clone()).await? else {
         return Ok(restart());
     };
-    let damage = opened.engine.watch_damage();
+    let damage = opened.engine.maintenance().watch_damage();
     let ended = serve(config, version, opened, environment, stop, leave).await;
     // Damage may be detected before `serve` watches for it. It is the cause of any later error.
     match ended {
@@ -155,7 +159,7 @@ async fn serve(
     }
     let deadline = parts.clock.now() + DRAIN_MAX;
     front.drain(DRAIN_MAX).await;
-    parts.pool.flush(deadline.min(parts.clock.now() + FLUSH_MAX)).await;
+    parts.peers.pool.flush(deadline.min(parts.clock.now() + FLUSH_MAX)).await;
     jobs.stop().await;
     let stop_store = async {
         parts.coordinator.save_batch_actors().await;
@@ -182,7 +186,7 @@ impl Clients for Front {
 
 /// Waits until the store is found damaged.
 async fn damaged(engine: &dyn Engine) -> String {
-    let mut damage = engine.watch_damage();
+    let mut damage = engine.maintenance().watch_damage();
     let found = damage.wait_for(Option::is_some).await.map(|reason| reason.clone());
     match found {
         Ok(reason) => reason.unwrap_or_default(),
@@ -265,7 +269,7 @@ impl NodeParts {
         let local: Arc<dyn Handshake> = self.introduction.clone();
         let backups = self.backups();
         let handler = self.handler(heartbeats, &backups, front);
-        let counters = Arc::clone(self.pool.counters());
+        let counters = Arc::clone(self.peers.pool.counters());
         let bulk = self.threads.upkeep();
         let pending_max = (self.config.cql.pending_max / 2).min(PENDING_MAX);
         let pending = |port| PendingConnections::up_to(pending_max, port, self.auth.audit.clone());
@@ -329,9 +333,8 @@ impl NodeParts {
             jobs.start("observer", admin::observe(admin.clone(), address));
             jobs.start("admin port", admin::serve(port, admin, console, pending("admin")));
         }
-        let (time, cluster) = (Arc::clone(&front.time), Arc::clone(&self.cluster));
-        let (pool, clock) = (Arc::clone(&self.pool), Arc::clone(&self.clock));
-        jobs.start("shared time", upkeep::shared_time::keep(time, cluster, pool, clock));
+        let time = Arc::clone(&front.time);
+        jobs.start("shared time", upkeep::shared_time::keep(self.peers.clone(), time));
         jobs.start("request statistics", Arc::clone(front).keep_samples());
         let front = Arc::clone(front);
         let (cluster, clock) = (Arc::clone(&self.cluster), Arc::clone(&self.clock));
@@ -364,13 +367,7 @@ impl NodeParts {
             interval: self.config.gossip.interval,
             phi: self.config.gossip.phi,
         };
-        let (pool, clock, cluster, phase) = (
-            Arc::clone(&self.pool),
-            Arc::clone(&self.clock),
-            Arc::clone(&self.cluster),
-            Arc::clone(&self.phase),
-        );
-        let gossiping = gossip::run(options, pool, clock, cluster, phase, inbox, ahead);
+        let gossiping = gossip::run(options, self.peers.clone(), self.phase.clone(), inbox, ahead);
         match self.threads {
             Threads::Own { .. } => {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -31,11 +31,16 @@ pub enum Class {
     Gossip,
     /// Background work between replicas: repair, streaming and purging.
     Upkeep,
-    /// Reads and writes of large rows and pages. Needs `Feature::LargeRows`.
+    /// Reads and writes of large rows and pages.
     LargeRows,
 }
 
 impl Class {
+    /// The connection for a client's read or write.
+    pub fn of_rows(is_large: bool) -> Self {
+        if is_large { Self::LargeRows } else { Self::Rows }
+    }
+
     /// Whether the connection carries the reads and writes of clients.
     pub(super) fn is_for_clients(self) -> bool {
         matches!(self, Self::Rows | Self::LargeRows)
@@ -96,14 +101,14 @@ pub enum PeerRequest {
     /// A heartbeat, which has no response. Body: the gossip message.
     Gossip,
     /// Forwards a write to one CQL partition to a replica, which coordinates it. Body: a
-    /// [`RowList`] of keys and their changes.
+    /// `RowList` of keys and their changes.
     Write {
         /// The client's consistency level.
         level: Consistency,
         /// Whether all replicas are down and the receiver is their first stand-in.
         as_stand_in: bool,
     },
-    /// Atomically merges rows of one CQL partition. Body: a [`RowList`]. A row of a last-write-wins
+    /// Atomically merges rows of one CQL partition. Body: a `RowList`. A row of a last-write-wins
     /// table may contain only the new cells.
     Apply {
         /// When the sender read or created the rows, by its wall clock, in microseconds.
@@ -128,13 +133,13 @@ pub enum PeerRequest {
         /// The member that does not respond to the sender.
         host: HostId,
     },
-    /// Stores hints for rows that the receiver already has. Body: the rows' keys, as a [`RowList`]
+    /// Stores hints for rows that the receiver already has. Body: the rows' keys, as a `RowList`
     /// with empty values.
     Hint {
         /// The replicas that have missed the rows.
         missed: Vec<HostId>,
     },
-    /// An anti-entropy request of an earlier release, or to one. Body: the request.
+    /// Retired: the anti-entropy request of releases before 0.1.4. Retired requests are refused.
     Exchange {
         /// The table id.
         table: u32,
@@ -154,7 +159,7 @@ pub enum PeerRequest {
         /// The number of the ring partition.
         partition: u16,
     },
-    /// An earlier release asks which of a set of rows the node holds. Body: the rows' digests.
+    /// Retired in favor of [`PeerRequest::HoldingRows`].
     Holding {
         /// The table id.
         table: u32,
@@ -163,17 +168,16 @@ pub enum PeerRequest {
         /// The number of the ring partition.
         partition: u16,
     },
-    /// Purges the rows whose local digests match. Body: a [`RowList`] of keys and digests.
+    /// Purges the rows whose local digests match. Body: a `RowList` of keys and digests.
     Purge {
         /// When all replicas confirmed the rows, by the sender's wall clock, in microseconds.
         created_us: i64,
     },
     /// Asks whether rows that the sender recovered from a damaged store have been purged. Body: a
-    /// [`RowList`] of keys and their latest write times, in microseconds since the Unix epoch, big
+    /// `RowList` of keys and their latest write times, in microseconds since the Unix epoch, big
     /// endian.
     Recall,
-    /// Merges rows of one table and repairs unreadable local rows. The rows are committed in
-    /// pieces, not atomically. Body: a [`RowList`].
+    /// Retired, like [`PeerRequest::Exchange`].
     RepairRows {
         /// When the sender read the rows, by its wall clock, in microseconds.
         created_us: i64,
@@ -200,14 +204,14 @@ pub enum PeerRequest {
     },
     /// Executes one step of a backup. Body: the step.
     BackupStep,
-    /// Drops expired values. Body: the rows' keys, as a [`RowList`] with empty values.
+    /// Drops expired values. Body: the rows' keys, as a `RowList` with empty values.
     DropExpired {
         /// The values that have expired at this time are dropped. It is in microseconds, and is
         /// refused if the receiver's wall clock has not reached it.
         expired_us: i64,
     },
-    /// Purges null cells from live rows. Body: a [`RowList`] of keys and rows with those cells. With
-    /// `Feature::Journal`, it may also list range tombstones.
+    /// Purges null cells from live rows. Body: a `RowList` of keys and rows with those cells.
+    /// It may also list range tombstones.
     PurgeCells {
         /// When all replicas confirmed the cells, by the sender's wall clock, in microseconds.
         created_us: i64,
@@ -231,7 +235,7 @@ pub enum PeerRequest {
         /// Whether the response may be [`PeerAnswer::AbridgedRows`].
         may_abridge: bool,
     },
-    /// An earlier release compares all tables at once. It is refused, and then compares each table.
+    /// Retired, like [`PeerRequest::Exchange`].
     CompareTables {
         /// Whether the sender is fenced.
         is_fenced: bool,
@@ -241,45 +245,43 @@ pub enum PeerRequest {
     /// Lists, deletes or reads the files of backups. Body: the order. The response is
     /// [`PeerAnswer::Copied`].
     BackupFiles,
-    /// Asks for the node's secrets and anonymous clients. Needs `Feature::Security`.
+    /// Asks for the node's secrets and anonymous clients.
     Security,
-    /// Asks for a report, for a cluster-wide view. Needs `Feature::Reports`. Body: the query.
+    /// Asks for a report, for a cluster-wide view. Body: the query.
     Report {
         /// The kind of report.
         name: String,
     },
-    /// Forwards a conditional statement, or a SERIAL read, to the proposer of its key. Needs
-    /// `Feature::Conditions`, like the next two. Body: the statement.
+    /// Forwards a conditional statement, or a SERIAL read, to the proposer of its key.
+    /// Body: the statement.
     Conditional,
     /// A request of a proposer to an acceptor. Body: the request.
     Paxos,
     /// Lists the ring partitions of each table in which the node has voted.
     PaxosGroups,
-    /// Searches a secondary index. Like the next one, it is sent only if an index exists, which
-    /// needs `Feature::Indexes`. Body: the search.
+    /// Searches a secondary index. Body: the search.
     Search,
-    /// Like [`PeerRequest::ReadRange`], for several ranges. Body: a [`RowList`] with the start and
+    /// Like [`PeerRequest::ReadRange`], for several ranges. Body: a `RowList` with the start and
     /// the end of each. The end is empty if the range contains only its start.
     ReadSelected(RangeRequest),
-    /// An anti-entropy request, see [`repair::compare`]. Needs `Feature::Journal`, like the next
-    /// three. Body: its header and the request. The response is [`PeerAnswer::Exchanged`].
+    /// An anti-entropy request, see [`repair::compare`]. Body: its header and the request.
+    /// The response is [`PeerAnswer::Exchanged`].
     Compare {
         /// When the request was sent, by the sender's wall clock, in microseconds.
         created_us: i64,
     },
     /// Asks which rows the node holds with the given digests, and finds dead by its own clock.
-    /// Body: a [`RowList`] of keys and digests.
+    /// Body: a `RowList` of keys and digests.
     HoldingRows,
     /// Asks for the rows that have data which range tombstones cover. Body: ascending spans, each
     /// with the timestamp of its deletion.
     CoveredRows,
-    /// Merges rows of one table that are in key order. Body: a [`RowList`].
+    /// Merges rows of one table that are in key order. Body: a `RowList`.
     LoadRows {
         /// When the sender read the rows, by its wall clock, in microseconds.
         created_us: i64,
     },
-    /// A read of a row or a page for which the sender has reserved memory. Needs
-    /// `Feature::LargeRows`. Body: that of the read.
+    /// A read of a row or a page for which the sender has reserved memory. Body: that of the read.
     ReadLarge {
         /// The read is refused with [`Refusal::OverLimit`] if it needs more.
         bytes_max: u64,
@@ -288,11 +290,11 @@ pub enum PeerRequest {
         /// The encoded request.
         read: Bytes,
     },
-    /// Announces a range delete in a merge table. Needs `Feature::ClientOrder`. Body: a
+    /// Announces a range delete in a merge table. Body: a
     /// [`RangeDelete`](crate::replica::RangeDelete). The response is [`PeerAnswer::Applied`].
     AnnounceDelete,
     /// Like [`PeerRequest::Apply`], for repairs, restores and purges. Like the next two, it is
-    /// sent only if a change log exists, which needs `Feature::ChangeLogs`.
+    /// sent only if a change log exists.
     ApplyOther {
         /// When the sender read the rows, by its wall clock, in microseconds.
         created_us: i64,
@@ -308,7 +310,7 @@ pub enum PeerRequest {
     /// Hands change log entries over. Body: [`HandedEntries`](crate::replica::HandedEntries). The
     /// response is [`PeerAnswer::Applied`].
     InheritChanges,
-    /// Reads a page and evaluates a part of a statement on it. Needs `Feature::Pushdown`. Body: a
+    /// Reads a page and evaluates a part of a statement on it. Body: a
     /// [`Pushdown`](schema::Pushdown), and the body of [`PeerRequest::ReadRange`]. The response is
     /// [`PeerAnswer::EvaluatedRows`], or the page if the receiver cannot evaluate it.
     EvaluateRange {
@@ -377,7 +379,7 @@ pub enum PeerAnswer {
     Applied,
     /// Body: the row, or nothing if it does not exist.
     Row,
-    /// Body: a [`RowList`] with the range tombstones of the page's CQL partitions, then its rows.
+    /// Body: a `RowList` with the range tombstones of the page's CQL partitions, then its rows.
     Rows {
         /// How many leading entries are range tombstones, each keyed by its partition prefix.
         heads: u32,
@@ -409,7 +411,7 @@ pub enum PeerAnswer {
     Copied,
     /// Body: the body of the usual response, compressed against the base that the request named.
     Delta,
-    /// A page without its range tombstones, which are many. Body: a [`RowList`] of its rows, to
+    /// A page without its range tombstones, which are many. Body: a `RowList` of its rows, to
     /// which the tombstones have been applied.
     AbridgedRows {
         /// Whether more rows may follow.
@@ -477,7 +479,6 @@ pub enum Refusal {
     #[error("the response of {bytes} bytes is too large to send")]
     TooLarge { bytes: u64 },
     /// A read exceeds the limit of [`PeerRequest::ReadLarge`], or is large and was not sent as that.
-    /// Needs `Feature::LargeRows`.
     #[error("the read needs at least {bytes} bytes")]
     OverLimit { bytes: u64 },
 }

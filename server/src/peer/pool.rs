@@ -10,6 +10,7 @@ use arc_swap::ArcSwap;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use ring::HostId;
+use schema::Member;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -34,6 +35,14 @@ pub trait Handshake: Send + Sync + 'static {
     fn security(&self) -> Option<&Arc<Security>> {
         None
     }
+
+    /// The network on which to probe a peer that does not name its release.
+    fn network(&self) -> Option<&dyn Network> {
+        None
+    }
+
+    /// Called once a peer's release is known, with the reason if it is refused.
+    fn checked_release(&self, _peer: SocketAddr, _refusal: Option<&str>) {}
 
     /// Called after this node has refused the handshake of the node at an address.
     fn refused(&self, _peer: SocketAddr, _why: &str) {}
@@ -69,6 +78,12 @@ pub struct Target {
     pub address: SocketAddr,
     /// The host id that the peer must have, or `None` if the caller does not know it yet.
     pub host: Option<HostId>,
+}
+
+impl From<&Member> for Target {
+    fn from(member: &Member) -> Self {
+        Self { address: member.internode, host: Some(member.host) }
+    }
 }
 
 /// Connections to all peers.

@@ -19,7 +19,7 @@ use ring::register::{RegisterValue, Version};
 use schema::EncodedMetadata;
 use tokio::time::Instant;
 
-use crate::cluster::{Cluster, Feature};
+use crate::cluster::Cluster;
 use crate::peer::{
     Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Refusal, Target,
 };
@@ -140,7 +140,7 @@ impl Deltas {
         self.remember(value);
     }
 
-    /// Sends a request, compressed if the peer supports that and has the base. Returns the
+    /// Sends a request, compressed if the peer has the base. Returns the
     /// uncompressed body of the response, or `None` if the peer refused.
     pub(super) async fn call(
         &self,
@@ -153,7 +153,7 @@ impl Deltas {
             MetadataRequest::Fetch => (PeerRequest::Metadata, PeerAnswer::Metadata),
             MetadataRequest::Vote => (PeerRequest::Register, PeerAnswer::Register),
         };
-        if let Some((base, request, delta)) = self.delta_request(to, kind, &body) {
+        if let Some((base, request, delta)) = self.delta_request(kind, &body) {
             let reply = self.send(to, request, delta, deadline).await?;
             match reply.answer {
                 PeerAnswer::Delta => return Ok(base.expand(&reply.body)),
@@ -183,14 +183,9 @@ impl Deltas {
 
     fn delta_request(
         &self,
-        to: Target,
         kind: MetadataRequest,
         body: &[u8],
     ) -> Option<(DeltaBase, PeerRequest, Bytes)> {
-        let snapshot = self.cluster.snapshot()?;
-        let mut members = snapshot.value.members.iter();
-        let host = to.host.or_else(|| Some(members.find(|it| it.internode == to.address)?.host))?;
-        self.cluster.supports(host, Feature::MetadataDelta).filter(|supports| *supports)?;
         let base = self.installed()?;
         let (request, delta) = match kind {
             MetadataRequest::Fetch => {

@@ -90,8 +90,14 @@ impl MetadataCache {
         clock: Arc<dyn Clock>,
     ) -> Self {
         let deltas = Deltas::new(Arc::clone(&cluster), pool);
-        let (fetch_timeouts, fetching) = Default::default();
-        Self { cluster, commits, deltas, clock, fetch_timeouts, fetching }
+        Self {
+            cluster,
+            commits,
+            deltas,
+            clock,
+            fetch_timeouts: AtomicU32::default(),
+            fetching: Mutex::default(),
+        }
     }
 
     /// Returns the recent values against which messages are compressed.
@@ -220,7 +226,7 @@ impl MetadataCache {
         let range = KeyRange::prefix(EPOCH_PREFIX);
         engine.scan(Family::Register, &range, Order::Forward, &mut |key, digest| {
             if let Ok(epoch) = key[EPOCH_PREFIX.len()..].try_into().map(u64::from_be_bytes) {
-                records.push(EpochRecord { epoch, digest: hex(digest) });
+                records.push(EpochRecord { epoch, digest: hex::encode(digest) });
             }
             ControlFlow::Continue(())
         })?;
@@ -258,14 +264,6 @@ impl Mutation for Learn {
         }
         view.put(Family::Register, CHOSEN, bytes);
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write;
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").expect("writing to a string does not fail");
-        text
-    })
 }
 
 fn epoch_key(epoch: u64) -> Vec<u8> {

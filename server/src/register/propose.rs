@@ -18,7 +18,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -38,8 +37,10 @@ use tokio::time::{Instant, sleep_until};
 use self::timeouts::RoundTimer;
 use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
-use crate::cluster::{Cluster, Feature};
-use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Pool, Target};
+use crate::cluster::Cluster;
+use crate::peer::{
+    Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Refusal, decode,
+};
 use crate::store::commit::CommitHandle;
 
 /// The maximum number of queued changes on one node.
@@ -93,6 +94,8 @@ impl ProposeFailure {
     }
 }
 
+type Outcome = Result<Proposed, ProposeFailure>;
+
 /// A change and its id. The id stays the same on every node that proposes the change.
 #[derive(Debug, Serialize, Deserialize)]
 struct IdentifiedChange {
@@ -103,7 +106,7 @@ struct IdentifiedChange {
 /// The result of forwarding a change to another node.
 enum Forwarded {
     /// The other node returned a final result. On success, this node has the resulting metadata.
-    Done(Result<Proposed, ProposeFailure>),
+    Done(Outcome),
     /// This node must propose the change itself.
     Open {
         /// Whether the other node's attempt may still take effect.
@@ -123,7 +126,7 @@ struct Waiting {
     named: IdentifiedChange,
     limits: SchemaLimits,
     deadline: Instant,
-    answer: oneshot::Sender<Result<Proposed, ProposeFailure>>,
+    answer: oneshot::Sender<Outcome>,
 }
 
 /// Queues metadata changes and proposes them to the register.
@@ -132,7 +135,7 @@ pub struct Proposals {
     cluster: Arc<Cluster>,
     metadata_cache: Arc<MetadataCache>,
     commits: CommitHandle,
-    pool: Arc<Pool>,
+    peers: Peers,
     clock: Arc<dyn Clock>,
     random: Random,
     seeds: SeedList,
@@ -152,27 +155,23 @@ pub struct ProposalQueue(mpsc::Receiver<Waiting>);
 impl Proposals {
     /// Creates the proposer and the queue to pass to [`Proposals::work`].
     pub fn new(
-        cluster: Arc<Cluster>,
+        peers: Peers,
         metadata_cache: Arc<MetadataCache>,
         commits: CommitHandle,
-        pool: Arc<Pool>,
-        clock: Arc<dyn Clock>,
         random: Random,
         seeds: SeedList,
     ) -> (Self, ProposalQueue) {
         let (queue, waiting) = mpsc::channel(QUEUE_MAX);
-        let counter = AtomicU64::new(0);
-        let voter = None;
         let this = Self {
-            cluster,
+            cluster: Arc::clone(&peers.cluster),
+            clock: Arc::clone(&peers.clock),
+            peers,
             metadata_cache,
             commits,
-            pool,
-            clock,
             random,
             seeds,
-            voter,
-            counter,
+            voter: None,
+            counter: AtomicU64::new(0),
             accepted_bytes: AtomicUsize::new(0),
             stall: Mutex::default(),
             queue,
@@ -197,13 +196,9 @@ impl Proposals {
     ///
     /// # Errors
     /// See [`ProposeFailure`].
-    pub async fn propose(
-        &self,
-        change: MetadataChange,
-        deadline: Instant,
-    ) -> Result<Proposed, ProposeFailure> {
+    pub async fn propose(&self, change: MetadataChange, deadline: Instant) -> Outcome {
         if let Some(snapshot) = self.cluster.snapshot() {
-            // The proposer checks again, but it may run a release without limits.
+            // The proposer checks again, but an oversized change should not be sent to it.
             change.check_size(&snapshot.value).map_err(ChangeError::from)?;
         }
         let named = IdentifiedChange { id: ChangeId(self.random.next_u128()), change };
@@ -230,24 +225,14 @@ impl Proposals {
     ///
     /// # Errors
     /// See [`ProposeFailure`].
-    pub async fn propose_restored(
-        &self,
-        change: MetadataChange,
-        deadline: Instant,
-    ) -> Result<Proposed, ProposeFailure> {
+    pub async fn propose_restored(&self, change: MetadataChange, deadline: Instant) -> Outcome {
         let named = IdentifiedChange { id: ChangeId(self.random.next_u128()), change };
         self.propose_here(named, SchemaLimits::RESTORE, deadline + self.proposal_extension()).await
     }
 
-    /// Proposes a change that another node forwarded. Returns the body of [`PeerAnswer::Proposed`].
-    pub async fn propose_forwarded(&self, body: &[u8], wait: Duration) -> Option<Bytes> {
-        let named: IdentifiedChange = postcard::from_bytes(body).ok()?;
-        let deadline = self.clock.now() + wait;
-        let outcome = match self.propose_here(named, SchemaLimits::STATEMENT, deadline).await {
-            Err(ProposeFailure::Refused(error)) => Err(error.for_any_release().into()),
-            outcome => outcome,
-        };
-        Some(postcard::to_stdvec(&outcome).expect("serializing to memory cannot fail").into())
+    /// Proposes a change that another node forwarded.
+    pub async fn propose_forwarded(&self, body: &[u8], wait: Duration) -> Result<Outcome, Refusal> {
+        Ok(self.propose_here(decode(body)?, SchemaLimits::STATEMENT, self.clock.now() + wait).await)
     }
 
     /// Runs the queued proposals one at a time until the queue is closed.
@@ -301,11 +286,7 @@ impl Proposals {
     ///
     /// # Errors
     /// See [`ProposeFailure`].
-    pub async fn reform(
-        &self,
-        stores: &[StoreId],
-        deadline: Instant,
-    ) -> Result<Proposed, ProposeFailure> {
+    pub async fn reform(&self, stores: &[StoreId], deadline: Instant) -> Outcome {
         let known = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?.value.clone();
         let mine = self.commits.store_identity().store;
         // Allow this node's store even if it is not registered yet. If all acceptors are lost, a
@@ -353,7 +334,7 @@ impl Proposals {
         named: IdentifiedChange,
         limits: SchemaLimits,
         deadline: Instant,
-    ) -> Result<Proposed, ProposeFailure> {
+    ) -> Outcome {
         let (answer, answered) = oneshot::channel();
         let waiting = Waiting { named, limits, deadline, answer };
         self.queue.try_send(waiting).map_err(|_| ProposeFailure::Overloaded)?;
@@ -366,36 +347,27 @@ impl Proposals {
 
     /// Forwards a change to the lowest live acceptor, unless that is this node.
     async fn forward(&self, named: &IdentifiedChange, deadline: Instant) -> Forwarded {
-        // An acceptor of an earlier release could not decode this change.
-        let can_decode = |to: &Member| match &named.change {
-            MetadataChange::JoinInOrder(_) => false,
-            change => {
-                let supports = |feature| self.cluster.supports(to.host, feature) == Some(true);
-                (!change.names_merge() || supports(Feature::MergeTables))
-                    && (!change.names_index() || supports(Feature::Indexes))
-                    && (!change.concerns_sessions() || supports(Feature::Sessions))
-                    && (!change.names_identity() || supports(Feature::Identities))
-                    && (!change.grants_backup() || supports(Feature::BackupPermission))
-                    && (!change.names_log() || supports(Feature::ChangeLogs))
-            }
-        };
-        let Some(to) = self.lowest_acceptor().filter(can_decode) else {
+        let Some(to) = self.lowest_acceptor() else {
             return Forwarded::Open { may_have_applied: false };
         };
-        let body = postcard::to_stdvec(named).expect("serializing to memory cannot fail");
-        let target = Target { address: to.internode, host: Some(to.host) };
-        let body = Body::from_iter([Bytes::from(body)]);
-        let epoch = self.cluster.epoch();
         let call =
-            self.pool.call(target, Class::Control, epoch, PeerRequest::Propose, body, deadline);
-        let reply = match call.await {
+            Call::postcard(PeerRequest::Propose, named, PeerAnswer::Proposed).on(Class::Control);
+        let reply = match self.peers.send(&to, &call, deadline).await {
             Ok(reply) => reply,
             Err(CallError::NotSent { .. }) => return Forwarded::Open { may_have_applied: false },
             Err(CallError::Lost) => return Forwarded::Open { may_have_applied: true },
         };
         // Catch up whatever the result is, because the client may query this node next.
         let is_here = self.metadata_cache.catch_up(to.internode, reply.epoch, deadline).await;
-        interpret_forward_reply(&reply, is_here)
+        let may_have_applied = match call.response(reply) {
+            Ok(Err(ProposeFailure::NoAgreement { may_have_applied, .. })) => may_have_applied,
+            Ok(Err(ProposeFailure::Overloaded | ProposeFailure::NotFormed))
+            | Err(CallFailure::Refused(_)) => false,
+            Ok(Ok(_)) if !is_here => true,
+            Ok(outcome) => return Forwarded::Done(outcome),
+            Err(_) => true,
+        };
+        Forwarded::Open { may_have_applied }
     }
 
     fn lowest_acceptor(&self) -> Option<Member> {
@@ -414,65 +386,24 @@ impl Proposals {
         named: IdentifiedChange,
         limits: SchemaLimits,
         deadline: Instant,
-    ) -> Result<Proposed, ProposeFailure> {
+    ) -> Outcome {
         let snapshot = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?;
         let IdentifiedChange { id, change } = named;
-        let known = snapshot.value.clone();
-        let needs_new_nodes = known.is_readable_by_all()
-            && change.apply_within(&known, id, limits).is_ok_and(|next| !next.is_readable_by_all());
-        let needs_feature = (change.names_merge() && !known.schema.uses_merge())
-            || (change.names_index() && !known.schema.uses_indexes())
-            || change.names_identity()
-            || change.grants_backup()
-            || (change.names_log() && known.change_logs.is_empty());
-        if needs_new_nodes || needs_feature {
-            // A node that was just upgraded does not know yet which peers run an older release.
-            self.cluster.snapshot_with_liveness(self.clock.as_ref()).await;
-        }
-        let (proposer, steps) = Proposer::change(known, id, self.terms());
+        let (proposer, steps) = Proposer::change(snapshot.value.clone(), id, self.terms());
         let make = |current: Option<ClusterMetadata>, _| match current {
             Some(current) => {
                 let next = change.apply_within(&current, id, limits)?;
-                if next.schema.uses_merge() && !current.schema.uses_merge() {
-                    self.require(Feature::MergeTables, &next.members)?;
-                }
-                if next.schema.uses_indexes() && !current.schema.uses_indexes() {
-                    self.require(Feature::Indexes, &next.members)?;
-                }
-                if !next.access.identities.is_empty() && current.access.identities.is_empty() {
-                    self.require(Feature::Identities, &next.members)?;
-                }
-                if next.access.has_backup_grants() && !current.access.has_backup_grants() {
-                    self.require(Feature::BackupPermission, &next.members)?;
-                }
-                if !next.change_logs.is_empty() && current.change_logs.is_empty() {
-                    self.require(Feature::ChangeLogs, &next.members)?;
-                }
-                if !next.is_readable_by_all() && current.is_readable_by_all() {
-                    self.require_new_format(&next)?;
+                // The first byte is the format.
+                if let Some(why) = self.cluster.outdated_obstacle(self.clock.now())
+                    && next.encode()[0] > current.encode()[0]
+                {
+                    return Err(ChangeError::Unsupported { why }.into());
                 }
                 Ok(next)
             }
             None => Err(ChangeDeclined::Nothing),
         };
         self.drive(proposer, steps, &BTreeMap::new(), make, deadline).await
-    }
-
-    /// Checks that the live members can read metadata format 4. Members that are down are not
-    /// checked, because removing a lost node needs that format too.
-    fn require_new_format(&self, next: &ClusterMetadata) -> Result<(), ChangeError> {
-        let alive = self.cluster.alive();
-        let live = next.members.iter().filter(|member| alive.contains(&member.host));
-        self.require(Feature::MetadataV4, live)
-    }
-
-    fn require<'a>(
-        &self,
-        feature: Feature,
-        members: impl IntoIterator<Item = &'a Member>,
-    ) -> Result<(), ChangeError> {
-        let checked = self.cluster.require(feature, members);
-        checked.map_err(|refusal| ChangeError::Unsupported { why: refusal.to_string() })
     }
 
     fn terms(&self) -> ProposalParams {
@@ -496,7 +427,7 @@ impl Proposals {
             Option<Acceptors>,
         ) -> Result<ClusterMetadata, ChangeDeclined>,
         deadline: Instant,
-    ) -> Result<Proposed, ProposeFailure> {
+    ) -> Outcome {
         let mut calls = FuturesUnordered::new();
         let mut news = self.cluster.watch_epoch();
         let mut wake = (deadline, None);
@@ -562,26 +493,6 @@ impl Proposals {
             why: format!("the store of this node failed: {error}"),
             may_have_applied: true,
         })
-    }
-}
-
-/// Interprets the response to a forwarded change. `is_here` says whether this node has the metadata
-/// epoch of that response.
-fn interpret_forward_reply(reply: &PeerReply, is_here: bool) -> Forwarded {
-    let outcome = match reply.answer {
-        PeerAnswer::Proposed => postcard::from_bytes::<Result<_, _>>(&reply.body).ok(),
-        _ => return Forwarded::Open { may_have_applied: false },
-    };
-    match outcome {
-        Some(Err(ProposeFailure::NoAgreement { may_have_applied, .. })) => {
-            Forwarded::Open { may_have_applied }
-        }
-        Some(Err(ProposeFailure::Overloaded | ProposeFailure::NotFormed)) => {
-            Forwarded::Open { may_have_applied: false }
-        }
-        Some(Ok(_)) | None if !is_here => Forwarded::Open { may_have_applied: true },
-        Some(outcome) => Forwarded::Done(outcome),
-        None => Forwarded::Open { may_have_applied: true },
     }
 }
 

@@ -15,7 +15,7 @@ pub enum SerialError {
     /// Too few replicas are live.
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
     Unavailable { level: Consistency, required: u32, alive: u32 },
-    /// A member runs an earlier release. The message names it.
+    /// Only 0.1.4 uses this, for a member of an earlier release.
     #[error("{0}")]
     Unsupported(String),
     /// The replica cannot act as the proposer. Another one may.

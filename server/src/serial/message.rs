@@ -102,7 +102,7 @@ pub(super) enum ForwardedAction {
     Write(Bytes),
     Read(Selection),
     /// One of the others, encoded, from the coordinator `origin`. A node that is not `proposer`
-    /// passes the message on. Needs `Feature::ConditionalRelay`.
+    /// passes the message on.
     Relayed {
         origin: HostId,
         proposer: HostId,

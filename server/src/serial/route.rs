@@ -24,7 +24,6 @@ use super::group::Group;
 use super::message::{Failure, Forwarded, ForwardedAction, encode};
 use super::queue::{Action, Statement};
 use super::{Serial, SerialError, count};
-use crate::cluster::Feature;
 use crate::peer::{Body, CallError, Class, PeerRequest, Refusal};
 
 /// How often a statement is routed. It is routed again if the replicas change meanwhile.
@@ -146,7 +145,6 @@ impl Serial {
         let mut refusal = SerialError::Declined(Failure::NotReady);
         for _ in 0..ROUNDS_MAX {
             let group = Group::of_row(cluster, &statement.key).ok_or(SerialError::TableEnded)?;
-            self.check_supported(&group)?;
             self.check_available(&group, Consistency::Serial)?;
             if let Some(plan) = statement.plan() {
                 self.check_available(&group, plan.level())?;
@@ -177,18 +175,6 @@ impl Serial {
         Err(refusal)
     }
 
-    /// Refuses the statement if a member runs an earlier release. A member that has been down since
-    /// this node started does not block it, or a restart during an outage would stop all locks.
-    fn check_supported(&self, group: &Group) -> Result<(), SerialError> {
-        let (cluster, metadata) = (&self.cluster, &group.snapshot.value);
-        let outdated = metadata.members.iter().filter(|member| {
-            cluster.supports(member.host, Feature::Conditions) == Some(false)
-                && !metadata.is_lost(member.host)
-        });
-        let required = cluster.require(Feature::Conditions, outdated);
-        required.map_err(|error| SerialError::Unsupported(error.to_string()))
-    }
-
     async fn forward(
         &self,
         group: &Group,
@@ -201,7 +187,7 @@ impl Serial {
             Action::Write(_) => ForwardedAction::Write(encoded.clone()),
             Action::Read(selection) => ForwardedAction::Read(selection.clone()),
         };
-        let relay = self.relay_to(host);
+        let relay = self.cluster.relay_to(host).filter(|relay| self.is_reachable(*relay));
         if relay.is_some() {
             let (origin, proposer) = (statement.origin, host);
             action = ForwardedAction::Relayed { origin, proposer, action: encode(&action) };
@@ -213,13 +199,6 @@ impl Serial {
         }
         let (to, is_write) = (relay.unwrap_or(host), statement.plan().is_some());
         self.send_forwarded(group, to, body, is_write, statement.deadline).await
-    }
-
-    /// Returns the node through which statements must go to `proposer`, if they cannot go directly.
-    fn relay_to(&self, proposer: HostId) -> Option<HostId> {
-        let can_relay = |host| self.cluster.supports(host, Feature::ConditionalRelay) == Some(true);
-        let relay = self.cluster.relay_to(proposer)?;
-        (self.is_reachable(relay) && can_relay(relay) && can_relay(proposer)).then_some(relay)
     }
 
     /// Sends an encoded [`Forwarded`], and returns the proposer's outcome.

@@ -15,7 +15,6 @@ use super::Serial;
 use super::group::Group;
 use super::message::{Failure, Message, Reply, Request, encode};
 use super::term::{Term, TermError};
-use crate::cluster::Feature;
 use crate::coord::Hosts;
 use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Target};
 
@@ -31,10 +30,9 @@ impl Serial {
         self.clock.now() + self.timeouts.write
     }
 
-    /// Whether `host` is live and understands the requests of this module.
+    /// Whether `host` is live.
     pub(super) fn is_reachable(&self, host: HostId) -> bool {
-        let cluster = &self.cluster;
-        cluster.alive().contains(&host) && cluster.supports(host, Feature::Conditions) == Some(true)
+        self.cluster.alive().contains(&host)
     }
 
     /// Returns the other replicas that can be asked.
@@ -59,7 +57,7 @@ impl Serial {
         let is_large = body.len() > self.replica.memory().large_bytes
             || (matches!(message.request, Request::Read { .. })
                 && self.replica.expects_large_row(table));
-        let class = self.coordinator.class_for(host, is_large);
+        let class = Class::of_rows(is_large);
         let call = self.call((host, class), PeerRequest::Paxos, body, self.step_deadline());
         async move {
             let reply = call.await.ok().flatten().and_then(|it| postcard::from_bytes(&it).ok());

@@ -21,7 +21,6 @@ use schema::Snapshot;
 use super::Serial;
 use super::group::Group;
 use super::message::{Failure, GroupList};
-use crate::cluster::Feature;
 use crate::faults::Fault;
 use crate::peer::{Class, PeerRequest};
 use crate::replica::GroupId;
@@ -146,8 +145,6 @@ impl Serial {
         let ask = async |host: HostId| {
             if host == cluster.me() {
                 self.list_groups().await
-            } else if cluster.supports(host, Feature::Conditions) == Some(false) {
-                Some(GroupList { has_lost_data: false, groups: Vec::new() })
             } else if self.is_reachable(host) {
                 let (request, deadline) = (PeerRequest::PaxosGroups, self.step_deadline());
                 let body = self

@@ -192,8 +192,15 @@ impl wire::CellWriter for Output {
 
 impl SortedRows {
     fn new(result_columns: usize, limit: Option<usize>) -> Self {
-        let (rows, deferred, key) = Default::default();
-        Self { result_columns, limit, rows, deferred, bytes: 0, key, cells_written: 0 }
+        Self {
+            result_columns,
+            limit,
+            rows: BTreeMap::default(),
+            deferred: BTreeMap::default(),
+            bytes: 0,
+            key: Vec::default(),
+            cells_written: 0,
+        }
     }
 
     fn insert(&mut self, row: SortedRow) {

@@ -56,8 +56,15 @@ impl Replica {
              WITH conflict = '{mode}'"
         ));
         let conflict = fixture.snapshot.keyspaces["app"].tables["x"].conflict;
-        let (stored, warnings) = Default::default();
-        Self { fixture, conflict, stored, now_us: NOW_US, clock_us: NOW_US, warnings, epochs: 0 }
+        Self {
+            fixture,
+            conflict,
+            stored: BTreeMap::default(),
+            now_us: NOW_US,
+            clock_us: NOW_US,
+            warnings: Vec::default(),
+            epochs: 0,
+        }
     }
 
     /// Runs statements and checks their results.

@@ -182,15 +182,3 @@ pub enum ChangeError {
     #[error("column {column} of table {table} has changed: run the statement again")]
     ColumnChanged { column: String, table: String },
 }
-
-impl ChangeError {
-    /// Converts a size error to a variant that every release decodes and displays unchanged. A node
-    /// that cannot decode a refusal proposes the change itself, and earlier releases have no limits.
-    #[must_use]
-    pub fn for_any_release(self) -> Self {
-        match self {
-            Self::TooLarge(error) => Self::Acceptors { why: error.to_string() },
-            other => other,
-        }
-    }
-}

@@ -209,7 +209,6 @@ fn the_register_requires_alter_on_the_table() {
         AccessError::NoPermission { user: "r".to_owned(), permission, resource: resource.clone() };
     for change in &changes {
         assert_eq!(refusal(&secured, change), denied.to_string());
-        assert!(change.names_index());
     }
     let grant = RoleChange::Grant { permissions: permission.into(), resource, role: "r".into() };
     let value = after(after(secured, &[MetadataChange::Role(grant)]), &changes);
@@ -231,7 +230,6 @@ fn a_restored_table_gets_its_indexes_with_new_ids_and_free_names() {
     let backup = ClusterMetadata::decode(&backup.without_secrets().encode()).unwrap();
     let stored = Table { name: "u".to_owned(), ..table(&backup, "t").clone() };
     let restore = [MetadataChange::RestoreTable { table: stored.clone() }];
-    assert!(restore[0].names_index());
     let other = cluster(&[create_index(named("j"))]);
     assert_eq!(indexes(&after(other, &restore), "u"), [("i", 1)]);
     let same = after(backup, &restore);
@@ -248,9 +246,9 @@ fn a_restored_table_gets_its_indexes_with_new_ids_and_free_names() {
 #[test]
 fn format_7_is_written_from_the_first_index_on() {
     let plain = cluster(&[]);
-    assert_eq!((plain.encode()[0], plain.is_readable_by_all()), (3, true));
+    assert_eq!(plain.encode()[0], 3);
     let dropped = after(plain, &[create_index(named("i")), drop_index("t", "i", false)]);
-    assert_eq!((dropped.encode()[0], dropped.is_readable_by_all()), (7, false));
+    assert_eq!(dropped.encode()[0], 7);
 }
 
 /// Metadata with every target, class and similarity function.

@@ -92,8 +92,8 @@ fn a_joining_node_owns_its_share_after_streaming_it() {
 
     let done = carried_out(value);
     assert_eq!(copies(&done)[&new.host], (6, 6));
-    assert!(done.owns_partitions(new.host) && !done.is_readable_by_all());
-    assert!(before.is_readable_by_all());
+    assert!(done.owns_partitions(new.host) && done.encode()[0] == 4);
+    assert_eq!(before.encode()[0], 3);
 }
 
 #[test]

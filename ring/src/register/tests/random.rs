@@ -17,20 +17,25 @@ const ATTEMPTS_MAX: u32 = 6;
 /// One run: the world, and a record of the requests that the schedule has handled.
 struct Run {
     world: World,
-    random: Random,
+    random: fastrand::Rng,
     handled: BTreeSet<u64>,
     changes: u128,
 }
 
 impl Run {
     fn new(world: World, seed: u64) -> Self {
-        Self { world, random: Random(seed), handled: BTreeSet::new(), changes: 1_000 }
+        Self {
+            world,
+            random: fastrand::Rng::with_seed(seed),
+            handled: BTreeSet::new(),
+            changes: 1_000,
+        }
     }
 
     /// Random steps, with faults.
     fn disturb(&mut self) -> Result<(), Violation> {
         for _ in 0..STEPS {
-            let action = match self.random.below(100) {
+            let action = match self.random.u8(..100) {
                 0..55 => self.fresh(),
                 55..65 => self.any_sent(),
                 65..75 => self.any_late(),
@@ -58,7 +63,7 @@ impl Run {
                 self.world.act(Action::Deliver { sent, hearing: Hearing::Now })?;
             }
             self.spread_all()?;
-            let client = self.random.index(self.world.clients.len());
+            let client = self.random.usize(..self.world.clients.len());
             let action = match self.world.clients[client].proposer {
                 Some(_) => Action::Wake(client),
                 None => Action::Start(client),
@@ -95,12 +100,12 @@ impl Run {
     }
 
     fn give_work(&mut self) {
-        let client = self.random.index(self.world.clients.len());
+        let client = self.random.usize(..self.world.clients.len());
         if !self.world.clients[client].is_idle() {
             return;
         }
         let change = self.fresh_change();
-        let task = match self.random.below(8) {
+        let task = match self.random.u8(..8) {
             _ if self.world.clients[client].known.is_none() => Task::Form(change),
             0..4 => Task::Add(change),
             4 => Task::AddUnless(change, id(change.0 - 3)),
@@ -116,10 +121,10 @@ impl Run {
     /// Picks a random acceptor and a random store that is not an acceptor.
     fn any_replacement(&mut self) -> Option<(StoreId, StoreId)> {
         let voters = self.world.chosen.newest()?.acceptors().now().clone();
-        let old = voters.as_slice()[self.random.index(voters.as_slice().len())];
+        let old = voters.as_slice()[self.random.usize(..voters.as_slice().len())];
         let outside: Vec<_> =
             self.world.stores.keys().filter(|store| !voters.contains(**store)).collect();
-        (!outside.is_empty()).then(|| (old, *outside[self.random.index(outside.len())]))
+        (!outside.is_empty()).then(|| (old, *outside[self.random.usize(..outside.len())]))
     }
 
     fn fresh_change(&mut self) -> ChangeId {
@@ -137,9 +142,9 @@ impl Run {
     fn fresh(&mut self) -> Option<Action> {
         let fresh: Vec<_> =
             self.world.sent.keys().filter(|sent| !self.handled.contains(sent)).copied().collect();
-        let sent = *fresh.get(self.random.index(fresh.len()))?;
+        let sent = *fresh.get(self.random.usize(..fresh.len().max(1)))?;
         self.handled.insert(sent);
-        let hearing = match self.random.below(20) {
+        let hearing = match self.random.u8(..20) {
             0..13 => Hearing::Now,
             13..17 => Hearing::Late,
             17..19 => Hearing::Never,
@@ -149,38 +154,38 @@ impl Run {
     }
 
     fn any_sent(&mut self) -> Option<Action> {
-        let nth = self.random.index(self.world.sent.len());
+        let nth = self.random.usize(..self.world.sent.len().max(1));
         let sent = *self.world.sent.keys().nth(nth)?;
         Some(Action::Deliver { sent, hearing: Hearing::Now })
     }
 
     fn any_late(&mut self) -> Option<Action> {
-        let nth = self.random.index(self.world.late.len());
+        let nth = self.random.usize(..self.world.late.len().max(1));
         self.world.late.keys().nth(nth).map(|late| Action::Hear { late: *late })
     }
 
     fn any_client(&mut self, action: fn(usize) -> Action) -> Option<Action> {
-        let client = self.random.index(self.world.clients.len());
+        let client = self.random.usize(..self.world.clients.len());
         let is_busy = self.world.clients[client].proposer.is_some();
         let action = action(client);
         (is_busy == matches!(action, Action::Wake(_))).then_some(action)
     }
 
     fn any_crash(&mut self) -> Option<Action> {
-        let again = self.random.below(2) == 0;
-        let client = self.random.index(self.world.clients.len());
+        let again = self.random.bool();
+        let client = self.random.usize(..self.world.clients.len());
         let may = self.world.faults.crashes > 0 && self.world.clients[client].proposer.is_some();
         may.then_some(Action::Crash { client, again })
     }
 
     fn any_wipe(&mut self) -> Option<Action> {
-        let seat = self.random.index(self.world.seats.len());
+        let seat = self.random.usize(..self.world.seats.len().max(1));
         (self.world.faults.wipes > 0).then_some(Action::Wipe(seat))
     }
 
     fn any_spread(&mut self) -> Option<Action> {
         self.world.chosen.newest()?;
-        let nth = self.random.index(self.world.stores.len());
+        let nth = self.random.usize(..self.world.stores.len());
         self.world.faults.spreads += 1;
         self.world.stores.keys().nth(nth).map(|store| Action::Spread(*store))
     }
@@ -196,22 +201,6 @@ impl Run {
             self.world.gossip(number, &newest)?;
         }
         Ok(())
-    }
-}
-
-/// Marsaglia's xorshift, 64 bits.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) % bound
-    }
-
-    fn index(&mut self, len: usize) -> usize {
-        usize::try_from(self.below(len.max(1) as u64)).unwrap()
     }
 }
 

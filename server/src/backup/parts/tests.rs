@@ -63,7 +63,7 @@ fn part_with_log(
     store.commit(&batch, Durability::Synced).unwrap();
     let part = home.join(format!("node-{node}"));
     std::fs::create_dir(&part).unwrap();
-    store.copy_to(&part.join(ROWS)).unwrap();
+    store.maintenance().copy_to(&part.join(ROWS)).unwrap();
     let heading = ManifestHeader {
         backup: uuid::Uuid::from_u128(1),
         node: name(node),
@@ -100,33 +100,33 @@ fn each_key_is_returned_once_with_all_copies_merged() {
     part(home.path(), "b", 7, &[("k1", 2), ("k2", 2), ("k3", 3)]);
     let parts = BackupParts::open(&[home.path().to_owned()], false).unwrap();
     assert_eq!(parts.taken_us(), 5);
-    let piece = parts.piece(&table(), None, None, true).unwrap();
-    let found = piece.rows.iter().map(|(key, row)| {
+    let page = parts.page(&table(), None, None, true).unwrap();
+    let found = page.rows.iter().map(|(key, row)| {
         let deletion = Row::decode(row).unwrap().deletion().unwrap();
         (std::str::from_utf8(key).unwrap(), deletion)
     });
     assert_eq!(found.collect::<Vec<_>>(), [("k1", 2), ("k2", 2), ("k3", 3)]);
-    assert_eq!(piece.rest, None);
-    let rest = parts.piece(&table(), Some(b"k2"), None, true).unwrap();
-    assert_eq!(rest.rows, piece.rows[1..]);
+    assert_eq!(page.rest, None);
+    let rest = parts.page(&table(), Some(b"k2"), None, true).unwrap();
+    assert_eq!(rest.rows, page.rows[1..]);
 }
 
-/// Returns the keys and deletion times of all pieces, and the number of pieces.
+/// Returns the keys and deletion times of all pages, and the number of pages.
 fn restored(home: &Path, accepts_missing: bool) -> (Vec<(String, i64)>, usize) {
     let parts = BackupParts::open(&[home.to_owned()], accepts_missing).unwrap();
     let (mut rows, mut from) = (Vec::new(), None::<Bytes>);
-    for pieces in 1..10 {
-        let piece = parts.piece(&table(), from.as_deref(), None, true).unwrap();
-        rows.extend(piece.rows.iter().map(|(key, row)| {
+    for pages in 1..10 {
+        let page = parts.page(&table(), from.as_deref(), None, true).unwrap();
+        rows.extend(page.rows.iter().map(|(key, row)| {
             let deletion = Row::decode(row).unwrap().deletion().unwrap();
             (String::from_utf8(key.to_vec()).unwrap(), deletion)
         }));
-        from = piece.rest;
+        from = page.rest;
         if from.is_none() {
-            return (rows, pieces);
+            return (rows, pages);
         }
     }
-    panic!("the pieces do not end");
+    panic!("the pages do not end");
 }
 
 #[track_caller]
@@ -153,9 +153,9 @@ fn logged_rows_are_paged_like_stored_ones() {
     let rows: Vec<_> = keys.iter().map(|key| (key.as_str(), 1)).collect();
     part_with_log(home.path(), "a", 0, &[], &[], Some(&[record(1, OWN_STORE, &rows)]));
     part(home.path(), "b", 0, &[(&keys[200], 2)]);
-    let (found, pieces) = restored(home.path(), false);
+    let (found, pages) = restored(home.path(), false);
     assert!(found.iter().map(|(key, _)| key).eq(&keys));
-    assert_eq!((found[200].1, pieces), (2, 3));
+    assert_eq!((found[200].1, pages), (2, 3));
 }
 
 #[test]
@@ -249,6 +249,6 @@ fn a_damaged_block_is_an_error_that_names_the_part() {
     let error = refusal(&[home.path().to_owned()]);
     assert!(error.contains(&format!("the batch log of {}", spoilt.display())), "{error}");
     let parts = BackupParts::open(&[home.path().to_owned()], true).unwrap();
-    let error = parts.piece(&table(), None, None, true).err().unwrap().to_string();
+    let error = parts.page(&table(), None, None, true).err().unwrap().to_string();
     assert!(error.contains(&spoilt.display().to_string()), "{error}");
 }

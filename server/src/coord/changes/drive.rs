@@ -23,7 +23,7 @@ use crate::coord::Coordinator;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::error::ReadError;
 use crate::faults::Fault;
-use crate::peer::{Body, PeerAnswer, PeerRequest, Refusal, Target};
+use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Refusal, Target};
 use crate::replica::{LogAnswer, LogQuery};
 
 /// The pages of all members together have about this size, unless single entries are larger.
@@ -268,7 +268,7 @@ impl Coordinator {
             let answer = timeout_at(deadline, self.replica.read_log(query)).await;
             return Ok(answer.ok().and_then(Result::ok));
         }
-        let class = self.class_for(member.host, query.bytes_max > self.memory().large_bytes);
+        let class = Class::of_rows(query.bytes_max > self.memory().large_bytes);
         let to = Target { address: member.internode, host: Some(member.host) };
         let body = postcard::to_stdvec(&query).expect("serializing to memory cannot fail");
         let (request, body) = (PeerRequest::ReadChanges, Body::from_iter([Bytes::from(body)]));

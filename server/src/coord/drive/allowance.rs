@@ -93,8 +93,11 @@ pub(in crate::coord) struct Allowance<'a> {
 impl ClientShare {
     /// Creates the share of a new connection.
     pub fn new(memory: &Memory) -> Self {
-        let (is_backed_up, page_bytes) = Default::default();
-        Self { share: memory.coordinator.share(), is_backed_up, page_bytes }
+        Self {
+            share: memory.coordinator.share(),
+            is_backed_up: watch::Sender::default(),
+            page_bytes: AtomicUsize::default(),
+        }
     }
 
     /// Records whether the client has yet to take earlier replies.
@@ -112,8 +115,13 @@ impl Coordinator {
         client: Option<Arc<ClientShare>>,
         expected: usize,
     ) -> RequestCoordinator {
-        let (keeps_until, (kept, keeps_row)) = (self.read_deadline(), Default::default());
-        let demand = Demand { client, expected: expected.into(), kept, keeps_until, keeps_row };
+        let demand = Demand {
+            client,
+            expected: expected.into(),
+            kept: Mutex::default(),
+            keeps_until: self.read_deadline(),
+            keeps_row: false.into(),
+        };
         RequestCoordinator(Self { demand: Some(Arc::new(demand)), ..self.clone() })
     }
 
@@ -210,7 +218,7 @@ impl Allowance<'_> {
     /// [`ReadError::Overloaded`] if the memory is not free in time.
     pub(in crate::coord) async fn raise(&mut self, bytes: usize) -> Result<(), ReadError> {
         if bytes <= self.coordinator().bytes_max() {
-            // The request had no limit: gossip has not yet shown that the replica supports one.
+            // The replica's own limit is lower, so the same request would fail again.
             return Err(ReadError::Overloaded);
         }
         let (base, mut bytes_max) = (self.base, with_margin(bytes));

@@ -12,10 +12,9 @@ use tokio::time::Instant;
 
 use super::Coordinator;
 use super::replica_error::ReplicaError;
-use crate::cluster::Feature;
 use crate::coord::placement::drive::replica_plan::{PlanEpoch, ReplicaPlan, Span};
 use crate::coord::range::drive::page_codec::{PageForm, page_request, parse_page};
-use crate::coord::range::drive::{PieceRead, RangeRequestKind};
+use crate::coord::range::drive::{RangeRequestKind, SegmentRead};
 use crate::coord::range::evaluate::{decode_evaluated, evaluate};
 use crate::coord::range::page::{PageResponse, merge_pages};
 use crate::coord::search::drive::search_codec::SearchRequest;
@@ -52,10 +51,6 @@ impl ReplicaClient<'_> {
     /// Returns the local replica if the target is this node.
     fn here(&self) -> Option<&Arc<Replica>> {
         (self.host == self.coordinator.cluster.me()).then_some(&self.coordinator.replica)
-    }
-
-    fn supports(&self, feature: Feature) -> bool {
-        self.coordinator.cluster.supports(self.host, feature) == Some(true)
     }
 
     fn ask(
@@ -131,7 +126,6 @@ impl ReplicaClient<'_> {
                 replica.announce_delete(delete.clone()).await.ok()?;
                 return Some(!replica.is_fenced());
             }
-            self.supports(Feature::ClientOrder).then_some(())?;
             let body = postcard::to_stdvec(delete).expect("serializing to memory cannot fail");
             let body = Body::from_iter([Bytes::from(body)]);
             match self.ask(PeerRequest::AnnounceDelete, body).await.ok()?.answer {
@@ -189,22 +183,26 @@ impl ReplicaClient<'_> {
     /// As [`ReplicaClient::row`].
     pub(in crate::coord) async fn page(
         &self,
-        piece_read: &PieceRead<'_>,
+        segment_read: &SegmentRead<'_>,
         wanted: RangeRequestKind,
         form: PageForm,
     ) -> Result<PageResponse, ReplicaError> {
-        let (conflict, order) = (piece_read.read.table.conflict, piece_read.read.order);
+        let (conflict, order) = (segment_read.read.table.conflict, segment_read.read.order);
         let snapshot = &self.plan.snapshot;
-        let partitions = Span::of(snapshot.ring.partitions(), &piece_read.piece.tokens);
+        let partitions = Span::of(snapshot.ring.partitions(), &segment_read.segment.tokens);
         let plan_epoch = PlanEpoch { snapshot, partitions };
         if let Some(replica) = self.here() {
-            let query =
-                form.query(conflict, piece_read.piece.range.clone(), order, piece_read.rows_max);
-            let (selected, has_slices) = (piece_read.selected.clone(), piece_read.has_slices);
+            let query = form.query(
+                conflict,
+                segment_read.segment.range.clone(),
+                order,
+                segment_read.rows_max,
+            );
+            let (selected, has_slices) = (segment_read.selected.clone(), segment_read.has_slices);
             let helps = |it: &&Arc<dyn Pushdown>| {
                 wanted == RangeRequestKind::Evaluated && it.helps_locally()
             };
-            let pushdown = piece_read.pushdown.filter(helps).cloned();
+            let pushdown = segment_read.pushdown.filter(helps).cloned();
             let read = move |reader: &Reader<'_>| {
                 let page = match &selected {
                     Some(ranges) if has_slices => {
@@ -237,13 +235,7 @@ impl ReplicaClient<'_> {
             let both = page.and_then(|page| Some((page.decode(conflict).ok()?, page)));
             both.ok_or(ReplicaError::Failed)
         };
-        let wanted = match wanted {
-            RangeRequestKind::Evaluated if !self.supports(Feature::Pushdown) => {
-                RangeRequestKind::Page
-            }
-            wanted => wanted,
-        };
-        let (request, body) = page_request(piece_read, wanted, form, snapshot.epoch());
+        let (request, body) = page_request(segment_read, wanted, form, snapshot.epoch());
         match self.ask(request, body).await {
             Ok(reply @ PeerReply { answer: PeerAnswer::Rows { heads, more }, .. }) => {
                 self.check_epoch(plan_epoch, &reply).await?;

@@ -42,11 +42,11 @@ use crate::replica::ReplicaPage;
 const LATE_DIVISOR: u32 = 2;
 
 /// A read of one key range with one replica set.
-pub(in crate::coord) struct PieceRead<'a> {
+pub(in crate::coord) struct SegmentRead<'a> {
     pub(in crate::coord) read: &'a RangeRead,
-    pub(in crate::coord) piece: ScanSegment,
+    pub(in crate::coord) segment: ScanSegment,
     pub(in crate::coord) rows_max: u32,
-    /// If set, only these parts of the piece are read.
+    /// If set, only these parts of the segment are read.
     pub(in crate::coord) selected: Option<Arc<[KeyRange]>>,
     /// Whether those parts are the slices of [`Coordinator::read_slices`].
     pub(in crate::coord) has_slices: bool,
@@ -56,12 +56,12 @@ pub(in crate::coord) struct PieceRead<'a> {
     pub(in crate::coord) pushdown: Option<&'a Arc<dyn Pushdown>>,
 }
 
-impl<'a> PieceRead<'a> {
-    /// Creates a strict read of all rows of a piece.
-    fn new(read: &'a RangeRead, piece: ScanSegment, rows_max: u32) -> Self {
+impl<'a> SegmentRead<'a> {
+    /// Creates a strict read of all rows of a segment.
+    fn new(read: &'a RangeRead, segment: ScanSegment, rows_max: u32) -> Self {
         Self {
             read,
-            piece,
+            segment,
             rows_max,
             selected: None,
             has_slices: false,
@@ -71,8 +71,8 @@ impl<'a> PieceRead<'a> {
     }
 
     pub(in crate::coord) fn of_partition(read: &'a RangeRead) -> Self {
-        let piece = ScanSegment { tokens: read.tokens.clone(), range: read.range.clone() };
-        Self::new(read, piece, read.rows_max)
+        let segment = ScanSegment { tokens: read.tokens.clone(), range: read.range.clone() };
+        Self::new(read, segment, read.rows_max)
     }
 }
 
@@ -125,8 +125,8 @@ impl Coordinator {
             if read.tokens.start() != read.tokens.end() {
                 return self.scan(read, pushdown, deadline).await;
             }
-            let piece_read = PieceRead { pushdown, ..PieceRead::of_partition(read) };
-            self.read_piece(&self.metadata(), &piece_read, deadline).await
+            let segment_read = SegmentRead { pushdown, ..SegmentRead::of_partition(read) };
+            self.read_segment(&self.metadata(), &segment_read, deadline).await
         };
         self.with_restarts(deadline, attempt).await
     }
@@ -171,9 +171,13 @@ impl Coordinator {
         if self.faults.on(Fault::ReadInParts) {
             return Ok(None);
         }
-        let piece_read =
-            PieceRead { selected: Some(ranges), has_slices: true, ..PieceRead::of_partition(read) };
-        let attempt = || async { self.read_piece(&self.metadata(), &piece_read, deadline).await };
+        let segment_read = SegmentRead {
+            selected: Some(ranges),
+            has_slices: true,
+            ..SegmentRead::of_partition(read)
+        };
+        let attempt =
+            || async { self.read_segment(&self.metadata(), &segment_read, deadline).await };
         match self.with_restarts(deadline, attempt).await {
             Err(ReadError::Unavailable { .. } | ReadError::TooLarge { .. }) => Ok(None),
             page => page.map(Some),
@@ -193,8 +197,8 @@ impl Coordinator {
         for host in needed.iter().copied().filter(stands_in) {
             counted.targets.tally.acknowledge(host);
         }
-        let piece_read = PieceRead { plan: Some(&counted), ..PieceRead::of_partition(read) };
-        let page = self.read_piece(&plan.snapshot, &piece_read, deadline).await?;
+        let segment_read = SegmentRead { plan: Some(&counted), ..SegmentRead::of_partition(read) };
+        let page = self.read_segment(&plan.snapshot, &segment_read, deadline).await?;
         CoordCounters::count(&self.counters.sloppy_reads);
         Ok((page, count.warning(&plan.stand_in_names(count))))
     }
@@ -207,24 +211,24 @@ impl Coordinator {
     ) -> Result<MergedPage, AttemptError> {
         let snapshot = self.metadata();
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
-        let pieces = cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range);
-        let (mut op, mut steps) = ScanOp::begin(pieces, read.rows_max);
+        let segments = cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range);
+        let (mut op, mut steps) = ScanOp::begin(segments, read.rows_max);
         let mut until = (self.clock.now() + self.timeouts.read / LATE_DIVISOR).min(deadline);
         let (mut asked, mut cause) = (FuturesUnordered::new(), ReplicaError::Failed);
         let (snapshot, mut memory) = (&snapshot, self.memory().requests.empty());
         loop {
             for step in steps {
                 match step {
-                    ScanStep::Ask { piece: number, rows_max } => {
-                        let piece = op.piece(number).clone();
-                        let piece_read =
-                            PieceRead { pushdown, ..PieceRead::new(read, piece, rows_max) };
+                    ScanStep::Ask { segment: number, rows_max } => {
+                        let segment = op.segment(number).clone();
+                        let segment_read =
+                            SegmentRead { pushdown, ..SegmentRead::new(read, segment, rows_max) };
                         let is_ahead = op.is_ahead(number);
                         asked.push(async move {
                             let page = if is_ahead {
-                                self.read_piece_once(snapshot, &piece_read, deadline).await
+                                self.read_segment_once(snapshot, &segment_read, deadline).await
                             } else {
-                                Box::pin(self.read_piece(snapshot, &piece_read, deadline)).await
+                                Box::pin(self.read_segment(snapshot, &segment_read, deadline)).await
                             };
                             (number, page)
                         });
@@ -237,8 +241,8 @@ impl Coordinator {
             if !memory.resize(op.bytes()) && until <= deadline {
                 until = self.clock.now();
             }
-            // The set is not empty: an unanswered scan always has a piece in flight, and every
-            // piece ends by the deadline.
+            // The set is not empty: an unanswered scan always has a segment in flight, and every
+            // segment ends by the deadline.
             let read = timeout_at(until, asked.select_next_some()).await;
             steps = if let Ok((number, page)) = read {
                 cause = page.as_ref().err().map_or(cause, |failure| cause.max(failure.cause));
@@ -251,16 +255,17 @@ impl Coordinator {
     }
 
     /// Runs one round on a range whose ring partitions have the same replicas.
-    pub(in crate::coord) async fn read_piece(
+    pub(in crate::coord) async fn read_segment(
         &self,
         snapshot: &Arc<Snapshot>,
-        piece_read: &PieceRead<'_>,
+        segment_read: &SegmentRead<'_>,
         deadline: Instant,
     ) -> Result<MergedPage, AttemptError> {
         let mut allowance =
-            self.allowance(piece_read.read.table.id, Reading::Page, deadline).await?;
+            self.allowance(segment_read.read.table.id, Reading::Page, deadline).await?;
         loop {
-            match allowance.coordinator().read_piece_once(snapshot, piece_read, deadline).await {
+            match allowance.coordinator().read_segment_once(snapshot, segment_read, deadline).await
+            {
                 Err(AttemptError { error: ReadError::OverLimit { bytes }, .. }) => {
                     allowance.raise(bytes).await?;
                 }
@@ -269,19 +274,19 @@ impl Coordinator {
         }
     }
 
-    /// Like [`Self::read_piece`], but fails with [`ReadError::OverLimit`] if the page is large. This
-    /// is how pieces are read before their turn.
-    pub(in crate::coord) async fn read_piece_once(
+    /// Like [`Self::read_segment`], but fails with [`ReadError::OverLimit`] if the page is large.
+    /// This is how segments are read before their turn.
+    pub(in crate::coord) async fn read_segment_once(
         &self,
         snapshot: &Arc<Snapshot>,
-        piece_read: &PieceRead<'_>,
+        segment_read: &SegmentRead<'_>,
         deadline: Instant,
     ) -> Result<MergedPage, AttemptError> {
-        let read = piece_read.read;
+        let read = segment_read.read;
         let keyspace = keyspace_of(snapshot, &read.table)?;
-        let partition = snapshot.ring.partition_of(*piece_read.piece.tokens.start());
+        let partition = snapshot.ring.partition_of(*segment_read.segment.tokens.start());
         let strict;
-        let plan = if let Some(plan) = piece_read.plan {
+        let plan = if let Some(plan) = segment_read.plan {
             plan
         } else {
             strict = self.replica_plan_in(snapshot, keyspace, partition, read.level, false)?;
@@ -295,23 +300,25 @@ impl Coordinator {
         let (retry, nearest) = (self.retry_of(plan, &read.table), self.nearest(plan));
         let mut wait = ReplicaWait::new(self.speculation(retry, &nearest, Kind::Range, deadline));
         let at_last = wait.speculation.at_last();
-        let stand_ins = self.range_stand_ins(plan, &read.table, &piece_read.piece.tokens);
-        let Some(form) = self.page_form(piece_read, &nearest, &stand_ins) else {
+        let stand_ins = self.range_stand_ins(plan, &read.table, &segment_read.segment.tokens);
+        let Some(form) = self.page_form(segment_read, &nearest, &stand_ins) else {
             let (level, required) = (read.level, plan.tally().required());
             return Err(ReadError::Unavailable { level, required, alive: 0 }.into());
         };
         // The rows of stand-ins must be merged with whole rows.
-        let may_evaluate = piece_read.pushdown.is_some()
+        let may_evaluate = segment_read.pushdown.is_some()
             && stand_ins.is_empty()
             && snapshot.table_by_id(read.table.id) == Some(&read.table);
         let first = if may_evaluate { RangeRequestKind::Evaluated } else { RangeRequestKind::Page };
         let ask = async |of| {
-            self.client(plan, of, at_last).page(piece_read, RangeRequestKind::HeldPage, form).await
+            self.client(plan, of, at_last)
+                .page(segment_read, RangeRequestKind::HeldPage, form)
+                .await
         };
         // A stand-in that does not respond needs a timeout of its own.
         let held = stand_ins.into_iter().map(|of| timeout_at(at_last, ask(of)));
         let asked =
-            self.ask_replicas(plan, nearest, (piece_read, first, form), &mut wait, deadline);
+            self.ask_replicas(plan, nearest, (segment_read, first, form), &mut wait, deadline);
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
@@ -325,7 +332,7 @@ impl Coordinator {
             let received = required.saturating_sub(u32::try_from(silent).unwrap_or(u32::MAX));
             return Err(ReadError::Timeout { level: read.level, received, required }.into());
         }
-        let (merged, lacking) = self.merge(piece_read, answers, held);
+        let (merged, lacking) = self.merge(segment_read, answers, held);
         let repair = RangeRepair { coordinator: self, plan, lacking, begun_us, deadline };
         repair.run(read, &gather, wait).await?;
         Ok(merged)
@@ -337,13 +344,13 @@ impl Coordinator {
         &self,
         plan: &ReplicaPlan,
         nearest: Hosts,
-        (piece_read, first, form): (&PieceRead<'_>, RangeRequestKind, PageForm),
+        (segment_read, first, form): (&SegmentRead<'_>, RangeRequestKind, PageForm),
         wait: &mut ReplicaWait,
         deadline: Instant,
     ) -> Result<(PageResponses, ReplicaSelector), AttemptError> {
         let (mut gather, hosts) = ReplicaSelector::begin(&nearest, plan.tally().clone());
         let ask = |of, wanted, form| async move {
-            (of, self.client(plan, of, deadline).page(piece_read, wanted, form).await)
+            (of, self.client(plan, of, deadline).page(segment_read, wanted, form).await)
         };
         let fetch = |of| ask(of, RangeRequestKind::Page, form.unabridged());
         let wanted = iter::once(first).chain(iter::repeat(RangeRequestKind::Digest));
@@ -385,11 +392,11 @@ impl Coordinator {
     /// tombstones that each replica lacks; that list is empty if there was only one distinct page.
     fn merge(
         &self,
-        piece_read: &PieceRead<'_>,
+        segment_read: &SegmentRead<'_>,
         mut answers: PageResponses,
         held: Vec<ReplicaPage>,
     ) -> (MergedPage, Vec<MissingRows>) {
-        let order = piece_read.read.order;
+        let order = segment_read.read.order;
         let abridged = answers.take_abridged();
         let pages = answers.into_pages();
         if abridged.is_some() || (held.is_empty() && pages.len() == 1) {
@@ -399,10 +406,13 @@ impl Coordinator {
         }
         let all: Vec<_> = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
         let heads = merge_heads(all.iter().flat_map(|page| page.heads.clone()));
-        let merged =
-            if piece_read.has_slices { merge_slices(all, order) } else { merge_pages(all, order) };
+        let merged = if segment_read.has_slices {
+            merge_slices(all, order)
+        } else {
+            merge_pages(all, order)
+        };
         self.note(|| format!("Merged the answers: {} rows", merged.rows.len()));
-        let range = &piece_read.piece.range;
+        let range = &segment_read.segment.range;
         let last = merged.resume_after.as_ref();
         let spanned = last.map_or_else(|| range.clone(), |last| range.through(last, order));
         let lacking = |(hosts, page)| {
@@ -418,22 +428,19 @@ impl Coordinator {
     /// `None` if a node cannot read slices.
     fn page_form(
         &self,
-        piece_read: &PieceRead<'_>,
+        segment_read: &SegmentRead<'_>,
         replicas: &Hosts,
         stand_ins: &Hosts,
     ) -> Option<PageForm> {
-        let table = &piece_read.read.table;
-        let all_have = |feature| {
-            let has = |host: &HostId| self.cluster.supports(*host, feature) == Some(true);
-            replicas.iter().chain(stand_ins).all(has)
-        };
+        let table = &segment_read.read.table;
         // The rows of stand-ins are merged with the replicas' range tombstones.
         let unshadowed = PageForm::Unshadowed { may_abridge: stand_ins.is_empty() };
-        if piece_read.has_slices {
-            return all_have(Feature::Slices).then_some(unshadowed);
+        if segment_read.has_slices {
+            let has = |host: &HostId| self.cluster.supports(*host, Feature::Slices) == Some(true);
+            return replicas.iter().chain(stand_ins).all(has).then_some(unshadowed);
         }
         let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
-        let seeks = has_ranges && piece_read.selected.is_none() && all_have(Feature::SeekRange);
+        let seeks = has_ranges && segment_read.selected.is_none();
         Some(if seeks { unshadowed } else { PageForm::Stored })
     }
 

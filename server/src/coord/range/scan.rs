@@ -1,17 +1,17 @@
 //! The state machine of a scan: a range read over several ring partitions. It performs no I/O.
 //!
 //! ```text
-//! cut      the range into pieces with one replica set each, in token order
-//! request  the first piece; raise the concurrency while pieces hold few rows
-//! join     the pieces in order; if a piece has more rows, request the rest
+//! cut      the range into segments with one replica set each, in token order
+//! request  the first segment; raise the concurrency while segments hold few rows
+//! join     the segments in order; if a segment has more rows, request the rest
 //! answer   when the page is full or the range ends; if time runs short, with a partial page
 //! ```
 //!
-//! A piece that cannot be read fails the scan only when the scan reaches it, because the page may
+//! A segment that cannot be read fails the scan only when the scan reaches it, because the page may
 //! fill up earlier.
 //!
-//! Invariants: the result consists of whole pieces and a prefix of one more, so no row is skipped.
-//! At most [`WIDTH_MAX`] pieces are in flight or buffered at once, and only the first may be large.
+//! Invariants: the result has whole segments and a prefix of one more, so no row is skipped.
+//! At most [`WIDTH_MAX`] segments are in flight or buffered, and only the first may be large.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -26,7 +26,7 @@ use crate::coord::error::ReadError;
 use crate::coord::read::gather::Hosts;
 use crate::memory::LARGE_BYTES;
 
-/// The maximum number of pieces that are in flight or buffered.
+/// The maximum number of segments that are in flight or buffered.
 const WIDTH_MAX: usize = 16;
 
 /// A scan answers once its rows have this size.
@@ -44,10 +44,10 @@ pub struct ScanSegment {
 /// What the driver must do next for one scan.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ScanStep {
-    /// Read rows of a piece.
+    /// Read rows of a segment.
     Ask {
-        /// The index of the piece.
-        piece: usize,
+        /// The index of the segment.
+        segment: usize,
         /// The maximum number of rows to request from each replica.
         rows_max: u32,
     },
@@ -61,18 +61,18 @@ pub type ScanSteps = SmallVec<[ScanStep; 4]>;
 /// One scan. It turns events into steps, and neither sends nor waits.
 #[derive(Debug)]
 pub struct ScanOp {
-    pieces: Vec<ScanSegment>,
-    /// The index of the piece whose rows come next.
+    segments: Vec<ScanSegment>,
+    /// The index of the segment whose rows come next.
     front: usize,
-    /// The index of the first piece that has not been requested.
+    /// The index of the first segment that has not been requested.
     begun: usize,
-    /// Buffered results that have not been joined yet, by piece index.
+    /// Buffered results that have not been joined yet, by segment index.
     answers: BTreeMap<usize, Result<MergedPage, ReadError>>,
-    /// How many pieces are requested concurrently.
+    /// How many segments are requested concurrently.
     width: usize,
     rows_max: u32,
     rows: Vec<(Bytes, RowCopy)>,
-    /// What was left out of the pieces. Those rows count towards `rows_max`.
+    /// What was left out of the segments. Those rows count towards `rows_max`.
     omitted: Omitted,
     /// The approximate memory of `rows`. It includes what was left out, because the rows of a local
     /// page keep its whole buffer alive.
@@ -83,9 +83,9 @@ pub struct ScanOp {
     is_answered: bool,
 }
 
-/// Cuts the part of `range` that lies within `tokens` into pieces.
+/// Cuts the part of `range` that lies within `tokens` into segments.
 ///
-/// The pieces are non-empty and in token order. There is at most one per ring partition.
+/// The segments are non-empty and in token order. There is at most one per ring partition.
 pub fn cut(
     table_epoch: TableEpoch,
     ring: &Ring,
@@ -93,7 +93,7 @@ pub fn cut(
     tokens: &RangeInclusive<Token>,
     range: &KeyRange,
 ) -> Vec<ScanSegment> {
-    let mut pieces: Vec<([Hosts; 2], RangeInclusive<Token>)> = Vec::new();
+    let mut segments: Vec<([Hosts; 2], RangeInclusive<Token>)> = Vec::new();
     if tokens.is_empty() {
         return Vec::new();
     }
@@ -105,16 +105,16 @@ pub fn cut(
         // A moving ring partition has two replica sets. It joins its neighbour only if both match.
         let mut lists = placement.counted(partition).map(|it| sorted(it.replicas(partition)));
         let hosts = [0, 1].map(|_| lists.next().unwrap_or_default());
-        match pieces.last_mut() {
+        match segments.last_mut() {
             Some((before, joined)) if *before == hosts => *joined = *joined.start()..=end,
-            _ => pieces.push((hosts, start..=end)),
+            _ => segments.push((hosts, start..=end)),
         }
     }
-    let piece = |(_, tokens): ([Hosts; 2], RangeInclusive<Token>)| {
+    let segment = |(_, tokens): ([Hosts; 2], RangeInclusive<Token>)| {
         let range = range.within(&table_epoch.range_of_tokens(&tokens));
         ScanSegment { tokens, range }
     };
-    pieces.into_iter().map(piece).filter(|piece| !piece.range.is_empty()).collect()
+    segments.into_iter().map(segment).filter(|segment| !segment.range.is_empty()).collect()
 }
 
 fn sorted(hosts: &[HostId]) -> Hosts {
@@ -124,10 +124,10 @@ fn sorted(hosts: &[HostId]) -> Hosts {
 }
 
 impl ScanOp {
-    /// Starts a scan of `pieces` for `rows_max` rows.
-    pub fn begin(pieces: Vec<ScanSegment>, rows_max: u32) -> (Self, ScanSteps) {
+    /// Starts a scan of `segments` for `rows_max` rows.
+    pub fn begin(segments: Vec<ScanSegment>, rows_max: u32) -> (Self, ScanSteps) {
         let mut op = Self {
-            pieces,
+            segments,
             front: 0,
             begun: 0,
             answers: BTreeMap::new(),
@@ -144,14 +144,14 @@ impl ScanOp {
         (op, steps)
     }
 
-    /// Returns a piece, with its unread key range.
-    pub fn piece(&self, number: usize) -> &ScanSegment {
-        &self.pieces[number]
+    /// Returns a segment, with its unread key range.
+    pub fn segment(&self, number: usize) -> &ScanSegment {
+        &self.segments[number]
     }
 
-    /// Whether the rows of another piece come first.
-    pub fn is_ahead(&self, piece: usize) -> bool {
-        piece > self.front
+    /// Whether the rows of another segment come first.
+    pub fn is_ahead(&self, segment: usize) -> bool {
+        segment > self.front
     }
 
     /// The approximate memory of the rows that were joined so far.
@@ -159,9 +159,9 @@ impl ScanOp {
         self.bytes
     }
 
-    /// A read of a piece has returned a page or has failed.
-    pub fn on_page(&mut self, piece: usize, page: Result<MergedPage, ReadError>) -> ScanSteps {
-        self.answers.insert(piece, page);
+    /// A read of a segment has returned a page or has failed.
+    pub fn on_page(&mut self, segment: usize, page: Result<MergedPage, ReadError>) -> ScanSteps {
+        self.answers.insert(segment, page);
         self.settle()
     }
 
@@ -173,7 +173,7 @@ impl ScanOp {
 
     fn settle(&mut self) -> ScanSteps {
         while !self.is_answered {
-            if self.front == self.pieces.len() {
+            if self.front == self.segments.len() {
                 return self.answer(None);
             }
             if self.is_enough() {
@@ -188,7 +188,10 @@ impl ScanOp {
                 }
                 Some(Err(ReadError::OverLimit { .. })) => {
                     self.width = 1;
-                    return smallvec![ScanStep::Ask { piece: self.front, rows_max: self.wanted() }];
+                    return smallvec![ScanStep::Ask {
+                        segment: self.front,
+                        rows_max: self.wanted()
+                    }];
                 }
                 Some(Err(error)) => {
                     self.is_answered = true;
@@ -200,7 +203,7 @@ impl ScanOp {
         ScanSteps::new()
     }
 
-    /// Appends a page of the front piece. Returns a request for the rest of the piece, if needed.
+    /// Appends a page of the front segment. Returns a request for its rest, if needed.
     fn join(&mut self, page: MergedPage) -> Option<ScanStep> {
         if let Some(key) = page.omitted.last.as_ref().or(page.rows.last().map(|(key, _)| key)) {
             self.last = Some(key.clone());
@@ -212,26 +215,26 @@ impl ScanOp {
         self.omitted.add(page.omitted);
         let Some(last) = page.resume_after else {
             self.front += 1;
-            // The piece is exhausted. If it was small, rows are sparse: double the concurrency.
+            // The segment is exhausted. If it was small, rows are sparse: double the concurrency.
             self.width = if bytes < LARGE_BYTES / 2 { (self.width * 2).min(WIDTH_MAX) } else { 1 };
             return None;
         };
-        let piece = &mut self.pieces[self.front];
-        piece.range = piece.range.after(&last);
+        let segment = &mut self.segments[self.front];
+        segment.range = segment.range.after(&last);
         self.last = Some(last);
-        if piece.range.is_empty() {
+        if segment.range.is_empty() {
             self.front += 1;
             return None;
         }
-        (!self.is_enough()).then(|| ScanStep::Ask { piece: self.front, rows_max: self.wanted() })
+        (!self.is_enough()).then(|| ScanStep::Ask { segment: self.front, rows_max: self.wanted() })
     }
 
     fn ask_more(&mut self) -> ScanSteps {
-        let until = self.pieces.len().min(self.front + self.width);
+        let until = self.segments.len().min(self.front + self.width);
         let rows_max = self.wanted();
         let asks = self.begun..until;
         self.begun = self.begun.max(until);
-        asks.map(|piece| ScanStep::Ask { piece, rows_max }).collect()
+        asks.map(|segment| ScanStep::Ask { segment, rows_max }).collect()
     }
 
     fn wanted(&self) -> u32 {

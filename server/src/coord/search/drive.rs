@@ -21,7 +21,7 @@ use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of};
 use crate::coord::placement::latency::Kind;
-use crate::coord::range::drive::{PieceRead, table_epoch};
+use crate::coord::range::drive::{SegmentRead, table_epoch};
 use crate::coord::range::page::MergedPage;
 use crate::coord::range::scan::{ScanSegment, cut};
 use crate::coord::read::drive::speculation::SLOW_DIVISOR;
@@ -33,21 +33,21 @@ use crate::replica::{Candidates, LocalSearch, SearchQuery};
 /// The maximum number of candidates that one round reads.
 const ROUND_KEYS_MAX: u32 = 1_000;
 
-/// No further piece is read once the rows of a round have this size.
+/// No further segment is read once the rows of a round have this size.
 const ROUND_BYTES_MAX: usize = 4 << 20;
 
-/// The number of pieces whose rows are read concurrently.
-const PIECES_IN_FLIGHT: usize = 16;
+/// The number of segments whose rows are read concurrently.
+const SEGMENTS_IN_FLIGHT: usize = 16;
 
 /// The number of keys up to which the local indexes are searched to choose among predicates.
 const SAMPLE_KEYS: u32 = 32;
 
-/// The pieces of a search that enough live replicas can serve.
+/// The segments of a search that enough live replicas can serve.
 struct PlacedSearch<'a> {
     read: &'a RangeRead,
     query: &'a Arc<SearchQuery>,
     keys_max: u32,
-    pieces: Vec<(ScanSegment, Arc<ReplicaPlan>)>,
+    segments: Vec<(ScanSegment, Arc<ReplicaPlan>)>,
 }
 
 impl Coordinator {
@@ -143,28 +143,30 @@ impl Coordinator {
         let (placed, frontier) = self.place_search(&self.metadata(), read, query, keys_max)?;
         let mut all = Candidates { frontier, ..Candidates::default() };
         let replicas =
-            placed.pieces.iter().map(|(_, plan)| (self.nearest(plan), plan.tally().clone()));
+            placed.segments.iter().map(|(_, plan)| (self.nearest(plan), plan.tally().clone()));
         let (mut op, mut requests) = SearchOp::begin(replicas);
         let first: Hosts = requests.keys().copied().filter(|it| *it != self.cluster.me()).collect();
-        let mut retries = placed.pieces.iter().map(|(_, plan)| self.retry_of(plan, &read.table));
+        let mut retries = placed.segments.iter().map(|(_, plan)| self.retry_of(plan, &read.table));
         let never = retries.find(|retry| *retry == SpeculativeRetry::Never);
         let retry = never.unwrap_or(read.table.speculative_retry);
         let mut wait = ReplicaWait::new(self.speculation(retry, &first, Kind::Search, deadline));
         let slow_at = wait.speculation.at_last();
-        let ask = async |(host, pieces): (HostId, Vec<usize>)| {
-            let found = self.search_node(&placed, host, &pieces, false, deadline).await;
-            ((host, pieces), found)
+        let ask = async |(host, segments): (HostId, Vec<usize>)| {
+            let found = self.search_node(&placed, host, &segments, false, deadline).await;
+            ((host, segments), found)
         };
         let of_replicas = async {
             let (mut asked, mut results) = (FuturesUnordered::new(), Vec::new());
             while let Some(timeout) = op.unmet() {
                 asked.extend(std::mem::take(&mut requests).into_iter().map(ask));
                 match wait.next(&mut asked).await {
-                    ReplicaEvent::Response((from, pieces), found) => {
-                        op.on_answer(from, &pieces);
+                    ReplicaEvent::Response((from, segments), found) => {
+                        op.on_answer(from, &segments);
                         results.push(found);
                     }
-                    ReplicaEvent::Failed((from, pieces)) => requests = op.on_failed(from, &pieces),
+                    ReplicaEvent::Failed((from, segments)) => {
+                        requests = op.on_failed(from, &segments);
+                    }
                     ReplicaEvent::Slow => {
                         requests = op.on_slow();
                         wait.speculation.note_asked(requests.keys().next().copied());
@@ -189,8 +191,8 @@ impl Coordinator {
         Ok(Some(all))
     }
 
-    /// Plans the pieces of a search. Like a scan, a search for terms fails only when it reaches a
-    /// piece that is unavailable. It then also returns the key before that piece.
+    /// Plans the segments of a search. Like a scan, a search for terms fails only when it reaches a
+    /// segment that is unavailable. It then also returns the key before that segment.
     fn place_search<'a>(
         &self,
         snapshot: &Arc<Snapshot>,
@@ -205,15 +207,17 @@ impl Coordinator {
         let range = if is_static { with_static_row(&read.range) } else { read.range.clone() };
         let level =
             if self.faults.on(Fault::SearchOneReplica) { Consistency::One } else { read.level };
-        let mut placed = PlacedSearch { read, query, keys_max, pieces: Vec::new() };
-        for piece in
+        let mut placed = PlacedSearch { read, query, keys_max, segments: Vec::new() };
+        for segment in
             cut(table_epoch(read), &snapshot.ring, &keyspace.placement, &read.tokens, &range)
         {
-            let partition = snapshot.ring.partition_of(*piece.tokens.start());
+            let partition = snapshot.ring.partition_of(*segment.tokens.start());
             match self.replica_plan_in(snapshot, keyspace, partition, level, false) {
-                Ok(plan) => placed.pieces.push((piece, plan)),
-                Err(_) if !placed.pieces.is_empty() && matches!(**query, SearchQuery::Terms(_)) => {
-                    return Ok((placed, Some(piece.range.start().clone())));
+                Ok(plan) => placed.segments.push((segment, plan)),
+                Err(_)
+                    if !placed.segments.is_empty() && matches!(**query, SearchQuery::Terms(_)) =>
+                {
+                    return Ok((placed, Some(segment.range.start().clone())));
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -229,13 +233,13 @@ impl Coordinator {
         deadline: Instant,
     ) -> Vec<Option<Candidates>> {
         let mut requests = Requests::new();
-        for (number, (piece, plan)) in placed.pieces.iter().enumerate() {
-            for host in self.range_stand_ins(plan, &placed.read.table, &piece.tokens) {
+        for (number, (segment, plan)) in placed.segments.iter().enumerate() {
+            for host in self.range_stand_ins(plan, &placed.read.table, &segment.tokens) {
                 requests.entry(host).or_default().push(number);
             }
         }
-        let ask = async |(host, pieces): (HostId, Vec<usize>)| {
-            timeout_at(deadline, self.search_node(placed, host, &pieces, true, deadline)).await
+        let ask = async |(host, segments): (HostId, Vec<usize>)| {
+            timeout_at(deadline, self.search_node(placed, host, &segments, true, deadline)).await
         };
         future::join_all(requests.into_iter().map(ask))
             .await
@@ -253,7 +257,7 @@ impl Coordinator {
         as_stand_in: bool,
         deadline: Instant,
     ) -> Result<Option<Candidates>, ReplicaError> {
-        let pieces = numbers.iter().map(|number| &placed.pieces[*number].0);
+        let segments = numbers.iter().map(|number| &placed.segments[*number].0);
         let keys_max = match **placed.query {
             SearchQuery::Terms(_) => key_quota(placed.keys_max, numbers),
             // The best vectors may all be on one node.
@@ -261,12 +265,12 @@ impl Coordinator {
         };
         let request = SearchRequest::new(
             table_epoch(placed.read),
-            pieces,
+            segments,
             placed.query,
             keys_max,
             as_stand_in,
         );
-        let plan = &placed.pieces[numbers[0]].1;
+        let plan = &placed.segments[numbers[0]].1;
         let found = self.client(plan, host, deadline).search(request).await?;
         self.note(|| match &found {
             Some(found) => format!(
@@ -290,8 +294,9 @@ impl Coordinator {
         let snapshot = self.metadata();
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
         let (mut reads, mut rest) = (Vec::new(), selection.ranges.as_slice());
-        for piece in cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range) {
-            let inside = rest.partition_point(|range| piece.range.contains(range.start()));
+        for segment in cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range)
+        {
+            let inside = rest.partition_point(|range| segment.range.contains(range.start()));
             let (selected, later) = rest.split_at(inside);
             rest = later;
             if !selected.is_empty() {
@@ -299,9 +304,9 @@ impl Coordinator {
                 let rows_max =
                     read.rows_max.saturating_add(u32::try_from(inside).unwrap_or(u32::MAX));
                 let selected = Some(selected.into());
-                reads.push(PieceRead {
+                reads.push(SegmentRead {
                     read,
-                    piece,
+                    segment,
                     rows_max,
                     selected,
                     has_slices: false,
@@ -312,12 +317,12 @@ impl Coordinator {
         }
         let (mut rows, mut bytes) = (Vec::new(), 0);
         let small: Vec<_> =
-            reads.iter().map(|it| self.read_piece_once(&snapshot, it, deadline)).collect();
-        let mut pages = stream::iter(small).buffered(PIECES_IN_FLIGHT);
-        for piece_read in &reads {
+            reads.iter().map(|it| self.read_segment_once(&snapshot, it, deadline)).collect();
+        let mut pages = stream::iter(small).buffered(SEGMENTS_IN_FLIGHT);
+        for segment_read in &reads {
             let page = match pages.next().await {
                 None | Some(Err(AttemptError { error: ReadError::OverLimit { .. }, .. })) => {
-                    Box::pin(self.read_piece(&snapshot, piece_read, deadline)).await?
+                    Box::pin(self.read_segment(&snapshot, segment_read, deadline)).await?
                 }
                 Some(page) => page?,
             };

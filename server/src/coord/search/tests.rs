@@ -23,15 +23,15 @@ fn key(partition: u8, row: u8) -> Bytes {
 }
 
 #[test]
-fn each_node_gets_one_request_and_a_failure_is_replaced_in_each_piece() {
+fn each_node_gets_one_request_and_a_failure_is_replaced_in_each_segment() {
     let host = |number| HostId(Uuid::from_u128(number));
-    let piece = |numbers: [u128; 3]| {
+    let segment = |numbers: [u128; 3]| {
         let strategy = Strategy::Simple { replication_factor: 3 };
         let tally =
             Tally::new(Consistency::Quorum, &strategy, "dc", numbers.map(|it| (host(it), "dc")));
         (numbers.into_iter().map(host).collect(), tally)
     };
-    let (mut op, requests) = SearchOp::begin([[1, 2, 3], [2, 1, 4]].map(piece).into_iter());
+    let (mut op, requests) = SearchOp::begin([[1, 2, 3], [2, 1, 4]].map(segment).into_iter());
     assert_eq!(requests, Requests::from([(host(1), vec![0, 1]), (host(2), vec![0, 1])]));
     op.on_answer(host(1), &[0, 1]);
     let replacements = Requests::from([(host(3), vec![0]), (host(4), vec![1])]);
@@ -44,15 +44,16 @@ fn each_node_gets_one_request_and_a_failure_is_replaced_in_each_piece() {
 
 #[test]
 fn one_round_fills_the_page_however_frequent_the_matches_are() {
-    let (keys_max, nodes, pieces) = (100, 9, 256);
-    for per_piece in [1, 3, 20, 100, 10_000] {
-        // Each piece contributes its matches until the page is full.
-        let taken = |piece: usize| per_piece.min(100_usize.saturating_sub(piece * per_piece));
+    let (keys_max, nodes, segments) = (100, 9, 256);
+    for per_segment in [1, 3, 20, 100, 10_000] {
+        // Each segment contributes its matches until the page is full.
+        let taken =
+            |segment: usize| per_segment.min(100_usize.saturating_sub(segment * per_segment));
         let mut asked = 0;
         for node in 0..nodes {
-            let own: Vec<_> = (node..pieces).step_by(nodes).collect();
+            let own: Vec<_> = (node..segments).step_by(nodes).collect();
             let quota = key_quota(keys_max, &own) as usize;
-            assert!(quota >= own.iter().copied().map(taken).sum(), "{per_piece} {node}");
+            assert!(quota >= own.iter().copied().map(taken).sum(), "{per_segment} {node}");
             asked += quota;
         }
         assert!(asked <= 500, "{asked}");

@@ -281,16 +281,15 @@ impl WriteRequest {
         deadline: Instant,
         callback: WriteCallback,
     ) -> Self {
-        let (stamped, permit, found_memory, doubts, earlier_error) = Default::default();
         Self {
             write,
             deadline,
-            stamped,
-            permit,
-            found_memory,
-            doubts,
+            stamped: None,
+            permit: None,
+            found_memory: None,
+            doubts: Doubts::default(),
             origin,
-            earlier_error,
+            earlier_error: None,
             callback,
         }
     }

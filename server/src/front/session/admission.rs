@@ -87,16 +87,15 @@ pub(super) struct Entrance {
 
 impl Entrance {
     pub(super) fn new(arrival: Arrival, close: CancellationToken) -> Self {
-        let (actor, login, compression, driver, registration) = Default::default();
         Self {
             step: Step::Startup,
-            actor,
-            login,
+            actor: Actor::default(),
+            login: None,
             close,
             arrival,
-            compression,
-            driver,
-            registration,
+            compression: None,
+            driver: [None, None],
+            registration: None,
             certificate_refusal: None,
         }
     }

@@ -24,7 +24,7 @@ use crate::faults::Faults;
 use crate::front::events::tests::{create_keyspace, drop_keyspace, founded};
 use crate::front::{Coverage, FrontParts, NodeViews, ViewFailure};
 use crate::network::{QuickAck, TcpNetwork};
-use crate::peer::{Class, Handshake, Hello, PROTOCOL, Pool, PoolOptions};
+use crate::peer::{Class, Handshake, Hello, PROTOCOL, Peers, Pool, PoolOptions};
 use crate::register::{MetadataCache, Proposals};
 use crate::replica::{Replica, StandInQuota};
 use crate::reports::Reports;
@@ -129,16 +129,15 @@ fn front() -> Arc<Front> {
         Arc::clone(&clock),
     ));
     let random = Random::seeded(1);
+    let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
     let (proposals, _) = Proposals::new(
-        Arc::clone(&cluster),
+        peers.clone(),
         Arc::clone(&metadata_cache),
         commits.clone(),
-        Arc::clone(&pool),
-        Arc::clone(&clock),
         random.clone(),
         SeedList::new(vec![ADDRESS.to_string()]).unwrap(),
     );
-    let reports = Arc::new(Reports::new(cluster.clone(), pool.clone(), clock.clone()));
+    let reports = Arc::new(Reports::new(peers));
     let coordinator = Coordinator::new(CoordinatorParts {
         cluster: Arc::clone(&cluster),
         pool,
@@ -355,7 +354,7 @@ async fn a_client_that_never_pauses_does_not_keep_the_node_from_stopping() {
     session.unwrap();
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_that_reads_no_replies_gets_backpressure() {
     let mut client = Connected::over_a_pipe_of(1 << 10);
     let frames = frame(1, OPTIONS, b"").repeat(10);
@@ -387,7 +386,7 @@ async fn events_come_as_whole_frames_between_answers() {
     assert_eq!(answers, (1..=100).collect::<Vec<_>>());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn events_for_a_client_that_does_not_read_are_coalesced() {
     let (mut client, mut value) = Connected::registered_over_a_pipe_of(1 << 10).await;
     client.change_schema(&mut value, 5_001).await;

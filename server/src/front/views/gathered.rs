@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use api::MissingNode;
 use async_trait::async_trait;
 use bytes::Bytes;
 use plan::{LocalRows, NodeQuery, NodeRows};
@@ -29,17 +30,6 @@ pub struct Coverage {
     pub missing: Vec<MissingMember>,
     /// A warning for each limit of time or size that was reached.
     pub limits: Vec<String>,
-}
-
-/// A member that a cluster-wide result does not include, for the admin API.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct MissingNode {
-    /// The member's host id.
-    pub host_id: String,
-    /// The member's internode address.
-    pub address: String,
-    /// Why it has not reported.
-    pub reason: String,
 }
 
 /// The request for a member's rows of a per-node view.

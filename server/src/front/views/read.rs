@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use api::{MissingNode, View};
 use bytes::Bytes;
 use plan::{LocalRows, Plan, PlanError, TypeNames};
 use schema::access::{Actor, Rights};
-use serde::Serialize;
-use serde_json::{Map, Value as Json};
+use serde_json::Value as Json;
 use sql::Name;
 use types::{Consistency, CqlType, Value};
 use wire::{ErrorKind, ErrorReply, QueryParams};
 
-use super::gathered::{Coverage, MissingNode};
+use super::gathered::Coverage;
 use crate::front::Front;
 use crate::front::bind::default_params;
 use crate::front::statement::parse;
@@ -20,21 +20,6 @@ use crate::front::statement::parse;
 const VIEW_TIME: Duration = Duration::from_secs(2);
 /// No further page is read once there are this many rows.
 const VIEW_ROWS: usize = 10_000;
-
-/// The contents of a `system_views` table, for the admin API.
-#[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct View {
-    /// The column names, in order.
-    pub columns: Vec<&'static str>,
-    /// The rows, each with all columns.
-    pub rows: Vec<Map<String, Json>>,
-    /// Whether no limit of time or size has cut `rows` short.
-    pub is_complete: bool,
-    /// The nodes that a cluster-wide view does not include.
-    pub missing: Vec<MissingNode>,
-    /// The warnings that a CQL client would get.
-    pub warnings: Vec<String>,
-}
 
 /// The serialized rows of a view.
 pub(super) struct RawView {
@@ -78,7 +63,7 @@ impl Front {
             cells.collect()
         };
         Ok(Some(View {
-            columns: columns.iter().map(|(name, _)| *name).collect(),
+            columns: columns.iter().map(|(name, _)| (*name).to_owned()).collect(),
             rows: rows.into_iter().map(object).collect(),
             is_complete: !has_more && coverage.limits.is_empty(),
             missing: coverage.missing.iter().map(MissingNode::from).collect(),

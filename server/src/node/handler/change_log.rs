@@ -3,17 +3,16 @@
 use std::future::ready;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::time::timeout_at;
 
-use super::{Outcome, PeerHandler, refusal};
-use crate::peer::{Body, PeerAnswer, Refusal};
+use super::{Outcome, PeerHandler, refusal, with_body};
+use crate::peer::{Body, PeerAnswer, Refusal, decode, encode};
 use crate::replica::{LogAnswer, LogQuery};
 
 impl PeerHandler {
     /// Returns the next entries of a log.
     pub(super) async fn read_changes(&self, body: &[u8], wait: Duration) -> Outcome {
-        let mut query: LogQuery = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
+        let mut query: LogQuery = decode(body)?;
         let (memory, deadline) = (self.replica.memory(), self.clock.now() + wait);
         let _permit = if query.bytes_max > memory.large_bytes {
             let permit = memory.replica.reserve(ready(None), query.bytes_max, deadline).await;
@@ -21,8 +20,8 @@ impl PeerHandler {
         } else {
             None
         };
-        let is_cut = query.bytes_max > self.pool.row_bytes_max();
-        query.bytes_max = query.bytes_max.min(self.pool.row_bytes_max());
+        let is_cut = query.bytes_max > self.peers.pool.row_bytes_max();
+        query.bytes_max = query.bytes_max.min(self.peers.pool.row_bytes_max());
         let answer = timeout_at(deadline, self.replica.read_log(query)).await;
         let answer = answer.map_err(|_| Refusal::Overloaded)?.map_err(|_| Refusal::NotReady)?;
         if let LogAnswer::Page { page, next_bytes } = &answer
@@ -32,14 +31,12 @@ impl PeerHandler {
         {
             return Err(Refusal::TooLarge { bytes: *next_bytes as u64 });
         }
-        let body = postcard::to_stdvec(&answer).expect("serializing to memory cannot fail");
-        Ok((PeerAnswer::Changes, Body::from_iter([Bytes::from(body)])))
+        Ok(with_body(PeerAnswer::Changes, encode(&answer)))
     }
 
     /// Appends the entries that a leaving node hands over.
     pub(super) async fn inherit_changes(&self, body: &[u8]) -> Outcome {
-        let handed = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
-        self.replica.inherit(handed).await.map_err(|failure| refusal(&failure))?;
+        self.replica.inherit(decode(body)?).await.map_err(|failure| refusal(&failure))?;
         Ok((PeerAnswer::Applied, Body::new()))
     }
 }

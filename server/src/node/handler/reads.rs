@@ -1,7 +1,7 @@
 //! The replica's side of client reads: a row, a page of a range, or the rows that an index has found.
 //!
 //! An ordinary request is refused if its rows are large. The coordinator then reserves memory and
-//! sends it again as [`PeerRequest::ReadLarge`]. An earlier release cannot, so it has no limit.
+//! sends it again as [`PeerRequest::ReadLarge`].
 
 use std::future::ready;
 use std::time::Duration;
@@ -9,12 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use plan::SelectPushdown;
 use repair::version::VersionVector;
-use ring::{HostId, Token};
+use ring::Token;
 use schema::{Conflict, KeyRange, Order, ReadDigest, RowKey, TableEpoch, TableId};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Outcome, PeerHandler};
-use crate::cluster::Feature;
 use crate::coord::{PageForm, evaluated_answer, page_answer, selected_ranges};
 use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest, Refusal};
 use crate::replica::{FetchFailure, OverLimit, PageQuery, Reader};
@@ -52,7 +51,7 @@ enum Read {
 
 impl PeerHandler {
     /// Runs a read at once. Returns `None` if the request is none, or needs a future.
-    pub(super) fn read_now(&self, from: HostId, received: &ReceivedRequest) -> Option<Outcome> {
+    pub(super) fn read_now(&self, received: &ReceivedRequest) -> Option<Outcome> {
         let read =
             match received.request.is_read().then(|| self.validate(received, &received.request))? {
                 Ok(read) => read,
@@ -60,20 +59,17 @@ impl PeerHandler {
             };
         let bytes_max = self.replica.memory().large_bytes;
         let found = self.replica.read_now(|reader| reader.within(bytes_max, |it| read.run(it)))?;
-        let is_refused = matches!(found, Ok(Err(_)));
-        (!is_refused || self.knows_limits(from)).then(|| self.outcome(from, found))
+        Some(self.outcome(found))
     }
 
-    pub(super) async fn read_small(&self, from: HostId, received: &ReceivedRequest) -> Outcome {
+    pub(super) async fn read_small(&self, received: &ReceivedRequest) -> Outcome {
         let read = self.validate(received, &received.request)?;
-        let bytes_max =
-            if self.knows_limits(from) { self.replica.memory().large_bytes } else { usize::MAX };
-        self.read_within(from, read, bytes_max, self.deadline_of(received)).await
+        let bytes_max = self.replica.memory().large_bytes;
+        self.read_within(read, bytes_max, self.deadline_of(received)).await
     }
 
     pub(super) async fn read_large(
         &self,
-        from: HostId,
         received: &ReceivedRequest,
         bytes_max: u64,
         vector: &[u8],
@@ -88,11 +84,7 @@ impl PeerHandler {
         if let Read::Row { known, .. } = &mut read {
             *known = VersionVector::decode(vector).ok();
         }
-        self.read_within(from, read, bytes_max, deadline).await
-    }
-
-    fn knows_limits(&self, host: HostId) -> bool {
-        self.cluster.supports(host, Feature::LargeRows) == Some(true)
+        self.read_within(read, bytes_max, deadline).await
     }
 
     fn deadline_of(&self, received: &ReceivedRequest) -> Instant {
@@ -100,28 +92,16 @@ impl PeerHandler {
     }
 
     /// If the disk pool has no thread for the read before the deadline, it is dropped.
-    async fn read_within(
-        &self,
-        to: HostId,
-        read: Read,
-        bytes_max: usize,
-        deadline: Instant,
-    ) -> Outcome {
+    async fn read_within(&self, read: Read, bytes_max: usize, deadline: Instant) -> Outcome {
         let found = self.replica.read(move |reader| reader.within(bytes_max, |it| read.run(it)));
-        self.outcome(to, timeout_at(deadline, found).await.map_err(|_| Refusal::Overloaded)?)
+        self.outcome(timeout_at(deadline, found).await.map_err(|_| Refusal::Overloaded)?)
     }
 
-    /// Refuses a read whose response is too large to send. An earlier release does not know that
-    /// refusal, so its request times out instead.
-    fn outcome(
-        &self,
-        to: HostId,
-        found: Result<Result<Answer, OverLimit>, FetchFailure>,
-    ) -> Outcome {
+    /// Refuses a read whose response is too large to send.
+    fn outcome(&self, found: Result<Result<Answer, OverLimit>, FetchFailure>) -> Outcome {
         let found = found.map_err(|_| Refusal::StoreFailed)?;
         let (answer, body) = found.map_err(|it| Refusal::OverLimit { bytes: it.bytes as u64 })?;
-        if !self.pool.can_send(&body) && self.cluster.supports(to, Feature::DeadCells) == Some(true)
-        {
+        if !self.peers.pool.can_send(&body) {
             return Err(Refusal::TooLarge { bytes: body.iter().map(|it| it.len() as u64).sum() });
         }
         Ok((answer, body))

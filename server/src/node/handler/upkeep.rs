@@ -1,4 +1,4 @@
-//! Requests from other nodes' background work: storing hints, repairing rows and purging
+//! Requests from other nodes' background work: storing hints, loading rows and purging
 //! tombstones.
 
 use std::ops::RangeInclusive;
@@ -9,12 +9,11 @@ use repair::merkle::Digest;
 use ring::{HostId, Token};
 use schema::{RowKey, TableEpoch};
 
-use super::rows::{still_current, table_epochs};
-use super::{Outcome, PeerHandler, refusal};
-use crate::peer::{Body, PeerAnswer, Refusal, RowList};
+use super::rows::still_current;
+use super::{Outcome, PeerHandler, refusal, with_body};
+use crate::peer::{Body, PeerAnswer, Refusal, RowList, decode, encode};
 use crate::replica::{GroupId, expiry_rules};
-use crate::upkeep::anti_entropy::span_of;
-use crate::upkeep::reclaim::purge::{digests_body, read_digests, read_parts};
+use crate::upkeep::reclaim::purge::{digests_body, read_parts};
 
 impl PeerHandler {
     /// Stores hints for rows that this node already has.
@@ -37,17 +36,6 @@ impl PeerHandler {
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
-    /// Merges rows that anti-entropy has found to differ.
-    pub(super) async fn repair_rows(&self, body: Bytes, created_us: i64) -> Outcome {
-        self.refuse_old(created_us)?;
-        let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
-        let keys = rows.iter().map(|(key, _)| self.row(key.clone(), false).map(|(key, _)| key));
-        let table_epochs = table_epochs(&keys.collect::<Result<Vec<_>, _>>()?);
-        self.replica.repair_rows(rows).await.map_err(|failure| refusal(&failure))?;
-        still_current(&self.cluster, &table_epochs)?;
-        Ok((PeerAnswer::Applied, Body::new()))
-    }
-
     /// Reports whether this node holds hints in a ring partition, or holds rows there without being
     /// a replica. Such rows were streamed ahead of a move, or have not been cleaned up yet. An
     /// old proposal of a conditional statement counts as a hint.
@@ -64,25 +52,6 @@ impl PeerHandler {
         Ok((PeerAnswer::Hints(keeps.map_err(|_| Refusal::StoreFailed)?), Body::new()))
     }
 
-    /// Tells an earlier release which of the requested row digests this replica holds.
-    pub(super) async fn holding(
-        &self,
-        table_epoch: TableEpoch,
-        partition: u16,
-        body: Bytes,
-    ) -> Outcome {
-        if self.replica.is_fenced() {
-            return Err(Refusal::Fenced);
-        }
-        let tokens = self.tokens_of(partition)?;
-        self.table(table_epoch, &tokens, false)?;
-        let wanted = read_digests(body).ok_or(Refusal::Damaged)?;
-        let span = span_of(table_epoch, &tokens);
-        let held = self.replica.holding(span, &wanted, self.clock.wall_us()).await;
-        let held = held.map_err(|_| Refusal::StoreFailed)?;
-        Ok((PeerAnswer::Holding, Body::from_iter([digests_body(&held)])))
-    }
-
     /// Reports which of the requested rows have the same digest here, and are dead by this clock.
     pub(super) async fn holding_rows(&self, body: Bytes) -> Outcome {
         if self.replica.is_fenced() {
@@ -91,7 +60,7 @@ impl PeerHandler {
         let held =
             self.replica.holding_rows(&self.digested_rows(body)?, self.clock.wall_us()).await;
         let held = held.map_err(|_| Refusal::StoreFailed)?;
-        Ok((PeerAnswer::Holding, Body::from_iter([digests_body(&held)])))
+        Ok(with_body(PeerAnswer::Holding, digests_body(&held)))
     }
 
     /// Reports the first rows with data that the requested deletions cover.
@@ -99,11 +68,10 @@ impl PeerHandler {
         if self.replica.is_fenced() {
             return Err(Refusal::Fenced);
         }
-        let spans: Vec<(Span, i64)> = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
+        let spans: Vec<(Span, i64)> = decode(body)?;
         spans.iter().try_for_each(|(span, _)| self.check_replica(span).map(drop))?;
         let found = self.replica.covered_rows(&spans).ok().flatten().ok_or(Refusal::StoreFailed)?;
-        let found = postcard::to_stdvec(&found).expect("memory accepts any value");
-        Ok((PeerAnswer::Holding, Body::from_iter([Bytes::from(found)])))
+        Ok(with_body(PeerAnswer::Holding, encode(&found)))
     }
 
     /// Purges rows that all replicas have confirmed, if the local digests still match.

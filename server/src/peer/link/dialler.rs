@@ -28,6 +28,7 @@ use crate::peer::codec::{CodecError, Frame, FrameDecoder};
 use crate::peer::counters::PeerCounters;
 use crate::peer::message::{Class, Head, Hello, PeerRequest};
 use crate::peer::pool::{Handshake, check_welcome};
+use crate::peer::release;
 use crate::peer::silence::{CountingReader, Keepalive};
 
 /// A write buffer that has grown beyond this size is freed instead of reused.
@@ -102,15 +103,17 @@ impl Dialler {
         let dialed = self.connect().await.map_err(|error| self.failure(error))?;
         let Dialed { connection: network::Connection { reader, mut writer, .. }, renewal } = dialed;
         let mine = self.local.hello(self.class);
-        write_head(&mut writer, &Head::Hello(mine.clone())).await.map_err(broken)?;
+        release::write_hello(&mut writer, mine.clone()).await.map_err(broken)?;
         let heard = Arc::new(AtomicU64::new(0));
         let reader: Reader = Box::new(CountingReader { reader, heard: Arc::clone(&heard) });
         let mut frames = frames(reader, self.shared.options.frame_bytes_max);
         match frames.next().await {
-            Some(Ok(Frame { head: Head::Hello(theirs), .. })) => {
+            Some(Ok(Frame { head: Head::Hello(theirs), body })) => {
                 let welcome = check_welcome(&mine, &theirs);
                 self.local.dialed(self.address, welcome.as_ref().err().map(String::as_str));
                 welcome?;
+                let checked = release::check(self.local.as_ref(), self.address, &theirs, &body);
+                checked.await.ok_or("could not check the peer's release")??;
                 self.local.met(&theirs);
                 Ok(Connection { frames, writer, heard, peer: Arc::new(theirs), renewal })
             }

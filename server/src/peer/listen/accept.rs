@@ -20,9 +20,13 @@ use crate::peer::counters::PeerCounters;
 use crate::peer::link::{frames, write_head};
 use crate::peer::message::{Class, Head, Hello};
 use crate::peer::pool::{Handshake, check_welcome};
+use crate::peer::release;
 
 /// How long a handshake may take.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
+
+/// How long the probe of the peer's release may delay a handshake.
+const PROBE_MAX: Duration = Duration::from_millis(500);
 
 /// The maximum number of incoming connections.
 const CONNECTIONS_MAX: usize = 4_096;
@@ -128,8 +132,8 @@ async fn welcome(
         None => connection,
     };
     let mut frames = frames(reader, bytes_max);
-    let theirs = match frames.next().await? {
-        Ok(Frame { head: Head::Hello(theirs), .. }) => theirs,
+    let (theirs, body) = match frames.next().await? {
+        Ok(Frame { head: Head::Hello(theirs), body }) => (theirs, body),
         // A node with a secret tries TLS first.
         Err(_) if frames.read_buffer().first() == Some(&TLS_FIRST_BYTE) => return None,
         // The remote end may not be a Starling node at all, so this is not logged.
@@ -139,13 +143,23 @@ async fn welcome(
         }
         Ok(_) | Err(_) => return None,
     };
-    let mine = local.hello(theirs.class);
+    let mut mine = local.hello(theirs.class);
     if let Err(why) = check_welcome(&mine, &theirs) {
         local.refused(theirs.internode, &why);
         write_head(&mut writer, &Head::Unwelcome(why)).await.ok()?;
         return None;
     }
-    write_head(&mut writer, &Head::Hello(mine)).await.ok()?;
+    match timeout(PROBE_MAX, release::check(local, theirs.internode, &theirs, &body)).await {
+        Ok(Some(Ok(()))) => {}
+        Ok(Some(Err(why))) => {
+            write_head(&mut writer, &Head::Unwelcome(why)).await.ok()?;
+            return None;
+        }
+        // The link may work one way only. 0.1.4 ignores the class of a response, and earlier
+        // releases cannot decode this one.
+        Ok(None) | Err(_) => mine.class = Class::LargeRows,
+    }
+    release::write_hello(&mut writer, mine).await.ok()?;
     local.met(&theirs);
     Some((theirs, frames, writer))
 }

@@ -192,6 +192,21 @@ fn anti_entropy_messages_keep_their_bytes() {
         ),
         (Request::Complete { at_us: 4, epoch: 3 }, "08 03"),
         (Request::Scrub(9), "09"),
+        (
+            Request::Tree { span: spans[0].clone(), digest, rows: 3 },
+            &format!("01 61 01 62 {digest_bytes} 03"),
+        ),
+        (
+            Request::Children {
+                root: digest,
+                parents: repair::merkle::Nodes { height: 4, indexes: vec![3] },
+            },
+            &format!("{digest_bytes} 04 01 03"),
+        ),
+        (
+            Request::Leaves { root: digest, leaves: vec![3], digests: vec![] },
+            &format!("{digest_bytes} 01 03 00"),
+        ),
     ]);
     let differences =
         Differences { unlisted: vec![(key.clone(), digest)], missing: vec![3], rest: None };
@@ -202,6 +217,8 @@ fn anti_entropy_messages_keep_their_bytes() {
         (Reply::Differences(differences), &format!("01 01 61 {digest_bytes} 01 03 00")),
         (Reply::Rows { rows: key.clone(), rest: Some(key) }, "01 61 01 01 61"),
         (Reply::Untrusted(spans), "01 01 61 01 62"),
+        (Reply::Children { root: digest, digests: vec![] }, &format!("{digest_bytes} 00")),
+        (Reply::NoTree, ""),
     ]);
 }
 

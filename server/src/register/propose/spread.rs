@@ -8,7 +8,7 @@ use schema::{Member, PeerMetadata};
 use tokio::time::Instant;
 
 use super::Proposals;
-use crate::peer::{Body, Class, PeerRequest, Target};
+use crate::peer::Call;
 
 /// How long a change waits for the live members to install it.
 const SETTLE_MAX: Duration = Duration::from_secs(2);
@@ -31,11 +31,9 @@ impl Proposals {
         let (alive, me) = (self.cluster.alive(), self.cluster.me());
         let deadline = deadline.min(self.clock.now() + SETTLE_MAX + self.proposal_extension());
         let others = snapshot.value.members.iter().filter(|member| member.host != me);
-        let greetings = others.filter(|member| alive.contains(&member.host)).map(|member| {
-            let target = Target { address: member.internode, host: Some(member.host) };
-            let (epoch, body) = (snapshot.epoch(), Body::new());
-            self.pool.call(target, Class::Control, epoch, PeerRequest::Ping, body, deadline)
-        });
+        let ping = Call::ping().at_epoch(snapshot.epoch());
+        let live = others.filter(|member| alive.contains(&member.host));
+        let greetings = live.map(|member| self.peers.send(member, &ping, deadline));
         // A member that does not respond in time learns the value later.
         let replies = join_all(greetings).await.into_iter().flatten();
         let knows = replies.filter(|reply| reply.epoch == snapshot.epoch());
@@ -98,10 +96,8 @@ impl Proposals {
 
     /// Pings a member with `epoch` and returns whether the member then has that epoch.
     async fn knows(&self, member: &Member, epoch: u64, deadline: Instant) -> bool {
-        let target = Target { address: member.internode, host: Some(member.host) };
         let deadline = deadline.min(self.clock.now() + SETTLE_MAX);
-        let (class, body) = (Class::Control, Body::new());
-        let call = self.pool.call(target, class, epoch, PeerRequest::Ping, body, deadline);
-        call.await.is_ok_and(|reply| reply.epoch >= epoch)
+        let ping = Call::ping().at_epoch(epoch);
+        self.peers.send(member, &ping, deadline).await.is_ok_and(|reply| reply.epoch >= epoch)
     }
 }

@@ -82,7 +82,7 @@ impl Proposals {
     fn is_usable(&self, answer: &Bytes) -> bool {
         let snapshot = self.cluster.snapshot();
         snapshot.is_some_and(|it| it.value.acceptors.now().as_slice().len() == 1)
-            || self.pool.can_send(&Body::from_iter([answer.clone()]))
+            || self.peers.pool.can_send(&Body::from_iter([answer.clone()]))
     }
 
     /// Returns the addresses at which a store may be reached, most likely first.

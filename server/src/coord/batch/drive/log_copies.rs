@@ -14,7 +14,6 @@ use repair::logged::{BatchId, LoggedBatch};
 use ring::HostId;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cluster::Feature;
 use crate::coord::Coordinator;
 use crate::coord::batch::log_holders::{HOLDERS, Location, in_order};
 use crate::coord::error::BatchError;
@@ -61,7 +60,7 @@ impl Coordinator {
     /// Returns the nodes that can store a log now.
     ///
     /// # Errors
-    /// Too few nodes are live, or the other live nodes run a release without a batch log.
+    /// Too few nodes are live.
     pub(in crate::coord) fn log_holders(&self) -> Result<LogHolders, BatchError> {
         let (snapshot, alive, me) = (self.metadata(), self.cluster.alive(), self.cluster.me());
         let members = snapshot.value.members.iter();
@@ -69,12 +68,8 @@ impl Coordinator {
             members.filter(|it| it.host != me && !snapshot.value.is_lost(it.host)).collect();
         let is_alone = others.is_empty() || self.faults.on(Fault::LogOnOneNode);
         let needed = if is_alone { 1 } else { HOLDERS };
-        let (mut able, old): (Vec<_>, Vec<_>) = others
-            .into_iter()
-            .filter(|it| alive.contains(&it.host))
-            .partition(|it| self.cluster.supports(it.host, Feature::BatchLog) == Some(true));
+        let mut able: Vec<_> = others.into_iter().filter(|it| alive.contains(&it.host)).collect();
         if able.is_empty() {
-            self.cluster.require(Feature::BatchLog, old)?;
             let alone = LogHolders { candidates: vec![me], needed };
             return if is_alone { Ok(alone) } else { Err(BatchError::NoLogHolder) };
         }

@@ -4,7 +4,6 @@ use repair::changes::Cause;
 use repair::logged::{BatchId, LoggedBatch};
 
 use super::*;
-use crate::cluster::Feature;
 use crate::coord::BatchError;
 
 impl Restarted {
@@ -15,13 +14,6 @@ impl Restarted {
 
     fn sent_to_peers(&self) -> usize {
         self.peers.iter().map(|peer| peer.applied.lock().len()).sum()
-    }
-
-    /// Makes both peers advertise support for the batch log.
-    fn with_keepers(&self) {
-        for peer in [2, 3] {
-            self.coordinator.cluster.note_features(host(peer), Feature::ALL.into_iter().collect());
-        }
     }
 
     async fn stamped(&self) -> LoggedBatch {
@@ -83,7 +75,6 @@ async fn a_log_holder_replays_a_batch_and_deletes_its_log() {
     let (coordinator, me) = (&restarted.coordinator, restarted.coordinator.cluster.me());
     let (id, log) = (BatchId::new(5, 7), coordinator.replica.batch_log());
     log.keep(me, id, restarted.stamped().await.encode().into()).await.unwrap();
-    restarted.with_keepers();
     let alive = coordinator.cluster.alive();
     coordinator.cluster.set_alive(BTreeSet::new());
     assert!(!coordinator.replay(id, WAIT).await, "no second node can store the log");
@@ -98,9 +89,6 @@ async fn a_log_holder_replays_a_batch_and_deletes_its_log() {
 async fn a_batch_that_cannot_be_logged_writes_nothing() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     let write = || restarted.coordinator.write_logged(vec![restarted.write()]);
-    let old = write().await.unwrap_err();
-    assert!(matches!(old, BatchError::Unsupported(_)), "{old}");
-    restarted.with_keepers();
     for peer in &restarted.peers {
         peer.refusal.set(Refusal::NoSpace).unwrap();
     }
@@ -112,7 +100,6 @@ async fn a_batch_that_cannot_be_logged_writes_nothing() {
 #[tokio::test]
 async fn a_log_that_a_peer_may_have_stored_leaves_the_outcome_unknown() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    restarted.with_keepers();
     for peer in &restarted.peers {
         peer.refusal.set(Refusal::StoreFailed).unwrap();
     }
@@ -124,7 +111,6 @@ async fn a_log_that_a_peer_may_have_stored_leaves_the_outcome_unknown() {
 #[tokio::test]
 async fn the_coordinator_stores_the_second_copy_if_only_one_peer_can() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    restarted.with_keepers();
     restarted.peers[0].refusal.set(Refusal::NoSpace).unwrap();
     let coordinator = &restarted.coordinator;
     let (batch, holders) = (restarted.stamped().await, coordinator.log_holders().unwrap());
@@ -136,7 +122,6 @@ async fn the_coordinator_stores_the_second_copy_if_only_one_peer_can() {
 #[tokio::test]
 async fn a_logged_batch_is_written_unless_its_coordinator_is_the_only_live_node() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    restarted.with_keepers();
     let written = restarted.coordinator.write_logged(vec![restarted.write()]).await.unwrap();
     assert_eq!(written.written.len(), 1);
     assert_eq!(restarted.row().versions().len(), 1);

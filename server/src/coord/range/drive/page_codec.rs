@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use schema::{Conflict, KeyRange, Order, Pushdown, TableEpoch};
 
-use super::{PieceRead, RangeRequestKind, table_epoch};
+use super::{RangeRequestKind, SegmentRead, table_epoch};
 use crate::coord::drive::len;
 use crate::coord::range::evaluate::{encode_evaluated, evaluate};
 use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, RowList};
@@ -50,15 +50,15 @@ impl PageForm {
 }
 
 pub(in crate::coord) fn page_request(
-    piece_read: &PieceRead<'_>,
+    segment_read: &SegmentRead<'_>,
     wanted: RangeRequestKind,
     form: PageForm,
     metadata_epoch: u64,
 ) -> (PeerRequest, Body) {
-    let PieceRead { read, piece, rows_max, selected, pushdown, .. } = piece_read;
-    let tokens = &piece.tokens;
+    let SegmentRead { read, segment, rows_max, selected, pushdown, .. } = segment_read;
+    let tokens = &segment.tokens;
     let TableEpoch { table, epoch } = table_epoch(read);
-    let start = piece.range.start().clone();
+    let start = segment.range.start().clone();
     let range = RangeRequest {
         table,
         table_epoch: epoch,
@@ -77,14 +77,14 @@ pub(in crate::coord) fn page_request(
             list.push(range.start(), end.map_or(&[], |end| end));
         }
         let range = RangeRequest { start_len: 0, ..range };
-        let request = if piece_read.has_slices {
+        let request = if segment_read.has_slices {
             PeerRequest::ReadSlices { range, may_abridge: form.may_abridge() }
         } else {
             PeerRequest::ReadSelected(range)
         };
         return (request, Body::from_iter([list.into_body()]));
     }
-    let end = piece.range.end().cloned().unwrap_or_default();
+    let end = segment.range.end().cloned().unwrap_or_default();
     if let Some(pushdown) = pushdown.filter(|_| wanted == RangeRequestKind::Evaluated) {
         let (seeks, pushdown) = (form != PageForm::Stored, pushdown.message().clone());
         let pushdown_len = len(&pushdown);

@@ -42,17 +42,17 @@ fn everything() -> (RangeInclusive<Token>, KeyRange) {
     (Token::MIN..=Token::MAX, TABLE_EPOCH.range())
 }
 
-fn pieces(count: i64) -> Vec<ScanSegment> {
-    let piece = |number: i64| {
+fn segments(count: i64) -> Vec<ScanSegment> {
+    let segment = |number: i64| {
         let tokens = Token::new(number)..=Token::new(number);
         let range = TABLE_EPOCH.range_of_tokens(&tokens);
         ScanSegment { tokens, range }
     };
-    (0..count).map(piece).collect()
+    (0..count).map(segment).collect()
 }
 
-fn key(piece: i64, row: &[u8]) -> Bytes {
-    PartitionPrefix::new(TABLE_EPOCH, Token::new(piece), b"p").row(row).into()
+fn key(segment: i64, row: &[u8]) -> Bytes {
+    PartitionPrefix::new(TABLE_EPOCH, Token::new(segment), b"p").row(row).into()
 }
 
 fn page(keys: &[Bytes], resume_after: Option<&Bytes>) -> MergedPage {
@@ -60,12 +60,12 @@ fn page(keys: &[Bytes], resume_after: Option<&Bytes>) -> MergedPage {
     MergedPage::new(rows, resume_after.cloned())
 }
 
-fn ask(piece: usize, rows_max: u32) -> ScanStep {
-    ScanStep::Ask { piece, rows_max }
+fn ask(segment: usize, rows_max: u32) -> ScanStep {
+    ScanStep::Ask { segment, rows_max }
 }
 
 #[test]
-fn neighbours_with_the_same_replicas_are_one_piece() {
+fn neighbours_with_the_same_replicas_are_one_segment() {
     let (tokens, range) = everything();
     let three = ring(3);
     let joined = cut(TABLE_EPOCH, &three, &placement(&three), &tokens, &range);
@@ -73,23 +73,23 @@ fn neighbours_with_the_same_replicas_are_one_piece() {
     assert_eq!(joined[0].tokens, tokens);
     let five = ring(5);
     let placement = placement(&five);
-    let pieces = cut(TABLE_EPOCH, &five, &placement, &tokens, &range);
+    let segments = cut(TABLE_EPOCH, &five, &placement, &tokens, &range);
     let replicas_at = |token| -> BTreeSet<HostId> {
         placement.replicas(five.partition_of(token)).iter().copied().collect()
     };
     let mut next = Some(Token::MIN);
-    for piece in &pieces {
-        assert_eq!(next, Some(*piece.tokens.start()), "pieces have no gaps");
-        assert_eq!(replicas_at(*piece.tokens.start()), replicas_at(*piece.tokens.end()));
-        next = piece.tokens.end().value().checked_add(1).map(Token::new);
-        let is_joined = next.map(replicas_at) != Some(replicas_at(*piece.tokens.end()));
-        assert!(is_joined, "{piece:?} should include the next ring partition");
+    for segment in &segments {
+        assert_eq!(next, Some(*segment.tokens.start()), "segments have no gaps");
+        assert_eq!(replicas_at(*segment.tokens.start()), replicas_at(*segment.tokens.end()));
+        next = segment.tokens.end().value().checked_add(1).map(Token::new);
+        let is_joined = next.map(replicas_at) != Some(replicas_at(*segment.tokens.end()));
+        assert!(is_joined, "{segment:?} should include the next ring partition");
     }
     assert_eq!(next, None);
 }
 
 #[test]
-fn pieces_are_clipped_to_the_requested_range() {
+fn segments_are_clipped_to_the_requested_range() {
     let five = ring(5);
     let first = five.end_of(five.partition_of(Token::MIN));
     let tokens = Token::new(first.value() - 1)..=Token::new(first.value() + 1);
@@ -101,21 +101,21 @@ fn pieces_are_clipped_to_the_requested_range() {
 }
 
 #[test]
-fn concurrency_grows_while_pieces_hold_few_rows() {
-    let (mut op, first) = ScanOp::begin(pieces(40), 10);
+fn concurrency_grows_while_segments_hold_few_rows() {
+    let (mut op, first) = ScanOp::begin(segments(40), 10);
     assert_eq!(first[..], [ask(0, 10)]);
     assert_eq!(op.on_page(0, Ok(page(&[], None)))[..], [ask(1, 10), ask(2, 10)]);
     let one = page(&[key(1, b"a")], None);
     assert_eq!(op.on_page(1, Ok(one))[..], [ask(3, 9), ask(4, 9), ask(5, 9)]);
-    for piece in 2..20 {
-        let steps = op.on_page(piece, Ok(page(&[], None)));
+    for segment in 2..20 {
+        let steps = op.on_page(segment, Ok(page(&[], None)));
         assert!(op.begun - op.front <= WIDTH_MAX, "{steps:?}");
     }
 }
 
 #[test]
-fn pieces_that_complete_out_of_order_are_joined_in_order() {
-    let (mut op, _) = ScanOp::begin(pieces(3), 10);
+fn segments_that_complete_out_of_order_are_joined_in_order() {
+    let (mut op, _) = ScanOp::begin(segments(3), 10);
     op.on_page(0, Ok(page(&[], None)));
     let keys = [key(1, b"a"), key(2, b"a")];
     assert!(op.on_page(2, Ok(page(&keys[1..], None))).is_empty());
@@ -124,21 +124,21 @@ fn pieces_that_complete_out_of_order_are_joined_in_order() {
 }
 
 #[test]
-fn the_rest_of_an_incomplete_piece_is_requested() {
-    let (mut op, _) = ScanOp::begin(pieces(1), 3);
+fn the_rest_of_an_incomplete_segment_is_requested() {
+    let (mut op, _) = ScanOp::begin(segments(1), 3);
     let keys = [b"a", b"b", b"c"].map(|row| key(0, row));
     let begun = page(&keys[..2], Some(&keys[1]));
     assert_eq!(op.on_page(0, Ok(begun))[..], [ask(0, 1)]);
-    assert!(!op.piece(0).range.contains(&keys[1]) && op.piece(0).range.contains(&keys[2]));
+    assert!(!op.segment(0).range.contains(&keys[1]) && op.segment(0).range.contains(&keys[2]));
     let done = ScanStep::Answer(Ok(page(&keys, Some(&keys[2]))));
     assert_eq!(op.on_page(0, Ok(page(&keys[2..], Some(&keys[2]))))[..], [done]);
 }
 
 #[test]
-fn a_failed_piece_fails_the_scan_only_when_it_is_reached() {
+fn a_failed_segment_fails_the_scan_only_when_it_is_reached() {
     let failure = ReadError::Timeout { level: Consistency::Quorum, received: 1, required: 2 };
     let begun = || {
-        let (mut op, _) = ScanOp::begin(pieces(3), 2);
+        let (mut op, _) = ScanOp::begin(segments(3), 2);
         op.on_page(0, Ok(page(&[], None)));
         assert!(op.on_page(2, Err(failure.clone())).is_empty());
         op
@@ -152,7 +152,7 @@ fn a_failed_piece_fails_the_scan_only_when_it_is_reached() {
 
 #[test]
 fn a_late_scan_returns_a_partial_page_once_it_has_made_progress() {
-    let (mut op, _) = ScanOp::begin(pieces(3), 10);
+    let (mut op, _) = ScanOp::begin(segments(3), 10);
     assert!(op.on_late().is_empty());
     op.on_page(0, Ok(page(&[], None)));
     let keys = [key(1, b"a")];
@@ -365,16 +365,16 @@ impl World {
         self.turns[at % self.turns.len()] % among
     }
 
-    /// Reads one piece at QUORUM. The down replica is discovered only when a request to it fails.
+    /// Reads one segment at QUORUM. The down replica is discovered only when a request to it fails.
     fn read(
         &self,
         ring: &Ring,
         copies: &[Copies],
-        piece: &ScanSegment,
+        segment: &ScanSegment,
         rows_max: u32,
     ) -> Result<MergedPage, ReadError> {
         let placement = placement(ring);
-        let partition = ring.partition_of(*piece.tokens.start());
+        let partition = ring.partition_of(*segment.tokens.start());
         let tally = placement.tally(partition, Consistency::Quorum, "dc", &[]);
         let (mut gather, first) = ReplicaSelector::begin(placement.replicas(partition), tally);
         let mut asked: Vec<HostId> = first.to_vec();
@@ -386,7 +386,7 @@ impl World {
                 continue;
             }
             let number = (0..self.nodes).find(|number| host(*number) == of).unwrap();
-            pages.push(copies[number].page(&piece.range, self.page_max.min(rows_max as usize)));
+            pages.push(copies[number].page(&segment.range, self.page_max.min(rows_max as usize)));
             gather.on_answer(of);
         }
         Ok(merge_pages(pages, Order::Forward))
@@ -395,18 +395,18 @@ impl World {
     /// Runs a scan for one page.
     fn scan(&self, ring: &Ring, copies: &[Copies], range: &KeyRange) -> MergedPage {
         let (tokens, _) = everything();
-        let pieces = cut(TABLE_EPOCH, ring, &placement(ring), &tokens, range);
-        let (mut op, mut steps) = ScanOp::begin(pieces, self.rows_max);
+        let segments = cut(TABLE_EPOCH, ring, &placement(ring), &tokens, range);
+        let (mut op, mut steps) = ScanOp::begin(segments, self.rows_max);
         let mut asked = Vec::new();
         for round in 0.. {
             for step in steps {
                 match step {
-                    ScanStep::Ask { piece, rows_max } => asked.push((piece, rows_max)),
+                    ScanStep::Ask { segment, rows_max } => asked.push((segment, rows_max)),
                     ScanStep::Answer(outcome) => return outcome.expect("two replicas answer"),
                 }
             }
             let (number, rows_max) = asked.swap_remove(self.turn(round, asked.len()));
-            let page = self.read(ring, copies, op.piece(number), rows_max);
+            let page = self.read(ring, copies, op.segment(number), rows_max);
             steps = op.on_page(number, page);
         }
         unreachable!("every scan is answered")

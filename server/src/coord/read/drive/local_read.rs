@@ -3,7 +3,7 @@
 //! ```text
 //! local row ── the level needs no other replica ──────> answer
 //!          └── one digest request ── digests match ───> answer
-//!                                 └─ mismatch, error or delay ──> `continue_read` in read.rs
+//!                                 └─ mismatch, error or delay ──> `Coordinator::continue_read`
 //! ```
 //!
 //! Most reads end in this round, which needs no future. It sends the same requests that

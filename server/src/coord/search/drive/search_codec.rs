@@ -16,9 +16,9 @@ use crate::replica::{LocalSearch, SearchQuery};
 pub struct SearchRequest {
     table: u32,
     table_epoch: u32,
-    /// The first and the last token of each piece, in order.
+    /// The first and the last token of each segment, in order.
     tokens: Vec<(i64, i64)>,
-    /// The start of the first piece, and the end of the last one.
+    /// The start of the first segment, and the end of the last one.
     start: Bytes,
     end: Option<Bytes>,
     query: SearchQuery,
@@ -32,23 +32,23 @@ pub struct SearchRequest {
 impl SearchRequest {
     pub(in crate::coord) fn new<'a>(
         table_epoch: TableEpoch,
-        pieces: impl Iterator<Item = &'a ScanSegment> + Clone,
+        segments: impl Iterator<Item = &'a ScanSegment> + Clone,
         query: &SearchQuery,
         keys_max: u32,
         as_stand_in: bool,
     ) -> Self {
         let tokens =
-            |piece: &ScanSegment| (piece.tokens.start().value(), piece.tokens.end().value());
+            |segment: &ScanSegment| (segment.tokens.start().value(), segment.tokens.end().value());
         Self {
             table: table_epoch.table,
             table_epoch: table_epoch.epoch,
-            tokens: pieces.clone().map(tokens).collect(),
-            start: pieces
+            tokens: segments.clone().map(tokens).collect(),
+            start: segments
                 .clone()
                 .next()
                 .map(|first| first.range.start().clone())
                 .unwrap_or_default(),
-            end: pieces.last().and_then(|last| last.range.end().cloned()),
+            end: segments.last().and_then(|last| last.range.end().cloned()),
             query: query.clone(),
             term_version: TERM_VERSION,
             keys_max,
@@ -61,7 +61,7 @@ impl SearchRequest {
         TableEpoch { table: self.table, epoch: self.table_epoch }
     }
 
-    /// The token range of each piece.
+    /// The token range of each segment.
     pub fn tokens(&self) -> impl Iterator<Item = RangeInclusive<Token>> {
         self.tokens.iter().map(|(first, last)| Token::new(*first)..=Token::new(*last))
     }
@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_encodings_are_stable() {
-        let piece = ScanSegment {
+        let segment = ScanSegment {
             tokens: Token::new(1)..=Token::new(2),
             range: KeyRange::between("a", "b"),
         };
@@ -99,7 +99,7 @@ mod tests {
         let table_epoch = TableEpoch { table: 3, epoch: 4 };
         let request = SearchRequest::new(
             table_epoch,
-            [&piece].into_iter(),
+            [&segment].into_iter(),
             &SearchQuery::Terms(search),
             6,
             true,

@@ -3,7 +3,6 @@
 //! Invariant: a write is forwarded over at most one hop. It goes to a second target only if the
 //! first one refused it or was never sent it, so it is stamped at most once.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -114,8 +113,8 @@ impl Coordinator {
         mut refusal: WriteError,
         deadline: Instant,
     ) -> Option<Result<WriteResult, WriteError>> {
-        let body = forwarded_body(write);
-        let has_upsert = versioned(write).any(|it| matches!(it.change, Change::Upsert { .. }));
+        let erased = self.faults.on(Fault::EraseUnset).then(|| without_upserts(write));
+        let body = forwarded_body(erased.as_ref().unwrap_or(write));
         let spares = versioned(write).any(|it| !it.spared.is_empty());
         let stand_in = plan.first_stand_in();
         let as_stand_in = stand_in.is_some();
@@ -128,21 +127,7 @@ impl Coordinator {
                 continue;
             }
             let request = PeerRequest::Write { level: write.level, as_stand_in };
-            let lacks_upserts = || {
-                self.cluster.supports(to, Feature::Upsert) != Some(true)
-                    || self.faults.on(Fault::EraseUnset)
-            };
-            let body = if has_upsert && lacks_upserts() {
-                let (write, may_erase) = without_upserts(write);
-                if may_erase && !self.faults.on(Fault::EraseUnset) {
-                    refusal = WriteError::NotReady;
-                    continue;
-                }
-                forwarded_body(&write)
-            } else {
-                body.clone()
-            };
-            let body = Body::from_iter([body]);
+            let body = Body::from_iter([body.clone()]);
             let reply = match self.call(plan, to, request, body, deadline).await {
                 Ok(reply) => reply,
                 Err(CallError::NotSent { why, .. }) => {
@@ -196,19 +181,17 @@ fn versioned(write: &PartitionWrite) -> impl Iterator<Item = &Write> {
     })
 }
 
-/// Rewrites a write for a release that stores null for unset values. Also returns whether that may
-/// erase a value, because such an INSERT replaces a version.
-fn without_upserts(write: &PartitionWrite) -> (PartitionWrite, bool) {
-    let (mut rewritten, mut keys, mut may_erase) = (write.clone(), BTreeSet::new(), false);
+/// Fault injection: makes a write store null for its unset values.
+fn without_upserts(write: &PartitionWrite) -> PartitionWrite {
+    let mut rewritten = write.clone();
     for change in &mut rewritten.changes {
-        let ReplicaMutation::Versioned { key, write } = &mut change.change else { continue };
-        let is_first_of_row = keys.insert(key.clone());
-        if let Change::Upsert { changes, marker } = &write.change {
-            may_erase |= !write.context.is_empty() || !is_first_of_row;
+        if let ReplicaMutation::Versioned { write, .. } = &mut change.change
+            && let Change::Upsert { changes, marker } = &write.change
+        {
             write.change = Change::insert_of(changes, *marker);
         }
     }
-    (rewritten, may_erase)
+    rewritten
 }
 
 /// Encodes a write as a list of keys and their changes.

@@ -6,7 +6,6 @@ use ring::HostId;
 use schema::Snapshot;
 use tokio::time::Instant;
 
-use crate::cluster::Feature;
 use crate::coord::Coordinator;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, RowList, Target};
 
@@ -22,12 +21,8 @@ impl Coordinator {
         deadline: Instant,
     ) -> bool {
         let (me, alive, epoch) = (self.cluster.me(), self.cluster.alive(), snapshot.epoch());
-        let is_able = |host: &HostId| {
-            (*host == me || alive.contains(host))
-                && self.cluster.supports(*host, Feature::Journal) == Some(true)
-        };
         let is_possible = !replicas.is_empty()
-            && replicas.iter().all(is_able)
+            && replicas.iter().all(|host| alive.contains(host))
             && rows.len() <= self.pool.row_bytes_max();
         let Some(span) = RowList::span(&rows).filter(|_| is_possible) else { return false };
         let created_us = self.clock.wall_us();

@@ -23,7 +23,7 @@ use crate::coord::Coordinator;
 use crate::coord::drive::attempt::AttemptError;
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
-use crate::coord::range::drive::PieceRead;
+use crate::coord::range::drive::SegmentRead;
 use crate::coord::range::page::MergedPage;
 use crate::coord::read::gather::Hosts;
 use crate::faults::Fault;
@@ -210,8 +210,9 @@ impl Coordinator {
             let plan = self.replica_plan([&*read.table], *read.tokens.start(), read.level);
             let mut plan = Arc::unwrap_or_clone(plan.map_err(AttemptError::from)?);
             plan.targets.tally = tally.clone();
-            let piece_read = PieceRead { plan: Some(&plan), ..PieceRead::of_partition(&read) };
-            self.read_piece(&plan.snapshot, &piece_read, deadline).await
+            let segment_read =
+                SegmentRead { plan: Some(&plan), ..SegmentRead::of_partition(&read) };
+            self.read_segment(&plan.snapshot, &segment_read, deadline).await
         };
         self.with_restarts(deadline, attempt).await
     }

@@ -1,0 +1,74 @@
+//! Keeps nodes of the releases before 0.1.4 from completing a handshake.
+//!
+//! All releases have the same [`PROTOCOL`](super::PROTOCOL). Those after 0.1.4 name themselves in
+//! the body of their [`Hello`], which the others ignore. A peer that sends no body is probed on a
+//! second connection, with a `Hello` of [`Class::LargeRows`]. Release 0.1.4 responds to it. Earlier
+//! ones cannot decode it, and close that connection.
+//!
+//! Invariant: no request passes between this node and such a release. Each connection is checked
+//! anew, so an upgraded node is never refused for what it ran before.
+
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+
+use bytes::{Bytes, BytesMut};
+use futures::StreamExt;
+use tokio::io::AsyncWriteExt;
+
+use super::link::frames;
+use super::{Body, Class, CodecError, Frame, Handshake, Head, Hello, codec};
+use crate::network::{Connection, Writer};
+
+/// The body of this node's `Hello`: the number of its release. 0.1.4 was the fourth.
+const RELEASE: &[u8] = &[5];
+
+/// The size limit of the response to a probe.
+const HELLO_BYTES_MAX: usize = 64 << 10;
+
+/// Sends this node's `Hello`.
+pub(super) async fn write_hello(writer: &mut Writer, hello: Hello) -> io::Result<()> {
+    let mut out = BytesMut::new();
+    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(RELEASE)]), &mut out);
+    writer.write_all(&out).await
+}
+
+/// Checks the release of the peer at `address`, which has sent `hello` with `body`. The error is the
+/// reason to refuse it. Returns `None` if the probe has failed.
+pub(super) async fn check(
+    local: &dyn Handshake,
+    address: SocketAddr,
+    hello: &Hello,
+    body: &[u8],
+) -> Option<Result<(), String>> {
+    let peer = hello.internode;
+    let is_supported = !body.is_empty()
+        || hello.class == Class::LargeRows
+        || Box::pin(probe(local, address, hello)).await?
+        // A node that is stopping closes the connection too, but accepts no further one.
+        || Box::pin(probe(local, address, hello)).await?;
+    let refusal = (!is_supported).then(|| {
+        format!(
+            "{peer} runs a release before 0.1.4: upgrade all nodes to 0.1.4 first, or stop all \
+             nodes and then upgrade them"
+        )
+    });
+    local.checked_release(peer, refusal.as_deref());
+    Some(refusal.map_or(Ok(()), Err))
+}
+
+/// Returns whether the peer accepts a connection for large rows.
+async fn probe(local: &dyn Handshake, address: SocketAddr, peer: &Hello) -> Option<bool> {
+    let network = local.network()?;
+    let Connection { reader, mut writer, .. } = match local.security() {
+        Some(security) => security.dial(network, address, peer.class.name()).await.ok()?.connection,
+        None => network.connect(address, peer.class.name()).await.ok()?,
+    };
+    write_hello(&mut writer, local.hello(Class::LargeRows)).await.ok()?;
+    match frames(reader, HELLO_BYTES_MAX).next().await {
+        Some(Ok(Frame { head: Head::Hello(hello), .. })) if hello.host == peer.host => Some(true),
+        None => Some(false),
+        // This is how TLS reports a closed connection.
+        Some(Err(CodecError::Io(error))) if error.kind() == ErrorKind::UnexpectedEof => Some(false),
+        Some(_) => None,
+    }
+}
