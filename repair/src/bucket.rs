@@ -13,7 +13,6 @@
 use std::ops::RangeInclusive;
 
 use ring::Token;
-use serde::{Deserialize, Serialize};
 
 /// The number of high bits of a token's ring position that select its slice.
 const SLICE_BITS: u32 = 14;
@@ -51,15 +50,6 @@ impl Slice {
 
 fn token_at(place: u64) -> Token {
     Token::new((place ^ (1 << 63)).cast_signed())
-}
-
-/// A bucket of a table: the intersection of a slice and a ring partition.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub struct Bucket {
-    /// The number of the partition.
-    pub partition: u16,
-    /// The index of the bucket within the partition, from 0 in token order.
-    pub index: u16,
 }
 
 /// Returns the slices that overlap a partition's token range, one for each bucket.

@@ -1,16 +1,16 @@
 //! The anti-entropy protocol: its messages, and the comparison of two lists of rows.
 //!
-//! Stored rows are compared in *pieces* of a bounded size. Each piece is the root of a Merkle tree
-//! that both replicas build on demand, so no request's work depends on the size of the store.
+//! Stored rows are compared in *pieces* of a bounded size, so no request's work depends on the size
+//! of the store. If a piece differs, each replica builds its [Merkle tree](crate::merkle).
 //!
 //! ```text
-//! digest of a piece        equal: done
-//! digests of its 16 parts  and so on, for the parts that differ
-//! digests of a few rows    -> the rows that each side lacks are fetched and merged
+//! Tree       the digest of a piece            -> equal: done; or the children of the peer's root
+//! Children   the nodes that differ            -> their children
+//! Leaves     row digests of differing leaves  -> the rows that differ, to be fetched and merged
 //! ```
 //!
-//! Invariant: rows are only ever merged, whatever the peer sends. The responder keeps no state of a
-//! comparison. Enum variants may only be appended, and rows are sent in their stored format.
+//! Invariant: rows are only ever merged, whatever the peer sends. Enum variants may only be
+//! appended, and rows are sent in their stored format.
 //!
 //! [`journal`](crate::journal) decides which rows need a comparison. In the server,
 //! `upkeep/anti_entropy` sends and answers these messages.
@@ -23,16 +23,34 @@ use ring::{HostId, StoreId};
 use serde::{Deserialize, Serialize};
 
 use crate::journal::Position;
-use crate::merkle::Digest;
+use crate::merkle::{Digest, Nodes};
 
 /// A half-open range of row keys within one table epoch.
 pub type Span = Range<Bytes>;
 
-/// The number of parts into which a differing span is split.
-const FAN_OUT: usize = 16;
+/// What a comparison does with the rows that differ.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Mode {
+    /// Pull and push rows.
+    Repair,
+    /// Only pull rows. The local replica may have stale rows that must not spread.
+    Pull,
+    /// Only count the rows, and transfer none.
+    Preview,
+    /// Only push rows. This node no longer owns them and sends the peer those that it lacks.
+    Give,
+}
 
-/// A span with at most this many local rows is compared row by row.
-pub const LEAF_ROWS: usize = 32;
+/// The statistics of a comparison so far.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ExchangeStats {
+    /// Rows that differ or are missing on one side. Each is counted once.
+    pub differences: u64,
+    /// Rows that were merged locally.
+    pub pulled: u64,
+    /// Rows that were sent to the peer.
+    pub pushed: u64,
+}
 
 /// What precedes every request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -87,6 +105,32 @@ pub enum Request {
     },
     /// Has the peer scrub its files, unless it has done so within this many milliseconds.
     Scrub(u64),
+    /// Starts a descent. The peer builds and keeps its tree, and returns the children of the root.
+    /// If its rows are equal or [far more](has_far_more), it responds as to [`Self::Digests`].
+    Tree {
+        /// The span of a piece.
+        span: Span,
+        /// The digest of the sender's rows in it.
+        digest: Digest,
+        /// Their number.
+        rows: usize,
+    },
+    /// Asks for the digests of the children of some nodes.
+    Children {
+        /// The root of the peer's tree.
+        root: Digest,
+        /// The nodes.
+        parents: Nodes,
+    },
+    /// Ends a descent, and asks how the rows in some leaves differ from the sender's.
+    Leaves {
+        /// The root of the peer's tree.
+        root: Digest,
+        /// The positions of the leaves.
+        leaves: Vec<usize>,
+        /// The digests of the sender's rows in them.
+        digests: Vec<Digest>,
+    },
 }
 
 /// A peer's response. The peer's journal position from before its reads precedes it.
@@ -109,6 +153,15 @@ pub enum Reply {
     },
     /// The spans in which the node is not trusted.
     Untrusted(Vec<Span>),
+    /// The children of the requested nodes.
+    Children {
+        /// The root of their tree.
+        root: Digest,
+        /// Their digests.
+        digests: Vec<Digest>,
+    },
+    /// The peer no longer has the tree.
+    NoTree,
 }
 
 /// How a peer's rows differ from those of the sender.
@@ -148,10 +201,10 @@ impl Differences {
     }
 }
 
-/// Splits the indexes of a span's rows into the children of its node in the Merkle tree.
-pub fn children(rows: &Range<usize>) -> impl Iterator<Item = Range<usize>> + use<> {
-    let (step, end) = (rows.len().div_ceil(FAN_OUT).max(1), rows.end);
-    rows.clone().step_by(step).map(move |start| start..end.min(start + step))
+/// Whether an entry of [`Reply::Digests`] stands for more than twice the sender's `rows`. Most rows
+/// differ then, so a descent would save nothing.
+pub fn has_far_more(theirs: Option<(Digest, u32)>, rows: usize) -> bool {
+    theirs.is_none_or(|(_, count)| count as usize > rows.saturating_mul(2))
 }
 
 /// Returns the span that contains only `key`.
@@ -195,13 +248,6 @@ mod tests {
             let differing = (0..rest).filter(|key| mine.get(key) != theirs.get(key));
             let expected: Vec<_> = differing.map(|key| (key, theirs.contains_key(&key))).collect();
             prop_assert_eq!(found, expected);
-        }
-
-        #[test]
-        fn children_cover_their_parent_in_order(start in 0..99_usize, len in 0..999_usize) {
-            let rows = start..start + len;
-            prop_assert!(children(&rows).count() <= FAN_OUT);
-            prop_assert!(children(&rows).flatten().eq(rows));
         }
     }
 }

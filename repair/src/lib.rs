@@ -11,7 +11,6 @@ pub mod cells;
 pub mod changes;
 pub mod compare;
 pub mod completeness;
-pub mod exchange;
 pub mod expiry;
 pub mod forecast;
 pub mod hint;

@@ -1,4 +1,4 @@
-//! Digests of rows and buckets, and the Merkle tree over the buckets of a ring partition.
+//! Digests of rows and buckets, and the Merkle trees of pieces and of ring partitions.
 //!
 //! Two replicas have equal digests if and only if they hold the same rows, barring a hash collision
 //! (128-bit digests, with a birthday bound of 2⁶⁴).
@@ -15,13 +15,16 @@
 //! ```
 //!
 //! An inner node over empty buckets is also zero, so a partition with few rows costs few hashes.
-//! [`exchange`](crate::exchange) compares the trees.
+//! [`compare`](crate::compare) has the messages with which two replicas descend in a [`PieceTree`].
+
+mod piece_tree;
 
 use std::fmt;
-use std::sync::Arc;
 
 use rs_merkle::{Hasher, PartialTree};
 use serde::{Deserialize, Serialize};
+
+pub use piece_tree::{Nodes, PieceTree};
 
 /// The length of a digest in bytes.
 pub const DIGEST_LEN: usize = 16;
@@ -63,7 +66,7 @@ impl Digest {
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -87,77 +90,45 @@ impl BucketDigest {
         self.rows += 1;
     }
 
-    /// The number of rows added.
-    pub fn rows(&self) -> u64 {
-        self.rows
-    }
-
     /// Returns the digest of the added rows, or [`Digest::ZERO`] if there are none.
     pub fn finish(&self) -> Digest {
         if self.rows == 0 { Digest::ZERO } else { Digest::of(&self.hasher) }
     }
 }
 
-/// The Merkle tree over the buckets of a ring partition. Clones share the leaves, and an empty tree
-/// does not allocate.
+/// A binary Merkle tree over buckets.
 ///
 /// Only trees with the same number of leaves are comparable. Leaves and inner nodes have no domain
 /// separation, and the last node of an odd layer is promoted unchanged.
-#[derive(Clone, Debug)]
-pub struct Tree {
-    root: Digest,
-    buckets: usize,
-    /// `None` if all leaves are zero.
-    leaves: Option<Arc<[Digest]>>,
-}
+pub struct Tree(PartialTree<NodeHasher>);
 
 impl Tree {
-    /// Builds the tree from leaves in token order. Cost: one hash per inner node above a non-empty
-    /// bucket.
+    /// Builds the tree. Cost: one hash per inner node above a non-empty bucket.
     pub fn new(leaves: &[Digest]) -> Self {
-        let mut tree = Self::empty(leaves.len());
-        if leaves.iter().any(|leaf| *leaf != Digest::ZERO) {
-            let nodes = PartialTree::<Nodes>::from_leaves(leaves).ok();
-            let root = nodes.as_ref().and_then(PartialTree::root);
-            tree.root = *root.expect("a tree with leaves has a root");
-            tree.leaves = Some(leaves.into());
-        }
-        tree
-    }
-
-    /// The tree over this many empty buckets.
-    pub fn empty(buckets: usize) -> Self {
-        Self { root: Digest::ZERO, buckets, leaves: None }
+        Self(PartialTree::from_leaves(leaves).expect("no leaf is missing"))
     }
 
     /// The root digest. Two roots are equal if all leaves are equal.
     pub fn root(&self) -> Digest {
-        self.root
+        self.0.root().copied().unwrap_or_default()
     }
 
-    /// The number of buckets.
-    pub fn buckets(&self) -> usize {
-        self.buckets
+    fn node(&self, height: u8, index: usize) -> Option<Digest> {
+        Some(self.0.layers().get(usize::from(height))?.get(index)?.1)
     }
+}
 
-    /// Returns the digest of a bucket, or `None` if `index` is out of range.
-    pub fn leaf(&self, index: usize) -> Option<Digest> {
-        let leaf = |leaves: &Arc<[Digest]>| leaves[index];
-        (index < self.buckets).then(|| self.leaves.as_ref().map_or(Digest::ZERO, leaf))
-    }
-
-    /// The digests of all buckets, in their order.
-    pub fn leaves(&self) -> Vec<Digest> {
-        let zeros = || vec![Digest::ZERO; self.buckets];
-        self.leaves.as_ref().map_or_else(zeros, |leaves| leaves.to_vec())
+impl fmt::Debug for Tree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Tree").field(&self.root()).finish()
     }
 }
 
 /// The hash function for the inner nodes of the tree.
 #[derive(Clone)]
-struct Nodes;
+struct NodeHasher;
 
-impl Hasher for Nodes {
+impl Hasher for NodeHasher {
     type Hash = Digest;
 
     fn hash(data: &[u8]) -> Digest {
@@ -238,17 +209,6 @@ mod tests {
         assert_eq!(three, four, "two empty buckets are as good as one");
     }
 
-    #[test]
-    fn a_tree_has_the_leaves_that_it_was_made_of() {
-        let row = Digest::of_row(b"key", b"value");
-        for leaves in [vec![], vec![Digest::ZERO; 3], vec![Digest::ZERO, row]] {
-            let tree = Tree::new(&leaves);
-            assert_eq!((tree.buckets(), tree.leaves()), (leaves.len(), leaves.clone()));
-            let each: Vec<_> = (0..).map_while(|index| tree.leaf(index)).collect();
-            assert_eq!(each, leaves);
-        }
-    }
-
     fn digests() -> impl Strategy<Value = Vec<Digest>> {
         vec(any::<u8>().prop_map(|byte| Digest([byte % 3; DIGEST_LEN])), 1..40)
     }
@@ -264,7 +224,7 @@ mod tests {
                 for (key, value) in rows {
                     bucket.push(Digest::of_row(&[*key], &[*value]));
                 }
-                (bucket.finish(), bucket.rows())
+                bucket.finish()
             };
             prop_assert_eq!(digest(&one) == digest(&other), one == other);
         }

@@ -2,7 +2,6 @@
 
 pub mod anti_entropy;
 pub mod clock_bound;
-mod duty_cycle;
 pub mod handoff;
 pub mod index;
 pub mod moves;

@@ -18,11 +18,10 @@
 //! rate-limited.
 
 mod answer;
-mod budget;
 mod fenced;
 mod history;
+mod kept_trees;
 mod lag;
-mod legacy;
 mod moved;
 mod peers;
 mod pieces;
@@ -47,13 +46,11 @@ use schema::{EpochState, TableId};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use self::budget::Budget;
-use self::fenced::RecoveryProgress;
+use self::fenced::Recovery;
 use self::history::RepairHistory;
+use self::kept_trees::KeptTrees;
 use self::lag::Lags;
-use self::legacy::STREAMING_AGE_MAX;
-use self::moved::Origins;
-use self::recent::PeerLanes;
+use self::recent::PeerLocks;
 use self::round::Rounds;
 use self::session::SessionOutcome;
 use self::shared_ranges::{SharedRanges, held, shares};
@@ -62,23 +59,25 @@ use self::verified::VerifiedRounds;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::Faults;
-use crate::peer::Pool;
+use crate::pacer::Pacer;
+use crate::peer::Peers;
 use crate::register::MetadataCache;
 use crate::replica::{Digests, Fence, Replica};
 use crate::serial::Serial;
-use crate::upkeep::duty_cycle::DutyCycle;
 use crate::upkeep::scrub::Scrub;
 
 pub use history::PeerRepairStatus;
 pub use lag::RepairLag;
-pub use legacy::RepairRequestHeader;
-pub use moved::CopyOutcome;
+pub use moved::{CopyOutcome, Streaming};
 pub use roots::{PeerHistory, TableRoots};
-pub use round::{PeerRound, Round, RoundRefusal, RoundRequest};
+pub use round::RoundRefusal;
 pub use spans::span_of;
 
 /// The delay between a fenced node's recovery attempts.
 const FETCH_PAUSE: Duration = Duration::from_millis(250);
+
+/// After an idle period, this much transfer time may be used in one burst.
+const BURST: Duration = Duration::from_secs(1);
 
 /// Anti-entropy settings.
 #[derive(Debug, Clone)]
@@ -110,7 +109,7 @@ pub struct AntiEntropyParts {
     /// Fetches newer metadata when a peer reports some.
     pub metadata_cache: Arc<MetadataCache>,
     /// Connections to other nodes.
-    pub pool: Arc<Pool>,
+    pub peers: Peers,
     /// The local replica.
     pub replica: Arc<Replica>,
     /// The Merkle trees of whole ring partitions.
@@ -133,7 +132,7 @@ pub struct AntiEntropyParts {
 pub struct AntiEntropy {
     cluster: Arc<Cluster>,
     metadata_cache: Arc<MetadataCache>,
-    pool: Arc<Pool>,
+    peers: Peers,
     replica: Arc<Replica>,
     digests: Arc<Digests>,
     fence: Arc<Fence>,
@@ -143,22 +142,20 @@ pub struct AntiEntropy {
     begun: Instant,
     random: Random,
     options: AntiEntropyOptions,
-    budget: Budget,
+    pacer: Pacer,
     /// The rate limiter for streaming and for the recovery of a fenced store.
-    moves_budget: Budget,
+    moves_pacer: Pacer,
     /// The pacing of the background comparisons of stored rows, and their permits.
-    comparing: DutyCycle,
+    comparing: Pacer,
     comparisons: Semaphore,
     trust: Trust,
-    peer_lanes: PeerLanes,
-    origins: Origins,
+    peer_locks: PeerLocks,
+    trees: KeptTrees,
     lags: Lags,
     history: RepairHistory,
     verified: VerifiedRounds,
     rounds: Rounds,
     counters: AntiEntropyCounters,
-    /// Held for a requested round, and for a round with peers of earlier releases.
-    lane: tokio::sync::Mutex<()>,
 }
 
 /// Anti-entropy counters, for metrics.
@@ -194,7 +191,7 @@ impl AntiEntropy {
         let AntiEntropyParts {
             cluster,
             metadata_cache,
-            pool,
+            peers,
             replica,
             digests,
             fence,
@@ -204,18 +201,16 @@ impl AntiEntropy {
             random,
             options,
         } = parts;
-        let budget = Budget::new(Arc::clone(&clock), options.bytes_per_second);
-        let moves_budget = Budget::new(Arc::clone(&clock), options.moves_bytes_per_second);
         let history =
             RepairHistory::load(replica.engine().as_ref(), replica.store_identity().store);
         Self {
             history,
-            comparing: DutyCycle::one_in(peers::COMPARING_DIVISOR),
+            comparing: Pacer::one_in(peers::COMPARING_DIVISOR),
             comparisons: Semaphore::new(options.concurrency.max(1)),
             trust: Trust::new(&options, random.next_u64()),
             cluster,
             metadata_cache,
-            pool,
+            peers,
             replica,
             digests,
             fence,
@@ -224,16 +219,15 @@ impl AntiEntropy {
             begun: clock.now(),
             clock,
             random,
+            pacer: Pacer::new(options.bytes_per_second, BURST),
+            moves_pacer: Pacer::new(options.moves_bytes_per_second, BURST),
             options,
-            budget,
-            moves_budget,
-            peer_lanes: PeerLanes::default(),
-            origins: Origins::default(),
+            peer_locks: PeerLocks::default(),
+            trees: KeptTrees::default(),
             lags: Lags::default(),
             verified: VerifiedRounds::default(),
             rounds: Rounds::default(),
             counters: AntiEntropyCounters::default(),
-            lane: tokio::sync::Mutex::default(),
         }
     }
 
@@ -291,8 +285,8 @@ impl AntiEntropy {
             let of_table: &mut BTreeMap<_, _> = roots.entry(table).or_default();
             for partition in held {
                 let (number, tokens) = (partition.number(), partitions.tokens_of(partition));
-                let held = self.digests.of(table_epoch, number, &tokens, STREAMING_AGE_MAX).await;
-                of_table.insert(number, held.tree.root().to_string());
+                let root = self.digests.of(table_epoch, number, &tokens).await;
+                of_table.insert(number, root.to_string());
             }
         }
         roots
@@ -304,15 +298,14 @@ impl AntiEntropy {
         tokio::join!(self.keep_collecting(), self.keep_verifying(), background, rounds);
     }
 
-    /// Recovers a fenced store, keeps the history, and repairs with peers of earlier releases.
+    /// Recovers a fenced store, and keeps the history.
     async fn run_background(&self) {
-        let mut fetched = RecoveryProgress::default();
-        let mut liveness = self.cluster.watch_liveness();
+        let mut recovery = Recovery::new(self);
         let mut store_identity = self.replica.watch_store_identity();
         let mut next_round = self.clock.now() + self.pause();
         loop {
             if !self.fence.is_exchanged() {
-                if !self.fetch(&mut fetched).await {
+                if !recovery.attempt().await {
                     self.wait_to_fetch().await;
                 }
                 continue;
@@ -321,21 +314,14 @@ impl AntiEntropy {
                 biased;
                 // The store id may have changed, so check the fence again.
                 Ok(()) = store_identity.changed() => continue,
-                Ok(()) = liveness.changed() => {
-                    if !self.replica.missed_unhinted().is_any_of(&self.legacy_peers()) {
-                        continue;
-                    }
-                }
                 () = tokio::time::sleep_until(next_round) => {}
             }
             self.forget_ended();
-            let mut rest = Duration::ZERO;
             if !self.fence.is_up() {
-                rest = self.legacy_round().await;
                 self.keep_times().await;
                 self.count_round(None);
             }
-            next_round = self.clock.now() + self.pause().max(rest);
+            next_round = self.clock.now() + self.pause();
         }
     }
 

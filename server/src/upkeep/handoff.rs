@@ -38,7 +38,8 @@ pub use self::progress::{HandOffProgress, TargetProgress};
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
-use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Pool, Target};
+use crate::pacer::Pacer;
+use crate::peer::{Call, Class, PeerRequest, Peers};
 use crate::replica::{DeliveredHint, Replica};
 use crate::store::engine::{EngineError, Family};
 
@@ -56,7 +57,7 @@ pub struct HandOff {
     /// Liveness and ring ownership.
     pub cluster: Arc<Cluster>,
     /// Connections to other nodes.
-    pub pool: Arc<Pool>,
+    pub peers: Peers,
     /// The local replica, which stores the rows and their hints.
     pub replica: Arc<Replica>,
     /// The clock for deadlines.
@@ -174,6 +175,7 @@ impl HandOff {
     async fn deliver_to(&self, host: HostId, log: &HandOffLog) -> Result<(), EngineError> {
         let mut rest = KeyRange::prefix(Hint::prefix(host).to_vec());
         let engine = self.replica.engine();
+        let pacer = Pacer::new(self.rate, Duration::ZERO);
         self.progress.begin(host, self.clock.now());
         loop {
             let hints = engine.rows(Family::Hints, &rest, Order::Forward, BATCH_ROWS)?;
@@ -196,15 +198,15 @@ impl HandOff {
             };
             self.progress.note(host, delivered, bytes, false);
             log.note(host, delivered, bytes, self.clock.now());
-            let wanted = Duration::from_micros(bytes as u64 * 1_000_000 / self.rate.max(1));
-            sleep(wanted.saturating_sub(self.clock.now().saturating_duration_since(begun))).await;
+            pacer.charge(bytes, begun);
+            sleep(pacer.delay(self.clock.now())).await;
         }
     }
 
     /// Sends a batch to its receivers and deletes the hints whose rows reached all of them.
     async fn deliver(&self, snapshot: &Snapshot, host: HostId, batch: Batch) -> Outcome {
         let created_us = self.clock.wall_us();
-        let sends = batch.sends(self.pool.row_bytes_max()).into_iter();
+        let sends = batch.sends(self.peers.pool.row_bytes_max()).into_iter();
         let sends = sends.map(async |(to, messages)| {
             for message in messages {
                 if !self.send(snapshot, &to, message.into_body(), created_us).await {
@@ -244,30 +246,14 @@ impl HandOff {
 
     async fn send(&self, snapshot: &Snapshot, to: &Receiver, body: Bytes, created_us: i64) -> bool {
         let Receiver { host: to, missed } = to.clone();
-        let Some(member) = snapshot.member(to).filter(|_| self.cluster.alive().contains(&to))
-        else {
-            return false;
-        };
-        let target = Target { address: member.internode, host: Some(to) };
         let request = PeerRequest::Apply { created_us, missed, as_stand_in: false };
         let request = request.with_cause(Cause::Repair, snapshot);
-        let (body, deadline) = (Body::from_iter([body]), self.clock.now() + ANSWER_MAX);
-        let epoch = snapshot.epoch();
-        let reply = self.pool.call(target, Class::Rows, epoch, request, body, deadline).await;
-        match reply {
-            Ok(reply) if reply.answer == PeerAnswer::Applied => true,
-            Ok(reply) => {
-                tracing::debug!(
-                    %to, answer = ?reply.answer,
-                    "hinted rows were not accepted, will retry"
-                );
-                false
-            }
-            Err(error) => {
-                tracing::debug!(%to, %error, "hinted rows were not accepted, will retry");
-                false
-            }
+        let call = Call::applied(request, body).on(Class::Rows).at_epoch(snapshot.epoch());
+        let sent = self.peers.call_live(snapshot, to, &call, ANSWER_MAX).await;
+        if let Err(error) = &sent {
+            tracing::debug!(%to, %error, "hinted rows were not accepted, will retry");
         }
+        sent.is_ok()
     }
 }
 

@@ -17,9 +17,9 @@ use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use types::CqlType;
 
-use super::duty_cycle::DutyCycle;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
+use crate::pacer::Pacer;
 use crate::replica::{IndexError, Replica, Sweep};
 use crate::store::index::{LocalIndex, VectorCache};
 
@@ -90,7 +90,7 @@ impl IndexWorker {
 
     /// The indexes take turns, so that the sweep of a large one does not hold up the others.
     async fn keep_cleaning(&self) {
-        let (cycle, mut sweeps) = (DutyCycle::one_in(CLEANUP_DIVISOR), BTreeMap::new());
+        let (pacer, mut sweeps) = (Pacer::one_in(CLEANUP_DIVISOR), BTreeMap::new());
         loop {
             let (begun, was_urgent) = (self.clock.now(), self.is_sweep_urgent());
             let (mut earlier, mut cleaned) = (std::mem::take(&mut sweeps), Ok(()));
@@ -101,7 +101,7 @@ impl IndexWorker {
             }
             // Urgent work is not made up for, or the next sweep would start behind the writes.
             if !was_urgent {
-                cycle.rest_unless(begun, self.clock.now(), || self.is_sweep_urgent()).await;
+                pacer.rest_unless(begun, self.clock.now(), || self.is_sweep_urgent()).await;
             }
             let has_work = self.is_sweep_urgent() || !sweeps.is_empty();
             pause_after("delete stale index entries", cleaned.map(|()| has_work)).await;

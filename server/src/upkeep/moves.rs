@@ -45,11 +45,11 @@ pub use self::waits::{Wait, Waiting, waits};
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
-use crate::peer::Pool;
+use crate::peer::Peers;
 use crate::register::Proposals;
 use crate::replica::Replica;
 use crate::serial::Serial;
-use crate::upkeep::anti_entropy::{AntiEntropy, CopyOutcome};
+use crate::upkeep::anti_entropy::{CopyOutcome, Streaming};
 
 /// The interval between rounds when there is nothing to do.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -102,7 +102,7 @@ pub struct Moves {
     /// Proposes metadata changes.
     pub proposals: Arc<Proposals>,
     /// Transfers the rows.
-    pub anti_entropy: Arc<AntiEntropy>,
+    pub streaming: Streaming,
     /// Transfers the proposals of conditional statements.
     pub serial: Arc<Serial>,
     /// The local replica.
@@ -123,7 +123,7 @@ pub struct Moves {
     /// Held while the rows of unowned ring partitions are deleted.
     pub removing: tokio::sync::Mutex<()>,
     /// Sends the change logs of a leaving node.
-    pub pool: Arc<Pool>,
+    pub peers: Peers,
     /// How far they were sent.
     pub handed_logs: tokio::sync::Mutex<HandedLogs>,
     /// Injected faults.
@@ -267,7 +267,7 @@ impl Moves {
         let copied = open.keys().filter_map(|number| snapshot.ring.partitions().numbered(*number));
         let copied: Vec<_> = copied.collect();
         if !self.has_move_fault() {
-            self.anti_entropy.introduce(snapshot, &copied).await;
+            self.streaming.introduce(snapshot, &copied).await;
         }
         let unsettled = self.serial.settle_moves(snapshot, &copied).await;
         open.retain(|number, _| !unsettled.contains(number));
@@ -281,7 +281,7 @@ impl Moves {
             self.past_reports.lock().extend(open.keys());
         }
         // The repair history applies only to the ring partitions that this node held before.
-        if let Err(error) = self.anti_entropy.forget_exchanges().await {
+        if let Err(error) = self.streaming.forget_exchanges().await {
             tracing::warn!(%error, "could not forget the times of earlier repairs, will retry");
             return false;
         }
@@ -421,7 +421,7 @@ impl Moves {
         mut note: impl FnMut(HostId, &[u16], CopyOutcome),
     ) {
         let copies = asked.all().map(async |(Source { keyspace, peer }, partitions)| {
-            (self.anti_entropy.copy(&keyspace, peer, &partitions).await, peer, partitions)
+            (self.streaming.copy(&keyspace, peer, &partitions).await, peer, partitions)
         });
         let mut copies = stream::iter(copies).buffer_unordered(at_once);
         while let Some((copied, peer, partitions)) = copies.next().await {

@@ -19,11 +19,11 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::anti_entropy::AntiEntropy;
-use super::duty_cycle::DutyCycle;
 use super::reclaim::schedule::Reclaimer;
 use super::scrub::Scrub;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
+use crate::pacer::Pacer;
 use crate::replica::{Replica, occupied_partitions};
 use crate::store::engine::Family;
 use crate::store::records::saved::{PassProgress, PassStage, pass_progress};
@@ -75,14 +75,14 @@ impl Pass {
     }
 
     async fn keep_passing(&self, progress: &watch::Sender<PassProgress>) {
-        let cycle = DutyCycle::one_in(PASSING_DIVISOR);
+        let pacer = Pacer::one_in(PASSING_DIVISOR);
         loop {
             let PassProgress { started_us, stage } = progress.borrow().clone();
             let snapshot = self.cluster.snapshot().filter(|_| !self.replica.is_fenced());
             let waited = Duration::from_micros(self.clock.wall_us().abs_diff(started_us));
             match (stage, snapshot) {
                 (PassStage::Rows(table, partition), Some(snapshot)) => {
-                    let next = self.visit_next(&snapshot, (table, partition), &cycle).await;
+                    let next = self.visit_next(&snapshot, (table, partition), &pacer).await;
                     progress.send_modify(|progress| progress.stage = next);
                 }
                 (PassStage::Files(from), _) => {
@@ -106,12 +106,7 @@ impl Pass {
     }
 
     /// Visits the first ring partition from a table id and a number on, and returns the next stage.
-    async fn visit_next(
-        &self,
-        snapshot: &Snapshot,
-        from: (u32, u16),
-        cycle: &DutyCycle,
-    ) -> PassStage {
+    async fn visit_next(&self, snapshot: &Snapshot, from: (u32, u16), pacer: &Pacer) -> PassStage {
         let tables = snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
         let Some(table) = tables.filter(|it| it.id.0 >= from.0).min_by_key(|it| it.id) else {
             return PassStage::Files(Bytes::new());
@@ -125,7 +120,7 @@ impl Pass {
             return PassStage::Rows(table.id.0 + 1, 0);
         };
         let place = (table_epoch, partition);
-        if self.reclaimer.visit(place, cycle, Some(&self.anti_entropy)).await {
+        if self.reclaimer.visit(place, pacer, Some(&self.anti_entropy)).await {
             return PassStage::Rows(table.id.0, partition.number() + 1);
         }
         sleep(BUSY_PAUSE).await;

@@ -91,7 +91,7 @@ impl Scrub {
         let all = Arc::clone(self);
         let mut read = move || {
             let mut since = all.clock.now();
-            all.engine.reread(&from, &mut |position| {
+            all.engine.maintenance().reread(&from, &mut |position| {
                 note(position);
                 let worked = all.clock.now().saturating_duration_since(since);
                 std::thread::sleep((worked * rests).min(REST_MAX));

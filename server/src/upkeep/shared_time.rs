@@ -6,37 +6,33 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{sleep, timeout_at};
+use tokio::time::{sleep, timeout};
 
 use crate::clock::Clock;
 use crate::cluster::{Cluster, SharedTime};
-use crate::peer::{Body, Class, PeerRequest, Pool, Target};
+use crate::peer::{Body, Call, Peers, Target};
 
 /// The pause between two probes doubles from the first value to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Runs forever.
-pub async fn keep(
-    time: Arc<SharedTime>,
-    cluster: Arc<Cluster>,
-    pool: Arc<Pool>,
-    clock: Arc<dyn Clock>,
-) {
+pub async fn keep(peers: Peers, time: Arc<SharedTime>) {
+    let Peers { cluster, clock, .. } = &peers;
+    let ping = Call::ping().at_epoch(0);
     let mut epochs = cluster.watch_epoch();
-    while !has_merge_table(&cluster) {
+    while !has_merge_table(cluster) {
         _ = epochs.changed().await;
     }
     cluster.snapshot_with_liveness(clock.as_ref()).await;
     let mut pause = PAUSE_MIN;
     loop {
-        let peer = first_peer(&cluster);
+        let peer = first_peer(cluster);
         let leads = peer.is_none_or(|peer| Some(cluster.me()) < peer.host);
         if let Some(peer) = peer.filter(|_| !(leads && time.is_set())) {
-            let (sent, until) = (clock.now(), clock.now() + PAUSE_MAX);
-            let probe = pool.call(peer, Class::Control, 0, PeerRequest::Ping, Body::new(), until);
-            if let Ok(Ok(reply)) = timeout_at(until, probe).await
-                && let Ok(bytes) = reply.body[..].try_into()
+            let sent = clock.now();
+            if let Ok(Ok(body)) = timeout(PAUSE_MAX, peers.call(peer, &ping, PAUSE_MAX)).await
+                && let Ok(bytes) = body[..].try_into()
             {
                 time.correct(i64::from_be_bytes(bytes), sent, clock.now());
             }
@@ -66,5 +62,5 @@ fn first_peer(cluster: &Cluster) -> Option<Target> {
     let own = snapshot.member(cluster.me())?;
     let mut members = alive.iter().filter_map(|host| snapshot.member(*host));
     let first = members.find(|it| it.host != own.host && it.datacenter == own.datacenter)?;
-    Some(Target { address: first.internode, host: Some(first.host) })
+    Some(first.into())
 }

@@ -2,23 +2,29 @@
 
 use tokio::time::Instant;
 
+use crate::clock::Clock;
+
 /// The wall time, limited to twice the speed of the monotonic clock.
 pub(super) struct SteadyTime {
+    skipped_us: i64,
     wall_us: i64,
     at: Instant,
 }
 
 impl SteadyTime {
-    pub(super) fn new(wall_us: i64, at: Instant) -> Self {
-        Self { wall_us, at }
+    pub(super) fn new(clock: &dyn Clock) -> Self {
+        // In this order, the wall time includes every skip that is counted.
+        Self { skipped_us: clock.skipped_us(), wall_us: clock.wall_us(), at: clock.now() }
     }
 
-    /// Returns the time, given the readings of both clocks.
-    pub(super) fn advance(&mut self, wall_us: i64, now: Instant) -> i64 {
-        let elapsed_us = (now.saturating_duration_since(self.at) * 2).as_micros();
+    /// Reads the clock, and returns the time.
+    pub(super) fn advance(&mut self, clock: &dyn Clock) -> i64 {
+        let Self { skipped_us, wall_us, at } = Self::new(clock);
+        let elapsed_us = (at.saturating_duration_since(self.at) * 2).as_micros();
         let limit = self.wall_us.saturating_add(elapsed_us.try_into().unwrap_or(i64::MAX));
+        let limit = limit.saturating_add(skipped_us - self.skipped_us);
         // A clock that is set back must not hold the time back once it has been corrected.
-        *self = Self { wall_us: wall_us.clamp(self.wall_us, limit), at: now };
+        *self = Self { skipped_us, wall_us: wall_us.clamp(self.wall_us, limit), at };
         self.wall_us.min(wall_us)
     }
 }
@@ -28,15 +34,17 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::clock::{Clock, SystemClock};
+    use crate::clock::ManualClock;
 
     #[test]
     fn a_brief_jump_of_the_wall_clock_moves_the_time_only_by_its_duration() {
-        let start = SystemClock.now();
-        let mut time = SteadyTime { wall_us: 0, at: start };
-        let readings = [(10, 10), (20, i64::MAX), (30, 30), (40, -999), (50, 50)];
-        let times =
-            readings.map(|(at, wall)| time.advance(wall, start + Duration::from_micros(at)));
+        let clock = ManualClock::default();
+        let mut time = SteadyTime::new(&clock);
+        let times = [10, i64::MAX, 30, -999, 50].map(|wall_us| {
+            clock.advance(Duration::from_micros(10));
+            clock.set_wall_us(wall_us);
+            time.advance(&clock)
+        });
         assert_eq!(times, [10, 30, 30, -999, 50]);
     }
 }

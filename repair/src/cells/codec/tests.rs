@@ -32,16 +32,10 @@ fn every_step() -> Ranges {
     ranges
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let bytes: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    bytes.concat()
-}
-
 /// Parses a golden file of hexadecimal digits, skipping lines that start with `#`.
 fn golden(text: &str) -> Vec<u8> {
     let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
-    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-    (0..digits.len()).step_by(2).map(byte).collect()
+    hex::decode(digits).unwrap()
 }
 
 /// Appends a valid checksum.
@@ -54,17 +48,17 @@ fn sealed(content: &[u8]) -> Bytes {
 #[test]
 fn rows_are_written_as_they_were_in_format_1() {
     let bytes = golden(include_str!("../../../golden/cells_row_1.hex"));
-    assert_eq!(hex(&every_shape().encode()), hex(&bytes));
+    assert_eq!(hex::encode(every_shape().encode()), hex::encode(&bytes));
     assert_eq!(Row::decode(&bytes.into()), Ok(every_shape()));
     let bytes = golden(include_str!("../../../golden/cells_unwritten_1.hex"));
-    assert_eq!(hex(&Row::default().encode()), hex(&bytes));
+    assert_eq!(hex::encode(Row::default().encode()), hex::encode(&bytes));
     assert_eq!(Row::decode(&bytes.into()), Ok(Row::default()));
 }
 
 #[test]
 fn ranges_are_written_as_they_were_in_format_1() {
     let bytes = golden(include_str!("../../../golden/cells_ranges_1.hex"));
-    assert_eq!(hex(&every_step().encode()), hex(&bytes));
+    assert_eq!(hex::encode(every_step().encode()), hex::encode(&bytes));
     assert_eq!(Ranges::decode(&bytes.into()), Ok(every_step()));
 }
 
@@ -73,7 +67,7 @@ fn poisoned_values_are_written_as_they_were_in_format_1() {
     let bytes = golden(include_str!("../../../golden/cells_poisoned_1.hex"));
     let (row, ranges) = (every_shape().encode(), every_step().encode());
     let operands = [&b"not a row"[..], &row, &ranges, &[], b"neither"];
-    assert_eq!(hex(&merge_encoded(None, operands)), hex(&bytes));
+    assert_eq!(hex::encode(merge_encoded(None, operands)), hex::encode(&bytes));
     assert_eq!(Row::decode(&bytes.into()), Err(DecodeError::Poisoned));
 }
 

@@ -28,16 +28,10 @@ fn every_shape() -> Siblings {
     row.unwrap()
 }
 
-fn hex(bytes: &[u8]) -> String {
-    let bytes: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    bytes.concat()
-}
-
 /// Parses a golden file of hexadecimal digits, skipping lines that start with `#`.
 fn golden(text: &str) -> Vec<u8> {
     let digits: String = text.lines().filter(|line| !line.starts_with('#')).collect();
-    let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-    (0..digits.len()).step_by(2).map(byte).collect()
+    hex::decode(digits).unwrap()
 }
 
 /// Appends a valid checksum.
@@ -49,24 +43,24 @@ fn sealed(content: &[u8]) -> Bytes {
 #[test]
 fn rows_are_written_as_they_were_in_format_1() {
     let bytes = golden(include_str!("../../../golden/row_1.hex"));
-    assert_eq!(hex(&every_shape().encode()), hex(&bytes));
+    assert_eq!(hex::encode(every_shape().encode()), hex::encode(&bytes));
     assert_eq!(Siblings::decode(&bytes.into()), Ok(every_shape()));
 }
 
 #[test]
 fn unwritten_rows_and_tombstones_are_written_as_they_were_in_format_1() {
     let bytes = golden(include_str!("../../../golden/unwritten_1.hex"));
-    assert_eq!(hex(&Siblings::default().encode()), hex(&bytes));
+    assert_eq!(hex::encode(Siblings::default().encode()), hex::encode(&bytes));
     let bytes = golden(include_str!("../../../golden/tombstone_1.hex"));
     let tombstone = Siblings::from_parts([dot(2, 3, 4)].into_iter().collect(), vec![], 5).unwrap();
-    assert_eq!(hex(&tombstone.encode()), hex(&bytes));
+    assert_eq!(hex::encode(tombstone.encode()), hex::encode(&bytes));
     assert_eq!(Siblings::decode(&bytes.into()), Ok(tombstone));
 }
 
 #[test]
 fn the_vector_encoding_is_stable() {
     let bytes = golden(include_str!("../../../golden/vector.hex"));
-    assert_eq!(hex(&every_shape().vector().encode()), hex(&bytes));
+    assert_eq!(hex::encode(every_shape().vector().encode()), hex::encode(&bytes));
     assert_eq!(VersionVector::decode(&bytes), Ok(every_shape().vector().clone()));
 }
 

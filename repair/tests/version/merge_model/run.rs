@@ -114,8 +114,16 @@ impl RowCopy {
 impl Node {
     fn new(store: u128, skew: i64) -> Self {
         let minter = Minter { store: StoreId(store), epochs: Epochs::default(), rule: SafeRule };
-        let (disk, pending, receipts, receipts_on_disk, after_fsync, fence) = Default::default();
-        Self { minter, skew, disk, pending, receipts, receipts_on_disk, after_fsync, fence }
+        Self {
+            minter,
+            skew,
+            disk: RowCopy::default(),
+            pending: RowCopy::default(),
+            receipts: BTreeSet::new(),
+            receipts_on_disk: BTreeSet::new(),
+            after_fsync: Vec::new(),
+            fence: BTreeSet::new(),
+        }
     }
 
     fn apply(&mut self, incoming: &RowCopy) {
@@ -130,7 +138,6 @@ impl Run {
         let mut random = Random::new(seed);
         let mut skew = || i64::try_from(random.below(600)).expect("a small number") - 300;
         let nodes = (0..3).map(|store| Node::new(store, skew())).collect();
-        let (requests, open, statements, authors, network, keys, acked_keys) = Default::default();
         Self {
             has_only_crashes: random.in_100(30),
             random,
@@ -140,14 +147,14 @@ impl Run {
             stores: 3,
             now: 1_000,
             backup: None,
-            requests,
-            open,
-            statements,
-            authors,
-            network,
-            keys,
+            requests: Vec::new(),
+            open: Vec::new(),
+            statements: Vec::new(),
+            authors: BTreeMap::new(),
+            network: Vec::new(),
+            keys: Vec::new(),
             acked: 0,
-            acked_keys,
+            acked_keys: BTreeSet::new(),
             hidden: 0,
         }
     }

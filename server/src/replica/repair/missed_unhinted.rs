@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::HostId;
 
 /// The replicas that have missed writes without a hint. Bounded by the members ever seen down.
@@ -16,23 +16,11 @@ pub struct MissedUnhinted(Mutex<BTreeSet<HostId>>);
 impl MissedUnhinted {
     /// Records that `host` has missed a write for which no hint is stored.
     pub fn note(&self, host: HostId) {
-        self.hosts().insert(host);
+        self.0.lock().insert(host);
     }
 
-    /// Whether any of the `alive` hosts has missed writes.
-    pub fn is_any_of(&self, alive: &BTreeSet<HostId>) -> bool {
-        !self.hosts().is_disjoint(alive)
-    }
-
-    /// Removes and returns the hosts that are in `alive`.
-    pub fn take(&self, alive: &BTreeSet<HostId>) -> BTreeSet<HostId> {
-        let mut hosts = self.hosts();
-        let taken = hosts.intersection(alive).copied().collect();
-        hosts.retain(|host| !alive.contains(host));
-        taken
-    }
-
-    fn hosts(&self) -> MutexGuard<'_, BTreeSet<HostId>> {
-        self.0.lock()
+    /// Removes `host`, and returns whether it has missed writes.
+    pub fn take(&self, host: HostId) -> bool {
+        self.0.lock().remove(&host)
     }
 }

@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::ops::{ControlFlow, Range};
+use std::sync::OnceLock;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use repair::compare::Span;
 use repair::is_sound;
-use repair::merkle::Digest;
+use repair::merkle::{Digest, PieceTree};
 use schema::{KeyRange, Order};
 
 use crate::replica::Replica;
@@ -53,6 +54,7 @@ pub struct Piece {
     body: Bytes,
     /// Where each row starts in `body`, and where the last one ends.
     offsets: Vec<usize>,
+    tree: OnceLock<PieceTree>,
 }
 
 /// The keys of the rows that scans could not read.
@@ -109,25 +111,22 @@ impl Piece {
         self.body.slice(self.offsets[rows.start]..self.offsets[rows.end])
     }
 
-    /// Returns the digest of some rows together.
-    pub fn digest(&self, rows: &Range<usize>) -> Digest {
-        Digest::of_row(&[], &self.list(rows))
+    /// Returns the digest of all rows together. It is much cheaper than their tree.
+    pub fn digest(&self) -> Digest {
+        Digest::of_row(&[], &self.body)
     }
 
-    /// Returns the key and the digest of each of some rows.
-    pub fn digests(&self, rows: Range<usize>) -> impl Iterator<Item = (Bytes, Digest)> {
-        rows.map(|index| self.row(index)).map(|(key, value)| {
+    /// Returns the key and the digest of each row.
+    pub fn digests(&self) -> impl Iterator<Item = (Bytes, Digest)> {
+        self.rows().map(|(key, value)| {
             let digest = Digest::of_row(&key, &value);
             (key, digest)
         })
     }
 
-    /// Returns the span of some rows. The spans of adjacent rows leave no gap.
-    pub fn span_of(&self, rows: &Range<usize>) -> Span {
-        // A copy, because a span may be kept for long.
-        let key = |index| Bytes::copy_from_slice(&self.row(index).0);
-        let start = if rows.start == 0 { self.span.start.clone() } else { key(rows.start) };
-        start..if rows.end == self.len() { self.span.end.clone() } else { key(rows.end) }
+    /// Returns the Merkle tree for the comparisons that this node starts. It is built once.
+    pub fn tree(&self) -> &PieceTree {
+        self.tree.get_or_init(|| PieceTree::new(self.digests(), self.len()))
     }
 }
 
@@ -177,6 +176,7 @@ impl Replica {
             has_unreadable,
             body: list.into_body(),
             offsets,
+            tree: OnceLock::new(),
         })
     }
 

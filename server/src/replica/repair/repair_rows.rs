@@ -174,22 +174,10 @@ fn salvaged(value: &[u8], operand: &Bytes) -> Bytes {
 
 impl Replica {
     /// Like [`Replica::apply`], but also repairs unreadable local rows, and commits in pieces.
-    /// Anti-entropy uses it for rows that differ.
+    /// Anti-entropy uses it for rows that differ. Rows that cannot be decoded are skipped.
     ///
     /// # Errors
     /// [`WriteFailure`]. The earlier pieces may have been merged anyway.
-    pub async fn repair_rows(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), WriteFailure> {
-        let rows = rows.into_iter().map(|(key, value)| {
-            yield_between_rows();
-            IncomingRow::read(key, value)
-        });
-        self.repair_decoded_rows(rows.collect::<Result<_, _>>()?).await
-    }
-
-    /// Like [`Replica::repair_rows`], but skips the rows that cannot be decoded.
-    ///
-    /// # Errors
-    /// As [`Replica::repair_rows`].
     pub async fn repair_readable_rows(
         &self,
         rows: Vec<(Bytes, Bytes)>,
@@ -198,10 +186,7 @@ impl Replica {
             yield_between_rows();
             IncomingRow::read(key, value).ok()
         });
-        self.repair_decoded_rows(rows.collect()).await
-    }
-
-    async fn repair_decoded_rows(&self, mut rows: Vec<IncomingRow>) -> Result<(), WriteFailure> {
+        let mut rows: Vec<_> = rows.collect();
         let piece_rows = self.piece_rows(MERGE_COST);
         if self.faults.on(Fault::SkipLastPiece) {
             rows.truncate(rows.len() - rows.len() % piece_rows);

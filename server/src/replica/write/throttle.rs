@@ -13,13 +13,14 @@ use repair::version::{Change, ColumnChange, Expiry};
 use schema::{PartitionWrite, ReplicaMutation, RowChange, TableId};
 use tokio::time::Instant;
 
+use crate::pacer::Pacer;
 use crate::replica::IncomingRow;
 
 /// The lowest rate, in rows a second.
 const RATE_MIN: u32 = 200;
 
 /// The rate grows by one part in this many for each period in which purging keeps up.
-const GROWTH_DIVISOR: u32 = 16;
+const GROWTH_DIVISOR: u64 = 16;
 
 /// Writes may use the allowance of this much past time at once.
 const BURST: Duration = Duration::from_millis(100);
@@ -36,9 +37,8 @@ pub struct GarbageThrottle {
 #[derive(Debug, Default)]
 struct State {
     tables: BTreeSet<TableId>,
-    rows_per_second: u32,
-    /// When the rows that were admitted so far are paid for.
-    paid_at: Option<Instant>,
+    /// The limit in rows, if there is one.
+    pacer: Option<Pacer>,
     /// Whether a write was delayed since the rate was last changed.
     has_delayed: bool,
 }
@@ -48,16 +48,19 @@ impl GarbageThrottle {
     pub fn limit(&self, tables: impl IntoIterator<Item = TableId>, rows_per_second: u32) {
         let mut state = self.state();
         state.tables.extend(tables);
-        (state.rows_per_second, state.has_delayed) = (rows_per_second.max(RATE_MIN), false);
+        let rate = rows_per_second.max(RATE_MIN).into();
+        state.pacer.get_or_insert_with(|| Pacer::new(rate, BURST)).rate = rate;
+        state.has_delayed = false;
         self.is_on.store(true, Ordering::Relaxed);
     }
 
     /// Raises the rate, or ends the limit if it has not delayed a write since the last change.
     pub fn relax(&self) {
         let mut state = self.state();
-        if std::mem::take(&mut state.has_delayed) {
-            let rate = state.rows_per_second;
-            state.rows_per_second = rate.saturating_add(rate / GROWTH_DIVISOR);
+        if std::mem::take(&mut state.has_delayed)
+            && let Some(pacer) = &mut state.pacer
+        {
+            pacer.rate = pacer.rate.saturating_add(pacer.rate / GROWTH_DIVISOR);
         } else {
             *state = State::default();
             self.is_on.store(false, Ordering::Relaxed);
@@ -80,19 +83,15 @@ impl GarbageThrottle {
     }
 
     fn delay_rows(&self, rows: usize, now: Instant, wait_max: Duration) -> Option<Duration> {
-        let mut state = self.state();
-        if rows == 0 || state.tables.is_empty() {
-            return Some(Duration::ZERO);
-        }
-        let paid_at = state.paid_at.map_or(now, |at| at.max(now));
-        let wait = paid_at.saturating_duration_since(now + BURST);
+        let State { pacer, has_delayed, .. } = &mut *self.state();
+        let Some(pacer) = pacer.as_ref().filter(|_| rows > 0) else { return Some(Duration::ZERO) };
+        let wait = pacer.delay(now);
         if !wait.is_zero() {
-            state.has_delayed = true;
+            *has_delayed = true;
             self.delayed.fetch_add(1, Ordering::Relaxed);
         }
-        let cost = Duration::from_secs(rows as u64) / state.rows_per_second;
         (wait <= wait_max).then(|| {
-            state.paid_at = Some(paid_at + cost);
+            pacer.charge(rows, now);
             wait
         })
     }
@@ -136,7 +135,7 @@ mod tests {
         let expected = [Some(0), Some(0), Some(100), Some(200), None, Some(0)];
         assert_eq!([100, 100, 100, 100, 100, 0].map(wait_ms), expected);
         throttle.relax();
-        assert_eq!(throttle.state().rows_per_second, 1_062);
+        assert_eq!(throttle.state().pacer.as_ref().unwrap().rate, 1_062);
         throttle.relax();
         assert_eq!(wait_ms(100), Some(0), "the limit has ended");
     }

@@ -1,18 +1,17 @@
-//! The responder side of a repair session. It keeps no state of the session, and its work for one
-//! request is bounded, except when it is asked to verify its own journal.
+//! The responder side of a repair session. It keeps no state of the session but a piece's Merkle
+//! tree. Its work for one request is bounded, except when it is asked to verify its own journal.
 
 use bytes::Bytes;
-use repair::compare::{Differences, Header, Reply, Request, Span, span_of_key};
-use repair::exchange::Mode;
+use repair::compare::{Differences, Header, Mode, Reply, Request, Span, has_far_more, span_of_key};
 use repair::journal::hash_of;
-use repair::merkle::Digest;
+use repair::merkle::{Digest, PieceTree};
 use ring::{HostId, PartitionId, Placement};
 use schema::{EpochState, Snapshot, TableEpoch, TableId};
 
 use super::AntiEntropy;
 use super::spans::parts_where;
-use crate::peer::{Refusal, RowList};
-use crate::replica::{PieceSize, WriteFailure};
+use crate::peer::{Refusal, RowList, decode};
+use crate::replica::{Piece, PieceSize, WriteFailure};
 use crate::store::engine::EngineError;
 
 /// The other tasks of the thread get a turn after this many separate reads.
@@ -23,7 +22,7 @@ const LISTED_ROW_BYTES: usize = 24;
 
 /// The state of one request.
 struct Responder<'a> {
-    all: &'a AntiEntropy,
+    service: &'a AntiEntropy,
     snapshot: &'a Snapshot,
     from: HostId,
     header: Header,
@@ -44,8 +43,7 @@ impl AntiEntropy {
         body: &[u8],
     ) -> Result<(bool, Vec<u8>), Refusal> {
         self.check_request(created_us)?;
-        let (header, request): (Header, _) =
-            postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
+        let (header, request): (Header, _) = decode(body)?;
         let snapshot = self.follow().ok_or(Refusal::NotReady)?;
         if snapshot.member(from).is_none_or(|member| member.store != header.from)
             || self.replica.store_identity().store != header.to
@@ -60,7 +58,8 @@ impl AntiEntropy {
             return Err(Refusal::Fenced);
         }
         let position = self.seal();
-        let mut responder = Responder { all: self, snapshot: &snapshot, from, header, is_lacking };
+        let mut responder =
+            Responder { service: self, snapshot: &snapshot, from, header, is_lacking };
         let reply = responder.reply(request).await?;
         let reply = postcard::to_stdvec(&(position, reply)).expect("memory accepts any value");
         Ok((responder.is_lacking || self.fence.is_up(), reply))
@@ -68,7 +67,7 @@ impl AntiEntropy {
 
     /// Refuses a request that is too old, or that arrives before this node knows whether its store
     /// was rolled back.
-    pub(super) fn check_request(&self, created_us: i64) -> Result<(), Refusal> {
+    fn check_request(&self, created_us: i64) -> Result<(), Refusal> {
         let age_us = self.clock.wall_us().saturating_sub(created_us);
         if i128::from(age_us) > self.options.age_max.as_micros().cast_signed() {
             return Err(Refusal::Stale { age_us });
@@ -79,20 +78,31 @@ impl AntiEntropy {
 
 impl Responder<'_> {
     async fn reply(&mut self, request: Request) -> Result<Reply, Refusal> {
-        let all = self.all;
+        let service = self.service;
         match request {
-            Request::Hashes(hashes) => return Ok(Reply::Unknown(all.unknown_of(&hashes))),
+            Request::Hashes(hashes) => return Ok(Reply::Unknown(service.unknown_of(&hashes))),
             Request::Digests(spans) => return self.digests(&spans).await,
             Request::Differences { spans, digests } => {
                 return self.differences(&spans, &digests).await;
+            }
+            Request::Tree { span, digest, rows } => return self.tree(&span, digest, rows),
+            Request::Children { root, parents } => {
+                let digests = service.trees.children(root, &parents);
+                return Ok(
+                    digests.map_or(Reply::NoTree, |digests| Reply::Children { root, digests })
+                );
+            }
+            Request::Leaves { root, leaves, digests } => {
+                let Some(tree) = service.trees.take(root) else { return Ok(Reply::NoTree) };
+                return Ok(self.compare_page(&digests, tree.rows(&leaves), None));
             }
             Request::Fetch(keys) => return self.fetch(keys).await,
             Request::Scan(span) => return self.scan(&span).await,
             Request::Verify { to, spans, via } => {
                 spans.iter().try_for_each(|span| self.check_held(span))?;
-                let unreadable = all.replica.unreadable_rows();
+                let unreadable = service.replica.unreadable_rows();
                 self.is_lacking |= unreadable.iter().any(|it| spans.iter().any(|s| s.contains(it)));
-                let untrusted = all.verify_with(to, spans, via).await.map_err(|failure| {
+                let untrusted = service.verify_with(to, spans, via).await.map_err(|failure| {
                     tracing::debug!(%failure, "could not verify recent writes for a peer");
                     Refusal::NotReady
                 });
@@ -100,15 +110,15 @@ impl Responder<'_> {
             }
             Request::Merge(rows) => self.merge(rows).await?,
             Request::Acknowledge(spans, since) => {
-                all.note_acknowledged(self.from, self.header.from, &spans, since);
+                service.note_acknowledged(self.from, self.header.from, &spans, since);
             }
             Request::Complete { at_us, epoch } => {
-                all.note_received(self.snapshot, self.from, at_us, epoch);
+                service.note_received(self.snapshot, self.from, at_us, epoch);
             }
             Request::Scrub(age_max_ms) => {
                 let (now, age_max) =
-                    (all.clock.now(), std::time::Duration::from_millis(age_max_ms));
-                all.scrub.ask(now.checked_sub(age_max).unwrap_or(now));
+                    (service.clock.now(), std::time::Duration::from_millis(age_max_ms));
+                service.scrub.ask(now.checked_sub(age_max).unwrap_or(now));
             }
         }
         Ok(Reply::Done)
@@ -118,11 +128,8 @@ impl Responder<'_> {
     async fn digests(&mut self, spans: &[Span]) -> Result<Reply, Refusal> {
         let (mut left, mut digests) = (self.reading_max(), Vec::new());
         for span in spans {
-            self.check_held(span)?;
-            let piece = self.all.replica.read_piece(span, left).map_err(unreadable)?;
-            self.is_lacking |= piece.has_unreadable;
-            let count = u32::try_from(piece.len()).ok().filter(|_| piece.rest.is_none());
-            digests.push(count.map(|count| (piece.digest(&(0..piece.len())), count)));
+            let piece = self.read(span, left)?;
+            digests.push(summary(&piece));
             let Some(rest) = left.without(&piece) else { break };
             left = rest;
             take_turns(digests.len()).await;
@@ -130,25 +137,30 @@ impl Responder<'_> {
         Ok(Reply::Digests(digests))
     }
 
+    /// Reads a piece. If it differs from the sender's, builds and keeps its tree.
+    fn tree(&mut self, span: &Span, theirs: Digest, rows: usize) -> Result<Reply, Refusal> {
+        let piece = self.read(span, self.reading_max())?;
+        let mine = summary(&piece);
+        if has_far_more(mine, rows) || mine.is_some_and(|(digest, _)| digest == theirs) {
+            return Ok(Reply::Digests(vec![mine]));
+        }
+        let tree = PieceTree::new(piece.digests(), rows);
+        let digests = tree.children(&tree.top()).expect("the root has children");
+        let root = tree.root();
+        self.service.trees.keep(tree, self.service.clock.now());
+        Ok(Reply::Children { root, digests })
+    }
+
     async fn differences(&mut self, spans: &[Span], listed: &[Digest]) -> Result<Reply, Refusal> {
-        let (mut left, mut bytes) = (Some(self.reading_max()), 0);
+        let mut left = Some(self.reading_max());
         let (mut rows, mut rest) = (Vec::new(), None);
-        'spans: for (number, span) in (1..).zip(spans) {
-            self.check_held(span)?;
+        for (number, span) in (1..).zip(spans) {
             let Some(size) = left else {
                 rest = Some(span.start.clone());
                 break;
             };
-            let piece = self.all.replica.read_piece(span, size).map_err(unreadable)?;
-            self.is_lacking |= piece.has_unreadable;
-            for (key, digest) in piece.digests(0..piece.len()) {
-                if bytes >= self.all.page_bytes() {
-                    rest = Some(key);
-                    break 'spans;
-                }
-                bytes += key.len() + LISTED_ROW_BYTES;
-                rows.push((key, digest));
-            }
+            let piece = self.read(span, size)?;
+            rows.extend(piece.digests());
             if let Some(unread) = piece.rest {
                 rest = Some(unread.start);
                 break;
@@ -156,19 +168,35 @@ impl Responder<'_> {
             left = size.without(&piece);
             take_turns(number).await;
         }
-        Ok(Reply::Differences(Differences::between(listed, rows, rest)))
+        Ok(self.compare_page(listed, rows, rest))
+    }
+
+    /// Compares `listed` with as many of the ascending `rows` as fit in a response.
+    fn compare_page(
+        &self,
+        listed: &[Digest],
+        mut rows: Vec<(Bytes, Digest)>,
+        rest: Option<Bytes>,
+    ) -> Reply {
+        let (mut count, mut bytes) = (0, 0);
+        while count < rows.len() && bytes < self.service.page_bytes() {
+            bytes += rows[count].0.len() + LISTED_ROW_BYTES;
+            count += 1;
+        }
+        let rest = rows.drain(count..).next().map(|(key, _)| key).or(rest);
+        Reply::Differences(Differences::between(listed, rows, rest))
     }
 
     async fn fetch(&mut self, keys: Vec<Bytes>) -> Result<Reply, Refusal> {
         let (mut list, mut rest, mut hashes) = (RowList::default(), None, Vec::new());
         for (number, key) in (1..).zip(keys) {
             self.check_held(&span_of_key(&key))?;
-            if list.len() >= self.all.page_bytes() {
+            if list.len() >= self.service.page_bytes() {
                 rest = Some(key);
                 break;
             }
-            match self.all.replica.readable_row(&key).map_err(unreadable)? {
-                Some(row) if list.len() + row.len() > self.all.pool.row_bytes_max() => {
+            match self.service.replica.readable_row(&key).map_err(unreadable)? {
+                Some(row) if list.len() + row.len() > self.service.peers.pool.row_bytes_max() => {
                     self.push_long((key, row)).await?;
                 }
                 Some(row) => {
@@ -179,28 +207,26 @@ impl Responder<'_> {
             }
             take_turns(number).await;
         }
-        self.all.note_sent(hashes.into_iter());
+        self.service.note_sent(hashes.into_iter());
         Ok(Reply::Rows { rows: list.into_body(), rest })
     }
 
     async fn scan(&mut self, span: &Span) -> Result<Reply, Refusal> {
-        self.check_held(span)?;
-        let size = PieceSize { bytes: self.all.page_bytes(), ..self.reading_max() };
-        let piece = self.all.replica.read_piece(span, size).map_err(unreadable)?;
-        self.is_lacking |= piece.has_unreadable;
+        let size = PieceSize { bytes: self.service.page_bytes(), ..self.reading_max() };
+        let piece = self.read(span, size)?;
         let mut count = piece.len();
-        if piece.bytes() > self.all.pool.row_bytes_max() {
+        if piece.bytes() > self.service.peers.pool.row_bytes_max() {
             count -= 1;
             self.push_long(piece.row(count)).await?;
         }
         let rows = piece.list(&(0..count));
-        self.all.note_sent([hash_of(&[], &rows)].into_iter());
+        self.service.note_sent([hash_of(&[], &rows)].into_iter());
         Ok(Reply::Rows { rows, rest: piece.rest.map(|rest| rest.start) })
     }
 
     /// Sends a row that is too large for a response, in separate requests.
     async fn push_long(&self, row: (Bytes, Bytes)) -> Result<(), Refusal> {
-        let pushed = async { self.all.session(self.from, Mode::Give)?.push(vec![row]).await };
+        let pushed = async { self.service.session(self.from, Mode::Give)?.push(vec![row]).await };
         pushed.await.map_err(|error| {
             tracing::warn!(%error, "could not send a large row to a peer");
             Refusal::NotReady
@@ -210,7 +236,7 @@ impl Responder<'_> {
     async fn merge(&self, list: Bytes) -> Result<(), Refusal> {
         let rows = RowList::read(list).ok_or(Refusal::Damaged)?;
         rows.iter().try_for_each(|(key, _)| self.check_held(&span_of_key(key)))?;
-        self.all.replica.repair_readable_rows(rows).await.map_err(|failure| match failure {
+        self.service.replica.repair_readable_rows(rows).await.map_err(|failure| match failure {
             WriteFailure::NoSpace => Refusal::NoSpace,
             WriteFailure::Overloaded => Refusal::Overloaded,
             WriteFailure::Epoch(_) => Refusal::NotReady,
@@ -218,14 +244,21 @@ impl Responder<'_> {
         })
     }
 
+    fn read(&mut self, span: &Span, size: PieceSize) -> Result<Piece, Refusal> {
+        self.check_held(span)?;
+        let piece = self.service.replica.read_piece(span, size).map_err(unreadable)?;
+        self.is_lacking |= piece.has_unreadable;
+        Ok(piece)
+    }
+
     fn reading_max(&self) -> PieceSize {
-        let PieceSize { rows, bytes } = self.all.replica.piece_size();
+        let PieceSize { rows, bytes } = self.service.replica.piece_size();
         PieceSize { rows: 2 * rows, bytes: 2 * bytes }
     }
 
     /// Fails unless this node is a replica of all of `span`. A future replica may be given rows.
     fn check_held(&self, span: &Span) -> Result<(), Refusal> {
-        let (me, only_gives) = (self.all.cluster.me(), self.header.only_gives);
+        let (me, only_gives) = (self.service.cluster.me(), self.header.only_gives);
         let is_held = |placement: &Placement, partition: PartitionId| {
             placement.replicas(partition).contains(&me)
                 || (only_gives && placement.is_kept_by(partition, me))
@@ -241,6 +274,12 @@ impl Responder<'_> {
             EpochState::Future => Refusal::UnknownTable { table },
         })
     }
+}
+
+/// Returns the digest and the number of a span's rows, unless the piece has only some of them.
+fn summary(piece: &Piece) -> Option<(Digest, u32)> {
+    let count = u32::try_from(piece.len()).ok().filter(|_| piece.rest.is_none())?;
+    Some((piece.digest(), count))
 }
 
 async fn take_turns(reads: usize) {

@@ -18,9 +18,8 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use repair::exchange::Mode;
+use repair::compare::{Mode, Request};
 use ring::{HostId, StoreId};
 use schema::{KeyRange, Snapshot, TableEpoch};
 
@@ -36,9 +35,9 @@ const PARTITIONS_TOGETHER: usize = 16;
 /// A table epoch, a peer replica and a ring partition.
 type Source = (TableEpoch, HostId, u16);
 
-/// The recovery progress of a fenced store.
-#[derive(Debug, Default)]
-pub(super) struct RecoveryProgress {
+/// The recovery of a fenced store, and its progress.
+pub(super) struct Recovery<'a> {
+    pub(super) service: &'a AntiEntropy,
     store: Option<StoreId>,
     /// Completed pulls from unfenced peers. They stay valid as long as the store id is the same.
     complete: BTreeSet<Source>,
@@ -96,34 +95,43 @@ impl PeerReplicas {
     }
 }
 
-impl AntiEntropy {
+impl<'a> Recovery<'a> {
+    pub(super) fn new(service: &'a AntiEntropy) -> Self {
+        Self {
+            service,
+            store: None,
+            complete: BTreeSet::new(),
+            suspect_ranges: None,
+            settled: BTreeSet::new(),
+            has_logged: false,
+        }
+    }
+
     /// Pulls from the available replicas and lowers the fence if recovery is complete. Returns
     /// whether the fence is down.
-    pub(super) async fn fetch(&self, fetched: &mut RecoveryProgress) -> bool {
-        let store_identity = self.replica.store_identity();
-        let Some(snapshot) = self.cluster.snapshot() else { return false };
-        let me = self.cluster.me();
+    pub(super) async fn attempt(&mut self) -> bool {
+        let store_identity = self.service.replica.store_identity();
+        let Some(snapshot) = self.service.cluster.snapshot() else { return false };
+        let me = self.service.cluster.me();
         // The metadata in a rolled-back directory may be older than its tables.
         let is_registered =
             snapshot.member(me).is_some_and(|member| member.store == store_identity.store);
         if !is_registered || !self.has_heard_of_all(&snapshot) {
             return false;
         }
-        if fetched.store != Some(store_identity.store) {
-            *fetched = RecoveryProgress {
-                store: Some(store_identity.store),
-                ..RecoveryProgress::default()
-            };
+        if self.store != Some(store_identity.store) {
+            *self = Self { store: Some(store_identity.store), ..Self::new(self.service) };
         }
         let shares = shares(&snapshot, me);
-        if !self.fetch_all(&shares, fetched).await {
+        if !self.fetch_all(&shares).await {
             return false;
         }
-        if fetched.suspect_ranges.is_none() {
-            fetched.suspect_ranges = self.replica.suspect_ranges().ok();
-        }
-        let Some(suspect_ranges) = &mut fetched.suspect_ranges else { return false };
-        if let Err(error) = self.check_suspect_ranges(&snapshot, suspect_ranges).await {
+        let ranges =
+            self.suspect_ranges.take().or_else(|| self.service.replica.suspect_ranges().ok());
+        let Some(mut ranges) = ranges else { return false };
+        let checked = self.check_suspect_ranges(&snapshot, &mut ranges).await;
+        self.suspect_ranges = Some(ranges);
+        if let Err(error) = checked {
             tracing::debug!(error, "could not check yet which old rows were deleted");
             return false;
         }
@@ -131,15 +139,15 @@ impl AntiEntropy {
             tracing::warn!(error, "could not restore hints of rows held for other nodes yet");
             return false;
         }
-        if let Some(serial) = &self.serial
-            && !serial.settle_after_loss(&snapshot, &mut fetched.settled).await
+        if let Some(serial) = &self.service.serial
+            && !serial.settle_after_loss(&snapshot, &mut self.settled).await
         {
             tracing::debug!("could not recover the state of conditional statements yet");
             return false;
         }
         // The journal may know hashes of rows that were lost or removed.
-        self.seal();
-        self.journal(|journal| {
+        self.service.seal();
+        self.service.journal(|journal| {
             journal.reset();
             journal.forget_hashes();
         });
@@ -150,18 +158,25 @@ impl AntiEntropy {
         is_lowered
     }
 
+    /// Asks a peer whether it is fenced. Returns `None` if the request fails.
+    async fn is_fenced(&self, peer: HostId) -> Option<bool> {
+        let mut session = self.service.session(peer, Mode::Pull).ok()?;
+        session.ask(Request::Digests(Vec::new())).await.ok()?;
+        Some(session.outcome.is_peer_lacking)
+    }
+
     async fn lower_fence(&self, store: StoreId) -> bool {
-        if let Err(error) = self.fence.lower(store).await {
+        if let Err(error) = self.service.fence.lower(store).await {
             tracing::warn!(%error, "could not record that recovery is complete, will retry");
         }
-        self.fence.is_exchanged()
+        self.service.fence.is_exchanged()
     }
 
     /// Returns whether all members are live, or this node has waited long enough to consider the
     /// rest down. A member that is about to be discovered may have the only copy of a row.
     fn has_heard_of_all(&self, snapshot: &Snapshot) -> bool {
-        let alive = self.cluster.alive();
-        self.uptime() >= LISTEN_MAX
+        let alive = self.service.cluster.alive();
+        self.service.uptime() >= LISTEN_MAX
             || snapshot.value.members.iter().all(|member| alive.contains(&member.host))
     }
 
@@ -169,10 +184,10 @@ impl AntiEntropy {
     /// Corruption may have destroyed the hint but not the row. Such a row would never be handed off
     /// and would not block a purge.
     async fn restore_lost_hints(&self, snapshot: &Snapshot) -> Result<(), String> {
-        for (range, owners) in held_for_others(snapshot, self.cluster.me()) {
+        for (range, owners) in held_for_others(snapshot, self.service.cluster.me()) {
             let mut rest = Some(range);
             while let Some(range) = rest {
-                let found = self.replica.without_hints(&range, owners);
+                let found = self.service.replica.without_hints(&range, owners);
                 let (rows, behind) = found.map_err(|error| error.to_string())?;
                 if !rows.is_empty() {
                     tracing::warn!(
@@ -180,7 +195,7 @@ impl AntiEntropy {
                         "restoring lost hints of rows held for other nodes"
                     );
                     // One hint is enough, because a stand-in sends the row to all owners.
-                    let kept = self.replica.keep_hints(rows, &owners[..1]).await;
+                    let kept = self.service.replica.keep_hints(rows, &owners[..1]).await;
                     kept.map_err(|error| error.to_string())?;
                 }
                 rest = behind;
@@ -192,22 +207,19 @@ impl AntiEntropy {
 
     /// Pulls the ring partitions of `shares`. Returns whether enough replicas of each were pulled
     /// from.
-    pub(super) async fn fetch_all(
-        &self,
-        shares: &[SharedRanges],
-        fetched: &mut RecoveryProgress,
-    ) -> bool {
-        let alive = self.cluster.alive();
+    pub(super) async fn fetch_all(&mut self, shares: &[SharedRanges]) -> bool {
+        let alive = self.service.cluster.alive();
         let mut are_fenced = BTreeMap::new();
         for share in shares.iter().filter(|share| alive.contains(&share.peer)) {
             if let Entry::Vacant(place) = are_fenced.entry(share.peer) {
                 // A peer that does not respond may be down. A later attempt asks it again.
-                let Some(is_fenced) = self.is_fenced(share).await else { return false };
+                let Some(is_fenced) = self.is_fenced(share.peer).await else { return false };
                 place.insert(is_fenced);
             }
         }
         let mut partitions: BTreeMap<(TableEpoch, u16), PeerReplicas> = BTreeMap::new();
-        let (Some(snapshot), me) = (self.cluster.snapshot(), self.cluster.me()) else {
+        let (Some(snapshot), me) = (self.service.cluster.snapshot(), self.service.cluster.me())
+        else {
             return false;
         };
         for share in shares {
@@ -228,35 +240,35 @@ impl AntiEntropy {
                 }
             }
         }
-        let faults = self.options.faults;
+        let faults = self.service.options.faults;
         let mut given = BTreeSet::new();
         for share in shares {
             let is_open = |partition: &u16| {
                 let others = &partitions[&(share.table_epoch, *partition)];
                 others.asked(faults).any(|peer| *peer == share.peer)
-                    && !fetched.complete.contains(&(share.table_epoch, share.peer, *partition))
+                    && !self.complete.contains(&(share.table_epoch, share.peer, *partition))
             };
             let open = share.of(share.partitions.iter().copied().filter(is_open).collect());
             for part in open.parts(PARTITIONS_TOGETHER) {
-                let outcome = self.run_session(&part, Mode::Pull, Duration::MAX).await;
+                let outcome = self.service.run_session(&part, Mode::Pull).await;
                 if outcome.failure.is_none() {
                     let sources = part.partitions.iter();
                     given.extend(sources.map(|number| (part.table_epoch, part.peer, *number)));
                 }
-                self.note(&part, &outcome);
+                self.service.note(&part, &outcome);
             }
         }
         let of_whole = |(_, peer, _): &Source| !are_fenced[peer];
-        fetched.complete.extend(given.iter().copied().filter(of_whole));
+        self.complete.extend(given.iter().copied().filter(of_whole));
         let lacking = partitions.iter().filter(|((table_epoch, number), others)| {
             let has_given = |peer: &HostId| {
                 let source = (*table_epoch, *peer, *number);
-                given.contains(&source) || fetched.complete.contains(&source)
+                given.contains(&source) || self.complete.contains(&source)
             };
             !others.are_enough(faults, has_given)
         });
         let lacking = lacking.count();
-        if lacking > 0 && !std::mem::replace(&mut fetched.has_logged, true) {
+        if lacking > 0 && !std::mem::replace(&mut self.has_logged, true) {
             tracing::info!(
                 partitions = lacking,
                 "recovery is waiting for more replicas: the live ones may lack rows lost here"

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::{Mutex, MutexGuard};
-use repair::exchange::ExchangeStats;
+use repair::compare::ExchangeStats;
 use ring::{HostId, StoreId};
 use schema::TableEpoch;
 use serde::Serialize;
@@ -101,18 +101,6 @@ impl RepairHistory {
         let entry = entries.entry((table_epoch, peer)).or_default();
         entry.differences += found.differences;
         entry.rows_repaired += found.pulled + found.pushed;
-    }
-
-    /// Records that a peer had the same Merkle root for a ring partition as this node.
-    pub(super) fn note_equal(
-        &self,
-        table_epoch: TableEpoch,
-        peer: HostId,
-        partition: u16,
-        now_us: i64,
-    ) {
-        let mut entries = self.entries();
-        entries.entry((table_epoch, peer)).or_default().complete_us.insert(partition, now_us);
     }
 
     /// Records that this node has everything that the peer of each of `shares` had in it at `at_us`.
@@ -292,7 +280,7 @@ mod tests {
         history.note(&all.of(vec![2]), 4_000_000, None);
         let shown = &history.show(STORE, std::slice::from_ref(&all), 9_000_000, false)[0];
         assert_eq!((shown.complete, shown.oldest_s, &shown.failure), (2, Some(8), &None));
-        history.note_equal(all.table_epoch, all.peer, 1, 6_000_000);
+        history.note(&all.of(vec![1]), 6_000_000, None);
         assert_eq!(history.complete_us(STORE, all.table_epoch, all.peer, 1), Some(6_000_000));
         history.retain(|_| false);
         assert_eq!(history.show(STORE, &[all], 9_000_000, false)[0].complete, 0);
@@ -317,12 +305,12 @@ mod tests {
     fn persisted_times_apply_only_to_their_store_and_until_superseded() {
         let (all, history) = (all(), history());
         let news = |step_us| history.news(STORE, std::slice::from_ref(&all), step_us);
-        history.note_equal(all.table_epoch, all.peer, 1, 5);
+        history.note(&all.of(vec![1]), 5, None);
         assert_eq!(news(0), [], "one partition was never exchanged");
-        history.note_equal(all.table_epoch, all.peer, 2, 9);
+        history.note(&all.of(vec![2]), 9, None);
         assert_eq!(news(10), [(all.table_epoch, all.peer, Some(5))]);
         history.keep(STORE, news(10));
-        history.note_equal(all.table_epoch, all.peer, 1, 14);
+        history.note(&all.of(vec![1]), 14, None);
         assert_eq!((news(5), news(4).len()), (Vec::new(), 1));
         history.retain(|_| false);
         let complete_us = |store| history.complete_us(store, all.table_epoch, all.peer, 1);

@@ -163,11 +163,10 @@ impl AntiEntropy {
     pub(super) fn bytes_of<'a>(&self, spans: impl IntoIterator<Item = &'a Span>) -> u64 {
         let ranges =
             spans.into_iter().map(|it| KeyRange::between(it.start.clone(), it.end.clone()));
-        ranges.map(|range| self.replica.engine().bytes_of(Family::Rows, &range)).sum()
+        ranges.map(|range| self.replica.engine().maintenance().bytes_of(Family::Rows, &range)).sum()
     }
 
-    /// Counts a round once every live peer has had one. `None` stands for the peers of earlier
-    /// releases, and for a node without peers.
+    /// Counts a round once every live peer has had one. `None` stands for a node without peers.
     pub(super) fn count_round(&self, peer: Option<HostId>) {
         let alive = self.cluster.alive();
         let mut awaited = alive.iter().filter(|it| self.has_rounds_with(**it));

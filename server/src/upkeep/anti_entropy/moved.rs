@@ -5,17 +5,16 @@
 //! compares only what remains.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures::future::join_all;
-use parking_lot::{Mutex, MutexGuard};
-use repair::compare::Span;
-use repair::exchange::Mode;
+use parking_lot::Mutex;
+use repair::compare::{Mode, Span};
 use repair::journal::Journal;
 use ring::{HostId, PartitionId, StoreId};
 use schema::{Snapshot, Table};
 
 use super::AntiEntropy;
-use super::legacy::STREAMING_AGE_MAX;
 use super::session::{SessionFailure, SessionOutcome};
 use super::shared_ranges::{SharedRanges, keyspace_shares};
 use super::spans::spans_of;
@@ -32,10 +31,14 @@ pub struct CopyOutcome {
     pub bytes: u64,
 }
 
-/// What this node remembers of the ring partitions that have moved.
-#[derive(Debug, Default)]
-pub(super) struct Origins(Mutex<State>);
+/// Transfers the rows of moving ring partitions to and from this node.
+#[derive(Debug)]
+pub struct Streaming {
+    service: Arc<AntiEntropy>,
+    state: Mutex<State>,
+}
 
+/// What this node remembers of the ring partitions that have moved.
 #[derive(Debug, Default)]
 struct State {
     /// By keyspace and ring partition: the origin, and the local store that has copied from it.
@@ -44,20 +47,31 @@ struct State {
     has_removed: bool,
 }
 
-impl AntiEntropy {
+impl Streaming {
+    /// Streams with the sessions of `service`.
+    pub fn new(service: Arc<AntiEntropy>) -> Self {
+        Self { service, state: Mutex::default() }
+    }
+
+    /// Waits until `bytes` that are sent for a move are within `moves.bytes_per_second`.
+    pub async fn pace(&self, bytes: usize) {
+        self.service.moves_pacer.spend(bytes, self.service.clock.now()).await;
+    }
+
     /// Pulls the rows that this node lacks from a peer, for some ring partitions of a keyspace.
     pub async fn copy(&self, keyspace: &str, peer: HostId, partitions: &[u16]) -> CopyOutcome {
-        let Some(snapshot) = self.cluster.snapshot() else { return CopyOutcome::default() };
-        if std::mem::take(&mut self.origins.state().has_removed) {
-            self.seal();
-            self.journal(Journal::forget_hashes);
+        let Some(snapshot) = self.service.cluster.snapshot() else { return CopyOutcome::default() };
+        if std::mem::take(&mut self.state.lock().has_removed) {
+            self.service.seal();
+            self.service.journal(Journal::forget_hashes);
         }
-        let (store, mut all) = (self.replica.store_identity().store, SessionOutcome::default());
+        let (store, mut all) =
+            (self.service.replica.store_identity().store, SessionOutcome::default());
         for (origin, partitions) in self.by_origin(keyspace, partitions) {
             let shares = keyspace_shares(&snapshot, keyspace, peer, &partitions);
-            all.add(match origin.filter(|_| !self.is_legacy(peer) && !self.fence.is_up()) {
+            all.add(match origin.filter(|_| !self.service.fence.is_up()) {
                 Some(origin) => self.catch_up(&snapshot, peer, &shares, origin).await,
-                None => self.transfer(&shares, Mode::Pull).await,
+                None => self.pull(&shares).await,
             });
             if let Some(failure) = &all.failure {
                 tracing::debug!(%peer, %failure, "rows could not be moved, will retry");
@@ -65,7 +79,7 @@ impl AntiEntropy {
             }
             if origin.is_none() {
                 let noted = partitions.iter().map(|it| ((keyspace.to_owned(), *it), (peer, store)));
-                self.origins.state().origins.extend(noted);
+                self.state.lock().origins.extend(noted);
             }
         }
         let is_complete = all.failure.is_none();
@@ -76,24 +90,26 @@ impl AntiEntropy {
     /// Makes this node and the other replicas of newly copied ring partitions trust each other,
     /// through the origins. Where that fails, their stored rows are compared later.
     pub async fn introduce(&self, snapshot: &Snapshot, partitions: &[PartitionId]) {
-        let me = (self.cluster.me(), self.replica.store_identity().store);
+        let me = (self.service.cluster.me(), self.service.replica.store_identity().store);
         let mut pairs: BTreeMap<(HostId, HostId), Vec<Span>> = BTreeMap::new();
         for (keyspace, entry) in &snapshot.keyspaces {
             for partition in partitions {
                 let number = partition.number();
                 let Some(origin) = self.origin_of(keyspace, number) else { continue };
                 let staying = entry.placement.next(*partition).iter();
-                for peer in staying.filter(|it| **it != origin && self.has_rounds_with(**it)) {
+                for peer in
+                    staying.filter(|it| **it != origin && self.service.has_rounds_with(**it))
+                {
                     let shares = keyspace_shares(snapshot, keyspace, *peer, &[number]);
                     pairs.entry((*peer, origin)).or_default().extend(spans_of(snapshot, &shares));
                 }
             }
         }
-        let patience = self.patience(pairs.values().flatten());
+        let patience = self.service.patience(pairs.values().flatten());
         let introductions = pairs.into_iter().map(async |((peer, origin), spans)| {
-            let mut session = self.session(peer, Mode::Pull)?;
+            let mut session = self.service.session(peer, Mode::Pull)?;
             session.ask_to_verify(me, spans.clone(), Some(origin)).await?;
-            self.verify_with((peer, session.store), spans, Some(origin)).await
+            self.service.verify_with((peer, session.store), spans, Some(origin)).await
         });
         _ = tokio::time::timeout(patience, join_all(introductions)).await;
     }
@@ -117,14 +133,14 @@ impl AntiEntropy {
 
     /// Records that cleanup is about to delete rows of a ring partition.
     pub fn note_removal(&self, keyspace: &str, partition: PartitionId) {
-        let mut state = self.origins.state();
+        let mut state = self.state.lock();
         state.origins.remove(&(keyspace.to_owned(), partition.number()));
         state.has_removed = true;
     }
 
     /// Stops verifying the changes in a span, of which cleanup has deleted the rows.
     pub fn note_removed(&self, span: &Span) {
-        self.journal(|journal| journal.distrust(None, span));
+        self.service.journal(|journal| journal.distrust(None, span));
     }
 
     /// Clears the repair history, because this node's ring partitions have changed.
@@ -135,11 +151,11 @@ impl AntiEntropy {
     /// # Errors
     /// [`CommitError`]: the history may still be on disk.
     pub async fn forget_exchanges(&self) -> Result<(), CommitError> {
-        let kept = self.history.forget();
+        let kept = self.service.history.forget();
         if kept.is_empty() {
             return Ok(());
         }
-        self.replica.note_exchange_times(kept).await
+        self.service.replica.note_exchange_times(kept).await
     }
 
     /// Pulls what the peer's journal does not prove to be here already.
@@ -150,11 +166,11 @@ impl AntiEntropy {
         shares: &[SharedRanges],
         origin: HostId,
     ) -> SessionOutcome {
-        let mut session = match self.session(peer, Mode::Pull) {
+        let mut session = match self.service.session(peer, Mode::Pull) {
             Ok(session) => session,
             Err(failure) => return SessionOutcome::failed(failure),
         };
-        let me = (self.cluster.me(), self.replica.store_identity().store);
+        let me = (self.service.cluster.me(), self.service.replica.store_identity().store);
         let (spans, via) = (spans_of(snapshot, shares), (origin != peer).then_some(origin));
         let result = match session.ask_to_verify(me, spans, via).await {
             Ok(untrusted) => session.compare_spans(untrusted).await,
@@ -165,10 +181,8 @@ impl AntiEntropy {
 
     async fn give_shares(&self, peer: HostId, shares: &[SharedRanges]) -> bool {
         let given = async {
-            if self.is_legacy(peer) {
-                return self.transfer(shares, Mode::Give).await.failure.map_or(Ok(()), Err);
-            }
-            let (position, mut session) = (self.seal(), self.session(peer, Mode::Give)?);
+            let (position, mut session) =
+                (self.service.seal(), self.service.session(peer, Mode::Give)?);
             let spans = spans_of(&session.snapshot, shares);
             let untrusted = session.verify_recent(position, &spans).await?;
             session.compare_spans(untrusted).await
@@ -180,10 +194,10 @@ impl AntiEntropy {
     }
 
     /// Compares all stored rows of `shares`, and stops at the first failure.
-    async fn transfer(&self, shares: &[SharedRanges], mode: Mode) -> SessionOutcome {
+    async fn pull(&self, shares: &[SharedRanges]) -> SessionOutcome {
         let mut all = SessionOutcome::default();
         for share in shares {
-            all.add(self.run_session(share, mode, STREAMING_AGE_MAX).await);
+            all.add(self.service.run_session(share, Mode::Pull).await);
             if all.failure.is_some() {
                 break;
             }
@@ -204,14 +218,7 @@ impl AntiEntropy {
     }
 
     fn origin_of(&self, keyspace: &str, partition: u16) -> Option<HostId> {
-        let (origin, store) =
-            *self.origins.state().origins.get(&(keyspace.to_owned(), partition))?;
-        (store == self.replica.store_identity().store).then_some(origin)
-    }
-}
-
-impl Origins {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
+        let (origin, store) = *self.state.lock().origins.get(&(keyspace.to_owned(), partition))?;
+        (store == self.service.replica.store_identity().store).then_some(origin)
     }
 }

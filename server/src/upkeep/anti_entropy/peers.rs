@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
-use repair::compare::{Request, Span};
-use repair::exchange::Mode;
+use repair::compare::{Mode, Request, Span};
 use ring::{HostId, PartitionId, Placement};
 use schema::Snapshot;
 use tokio::time::{Instant, sleep_until, timeout_at};
@@ -21,7 +20,6 @@ use super::AntiEntropy;
 use super::session::{Session, SessionFailure};
 use super::shared_ranges::shares_with;
 use super::spans::{parts_where, spans_of};
-use crate::cluster::Feature;
 
 /// All comparisons of stored rows together take one part in this many of a core.
 pub(super) const COMPARING_DIVISOR: u32 = 5;
@@ -108,9 +106,7 @@ impl AntiEntropy {
 
     /// Whether the rounds with a peer can run now.
     pub(super) fn has_rounds_with(&self, peer: HostId) -> bool {
-        peer != self.cluster.me()
-            && self.cluster.alive().contains(&peer)
-            && self.cluster.supports(peer, Feature::Journal) == Some(true)
+        peer != self.cluster.me() && self.cluster.alive().contains(&peer)
     }
 
     /// Returns the untrusted parts of `spans`, except those of a new replica. Streaming brings its
@@ -159,7 +155,7 @@ impl AntiEntropy {
                 () = sleep_until(next) => return false,
                 Ok(()) = liveness.changed() => {
                     let missed = self.replica.missed_unhinted();
-                    self.has_rounds_with(peer) && !missed.take(&[peer].into()).is_empty()
+                    self.has_rounds_with(peer) && missed.take(peer)
                 }
                 Ok(()) = grown.changed() => {
                     self.has_rounds_with(peer) && self.journal(|journal| journal.is_pressing(peer))
@@ -174,9 +170,8 @@ impl AntiEntropy {
     /// Drops what is kept only for the rounds with a peer.
     fn forget_peer(&self, peer: HostId) {
         self.lags.forget(peer);
-        let is_legacy = self.is_legacy(peer);
         self.journal(|journal| {
-            if is_legacy || !journal.has_trust(peer) {
+            if !journal.has_trust(peer) {
                 journal.untrack(peer);
             }
         });
@@ -190,31 +185,33 @@ impl Session<'_> {
         spans: &[Span],
         until: Instant,
     ) -> Result<NextRound, SessionFailure> {
-        let (all, peer, mut next) = (self.all, self.peer, NextRound::Later);
-        for mut span in all.to_compare(&self.snapshot, peer, spans) {
+        let (service, peer, mut next) = (self.service, self.peer, NextRound::Later);
+        for mut span in service.to_compare(&self.snapshot, peer, spans) {
             while !span.is_empty() {
                 let turn = async {
-                    all.comparing.wait(all.clock.now()).await;
-                    all.comparisons.acquire().await
+                    service.comparing.wait(service.clock.now()).await;
+                    service.comparisons.acquire().await
                 };
                 let Ok(_turn) = timeout_at(until, turn).await else { return Ok(NextRound::Later) };
-                let now = all.clock.now();
-                let is_taken = all.cluster.me() > peer
-                    && all.acknowledged_at(peer).is_some_and(|at| now < at + YIELD_TIME);
+                let now = service.clock.now();
+                let is_taken = service.cluster.me() > peer
+                    && service.acknowledged_at(peer).is_some_and(|at| now < at + YIELD_TIME);
                 if is_taken || now >= until {
                     return Ok(NextRound::Later);
                 }
-                if all.journal(|journal| journal.is_pressing(peer)) {
+                if service.journal(|journal| journal.is_pressing(peer)) {
                     return Ok(NextRound::Now);
                 }
-                let open = all.journal(|it| it.untrusted(peer, std::slice::from_ref(&span)));
+                let open = service.journal(|it| it.untrusted(peer, std::slice::from_ref(&span)));
                 let Some(first) = open.first() else { break };
-                let (position, cpu) = (all.seal(), all.clock.thread_cpu_time());
-                let piece = all.replica.read_piece(first, all.replica.piece_size())?;
+                let (position, cpu) = (service.seal(), service.clock.thread_cpu_time());
+                let piece = service.replica.read_piece(first, service.replica.piece_size())?;
                 let bytes = u32::try_from(piece.bytes()).unwrap_or(u32::MAX);
                 let reading = Duration::from_secs(1) * bytes / BYTES_PER_SECOND / COMPARING_DIVISOR;
-                all.comparing
-                    .charge(all.clock.thread_cpu_time().saturating_sub(cpu).max(reading), now);
+                service.comparing.charge_time(
+                    service.clock.thread_cpu_time().saturating_sub(cpu).max(reading),
+                    now,
+                );
                 span.start = self.compare_and_record(&piece, position).await?;
                 next = NextRound::Now;
             }

@@ -4,11 +4,9 @@
 //! nodes, so a failed session loses the work of one piece.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
 
 use bytes::Bytes;
-use repair::compare::{LEAF_ROWS, Reply, Request, Span, children, span_of_key};
-use repair::exchange::{ExchangeStats, Mode};
+use repair::compare::{ExchangeStats, Mode, Reply, Request, Span, has_far_more, span_of_key};
 use repair::journal::{Position, hash_of};
 use repair::merkle::Digest;
 use repair::pieces::pieces;
@@ -16,6 +14,8 @@ use ring::HostId;
 
 use super::AntiEntropy;
 use super::session::{Session, SessionFailure};
+use crate::cluster::Feature;
+use crate::faults::Fault;
 use crate::peer::{Refusal, RowList};
 use crate::replica::Piece;
 use crate::row_list::chunked;
@@ -30,6 +30,9 @@ const RECHECKS_MAX: usize = 2;
 /// Keys whose rows differ, each with the peer's digest if the peer has the row.
 type Differing = BTreeMap<Bytes, Option<Digest>>;
 
+/// The rows that differ, and the key at which the peer stopped if it has too many rows.
+type DifferingPage = (Differing, Option<Bytes>);
+
 /// The result of comparing one piece.
 struct Compared {
     /// The keys before this one are compared.
@@ -43,8 +46,9 @@ impl Session<'_> {
     pub(super) async fn compare_spans(&mut self, spans: Vec<Span>) -> Result<(), SessionFailure> {
         for mut span in spans {
             while !span.is_empty() {
-                let position = self.all.seal();
-                let piece = self.all.replica.read_piece(&span, self.all.replica.piece_size())?;
+                let position = self.service.seal();
+                let piece =
+                    self.service.replica.read_piece(&span, self.service.replica.piece_size())?;
                 span.start = self.compare_and_record(&piece, position).await?;
             }
         }
@@ -63,7 +67,7 @@ impl Session<'_> {
         };
         let span = piece.span.start.clone()..compared.end.clone();
         if matches!(self.mode, Mode::Repair | Mode::Give) {
-            self.all.trust(self.peer, self.store, std::slice::from_ref(&span), position);
+            self.service.trust(self.peer, self.store, std::slice::from_ref(&span), position);
         }
         if matches!(self.mode, Mode::Repair | Mode::Pull) {
             self.acknowledge(span, compared.position).await?;
@@ -95,14 +99,14 @@ impl Session<'_> {
 
     /// Sends rows to the peer, each in as many parts as its size needs.
     pub(super) async fn push(&mut self, rows: Vec<(Bytes, Bytes)>) -> Result<(), SessionFailure> {
-        self.all.note_sent(rows.iter().map(|(key, row)| hash_of(key, row)));
-        let row_bytes_max = self.all.pool.row_bytes_max();
+        self.service.note_sent(rows.iter().map(|(key, row)| hash_of(key, row)));
+        let row_bytes_max = self.service.peers.pool.row_bytes_max();
         let parts = rows.into_iter().flat_map(|(key, row)| {
             pieces(&row, row_bytes_max).into_iter().map(move |part| (key.clone(), part))
         });
         let len = |(key, row): &(Bytes, Bytes)| key.len() + row.len();
-        let (read_at, mut bytes) = (self.all.clock.now(), 0);
-        for rows in chunked(parts, (KEYS_TOGETHER, self.all.page_bytes()), len) {
+        let (read_at, mut bytes) = (self.service.clock.now(), 0);
+        for rows in chunked(parts, (KEYS_TOGETHER, self.service.page_bytes()), len) {
             self.check_age(read_at)?;
             let list = RowList::from_iter(rows).into_body();
             bytes += list.len();
@@ -118,55 +122,72 @@ impl Session<'_> {
         if self.mode == Mode::Pull && piece.is_empty() {
             return Ok(None);
         }
-        let (mut level, mut leaves) = (Vec::from_iter(Some(0..piece.len())), Vec::new());
-        let mut first_position = None;
-        while !level.is_empty() {
-            let spans = level.iter().map(|rows| piece.span_of(rows)).collect();
-            let (Reply::Digests(theirs), position) = self.ask(Request::Digests(spans)).await?
-            else {
-                return Err(SessionFailure::BadResponse);
-            };
-            let has_far_more = |it: &Option<(Digest, u32)>| {
-                it.is_none_or(|(_, count)| count as usize > 2 * piece.len())
-            };
-            if first_position.is_none()
-                && self.mode == Mode::Pull
-                && theirs.iter().any(has_far_more)
-            {
-                return Ok(None);
-            }
-            first_position.get_or_insert(position);
-            let theirs = theirs.into_iter().chain(std::iter::repeat(None));
-            for (rows, theirs) in std::mem::take(&mut level).into_iter().zip(theirs) {
-                match theirs {
-                    Some((digest, _)) if digest == piece.digest(&rows) => {}
-                    Some((_, count)) if rows.len().min(count as usize) > LEAF_ROWS => {
-                        level.extend(children(&rows));
-                    }
-                    _ => leaves.push(rows),
+        let (span, digest, rows) = (piece.span.clone(), piece.digest(), piece.len());
+        let request = match self.service.cluster.supports(self.peer, Feature::PieceTrees) {
+            Some(true) => Request::Tree { span, digest, rows },
+            _ => Request::Digests(vec![span]),
+        };
+        let (reply, position) = self.ask(request).await?;
+        let found = match reply {
+            Reply::Digests(theirs) => match theirs[..] {
+                [Some((theirs, _))] if theirs == digest => Some((Differing::new(), None)),
+                [theirs] if self.mode == Mode::Pull && has_far_more(theirs, rows) => {
+                    return Ok(None);
                 }
-            }
-        }
-        leaves.sort_by_key(|rows| rows.start);
-        let rest = self.compare_leaves(piece, leaves).await?;
+                _ => None,
+            },
+            Reply::Children { root, digests } => self.descend(piece, root, digests).await?,
+            _ => return Err(SessionFailure::BadResponse),
+        };
+        let (differing, rest) = if let Some(found) = found {
+            found
+        } else {
+            // The peer has no tree, so all rows are compared one by one.
+            let listed: Vec<_> = piece.digests().collect();
+            self.differences(std::slice::from_ref(&piece.span), &listed).await?
+        };
+        self.resolve_and_recheck(differing).await?;
         let end = rest.unwrap_or_else(|| piece.span.end.clone());
         self.outcome.rows += piece.count_before(&end) as u64;
-        Ok(first_position.map(|position| Compared { end, position }))
+        Ok(Some(Compared { end, position }))
     }
 
-    /// Compares some rows of a piece one by one. Returns the key at which the peer stopped, if it has
-    /// too many rows there.
-    async fn compare_leaves(
+    /// Descends from `theirs`, the children of the peer's root, to the rows that differ. Returns
+    /// `None` if the peer has dropped its tree.
+    async fn descend(
         &mut self,
         piece: &Piece,
-        leaves: Vec<Range<usize>>,
-    ) -> Result<Option<Bytes>, SessionFailure> {
-        if leaves.is_empty() {
-            return Ok(None);
+        root: Digest,
+        mut theirs: Vec<Digest>,
+    ) -> Result<Option<DifferingPage>, SessionFailure> {
+        let tree = piece.tree();
+        let mut nodes = tree.top();
+        loop {
+            nodes = tree.descend(&nodes, &theirs).ok_or(SessionFailure::BadResponse)?;
+            if self.service.options.faults.on(Fault::SkipSubtree) {
+                nodes.indexes.pop();
+            }
+            if nodes.height == 0 {
+                break;
+            }
+            theirs = match self.ask(Request::Children { root, parents: nodes.clone() }).await?.0 {
+                Reply::Children { digests, .. } => digests,
+                Reply::NoTree => return Ok(None),
+                _ => return Err(SessionFailure::BadResponse),
+            };
         }
-        let spans = leaves.iter().map(|rows| piece.span_of(rows)).collect();
-        let listed: Vec<_> = leaves.into_iter().flat_map(|rows| piece.digests(rows)).collect();
-        let (mut differing, rest) = self.differences(spans, &listed).await?;
+        let listed = tree.rows(&nodes.indexes);
+        let digests = listed.iter().map(|(_, digest)| *digest).collect();
+        match self.ask(Request::Leaves { root, leaves: nodes.indexes, digests }).await?.0 {
+            Reply::NoTree => Ok(None),
+            reply => differing_in(reply, std::slice::from_ref(&piece.span), &listed).map(Some),
+        }
+    }
+
+    async fn resolve_and_recheck(
+        &mut self,
+        mut differing: Differing,
+    ) -> Result<(), SessionFailure> {
         while !differing.is_empty() {
             let later = differing.keys().nth(KEYS_TOGETHER).cloned();
             let later = later.map(|key| differing.split_off(&key)).unwrap_or_default();
@@ -176,14 +197,14 @@ impl Session<'_> {
                 sent = self.resolve(differing, false).await?;
             }
         }
-        Ok(rest)
+        Ok(())
     }
 
     /// Returns those of the ascending `keys` whose rows differ.
     async fn differing_keys(&mut self, keys: &[Bytes]) -> Result<Differing, SessionFailure> {
         let (mut spans, mut listed) = (Vec::new(), Vec::new());
         for key in keys {
-            let row = self.all.replica.readable_row(key)?;
+            let row = self.service.replica.readable_row(key)?;
             if row.is_some() || self.mode != Mode::Give {
                 spans.push(span_of_key(key));
                 listed.extend(row.map(|row| (key.clone(), Digest::of_row(key, &row))));
@@ -191,7 +212,7 @@ impl Session<'_> {
         }
         let mut all = Differing::new();
         while !spans.is_empty() {
-            let (mut differing, rest) = self.differences(spans.clone(), &listed).await?;
+            let (mut differing, rest) = self.differences(&spans, &listed).await?;
             all.append(&mut differing);
             spans.retain(|span| rest.as_ref().is_some_and(|rest| span.start >= *rest));
             listed.retain(|(key, _)| rest.as_ref().is_some_and(|rest| key >= rest));
@@ -199,25 +220,15 @@ impl Session<'_> {
         Ok(all)
     }
 
-    /// Asks how the peer's rows in `spans` differ from `listed`. Also returns where the peer stopped.
+    /// Asks how the peer's rows in `spans` differ from `listed`.
     async fn differences(
         &mut self,
-        spans: Vec<Span>,
+        spans: &[Span],
         listed: &[(Bytes, Digest)],
-    ) -> Result<(Differing, Option<Bytes>), SessionFailure> {
+    ) -> Result<DifferingPage, SessionFailure> {
         let digests = listed.iter().map(|(_, digest)| *digest).collect();
-        let request = Request::Differences { spans: spans.clone(), digests };
-        let (Reply::Differences(found), _) = self.ask(request).await? else {
-            return Err(SessionFailure::BadResponse);
-        };
-        let is_inside = |key: &Bytes| {
-            let index = spans.partition_point(|span| span.end <= *key);
-            spans.get(index).is_some_and(|span| span.contains(key))
-        };
-        let rest = found.rest.clone();
-        let is_fit = found.unlisted.iter().all(|(key, _)| is_inside(key))
-            && rest.as_ref().is_none_or(|rest| is_inside(rest) && *rest > spans[0].start);
-        Ok((found.keys(listed).filter(|_| is_fit).ok_or(SessionFailure::BadResponse)?, rest))
+        let request = Request::Differences { spans: spans.to_vec(), digests };
+        differing_in(self.ask(request).await?.0, spans, listed)
     }
 
     /// Pulls and pushes rows, as the mode allows. Returns the keys of those that were pushed.
@@ -229,7 +240,8 @@ impl Session<'_> {
         let mut open = Differing::new();
         for (key, theirs) in differing {
             // A write that was in flight may have arrived.
-            let mine = self.all.replica.readable_row(&key)?.map(|row| Digest::of_row(&key, &row));
+            let mine =
+                self.service.replica.readable_row(&key)?.map(|row| Digest::of_row(&key, &row));
             if mine != theirs {
                 self.count(
                     &key,
@@ -250,16 +262,16 @@ impl Session<'_> {
         let (mut rows, mut bytes, mut sent) = (Vec::new(), 0, Vec::new());
         let mut open = open.into_iter().peekable();
         while let Some((key, theirs)) = open.next() {
-            let row = self.all.replica.readable_row(&key)?;
+            let row = self.service.replica.readable_row(&key)?;
             if let Some(row) = row.filter(|row| theirs != Some(Digest::of_row(&key, row))) {
                 self.count(&key, ExchangeStats { pushed: 1, ..Default::default() });
                 bytes += key.len() + row.len();
                 sent.push(key.clone());
                 rows.push((key, row));
             }
-            if !rows.is_empty() && (bytes >= self.all.page_bytes() || open.peek().is_none()) {
+            if !rows.is_empty() && (bytes >= self.service.page_bytes() || open.peek().is_none()) {
                 // The store may have been found to be rolled back, and fenced, meanwhile.
-                if self.all.fence.is_up() {
+                if self.service.fence.is_up() {
                     return Err(SessionFailure::Refused(Refusal::Fenced));
                 }
                 self.push(std::mem::take(&mut rows)).await?;
@@ -276,7 +288,7 @@ impl Session<'_> {
         open: &mut Differing,
     ) -> Result<(), SessionFailure> {
         while let Some(first) = keys.first().cloned() {
-            let asked_at = self.all.clock.now();
+            let asked_at = self.service.clock.now();
             let (Reply::Rows { rows, rest }, _) = self.ask(Request::Fetch(keys.clone())).await?
             else {
                 return Err(SessionFailure::BadResponse);
@@ -292,7 +304,7 @@ impl Session<'_> {
                 open.insert(Bytes::copy_from_slice(key), Some(Digest::of_row(key, row)));
             }
             self.check_age(asked_at)?;
-            self.all.replica.repair_readable_rows(rows).await.map_err(SessionFailure::Merge)?;
+            self.service.replica.repair_readable_rows(rows).await.map_err(SessionFailure::Merge)?;
             self.spend(bytes).await;
             keys.retain(|key| rest.as_ref().is_some_and(|rest| key >= rest));
         }
@@ -300,7 +312,7 @@ impl Session<'_> {
     }
 
     fn chunks(&self, keys: Vec<Bytes>) -> Vec<Vec<Bytes>> {
-        chunked(keys, (KEYS_TOGETHER, self.all.page_bytes() / 2), Bytes::len)
+        chunked(keys, (KEYS_TOGETHER, self.service.page_bytes() / 2), Bytes::len)
     }
 }
 
@@ -319,4 +331,23 @@ impl AntiEntropy {
             self.log(*peer, &session.end(result));
         }
     }
+}
+
+/// Checks and decodes the response to the digests of `listed`, which are rows in `spans`.
+fn differing_in(
+    reply: Reply,
+    spans: &[Span],
+    listed: &[(Bytes, Digest)],
+) -> Result<DifferingPage, SessionFailure> {
+    let Reply::Differences(found) = reply else {
+        return Err(SessionFailure::BadResponse);
+    };
+    let is_inside = |key: &Bytes| {
+        let index = spans.partition_point(|span| span.end <= *key);
+        spans.get(index).is_some_and(|span| span.contains(key))
+    };
+    let rest = found.rest.clone();
+    let is_fit = found.unlisted.iter().all(|(key, _)| is_inside(key))
+        && rest.as_ref().is_none_or(|rest| is_inside(rest) && *rest > spans[0].start);
+    Ok((found.keys(listed).filter(|_| is_fit).ok_or(SessionFailure::BadResponse)?, rest))
 }

@@ -9,8 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use repair::compare::{Reply, Request, Span, without};
-use repair::exchange::Mode;
+use repair::compare::{Mode, Reply, Request, Span, without};
 use repair::journal::{Position, Unverified};
 use ring::{HostId, PartitionId, Placement, StoreId};
 use schema::{RowKey, Snapshot, TableEpoch};
@@ -30,7 +29,7 @@ const COMPARED_BYTES_PER_MS: u64 = 20_000;
 
 /// A lock for each peer, because the journal allows only one batch at a time.
 #[derive(Default)]
-pub(super) struct PeerLanes(Mutex<BTreeMap<HostId, Arc<tokio::sync::Mutex<()>>>>);
+pub(super) struct PeerLocks(Mutex<BTreeMap<HostId, Arc<tokio::sync::Mutex<()>>>>);
 
 /// What a hash stands for.
 enum Change<'a> {
@@ -52,12 +51,12 @@ impl Session<'_> {
         until: Position,
         spans: &[Span],
     ) -> Result<Vec<Span>, SessionFailure> {
-        let (all, peer) = (self.all, self.peer);
-        let lane = all.peer_lanes.of(peer);
-        let _turn = lane.lock().await;
+        let (service, peer) = (self.service, self.peer);
+        let peer_lock = service.peer_locks.of(peer);
+        let _turn = peer_lock.lock().await;
         loop {
-            all.follow();
-            let next = all.journal(|journal| {
+            service.follow();
+            let next = service.journal(|journal| {
                 journal.next_batch(peer, until).ok_or_else(|| journal.untrusted(peer, spans))
             });
             let batch = match next {
@@ -65,19 +64,19 @@ impl Session<'_> {
                 Err(untrusted) => return Ok(untrusted),
             };
             // The metadata must know every table of the batch.
-            self.snapshot = all.follow().ok_or(SessionFailure::Outdated)?;
+            self.snapshot = service.follow().ok_or(SessionFailure::Outdated)?;
             if self.snapshot.member(peer).is_none_or(|member| member.store != self.store) {
                 return Err(SessionFailure::Outdated);
             }
-            if all.journal(|journal| journal.has_trust(peer)) {
+            if service.journal(|journal| journal.has_trust(peer)) {
                 self.verify_batch(&batch).await?;
             }
-            all.journal(|journal| journal.advance(peer, &batch));
+            service.journal(|journal| journal.advance(peer, &batch));
         }
     }
 
     async fn verify_batch(&mut self, batch: &Unverified) -> Result<(), SessionFailure> {
-        let (all, peer, snapshot) = (self.all, self.peer, Arc::clone(&self.snapshot));
+        let (service, peer, snapshot) = (self.service, self.peer, Arc::clone(&self.snapshot));
         let (mut locator, mut changes) = (Locator { snapshot: &snapshot, last: None }, Vec::new());
         for segment in &batch.segments {
             let kept = segment.rows().filter(|(_, key)| {
@@ -96,12 +95,12 @@ impl Session<'_> {
             for index in unknown {
                 match changes.get(index as usize).ok_or(SessionFailure::BadResponse)?.1 {
                     Change::Row(key) => drop(keys.insert(Bytes::copy_from_slice(key))),
-                    Change::Load(span) => all.journal(|it| it.distrust(Some(peer), span)),
+                    Change::Load(span) => service.journal(|it| it.distrust(Some(peer), span)),
                 }
             }
         }
-        all.journal(|journal| keys.retain(|key| journal.trusts(peer, key)));
-        let pair = [all.cluster.me(), peer];
+        service.journal(|journal| keys.retain(|key| journal.trusts(peer, key)));
+        let pair = [service.cluster.me(), peer];
         let (shared, given) = keys.into_iter().partition(|key| {
             let replicas = locator.find(key).map(|(it, partition)| it.replicas(partition));
             replicas.is_some_and(|replicas| pair.iter().all(|host| replicas.contains(host)))
@@ -179,11 +178,11 @@ impl AntiEntropy {
     }
 }
 
-impl PeerLanes {
+impl PeerLocks {
     fn of(&self, peer: HostId) -> Arc<tokio::sync::Mutex<()>> {
-        let mut lanes = self.0.lock();
-        lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
-        Arc::clone(lanes.entry(peer).or_default())
+        let mut peer_locks = self.0.lock();
+        peer_locks.retain(|_, peer_lock| Arc::strong_count(peer_lock) > 1);
+        Arc::clone(peer_locks.entry(peer).or_default())
     }
 }
 

@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::AntiEntropy;
-use super::legacy::STREAMING_AGE_MAX;
 use super::shared_ranges::{shares_of_table, tokens_of};
 
 /// The anti-entropy state of one table on one replica.
@@ -56,13 +55,13 @@ impl AntiEntropy {
             for partition in snapshot.ring.partitions().iter() {
                 let number = partition.number();
                 let Some(tokens) = tokens_of(&snapshot, table_epoch, number, me) else { continue };
-                let held = if self.clock.now() < deadline {
-                    Some(self.digests.of(table_epoch, number, &tokens, STREAMING_AGE_MAX).await)
+                let root = if self.clock.now() < deadline {
+                    Some(self.digests.of(table_epoch, number, &tokens).await)
                 } else {
-                    self.digests.unchanged(table_epoch, number, &tokens, STREAMING_AGE_MAX)
+                    self.digests.unchanged(table_epoch, number, &tokens)
                 };
-                is_complete &= held.is_some();
-                roots.extend(held.map(|held| (number, held.tree.root())));
+                is_complete &= root.is_some();
+                roots.extend(root.map(|root| (number, root)));
             }
             let shares = shares_of_table(&snapshot, me, table);
             let statuses = self.show(store, &shares, false);

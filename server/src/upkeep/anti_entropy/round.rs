@@ -2,14 +2,12 @@
 //!
 //! The node compares all stored rows with every live replica, whatever its journal says.
 
-use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
+use std::collections::VecDeque;
 
+use api::{Round, RoundRequest};
 use parking_lot::{Mutex, MutexGuard};
-use repair::compare::Request;
-use repair::exchange::Mode;
+use repair::compare::{Mode, Request};
 use ring::HostId;
-use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -29,16 +27,6 @@ const FAILURES_MAX: usize = 20;
 /// The number of earlier rounds that are kept for the commands that wait for them.
 const EARLIER_MAX: usize = 16;
 
-/// The parameters of a requested round.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct RoundRequest {
-    /// The table to repair, as `keyspace.table`. `None` means all tables.
-    pub table: Option<String>,
-    /// Whether to count differences without repairing them.
-    pub preview: bool,
-}
-
 /// Why a round cannot start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
@@ -53,51 +41,6 @@ pub enum RoundRefusal {
     /// This node holds no replica of the table.
     #[error("this node is not a replica of {table}")]
     NoTable { table: String },
-}
-
-/// The progress of a requested round.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct Round {
-    /// The sequence number of the round since the node started.
-    pub id: u64,
-    /// The parameters of the round.
-    #[serde(flatten)]
-    pub request: RoundRequest,
-    /// Whether the round has finished.
-    pub is_done: bool,
-    /// The number of ring partitions to compare, counted once per table and peer.
-    pub partitions: u64,
-    /// How many of them have been compared.
-    pub partitions_done: u64,
-    /// Local rows compared, counted once per peer.
-    pub rows_compared: u64,
-    /// Rows that were found to differ.
-    pub differences: u64,
-    /// Rows received from peers.
-    pub mended_here: u64,
-    /// Rows sent to peers.
-    pub mended_there: u64,
-    /// Bytes sent, including rows.
-    pub bytes_sent: u64,
-    /// Bytes received, including rows.
-    pub bytes_received: u64,
-    /// Statistics per peer, by host id.
-    pub peers: BTreeMap<String, PeerRound>,
-    /// The first few failures: what could not be compared, and why.
-    pub failures: Vec<String>,
-    /// The duration of the round in milliseconds, set when it finishes.
-    pub took_ms: u64,
-}
-
-/// The statistics of one peer in a round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub struct PeerRound {
-    /// Rows that were found to differ.
-    pub differences: u64,
-    /// Bytes sent, including rows.
-    pub bytes_sent: u64,
-    /// Bytes received, including rows.
-    pub bytes_received: u64,
 }
 
 /// The state of the most recently requested round.
@@ -121,31 +64,6 @@ impl Rounds {
     fn update(&self, change: impl FnOnce(&mut Round)) {
         if let Some(round) = self.last().as_mut() {
             change(round);
-        }
-    }
-}
-
-impl Round {
-    fn add(&mut self, share: &SharedRanges, outcome: &SessionOutcome) {
-        self.rows_compared += outcome.rows;
-        self.differences += outcome.found.differences;
-        self.mended_here += outcome.found.pulled;
-        self.mended_there += outcome.found.pushed;
-        self.bytes_sent += outcome.sent;
-        self.bytes_received += outcome.received;
-        let peer = self.peers.entry(share.peer.to_string()).or_default();
-        peer.differences += outcome.found.differences;
-        peer.bytes_sent += outcome.sent;
-        peer.bytes_received += outcome.received;
-        if let Some(failure) = &outcome.failure {
-            self.fail(share, failure);
-        }
-    }
-
-    fn fail(&mut self, share: &SharedRanges, why: &dyn std::fmt::Display) {
-        if self.failures.len() < FAILURES_MAX {
-            let (peer, table, count) = (share.peer, &share.table, share.partitions.len());
-            self.failures.push(format!("{count} partitions of {table} with {peer}: {why}"));
         }
     }
 }
@@ -203,8 +121,6 @@ impl AntiEntropy {
         loop {
             self.rounds.is_asked.notified().await;
             let request = self.last_round().map(|round| round.request).unwrap_or_default();
-            // The record of a round's gaps is shared with the rounds with earlier releases.
-            let _lane = self.lane.lock().await;
             let started = self.clock.now();
             self.run_round(request, started).await;
             let took_ms = u64::try_from((self.clock.now() - started).as_millis());
@@ -233,7 +149,7 @@ impl AntiEntropy {
         let (shares, dead): (Vec<_>, Vec<_>) =
             shares.into_iter().partition(|share| alive.contains(&share.peer));
         for share in &dead {
-            self.rounds.update(|round| round.fail(share, &"the node is down"));
+            self.rounds.update(|round| add_failure(round, share, &"the node is down"));
         }
         for peer in shares.chunk_by(|one, next| one.peer == next.peer).map(|it| it[0].peer) {
             if let Ok(mut session) = self.session(peer, Mode::Preview) {
@@ -243,7 +159,7 @@ impl AntiEntropy {
             }
         }
         let mode = if request.preview { Mode::Preview } else { Mode::Repair };
-        let mut sources = self.compare(&shares, mode, Some(started)).await;
+        let mut sources = self.compare(&shares, mode).await;
         if mode == Mode::Repair && request.table.is_none() {
             let peers: Vec<_> = alive.iter().copied().collect();
             self.finish_verifying(start, &snapshot, &peers);
@@ -257,27 +173,17 @@ impl AntiEntropy {
     }
 
     /// Runs sessions for all `shares` and returns the peers that sent rows.
-    async fn compare(
-        &self,
-        shares: &[SharedRanges],
-        mode: Mode,
-        from_disk_since: Option<Instant>,
-    ) -> Vec<HostId> {
+    async fn compare(&self, shares: &[SharedRanges], mode: Mode) -> Vec<HostId> {
         let mut sources = Vec::new();
         for share in shares {
             for part in share.parts(PARTITIONS_TOGETHER) {
-                let age_max = from_disk_since.map_or(Duration::MAX, |since| {
-                    self.clock.now().saturating_duration_since(since)
-                });
-                let outcome = self.run_session(&part, mode, age_max).await;
+                let outcome = self.run_session(&part, mode).await;
                 if outcome.found.pulled > 0 && !sources.contains(&share.peer) {
                     sources.push(share.peer);
                 }
                 self.rounds.update(|round| {
-                    round.add(&part, &outcome);
-                    if from_disk_since.is_some() {
-                        round.partitions_done += part.partitions.len() as u64;
-                    }
+                    add_outcome(round, &part, &outcome);
+                    round.partitions_done += part.partitions.len() as u64;
                 });
                 if mode != Mode::Preview {
                     self.note(&part, &outcome);
@@ -290,16 +196,38 @@ impl AntiEntropy {
     /// Offers the rows received from `sources` to the peers that were compared before they arrived.
     async fn spread(&self, shares: &[SharedRanges], sources: &[HostId]) -> Vec<HostId> {
         let is_only_source = |peer: HostId| sources.iter().all(|source| *source == peer);
-        let others = shares.iter().filter(|share| !is_only_source(share.peer)).cloned();
-        let (legacy, others): (Vec<_>, Vec<_>) = others.partition(|it| self.is_legacy(it.peer));
-        let mut sources = self.compare(&legacy, Mode::Repair, None).await;
-        for share in others.chunk_by(|one, next| one.peer == next.peer).map(|it| &it[0]) {
+        let others: Vec<_> = shares.iter().filter(|share| !is_only_source(share.peer)).collect();
+        let mut sources = Vec::new();
+        for share in others.chunk_by(|one, next| one.peer == next.peer).map(|it| it[0]) {
             let Ok(mut session) = self.session(share.peer, Mode::Repair) else { continue };
             let result = session.verify_recent(self.seal(), &[]).await;
             let outcome = session.end(result.map(drop));
             sources.extend((outcome.found.pulled > 0).then_some(share.peer));
-            self.rounds.update(|round| round.add(share, &outcome));
+            self.rounds.update(|round| add_outcome(round, share, &outcome));
         }
         sources
+    }
+}
+
+fn add_outcome(round: &mut Round, share: &SharedRanges, outcome: &SessionOutcome) {
+    round.rows_compared += outcome.rows;
+    round.differences += outcome.found.differences;
+    round.mended_here += outcome.found.pulled;
+    round.mended_there += outcome.found.pushed;
+    round.bytes_sent += outcome.sent;
+    round.bytes_received += outcome.received;
+    let peer = round.peers.entry(share.peer.to_string()).or_default();
+    peer.differences += outcome.found.differences;
+    peer.bytes_sent += outcome.sent;
+    peer.bytes_received += outcome.received;
+    if let Some(failure) = &outcome.failure {
+        add_failure(round, share, failure);
+    }
+}
+
+fn add_failure(round: &mut Round, share: &SharedRanges, why: &dyn std::fmt::Display) {
+    if round.failures.len() < FAILURES_MAX {
+        let (peer, table, count) = (share.peer, &share.table, share.partitions.len());
+        round.failures.push(format!("{count} partitions of {table} with {peer}: {why}"));
     }
 }

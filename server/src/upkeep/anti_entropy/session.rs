@@ -4,22 +4,17 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
-use bytes::Bytes;
-use repair::compare::{Header, Reply, Request};
-use repair::exchange::{ExchangeStats, Mode};
+use repair::compare::{ExchangeStats, Header, Mode, Reply, Request};
 use repair::journal::Position;
 use ring::{HostId, StoreId};
 use schema::{Snapshot, TableEpoch};
 use tokio::time::Instant;
 
 use super::AntiEntropy;
-use super::budget::Budget;
 use super::shared_ranges::SharedRanges;
 use super::spans::spans_of;
-use crate::cluster::Feature;
-use crate::peer::{Body, CallError, Class, PeerAnswer, PeerRequest, Refusal, Target};
+use crate::peer::{Call, CallError, PeerAnswer, PeerReply, PeerRequest, Refusal, decode, encode};
 use crate::replica::WriteFailure;
 use crate::store::engine::EngineError;
 
@@ -38,8 +33,6 @@ pub(super) struct SessionOutcome {
     pub(super) received: u64,
     /// Whether the peer reported that it may have lost rows.
     pub(super) is_peer_lacking: bool,
-    /// Whether rows changed on the peer before they could be pulled.
-    pub(super) has_skipped_rows: bool,
     /// Why the session failed. `None` if it completed.
     pub(super) failure: Option<SessionFailure>,
 }
@@ -50,9 +43,6 @@ pub(super) enum SessionFailure {
     /// The table or the ownership of the ring partitions has changed in the metadata.
     #[error("the partitions or the table have changed")]
     Outdated,
-    /// The peer's features have not arrived by gossip yet.
-    #[error("the peer's release is not known yet")]
-    UnknownRelease,
     /// The peer did not respond.
     #[error("the peer does not answer: {0}")]
     NoResponse(#[from] CallError),
@@ -75,7 +65,7 @@ pub(super) enum SessionFailure {
 
 /// A running repair session.
 pub(super) struct Session<'a> {
-    pub(super) all: &'a AntiEntropy,
+    pub(super) service: &'a AntiEntropy,
     pub(super) snapshot: Arc<Snapshot>,
     pub(super) peer: HostId,
     /// The peer's store. Another store refuses the requests.
@@ -95,7 +85,6 @@ impl SessionOutcome {
         self.sent += other.sent;
         self.received += other.received;
         self.is_peer_lacking |= other.is_peer_lacking;
-        self.has_skipped_rows |= other.has_skipped_rows;
         self.failure = other.failure;
     }
 
@@ -111,7 +100,7 @@ impl SessionFailure {
     /// intervention.
     pub(super) fn is_expected(&self) -> bool {
         match self {
-            Self::Outdated | Self::UnknownRelease | Self::NoResponse(_) | Self::Late => true,
+            Self::Outdated | Self::NoResponse(_) | Self::Late => true,
             Self::Refused(refusal) => !matches!(refusal, Refusal::Damaged | Refusal::StoreFailed),
             Self::Merge(failure) => !matches!(failure, WriteFailure::Damaged | WriteFailure::Store),
             Self::BadResponse | Self::Read(_) => false,
@@ -126,24 +115,25 @@ impl Session<'_> {
         request: Request,
     ) -> Result<(Reply, Position), SessionFailure> {
         let header = Header {
-            from: self.all.replica.store_identity().store,
+            from: self.service.replica.store_identity().store,
             to: self.store,
-            is_fenced: self.all.fence.is_up(),
+            is_fenced: self.service.fence.is_up(),
             only_gives: self.mode == Mode::Give,
         };
-        let body = postcard::to_stdvec(&(header, request)).expect("memory accepts any value");
-        let (sent, created_us) = (body.len() as u64, self.all.clock.wall_us());
-        let request = PeerRequest::Compare { created_us };
-        let (answer, body) = self.all.call(&self.snapshot, self.peer, request, body.into()).await?;
-        self.all.count_bytes(sent, body.len() as u64);
+        let body = encode(&(header, request));
+        let sent = body.len() as u64;
+        let request = PeerRequest::Compare { created_us: self.service.clock.wall_us() };
+        let call = Call::new(request, body, PeerAnswer::Exchanged { is_fenced: false }, Some);
+        let PeerReply { answer, body, .. } = self.send(call).await?;
+        self.service.counters.bytes_sent.fetch_add(sent, Relaxed);
+        self.service.counters.bytes_received.fetch_add(body.len() as u64, Relaxed);
         self.outcome.sent += sent;
         self.outcome.received += body.len() as u64;
         let PeerAnswer::Exchanged { is_fenced } = answer else {
             return Err(SessionFailure::BadResponse);
         };
         self.outcome.is_peer_lacking |= is_fenced;
-        let (position, reply) =
-            postcard::from_bytes(&body).map_err(|_| SessionFailure::BadResponse)?;
+        let (position, reply) = decode(&body).map_err(|_| SessionFailure::BadResponse)?;
         Ok((reply, position))
     }
 
@@ -155,52 +145,75 @@ impl Session<'_> {
 
     /// Waits until the transfer of `bytes` of rows is within the rate limit.
     pub(super) async fn spend(&self, bytes: usize) {
-        self.all.budget_of(self.mode).spend(bytes as u64).await;
+        let pacer = match self.mode {
+            Mode::Repair | Mode::Preview => &self.service.pacer,
+            Mode::Pull | Mode::Give => &self.service.moves_pacer,
+        };
+        pacer.spend(bytes, self.service.clock.now()).await;
     }
 
     /// Fails if rows that were requested at `asked_at` are too old to be merged.
     pub(super) fn check_age(&self, asked_at: Instant) -> Result<(), SessionFailure> {
-        let age = self.all.clock.now().saturating_duration_since(asked_at);
-        if age > self.all.options.age_max { Err(SessionFailure::Late) } else { Ok(()) }
+        let age = self.service.clock.now().saturating_duration_since(asked_at);
+        if age > self.service.options.age_max { Err(SessionFailure::Late) } else { Ok(()) }
     }
 
     /// Counts rows of the table that `key` belongs to.
     pub(super) fn count(&mut self, key: &[u8], found: ExchangeStats) {
         self.outcome.add_found(found);
-        if let Some(table_epoch) = TableEpoch::of_key(key) {
-            self.all.count_rows_of(table_epoch, self.peer, self.mode, found);
+        let AntiEntropy { counters, fence, history, .. } = self.service;
+        counters.differences.fetch_add(found.differences, Relaxed);
+        counters.rows_received.fetch_add(found.pulled, Relaxed);
+        counters.rows_sent.fetch_add(found.pushed, Relaxed);
+        if (self.mode == Mode::Repair || fence.is_up())
+            && let Some(table_epoch) = TableEpoch::of_key(key)
+        {
+            history.count(table_epoch, self.peer, found);
         }
     }
 
     /// Ends the session.
     pub(super) fn end(self, result: Result<(), SessionFailure>) -> SessionOutcome {
-        self.all.count_session(result.is_err());
+        self.service.counters.exchanges.fetch_add(1, Relaxed);
+        self.service.counters.failures.fetch_add(result.is_err().into(), Relaxed);
         SessionOutcome { failure: result.err(), ..self.outcome }
+    }
+
+    /// Sends a call. If it is refused because of newer metadata, fetches that metadata.
+    async fn send<R>(&self, call: Call<R>) -> Result<PeerReply, SessionFailure> {
+        let (service, epoch) = (self.service, self.snapshot.epoch());
+        let member = self.snapshot.member(self.peer).ok_or(SessionFailure::Outdated)?;
+        let deadline = service.clock.now() + service.options.answer_wait;
+        let reply = service.peers.send(member, &call.at_epoch(epoch), deadline).await?;
+        if reply.epoch > epoch {
+            // The peer may have tables that the snapshot lacks.
+            service.verified.note_unreceived(self.peer);
+        }
+        let PeerAnswer::Refused(refusal) = reply.answer else { return Ok(reply) };
+        if let Some(newer) = refusal.epoch() {
+            service.metadata_cache.catch_up(reply.from.internode, newer, deadline).await;
+        }
+        Err(SessionFailure::Refused(refusal))
     }
 }
 
 impl AntiEntropy {
-    /// Starts a session with a peer of the current release.
+    /// Starts a session with a peer.
     pub(super) fn session(&self, peer: HostId, mode: Mode) -> Result<Session<'_>, SessionFailure> {
-        if self.cluster.supports(peer, Feature::Journal) != Some(true) {
-            return Err(SessionFailure::UnknownRelease);
-        }
         let snapshot = self.follow().ok_or(SessionFailure::Outdated)?;
         let store = snapshot.member(peer).ok_or(SessionFailure::Outdated)?.store;
-        Ok(Session { all: self, snapshot, peer, store, mode, outcome: SessionOutcome::default() })
+        Ok(Session {
+            service: self,
+            snapshot,
+            peer,
+            store,
+            mode,
+            outcome: SessionOutcome::default(),
+        })
     }
 
-    /// Compares all stored rows of `share`. A peer of an earlier release may use digests up to
-    /// `age_max` old.
-    pub(super) async fn run_session(
-        &self,
-        share: &SharedRanges,
-        mode: Mode,
-        age_max: Duration,
-    ) -> SessionOutcome {
-        if self.is_legacy(share.peer) {
-            return self.run_legacy_session(share, mode, age_max).await;
-        }
+    /// Compares all stored rows of `share`.
+    pub(super) async fn run_session(&self, share: &SharedRanges, mode: Mode) -> SessionOutcome {
         let mut session = match self.session(share.peer, mode) {
             Ok(session) => session,
             Err(failure) => return SessionOutcome::failed(failure),
@@ -210,82 +223,8 @@ impl AntiEntropy {
         session.end(result)
     }
 
-    /// Asks the peer of `share` whether it is fenced. Returns `None` if the request fails.
-    pub(super) async fn is_fenced(&self, share: &SharedRanges) -> Option<bool> {
-        if self.is_legacy(share.peer) {
-            return self.is_legacy_fenced(share).await;
-        }
-        let mut session = self.session(share.peer, Mode::Pull).ok()?;
-        session.ask(Request::Digests(Vec::new())).await.ok()?;
-        Some(session.outcome.is_peer_lacking)
-    }
-
-    /// Sends a request to `peer`. If it is refused because of newer metadata, fetches that
-    /// metadata.
-    pub(super) async fn call(
-        &self,
-        snapshot: &Snapshot,
-        peer: HostId,
-        request: PeerRequest,
-        body: Bytes,
-    ) -> Result<(PeerAnswer, Bytes), SessionFailure> {
-        let member = snapshot.member(peer).ok_or(SessionFailure::Outdated)?;
-        let target = Target { address: member.internode, host: Some(peer) };
-        let deadline = self.clock.now() + self.options.answer_wait;
-        let (epoch, body) = (snapshot.epoch(), Body::from_iter([body]));
-        let reply = self.pool.call(target, Class::Upkeep, epoch, request, body, deadline).await?;
-        if reply.epoch > epoch {
-            // The peer may have tables that `snapshot` lacks.
-            self.verified.note_unreceived(peer);
-        }
-        let PeerAnswer::Refused(refusal) = reply.answer else {
-            return Ok((reply.answer, reply.body));
-        };
-        if let Some(newer) = refusal.epoch() {
-            self.metadata_cache.catch_up(reply.from.internode, newer, deadline).await;
-        }
-        Err(SessionFailure::Refused(refusal))
-    }
-
     /// The size at which a message of rows or keys ends.
     pub(super) fn page_bytes(&self) -> usize {
-        PAGE_BYTES_MAX.min(self.pool.row_bytes_max() / 4)
-    }
-
-    pub(super) fn budget_of(&self, mode: Mode) -> &Budget {
-        match mode {
-            Mode::Repair | Mode::Preview => &self.budget,
-            Mode::Pull | Mode::Give => &self.moves_budget,
-        }
-    }
-
-    /// Waits until `bytes` that are sent for a move are within `moves.bytes_per_second`.
-    pub async fn pace_move(&self, bytes: usize) {
-        self.moves_budget.spend(bytes as u64).await;
-    }
-
-    pub(super) fn count_session(&self, has_failed: bool) {
-        self.counters.exchanges.fetch_add(1, Relaxed);
-        self.counters.failures.fetch_add(has_failed.into(), Relaxed);
-    }
-
-    pub(super) fn count_bytes(&self, sent: u64, received: u64) {
-        self.counters.bytes_sent.fetch_add(sent, Relaxed);
-        self.counters.bytes_received.fetch_add(received, Relaxed);
-    }
-
-    pub(super) fn count_rows_of(
-        &self,
-        table_epoch: TableEpoch,
-        peer: HostId,
-        mode: Mode,
-        found: ExchangeStats,
-    ) {
-        self.counters.differences.fetch_add(found.differences, Relaxed);
-        self.counters.rows_received.fetch_add(found.pulled, Relaxed);
-        self.counters.rows_sent.fetch_add(found.pushed, Relaxed);
-        if mode == Mode::Repair || self.fence.is_up() {
-            self.history.count(table_epoch, peer, found);
-        }
+        PAGE_BYTES_MAX.min(self.peers.pool.row_bytes_max() / 4)
     }
 }

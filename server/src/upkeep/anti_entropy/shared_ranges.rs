@@ -113,8 +113,6 @@ pub(super) fn held(snapshot: &Snapshot, me: HostId) -> Vec<(TableEpoch, String, 
 
 /// Returns the token range of a ring partition if `holder` is its replica and `table_epoch` is
 /// current.
-///
-/// The requester need not be a replica: it may be about to become one, or may have been one.
 pub(super) fn tokens_of(
     snapshot: &Snapshot,
     table_epoch: TableEpoch,

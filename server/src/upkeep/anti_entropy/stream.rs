@@ -3,8 +3,7 @@
 
 use std::time::Duration;
 
-use repair::compare::{Reply, Request, Span};
-use repair::exchange::ExchangeStats;
+use repair::compare::{ExchangeStats, Reply, Request, Span};
 
 use super::session::{Session, SessionFailure};
 use crate::peer::RowList;
@@ -26,9 +25,9 @@ impl Session<'_> {
 
     /// Merges the first rows of `span`, and returns the part that they cover.
     async fn stream_file(&mut self, span: &Span) -> Result<Span, SessionFailure> {
-        let (all, begun) = (self.all, self.all.clock.now());
-        let file_bytes = (all.options.journal_bytes / 2).clamp(FILE_BYTES.0, FILE_BYTES.1);
-        let until = begun + FILL_MAX.min(all.options.age_max / 4);
+        let (service, begun) = (self.service, self.service.clock.now());
+        let file_bytes = (service.options.journal_bytes / 2).clamp(FILE_BYTES.0, FILE_BYTES.1);
+        let until = begun + FILL_MAX.min(service.options.age_max / 4);
         let (mut done, mut pages) = (span.start.clone()..span.start.clone(), Vec::new());
         let (mut bytes, mut first_position) = (0, None);
         let theirs = loop {
@@ -44,19 +43,20 @@ impl Session<'_> {
             let position = *first_position.get_or_insert(position);
             (done.end, bytes) = (end, bytes + rows.len());
             pages.push(rows);
-            if done.end == span.end || bytes >= file_bytes || all.clock.now() >= until {
+            if done.end == span.end || bytes >= file_bytes || service.clock.now() >= until {
                 break position;
             }
         };
-        let mine = all.seal();
-        let was_empty = !all.replica.has_rows_in(&done)?;
+        let mine = service.seal();
+        let was_empty = !service.replica.has_rows_in(&done)?;
         let count = pages.iter().map(|page| RowList::entries(page).count() as u64).sum();
         self.check_age(begun)?;
-        let is_ingested = all.replica.load(&done, pages).await.map_err(SessionFailure::Merge)?;
+        let is_ingested =
+            service.replica.load(&done, pages).await.map_err(SessionFailure::Merge)?;
         self.count(&done.start, ExchangeStats { differences: count, pulled: count, pushed: 0 });
         // The peer knows the hashes of its pages, but not those of rows that are merged one by one.
         if was_empty && is_ingested {
-            all.trust(self.peer, self.store, std::slice::from_ref(&done), mine);
+            service.trust(self.peer, self.store, std::slice::from_ref(&done), mine);
         }
         self.acknowledge(done.clone(), theirs).await?;
         self.spend(bytes).await;

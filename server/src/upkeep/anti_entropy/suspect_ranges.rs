@@ -16,14 +16,15 @@ use ring::HostId;
 use schema::{KeyRange, RowKey, Snapshot};
 
 use super::AntiEntropy;
+use super::fenced::Recovery;
 use super::shared_ranges::owners_of;
-use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Refusal, RowList, Target};
+use crate::peer::{Call, CallFailure, PeerAnswer, PeerRequest, Refusal, RowList};
 use crate::replica::OldRow;
 
 /// The number of rows read between two yields.
 const READS_TOGETHER: usize = 32;
 
-impl AntiEntropy {
+impl Recovery<'_> {
     /// Removes the resurrected rows in `ranges`, and removes each finished range from the list.
     ///
     /// # Errors
@@ -35,13 +36,14 @@ impl AntiEntropy {
         ranges: &mut Vec<KeyRange>,
     ) -> Result<(), String> {
         while let Some(range) = ranges.last() {
-            let now = self.clock.wall_us();
-            let found = self.replica.old_rows(range, now, now - self.age_max_us());
+            let now = self.service.clock.wall_us();
+            let found = self.service.replica.old_rows(range, now, now - self.service.age_max_us());
             let (rows, behind) = found.map_err(|error| error.to_string())?;
             let purged = self.purged_of(snapshot, rows).await?;
             if !purged.is_empty() {
                 let purged = purged.into_iter().map(|row| (row.key, row.digest)).collect();
-                let removed = self.replica.purge(purged).await.map_err(|it| it.to_string())?;
+                let removed =
+                    self.service.replica.purge(purged).await.map_err(|it| it.to_string())?;
                 tracing::warn!(removed, "deleted rows had reappeared and were removed");
             }
             ranges.pop();
@@ -58,12 +60,12 @@ impl AntiEntropy {
         snapshot: &Snapshot,
         rows: Vec<OldRow>,
     ) -> Result<Vec<OldRow>, String> {
-        let (me, alive) = (self.cluster.me(), self.cluster.alive());
+        let (me, alive) = (self.service.cluster.me(), self.service.cluster.alive());
         let mut asked: BTreeMap<HostId, Vec<usize>> = BTreeMap::new();
         let mut others = vec![0; rows.len()];
         for (at, row) in rows.iter().enumerate() {
             let owners = owners_of(snapshot, &row.key);
-            let keeps_hint = self.replica.keeps_hint(&row.key, owners);
+            let keeps_hint = self.service.replica.keeps_hint(&row.key, owners);
             if !owners.contains(&me)
                 || !owners.iter().all(|owner| alive.contains(owner))
                 || keeps_hint.map_err(|error| error.to_string())?
@@ -100,21 +102,17 @@ impl AntiEntropy {
         let member = snapshot.member(host).ok_or("the cluster's members have changed")?;
         let mut list = RowList::default();
         rows.for_each(|row| list.push(&row.key, &row.written_us.to_be_bytes()));
-        let (epoch, body) = (snapshot.epoch(), Body::from_iter([list.into_body()]));
-        let target = Target { address: member.internode, host: Some(host) };
-        let deadline = self.clock.now() + self.options.answer_wait;
-        let call =
-            self.pool.call(target, Class::Upkeep, epoch, PeerRequest::Recall, body, deadline);
-        let reply = call.await.map_err(|error| format!("{}: {error}", snapshot.node_name(host)))?;
-        match reply.answer {
-            PeerAnswer::Recall => {
-                Ok(Some(reply.body.iter().map(|byte| Recall::read(*byte)).collect()))
-            }
-            PeerAnswer::Refused(Refusal::Fenced) => Ok(None),
-            answer => Err(format!("{} responded with {answer:?}", snapshot.node_name(host))),
+        let read = |body: Bytes| Some(body.iter().map(|byte| Recall::read(*byte)).collect());
+        let call = Call::new(PeerRequest::Recall, list.into_body(), PeerAnswer::Recall, read);
+        match self.service.peers.call(member, &call, self.service.options.answer_wait).await {
+            Ok(recalls) => Ok(Some(recalls)),
+            Err(CallFailure::Refused(Refusal::Fenced)) => Ok(None),
+            Err(failure) => Err(format!("{}: {failure}", snapshot.node_name(host))),
         }
     }
+}
 
+impl AntiEntropy {
     /// Tells a peer what this node knows about rows that may have been resurrected on that peer.
     /// The request and the response are in wire format.
     ///

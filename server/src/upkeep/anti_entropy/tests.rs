@@ -2,16 +2,17 @@
 
 mod cleanup;
 mod journal;
+mod trees;
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use api::{Round, RoundRequest};
 use bytes::Bytes;
 use repair::cells::{Expiry, Row, WriteStamp};
 use repair::changes::Cause;
-use repair::compare::{Header, Request};
-use repair::exchange::{ExchangeRequest, Mode};
+use repair::compare::{Header, Mode, Request};
 use repair::version::{Change as RowChange, Columns, SiblingLimits, VersionVector, Write};
 use ring::register::ChangeId;
 use ring::{HostId, StoreId, Strategy, Token};
@@ -27,7 +28,7 @@ use crate::clock::SystemClock;
 use crate::cluster::Feature;
 use crate::network::TcpNetwork;
 use crate::peer::{
-    Body, Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PeerRequest,
+    Body, Class, Handler, Handshake, Hello, Listener, PROTOCOL, PeerAnswer, PeerRequest, Pool,
     PoolOptions, ReceivedRequest, Refusal, RowList,
 };
 use crate::replica::{DigestOptions, Missed, StandInQuota};
@@ -38,7 +39,7 @@ use crate::store::records::suspect_ranges;
 use crate::store::simulated::MemoryDisk;
 
 /// A timeout that is long enough for every request here, even on a busy machine.
-const ANSWER_WAIT: Duration = Duration::from_secs(2);
+const ANSWER_WAIT: Duration = Duration::from_mins(1);
 
 const JOURNAL_BYTES: usize = 256 << 10;
 
@@ -66,25 +67,9 @@ impl Handshake for Local {
 
 /// The handler of a test node's internode requests.
 struct TestHandler {
-    all: Arc<AntiEntropy>,
-    /// Requests about more ring partitions than this are delayed until they time out.
-    in_time_max: Arc<AtomicUsize>,
-}
-
-impl TestHandler {
-    async fn answer(
-        &self,
-        asked: RepairRequestHeader,
-        question: &[u8],
-    ) -> Result<(PeerAnswer, Body), Refusal> {
-        if let Ok(ExchangeRequest::Roots { roots, .. }) = postcard::from_bytes(question)
-            && roots.len() > self.in_time_max.load(Ordering::Relaxed)
-        {
-            tokio::time::sleep(2 * ANSWER_WAIT).await;
-        }
-        let (is_fenced, reply) = self.all.answer_legacy(asked, question).await?;
-        Ok((PeerAnswer::Exchanged { is_fenced }, Body::from_iter([Bytes::from(reply)])))
-    }
+    service: Arc<AntiEntropy>,
+    /// Counts the comparison requests down. The kept trees expire before the last one.
+    loses_trees_at: Arc<AtomicUsize>,
 }
 
 impl Handler for TestHandler {
@@ -94,26 +79,18 @@ impl Handler for TestHandler {
         received: ReceivedRequest,
     ) -> Option<(PeerAnswer, Body)> {
         let outcome = match received.request {
-            PeerRequest::Exchange { table, table_epoch, is_fenced, created_us } => {
-                let table_epoch = TableEpoch { table, epoch: table_epoch };
-                let asked =
-                    RepairRequestHeader { from: from.host, table_epoch, is_fenced, created_us };
-                self.answer(asked, &received.body).await
-            }
             PeerRequest::Compare { created_us } => {
-                let answer = self.all.answer(from.host, created_us, &received.body).await;
+                if self.loses_trees_at.fetch_sub(1, Ordering::Relaxed) == 1 {
+                    self.service.trees.expire(self.service.clock.now() + Duration::from_mins(1));
+                }
+                let answer = self.service.answer(from.host, created_us, &received.body).await;
                 answer.map(|(is_fenced, it)| {
                     (PeerAnswer::Exchanged { is_fenced }, Body::from_iter([it.into()]))
                 })
             }
             PeerRequest::Recall => {
-                let recalls = self.all.recall(from.host, received.body).await;
+                let recalls = self.service.recall(from.host, received.body).await;
                 recalls.map(|it| (PeerAnswer::Recall, Body::from_iter([Bytes::from(it)])))
-            }
-            PeerRequest::RepairRows { .. } => {
-                let rows = RowList::read(received.body).unwrap();
-                let merged = self.all.replica.repair_rows(rows).await;
-                merged.map(|()| (PeerAnswer::Applied, Body::new())).map_err(|_| Refusal::Damaged)
             }
             _ => Err(Refusal::Damaged),
         };
@@ -127,11 +104,11 @@ impl Handler for TestHandler {
 
 /// A test node.
 struct Node {
-    all: Arc<AntiEntropy>,
+    service: Arc<AntiEntropy>,
     commits: CommitHandle,
     engine: Arc<dyn Engine>,
     host: HostId,
-    in_time_max: Arc<AtomicUsize>,
+    loses_trees_at: Arc<AtomicUsize>,
 }
 
 /// A test node that has no cluster metadata yet.
@@ -196,7 +173,7 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
     cluster.install(Snapshot::new(value.clone()).unwrap());
     cluster.set_alive(value.members.iter().map(|member| member.host).collect());
     for member in &value.members {
-        cluster.note_features(member.host, [Feature::Journal].into_iter().collect());
+        cluster.note_features(member.host, [Feature::PieceTrees].into_iter().collect());
     }
     let clock: Arc<dyn Clock> = Arc::new(SystemClock);
     let pool_options = PoolOptions {
@@ -222,17 +199,13 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
         Arc::clone(&engine),
         Arc::clone(commits.marks()),
         Arc::clone(&clock),
-        DigestOptions {
-            trusted_for: Duration::from_hours(1),
-            host: store_identity.host,
-            row_bytes_max: pool.row_bytes_max(),
-        },
+        DigestOptions { trusted_for: Duration::from_hours(1), host: store_identity.host },
     ));
-    let all = Arc::new(AntiEntropy::new(AntiEntropyParts {
+    let service = Arc::new(AntiEntropy::new(AntiEntropyParts {
         serial: None,
+        peers: Peers { cluster: Arc::clone(&cluster), pool, clock: Arc::clone(&clock) },
         cluster,
         metadata_cache,
-        pool,
         replica: Arc::new(replica),
         digests,
         fence,
@@ -251,10 +224,11 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
             faults: Faults::NONE,
         },
     }));
-    let in_time_max = Arc::new(AtomicUsize::new(usize::MAX));
-    let door = TestHandler { all: Arc::clone(&all), in_time_max: Arc::clone(&in_time_max) };
-    tokio::spawn(listener.serve(local, Arc::new(door), Arc::default()));
-    Node { all, commits, engine, host: store_identity.host, in_time_max }
+    let loses_trees_at = Arc::new(AtomicUsize::new(usize::MAX));
+    let handler =
+        TestHandler { service: Arc::clone(&service), loses_trees_at: Arc::clone(&loses_trees_at) };
+    tokio::spawn(listener.serve(local, Arc::new(handler), Arc::default()));
+    Node { service, commits, engine, host: store_identity.host, loses_trees_at }
 }
 
 /// Starts `count` fenced nodes, sorted by host id.
@@ -280,15 +254,6 @@ async fn cluster(count: u128, conflict: Conflict) -> Vec<Node> {
     nodes
 }
 
-/// Like [`cluster`], with nodes that take each other for an earlier release.
-async fn legacy_cluster(count: u128) -> Vec<Node> {
-    let nodes = cluster(count, Conflict::Lww).await;
-    for (node, peer) in nodes.iter().flat_map(|node| nodes.iter().map(move |peer| (node, peer))) {
-        node.all.cluster.note_features(peer.host, std::iter::empty().collect());
-    }
-    nodes
-}
-
 fn key(number: u64) -> RowKey {
     let key = number.to_be_bytes();
     RowKey::new(TABLE_EPOCH, Token::of_key(&key), &key, &[])
@@ -303,13 +268,13 @@ fn cells(timestamp: i64, value: &'static str) -> Bytes {
 
 impl Node {
     async fn free(&self) {
-        self.all.fence.lower(self.commits.store_identity().store).await.unwrap();
+        self.service.fence.lower(self.commits.store_identity().store).await.unwrap();
     }
 
     /// Writes an LWW row with `timestamp` under each key.
     async fn write(&self, numbers: impl IntoIterator<Item = u64>, timestamp: i64) {
         let row = |number| (key(number).into(), cells(timestamp, "value"));
-        self.all
+        self.service
             .replica
             .apply(numbers.into_iter().map(row).collect(), Cause::Write, &Missed::new())
             .await
@@ -322,7 +287,7 @@ impl Node {
         let (context, limits) = (VersionVector::default(), SiblingLimits::default());
         let write = Write { context, spared: Vec::new(), change, now: 0, write_time, limits };
         let stamp = ReplicaMutation::Versioned { key: key(number), write };
-        self.all.replica.write(vec![stamp], &Missed::new()).await.unwrap();
+        self.service.replica.write(vec![stamp], &Missed::new()).await.unwrap();
     }
 
     /// Writes or deletes rows directly in the engine, bypassing the commit loop and its marks.
@@ -342,29 +307,29 @@ impl Node {
     }
 
     fn share(&self, peer: &Self) -> SharedRanges {
-        let snapshot = self.all.cluster.snapshot().unwrap();
+        let snapshot = self.service.cluster.snapshot().unwrap();
         shares(&snapshot, self.host).into_iter().find(|share| share.peer == peer.host).unwrap()
     }
 
     async fn run_session(&self, peer: &Self, mode: Mode) -> SessionOutcome {
-        self.all.run_session(&self.share(peer), mode, Duration::MAX).await
+        self.service.run_session(&self.share(peer), mode).await
     }
 
     /// Runs background rounds with each peer, until one is complete or has failed.
     async fn round(&self) {
-        let until = self.all.clock.now() + Duration::from_mins(1);
-        for peer in self.all.cluster.alive().iter().filter(|it| **it != self.host) {
+        let until = self.service.clock.now() + Duration::from_mins(1);
+        for peer in self.service.cluster.alive().iter().filter(|it| **it != self.host) {
             let settle = Duration::ZERO;
-            while self.all.round_with(*peer, settle, until).await {}
+            while self.service.round_with(*peer, settle, until).await {}
         }
     }
 
     /// Requests a round and waits until it finishes.
     async fn asked_round(&self, preview: bool) -> Round {
-        let id = self.all.ask_round(RoundRequest { table: None, preview }).unwrap();
+        let id = self.service.ask_round(RoundRequest { table: None, preview }).unwrap();
         let wait = async {
             loop {
-                let round = self.all.last_round().unwrap();
+                let round = self.service.last_round().unwrap();
                 if round.id == id && round.is_done {
                     return round;
                 }
@@ -373,7 +338,7 @@ impl Node {
         };
         tokio::select! {
             biased;
-            () = self.all.run_rounds() => panic!("the task never returns"),
+            () = self.service.run_rounds() => panic!("the task never returns"),
             round = wait => round,
         }
     }
@@ -381,25 +346,21 @@ impl Node {
 
 #[tokio::test]
 async fn two_replicas_converge_in_one_session_and_the_next_finds_no_differences() {
-    for nodes in [cluster(2, Conflict::Lww).await, legacy_cluster(2).await] {
-        nodes[0].write(0..300, 1).await;
-        nodes[1].write(0..300, 1).await;
-        nodes[0].write([3, 400], 2).await;
-        nodes[1].write([5, 500, 501], 2).await;
-        let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
-        assert_eq!(outcome.failure, None);
-        let found = outcome.found;
-        assert_eq!((found.differences, found.pulled, found.pushed), (5, 4, 2));
-        assert_eq!(nodes[0].rows(), nodes[1].rows());
-        assert_eq!(nodes[0].rows().len(), 303);
-        assert_eq!(nodes[0].all.roots().await, nodes[1].all.roots().await);
-        let again = nodes[1].run_session(&nodes[0], Mode::Repair).await;
-        assert_eq!(
-            (again.failure, again.found),
-            (None, repair::exchange::ExchangeStats::default())
-        );
-        assert!(again.sent + again.received < 1_000, "{} {}", again.sent, again.received);
-    }
+    let nodes = cluster(2, Conflict::Lww).await;
+    nodes[0].write(0..300, 1).await;
+    nodes[1].write(0..300, 1).await;
+    nodes[0].write([3, 400], 2).await;
+    nodes[1].write([5, 500, 501], 2).await;
+    let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
+    assert_eq!(outcome.failure, None);
+    let found = outcome.found;
+    assert_eq!((found.differences, found.pulled, found.pushed), (5, 4, 2));
+    assert_eq!(nodes[0].rows(), nodes[1].rows());
+    assert_eq!(nodes[0].rows().len(), 303);
+    assert_eq!(nodes[0].service.roots().await, nodes[1].service.roots().await);
+    let again = nodes[1].run_session(&nodes[0], Mode::Repair).await;
+    assert_eq!((again.failure, again.found), (None, repair::compare::ExchangeStats::default()));
+    assert!(again.sent + again.received < 1_000, "{} {}", again.sent, again.received);
 }
 
 #[tokio::test]
@@ -426,22 +387,6 @@ async fn rows_that_vanish_without_a_write_are_found_by_a_round_that_reads_the_di
 }
 
 #[tokio::test]
-async fn a_session_with_an_earlier_release_that_times_out_is_retried_with_fewer_partitions() {
-    let nodes = legacy_cluster(2).await;
-    nodes[0].write(0..50, 1).await;
-    nodes[1].write(50..100, 1).await;
-    nodes[1].in_time_max.store(4, Ordering::Relaxed);
-    let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
-    assert_eq!((outcome.failure, outcome.found.differences), (None, 100), "two halves of eight");
-    assert_eq!(nodes[0].rows(), nodes[1].rows());
-    nodes[1].in_time_max.store(0, Ordering::Relaxed);
-    let share = nodes[0].share(&nodes[1]);
-    let two = share.of(share.partitions[..2].to_vec());
-    let silent = Some(SessionFailure::NoResponse(crate::peer::CallError::Lost));
-    assert_eq!(nodes[0].all.run_session(&two, Mode::Repair, Duration::MAX).await.failure, silent);
-}
-
-#[tokio::test]
 async fn rows_larger_than_a_frame_are_repaired_in_both_directions() {
     let long = |column| {
         let mut row = Row::default();
@@ -449,28 +394,24 @@ async fn rows_larger_than_a_frame_are_repaired_in_both_directions() {
         row.set(column, stamp, Expiry::Never, Some(vec![7; 10 << 20].into()));
         Bytes::from(row.encode())
     };
-    for nodes in [cluster(2, Conflict::Lww).await, legacy_cluster(2).await] {
-        for node in &nodes {
-            node.write(0..10, 1).await;
-        }
-        for (number, node) in (5..).zip(&nodes) {
-            for column in 1..=2 {
-                let row = (key(number).into(), long(column));
-                node.all.replica.apply(vec![row], Cause::Write, &Missed::new()).await.unwrap();
-            }
-        }
-        let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
-        assert_eq!(outcome.failure, None);
-        assert!(nodes[0].rows() == nodes[1].rows(), "both rows are at both nodes");
-        assert_eq!(nodes[1].run_session(&nodes[0], Mode::Repair).await.found.differences, 0);
-        nodes[1].behind_its_back(0..10, None);
-        let share = nodes[1].share(&nodes[0]);
-        assert_eq!(
-            nodes[1].all.run_session(&share, Mode::Pull, Duration::ZERO).await.failure,
-            None
-        );
-        assert!(nodes[0].rows() == nodes[1].rows(), "they are streamed too");
+    let nodes = cluster(2, Conflict::Lww).await;
+    for node in &nodes {
+        node.write(0..10, 1).await;
     }
+    for (number, node) in (5..).zip(&nodes) {
+        for column in 1..=2 {
+            let row = (key(number).into(), long(column));
+            node.service.replica.apply(vec![row], Cause::Write, &Missed::new()).await.unwrap();
+        }
+    }
+    let outcome = nodes[0].run_session(&nodes[1], Mode::Repair).await;
+    assert_eq!(outcome.failure, None);
+    assert!(nodes[0].rows() == nodes[1].rows(), "both rows are at both nodes");
+    assert_eq!(nodes[1].run_session(&nodes[0], Mode::Repair).await.found.differences, 0);
+    nodes[1].behind_its_back(0..10, None);
+    let share = nodes[1].share(&nodes[0]);
+    assert_eq!(nodes[1].service.run_session(&share, Mode::Pull).await.failure, None);
+    assert!(nodes[0].rows() == nodes[1].rows(), "they are streamed too");
 }
 
 #[tokio::test]
@@ -507,47 +448,27 @@ async fn unreadable_rows_are_counted_and_repaired() {
             let (bad, good): (&Node, &Node) = (&nodes[bad], &nodes[good]);
             bad.behind_its_back([7, 8], Some(&Bytes::from_static(b"\x01 no row")));
             let round = bad.asked_round(true).await;
-            assert_eq!((round.differences, bad.all.unreadable()), (2, 2), "{round:?}");
+            assert_eq!((round.differences, bad.service.unreadable()), (2, 2), "{round:?}");
             let round = good.asked_round(false).await;
             assert_eq!(round.failures, Vec::<String>::new());
-            assert_eq!(bad.all.replica.counters().repaired_rows.load(Ordering::Relaxed), 2);
+            assert_eq!(bad.service.replica.counters().repaired_rows.load(Ordering::Relaxed), 2);
             assert_eq!(good.rows(), bad.rows());
             bad.asked_round(false).await;
-            assert_eq!(bad.all.unreadable(), 0);
+            assert_eq!(bad.service.unreadable(), 0);
         }
     }
-}
-
-#[tokio::test]
-async fn with_an_earlier_release_the_lower_host_id_starts_unless_writes_were_missed() {
-    let nodes = legacy_cluster(2).await;
-    nodes[1].write(0..10, 1).await;
-    nodes[1].all.legacy_round().await;
-    assert_eq!(nodes[0].rows(), [], "the lower host id starts the session");
-    nodes[1].all.replica.missed_unhinted().note(nodes[0].host);
-    nodes[1].all.cluster.set_alive(BTreeSet::new());
-    nodes[1].all.legacy_round().await;
-    assert_eq!(nodes[0].rows(), [], "the peer is down");
-    nodes[1].all.cluster.set_alive([nodes[0].host].into());
-    nodes[1].all.legacy_round().await;
-    assert_eq!(nodes[0].rows().len(), 10);
-    nodes[1].write(10..20, 1).await;
-    nodes[0].all.legacy_round().await;
-    assert_eq!(nodes[0].rows(), nodes[1].rows());
-    let exchanges = &nodes[0].all.exchanges()[0];
-    assert_eq!((exchanges.partitions, exchanges.complete, exchanges.differences), (8, 8, 10));
-    assert_eq!((exchanges.oldest_s, &exchanges.failure), (Some(0), &None));
 }
 
 #[tokio::test]
 async fn stale_or_malformed_requests_other_stores_and_unknown_table_epochs_are_rejected() {
     let nodes = cluster(2, Conflict::Lww).await;
     let [to, from] = [&nodes[0], &nodes[1]].map(|node| node.commits.store_identity().store);
-    let (all, header) = (&nodes[0].all, Header { from, to, is_fenced: false, only_gives: false });
+    let (service, header) =
+        (&nodes[0].service, Header { from, to, is_fenced: false, only_gives: false });
     let ask = async |header: Header, table_epoch, age_us: i64| {
         let request = Request::Digests(vec![span_of(table_epoch, &(Token::MIN..=Token::MAX))]);
         let body = postcard::to_stdvec(&(header, request)).unwrap();
-        all.answer(nodes[1].host, all.clock.wall_us() - age_us, &body).await.map(drop)
+        service.answer(nodes[1].host, service.clock.wall_us() - age_us, &body).await.map(drop)
     };
     assert_eq!(ask(header, TABLE_EPOCH, 0).await, Ok(()));
     assert!(matches!(ask(header, TABLE_EPOCH, 61_000_000).await, Err(Refusal::Stale { .. })));
@@ -556,7 +477,7 @@ async fn stale_or_malformed_requests_other_stores_and_unknown_table_epochs_are_r
     }
     let unborn = TableEpoch { table: 0, epoch: 1 };
     assert_eq!(ask(header, unborn, 0).await, Err(Refusal::UnknownTable { table: 0 }));
-    let malformed = all.answer(nodes[1].host, all.clock.wall_us(), b"\xff").await;
+    let malformed = service.answer(nodes[1].host, service.clock.wall_us(), b"\xff").await;
     assert_eq!(malformed, Err(Refusal::Damaged));
 }
 
@@ -571,20 +492,20 @@ async fn a_fenced_store_sends_no_rows_until_it_has_recovered() {
     old[1].write(50..150, 1).await;
     new.write([1_000], 1).await;
     assert!(
-        new.all.replica.reader().fetch(Conflict::Lww, &key(1_000)).is_err(),
+        new.service.replica.reader().fetch(Conflict::Lww, &key(1_000)).is_err(),
         "a fenced node rejects reads"
     );
     let refused = old[0].run_session(new, Mode::Repair).await.failure;
     assert_eq!(refused, Some(SessionFailure::Refused(Refusal::Fenced)));
-    assert_eq!(new.all.ask_round(RoundRequest::default()), Err(RoundRefusal::Fenced));
-    let mut fetched = RecoveryProgress::default();
-    new.all.cluster.set_alive(BTreeSet::new());
-    assert!(!new.all.fetch(&mut fetched).await, "no peer is live");
-    new.all.cluster.set_alive(old.iter().map(|node| node.host).collect());
-    assert!(new.all.fetch(&mut fetched).await);
+    assert_eq!(new.service.ask_round(RoundRequest::default()), Err(RoundRefusal::Fenced));
+    let mut recovery = Recovery::new(&new.service);
+    new.service.cluster.set_alive(BTreeSet::new());
+    assert!(!recovery.attempt().await, "no peer is live");
+    new.service.cluster.set_alive(old.iter().map(|node| node.host).collect());
+    assert!(recovery.attempt().await);
     assert_eq!(new.rows().len(), 151);
     assert_eq!((old[0].rows().len(), old[1].rows().len()), (100, 100), "it sent no rows");
-    assert!(new.all.replica.reader().fetch(Conflict::Lww, &key(1_000)).unwrap().is_some());
+    assert!(new.service.replica.reader().fetch(Conflict::Lww, &key(1_000)).unwrap().is_some());
     new.round().await;
     old[0].round().await;
     assert!(new.rows() == old[0].rows() && new.rows() == old[1].rows());
@@ -597,7 +518,7 @@ async fn stores_that_are_all_fenced_recover_from_each_other() {
         node.write(number * 10..number * 10 + 20, 1).await;
     }
     for node in &nodes {
-        assert!(node.all.fetch(&mut RecoveryProgress::default()).await);
+        assert!(Recovery::new(&node.service).attempt().await);
         assert_eq!(node.rows().len(), 40);
     }
 }
@@ -608,7 +529,7 @@ async fn recovery_pulls_from_a_fenced_peer_if_too_few_are_unfenced() {
     nodes[2].free().await;
     nodes[1].write(0..10, 1).await;
     nodes[2].write(5..20, 1).await;
-    assert!(nodes[0].all.fetch(&mut RecoveryProgress::default()).await);
+    assert!(Recovery::new(&nodes[0].service).attempt().await);
     assert_eq!(nodes[0].rows().len(), 20);
 }
 
@@ -621,13 +542,13 @@ async fn a_new_store_waits_for_as_many_replicas_as_overlap_every_quorum() {
     missed.free().await;
     away.free().await;
     away.write([7], 1).await;
-    let mut fetched = RecoveryProgress::default();
-    new.all.cluster.set_alive([new.host, missed.host].into());
-    let shares = shares(&new.all.cluster.snapshot().unwrap(), new.host);
-    let has_all = new.all.fetch_all(&shares, &mut fetched).await;
+    let mut recovery = Recovery::new(&new.service);
+    new.service.cluster.set_alive([new.host, missed.host].into());
+    let shares = shares(&new.service.cluster.snapshot().unwrap(), new.host);
+    let has_all = recovery.fetch_all(&shares).await;
     assert!(!has_all, "a read of both would miss the row");
-    new.all.cluster.set_alive(nodes.iter().map(|node| node.host).collect());
-    assert!(new.all.fetch_all(&shares, &mut fetched).await);
+    new.service.cluster.set_alive(nodes.iter().map(|node| node.host).collect());
+    assert!(recovery.fetch_all(&shares).await);
     assert_eq!(new.rows().len(), 1);
 }
 
@@ -635,12 +556,12 @@ async fn a_new_store_waits_for_as_many_replicas_as_overlap_every_quorum() {
 async fn a_store_without_peers_lowers_its_fence_once_it_is_registered() {
     let nodes = fenced(1, Conflict::Lww).await;
     let node = &nodes[0];
-    let mut fetched = RecoveryProgress::default();
+    let mut recovery = Recovery::new(&node.service);
     let store = node.commits.store_identity().store;
     node.commits.renew(StoreId(4_711)).await.unwrap();
-    assert!(!node.all.fetch(&mut fetched).await, "the metadata lists another store id");
+    assert!(!recovery.attempt().await, "the metadata lists another store id");
     node.commits.renew(store).await.unwrap();
-    assert!(node.all.fetch(&mut fetched).await);
+    assert!(recovery.attempt().await);
 }
 
 #[tokio::test]
@@ -650,7 +571,7 @@ async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() 
     for node in old {
         node.free().await;
     }
-    let snapshot = new.all.cluster.snapshot().unwrap();
+    let snapshot = new.service.cluster.snapshot().unwrap();
     let owners = |number: &u64| {
         let partition = snapshot.ring.partition_of(key(*number).token());
         snapshot.keyspaces["app"].placement.replicas(partition)
@@ -661,8 +582,8 @@ async fn lost_hints_of_stand_in_rows_are_restored_before_the_fence_is_lowered() 
     new.write(0..100, 1).await;
     // One row still has a hint, and that hint is not for the first owner.
     let kept = (others[0], owners(&others[0])[1]);
-    new.all.replica.keep_hints(vec![key(kept.0).into()], &[kept.1]).await.unwrap();
-    assert!(new.all.fetch(&mut RecoveryProgress::default()).await);
+    new.service.replica.keep_hints(vec![key(kept.0).into()], &[kept.1]).await.unwrap();
+    assert!(Recovery::new(&new.service).attempt().await);
     let hints = new.engine.rows(Family::Hints, &KeyRange::all(), Order::Forward, 999).unwrap();
     let found: BTreeSet<Bytes> = hints.into_iter().map(|(hint, _)| hint).collect();
     let lost = others[1..].iter().map(|number| (*number, owners(number)[0]));
@@ -690,10 +611,10 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
     for node in old {
         node.behind_its_back(purged.clone(), None);
     }
-    new.stamp(unspread, new.all.clock.wall_us()).await;
+    new.stamp(unspread, new.service.clock.wall_us()).await;
     new.commits.renew(StoreId(4_711)).await.unwrap();
     register(&nodes, new);
-    assert!(new.all.fetch(&mut RecoveryProgress::default()).await);
+    assert!(Recovery::new(&new.service).attempt().await);
     let left: BTreeSet<Bytes> = new.rows().into_iter().map(|(key, _)| key).collect();
     let kept = found.filter(|number| !purged.contains(number)).chain([unspread]);
     assert_eq!(left, kept.map(|number| key(number).into()).collect());
@@ -708,23 +629,23 @@ async fn resurrected_rows_are_removed_before_the_fence_is_lowered() {
 async fn a_repair_by_a_clock_that_is_ahead_does_not_make_a_later_row_count_as_purged() {
     let nodes = cluster(2, Conflict::Siblings).await;
     let (ahead, damaged, true_us) = (&nodes[0], &nodes[1], 1_000);
-    ahead.all.cluster.note_clock_bound(damaged.commits.store_identity().store, true_us);
+    ahead.service.cluster.note_clock_bound(damaged.commits.store_identity().store, true_us);
     let outcome = ahead.run_session(damaged, Mode::Repair).await;
-    ahead.all.note(&ahead.share(damaged), &outcome);
+    ahead.service.note(&ahead.share(damaged), &outcome);
     damaged.stamp(1, true_us + 1).await;
     damaged.commits.renew(StoreId(4_711)).await.unwrap();
     register(&nodes, damaged);
-    assert!(damaged.all.fetch(&mut RecoveryProgress::default()).await);
+    assert!(Recovery::new(&damaged.service).attempt().await);
     assert_eq!(damaged.rows().len(), 1);
 }
 
 /// Registers a node's current store id in the metadata of all nodes.
 fn register(nodes: &[Node], node: &Node) {
-    let mut value = node.all.cluster.snapshot().unwrap().value.clone();
+    let mut value = node.service.cluster.snapshot().unwrap().value.clone();
     value.epoch += 1;
     let member = value.members.iter_mut().find(|member| member.host == node.host).unwrap();
     member.store = node.commits.store_identity().store;
     for node in nodes {
-        node.all.cluster.install(Snapshot::new(value.clone()).unwrap());
+        node.service.cluster.install(Snapshot::new(value.clone()).unwrap());
     }
 }

@@ -150,7 +150,7 @@ impl AntiEntropy {
         })
     }
 
-    /// Keeps the journal current. Runs until the task is dropped.
+    /// Keeps the journal current, and drops abandoned trees. Runs until the task is dropped.
     pub(super) async fn keep_collecting(&self) {
         let mut epochs = self.cluster.watch_epoch();
         loop {
@@ -162,6 +162,7 @@ impl AntiEntropy {
             }
             self.follow();
             self.seal();
+            self.trees.expire(self.clock.now());
             self.trust.grown.send_replace(());
         }
     }

@@ -19,8 +19,7 @@ use super::AntiEntropy;
 use super::session::SessionOutcome;
 use super::shared_ranges::shares_with;
 
-/// The complete rounds with each peer, and the gaps in the current round of sessions. Such a round
-/// is a requested one, or one with peers of earlier releases.
+/// The complete rounds with each peer, and the gaps in the current requested round.
 #[derive(Debug, Default)]
 pub(super) struct VerifiedRounds(Mutex<State>);
 
@@ -52,17 +51,10 @@ impl VerifiedRounds {
     /// Records the outcome of a session of the current round.
     pub(super) fn note_session(&self, peer: HostId, outcome: &SessionOutcome) {
         if outcome.failure.is_some() || outcome.is_peer_lacking {
-            self.note_failed(peer);
-        } else if outcome.has_skipped_rows {
-            self.note_unreceived(peer);
+            let mut state = self.state();
+            state.unsent.insert(peer);
+            state.unreceived.insert(peer);
         }
-    }
-
-    /// Records that the current round proves nothing about `peer`.
-    fn note_failed(&self, peer: HostId) {
-        let mut state = self.state();
-        state.unsent.insert(peer);
-        state.unreceived.insert(peer);
     }
 
     /// Records that `peer` may have rows that the current round has not fetched.
@@ -110,16 +102,13 @@ impl AntiEntropy {
 
     /// Returns the seconds for which each peer may have lacked writes of this node. They are counted
     /// from this node's start if no round is known to be complete.
-    ///
-    /// A peer of an earlier release is included only if this node starts the rounds with it.
     pub fn unverified_seconds(&self) -> BTreeMap<HostId, f64> {
-        let (me, now_us) = (self.cluster.me(), self.clock.wall_us());
+        let now_us = self.clock.wall_us();
         let uptime = self.uptime();
         let since = |at_us: i64| {
             std::time::Duration::from_micros(now_us.saturating_sub(at_us).max(0).unsigned_abs())
         };
-        let peers =
-            self.completeness().into_iter().filter(|(it, _)| me < *it || !self.is_legacy(*it));
+        let peers = self.completeness().into_iter();
         peers.map(|(peer, it)| (peer, it.sent_us.map_or(uptime, since).as_secs_f64())).collect()
     }
 
@@ -142,7 +131,7 @@ impl AntiEntropy {
         RoundStart { wall_us: self.clock.wall_us(), store: self.replica.store_identity().store }
     }
 
-    /// Starts to track a round. The caller holds the lock that keeps rounds from overlapping.
+    /// Starts to track a requested round. Only one runs at a time.
     pub(super) fn begin_verifying(&self) -> RoundStart {
         let start = self.round_start();
         let mut state = self.verified.state();

@@ -104,7 +104,7 @@ impl Moves {
         while let Some(range) = rest {
             rest = self.give_some(snapshot, foreign, &range).await?;
         }
-        self.anti_entropy.note_removed(&span);
+        self.streaming.note_removed(&span);
         Ok(())
     }
 
@@ -133,7 +133,7 @@ impl Moves {
         let living: Vec<HostId> = owners.iter().copied().filter(|it| alive.contains(it)).collect();
         ensure!(!living.is_empty(), "no owner of the rows is live");
         let given = living.iter().map(async |peer| {
-            let is_given = self.anti_entropy.give(table, *peer, partition).await;
+            let is_given = self.streaming.give(table, *peer, partition).await;
             is_given.then_some(()).with_context(|| format!("could not send the rows to {peer}"))
         });
         try_join_all(given).await?;
@@ -142,7 +142,7 @@ impl Moves {
         let now = self.snapshot().context("this node is no longer a member")?;
         let is_foreign = self.view(&now, &alive).is_foreign(&table.keyspace, partition);
         ensure!(is_foreign, "the partition is moving back to this node");
-        self.anti_entropy.note_removal(&table.keyspace, partition);
+        self.streaming.note_removal(&table.keyspace, partition);
         Ok(removing)
     }
 }

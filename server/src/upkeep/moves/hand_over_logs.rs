@@ -14,7 +14,7 @@ use schema::{ChangeLog, LogId, LostEntries, Member, MetadataChange, Snapshot};
 
 use super::Moves;
 use crate::faults::Fault;
-use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Target};
+use crate::peer::{Body, Call, PeerRequest, encode};
 use crate::replica::{HandedEntries, LogAnswer, LogQuery};
 use crate::store::change_log::LocalLogId;
 
@@ -69,7 +69,7 @@ impl Moves {
     ) -> Option<()> {
         let head = || self.replica.commits().logs().head(LocalLogId::new(log.id, store));
         let (progress, last) = (logs.entry(log.id).or_default(), head().last);
-        let usual_bytes = MESSAGE_BYTES.min(self.pool.row_bytes_max());
+        let usual_bytes = MESSAGE_BYTES.min(self.peers.pool.row_bytes_max());
         let mut bytes_max = usual_bytes;
         while progress.number < last {
             let query = LogQuery {
@@ -90,11 +90,10 @@ impl Moves {
                 }
                 LogAnswer::Page { page, .. } => {
                     let handed = HandedEntries { log: log.id, store, entries: page.entries };
-                    let body = postcard::to_stdvec(&handed).expect("serializing cannot fail");
-                    let body = Body::from_iter([Bytes::from(body)]);
-                    if self.pool.can_send(&body) {
+                    let body = encode(&handed);
+                    if self.peers.pool.can_send(&Body::from_iter([body.clone()])) {
                         *turn += 1;
-                        self.anti_entropy.pace_move(body[0].len() * usize::from(log.copies)).await;
+                        self.streaming.pace(body.len() * usize::from(log.copies)).await;
                         self.send_entries(body, log.copies.into(), *turn).await?;
                     } else {
                         progress.lost = page.until;
@@ -112,10 +111,11 @@ impl Moves {
     }
 
     /// Sends entries until `copies` members have stored them.
-    async fn send_entries(&self, body: Body, copies: usize, turn: usize) -> Option<()> {
+    async fn send_entries(&self, body: Bytes, copies: usize, turn: usize) -> Option<()> {
         let snapshot =
             self.snapshot().filter(|it| it.value.leaving.contains_key(&self.cluster.me()))?;
         let mut heirs = self.heirs(&snapshot, turn).into_iter();
+        let call = Call::applied(PeerRequest::InheritChanges, body).at_epoch(snapshot.epoch());
         let mut missing = copies;
         while missing > 0 {
             let next: Vec<_> = heirs.by_ref().take(missing).collect();
@@ -123,14 +123,8 @@ impl Moves {
                 tracing::debug!("cannot leave yet: too few members have taken the change log");
                 return None;
             }
-            let sends = next.into_iter().map(async |member| {
-                let to = Target { address: member.internode, host: Some(member.host) };
-                let (request, until) = (PeerRequest::InheritChanges, self.clock.now() + ANSWER_MAX);
-                let epoch = snapshot.epoch();
-                let reply = self.pool.call(to, Class::Upkeep, epoch, request, body.clone(), until);
-                usize::from(reply.await.is_ok_and(|reply| reply.answer == PeerAnswer::Applied))
-            });
-            missing -= join_all(sends).await.into_iter().sum::<usize>();
+            let sends = next.into_iter().map(|member| self.peers.call(member, &call, ANSWER_MAX));
+            missing -= join_all(sends).await.into_iter().flatten().count();
         }
         Some(())
     }

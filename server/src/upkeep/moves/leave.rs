@@ -163,7 +163,7 @@ impl Moves {
             }
         }
         for ((keyspace, peer), partitions) in given {
-            if !self.anti_entropy.give_keyspace(snapshot, keyspace, peer, &partitions).await {
+            if !self.streaming.give_keyspace(snapshot, keyspace, peer, &partitions).await {
                 tracing::debug!(%peer, "cannot leave yet: could not send rows to a peer");
                 return false;
             }

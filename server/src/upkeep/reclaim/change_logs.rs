@@ -51,12 +51,12 @@ impl LogRetention {
     pub async fn run(self) {
         let (clock, retention) = (&self.clock, self.limits.retention);
         let retention_us = u64::try_from(retention.as_micros()).unwrap_or(u64::MAX);
-        let mut time = SteadyTime::new(clock.wall_us(), clock.now());
+        let mut time = SteadyTime::new(clock.as_ref());
         let mut expires_at = clock.now() + retention.min(GRACE);
         let mut halves_at = clock.now();
         loop {
             tokio::time::sleep(PAUSE).await;
-            let now_us = self.cluster.witnessed_us(time.advance(clock.wall_us(), clock.now()));
+            let now_us = self.cluster.witnessed_us(time.advance(clock.as_ref()));
             let now_us = now_us.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
             let is_due = clock.now() >= expires_at;
             let expired_us = is_due.then(|| now_us.saturating_sub(retention_us));

@@ -17,9 +17,9 @@ use std::time::Duration;
 use schema::Order;
 
 use crate::clock::Clock;
+use crate::pacer::Pacer;
 use crate::replica::{GarbageRegion, Replica};
 use crate::store::engine::{Engine, Family};
-use crate::upkeep::duty_cycle::DutyCycle;
 
 /// The wait for further garbage before regions are examined.
 const GATHER: Duration = Duration::from_millis(100);
@@ -44,17 +44,19 @@ const JOINED_BYTES_MAX: u64 = 256 << 20;
 
 /// Runs until the task is dropped.
 pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>) {
-    let (garbage, cycle) = (replica.garbage(), DutyCycle::one_in(10));
+    let (garbage, pacer) = (replica.garbage(), Pacer::one_in(10));
     loop {
         garbage.added().await;
         tokio::time::sleep(GATHER).await;
         for (family, range) in garbage.take_emptied() {
             let (engine, begun) = (Arc::clone(replica.engine()), clock.now());
-            let step = tokio::task::spawn_blocking(move || engine.compact_emptied(family, &range));
+            let step = tokio::task::spawn_blocking(move || {
+                engine.maintenance().compact_emptied(family, &range)
+            });
             if let Ok(Err(error)) = step.await {
                 tracing::debug!(%error, "could not compact an emptied range");
             }
-            cycle.rest(begun, clock.now()).await;
+            pacer.rest(begun, clock.now()).await;
         }
         let mut regions = garbage.take();
         while !regions.is_empty() {
@@ -68,7 +70,7 @@ pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>) {
             for region in waiting {
                 garbage.put_back(region);
             }
-            cycle.rest(begun, clock.now()).await;
+            pacer.rest(begun, clock.now()).await;
         }
     }
 }
@@ -83,7 +85,7 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
         && let Some(mut region) = rest.next()
     {
         let own = region.gain.unwrap_or_else(|| {
-            scanned += engine.bytes_of(Family::Rows, &region.range());
+            scanned += engine.maintenance().bytes_of(Family::Rows, &region.range());
             gain_of(engine, &region)
         });
         region.gain = Some(own);
@@ -91,7 +93,9 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
             waiting.push(region);
             continue;
         }
-        let with = engine.bytes_of(Family::Rows, &joined.first().unwrap_or(&region).up_to(&region));
+        let with = engine
+            .maintenance()
+            .bytes_of(Family::Rows, &joined.first().unwrap_or(&region).up_to(&region));
         let is_dense =
             with <= JOINED_BYTES_MAX && with <= (gain + own) * GARBAGE_DIVISOR + GAIN_MIN;
         if !joined.is_empty() && !is_dense {
@@ -103,12 +107,12 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
     }
     regions.extend(rest);
     let (Some(first), Some(last)) = (joined.first(), joined.last()) else { return waiting };
-    let space = engine.space().unwrap_or_default();
+    let space = engine.maintenance().space().unwrap_or_default();
     let is_worthwhile = gain >= (space.used_bytes / GAIN_DIVISOR).clamp(GAIN_MIN, GAIN_ENOUGH)
         || joined.iter().any(|region| region.deleted_keys >= DELETED_KEYS_MAX);
     // On a nearly full disk, `disk_room` compacts in smaller steps.
     if is_worthwhile && engine.room().is_ok() && space.free_bytes / 2 > bytes {
-        engine.compact(&first.up_to(last));
+        engine.maintenance().compact(&first.up_to(last));
         tracing::debug!(gain, bytes, "compacted a range with purged or expired rows");
     } else {
         waiting.extend(joined);
@@ -119,7 +123,7 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
 /// Estimates the bytes that compacting a region frees. Returns 0 if that is too small a part of it.
 fn gain_of(engine: &dyn Engine, region: &GarbageRegion) -> u64 {
     let (range, known) = (region.range(), region.bytes + region.deleted_keys * KEY_BYTES);
-    let stored = engine.bytes_of(Family::Rows, &range);
+    let stored = engine.maintenance().bytes_of(Family::Rows, &range);
     // A purged tombstone can hide a large value that no compaction has removed yet. Only the size
     // of the remaining rows reveals that.
     let mut live = 0;
@@ -178,7 +182,7 @@ mod tests {
         }
         let rows = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, usize::MAX).unwrap();
         assert_eq!(rows.len(), ROWS as usize - (ROWS as usize).div_ceil(step));
-        (engine.bytes_of(Family::Rows, &KeyRange::all()) >> 20, waiting)
+        (engine.maintenance().bytes_of(Family::Rows, &KeyRange::all()) >> 20, waiting)
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Reclaims disk space while writes are rejected because the disk is nearly full.
 //!
-//! No restart is needed. [`Engine::make_room`] does the work.
+//! No restart is needed. [`crate::store::engine::Maintenance::make_room`] does the work.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub async fn keep(engine: Arc<dyn Engine>) {
             continue;
         }
         let engine = Arc::clone(&engine);
-        let made = tokio::task::spawn_blocking(move || engine.make_room()).await;
+        let made = tokio::task::spawn_blocking(move || engine.maintenance().make_room()).await;
         if let Ok(Err(error)) = made {
             tracing::info!(%error, "could not free disk space yet, will retry");
         }

@@ -74,7 +74,7 @@ fn sweep(engine: &dyn Engine, snapshot: &Snapshot) -> Result<Vec<TableEpoch>, En
             engine.remove_range(Family::Derived, &range)?;
         }
         engine.remove_range(Family::Rows, &range)?;
-        engine.reclaim_range(Family::Rows, &range)?;
+        engine.maintenance().reclaim_range(Family::Rows, &range)?;
     }
     Ok(ended)
 }

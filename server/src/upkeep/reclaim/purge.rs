@@ -38,16 +38,15 @@ use schema::{KeyRange, Snapshot, TableEpoch};
 
 use super::schedule::{ReclaimerParts, micros};
 use super::visit::Place;
-use crate::cluster::Feature;
 use crate::faults::Fault;
-use crate::peer::{Body, Class, PeerAnswer, PeerReply, PeerRequest, RowList, Target};
+use crate::peer::{Call, PeerAnswer, PeerRequest, RowList};
 use crate::replica::{CoveredRow, CoveredRows, Findings, GroupId, Survey};
 use crate::row_list::chunked;
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
 
 /// The timeout of a request.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(30);
 
 /// The limits of one request: its rows, and their size unless it has only one.
 const REQUEST_MAX: (usize, usize) = (1_000, 1 << 20);
@@ -182,10 +181,9 @@ impl PurgeTask<'_> {
         let owners_only = faults.on(Fault::PurgeByOwners);
         let members = self.snapshot.value.members.iter().map(|member| member.host);
         let members = members.filter(|host| !owners_only || self.others.contains(host));
-        let asked = members.filter(|host| *host != me).map(|host| {
-            let request = PeerRequest::HasHints { table, table_epoch, partition };
-            self.expect(host, request, Bytes::new(), PeerAnswer::Hints(false))
-        });
+        let request = PeerRequest::HasHints { table, table_epoch, partition };
+        let call = Call::<()>::postcard(request, &(), PeerAnswer::Hints(false));
+        let asked = members.filter(|host| *host != me).map(|host| self.call(host, &call));
         try_join_all(asked).await.map(drop)
     }
 
@@ -194,11 +192,8 @@ impl PurgeTask<'_> {
         let mut all = BTreeSet::new();
         for rows in chunked(rows.to_vec(), REQUEST_MAX, |(key, _)| key.len()) {
             let body = digested_body(&rows);
-            let asked = self.others.iter().map(async |host| {
-                let request = PeerRequest::HoldingRows;
-                let body = self.expect(*host, request, body.clone(), PeerAnswer::Holding).await?;
-                read_digests(body).ok_or(Blocked::By(*host))
-            });
+            let call = Call::new(PeerRequest::HoldingRows, body, PeerAnswer::Holding, read_digests);
+            let asked = self.others.iter().map(|host| self.call(*host, &call));
             let theirs = try_join_all(asked).await?;
             let digests = rows.into_iter().map(|(_, digest)| digest);
             all.extend(digests.filter(|digest| theirs.iter().all(|it| it.contains(digest))));
@@ -252,9 +247,8 @@ impl PurgeTask<'_> {
             tokio::task::yield_now().await;
             return self.parts.replica.covered_rows(spans)?.ok_or(Blocked::By(host));
         }
-        let body = postcard::to_stdvec(spans).expect("memory accepts any value").into();
-        let body = self.expect(host, PeerRequest::CoveredRows, body, PeerAnswer::Holding).await?;
-        postcard::from_bytes(&body).map_err(|_| Blocked::By(host))
+        let call = Call::postcard(PeerRequest::CoveredRows, &spans, PeerAnswer::Holding);
+        self.call(host, &call).await
     }
 
     /// Writes the deletion of the covering range tombstone into each row, on all replicas.
@@ -272,12 +266,10 @@ impl PurgeTask<'_> {
     async fn write_to_all(&self, rows: Vec<(Bytes, Bytes)>) -> Result<(), Blocked> {
         for body in row_lists(rows) {
             let created_us = self.parts.clock.wall_us();
-            let sends = self.others.iter().map(|host| {
-                let request =
-                    PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false };
-                let request = request.with_cause(Cause::Upkeep, self.snapshot);
-                self.expect(*host, request, body.clone(), PeerAnswer::Applied)
-            });
+            let request = PeerRequest::Apply { created_us, missed: Vec::new(), as_stand_in: false };
+            let call =
+                Call::applied(request.with_cause(Cause::Upkeep, self.snapshot), body.clone());
+            let sends = self.others.iter().map(|host| self.call(*host, &call));
             let here = self.parts.replica.apply(
                 RowList::read(body.clone()).unwrap_or_default(),
                 Cause::Upkeep,
@@ -312,21 +304,13 @@ impl PurgeTask<'_> {
     }
 
     async fn tell_others(&self, request: &PeerRequest, body: &Bytes) {
-        let ask =
-            |host: &HostId| self.parts.ask(self.snapshot, *host, request.clone(), body.clone());
-        join_all(self.others.iter().map(ask)).await;
+        let call = Call::applied(request.clone(), body.clone());
+        join_all(self.others.iter().map(|host| self.call(*host, &call))).await;
     }
 
-    /// Sends a request, and returns the body of the response if that is the `expected` one.
-    async fn expect(
-        &self,
-        host: HostId,
-        request: PeerRequest,
-        body: Bytes,
-        expected: PeerAnswer,
-    ) -> Result<Bytes, Blocked> {
-        let reply = self.parts.ask(self.snapshot, host, request, body).await;
-        reply.filter(|reply| reply.answer == expected).map(|it| it.body).ok_or(Blocked::By(host))
+    async fn call<R>(&self, host: HostId, call: &Call<R>) -> Result<R, Blocked> {
+        let response = self.parts.peers.call_live(self.snapshot, host, call, ANSWER_MAX).await;
+        response.map_err(|_| Blocked::By(host))
     }
 }
 
@@ -334,33 +318,14 @@ impl ReclaimerParts {
     /// Asks whether another member's clock has reached `time_us`. A lone node needs no witness.
     pub(super) async fn has_witness(&self, snapshot: &Snapshot, time_us: i64) -> bool {
         let (cluster, members) = (&self.cluster, &snapshot.value.members);
-        for host in members.iter().map(|member| member.host) {
-            // Without keys, this request only checks the time.
-            let request = PeerRequest::DropExpired { expired_us: time_us };
-            if host != cluster.me()
-                && cluster.supports(host, Feature::DeadCells) == Some(true)
-                && let Some(reply) = self.ask(snapshot, host, request, Bytes::new()).await
-                && reply.answer == PeerAnswer::Applied
-            {
+        // Without keys, this request only checks the time.
+        let call = Call::applied(PeerRequest::DropExpired { expired_us: time_us }, Bytes::new());
+        for host in members.iter().map(|member| member.host).filter(|host| *host != cluster.me()) {
+            if self.peers.call_live(snapshot, host, &call, ANSWER_MAX).await.is_ok() {
                 return true;
             }
         }
         members.len() == 1
-    }
-
-    /// Sends a request to a live member. Returns `None` if no response arrives.
-    pub(super) async fn ask(
-        &self,
-        snapshot: &Snapshot,
-        host: HostId,
-        request: PeerRequest,
-        body: Bytes,
-    ) -> Option<PeerReply> {
-        let member = snapshot.member(host).filter(|_| self.cluster.alive().contains(&host))?;
-        let target = Target { address: member.internode, host: Some(host) };
-        let (epoch, deadline) = (snapshot.epoch(), self.clock.now() + ANSWER_MAX);
-        let body = Body::from_iter([body]);
-        self.pool.call(target, Class::Upkeep, epoch, request, body, deadline).await.ok()
     }
 }
 
@@ -410,7 +375,7 @@ pub fn digests_body<'a>(digests: impl IntoIterator<Item = &'a Digest>) -> Bytes 
 }
 
 /// Decodes concatenated digests. Returns `None` if the body ends in a partial digest.
-pub fn read_digests(mut body: Bytes) -> Option<BTreeSet<Digest>> {
+fn read_digests(mut body: Bytes) -> Option<BTreeSet<Digest>> {
     let mut digests = BTreeSet::new();
     while body.has_remaining() {
         let mut bytes = [0; DIGEST_LEN];

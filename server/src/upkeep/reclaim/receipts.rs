@@ -25,10 +25,10 @@ pub async fn run(
     let age_us = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
     // Each round starts where the last one ended, so it does not scan over deleted keys.
     let mut from_us = i64::MIN;
-    let mut time = SteadyTime::new(clock.wall_us(), clock.now());
+    let mut time = SteadyTime::new(clock.as_ref());
     loop {
         tokio::time::sleep((age / 10).clamp(PAUSE_MIN, PAUSE_MAX)).await;
-        let now_us = cluster.witnessed_us(time.advance(clock.wall_us(), clock.now()));
+        let now_us = cluster.witnessed_us(time.advance(clock.as_ref()));
         let Some(until_us) = now_us.map(|it| it.saturating_sub(age_us)) else { continue };
         match replica.delete_receipts(from_us, until_us).await {
             Ok(next) => from_us = next,

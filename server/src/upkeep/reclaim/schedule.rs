@@ -27,10 +27,10 @@ use super::visit::Place;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
-use crate::peer::Pool;
+use crate::pacer::Pacer;
+use crate::peer::Peers;
 use crate::replica::{Replica, expiry_rules, occupied_partitions};
 use crate::store::engine::Family;
-use crate::upkeep::duty_cycle::DutyCycle;
 use crate::upkeep::steady_time::SteadyTime;
 
 /// A value is dropped this long after its expiry at the earliest, to allow for clock skew.
@@ -60,7 +60,7 @@ pub struct ReclaimerParts {
     /// Liveness and ring ownership.
     pub cluster: Arc<Cluster>,
     /// Connections to other nodes.
-    pub pool: Arc<Pool>,
+    pub peers: Peers,
     /// The local replica.
     pub replica: Arc<Replica>,
     /// The clock for expiry and for the age of confirmations.
@@ -108,7 +108,7 @@ struct Followed {
 impl Reclaimer {
     /// Creates the service. [`Self::run`] starts the work.
     pub fn new(parts: ReclaimerParts) -> Self {
-        let time = Mutex::new(SteadyTime::new(parts.clock.wall_us(), parts.clock.now()));
+        let time = Mutex::new(SteadyTime::new(parts.clock.as_ref()));
         Self { parts, time, counters: PurgeCounters::default(), handled: AtomicU64::new(0) }
     }
 
@@ -129,11 +129,13 @@ impl Reclaimer {
                 String::new()
             } else {
                 format!(
-                    "; {blocked} ring partitions wait for a node that is down, has hints or runs an \
-                     earlier release, or for the clocks to agree"
+                    "; {blocked} ring partitions wait for a node that is down or has hints, or \
+                     for the clocks to agree"
                 )
             };
-            format!("purging is behind: about {backlog} dead rows have waited for up to {time}{why}")
+            format!(
+                "purging is behind: about {backlog} dead rows have waited for up to {time}{why}"
+            )
         })
     }
 
@@ -141,7 +143,7 @@ impl Reclaimer {
     pub async fn run(&self) {
         let ReclaimerParts { clock, random, replica, faults, .. } = &self.parts;
         let jittered = |pause: Duration| clock.now() + pause / 2 + random.up_to(pause);
-        let (cycle, tick) = (DutyCycle::one_in(VISITING_DIVISOR), self.interval().min(TICK_MAX));
+        let (pacer, tick) = (Pacer::one_in(VISITING_DIVISOR), self.interval().min(TICK_MAX));
         let (mut visits, mut followed, mut due) =
             (FuturesUnordered::new(), Followed::default(), Vec::new());
         let (mut next_tick, mut next_round) = (jittered(tick), jittered(self.interval()));
@@ -150,7 +152,7 @@ impl Reclaimer {
             while visits.len() < VISITS_MAX
                 && let Some(place) = due.pop()
             {
-                visits.push(self.visit(place, &cycle, None));
+                visits.push(self.visit(place, &pacer, None));
             }
             busy_since.take_if(|_| visits.is_empty());
             tokio::select! {
@@ -187,9 +189,9 @@ impl Reclaimer {
 
     /// Returns the wall clock time, and the time at which values count as expired.
     pub(super) fn times(&self) -> (i64, i64) {
-        let (wall_us, now) = (self.parts.clock.wall_us(), self.parts.clock.now());
-        let mut time = self.time.lock();
-        (wall_us, time.advance(wall_us, now) - GRACE_US)
+        let steady_us = self.time.lock().advance(self.parts.clock.as_ref());
+        let wall_us = self.parts.clock.wall_us();
+        (wall_us, steady_us.min(wall_us) - GRACE_US)
     }
 
     /// Schedules a visit of the ring partitions whose garbage the commit loop has not counted.

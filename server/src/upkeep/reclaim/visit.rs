@@ -21,13 +21,12 @@ use repair::forecast::Garbage;
 use ring::{HostId, PartitionId};
 use schema::{Snapshot, TableEpoch, TableId};
 
-use super::purge::{Blocked, PurgeTask, row_lists};
+use super::purge::{ANSWER_MAX, Blocked, PurgeTask, row_lists};
 use super::schedule::{GRACE_US, Reclaimer, ReclaimerParts, micros};
-use crate::cluster::Feature;
-use crate::peer::{PeerAnswer, PeerRequest};
+use crate::pacer::Pacer;
+use crate::peer::{Call, PeerRequest};
 use crate::replica::{Findings, Survey, expiry_rules};
 use crate::upkeep::anti_entropy::{AntiEntropy, span_of};
-use crate::upkeep::duty_cycle::DutyCycle;
 
 /// A visit that has failed is repeated after a round, and after this time at the latest.
 const RETRY_MAX: Duration = Duration::from_mins(1);
@@ -41,7 +40,7 @@ impl Reclaimer {
     pub(in crate::upkeep) async fn visit(
         &self,
         place: Place,
-        cycle: &DutyCycle,
+        pacer: &Pacer,
         compared_by: Option<&AntiEntropy>,
     ) -> bool {
         let ReclaimerParts { clock, replica, age, .. } = &self.parts;
@@ -65,7 +64,7 @@ impl Reclaimer {
                 let snapshot = self.parts.cluster.snapshot().ok_or(Blocked::Moved)?;
                 self.purge_task(&snapshot, place)?.check_members(clock.wall_us()).await?;
             }
-            self.scan(place, (!is_urgent).then_some(cycle), compared_by).await
+            self.scan(place, (!is_urgent).then_some(pacer), compared_by).await
         };
         let scanned = scanned.await;
         let mut outlooks = backlog.outlooks();
@@ -116,7 +115,7 @@ impl Reclaimer {
     async fn scan(
         &self,
         place: Place,
-        cycle: Option<&DutyCycle>,
+        pacer: Option<&Pacer>,
         compared_by: Option<&AntiEntropy>,
     ) -> Result<(Survey, Option<Blocked>), Blocked> {
         let ReclaimerParts { cluster, clock, replica, age, .. } = &self.parts;
@@ -124,8 +123,8 @@ impl Reclaimer {
         let mut survey = Survey::new(micros(*age));
         let (mut rest, mut blocked) = (Some(span_of(place.0, &tokens)), None);
         while let Some(span) = rest {
-            match cycle {
-                Some(cycle) => cycle.wait(clock.now()).await,
+            match pacer {
+                Some(pacer) => pacer.wait(clock.now()).await,
                 None => tokio::task::yield_now().await,
             }
             // A visit can take long, so each piece is handled under the newest metadata.
@@ -137,7 +136,7 @@ impl Reclaimer {
             (survey.now, survey.expired_us) = self.times();
             let (begun, cpu) = (clock.now(), clock.thread_cpu_time());
             let (piece, mut found) = replica.survey(&span, &mut survey)?;
-            cycle.inspect(|it| it.charge(clock.thread_cpu_time().saturating_sub(cpu), begun));
+            pacer.inspect(|it| it.charge_time(clock.thread_cpu_time().saturating_sub(cpu), begun));
             if let Some(anti_entropy) = compared_by {
                 anti_entropy.check_piece(&piece, &others).await;
             }
@@ -176,7 +175,7 @@ impl Reclaimer {
         Ok(())
     }
 
-    /// Fails unless this node is the first replica, and all others can confirm tombstones.
+    /// Fails unless this node is the first replica.
     fn purge_task<'a>(
         &'a self,
         snapshot: &'a Snapshot,
@@ -184,11 +183,10 @@ impl Reclaimer {
     ) -> Result<PurgeTask<'a>, Blocked> {
         let (cluster, replicas) = (&self.parts.cluster, self.replicas_of(snapshot, place));
         let (first, others) = replicas.and_then(<[_]>::split_first).ok_or(Blocked::Moved)?;
-        let is_unable = |host: &&HostId| cluster.supports(**host, Feature::Journal) != Some(true);
-        match others.iter().find(is_unable).or((*first != cluster.me()).then_some(first)) {
-            Some(host) => Err(Blocked::By(*host)),
-            None => Ok(PurgeTask { parts: &self.parts, snapshot, place, others }),
+        if *first != cluster.me() {
+            return Err(Blocked::By(*first));
         }
+        Ok(PurgeTask { parts: &self.parts, snapshot, place, others })
     }
 
     /// Drops the expired values of some rows here and on the `others`.
@@ -200,22 +198,15 @@ impl Reclaimer {
         survey: &Survey,
     ) -> Result<(), Blocked> {
         let (parts, expired_us) = (&self.parts, survey.expired_us);
-        let is_able =
-            |host: &HostId| parts.cluster.supports(*host, Feature::DeadCells) == Some(true);
         if keys.is_empty() {
             return Ok(());
-        }
-        if let Some(host) = others.iter().find(|host| !is_able(host)) {
-            return Err(Blocked::By(*host));
         }
         // Without another live replica, any member can confirm the time.
         let mut is_confirmed = others.is_empty() && parts.has_witness(snapshot, expired_us).await;
         for body in row_lists(keys.iter().map(|key| (key.clone(), Bytes::new()))) {
-            let request = || PeerRequest::DropExpired { expired_us };
-            let asked =
-                others.iter().map(|host| parts.ask(snapshot, *host, request(), body.clone()));
-            let replies = join_all(asked).await;
-            is_confirmed |= replies.iter().flatten().any(|it| it.answer == PeerAnswer::Applied);
+            let call = Call::applied(PeerRequest::DropExpired { expired_us }, body);
+            let ask = |host: &HostId| parts.peers.call_live(snapshot, *host, &call, ANSWER_MAX);
+            is_confirmed |= join_all(others.iter().map(ask)).await.iter().any(Result::is_ok);
         }
         if !is_confirmed {
             return Err(Blocked::Unwitnessed);

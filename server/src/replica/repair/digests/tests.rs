@@ -42,8 +42,8 @@ fn value(is_readable: bool) -> Vec<u8> {
     if is_readable { RowCopy::new(Conflict::Siblings).encode() } else { vec![0] }
 }
 
-/// The oracle: each bucket's digest, and the numbers of readable and unreadable rows.
-fn expected(rows: &BTreeMap<i64, bool>) -> (Vec<Digest>, u64, u64) {
+/// The oracle: the root above the readable rows of each bucket.
+fn expected(rows: &BTreeMap<i64, bool>) -> Digest {
     let digest = |bucket: RangeInclusive<Token>| {
         let mut digest = BucketDigest::default();
         let inside = rows.range(bucket.start().value()..=bucket.end().value());
@@ -52,8 +52,7 @@ fn expected(rows: &BTreeMap<i64, bool>) -> (Vec<Digest>, u64, u64) {
         }
         digest.finish()
     };
-    let readable = rows.values().filter(|is_readable| **is_readable).count() as u64;
-    (buckets_of(&tokens()).map(digest).collect(), readable, rows.len() as u64 - readable)
+    Tree::new(&buckets_of(&tokens()).map(digest).collect::<Vec<_>>()).root()
 }
 
 /// Rows to write or delete, by token.
@@ -98,11 +97,8 @@ impl Mutation for Change {
 }
 
 fn digests_of(engine: &Arc<dyn Engine>, committer: &Committer) -> Digests {
-    let options = DigestOptions {
-        trusted_for: Duration::from_hours(1),
-        host: HostId(uuid::Uuid::nil()),
-        row_bytes_max: 1 << 20,
-    };
+    let options =
+        DigestOptions { trusted_for: Duration::from_hours(1), host: HostId(uuid::Uuid::nil()) };
     Digests::new(Arc::clone(engine), Arc::clone(committer.marks()), Arc::new(SystemClock), options)
 }
 
@@ -115,22 +111,21 @@ proptest! {
         let engine = Arc::clone(&opened.engine);
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         let digests = digests_of(&engine, &committer);
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_time().start_paused(true).build().unwrap();
         let (tokens, mut before) = (tokens(), BTreeMap::new());
         for (rows, is_marked) in states {
             let change = Change::between(&before, &rows);
-            // After a change that bypassed the write marks, only a fresh scan is correct.
-            let age_max = if is_marked { Duration::MAX } else { Duration::ZERO };
             if is_marked {
                 committer.run(change).unwrap();
             } else {
                 engine.commit(&change.batch(), Durability::Synced).unwrap();
+                // A change that bypassed the write marks shows when the digests have expired.
+                runtime.block_on(tokio::time::advance(digests.options.trusted_for));
             }
-            for age_max in [age_max, Duration::MAX] {
-                let held = runtime.block_on(digests.of(TABLE_EPOCH, 7, &tokens, age_max));
-                let found = (held.tree.leaves(), held.rows, digests.are_readable(TABLE_EPOCH, &[7]));
-                let (leaves, count, unreadable) = expected(&rows);
-                prop_assert_eq!(found, (leaves, count, unreadable == 0));
+            for _ in 0..2 {
+                let root = runtime.block_on(digests.of(TABLE_EPOCH, 7, &tokens));
+                prop_assert_eq!(root, expected(&rows));
             }
             before = rows;
         }

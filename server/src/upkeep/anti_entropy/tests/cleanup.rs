@@ -5,11 +5,11 @@ use super::*;
 #[tokio::test]
 async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
     let node = &cluster(1, Conflict::Lww).await[0];
-    let snapshot = node.all.cluster.snapshot().unwrap();
+    let snapshot = node.service.cluster.snapshot().unwrap();
     let count = async |number| {
         let partition = snapshot.ring.partition_of(key(number).token());
         let tokens = snapshot.ring.partitions().tokens_of(partition);
-        node.all.replica.count_rows(span_of(TABLE_EPOCH, &tokens)).await.unwrap()
+        node.service.replica.count_rows(span_of(TABLE_EPOCH, &tokens)).await.unwrap()
     };
     node.write([1], 1).await;
     node.behind_its_back([2], Some(&Bytes::from_static(b"\x01 no row")));
@@ -19,7 +19,7 @@ async fn a_partition_with_a_row_that_cannot_be_read_is_not_counted() {
 #[tokio::test]
 async fn cleanup_deletes_row_by_row_while_a_row_has_a_hint() {
     let nodes = cluster(3, Conflict::Lww).await;
-    let (replica, missed, other) = (&nodes[0].all.replica, nodes[1].host, nodes[2].host);
+    let (replica, missed, other) = (&nodes[0].service.replica, nodes[1].host, nodes[2].host);
     nodes[0].write(0..1_000, 1).await;
     replica.keep_hints(vec![key(7).into()], &[missed]).await.unwrap();
     let tokens = Token::MIN..=Token::MAX;

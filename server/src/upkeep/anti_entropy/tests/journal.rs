@@ -16,8 +16,13 @@ async fn trusting() -> Vec<Node> {
 
 /// Runs a round of each node. Returns the rows that they have read, and checks that they are equal.
 async fn rows_read_by_a_round(nodes: &[Node]) -> u64 {
-    let read =
-        || nodes.iter().map(|it| it.engine.stats()).map(|it| it.reads + it.rows_read).sum::<u64>();
+    let read = || {
+        nodes
+            .iter()
+            .map(|it| it.engine.maintenance().stats())
+            .map(|it| it.reads + it.rows_read)
+            .sum::<u64>()
+    };
     let before = read();
     for node in nodes {
         node.round().await;
@@ -33,9 +38,9 @@ async fn a_round_reads_only_the_rows_of_writes_that_a_peer_has_missed() {
     for node in &nodes {
         node.write(0..1_000, 2).await;
     }
-    let before_us = nodes[0].all.clock.wall_us();
+    let before_us = nodes[0].service.clock.wall_us();
     assert_eq!(rows_read_by_a_round(&nodes).await, 0);
-    let known = nodes[0].all.completeness()[&nodes[1].host];
+    let known = nodes[0].service.completeness()[&nodes[1].host];
     assert!(known.sent_us.min(known.received_us) >= Some(before_us), "{known:?}");
     nodes[0].write([7], 3).await;
     nodes[1].write([8, 30_000], 3).await;
@@ -46,11 +51,11 @@ async fn a_round_reads_only_the_rows_of_writes_that_a_peer_has_missed() {
 async fn a_table_that_had_no_rows_at_the_start_is_never_compared() {
     let nodes = cluster(2, Conflict::Lww).await;
     for node in &nodes {
-        node.all.resume(0);
+        node.service.resume(0);
         node.write(0..1_000, 1).await;
     }
     assert_eq!(rows_read_by_a_round(&nodes).await, 0);
-    assert!(nodes[0].all.completeness()[&nodes[1].host].sent_us.is_some());
+    assert!(nodes[0].service.completeness()[&nodes[1].host].sent_us.is_some());
 }
 
 #[tokio::test]
@@ -58,7 +63,7 @@ async fn writes_that_overflow_the_journal_are_found_by_comparing_stored_rows() {
     let nodes = trusting().await;
     nodes[0].write(0..(JOURNAL_BYTES / 20) as u64, 2).await;
     assert!(rows_read_by_a_round(&nodes).await >= 40_000);
-    assert_eq!(nodes[0].all.lag().partitions, 0);
+    assert_eq!(nodes[0].service.lag().partitions, 0);
 }
 
 #[tokio::test]
@@ -66,14 +71,14 @@ async fn a_saved_journal_keeps_its_trust_and_its_changes_unless_a_later_run_has_
     for has_run_since in [false, true] {
         let nodes = trusting().await;
         nodes[0].write([7], 2).await;
-        nodes[0].all.save_journal();
+        nodes[0].service.save_journal();
         if has_run_since {
             nodes[0].behind_its_back([8], Some(&cells(2, "later")));
         }
         nodes[0]
-            .all
+            .service
             .journal(|it| *it = repair::journal::Journal::new(JOURNAL_BYTES, ANSWER_WAIT, 9));
-        nodes[0].all.resume(nodes[0].engine.sequence());
+        nodes[0].service.resume(nodes[0].engine.sequence());
         assert_eq!(rows_read_by_a_round(&nodes).await > 20_000, has_run_since);
     }
 }
@@ -84,14 +89,14 @@ async fn an_incomplete_round_shows_what_remains_and_why() {
     nodes[1].commits.renew(StoreId(4_711)).await.unwrap();
     register(&nodes, &nodes[1]);
     nodes[0].round().await;
-    assert_eq!(nodes[0].all.lag().partitions, 8);
-    let failure = nodes[0].all.exchanges().remove(0).failure;
+    assert_eq!(nodes[0].service.lag().partitions, 8);
+    let failure = nodes[0].service.exchanges().remove(0).failure;
     assert_eq!(failure, Some(SessionFailure::Refused(Refusal::Fenced).to_string()));
-    let snapshot = nodes[0].all.cluster.snapshot().unwrap();
-    assert_eq!(nodes[0].all.problems(&snapshot), Vec::<String>::new(), "it may be brief");
+    let snapshot = nodes[0].service.cluster.snapshot().unwrap();
+    assert_eq!(nodes[0].service.problems(&snapshot), Vec::<String>::new(), "it may be brief");
     tokio::time::pause();
     tokio::time::advance(Duration::from_secs(90)).await;
-    let problem = nodes[0].all.problems(&snapshot).concat();
+    let problem = nodes[0].service.problems(&snapshot).concat();
     assert!(
         problem.contains("for 1m 3") && problem.contains("8 ring partitions remain"),
         "{problem}"
@@ -102,11 +107,11 @@ async fn an_incomplete_round_shows_what_remains_and_why() {
 async fn a_long_round_shows_what_remains_before_it_ends() {
     let nodes = trusting().await;
     nodes[0].write(0..100, 2).await;
-    let (all, settle) = (&nodes[0].all, Duration::from_hours(1));
+    let (service, settle) = (&nodes[0].service, Duration::from_hours(1));
     tokio::time::pause();
-    let round = all.round_with(nodes[1].host, settle, all.clock.now());
+    let round = service.round_with(nodes[1].host, settle, service.clock.now());
     assert!(tokio::time::timeout(Duration::from_secs(45), round).await.is_err());
-    let problem = all.problems(&all.cluster.snapshot().unwrap()).concat();
+    let problem = service.problems(&service.cluster.snapshot().unwrap()).concat();
     assert!(problem.ends_with("for 45s: 100 recent writes remain to be verified"), "{problem}");
 }
 
@@ -118,10 +123,10 @@ async fn sorted_rows_become_a_file_only_where_they_replace_no_row() {
     let (page, span) =
         (rows.into_iter().collect::<RowList>(), span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX)));
     let page = page.into_body();
-    assert_eq!(node.all.replica.load(&span, vec![page.clone()]).await, Ok(true));
+    assert_eq!(node.service.replica.load(&span, vec![page.clone()]).await, Ok(true));
     node.write([7], 2).await;
     let before = node.rows();
-    assert_eq!(node.all.replica.load(&span, vec![page]).await, Ok(false));
+    assert_eq!(node.service.replica.load(&span, vec![page]).await, Ok(false));
     assert!(before.len() == 10_000 && node.rows() == before);
 }
 
@@ -132,13 +137,14 @@ async fn a_copy_reads_each_row_once_and_the_next_copy_only_what_has_changed() {
     for node in [origin, other] {
         node.write(0..20_000, 1).await;
     }
-    other.all.run_session(&other.share(origin), Mode::Repair, Duration::MAX).await;
-    let read = |node: &Node| node.engine.stats().rows_read;
+    other.service.run_session(&other.share(origin), Mode::Repair).await;
+    let streaming = Streaming::new(Arc::clone(&new.service));
+    let read = |node: &Node| node.engine.maintenance().stats().rows_read;
     let (before, partitions) = ([origin, other].map(read), [0, 1, 2, 3, 4, 5, 6, 7]);
-    assert!(new.all.copy("app", origin.host, &partitions).await.is_whole);
+    assert!(streaming.copy("app", origin.host, &partitions).await.is_whole);
     origin.write([1], 2).await;
     other.write([2], 2).await;
-    assert!(new.all.copy("app", other.host, &partitions).await.is_whole);
+    assert!(streaming.copy("app", other.host, &partitions).await.is_whole);
     let after = [origin, other].map(read);
     assert!(after[0] - before[0] < 20_100 && after[1] - before[1] < 100, "{before:?} {after:?}");
     assert!(

@@ -7,12 +7,11 @@ use repair::tombstone::ConfirmedPart;
 use ring::{StoreId, Strategy, Token};
 use schema::testing::{after, create_table, founded, keyspace, member};
 use schema::{Alteration, KeyRange, MetadataChange, Order, RowKey};
-use tokio::time::Instant;
 
 use super::*;
-use crate::clock::SystemClock;
+use crate::clock::ManualClock;
 use crate::network::TcpNetwork;
-use crate::peer::{Class, Handshake, Hello, PoolOptions};
+use crate::peer::{Class, Handshake, Hello, Pool, PoolOptions};
 use crate::replica::StandInQuota;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::open_in_memory;
@@ -37,20 +36,6 @@ impl Handshake for Alone {
     fn met(&self, _: &Hello) {}
 }
 
-/// A wall clock that begins at 0, and follows the paused clock of the test.
-#[derive(Debug)]
-struct Paused(Instant);
-
-impl Clock for Paused {
-    fn wall_us(&self) -> i64 {
-        micros(self.now() - self.0)
-    }
-
-    fn now(&self) -> Instant {
-        SystemClock.now()
-    }
-}
-
 /// Starts the reclaimer of a single-node cluster.
 #[expect(clippy::disallowed_methods, reason = "the tasks of the test")]
 async fn started() -> Arc<Reclaimer> {
@@ -63,7 +48,7 @@ async fn started() -> Arc<Reclaimer> {
     let cluster = Arc::new(Cluster::new(member(1).host));
     let value = after(founded(1), &[create, create_table(false)]);
     cluster.install(Snapshot::new(value).unwrap());
-    let clock: Arc<dyn Clock> = Arc::new(Paused(SystemClock.now()));
+    let clock: Arc<dyn Clock> = Arc::new(ManualClock::following_tokio());
     let pool_options = PoolOptions {
         connect_timeout: Duration::from_secs(1),
         frame_bytes_max: 16 << 20,
@@ -72,9 +57,10 @@ async fn started() -> Arc<Reclaimer> {
         clock: Arc::clone(&clock),
         network: Arc::new(TcpNetwork::default()),
     };
+    let pool = Arc::new(Pool::new(Arc::new(Alone), pool_options));
     let reclaimer = Arc::new(Reclaimer::new(ReclaimerParts {
+        peers: Peers { cluster: Arc::clone(&cluster), pool, clock: Arc::clone(&clock) },
         cluster,
-        pool: Arc::new(Pool::new(Arc::new(Alone), pool_options)),
         replica: Arc::new(Replica::new(engine, handle, StandInQuota::up_to(1 << 20))),
         clock,
         random: Random::seeded(1),
@@ -147,7 +133,7 @@ async fn all_dead_rows_of_a_ring_partition_are_purged_within_two_rounds_of_their
     assert_eq!(counters(), [count as u64, 0]);
     tokio::time::sleep(TWO_ROUNDS).await;
     assert_eq!((reclaimer.counts(), counters()), ([count; 2], [0, count as u64]));
-    let read = || reclaimer.parts.replica.engine().stats().rows_read;
+    let read = || reclaimer.parts.replica.engine().maintenance().stats().rows_read;
     let before = read();
     tokio::time::sleep(TWO_ROUNDS).await;
     assert_eq!(read(), before, "waiting tombstones are not read");
@@ -205,7 +191,7 @@ async fn a_live_row_is_not_read_until_its_column_is_dropped() {
     let (reclaimer, key) = (started().await, key(b"map", b""));
     reclaimer.write(key.clone(), element(1, Expiry::Never, Some(vec![7; 10])).encode()).await;
     tokio::time::sleep(TWO_ROUNDS).await;
-    assert_eq!(reclaimer.parts.replica.engine().stats().rows_read, 0);
+    assert_eq!(reclaimer.parts.replica.engine().maintenance().stats().rows_read, 0);
     let alteration = Alteration::Drop { columns: vec!["v".to_owned()], if_exists: false };
     let (keyspace, name) = ("app".to_owned(), "t".to_owned());
     reclaimer.install(|it| {
