@@ -112,8 +112,7 @@ impl fmt::Debug for Context {
     /// Shows only the first bytes, which is enough to tell two contexts apart in a log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const SHOWN: usize = 8;
-        write!(f, "Context(0x")?;
-        self.0.iter().take(SHOWN).try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        write!(f, "Context(0x{}", hex::encode(&self.0[..SHOWN.min(self.0.len())]))?;
         let rest = self.0.len().saturating_sub(SHOWN);
         if rest > 0 { write!(f, "… {rest} more)") } else { write!(f, ")") }
     }

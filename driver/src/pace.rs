@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use uuid::Uuid;
-
 /// The maximum number of attempts.
 const TRIES_MAX: u32 = 8;
 
@@ -22,13 +20,13 @@ impl Backoff {
     /// Sleeps before the next attempt. Returns `false` immediately if no attempts are left.
     pub(crate) async fn wait(&mut self) -> bool {
         let Some(longest) = self.next() else { return false };
-        tokio::time::sleep(longest.mul_f64(chance())).await;
+        tokio::time::sleep(longest.mul_f64(fastrand::f64())).await;
         true
     }
 
     /// Sleeps before the next attempt of an operation that is limited by time, not by attempts.
     pub(crate) async fn pause(&mut self) {
-        tokio::time::sleep(self.longest().mul_f64(chance())).await;
+        tokio::time::sleep(self.longest().mul_f64(fastrand::f64())).await;
     }
 
     /// Returns the upper bound of the next delay, or `None` after the last attempt.
@@ -44,12 +42,6 @@ impl Backoff {
     }
 }
 
-/// Returns a random number from 0 to 1, using a v4 UUID as the source of randomness.
-fn chance() -> f64 {
-    let [.., high, low] = Uuid::new_v4().into_bytes();
-    f64::from(u16::from_be_bytes([high, low])) / f64::from(u16::MAX)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -62,12 +54,5 @@ mod tests {
         assert_eq!(waits[..3], [10, 20, 40].map(Duration::from_millis));
         assert_eq!(waits.last(), Some(&WAIT_MAX));
         assert_eq!(pace.next(), None);
-    }
-
-    #[test]
-    fn random_jitter_is_between_0_and_1() {
-        let drawn: Vec<_> = (0..1_000).map(|_| chance()).collect();
-        assert!(drawn.iter().all(|it| (0.0..=1.0).contains(it)));
-        assert!(drawn.iter().any(|it| *it < 0.3) && drawn.iter().any(|it| *it > 0.7));
     }
 }

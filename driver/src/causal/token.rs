@@ -173,7 +173,7 @@ fn length(length: usize) -> u32 {
 
 impl fmt::Display for Token {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.to_bytes().iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.to_bytes()))
     }
 }
 
@@ -181,10 +181,7 @@ impl FromStr for Token {
     type Err = TokenError;
 
     fn from_str(text: &str) -> Result<Self, TokenError> {
-        let digits: Option<Vec<_>> = text.chars().map(|digit| digit.to_digit(16)).collect();
-        let digits = digits.filter(|it| it.len() % 2 == 0).ok_or(TokenError::Digits)?;
-        let byte = |pair: &[u32]| u8::try_from(pair[0] * 16 + pair[1]).expect("two digits");
-        Self::from_bytes(digits.chunks(2).map(byte).collect::<Vec<_>>())
+        Self::from_bytes(hex::decode(text).map_err(|_| TokenError::Digits)?)
     }
 }
 
