@@ -21,7 +21,7 @@ const OCTAVES: usize = 20;
 const PART_BITS: u32 = 2;
 const PARTS: usize = 1 << PART_BITS;
 
-const BUCKETS: usize = OCTAVES * PARTS;
+pub(crate) const BUCKETS: usize = OCTAVES * PARTS;
 
 /// A histogram of the durations recorded since the node started.
 #[derive(Debug)]
@@ -57,7 +57,7 @@ impl Default for DurationsSnapshot {
 impl Durations {
     /// Records one duration.
     pub fn note(&self, took: Duration) {
-        let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        let us = micros(took);
         self.counts[bucket_of(us)].fetch_add(1, Ordering::Relaxed);
         self.sum_us.fetch_add(us, Ordering::Relaxed);
     }
@@ -184,8 +184,18 @@ impl SparseDurations {
     }
 }
 
+/// Returns a duration in microseconds, saturating.
+pub(crate) fn micros(took: Duration) -> u64 {
+    u64::try_from(took.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Returns the exclusive upper bound of a bucket.
+pub(crate) fn end_of(bucket: usize) -> Duration {
+    Duration::from_micros(begin_us(bucket + 1))
+}
+
 /// Returns the index of the bucket for a duration.
-fn bucket_of(us: u64) -> usize {
+pub(crate) fn bucket_of(us: u64) -> usize {
     let bits = u64::BITS - us.leading_zeros();
     let octave = bits.saturating_sub(FIRST);
     // The first octave starts at zero. Every other one starts at half of its upper bound.

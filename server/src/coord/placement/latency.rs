@@ -29,6 +29,7 @@ use ring::HostId;
 use schema::{Percentile, SpeculativeRetry};
 
 use crate::coord::read::gather::Hosts;
+use crate::durations::{BUCKETS, bucket_of, end_of, micros};
 
 /// The half-life of a latency sample.
 const HALF_LIFE: Duration = Duration::from_secs(5);
@@ -247,24 +248,24 @@ impl Latencies {
         now: Instant,
     ) -> Option<Duration> {
         let peers = self.peers.load();
-        lock(peers.get(&host)?).of(kind).percentile(part, now)
+        peers.get(&host)?.lock().of(kind).percentile(part, now)
     }
 
     fn silence(&self, host: HostId, now: Instant) -> Duration {
         let peers = self.peers.load();
-        peers.get(&host).map_or(Duration::ZERO, |peer| lock(peer).silence(now))
+        peers.get(&host).map_or(Duration::ZERO, |peer| peer.lock().silence(now))
     }
 
     /// Whether a peer has had no request for so long that it is due for a probe.
     fn is_due_for_probe(&self, host: HostId, now: Instant) -> bool {
         let peers = self.peers.load();
-        let asked_at = peers.get(&host).map(|peer| lock(peer).asked_at);
+        let asked_at = peers.get(&host).map(|peer| peer.lock().asked_at);
         asked_at.is_some_and(|asked| now.saturating_duration_since(asked) >= PROBE_INTERVAL)
     }
 
     fn with(&self, host: HostId, now: Instant, act: impl FnOnce(&mut Peer)) {
         if let Some(peer) = self.peers.load().get(&host) {
-            return act(&mut lock(peer));
+            return act(&mut peer.lock());
         }
         self.peers.rcu(|peers| {
             let mut peers = BTreeMap::clone(peers);
@@ -274,16 +275,12 @@ impl Latencies {
             peers
         });
         if let Some(peer) = self.peers.load().get(&host) {
-            act(&mut lock(peer));
+            act(&mut peer.lock());
         }
     }
 }
 
-fn lock(peer: &Mutex<Peer>) -> parking_lot::MutexGuard<'_, Peer> {
-    peer.lock()
-}
-
-/// A latency histogram with four buckets per power of two, from 64 µs to over a minute.
+/// A latency histogram whose counts decay, with the buckets of [`crate::durations`].
 #[derive(Debug)]
 struct Histogram {
     counts: [u32; BUCKETS],
@@ -297,10 +294,8 @@ struct Histogram {
 /// How long a computed percentile is reused.
 const KNOWN_FOR: Duration = Duration::from_millis(20);
 
-const BUCKETS: usize = 84;
-
-/// The upper end of the first bucket is `1 << FIRST_OCTAVE` µs.
-const FIRST_OCTAVE: u32 = 6;
+/// All latencies below this count as equal.
+const RESOLUTION_US: u64 = 64;
 
 impl Histogram {
     fn new(now: Instant) -> Self {
@@ -309,7 +304,7 @@ impl Histogram {
 
     fn note(&mut self, took: Duration, now: Instant) {
         self.forget(now);
-        let count = &mut self.counts[bucket_of(took)];
+        let count = &mut self.counts[bucket_of(micros(took).max(RESOLUTION_US - 1))];
         *count = count.saturating_add(1);
         self.total = self.total.saturating_add(1);
     }
@@ -355,20 +350,6 @@ impl Histogram {
         self.total = self.counts.iter().fold(0, |total, count| total.saturating_add(*count));
         self.halved_at += HALF_LIFE * halvings;
     }
-}
-
-fn bucket_of(took: Duration) -> usize {
-    let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-    let Some(octave) = us.max(1).ilog2().checked_sub(FIRST_OCTAVE) else { return 0 };
-    let quarter = (us >> (octave + FIRST_OCTAVE - 2)) & 3;
-    let bucket = 1 + u64::from(octave) * 4 + quarter;
-    usize::try_from(bucket).map_or(BUCKETS - 1, |bucket| bucket.min(BUCKETS - 1))
-}
-
-/// Returns the exclusive upper bound of a bucket.
-fn end_of(bucket: usize) -> Duration {
-    let (octave, quarter) = (bucket / 4, bucket as u64 % 4);
-    Duration::from_micros((4 + quarter) << (FIRST_OCTAVE as usize - 2 + octave))
 }
 
 #[cfg(test)]

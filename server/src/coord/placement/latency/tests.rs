@@ -145,7 +145,7 @@ proptest! {
     /// A sorted list is the oracle; buckets are a quarter of their octave wide.
     #[test]
     fn percentiles_are_those_of_a_sorted_list(
-        took in prop::collection::vec(64_u64..60_000_000, 20..200),
+        took in prop::collection::vec(64_u64..33_000_000, 20..200),
         part in 0_u32..100,
     ) {
         let now = start();
