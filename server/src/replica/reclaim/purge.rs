@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use repair::cells::{Ranges, Row};
+use repair::cells::Row;
 use repair::compare::Span;
 use repair::hint::Hint;
 use repair::merkle::Digest;
@@ -82,41 +82,6 @@ impl Replica {
             found.extend((is_dead && Digest::of_row(key, value) == *digest).then_some(*digest));
         };
         self.visit_rows(wanted, keep).await?;
-        Ok(found)
-    }
-
-    /// Like [`Self::holding_rows`], for an earlier release, which names no keys. Range tombstones are
-    /// left out while they cover a row that does not carry the deletion itself.
-    ///
-    /// # Errors
-    /// The span cannot be read to its end.
-    pub async fn holding(
-        &self,
-        span: Span,
-        wanted: &BTreeSet<Digest>,
-        now: i64,
-    ) -> Result<BTreeSet<Digest>, EngineError> {
-        let (mut found, mut head, mut rest) = (BTreeSet::new(), None, Some(span));
-        while let Some(span) = rest {
-            let piece = self.read_piece(&span, self.piece_size())?;
-            for (key, value) in piece.rows() {
-                head.take_if(|(prefix, _, _): &mut (Bytes, Ranges, _)| !key.starts_with(prefix));
-                if let Some((prefix, ranges, digest)) = &head
-                    && let Some(deletion) = ranges.at(&key[prefix.len()..])
-                    && Row::decode(&value).is_ok_and(|row| row.deletion() < Some(deletion))
-                {
-                    found.remove(digest);
-                }
-                let Some(digest) = wanted.get(&Digest::of_row(&key, &value)) else { continue };
-                found.extend(is_removed(&value, now).then_some(*digest));
-                head = Ranges::decode(&value).ok().map(|ranges| (key, ranges, *digest)).or(head);
-            }
-            if piece.has_unreadable {
-                return Ok(BTreeSet::new());
-            }
-            rest = piece.rest;
-            tokio::task::yield_now().await;
-        }
         Ok(found)
     }
 

@@ -163,21 +163,6 @@ async fn only_data_that_a_range_tombstone_covers_is_folded_and_ends_its_confirma
 }
 
 #[tokio::test]
-async fn an_earlier_release_gets_a_range_tombstone_confirmed_only_if_all_rows_carry_its_deletion() {
-    let (replica, tombstone) = (replica(), (key(b""), covering(5)));
-    let other = Digest::of_row(&key(b"b"), &deleted(5));
-    let wanted = BTreeSet::from([Digest::of_row(&tombstone.0, &tombstone.1), other]);
-    replica.put([tombstone, (key(b"b"), deleted(5))]);
-    replica.put([(RowKey::new(TABLE_EPOCH, Token::new(8), b"next", b"a").into(), living(3))]);
-    let holding = async || replica.holding(span_of(TABLE_EPOCH, &ALL), &wanted, 0).await.unwrap();
-    assert_eq!(holding().await, wanted);
-    for covered in [living(3), living(9)] {
-        replica.put([(key(b"a"), covered)]);
-        assert_eq!(holding().await, BTreeSet::from([other]));
-    }
-}
-
-#[tokio::test]
 async fn a_fenced_node_reports_that_it_may_have_hints() {
     let replica = replica();
     assert!(!replica.has_hints(TABLE_EPOCH, &ALL).unwrap());
@@ -195,9 +180,7 @@ async fn a_replica_confirms_a_row_only_once_it_has_expired_by_its_own_clock() {
     row.mark(WriteStamp { timestamp: 1, operation: 1 }, Expiry::At(100));
     replica.put([(key(b"a"), row.encode().into())]);
     let digest = Digest::of_row(&key(b"a"), &row.encode());
-    let (span, wanted) = (span_of(TABLE_EPOCH, &ALL), BTreeSet::from([digest]));
-    for (now, held) in [(99, BTreeSet::new()), (100, wanted.clone())] {
+    for (now, held) in [(99, BTreeSet::new()), (100, BTreeSet::from([digest]))] {
         assert_eq!(replica.holding_rows(&[(key(b"a"), digest)], now).await.unwrap(), held);
-        assert_eq!(replica.holding(span.clone(), &wanted, now).await.unwrap(), held);
     }
 }
