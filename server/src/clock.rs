@@ -4,9 +4,14 @@
 //! nodes with one virtual clock and one seed, and lets a test make a clock jump.
 //!
 //! Invariant: the timestamps of a [`HybridClock`] strictly increase, even if the wall clock goes
-//! back or the node restarts (`store/records/clock_bound` describes one exception). It is the hybrid
-//! logical clock of Kulkarni et al., *Logical Physical Clocks* (2014), with the logical part folded
-//! into the microseconds.
+//! back or the node restarts (`store/records/clock_bound` describes one exception). It is the
+//! hybrid logical clock of Kulkarni et al., *Logical Physical Clocks* (2014), with the logical part
+//! folded into the microseconds.
+
+#[cfg(test)]
+mod manual;
+#[cfg(feature = "faults")]
+mod skipping;
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,6 +24,11 @@ use rand::{Rng, SeedableRng};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+#[cfg(test)]
+pub(crate) use manual::ManualClock;
+#[cfg(feature = "faults")]
+pub(crate) use skipping::SkippingClock;
+
 /// A node's source of time.
 pub trait Clock: Send + Sync + fmt::Debug + 'static {
     /// The wall clock, in microseconds since the Unix epoch. It may go backwards.
@@ -30,6 +40,12 @@ pub trait Clock: Send + Sync + fmt::Debug + 'static {
     /// The CPU time of the calling thread, which paces background work. Simulated work takes none.
     fn thread_cpu_time(&self) -> Duration {
         Duration::ZERO
+    }
+
+    /// The part of the wall clock that a test has skipped. It counts as time that has passed, so
+    /// the guards against a jumping clock leave it out.
+    fn skipped_us(&self) -> i64 {
+        0
     }
 }
 
@@ -90,10 +106,10 @@ const RESERVE_US: i64 = LEASE_US / 8;
 /// across restarts.
 ///
 /// Timestamps stay below a persisted bound, which lets a restarting node detect that the wall clock
-/// was set back (`store/records/clock_bound`). The bound is renewed in the background when half of its
-/// lease is left. Writes never wait for a renewal. The wall clock can get too far ahead, because it
-/// jumped or the disk is slow. The hybrid clock then counts up below the bound until the renewal is
-/// on disk.
+/// was set back (`store/records/clock_bound`). The bound is renewed in the background when half of
+/// its lease is left. Writes never wait for a renewal. The wall clock can get too far ahead,
+/// because it jumped or the disk is slow. The hybrid clock then counts up below the bound until the
+/// renewal is on disk.
 ///
 /// ```text
 /// last issued ── follows the wall clock ──> bound - reserve ── counts up ──> bound
@@ -120,9 +136,10 @@ impl HybridClock {
     /// Returns the next write timestamp.
     pub fn tick_us(&self) -> i64 {
         let wall = self.clock.wall_us();
-        let reach = self.bound_us.load(Ordering::Acquire).saturating_sub(RESERVE_US);
+        let mut reach = self.bound_us.load(Ordering::Acquire).saturating_sub(RESERVE_US);
         if wall > reach {
             self.held_back.notify_one();
+            reach = reach.saturating_add(self.clock.skipped_us());
         }
         let next = |last: i64| Some(wall.min(reach).max(last.saturating_add(1)));
         match self.last_us.fetch_update(Ordering::AcqRel, Ordering::Acquire, next) {
@@ -209,21 +226,9 @@ impl Random {
 mod tests {
     use super::*;
 
-    /// A wall clock that a test sets.
-    #[derive(Debug)]
-    struct Wall(AtomicI64);
-
-    impl Clock for Wall {
-        fn wall_us(&self) -> i64 {
-            self.0.load(Ordering::Relaxed)
-        }
-        fn now(&self) -> Instant {
-            SystemClock.now()
-        }
-    }
-
-    fn clock(wall_us: i64, floor_us: i64, bound_us: i64) -> (Arc<Wall>, HybridClock) {
-        let wall = Arc::new(Wall(AtomicI64::new(wall_us)));
+    fn clock(wall_us: i64, floor_us: i64, bound_us: i64) -> (Arc<ManualClock>, HybridClock) {
+        let wall = Arc::new(ManualClock::default());
+        wall.set_wall_us(wall_us);
         (Arc::clone(&wall), HybridClock::new(wall, floor_us, bound_us))
     }
 
@@ -233,7 +238,7 @@ mod tests {
         assert_eq!([hybrid.tick_us(), hybrid.tick_us(), hybrid.tick_us()], [501, 502, 503]);
         let (wall, hybrid) = clock(100, 0, LEASE_US);
         assert_eq!([hybrid.tick_us(), hybrid.tick_us()], [100, 101]);
-        wall.0.store(50, Ordering::Relaxed);
+        wall.set_wall_us(50);
         assert_eq!(hybrid.tick_us(), 102);
     }
 
@@ -241,7 +246,7 @@ mod tests {
     fn a_wall_clock_that_jumped_ahead_is_followed_only_when_the_bound_is_on_disk() {
         let (wall, hybrid) = clock(100, 0, LEASE_US);
         assert_eq!(hybrid.wanted_bound_us(), None);
-        wall.0.store(3_600_000_000, Ordering::Relaxed);
+        wall.set_wall_us(3_600_000_000);
         let reach = LEASE_US - RESERVE_US;
         assert_eq!([hybrid.tick_us(), hybrid.tick_us()], [reach, reach + 1]);
         let bound = hybrid.wanted_bound_us().unwrap();
@@ -256,9 +261,9 @@ mod tests {
     #[test]
     fn a_lease_is_renewed_when_half_of_it_is_left() {
         let (wall, hybrid) = clock(0, 0, LEASE_US);
-        wall.0.store(LEASE_US / 2, Ordering::Relaxed);
+        wall.set_wall_us(LEASE_US / 2);
         assert_eq!(hybrid.wanted_bound_us(), None);
-        wall.0.store(LEASE_US / 2 + 1, Ordering::Relaxed);
+        wall.set_wall_us(LEASE_US / 2 + 1);
         assert_eq!(hybrid.wanted_bound_us(), Some(LEASE_US / 2 + 1 + LEASE_US));
     }
 
@@ -267,7 +272,7 @@ mod tests {
         let (wall, hybrid) = clock(LEASE_US - 1, 0, LEASE_US);
         let mut last = 0;
         for step in 0..100_000 {
-            wall.0.store(LEASE_US + step * 50, Ordering::Relaxed);
+            wall.set_wall_us(LEASE_US + step * 50);
             let next = hybrid.tick_us();
             assert!(last < next && next < LEASE_US, "{next} after {last}");
             last = next;

@@ -91,7 +91,7 @@ impl Config {
     /// The faults to inject. A build without the feature `faults` has none.
     pub fn faults(&self) -> Faults {
         #[cfg(feature = "faults")]
-        return self.testing.into();
+        return Faults::from(&self.testing);
         #[cfg(not(feature = "faults"))]
         Faults::NONE
     }
@@ -102,6 +102,14 @@ impl Config {
         return self.testing.large_bytes;
         #[cfg(not(feature = "faults"))]
         None
+    }
+
+    /// The delay of each group commit. Only tests set one.
+    pub fn commit_delay(&self) -> Duration {
+        #[cfg(feature = "faults")]
+        return Duration::from_millis(self.testing.commit_delay_ms);
+        #[cfg(not(feature = "faults"))]
+        Duration::ZERO
     }
 }
 

@@ -263,6 +263,8 @@ planted_bugs! {
     TrimSilently = "trim_silently",
     /// A position stays valid however many logs were lost.
     LossesNotCounted = "losses_not_counted",
+    /// The descent in a piece's Merkle tree skips the last child that differs.
+    SkipSubtree = "skip_subtree",
 }
 
 /// The set of faults that a node has.
@@ -271,7 +273,7 @@ pub struct Faults(u128);
 
 /// The `[testing]` section of the configuration.
 #[cfg(feature = "faults")]
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TestingConfig {
     /// One of [`Fault::BUGS`].
@@ -284,6 +286,10 @@ pub struct TestingConfig {
     pub lose_job: bool,
     /// Replaces [`crate::memory::LARGE_BYTES`] for rows and pages.
     pub large_bytes: Option<usize>,
+    /// Delays each group commit, like a slow fsync.
+    pub commit_delay_ms: u64,
+    /// A file with the number of milliseconds by which a test has advanced the wall clock.
+    pub clock_file: Option<std::path::PathBuf>,
 }
 
 impl Faults {
@@ -322,8 +328,8 @@ impl Faults {
 const _: () = assert!((Fault::LoseJob as u32) < u128::BITS);
 
 #[cfg(feature = "faults")]
-impl From<TestingConfig> for Faults {
-    fn from(config: TestingConfig) -> Self {
+impl From<&TestingConfig> for Faults {
+    fn from(config: &TestingConfig) -> Self {
         let faults = [
             config.planted,
             config.forgets.then_some(Fault::ForgetRows),
@@ -342,9 +348,9 @@ mod tests {
     fn a_setting_turns_on_its_bug_and_no_other() {
         for (planted, name) in Fault::BUGS {
             let config: TestingConfig = toml::from_str(&format!("planted = '{name}'")).unwrap();
-            let on = Fault::BUGS.iter().filter(|(fault, _)| Faults::from(config).on(*fault));
+            let on = Fault::BUGS.iter().filter(|(fault, _)| Faults::from(&config).on(*fault));
             assert_eq!(on.collect::<Vec<_>>(), [&(*planted, *name)]);
         }
-        assert_eq!(Faults::from(TestingConfig::default()), Faults::NONE);
+        assert_eq!(Faults::from(&TestingConfig::default()), Faults::NONE);
     }
 }

@@ -164,35 +164,16 @@ impl Metered {
 
 #[cfg(test)]
 mod tests {
-
     use parking_lot::Mutex;
 
     use super::*;
-    use crate::clock::SystemClock;
-
-    /// A clock on which time passes only when a test works or waits.
-    #[derive(Debug)]
-    struct Manual(Mutex<(Instant, Duration)>);
-
-    impl Clock for Manual {
-        fn wall_us(&self) -> i64 {
-            0
-        }
-
-        fn now(&self) -> Instant {
-            self.0.lock().0
-        }
-
-        fn thread_cpu_time(&self) -> Duration {
-            self.0.lock().1
-        }
-    }
+    use crate::clock::ManualClock;
 
     #[test]
     fn only_a_task_with_expensive_requests_moves_and_it_returns_afterwards() {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let heavy = builder.worker_threads(1).thread_name("heavy").build().unwrap();
-        let clock = Arc::new(Manual(Mutex::new((SystemClock.now(), Duration::ZERO))));
+        let clock = Arc::new(ManualClock::default());
         let (requests, places) = (Arc::<Workload>::default(), Arc::new(Mutex::new(Vec::new())));
         let (time, counted, seen) = (clock.clone(), requests.clone(), places.clone());
         let work = async move {
@@ -201,9 +182,8 @@ mod tests {
             let phases = [(5, 5, 500), (5, 0, 1), (5, 5, 1), (5, 5, 1), (2_000, 0, 1)];
             for (ms, cpu_ms, count) in phases {
                 for _ in 0..3 {
-                    let (now, cpu) = (time.now(), time.thread_cpu_time());
-                    let [elapsed, worked] = [ms, cpu_ms].map(Duration::from_millis);
-                    *time.0.lock() = (now + elapsed, cpu + worked);
+                    time.advance(Duration::from_millis(ms));
+                    time.use_cpu(Duration::from_millis(cpu_ms));
                     counted.requests.fetch_add(count, Ordering::Relaxed);
                     tokio::task::yield_now().await;
                 }

@@ -129,6 +129,9 @@ impl LaneLoop {
             let run = AssertUnwindSafe(move || {
                 while let Some(turn) = block_on(poll_fn(|context| self.poll_turn(context))) {
                     let made = self.make_group(turn);
+                    if !self.queue.limits.delay.is_zero() {
+                        thread::sleep(self.queue.limits.delay);
+                    }
                     if self.end_turn(made)?.is_break() {
                         break;
                     }
@@ -161,7 +164,11 @@ impl LaneLoop {
     fn make_group(&mut self, turn: Turn) -> Made {
         let Self { committer, queue, schedule, taken, groups, .. } = self;
         if groups.is_multiple_of(SYNC_TIME_EVERY) {
-            let quick = committer.engine.sync_times().and_then(|it| it.counted().quantile(0.1));
+            let quick = committer
+                .engine
+                .maintenance()
+                .sync_times()
+                .and_then(|it| it.counted().quantile(0.1));
             schedule.set_sync_time(quick.unwrap_or_default());
         }
         *groups += 1;

@@ -5,6 +5,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use schema::TableId;
@@ -33,6 +34,8 @@ pub struct QueueLimits {
     pub group_bytes_max: usize,
     /// See [`super::View::large_bytes`].
     pub large_bytes: usize,
+    /// How long a lane's thread sleeps before each commit, for tests of a lagging replica.
+    pub delay: Duration,
 }
 
 impl Default for QueueLimits {
@@ -44,6 +47,7 @@ impl Default for QueueLimits {
             group_max: 1024,
             group_bytes_max: 4 << 20,
             large_bytes: LARGE_BYTES,
+            delay: Duration::ZERO,
         }
     }
 }
@@ -85,7 +89,7 @@ impl Queue {
     /// The queue is full or closed. The job is returned.
     pub(super) fn push(&self, job: Job, route: Route) -> Result<(), (Job, CommitError)> {
         let size = job.0.size();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Load { count, bytes } = state.queued;
         if state.is_closed {
             return Err((job, CommitError::Stopped));
@@ -107,7 +111,7 @@ impl Queue {
 
     /// Queues a control request, which no limit applies to.
     pub(super) fn push_control(&self, control: Control) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.is_closed {
             drop(state);
             return Work::Control(control).refuse();
@@ -118,7 +122,7 @@ impl Queue {
 
     /// The number of queued mutations.
     pub(super) fn count(&self) -> usize {
-        self.state().queued.count
+        self.state.lock().queued.count
     }
 
     /// Waits for a lane's next turn, and moves its requests to `taken`. Returns `None` once the queue
@@ -129,7 +133,7 @@ impl Queue {
         taken: &mut VecDeque<Request>,
         context: &Context<'_>,
     ) -> Poll<Option<Turn>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.is_closed {
             return Poll::Ready(None);
         }
@@ -142,7 +146,7 @@ impl Queue {
 
     /// Records the mutations that a lane has run, and takes back the `rest` of its requests.
     pub(super) fn put_back(&self, lane: usize, run: Load, rest: &mut VecDeque<Request>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.queued.count -= run.count;
         state.queued.bytes -= run.bytes;
         if state.is_closed {
@@ -155,14 +159,14 @@ impl Queue {
 
     /// Ends a lane's turn. That lane takes the next exclusive turn, if one is due.
     pub(super) fn end_turn(&self, lane: usize) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.lanes.end(lane);
         wake_lanes(state);
     }
 
     /// Refuses all further requests, ends the lanes, and returns the requests that were waiting.
     pub(super) fn close(&self) -> Vec<Request> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.is_closed = true;
         let waiting = state.lanes.take_all();
         wake_lanes(state);
@@ -176,10 +180,6 @@ impl Queue {
             || (queued.bytes < queue_bytes_max
                 && (class == Class::Large || size > queue_bytes_max));
         fits && queued.count < queue_max
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

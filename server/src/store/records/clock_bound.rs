@@ -145,13 +145,12 @@ fn decode(bytes: &[u8]) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
-    use std::sync::atomic::{AtomicI64, Ordering};
 
     use rand::rngs::StdRng;
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::clock::{Clock, HybridClock, LEASE_US, SystemClock};
+    use crate::clock::{Clock, HybridClock, LEASE_US, ManualClock};
     use crate::faults::Faults;
     use crate::store::commit::Committer;
     use crate::store::open_in_memory;
@@ -159,31 +158,19 @@ mod tests {
 
     const HOUR_US: i64 = 3_600_000_000;
 
-    #[derive(Debug, Default)]
-    struct Wall(AtomicI64);
-
-    impl Clock for Wall {
-        fn wall_us(&self) -> i64 {
-            self.0.load(Ordering::Relaxed)
-        }
-        fn now(&self) -> tokio::time::Instant {
-            SystemClock.now()
-        }
-    }
-
     /// A node's clock and the store that holds its bound.
     struct Node {
-        wall: Arc<Wall>,
+        wall: Arc<ManualClock>,
         disk: MemoryDisk,
         clock: HybridClock,
         committer: Committer,
     }
 
     impl Node {
-        fn start(wall: Arc<Wall>, disk: MemoryDisk) -> Self {
+        fn start(wall: Arc<ManualClock>, disk: MemoryDisk) -> Self {
             let opened = open_in_memory(&disk, &mut || 7).unwrap();
             let start = boot(opened.engine.as_ref(), wall.wall_us(), LEASE_US).unwrap();
-            let ticking: Arc<dyn Clock> = Arc::<Wall>::clone(&wall);
+            let ticking: Arc<dyn Clock> = Arc::<ManualClock>::clone(&wall);
             let clock = HybridClock::new(ticking, start.floor_us, start.bound_us);
             let committer = Committer::new(opened, Faults::NONE).unwrap();
             Self { wall, disk, clock, committer }
@@ -198,7 +185,7 @@ mod tests {
         }
 
         fn pass(&self, us: i64) {
-            self.wall.0.fetch_add(us, Ordering::Relaxed);
+            self.wall.set_wall_us(self.wall.wall_us() + us);
         }
 
         fn renew(&mut self) {
@@ -214,7 +201,9 @@ mod tests {
     }
 
     fn node(wall_us: i64) -> Node {
-        Node::start(Arc::new(Wall(AtomicI64::new(wall_us))), MemoryDisk::new())
+        let wall = Arc::new(ManualClock::default());
+        wall.set_wall_us(wall_us);
+        Node::start(wall, MemoryDisk::new())
     }
 
     #[test]
