@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 /// Why an operation on a repository failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RepositoryError {
     /// The URL is invalid. It is not shown, because it may contain a credential.
     #[error(
@@ -17,13 +17,11 @@ pub enum RepositoryError {
     /// A request to the store failed, after any retries.
     #[error("cannot {doing} {object}: {why}")]
     Store { doing: &'static str, object: String, why: String },
-    /// An object does not exist.
     #[error("{0} is missing")]
     Missing(String),
     /// An object does not have the expected length or hash.
     #[error("{0} is damaged")]
     Damaged(String),
-    /// A later release wrote a record.
     #[error("{0} was written by a later release: use that release's command")]
     Newer(String),
     /// The repository has no backup of that name, or none at all.
@@ -44,7 +42,6 @@ pub enum RepositoryError {
     /// The command was paused or cut off for so long that others may have ignored its lock.
     #[error("the lock {0} was not renewed in time: run the command again")]
     LockLost(String),
-    /// The upload was cancelled.
     #[error("the upload was cancelled")]
     Cancelled,
     /// An operation on a local file failed.

@@ -37,7 +37,7 @@ pub use lock::BackupLock;
 pub use objects::{Object, Repository};
 pub use prune::{Keep, Pruned};
 pub use settings::Settings;
-pub use upload::{Upload, UploadProgress};
+pub use upload::{Upload, UploadProgress, UploadState};
 
 #[cfg(test)]
 mod tests;

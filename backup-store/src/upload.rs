@@ -47,6 +47,15 @@ pub struct UploadProgress {
     pub sent_bytes: u64,
 }
 
+/// The state of one node's upload.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UploadState {
+    /// How far it has come.
+    pub progress: UploadProgress,
+    /// The object that lists the files, once all of them are stored.
+    pub index: Option<Object>,
+}
+
 /// A local file and its length.
 struct Source<'a> {
     path: &'a Path,

@@ -26,8 +26,8 @@ pub enum Cost {
 
 /// Why a hash cannot be imported.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum HashError {
-    /// It has no known format.
     #[error("Invalid hashed password value: expected a bcrypt or argon2id hash")]
     Unknown,
     /// Checking a password would take too long.

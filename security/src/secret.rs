@@ -47,27 +47,22 @@ pub struct SecretFile {
 
 /// Why a step of a rotation does not fit a secret file.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RotationError {
-    /// No secret has the fingerprint.
     #[error("it has no secret {wanted:?}, only {present}")]
     Absent { wanted: String, present: String },
-    /// The secret to remove is in use.
     #[error("the secret {0} is in use: run `starling secret use` with the new one first")]
     InUse(SecretId),
-    /// The file has no room.
     #[error("it has {SECRETS_MAX} secrets already: run `starling secret remove` first")]
     Full,
 }
 
 /// Why a secret file cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum SecretError {
-    /// The file cannot be opened or read.
     #[error("cannot read the secret file {}: {error}", path.display())]
     Unreadable { path: PathBuf, error: io::Error },
-    /// The file has the wrong contents.
     #[error("the secret file {} {why}; `starling secret new` makes a secret", path.display())]
     Invalid {
         path: PathBuf,

@@ -32,6 +32,7 @@ pub mod memory;
 pub mod network;
 pub mod node;
 pub mod outbox;
+mod pacer;
 pub mod peer;
 pub mod register;
 pub mod replica;

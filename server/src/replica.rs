@@ -53,7 +53,7 @@ pub use reclaim::expiry::expiry_rules;
 pub use reclaim::garbage::{Garbage, GarbageRegion};
 pub use reclaim::purge::{CoveredRow, CoveredRows};
 pub use reclaim::survey::{Findings, Survey};
-pub use repair::digests::{DigestOptions, Digests, FoundRows, PartitionTree, RowDigests};
+pub use repair::digests::{DigestOptions, Digests};
 pub use repair::fence::Fence;
 pub use repair::hints::{DeliveredHint, Missed};
 pub use repair::load::FILE_BYTES_MIN;
@@ -79,8 +79,11 @@ use self::votes::GroupCache;
 use self::write::large_tables::LargeTables;
 use crate::faults::Faults;
 use crate::memory::{Memory, MemoryUse};
+use crate::store::cache::range_index::RangeIndex;
+use crate::store::cache::row_cache::RowCache;
+use crate::store::cache::write_tracker::WriteTracker;
 use crate::store::commit::CommitHandle;
-use crate::store::engine::Engine;
+use crate::store::engine::{Engine, EngineStats};
 use crate::store::identity::StoreIdentity;
 
 /// The rows that this node stores, and the operations on them.
@@ -228,11 +231,17 @@ impl Replica {
 
     /// Returns the state of the caches of rows.
     pub fn caches(&self) -> Vec<MemoryUse> {
-        self.engine
-            .memory()
-            .into_iter()
-            .chain(self.partitions.as_deref().map(PartitionCache::part))
-            .collect()
+        let mut caches = self.engine.maintenance().memory();
+        caches.extend(self.commits.cache().into_iter().flat_map(RowCache::memory));
+        caches.extend(self.partitions.as_deref().map(PartitionCache::part));
+        caches
+    }
+
+    /// Returns the engine's metrics. Their point reads include those that the row cache served.
+    pub fn store_stats(&self) -> EngineStats {
+        let mut stats = self.engine.maintenance().stats();
+        stats.reads += self.commits.cache().map_or(0, RowCache::hits);
+        stats
     }
 
     /// Attaches a fence. While it is up, the replica rejects reads and does not stamp writes.
@@ -247,12 +256,12 @@ impl Replica {
         Self { disk_pool: Some(Arc::new(pool)), ..self }
     }
 
-    /// Adds a cache of `bytes_max` bytes for the pages of single CQL partitions. An engine has at
-    /// most one, and only if it has a write tracker.
+    /// Adds a cache of `bytes_max` bytes for the pages of single CQL partitions. A store has at
+    /// most one, and only if it has a row cache.
     #[must_use]
     pub fn with_partition_cache(self, bytes_max: usize) -> Self {
         let cache = Arc::new(PartitionCache::new(bytes_max));
-        let is_updated = self.engine.write_tracker().is_some_and(|it| it.observe(cache.clone()));
+        let is_updated = self.write_tracker().is_some_and(|it| it.observe(cache.clone()));
         Self { partitions: is_updated.then_some(cache), ..self }
     }
 
@@ -303,6 +312,14 @@ impl Replica {
     /// The replica's counters.
     pub fn counters(&self) -> &Arc<ReplicaCounters> {
         &self.counters
+    }
+
+    fn range_index(&self) -> Option<&RangeIndex> {
+        self.commits.cache().map(RowCache::range_index)
+    }
+
+    fn write_tracker(&self) -> Option<&WriteTracker> {
+        self.commits.cache().map(RowCache::write_tracker)
     }
 }
 

@@ -42,6 +42,8 @@ mod watermark;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::faults::Faults;
+use cache::row_cache::RowCache;
 use directory::{DataDirectory, DirectoryError};
 use engine::{Engine, EngineError};
 use identity::{Identity, IdentityError};
@@ -57,16 +59,27 @@ pub struct OpenStore {
     pub identity: Identity,
     /// The engine's sequence number before this run's first commit.
     pub first_sequence: u64,
+    /// The same object as `engine`, if that has a cache.
+    cache: Option<Arc<RowCache>>,
+}
+
+impl OpenStore {
+    /// Puts a row cache of `bytes_max` bytes in front of the engine. Call this before the engine is
+    /// shared, because every write must pass the cache.
+    pub fn add_cache(&mut self, bytes_max: usize, faults: Faults) {
+        let cache = Arc::new(RowCache::before(Arc::clone(&self.engine), bytes_max, faults));
+        self.engine = cache.clone();
+        self.cache = Some(cache);
+    }
 }
 
 /// Why a data directory cannot be opened.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum OpenError {
-    /// The directory cannot be created or locked.
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    /// The rows cannot be read.
     #[error("the store cannot be opened: {0}")]
     Engine(#[from] EngineError),
     /// The store's identity cannot be determined.
@@ -102,7 +115,7 @@ pub fn open(
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);
     let first_sequence = engine.sequence();
     let identity = Identity::boot(engine.as_ref(), Box::new(directory), fresh)?;
-    Ok(OpenStore { engine, identity, first_sequence })
+    Ok(OpenStore { engine, identity, first_sequence, cache: None })
 }
 
 /// Opens the store on a simulated disk, for tests of whole nodes.
@@ -114,7 +127,7 @@ pub fn open_in_memory(
     let engine: Arc<dyn Engine> = Arc::new(disk.open());
     let first_sequence = engine.sequence();
     let identity = Identity::boot(engine.as_ref(), Box::new(disk.clone()), fresh)?;
-    Ok(OpenStore { engine, identity, first_sequence })
+    Ok(OpenStore { engine, identity, first_sequence, cache: None })
 }
 
 #[cfg(test)]
@@ -123,7 +136,6 @@ mod tests {
     use super::engine::Family;
     use super::identity::{Origin, RenewalReason};
     use super::*;
-    use crate::faults::Faults;
 
     struct Put(u32);
 

@@ -103,12 +103,6 @@ pub struct BatchesWaiting {
     pub late: usize,
 }
 
-impl Shared {
-    fn kept(&self) -> MutexGuard<'_, BatchIndex> {
-        self.kept.lock()
-    }
-}
-
 impl BatchIndex {
     /// Adds a batch to the index. It counts as being committed until the returned guard is dropped.
     fn insert(&mut self, id: BatchId, bytes: usize, turn: u64) -> Arc<()> {
@@ -155,7 +149,7 @@ impl Mutation for StoreBatch {
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
         let Self { id, batch, turn, state } = self;
-        let mut kept = state.kept();
+        let mut kept = state.kept.lock();
         if kept.withdrawn.contains(&id) || !view.is_open() {
             return None;
         }
@@ -187,7 +181,7 @@ impl Mutation for DeleteBatch {
 
     fn run(self, view: &mut View<'_>) -> bool {
         let Self { id, is_withdrawn, state } = self;
-        let mut kept = state.kept();
+        let mut kept = state.kept.lock();
         if is_withdrawn {
             if kept.waiting.get(&id).is_some_and(|waiting| waiting.is_begun) {
                 return false;
@@ -236,7 +230,7 @@ impl BatchLog {
         let is_full = |kept: MutexGuard<'_, BatchIndex>| {
             kept.bytes + batch.len() > BYTES_MAX && !kept.waiting.contains_key(&id)
         };
-        if is_full(self.state.kept()) {
+        if is_full(self.state.kept.lock()) {
             return Err(WriteFailure::Overloaded);
         }
         let (turn, state) = (turn_of(me, &read), Arc::clone(&self.state));
@@ -270,7 +264,7 @@ impl BatchLog {
 
     /// Prevents the withdrawal of a batch. Returns `false` if it has been withdrawn already.
     pub fn begin_replay(&self, id: BatchId) -> bool {
-        let mut kept = self.state.kept();
+        let mut kept = self.state.kept.lock();
         let may_begin = !kept.withdrawn.contains(&id);
         if let Some(waiting) = kept.waiting.get_mut(&id) {
             waiting.is_begun = may_begin;
@@ -284,7 +278,7 @@ impl BatchLog {
     /// # Errors
     /// The disk cannot be read.
     pub fn read(&self, id: BatchId) -> Result<Option<(StoreId, Bytes)>, EngineError> {
-        let mut kept = self.state.kept();
+        let mut kept = self.state.kept.lock();
         // Check this before reading the disk, because a commit may end between the two steps.
         let is_coming = kept.waiting.get(&id).is_some_and(|it| it.committing.strong_count() > 0);
         let stored = self.engine.get(Family::Local, &key(id))?;
@@ -303,7 +297,7 @@ impl BatchLog {
 
     /// Starts the next round and returns the batches that are due for replay, oldest first.
     pub fn next_round(&self) -> Vec<BatchId> {
-        let mut kept = self.state.kept();
+        let mut kept = self.state.kept.lock();
         kept.round += 1;
         let round = kept.round;
         let is_due = |(_, waiting): &(&BatchId, &PendingBatch)| waiting.due <= round;
@@ -312,7 +306,7 @@ impl BatchLog {
 
     /// Reschedules a batch after an incomplete replay, with exponential backoff.
     pub fn put_off(&self, id: BatchId) {
-        let mut kept = self.state.kept();
+        let mut kept = self.state.kept.lock();
         let round = kept.round;
         if let Some(waiting) = kept.waiting.get_mut(&id) {
             waiting.due = round + waiting.pause;
@@ -322,18 +316,18 @@ impl BatchLog {
 
     /// Whether no batch is pending.
     pub fn is_empty(&self) -> bool {
-        self.state.kept().waiting.is_empty()
+        self.state.kept.lock().waiting.is_empty()
     }
 
     /// Counts the pending batches.
     pub fn waiting(&self) -> BatchesWaiting {
-        let kept = self.state.kept();
+        let kept = self.state.kept.lock();
         BatchesWaiting { all: kept.waiting.len(), late: kept.late() }
     }
 
     /// Whether a replay may write rows that were read long ago. Nothing may be purged meanwhile.
     pub(super) fn has_late(&self) -> bool {
-        let kept = self.state.kept();
+        let kept = self.state.kept.lock();
         kept.is_unread || kept.late() > 0
     }
 }

@@ -47,7 +47,7 @@ impl Replica {
 
     /// Returns the number of rows per commit, given the `cost` of one row.
     pub(super) fn piece_rows(&self, cost: Duration) -> usize {
-        let sync = || self.engine.sync_times()?.counted().quantile(0.5);
+        let sync = || self.engine.maintenance().sync_times()?.counted().quantile(0.5);
         self.piece_rows.unwrap_or_else(|| rows_in(sync().unwrap_or(PIECE_MAX), cost))
     }
 

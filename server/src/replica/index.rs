@@ -242,7 +242,7 @@ impl Replica {
             is_built: unbuilt.is_none(),
             progress: unbuilt.map_or(1.0, share),
             entries: index.counts.entries(),
-            bytes: self.engine.bytes_of(Family::Derived, &entry::range(id)),
+            bytes: self.engine.maintenance().bytes_of(Family::Derived, &entry::range(id)),
             removed: index.counts.removed(),
         }
     }

@@ -18,7 +18,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
 use bytes::{Buf, BufMut};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::StoreId;
 use schema::{KeyRange, LogId, Order, Snapshot, TableId};
 
@@ -226,17 +226,17 @@ impl LocalLogs {
 
     /// The number of the last synced entry in any log. It never decreases, even across restarts.
     pub fn last(&self) -> u64 {
-        self.heads().last
+        self.committed.lock().last
     }
 
     /// The head of a log. [`LogHead::trimmed`] is raised before entries are deleted.
     pub fn head(&self, id: LocalLogId) -> LogHead {
-        self.heads().logs.get(&id).copied().flatten().unwrap_or_default()
+        self.committed.lock().logs.get(&id).copied().flatten().unwrap_or_default()
     }
 
     /// The heads of all logs, including those that have ended.
     pub fn all(&self) -> Vec<(LocalLogId, LogHead)> {
-        self.heads().logs.iter().filter_map(|(id, head)| Some((*id, (*head)?))).collect()
+        self.committed.lock().logs.iter().filter_map(|(id, head)| Some((*id, (*head)?))).collect()
     }
 
     pub(super) fn append(
@@ -261,7 +261,7 @@ impl LocalLogs {
         id: LocalLogId,
         (number, end): (u64, u64),
     ) {
-        let mut committed = self.heads();
+        let mut committed = self.committed.lock();
         let Some(Some(head)) = committed.logs.get_mut(&id) else { return };
         (head.trimmed, head.start) = (head.trimmed.max(number), head.start.max(end));
         if let Some(new) = pending.logs.entry(id).or_insert(Some(*head)) {
@@ -283,7 +283,8 @@ impl LocalLogs {
         if pending.logs.is_empty() {
             return;
         }
-        let (Heads { last, logs }, mut committed) = (std::mem::take(pending), self.heads());
+        let (Heads { last, logs }, mut committed) =
+            (std::mem::take(pending), self.committed.lock());
         committed.last = committed.last.max(last);
         for (id, head) in logs {
             match head {
@@ -291,10 +292,6 @@ impl LocalLogs {
                 None => committed.logs.remove(&id),
             };
         }
-    }
-
-    fn heads(&self) -> MutexGuard<'_, Heads> {
-        self.committed.lock()
     }
 }
 

@@ -54,6 +54,7 @@ pub use view::View;
 
 use super::OpenStore;
 use super::backlog::Backlog;
+use super::cache::row_cache::RowCache;
 use super::change_log::LocalLogs;
 use super::engine::{Batch, Durability, Engine, EngineError};
 use super::identity::{Identity, RenewalReason, StoreIdentity};
@@ -175,6 +176,7 @@ struct Group {
 
 /// The state that all lanes of a store share with its handles.
 struct Shared {
+    cache: Option<Arc<RowCache>>,
     counters: CommitCounters,
     marks: Arc<Marks>,
     indexes: Indexes,
@@ -210,15 +212,28 @@ pub struct Committer {
 impl Committer {
     /// Creates a committer for a store that was just opened.
     pub fn new(opened: OpenStore, faults: Faults) -> Result<Self, EngineError> {
-        let OpenStore { engine, identity, .. } = opened;
+        let OpenStore { engine, identity, cache, .. } = opened;
         let peers = PeerEpochs::load(engine.as_ref())?;
-        let (counters, marks, recent, backlog, effects, failure) = Default::default();
-        let indexes = Indexes::load(engine.as_ref())?;
-        let logs = Arc::new(LocalLogs::load(engine.as_ref())?);
-        let identity = SharedIdentity(Arc::new(Mutex::new(identity)));
-        let shared = Arc::new(Shared { counters, marks, indexes, recent, logs, backlog });
-        let large_bytes = LARGE_BYTES;
-        Ok(Self { engine, shared, identity, lane: 0, peers, effects, faults, large_bytes, failure })
+        let shared = Arc::new(Shared {
+            cache,
+            counters: CommitCounters::default(),
+            marks: Arc::default(),
+            indexes: Indexes::load(engine.as_ref())?,
+            recent: RecentChanges::default(),
+            logs: Arc::new(LocalLogs::load(engine.as_ref())?),
+            backlog: Backlog::default(),
+        });
+        Ok(Self {
+            engine,
+            shared,
+            identity: SharedIdentity(Arc::new(Mutex::new(identity))),
+            lane: 0,
+            peers,
+            effects: Effects::default(),
+            faults,
+            large_bytes: LARGE_BYTES,
+            failure: None,
+        })
     }
 
     /// Creates the committer of a lane of the same store.
@@ -368,7 +383,7 @@ impl Committer {
     }
 
     fn make_durable(&mut self, batch: &mut Batch) -> Result<(), EngineError> {
-        let Shared { counters, marks, indexes, recent, logs, backlog } = &*self.shared;
+        let Shared { counters, marks, indexes, recent, logs, backlog, .. } = &*self.shared;
         let mut durability = Durability::Synced;
         if self.faults.on(Fault::AcknowledgeBeforeSync) {
             // This sync covers earlier groups, which were acknowledged long ago.

@@ -28,7 +28,7 @@ pub trait Directory: Send + 'static {
 /// Why a data directory cannot be locked.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum DirectoryError {
     /// Another process holds the lock.
     #[error("{} is in use by {}", path.display(), holder(*pid))]
@@ -37,7 +37,6 @@ pub enum DirectoryError {
         /// The id of that process, if it has written it to the lock file yet.
         pid: Option<u32>,
     },
-    /// A file operation failed.
     #[error("cannot open the data directory {}: {reason}", path.display())]
     Io { path: PathBuf, kind: io::ErrorKind, reason: String },
 }

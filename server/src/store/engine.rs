@@ -14,24 +14,19 @@
 //! All calls block, but none waits for another reader.
 
 mod batch;
+mod maintenance;
 mod sorted_file;
 
 use std::io;
 use std::ops::ControlFlow;
-use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use schema::{KeyRange, Order, TableEpoch};
-use tokio::sync::watch;
+use schema::{KeyRange, Order};
 
 pub use batch::{Batch, StoreOp};
+pub use maintenance::Maintenance;
 pub use sorted_file::{SortedFile, SortedRows};
-
-use super::cache::range_index::RangeIndex;
-use super::cache::write_tracker::WriteTracker;
-use crate::durations::Durations;
-use crate::memory::MemoryUse;
 
 /// A column family: a separate, ordered key space in the store.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -39,8 +34,7 @@ pub enum Family {
     /// The rows of all tables, in the order of [`schema::RowKey`].
     Rows,
     /// What can be derived again if it is lost: purge confirmations, and the entries of
-    /// [secondary indexes](super::index). The dirty marks that gave the family its name are kept in
-    /// memory, see [`super::marks`].
+    /// [secondary indexes](super::index).
     Derived,
     /// Hints: the rows that unresponsive replicas have missed.
     Hints,
@@ -114,18 +108,16 @@ pub enum Recovery {
 /// Why a store operation failed.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum EngineError {
     /// The disk is (nearly) full; nothing was written.
     #[error("the disk is full: {free_bytes} bytes are free, {kept_bytes} are reserved")]
     NoSpace { free_bytes: u64, kept_bytes: u64 },
-    /// Data on disk is corrupt.
     #[error("the store is damaged: {reason}")]
     Corrupt {
         /// The engine's message. Never contains row data.
         reason: String,
     },
-    /// A file operation failed.
     #[error("the disk failed: {reason}")]
     Io { kind: io::ErrorKind, reason: String },
     /// A file of a backup could not be fetched from its object store.
@@ -259,26 +251,9 @@ pub trait Engine: Send + Sync + 'static {
     /// Whether reads of [`Tier::Disk`] have recently waited longer than a switch of threads takes.
     fn is_disk_slow(&self) -> bool;
 
-    /// Whether flushes or compactions are so far behind that much more data would stall all writes.
-    fn is_congested(&self) -> bool {
-        false
-    }
-
-    /// Returns the state of the engine's caches.
-    fn memory(&self) -> Vec<MemoryUse> {
-        Vec::new()
-    }
-
     /// Like [`Engine::get`], but bypasses the row cache. Used to compare and repair replicas.
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.get(family, key)
-    }
-
-    /// Returns the cached state of `key` if a merge should be folded into it right away.
-    /// `Some(None)` means that the key is known to be absent. Only for the key's commit lane, between
-    /// its commits.
-    fn known(&self, _family: Family, _key: &[u8]) -> Option<Option<Bytes>> {
-        None
     }
 
     /// Passes the rows of `range` to `visit` until it breaks. The scan reads a snapshot taken at
@@ -309,16 +284,6 @@ pub trait Engine: Send + Sync + 'static {
     /// snapshot, which may hold a lock.
     fn snapshot(&self, tier: Tier) -> Result<Box<dyn RowSnapshot + '_>, EngineError>;
 
-    /// The index of range tombstones, if the engine maintains one.
-    fn range_index(&self) -> Option<&RangeIndex> {
-        None
-    }
-
-    /// The tracker of writes to CQL partitions, if the engine maintains one.
-    fn write_tracker(&self) -> Option<&WriteTracker> {
-        None
-    }
-
     /// Like [`Engine::scan`], but does not fill the cache, so that bulk reads do not evict the data
     /// that clients use.
     fn scan_once(
@@ -329,16 +294,6 @@ pub trait Engine: Send + Sync + 'static {
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         self.scan(family, range, order, visit)
-    }
-
-    /// Scrubs the store: reads all rows from disk, bypassing every cache, and reports corruption
-    /// like any other read. This is slow, so it calls `rest` periodically with its position. It
-    /// starts at the position `from`, which is empty for the beginning.
-    ///
-    /// # Errors
-    /// A disk error or corruption.
-    fn reread(&self, _from: &[u8], _rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
-        Ok(())
     }
 
     /// Prepares rows for [`Engine::ingest`]. There must be at least one, and all are in `range`. This
@@ -387,48 +342,6 @@ pub trait Engine: Send + Sync + 'static {
         self.commit(&batch, Durability::Unsynced)
     }
 
-    /// Frees as much of the disk space of a deleted range as can be freed quickly. Also makes the
-    /// deletion durable.
-    ///
-    /// # Errors
-    /// See [`Engine::commit`].
-    fn reclaim_range(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
-        Ok(())
-    }
-
-    /// If the disk is too full for ordinary writes, compacts overwritten and deleted rows until
-    /// there is space again. This is slow.
-    ///
-    /// # Errors
-    /// A disk error.
-    fn make_room(&self) -> Result<(), EngineError> {
-        Ok(())
-    }
-
-    /// Compacts the rows of a range, which frees the space of overwritten and deleted values and
-    /// removes their keys from scans. This is slow.
-    fn compact(&self, _range: &KeyRange) {}
-
-    /// Frees the rest of the space of a range whose keys were all or mostly deleted, including that
-    /// in the WAL. Does nothing if that gains too little. This is slow.
-    ///
-    /// # Errors
-    /// A disk error.
-    fn compact_emptied(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
-        Ok(())
-    }
-
-    /// Writes a point-in-time copy of all committed data into a new directory on the store's file
-    /// system; see [`super::rocks::CheckpointReader`]. Commits continue meanwhile.
-    ///
-    /// # Errors
-    /// [`EngineError::NoSpace`] if only the reserve is left, or a disk error. The directory may
-    /// then hold a partial copy.
-    fn copy_to(&self, _folder: &Path) -> Result<(), EngineError> {
-        let reason = "a store in memory has no files".to_owned();
-        Err(EngineError::Io { kind: io::ErrorKind::Unsupported, reason })
-    }
-
     /// Makes all earlier commits durable.
     fn sync(&self) -> Result<(), EngineError>;
 
@@ -437,46 +350,12 @@ pub trait Engine: Send + Sync + 'static {
     /// WAL or the WAL is damaged.
     fn sequence(&self) -> u64;
 
-    /// The state in which the store was found when it was opened.
-    fn recovery(&self) -> Recovery;
-
-    /// Clears the damage that was found at startup. Call this once the new store id is on disk.
-    fn settle(&self) -> Result<(), EngineError>;
-
-    /// Subscribes to the description of corruption, which the first reader that hits it publishes.
-    /// Even after corruption, a read returns correct data or an error.
-    fn watch_damage(&self) -> watch::Receiver<Option<String>> {
-        watch::channel(None).1 // This engine cannot be corrupted.
-    }
-
     /// Checks that there is disk space for ordinary writes. A reserve is kept for compaction and
     /// for writes that must not fail (deletes, leases, the register).
     ///
     /// # Errors
     /// [`EngineError::NoSpace`] if only the reserve is left.
     fn room(&self) -> Result<(), EngineError>;
-
-    /// Returns the used and the free disk space.
-    fn space(&self) -> Result<Space, EngineError>;
-
-    /// The approximate size of a range on disk, or 0 if the engine has no disk.
-    fn bytes_of(&self, _family: Family, _range: &KeyRange) -> u64 {
-        0
-    }
-
-    /// Estimates the size of a table's rows in the memtables, which [`Self::bytes_of`] leaves out.
-    /// Also returns the number of rows that were read for it.
-    fn memtable_bytes_of(&self, _table: TableEpoch) -> (u64, usize) {
-        (0, 0)
-    }
-
-    /// The engine's metrics since it was opened.
-    fn stats(&self) -> EngineStats;
-
-    /// The latencies of synced commits, or `None` if the engine has no real disk.
-    fn sync_times(&self) -> Option<&Durations> {
-        None
-    }
 
     /// Returns the first `limit` rows of `range` in `order`.
     fn rows(
@@ -496,6 +375,9 @@ pub trait Engine: Send + Sync + 'static {
         })?;
         Ok(rows)
     }
+
+    /// The statistics, compactions and checkpoints of the engine below all caches.
+    fn maintenance(&self) -> &dyn Maintenance;
 }
 
 #[cfg(test)]

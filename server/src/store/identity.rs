@@ -57,15 +57,13 @@ const FIRST_EPOCH: u64 = 1;
 /// Why the identity of a store cannot be determined.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum IdentityError {
-    /// A later release wrote the data directory.
     #[error("the data directory has format {found}; this release knows formats up to {known}")]
     NewerFormat { found: u32, known: u32 },
     /// The identity file and the rows belong to different nodes: two data directories were mixed.
     #[error("the file `identity` belongs to node {file}, but the rows to node {rows}")]
     TwoNodes { file: HostId, rows: HostId },
-    /// The disk failed.
     #[error(transparent)]
     Engine(#[from] EngineError),
 }
@@ -73,14 +71,12 @@ pub enum IdentityError {
 /// Why an epoch cannot be issued now. No dot was minted, and a retry may succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum EpochError {
-    /// No peer has reported yet which epochs of this store it has seen.
     #[error("no peer has confirmed yet that this store was not rolled back")]
     Unconfirmed,
-    /// The lease is exhausted and could not be renewed.
     #[error("the lease of write epochs is used up")]
     LeaseUsedUp,
-    /// The store is fenced.
     #[error("still recovering rows from the other replicas")]
     Fenced,
     /// The node no longer accepts rows, because it is leaving its cluster.
@@ -261,20 +257,21 @@ impl Identity {
     ) -> Result<Self, IdentityError> {
         let file = read(files.read(NAME)?.as_deref());
         let record = read(engine.get(Family::Local, NAME.as_bytes())?.as_deref());
-        let (current, next_epoch, used) = match judge(file, record, engine.recovery())? {
-            BootDecision::Keep(kept) => {
-                let used = EpochUsage::found(engine, &kept)?;
-                (stand(kept.host, kept.store, Origin::Kept), kept.lease_end, used)
-            }
-            BootDecision::Draw { reason, old } => {
-                if !matches!(reason, RenewalReason::NewDirectory | RenewalReason::Salvaged) {
-                    suspect_ranges::note(engine, vec![KeyRange::all()])?;
+        let (current, next_epoch, used) =
+            match judge(file, record, engine.maintenance().recovery())? {
+                BootDecision::Keep(kept) => {
+                    let used = EpochUsage::found(engine, &kept)?;
+                    (stand(kept.host, kept.store, Origin::Kept), kept.lease_end, used)
                 }
-                let host = old.map_or_else(|| draw_host(fresh()), |old| old.host);
-                let origin = Origin::Generated { reason, retired: old.map(|old| old.store) };
-                (stand(host, StoreId(fresh()), origin), FIRST_EPOCH, EpochUsage::NONE)
-            }
-        };
+                BootDecision::Draw { reason, old } => {
+                    if !matches!(reason, RenewalReason::NewDirectory | RenewalReason::Salvaged) {
+                        suspect_ranges::note(engine, vec![KeyRange::all()])?;
+                    }
+                    let host = old.map_or_else(|| draw_host(fresh()), |old| old.host);
+                    let origin = Origin::Generated { reason, retired: old.map(|old| old.store) };
+                    (stand(host, StoreId(fresh()), origin), FIRST_EPOCH, EpochUsage::NONE)
+                }
+            };
         let lease_end = next_epoch + LEASE_BLOCK;
         persist(engine, files.as_ref(), current, lease_end, used)?;
         Ok(Self {
@@ -490,7 +487,11 @@ fn persist(
     stop::note(&mut batch, record.store, left);
     engine.commit(&batch, Durability::Synced)?;
     files.replace(NAME, &bytes)?;
-    if engine.recovery() == Recovery::Whole { Ok(()) } else { engine.settle() }
+    if engine.maintenance().recovery() == Recovery::Whole {
+        Ok(())
+    } else {
+        engine.maintenance().settle()
+    }
 }
 
 /// The decision based on the two copies of the record and the state of the WAL.

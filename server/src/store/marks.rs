@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::bucket::{Slice, slices_of};
 use ring::Token;
 use schema::{RowKey, TableEpoch};
@@ -54,7 +54,7 @@ impl Marks {
         let written = batch.keys(Family::Rows).filter_map(|key| RowKey::slice_of(key));
         let mut changed = written.chain(emptied);
         let Some(first) = changed.next() else { return };
-        let mut tables = self.tables();
+        let mut tables = self.tables.lock();
         for (table_epoch, slice) in std::iter::once(first).chain(changed) {
             let (block, at) = place_of(slice);
             let table = tables.entry(table_epoch).or_default();
@@ -67,7 +67,7 @@ impl Marks {
     /// mark is 0 if the slice has not been written since startup.
     pub fn of(&self, table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> Vec<u64> {
         let mut marks = vec![0; slices_of(tokens).len()];
-        for (at, part) in mark_ranges(&self.tables(), table_epoch, tokens) {
+        for (at, part) in mark_ranges(&self.tables.lock(), table_epoch, tokens) {
             marks[at..at + part.len()].copy_from_slice(part);
         }
         marks
@@ -77,18 +77,14 @@ impl Marks {
     /// them is written. Their maximum would not: two commit lanes can raise marks to the same number,
     /// one after the other.
     pub fn total(&self, table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> u64 {
-        let tables = self.tables();
+        let tables = self.tables.lock();
         let marks = mark_ranges(&tables, table_epoch, tokens).flat_map(|(_, part)| part);
         marks.copied().fold(0, u64::wrapping_add)
     }
 
     /// Drops the marks of tables for which `is_kept` returns false.
     pub fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
-        self.tables().retain(|table_epoch, _| is_kept(*table_epoch));
-    }
-
-    fn tables(&self) -> MutexGuard<'_, Tables> {
-        self.tables.lock()
+        self.tables.lock().retain(|table_epoch, _| is_kept(*table_epoch));
     }
 }
 

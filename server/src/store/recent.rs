@@ -4,7 +4,7 @@
 //! Invariant: a change is published after its fsync and before its acknowledgement. If the consumer
 //! falls too far behind, the changes are dropped, and it learns that.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::journal::Changes;
 use tokio::sync::Notify;
 
@@ -34,7 +34,7 @@ impl RecentChanges {
         if changes.is_empty() {
             return;
         }
-        let mut inbox = self.inbox();
+        let mut inbox = self.inbox.lock();
         inbox.open.append(changes);
         if inbox.open.bytes() >= SEGMENT_BYTES {
             if inbox.full.len() == SEGMENTS_MAX {
@@ -48,7 +48,7 @@ impl RecentChanges {
 
     /// Removes all changes, as segments. The flag is set if earlier changes were dropped.
     pub fn take(&self) -> (Vec<Changes>, bool) {
-        let Inbox { mut full, open, has_dropped } = std::mem::take(&mut *self.inbox());
+        let Inbox { mut full, open, has_dropped } = std::mem::take(&mut *self.inbox.lock());
         full.extend((!open.is_empty()).then_some(open));
         full.iter_mut().for_each(Changes::shrink);
         (full, has_dropped)
@@ -57,10 +57,6 @@ impl RecentChanges {
     /// Waits until a segment is full.
     pub async fn filled(&self) {
         self.filled.notified().await;
-    }
-
-    fn inbox(&self) -> MutexGuard<'_, Inbox> {
-        self.inbox.lock()
     }
 }
 

@@ -46,8 +46,8 @@ use schema::{KeyRange, Order, TableEpoch};
 use tokio::sync::watch;
 
 use super::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, SortedFile, SortedRows, Space, Tier, Visitor,
+    Batch, Durability, Engine, EngineError, EngineStats, Family, Maintenance, ReadCounters,
+    Recovery, RowSnapshot, SortedFile, SortedRows, Space, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use super::salvage;
@@ -131,7 +131,7 @@ impl RocksEngine {
     ///
     /// # Errors
     /// [`EngineError::Corrupt`] if files are unreadable or missing. A damaged WAL is not an error,
-    /// and is reported by [`Engine::recovery`].
+    /// and is reported by [`Maintenance::recovery`].
     pub fn open(path: &Path, options: RocksOptions) -> Result<Self, EngineError> {
         super::directory::create_private(path)
             .map_err(|error| EngineError::io(&error, &format!("create {}", path.display())))?;
@@ -260,19 +260,6 @@ impl Engine for RocksEngine {
         self.read_time.is_slow()
     }
 
-    fn is_congested(&self) -> bool {
-        // RocksDB stops all writes if a memtable fills up while the one before it is being flushed.
-        let is_flushing = self.property_of_rows(properties::NUM_IMMUTABLE_MEM_TABLE) > 0;
-        let active = self.property_of_rows(properties::CUR_SIZE_ACTIVE_MEM_TABLE);
-        (is_flushing && active > open::rows_in_memory(&self.options) / 4)
-            || self.property_of_rows(&properties::num_files_at_level(0)) >= CONGESTED_TABLES
-    }
-
-    fn memory(&self) -> Vec<MemoryUse> {
-        let used = self.property_of_rows(properties::BLOCK_CACHE_USAGE);
-        vec![MemoryUse::of_cache("block_cache", used, self.options.cache_bytes)]
-    }
-
     fn scan_in(
         &self,
         tier: Tier,
@@ -298,10 +285,6 @@ impl Engine for RocksEngine {
         RocksSnapshot::take(self, Tier::Disk).scan_once(family, range, order, visit)
     }
 
-    fn reread(&self, from: &[u8], rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
-        self.read_tables(from, rest)
-    }
-
     fn write_sorted(
         &self,
         family: Family,
@@ -319,27 +302,6 @@ impl Engine for RocksEngine {
         self.write(batch, durability)
     }
 
-    fn reclaim_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        self.sync()?;
-        self.drop_tables(family, range)
-    }
-
-    fn make_room(&self) -> Result<(), EngineError> {
-        self.reclaim()
-    }
-
-    fn compact(&self, range: &KeyRange) {
-        self.compact_range(Family::Rows, range);
-    }
-
-    fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        self.flush_and_compact(family, range)
-    }
-
-    fn copy_to(&self, folder: &Path) -> Result<(), EngineError> {
-        self.link_into(folder)
-    }
-
     fn sync(&self) -> Result<(), EngineError> {
         self.sync_log()
     }
@@ -348,23 +310,36 @@ impl Engine for RocksEngine {
         self.visibility.snapshot().sequence()
     }
 
-    fn recovery(&self) -> Recovery {
-        *self.recovery.lock()
-    }
-
-    fn watch_damage(&self) -> watch::Receiver<Option<String>> {
-        self.damage.subscribe()
-    }
-
-    fn settle(&self) -> Result<(), EngineError> {
-        self.log().watermark.settle(self.sequence())?;
-        *self.recovery.lock() = Recovery::Whole;
-        Ok(())
-    }
-
     fn room(&self) -> Result<(), EngineError> {
         let kept_bytes = self.options.reserve_bytes;
         self.room.check(&self.path, 0, kept_bytes, || self.compaction_bytes())
+    }
+
+    fn maintenance(&self) -> &dyn Maintenance {
+        self
+    }
+}
+
+impl Maintenance for RocksEngine {
+    fn stats(&self) -> EngineStats {
+        let mut stats = self.log().stats;
+        self.reads.add_to(&mut stats);
+        self.merges.add_to(&mut stats);
+        stats.salvages = self.salvages;
+        let pending = properties::ESTIMATE_PENDING_COMPACTION_BYTES;
+        let pending = |family| self.db.property_int_value_cf(self.family(family), pending);
+        stats.compaction_bytes =
+            Family::ALL.into_iter().filter_map(|family| pending(family).ok().flatten()).sum();
+        stats
+    }
+
+    fn sync_times(&self) -> Option<&Durations> {
+        Some(&self.sync_times)
+    }
+
+    fn memory(&self) -> Vec<MemoryUse> {
+        let used = self.property_of_rows(properties::BLOCK_CACHE_USAGE);
+        vec![MemoryUse::of_cache("block_cache", used, self.options.cache_bytes)]
     }
 
     fn space(&self) -> Result<Space, EngineError> {
@@ -396,20 +371,51 @@ impl Engine for RocksEngine {
         memtable_size::estimate(&self.db, self.family(Family::Rows), table)
     }
 
-    fn sync_times(&self) -> Option<&Durations> {
-        Some(&self.sync_times)
+    fn is_congested(&self) -> bool {
+        // RocksDB stops all writes if a memtable fills up while the one before it is being flushed.
+        let is_flushing = self.property_of_rows(properties::NUM_IMMUTABLE_MEM_TABLE) > 0;
+        let active = self.property_of_rows(properties::CUR_SIZE_ACTIVE_MEM_TABLE);
+        (is_flushing && active > open::rows_in_memory(&self.options) / 4)
+            || self.property_of_rows(&properties::num_files_at_level(0)) >= CONGESTED_TABLES
     }
 
-    fn stats(&self) -> EngineStats {
-        let mut stats = self.log().stats;
-        self.reads.add_to(&mut stats);
-        self.merges.add_to(&mut stats);
-        stats.salvages = self.salvages;
-        let pending = properties::ESTIMATE_PENDING_COMPACTION_BYTES;
-        let pending = |family| self.db.property_int_value_cf(self.family(family), pending);
-        stats.compaction_bytes =
-            Family::ALL.into_iter().filter_map(|family| pending(family).ok().flatten()).sum();
-        stats
+    fn reclaim_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+        self.sync()?;
+        self.drop_tables(family, range)
+    }
+
+    fn make_room(&self) -> Result<(), EngineError> {
+        self.reclaim()
+    }
+
+    fn compact(&self, range: &KeyRange) {
+        self.compact_range(Family::Rows, range);
+    }
+
+    fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
+        self.flush_and_compact(family, range)
+    }
+
+    fn copy_to(&self, folder: &Path) -> Result<(), EngineError> {
+        self.link_into(folder)
+    }
+
+    fn recovery(&self) -> Recovery {
+        *self.recovery.lock()
+    }
+
+    fn settle(&self) -> Result<(), EngineError> {
+        self.log().watermark.settle(self.sequence())?;
+        *self.recovery.lock() = Recovery::Whole;
+        Ok(())
+    }
+
+    fn reread(&self, from: &[u8], rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
+        self.read_tables(from, rest)
+    }
+
+    fn watch_damage(&self) -> watch::Receiver<Option<String>> {
+        self.damage.subscribe()
     }
 }
 

@@ -25,8 +25,8 @@ use schema::{KeyRange, Order};
 
 use super::directory::Directory;
 use super::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, ReadCounters, Recovery,
-    RowSnapshot, Seek, Space, StoreOp, Tier, Visitor,
+    Batch, Durability, Engine, EngineError, EngineStats, Family, Maintenance, ReadCounters,
+    Recovery, RowSnapshot, Seek, Space, StoreOp, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use record::{decode, encode};
@@ -122,7 +122,7 @@ impl MemoryDisk {
 
     /// The number of WAL bytes that a crash could lose.
     pub fn unsynced_bytes(&self) -> usize {
-        self.read_state().log.unsynced.len()
+        self.0.read().log.unsynced.len()
     }
 
     /// Sets how much free space the disk has.
@@ -160,7 +160,7 @@ impl MemoryDisk {
     /// Returns an independent copy of the disk, for tests of restored backups.
     #[must_use]
     pub fn copy(&self) -> Self {
-        let state = self.read_state();
+        let state = self.0.read();
         Self(Arc::new(RwLock::new(State {
             visible: state.visible.clone(),
             synced: state.visible.clone(),
@@ -176,7 +176,7 @@ impl MemoryDisk {
 
     /// Returns the visible content of a family, for comparing disks.
     pub fn content(&self, family: Family) -> BTreeMap<Bytes, Bytes> {
-        self.read_state().visible[family.index()].clone()
+        self.0.read().visible[family.index()].clone()
     }
 
     /// Deletes a value without the open engine noticing. Changes to it that are still in the
@@ -197,7 +197,7 @@ impl MemoryDisk {
     /// Truncates the WAL to where it ended when `earlier` was copied, although more had been
     /// synced. The next open reports [`Recovery::Damaged`].
     pub fn lose_since(&self, earlier: &Self) {
-        let before = earlier.read_state().visible.clone();
+        let before = earlier.0.read().visible.clone();
         let mut state = self.write();
         state.opening += 1;
         state.log.unsynced.clear();
@@ -218,10 +218,6 @@ impl MemoryDisk {
         self.write().files.remove(name);
     }
 
-    fn read_state(&self) -> RwLockReadGuard<'_, State> {
-        self.0.read()
-    }
-
     fn write(&self) -> RwLockWriteGuard<'_, State> {
         self.0.write()
     }
@@ -229,7 +225,7 @@ impl MemoryDisk {
 
 impl Directory for MemoryDisk {
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>, EngineError> {
-        Ok(self.read_state().files.get(name).map(|content| content.to_vec()))
+        Ok(self.0.read().files.get(name).map(|content| content.to_vec()))
     }
 
     fn replace(&self, name: &str, content: &[u8]) -> Result<(), EngineError> {
@@ -253,7 +249,7 @@ pub struct MemoryEngine {
 
 impl MemoryEngine {
     fn for_read(&self) -> Result<RwLockReadGuard<'_, State>, EngineError> {
-        let state = self.disk.read_state();
+        let state = self.disk.0.read();
         if state.opening != self.opening {
             return Err(EngineError::Closed);
         }
@@ -284,7 +280,7 @@ impl Engine for MemoryEngine {
     }
 
     fn is_disk_slow(&self) -> bool {
-        self.disk.read_state().faults.is_slow
+        self.disk.0.read().faults.is_slow
     }
 
     fn scan_in(
@@ -326,20 +322,25 @@ impl Engine for MemoryEngine {
     }
 
     fn sequence(&self) -> u64 {
-        self.disk.read_state().log.sequence
-    }
-
-    fn recovery(&self) -> Recovery {
-        if self.disk.read_state().is_damaged { Recovery::Damaged } else { Recovery::Whole }
-    }
-
-    fn settle(&self) -> Result<(), EngineError> {
-        self.for_write()?.is_damaged = false;
-        Ok(())
+        self.disk.0.read().log.sequence
     }
 
     fn room(&self) -> Result<(), EngineError> {
         if self.for_write()?.faults.room == Room::Ample { Ok(()) } else { Err(no_space()) }
+    }
+
+    fn maintenance(&self) -> &dyn Maintenance {
+        self
+    }
+}
+
+impl Maintenance for MemoryEngine {
+    fn stats(&self) -> EngineStats {
+        let state = self.disk.0.read();
+        let mut stats = state.stats;
+        state.reads.add_to(&mut stats);
+        state.merges.add_to(&mut stats);
+        stats
     }
 
     fn space(&self) -> Result<Space, EngineError> {
@@ -350,12 +351,13 @@ impl Engine for MemoryEngine {
         Ok(Space { used_bytes, free_bytes, disk_bytes: u64::MAX })
     }
 
-    fn stats(&self) -> EngineStats {
-        let state = self.disk.read_state();
-        let mut stats = state.stats;
-        state.reads.add_to(&mut stats);
-        state.merges.add_to(&mut stats);
-        stats
+    fn recovery(&self) -> Recovery {
+        if self.disk.0.read().is_damaged { Recovery::Damaged } else { Recovery::Whole }
+    }
+
+    fn settle(&self) -> Result<(), EngineError> {
+        self.for_write()?.is_damaged = false;
+        Ok(())
     }
 }
 
@@ -632,7 +634,7 @@ mod tests {
         assert_eq!(engine.get(Family::Rows, b"k"), Err(EngineError::Closed));
         let engine = disk.open();
         assert_eq!(engine.get(Family::Rows, b"k"), Ok(Some(Bytes::from_static(b"1"))));
-        assert_eq!(engine.recovery(), Recovery::Damaged);
+        assert_eq!(engine.maintenance().recovery(), Recovery::Damaged);
     }
 
     #[test]

@@ -210,7 +210,7 @@ pub(super) fn a_range_deletion_removes_exactly_its_range(mut lab: impl Lab) {
         lab.engine().remove_range(Family::Rows, &range).unwrap();
         if round % 3 == 0 {
             lab.flush();
-            lab.engine().reclaim_range(Family::Rows, &range).unwrap();
+            lab.engine().maintenance().reclaim_range(Family::Rows, &range).unwrap();
         }
         model.retain(|key, _| !range.contains(key));
         let left: Vec<_> = model.iter().map(own).collect();
@@ -326,7 +326,7 @@ pub(super) fn end_of_the_process_loses_nothing(mut lab: impl Lab) {
     lab.reopen();
     assert_eq!(lab.get("synced").as_deref(), Some(&b"1"[..]));
     assert_eq!(lab.rows(Family::Derived).len(), 1);
-    assert_eq!(lab.engine().recovery(), Recovery::Whole);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole);
 }
 
 pub(super) fn power_cut_loses_only_what_was_not_synced(mut lab: impl Lab) {
@@ -335,7 +335,7 @@ pub(super) fn power_cut_loses_only_what_was_not_synced(mut lab: impl Lab) {
     lab.crash(0);
     assert_eq!(lab.get("synced").as_deref(), Some(&b"1"[..]));
     assert_eq!(lab.get("unsynced"), None);
-    assert_eq!(lab.engine().recovery(), Recovery::Whole);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole);
     lab.put("later", "3");
     lab.crash(0);
     assert_eq!(lab.rows(Family::Rows).len(), 2);
@@ -385,7 +385,11 @@ pub(super) fn torn_batch_is_all_or_nothing(mut lab: impl Lab) {
         assert_eq!(found, (rows, whole), "cut at {cut} of {lengths:?}");
         let last = (whole > 0).then(|| whole.to_string());
         assert_eq!(lab.get("x"), last.map(Bytes::from));
-        assert_eq!(lab.engine().recovery(), Recovery::Whole, "cut at {cut} of {lengths:?}");
+        assert_eq!(
+            lab.engine().maintenance().recovery(),
+            Recovery::Whole,
+            "cut at {cut} of {lengths:?}"
+        );
     }
 }
 
@@ -430,15 +434,15 @@ pub(super) fn damage_to_the_synced_log_is_reported_until_it_is_settled(mut lab: 
         lab.put(&format!("{number:02}"), "value");
     }
     lab.spoil_the_synced_log();
-    assert_eq!(lab.engine().recovery(), Recovery::Damaged);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
     lab.put("after", "the damage");
     lab.reopen();
-    assert_eq!(lab.engine().recovery(), Recovery::Damaged, "it has not been settled");
-    lab.engine().settle().unwrap();
-    assert_eq!(lab.engine().recovery(), Recovery::Whole);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged, "it has not been settled");
+    lab.engine().maintenance().settle().unwrap();
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole);
     lab.put("again", "settled");
     lab.reopen();
-    assert_eq!(lab.engine().recovery(), Recovery::Whole);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole);
     assert_eq!(lab.get("after").as_deref(), Some(&b"the damage"[..]));
 }
 
@@ -462,11 +466,11 @@ pub(super) fn sequence_grows_with_every_batch_and_survives(mut lab: impl Lab) {
 pub(super) fn stats_count_syncs_and_bytes(mut lab: impl Lab) {
     lab.put("k", "1234");
     lab.commit(&puts(&[(Family::Rows, "l", "12")]), Durability::Unsynced);
-    let stats = lab.engine().stats();
+    let stats = lab.engine().maintenance().stats();
     assert_eq!((stats.commits, stats.log_syncs, stats.log_bytes), (2, 1, 8));
     lab.engine().sync().unwrap();
-    assert_eq!(lab.engine().stats().log_syncs, 2);
-    assert!(lab.engine().space().unwrap().free_bytes > 0);
+    assert_eq!(lab.engine().maintenance().stats().log_syncs, 2);
+    assert!(lab.engine().maintenance().space().unwrap().free_bytes > 0);
 }
 
 /// A row with a value in one column.
@@ -614,7 +618,7 @@ pub(super) fn unreadable_operand_poisons_its_own_row_only_and_is_counted(mut lab
     let (old, new) = (cell(1, 1, "old"), cell(1, 2, "new"));
     lab.merge("a", &old);
     lab.merge("b", &old);
-    assert_eq!(lab.engine().stats().unreadable_operands, 0);
+    assert_eq!(lab.engine().maintenance().stats().unreadable_operands, 0);
     lab.merge("b", &Bytes::from_static(b"?"));
     lab.merge("b", &new);
     lab.merge("c", &old);
@@ -624,23 +628,23 @@ pub(super) fn unreadable_operand_poisons_its_own_row_only_and_is_counted(mut lab
         assert_eq!(salvage(&poisoned).row, Row::decode(&new).ok());
         assert_eq!(lab.rows(Family::Rows).len(), 3, "scans continue past it");
         assert_eq!((lab.get("a"), lab.get("c")), (Some(old.clone()), Some(old.clone())));
-        assert!(lab.engine().stats().unreadable_operands > 0);
+        assert!(lab.engine().maintenance().stats().unreadable_operands > 0);
         lab.flush();
     }
 }
 
 pub(super) fn blind_writes_read_nothing(mut lab: impl Lab) {
-    let before = lab.engine().stats();
+    let before = lab.engine().maintenance().stats();
     for number in 0..1_000 {
         lab.merge(&(number % 10).to_string(), &cell(1, number, "x"));
     }
-    let written = lab.engine().stats();
+    let written = lab.engine().maintenance().stats();
     assert_eq!((written.reads, written.rows_read), (before.reads, before.rows_read));
     lab.get("0");
     lab.get("not there");
     let range = KeyRange::from("3");
     lab.engine().rows(Family::Rows, &range, Order::Forward, 4).unwrap();
     lab.engine().get(Family::Local, b"0").unwrap();
-    let read = lab.engine().stats();
+    let read = lab.engine().maintenance().stats();
     assert_eq!((read.reads - before.reads, read.rows_read - before.rows_read), (2, 4));
 }

@@ -85,14 +85,14 @@ fn apply(store: &mut Store, rows: Vec<IncomingRow>) -> Result<(), Refused<WriteF
 fn a_thousand_blind_writes_read_nothing() {
     let mut store = Store::new(1);
     let rows = [partition(1).row(b"a"), partition(1).row(b"b")];
-    let before = store.engine.stats();
+    let before = store.engine.maintenance().stats();
     for timestamp in 0..1_000 {
         let changes = rows.iter().map(|row| cell(row, timestamp, "x")).collect();
         assert_eq!(store.stamp_all(changes, SafeRule), Ok(Vec::new()));
         let (key, operand) = (rows[0].as_bytes().clone(), row(timestamp, None).encode().into());
         apply(&mut store, vec![IncomingRow::Cells { key, operand, garbage: None }]).unwrap();
     }
-    let after = store.engine.stats();
+    let after = store.engine.maintenance().stats();
     assert_eq!((after.reads, after.rows_read), (before.reads, before.rows_read));
     assert_eq!(stored(&store, &rows[0]), Some(row(999, None).encode().into()));
     assert_eq!(stored(&store, &rows[1]), Some(row(999, Some("x")).encode().into()));
@@ -146,9 +146,9 @@ fn a_batch_over_both_kinds_of_table_is_one_atomic_commit() {
         assert_eq!(there, [cut == length; 5], "cut at {cut} of {length}");
     }
     let mut store = Store::new(1);
-    let before = store.engine.stats().log_syncs;
+    let before = store.engine.maintenance().stats().log_syncs;
     store.stamp_all(batch(), SafeRule).unwrap();
-    assert_eq!(store.engine.stats().log_syncs, before + 1);
+    assert_eq!(store.engine.maintenance().stats().log_syncs, before + 1);
 }
 
 #[test]
@@ -235,9 +235,9 @@ fn a_fetch_takes_one_read_without_a_clustering_key_and_two_with_one() {
     store.stamp_all(vec![change, cell(&within, 1, "y")], SafeRule).unwrap();
     let replica = reader(&store.disk);
     for (row, expected) in [(&alone, 1), (&within, 2)] {
-        let before = replica.engine().stats().reads;
+        let before = replica.store_stats().reads;
         assert!(replica.reader().fetch(Lww, row).unwrap().is_some());
-        assert_eq!(replica.engine().stats().reads - before, expected);
+        assert_eq!(replica.store_stats().reads - before, expected);
     }
 }
 

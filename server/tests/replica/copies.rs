@@ -40,7 +40,7 @@ fn damaged(row: &Siblings) -> Bytes {
 #[test]
 fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
     let mut store = Store::new(1);
-    let before = store.engine.stats().log_syncs;
+    let before = store.engine.maintenance().stats().log_syncs;
     let (jobs, answers): (Vec<_>, Vec<_>) = (0..64)
         .map(|number| {
             let (key, write) = (key(1), insert(&number.to_string()));
@@ -63,7 +63,7 @@ fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
     });
     assert_eq!(dots.collect::<BTreeSet<_>>().len(), 64);
     assert_eq!(store.row(&key(1)).unwrap().versions().len(), 64);
-    assert_eq!(store.engine.stats().log_syncs, before + 1);
+    assert_eq!(store.engine.maintenance().stats().log_syncs, before + 1);
 }
 
 #[test]
@@ -120,11 +120,11 @@ fn a_merge_that_changes_nothing_is_not_written() {
     let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
     let row = stamped(&mut theirs, 1, insert("x")).row;
     mine.apply(key(1), row.clone(), SafeRule).unwrap();
-    let before = mine.engine.stats().log_syncs;
+    let before = mine.engine.maintenance().stats().log_syncs;
     mine.apply(key(1), row.clone(), SafeRule).unwrap();
     let nothing = stamped(&mut mine, 1, write(&VersionVector::default(), Change::Remove));
     assert!(!nothing.changed);
-    assert_eq!(mine.engine.stats().log_syncs, before);
+    assert_eq!(mine.engine.maintenance().stats().log_syncs, before);
     assert_eq!(mine.row(&key(1)), Some(row));
 }
 

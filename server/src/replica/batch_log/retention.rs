@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::logged::{BatchId, LoggedBatch};
 use ring::StoreId;
 use schema::KeyRange;
@@ -73,7 +73,7 @@ impl BatchLog {
             finished: Mutex::new(finished),
             paused_until: watch::Sender::new(None),
         });
-        self.state.kept().retained = Arc::downgrade(&retained);
+        self.state.kept.lock().retained = Arc::downgrade(&retained);
         let (log, engine) = (Arc::clone(&self.state), Arc::clone(&self.engine));
         Retention { retained, log, engine, cut: BTreeSet::new() }
     }
@@ -81,9 +81,9 @@ impl BatchLog {
     /// Copies the record of a finished batch into the retention, if there is one. Call this before
     /// the record is deleted.
     pub(super) fn retain_finished(&self, id: BatchId) {
-        let Some(retained) = self.state.kept().retained.upgrade() else { return };
+        let Some(retained) = self.state.kept.lock().retained.upgrade() else { return };
         let stored = self.engine.get(Family::Local, &key(id));
-        let mut finished = retained.finished();
+        let mut finished = retained.finished.lock();
         match stored {
             Ok(None) => {}
             Ok(Some(_)) if finished.records.contains_key(&id) => {}
@@ -98,7 +98,7 @@ impl BatchLog {
     /// Waits until the pause after a cut is over. Call this between storing a batch and
     /// acknowledging it.
     pub(super) async fn wait_for_cut(&self) {
-        let retained = self.state.kept().retained.upgrade();
+        let retained = self.state.kept.lock().retained.upgrade();
         let Some(mut pause) = retained.map(|it| it.paused_until.subscribe()) else { return };
         let Some(until) = *pause.borrow() else { return };
         // The pause also ends at its deadline, and when the retention is dropped.
@@ -112,8 +112,8 @@ impl Retention {
     pub fn cut(&mut self, deadline: Instant) {
         self.retained.paused_until.send_replace(Some(deadline));
         // The order matters: a batch is retained before it leaves the index.
-        self.cut = self.log.kept().waiting.keys().copied().collect();
-        self.cut.extend(self.retained.finished().records.keys());
+        self.cut = self.log.kept.lock().waiting.keys().copied().collect();
+        self.cut.extend(self.retained.finished.lock().records.keys());
     }
 
     /// Ends the pause after the cut.
@@ -130,10 +130,10 @@ impl Retention {
         for id in &self.cut {
             // The order matters: a batch is retained before it leaves the disk.
             let stored = self.engine.get(Family::Local, &key(*id))?;
-            let record = stored.or_else(|| self.retained.finished().records.get(id).cloned());
+            let record = stored.or_else(|| self.retained.finished.lock().records.get(id).cloned());
             records.extend(record.map(|record| (key(*id), record)));
         }
-        Ok(CutRecords { records, has_gaps: self.retained.finished().has_gaps })
+        Ok(CutRecords { records, has_gaps: self.retained.finished.lock().has_gaps })
     }
 }
 
@@ -153,11 +153,5 @@ impl BatchRecord {
     #[cfg(test)]
     pub(crate) fn encode(&self) -> (Bytes, Bytes) {
         (key(self.id), super::stored(self.store, &self.batch.encode()))
-    }
-}
-
-impl Retained {
-    fn finished(&self) -> MutexGuard<'_, FinishedBatches> {
-        self.finished.lock()
     }
 }

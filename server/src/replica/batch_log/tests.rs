@@ -126,7 +126,7 @@ async fn a_cut_has_the_pending_and_the_retained_batches_and_no_withdrawn_one() {
     finish(8).await;
     let cut = retention.into_records().unwrap();
     assert_eq!((ids_in(&cut), cut.has_gaps), ([2, 3, 5, 7].map(id).to_vec(), false));
-    assert_eq!(log.state.kept().retained.strong_count(), 0, "the memory is freed");
+    assert_eq!(log.state.kept.lock().retained.strong_count(), 0, "the memory is freed");
 }
 
 #[tokio::test(start_paused = true)]

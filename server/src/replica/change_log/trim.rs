@@ -82,7 +82,7 @@ impl Replica {
         let (number, end) = through.unwrap_or((u64::MAX, head.end));
         let range = id.range(0, number);
         if end.saturating_sub(head.start) >= FILE_BYTES_MIN
-            && let Err(error) = self.engine.reclaim_range(Family::Changes, &range)
+            && let Err(error) = self.engine.maintenance().reclaim_range(Family::Changes, &range)
         {
             tracing::debug!(%error, "could not delete the files of a change log");
         }

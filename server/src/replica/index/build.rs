@@ -24,14 +24,12 @@ const PIECE_ROW_BYTES: usize = 128 << 20;
 
 /// Why a step of an index's upkeep failed. It can be tried again.
 #[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum IndexError {
-    /// Rows or entries cannot be read.
     #[error(transparent)]
     Read(#[from] EngineError),
-    /// A change was not committed.
     #[error(transparent)]
     Commit(#[from] CommitError),
-    /// A vector was not added to the graph.
     #[error(transparent)]
     Graph(#[from] GraphError),
 }
@@ -61,7 +59,7 @@ impl Replica {
         }
         for id in obsolete {
             self.commits.commit(DropIndex(id)).await?;
-            self.engine.reclaim_range(Family::Derived, &entry::range(id))?;
+            self.engine.maintenance().reclaim_range(Family::Derived, &entry::range(id))?;
             self.garbage.add_emptied(Family::Derived, entry::range(id));
         }
         for (table, index) in missing.into_values() {

@@ -79,7 +79,7 @@ fn first_partition(engine: &dyn Engine, range: &KeyRange) -> Result<Option<Sampl
         if is_whole { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
     if let Some(found) = found.as_mut().filter(|_| !is_whole) {
-        found.bytes = found.bytes.max(engine.bytes_of(Family::Rows, &found.keys));
+        found.bytes = found.bytes.max(engine.maintenance().bytes_of(Family::Rows, &found.keys));
     }
     Ok(found)
 }

@@ -191,7 +191,7 @@ impl Reader<'_> {
         let (engine, clustering) = (self.replica.engine.as_ref(), key.clustering());
         let prefix = &key.as_bytes()[..key.as_bytes().len() - clustering.len()];
         let index = match source {
-            ReadSource::Latest => engine.range_index(),
+            ReadSource::Latest => self.replica.range_index(),
             ReadSource::Snapshot(snapshot) => match snapshot.partition(prefix) {
                 Some(partition) => return Ok(partition.ranges.at(clustering)),
                 None => None,

@@ -92,8 +92,7 @@ impl Reader<'_> {
             }
         };
         let replica = self.replica;
-        let (Some(cache), Some(tracker)) = (&replica.partitions, replica.engine.write_tracker())
-        else {
+        let (Some(cache), Some(tracker)) = (&replica.partitions, replica.write_tracker()) else {
             return read().map(Arc::new);
         };
         let point = tracker.point(range).filter(|_| !replica.is_fenced());

@@ -94,7 +94,7 @@ impl Reader<'_> {
         read: impl Fn(ReadSource<'_>) -> Result<T, FetchFailure>,
     ) -> Result<T, FetchFailure> {
         let (engine, bytes) = (self.replica.engine.as_ref(), self.bytes.get());
-        let tracker = engine.write_tracker().map(|it| (it, it.finished()));
+        let tracker = self.replica.write_tracker().map(|it| (it, it.finished()));
         let sequence = engine.sequence();
         let found = read(ReadSource::Latest)?;
         if engine.sequence() == sequence
@@ -104,7 +104,8 @@ impl Reader<'_> {
         }
         drop(found);
         self.bytes.set(bytes);
-        let snapshot = RangeIndex::snapshot(engine, self.tier, &key.partition().range());
+        let index = self.replica.range_index();
+        let snapshot = RangeIndex::snapshot(index, engine, self.tier, &key.partition().range());
         read(ReadSource::Snapshot(&snapshot.map_err(|error| self.failed(key.as_ref(), &error))?))
     }
 

@@ -17,10 +17,10 @@ use schema::{Conflict, CopyError, KeyRange, Order, RowCopy, RowKey};
 
 use super::page::PageBuilder;
 use super::reader::ReadSource;
-use crate::replica::{EncodedPage, FetchFailure, Reader};
+use crate::replica::{EncodedPage, FetchFailure, Reader, Replica};
 use crate::store::cache::range_index::{IndexedSnapshot, RangeIndex};
 use crate::store::cache::write_tracker::{ReadPoint, WriteTracker};
-use crate::store::engine::{Engine, EngineError, Family, Tier};
+use crate::store::engine::{EngineError, Family, Tier};
 use partition::PartitionScan;
 
 /// A page ends after it has scanned this many shadowed rows, with the last of them as a tombstone.
@@ -67,7 +67,7 @@ impl Reader<'_> {
     ) -> Result<EncodedPage, FetchFailure> {
         let range = request.range;
         let read = match source {
-            ReadSource::Latest => request.read(self.replica.engine.as_ref(), self.tier),
+            ReadSource::Latest => request.read(self.replica, self.tier),
             ReadSource::Snapshot(snapshot) => {
                 let mut scan = PageScan::new(request, snapshot, None);
                 scan.run(false).map(|_| scan.finish())
@@ -150,14 +150,15 @@ impl<'a> PageRequest<'a> {
 
     /// Returns the page and its size. Starts again at most once, after it has added a partition to
     /// the index.
-    fn read(&self, engine: &dyn Engine, tier: Tier) -> Result<(EncodedPage, usize), SeekError> {
-        let mut index = engine.range_index();
+    fn read(&self, replica: &Replica, tier: Tier) -> Result<(EncodedPage, usize), SeekError> {
+        let engine = replica.engine.as_ref();
+        let mut index = replica.range_index();
         loop {
-            let point = self.point_if_without_tombstones(engine, tier)?;
-            let snapshot = RangeIndex::snapshot(engine, tier, self.range)?;
+            let point = self.point_if_without_tombstones(replica, tier)?;
+            let snapshot = RangeIndex::snapshot(replica.range_index(), engine, tier, self.range)?;
             let is_current =
                 |(tracker, point): (&WriteTracker, _)| tracker.is_unwritten_since(point);
-            let has_no_tombstones = engine.write_tracker().zip(point).is_some_and(is_current);
+            let has_no_tombstones = replica.write_tracker().zip(point).is_some_and(is_current);
             let mut scan = PageScan::new(self, &snapshot, index);
             let Step::Index(prefix) = scan.run(has_no_tombstones)? else {
                 return Ok(scan.finish());
@@ -176,18 +177,18 @@ impl<'a> PageRequest<'a> {
     /// that has the partition, because its key is the prefix that is in their Bloom filters.
     fn point_if_without_tombstones(
         &self,
-        engine: &dyn Engine,
+        replica: &Replica,
         tier: Tier,
     ) -> Result<Option<ReadPoint>, EngineError> {
         let is_indexed =
-            |prefix: &Bytes| engine.range_index().is_some_and(|it| it.contains(prefix));
+            |prefix: &Bytes| replica.range_index().is_some_and(|it| it.contains(prefix));
         let Some(prefix) = self.first_partition.as_ref().filter(|it| !is_indexed(it)) else {
             return Ok(None);
         };
-        let Some(point) = engine.write_tracker().and_then(|it| it.point(self.range)) else {
+        let Some(point) = replica.write_tracker().and_then(|it| it.point(self.range)) else {
             return Ok(None);
         };
-        Ok(engine.get_in(tier, Family::Rows, prefix)?.is_none().then_some(point))
+        Ok(replica.engine.get_in(tier, Family::Rows, prefix)?.is_none().then_some(point))
     }
 }
 
@@ -197,8 +198,8 @@ impl<'a> PageScan<'a> {
         snapshot: &'a IndexedSnapshot<'a>,
         index: Option<&'a RangeIndex>,
     ) -> Self {
-        let (partition, page, bytes, scanned) = Default::default();
-        Self { request, snapshot, index, partition, page, bytes, scanned }
+        let page = PageBuilder::default();
+        Self { request, snapshot, index, partition: None, page, bytes: 0, scanned: 0 }
     }
 
     /// Scans until the page is complete or a partition should be indexed. The flag says that the

@@ -29,7 +29,6 @@ use crate::faults::Faults;
 use crate::replica::index::tests::snapshot;
 use crate::replica::{EncodedPage, LocalSearch, PageQuery, Replica, SearchQuery, StandInQuota};
 use crate::row_list::RowList;
-use crate::store::cache::row_cache::RowCache;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::Family;
 use crate::store::rocks::RocksOptions;
@@ -119,7 +118,7 @@ impl Partition<'_> {
         let hot = &mut HOT.into_iter().chain([STATIC]).filter(|_| random.below(8) > 0);
         match random.below(24) {
             0 => self.remove(&self.prefix.range_with_static()),
-            1 => self.replica.engine.compact(&self.prefix.range_with_static()),
+            1 => self.replica.engine.maintenance().compact(&self.prefix.range_with_static()),
             2 | 3 => self.merge(&change(&mut filled(), 0..0, 0), None),
             4 | 5 => self.merge(&change(&mut { GAP }, 0..0, 0), Some(self.range(&GAP))),
             6 => self.merge(&change(&mut filled(), 2..80, timestamp), Some(self.prefix.range())),
@@ -313,7 +312,7 @@ fn run(seed: u64, cache_bytes: usize) {
     let options =
         RocksOptions { cache_bytes: 256 << 10, log_bytes_max: 64 << 10, ..RocksOptions::default() };
     let mut opened = crate::store::open(home.path(), &options, &mut || 7).unwrap();
-    opened.engine = Arc::new(RowCache::before(opened.engine, cache_bytes, Faults::NONE));
+    opened.add_cache(cache_bytes, Faults::NONE);
     let (engine, limits) =
         (Arc::clone(&opened.engine), QueueLimits { lanes: 3, ..QueueLimits::default() });
     let (commits, lanes) = queue(opened, limits, Faults::NONE).unwrap();

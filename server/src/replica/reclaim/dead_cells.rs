@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::tombstone::ConfirmedPart;
 
 use super::rewrite::Shrunk;
@@ -53,21 +53,23 @@ impl RecentPurges {
     }
 
     fn of(&self, key: &[u8]) -> Vec<Arc<ConfirmedPart>> {
-        self.generations().iter().filter_map(|it| it.rows.get(key)).flatten().cloned().collect()
+        self.generations
+            .lock()
+            .iter()
+            .filter_map(|it| it.rows.get(key))
+            .flatten()
+            .cloned()
+            .collect()
     }
 
     fn add(&self, key: &[u8], cells: Arc<ConfirmedPart>) {
-        let mut generations = self.generations();
+        let mut generations = self.generations.lock();
         if generations[0].bytes >= GENERATION_BYTES_MAX {
             generations[1] = std::mem::take(&mut generations[0]);
         }
         generations[0].bytes += key.len() + cells.bytes();
         generations[0].rows.entry(Bytes::copy_from_slice(key)).or_default().push(cells);
         self.has_some.store(true, Ordering::Release);
-    }
-
-    fn generations(&self) -> MutexGuard<'_, [Generation; 2]> {
-        self.generations.lock()
     }
 }
 
@@ -95,7 +97,7 @@ impl Replica {
 
     /// Starts a new generation of recent purges, and forgets the one before the last.
     pub fn age_recent_purges(&self) {
-        let mut generations = self.recent_purges.generations();
+        let mut generations = self.recent_purges.generations.lock();
         generations[1] = std::mem::take(&mut generations[0]);
         self.recent_purges.has_some.store(!generations[1].rows.is_empty(), Ordering::Release);
     }

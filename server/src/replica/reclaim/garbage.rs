@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use schema::KeyRange;
 use tokio::sync::Notify;
 
@@ -96,13 +96,13 @@ impl Garbage {
 
     /// Removes all regions, and returns them in key order.
     pub fn take(&self) -> Vec<GarbageRegion> {
-        std::mem::take(&mut *self.regions()).into_values().collect()
+        std::mem::take(&mut *self.regions.lock()).into_values().collect()
     }
 
     /// Returns a region that was taken but not compacted.
     pub fn put_back(&self, region: GarbageRegion) {
         let Some(prefix) = region.first.first_chunk().copied() else { return };
-        let mut regions = self.regions();
+        let mut regions = self.regions.lock();
         if let Some(known) = regions.get_mut(&prefix) {
             return known.absorb(region);
         }
@@ -110,9 +110,5 @@ impl Garbage {
             regions.pop_first();
         }
         regions.insert(prefix, region);
-    }
-
-    fn regions(&self) -> MutexGuard<'_, BTreeMap<[u8; PREFIX_LEN], GarbageRegion>> {
-        self.regions.lock()
     }
 }

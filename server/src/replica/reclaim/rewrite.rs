@@ -110,7 +110,7 @@ impl Replica {
             if serves_clients && number > 0 {
                 tokio::time::sleep(REST).await;
             }
-            let finished = self.engine.write_tracker().map_or(0, WriteTracker::finished);
+            let finished = self.write_tracker().map_or(0, WriteTracker::finished);
             let mut prepared: Vec<_> = piece.iter().map(|_| None).collect();
             let prepare = |index: usize, value: &Bytes| {
                 let (key, argument) = &piece[index];
@@ -140,7 +140,6 @@ mod tests {
     use crate::clock::Random;
     use crate::faults::Faults;
     use crate::replica::StandInQuota;
-    use crate::store::cache::row_cache::RowCache;
     use crate::store::commit::{QueueLimits, queue};
     use crate::store::open_in_memory;
     use crate::store::simulated::MemoryDisk;
@@ -158,7 +157,7 @@ mod tests {
             let random = Random::seeded(1);
             let mut opened =
                 open_in_memory(&MemoryDisk::new(), &mut || random.next_u128()).unwrap();
-            opened.engine = Arc::new(RowCache::before(opened.engine, 1 << 20, Faults::NONE));
+            opened.add_cache(1 << 20, Faults::NONE);
             let (engine, limits) =
                 (Arc::clone(&opened.engine), QueueLimits { group_max, ..QueueLimits::default() });
             let (commits, mut commit_loop) = queue(opened, limits, Faults::NONE).unwrap();

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::serial::Ballot;
 
 use super::{GroupId, GroupState};
@@ -25,17 +25,18 @@ struct CachedGroup {
 
 impl GroupCache {
     pub(super) fn state(&self, group: GroupId) -> Option<Arc<GroupState>> {
-        self.lock().get(&group).map(|it| Arc::clone(&it.state))
+        self.0.lock().get(&group).map(|it| Arc::clone(&it.state))
     }
 
     /// Returns the ballot of the established term, unless a higher one was promised.
     pub(super) fn current_term(&self, group: GroupId) -> Option<Ballot> {
-        self.lock().get(&group).filter(|it| it.established == it.state.promised())?.established
+        self.0.lock().get(&group).filter(|it| it.established == it.state.promised())?.established
     }
 
     /// Notes a state that the pending batch has.
     pub(super) fn note_pending(&self, group: GroupId, state: &Arc<GroupState>) {
-        self.lock()
+        self.0
+            .lock()
             .entry(group)
             .and_modify(|it| it.state = Arc::clone(state))
             .or_insert_with(|| CachedGroup { state: Arc::clone(state), established: None });
@@ -43,17 +44,13 @@ impl GroupCache {
 
     /// Notes a state that is on disk.
     pub(super) fn note_synced(&self, group: GroupId, state: &GroupState) {
-        if let Some(cached) = self.lock().get_mut(&group) {
+        if let Some(cached) = self.0.lock().get_mut(&group) {
             cached.established = state.established();
         }
     }
 
     /// Makes the group's next vote read the record.
     pub(super) fn forget(&self, group: GroupId) {
-        self.lock().remove(&group);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<GroupId, CachedGroup>> {
-        self.0.lock()
+        self.0.lock().remove(&group);
     }
 }

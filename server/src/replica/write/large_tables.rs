@@ -63,7 +63,7 @@ impl Replica {
     /// Waits until the store can take large rows without stalling all writes. The caller sets a
     /// timeout.
     pub async fn wait_for_flushes(&self) {
-        while self.engine.is_congested() {
+        while self.engine.maintenance().is_congested() {
             tokio::time::sleep(CONGESTION_PAUSE).await;
         }
     }

@@ -32,20 +32,18 @@ const SIGN: u64 = 1 << 63;
 
 /// Why an increment's idempotency key cannot be used. This attempt has written nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ReceiptError {
-    /// The key's receipt may have been deleted.
     #[error(
         "the outcome is unknown: the idempotency key is older than counters.receipt_age, so an \
          earlier attempt may or may not have counted"
     )]
     Expired,
-    /// The store that the key names no longer has the partition.
     #[error(
         "the outcome is unknown: the replica that the idempotency key names has lost its data or \
          no longer stores the partition, so an earlier attempt may or may not have counted"
     )]
     StoreGone,
-    /// The key has a receipt for other amounts.
     #[error(
         "the idempotency key was used for another statement: take a new key for each increment"
     )]

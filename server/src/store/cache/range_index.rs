@@ -69,8 +69,8 @@ struct State {
     committing_after: Option<u64>,
     /// The number of entries that were ever created.
     created: u64,
-    /// The value of `created` at the start of each running commit that shares the lock, in ascending
-    /// order. A later entry may lack that commit, and is not used before it has ended.
+    /// The value of `created` at the start of each running commit that shares the lock, in
+    /// ascending order. A later entry may lack that commit, and is not used before it has ended.
     sharing: Vec<u64>,
     /// Counts lookups. Eviction removes the partitions that were looked up least recently.
     uses: u64,
@@ -109,13 +109,19 @@ pub struct PartitionRanges<'a> {
 impl RangeIndex {
     /// Creates an empty index that uses about `bytes_max` bytes at most.
     pub fn new(bytes_max: usize, faults: Faults) -> Self {
-        let (state, applied, writer, is_used) = Default::default();
-        Self { state, applied, writer, is_used, bytes_max, faults }
+        Self {
+            state: Mutex::default(),
+            applied: Condvar::new(),
+            writer: RwLock::default(),
+            is_used: AtomicBool::new(false),
+            bytes_max,
+            faults,
+        }
     }
 
     /// The memory of the indexed partitions.
     pub fn bytes(&self) -> usize {
-        self.state().bytes
+        self.state.lock().bytes
     }
 
     /// Runs `commit`, which applies `batch` to `engine`, and applies the batch to the index.
@@ -129,10 +135,10 @@ impl RangeIndex {
         commit: impl FnOnce() -> Result<(), EngineError>,
     ) -> Result<(), EngineError> {
         let shared = self.writer.read();
-        let created = self.state().start_sharing(batch);
+        let created = self.state.lock().start_sharing(batch);
         if let Some(created) = created {
             let committed = commit();
-            let (after, mut state) = (engine.sequence(), self.state());
+            let (after, mut state) = (engine.sequence(), self.state.lock());
             if state.created > created {
                 self.apply(&mut state, batch, &committed, after);
             }
@@ -144,9 +150,9 @@ impl RangeIndex {
         drop(shared);
         let _writer = self.writer.write();
         let before = engine.sequence();
-        self.state().committing_after = Some(before);
+        self.state.lock().committing_after = Some(before);
         let committed = commit();
-        let (after, mut state) = (engine.sequence(), self.state());
+        let (after, mut state) = (engine.sequence(), self.state.lock());
         self.apply(&mut state, batch, &committed, after);
         state.committing_after = None;
         drop(state);
@@ -161,7 +167,7 @@ impl RangeIndex {
 
     /// Whether the partition with this prefix is indexed.
     pub fn contains(&self, prefix: &[u8]) -> bool {
-        self.is_used.load(Ordering::Relaxed) && self.state().partitions.contains_key(prefix)
+        self.is_used.load(Ordering::Relaxed) && self.state.lock().partitions.contains_key(prefix)
     }
 
     /// Adds a partition to the index. Does nothing if its range tombstones are missing, unreadable
@@ -171,7 +177,7 @@ impl RangeIndex {
         let mut entry = IndexedPartition::default();
         let identity = Arc::clone(&entry.readers);
         {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.partitions.contains_key(prefix) {
                 return;
             }
@@ -185,7 +191,7 @@ impl RangeIndex {
         let value = value.filter(|value| self.can_hold(value.len()));
         let ranges = value.and_then(|value| Some(Ranges::decode(&value).ok()?.detached()));
         let sequence = engine.sequence();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let used = state.next_use();
         self.update(&mut state, prefix, |partition| {
             !Arc::ptr_eq(&partition.readers, &identity)
@@ -212,16 +218,17 @@ impl RangeIndex {
         Some(RangeDeletion { timestamp: partition.ranges.at(clustering) })
     }
 
-    /// Takes a snapshot of `engine`, with the indexed partitions that overlap `range`.
+    /// Takes a snapshot of `engine`, with the partitions of its `index` that overlap `range`.
     ///
     /// # Errors
     /// See [`Engine::snapshot`].
     pub fn snapshot<'a>(
+        index: Option<&'a Self>,
         engine: &'a dyn Engine,
         tier: Tier,
         range: &KeyRange,
     ) -> Result<IndexedSnapshot<'a>, EngineError> {
-        if let Some(index) = engine.range_index().filter(|it| it.is_used.load(Ordering::Relaxed)) {
+        if let Some(index) = index.filter(|it| it.is_used.load(Ordering::Relaxed)) {
             for _ in 0..ATTEMPTS_MAX {
                 let rows = engine.snapshot(tier)?;
                 let sequence = rows.sequence();
@@ -238,7 +245,7 @@ impl RangeIndex {
     /// Returns the partitions that overlap `range`, or `None` if the index is ahead of or behind
     /// the snapshot with this sequence number.
     fn views(&self, range: &KeyRange, sequence: u64) -> Option<Vec<PartitionRanges<'_>>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_current = sequence >= state.applied_sequence && !state.is_behind(sequence);
         let first = state.prefix_of(range.start()).unwrap_or_else(|| range.start().clone());
         let (used, complete) = (state.next_use(), state.complete_up_to());
@@ -328,13 +335,9 @@ impl RangeIndex {
     /// Locks the state once it includes the commits up to `sequence`. Those are already visible in
     /// the engine, so this does not wait for their fsync.
     fn state_at(&self, sequence: u64) -> MutexGuard<'_, State> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         self.applied.wait_while(&mut state, |state| state.is_behind(sequence));
         state
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 
@@ -348,13 +351,13 @@ impl<'a> IndexedSnapshot<'a> {
 impl PartitionRanges<'_> {
     /// Returns the shadowed span that contains `key`, or else the next one in `order`.
     pub fn next_span(&self, key: &[u8], order: Order) -> Option<KeyRange> {
-        self.index.state().partitions.get(&self.prefix)?.spans.next(key, order, self.sequence)
+        self.index.state.lock().partitions.get(&self.prefix)?.spans.next(key, order, self.sequence)
     }
 
     /// Records that the snapshot has `rows` rows from `start` (inclusive) to `end` (exclusive), and
     /// that all of them are shadowed. Does nothing if a row was written there since.
     pub fn record_span(&self, start: Bytes, end: Bytes, rows: usize) {
-        self.index.update(&mut self.index.state(), &self.prefix, |partition| {
+        self.index.update(&mut self.index.state.lock(), &self.prefix, |partition| {
             let is_same = Arc::ptr_eq(&partition.readers, &self.reader);
             if is_same && !partition.was_written(&start, &end, self.writes) {
                 partition.spans.insert(start, end, rows, self.sequence);

@@ -17,24 +17,21 @@
 //! is limited to its configured size, and never holds rows larger than [`ROW_BYTES_MAX`].
 
 use std::hash::{BuildHasher, RandomState};
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use hashbrown::HashTable;
 use parking_lot::{Mutex, MutexGuard};
-use schema::{KeyRange, Order, TableEpoch};
-use tokio::sync::watch;
+use schema::{KeyRange, Order};
 
 use super::range_index::RangeIndex;
 use super::write_tracker::WriteTracker;
-use crate::durations::Durations;
 use crate::faults::{Fault, Faults};
 use crate::memory::MemoryUse;
 use crate::store::engine::{
-    Batch, Durability, Engine, EngineError, EngineStats, Family, Recovery, RowSnapshot, SortedFile,
-    SortedRows, Space, StoreOp, Tier, Visitor,
+    Batch, Durability, Engine, EngineError, Family, Maintenance, RowSnapshot, SortedFile,
+    SortedRows, StoreOp, Tier, Visitor,
 };
 
 /// Larger rows are not cached.
@@ -186,6 +183,48 @@ impl RowCache {
         }
     }
 
+    /// The index of range tombstones.
+    pub fn range_index(&self) -> &RangeIndex {
+        &self.range_index
+    }
+
+    /// The tracker of writes to CQL partitions.
+    pub fn write_tracker(&self) -> &WriteTracker {
+        &self.write_tracker
+    }
+
+    /// The number of reads that did not reach the engine.
+    pub fn hits(&self) -> u64 {
+        self.hits.load(Ordering::Relaxed)
+    }
+
+    /// Returns the sizes of the cache and of the range index.
+    pub fn memory(&self) -> [MemoryUse; 2] {
+        let used = self.all_shards().map(|shard| shard.kept_bytes + shard.used_bytes).sum();
+        let max = self.shard_bytes_max * SHARDS;
+        [
+            MemoryUse::of_cache("row_cache", used, max),
+            MemoryUse::of_cache("range_index", self.range_index.bytes(), max),
+        ]
+    }
+
+    /// Returns the cached state of `key` if a merge should be folded into it right away.
+    /// `Some(None)` means that the key is known to be absent. Only for the key's commit lane,
+    /// between its commits.
+    pub fn known(&self, family: Family, key: &[u8]) -> Option<Option<Bytes>> {
+        if family != Family::Rows {
+            return None;
+        }
+        let hash = self.hash(key);
+        let mut shard = self.shard(hash);
+        let entry = shard.find(hash, key)?;
+        if !std::mem::take(&mut entry.is_read) {
+            return None;
+        }
+        let is_short = entry.value.as_ref().is_none_or(|value| value.len() <= JOINED_BYTES_MAX);
+        is_short.then(|| entry.value.clone())
+    }
+
     fn hash(&self, key: &[u8]) -> u64 {
         self.hashes.hash_one(key)
     }
@@ -301,35 +340,8 @@ impl Engine for RowCache {
         self.engine.is_disk_slow()
     }
 
-    fn is_congested(&self) -> bool {
-        self.engine.is_congested()
-    }
-
-    fn memory(&self) -> Vec<MemoryUse> {
-        let used = self.all_shards().map(|shard| shard.kept_bytes + shard.used_bytes);
-        let max = self.shard_bytes_max * SHARDS;
-        let mut parts = self.engine.memory();
-        parts.push(MemoryUse::of_cache("row_cache", used.sum(), max));
-        parts.push(MemoryUse::of_cache("range_index", self.range_index.bytes(), max));
-        parts
-    }
-
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         self.engine.get_stored(family, key)
-    }
-
-    fn known(&self, family: Family, key: &[u8]) -> Option<Option<Bytes>> {
-        if family != Family::Rows {
-            return None;
-        }
-        let hash = self.hash(key);
-        let mut shard = self.shard(hash);
-        let entry = shard.find(hash, key)?;
-        if !std::mem::take(&mut entry.is_read) {
-            return None;
-        }
-        let is_short = entry.value.as_ref().is_none_or(|value| value.len() <= JOINED_BYTES_MAX);
-        is_short.then(|| entry.value.clone())
     }
 
     fn scan_in(
@@ -347,14 +359,6 @@ impl Engine for RowCache {
         self.engine.snapshot(tier)
     }
 
-    fn range_index(&self) -> Option<&RangeIndex> {
-        Some(&self.range_index)
-    }
-
-    fn write_tracker(&self) -> Option<&WriteTracker> {
-        Some(&self.write_tracker)
-    }
-
     fn scan_once(
         &self,
         family: Family,
@@ -363,10 +367,6 @@ impl Engine for RowCache {
         visit: &mut Visitor<'_>,
     ) -> Result<(), EngineError> {
         self.engine.scan_once(family, range, order, visit)
-    }
-
-    fn reread(&self, from: &[u8], rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
-        self.engine.reread(from, rest)
     }
 
     fn commit(&self, batch: &Batch, durability: Durability) -> Result<(), EngineError> {
@@ -389,26 +389,6 @@ impl Engine for RowCache {
         self.change(&outdated, || self.engine.ingest(file))
     }
 
-    fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        self.engine.compact_emptied(family, range)
-    }
-
-    fn reclaim_range(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {
-        self.engine.reclaim_range(family, range)
-    }
-
-    fn copy_to(&self, folder: &Path) -> Result<(), EngineError> {
-        self.engine.copy_to(folder)
-    }
-
-    fn make_room(&self) -> Result<(), EngineError> {
-        self.engine.make_room()
-    }
-
-    fn compact(&self, range: &KeyRange) {
-        self.engine.compact(range);
-    }
-
     fn sync(&self) -> Result<(), EngineError> {
         self.engine.sync()
     }
@@ -417,42 +397,12 @@ impl Engine for RowCache {
         self.engine.sequence()
     }
 
-    fn recovery(&self) -> Recovery {
-        self.engine.recovery()
-    }
-
-    fn settle(&self) -> Result<(), EngineError> {
-        self.engine.settle()
-    }
-
-    fn watch_damage(&self) -> watch::Receiver<Option<String>> {
-        self.engine.watch_damage()
-    }
-
     fn room(&self) -> Result<(), EngineError> {
         self.engine.room()
     }
 
-    fn space(&self) -> Result<Space, EngineError> {
-        self.engine.space()
-    }
-
-    fn bytes_of(&self, family: Family, range: &KeyRange) -> u64 {
-        self.engine.bytes_of(family, range)
-    }
-
-    fn memtable_bytes_of(&self, table: TableEpoch) -> (u64, usize) {
-        self.engine.memtable_bytes_of(table)
-    }
-
-    fn stats(&self) -> EngineStats {
-        let mut stats = self.engine.stats();
-        stats.reads += self.hits.load(Ordering::Relaxed);
-        stats
-    }
-
-    fn sync_times(&self) -> Option<&Durations> {
-        self.engine.sync_times()
+    fn maintenance(&self) -> &dyn Maintenance {
+        self.engine.maintenance()
     }
 }
 

@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicU64, fence};
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use schema::KeyRange;
 
 use crate::faults::{Fault, Faults};
@@ -59,8 +59,14 @@ impl WriteTracker {
     /// Creates a tracker with this many slots, or with one if `slots` is 0.
     pub fn new(slots: usize, faults: Faults) -> Self {
         let slots = (0..slots.max(1)).map(|_| AtomicU64::new(0)).collect();
-        let (removed, finished, commits, observer) = Default::default();
-        Self { slots, removed, finished, commits, observer, faults }
+        Self {
+            slots,
+            removed: AtomicU64::new(0),
+            finished: AtomicU64::new(0),
+            commits: Mutex::default(),
+            observer: OnceLock::new(),
+            faults,
+        }
     }
 
     /// Shows all later commits to `observer`. Returns `false` if there already is one.
@@ -76,7 +82,7 @@ impl WriteTracker {
         commit: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
         let number = {
-            let Commits { last, running } = &mut *self.commits();
+            let Commits { last, running } = &mut *self.commits.lock();
             *last += 1;
             running.push(*last);
             *last
@@ -94,7 +100,7 @@ impl WriteTracker {
         {
             observer.on_commit(batch, outcome.is_ok());
         }
-        let Commits { last, running } = &mut *self.commits();
+        let Commits { last, running } = &mut *self.commits.lock();
         running.retain(|it| *it != number);
         self.finished.store(running.first().map_or(*last, |oldest| oldest - 1), SeqCst);
         outcome
@@ -129,10 +135,6 @@ impl WriteTracker {
     pub fn is_key_unwritten(&self, key: &[u8], finished: u64) -> bool {
         let point = key.first_chunk().map(|head| ReadPoint { slot: self.slot_of(head), finished });
         point.is_some_and(|point| self.is_unwritten_since(point))
-    }
-
-    fn commits(&self) -> MutexGuard<'_, Commits> {
-        self.commits.lock()
     }
 
     fn slot_of(&self, head: &KeyHead) -> usize {

@@ -9,6 +9,7 @@ use super::queue::Queue;
 use super::request::{Control, Reply, Route};
 use super::{CommitCounters, CommitError, Job, Listener, Mutation, Pending, Shared, count};
 use crate::store::backlog::Backlog;
+use crate::store::cache::row_cache::RowCache;
 use crate::store::change_log::LocalLogs;
 use crate::store::identity::StoreIdentity;
 use crate::store::index::Indexes;
@@ -45,6 +46,11 @@ impl CommitHandle {
         store_identity: watch::Receiver<StoreIdentity>,
     ) -> Self {
         Self { queue: Arc::new(StopOnDrop(queue)), shared, store_identity }
+    }
+
+    /// The cache that the commits keep current, if the store has one.
+    pub fn cache(&self) -> Option<&RowCache> {
+        self.shared.cache.as_deref()
     }
 
     /// Queues a mutation with [`Route::ORDERED`], without waiting.

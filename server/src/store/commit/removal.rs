@@ -140,9 +140,9 @@ mod tests {
     #[test]
     fn a_removal_shares_the_sync_of_its_group() {
         let (mut committer, removal) = filled(&MemoryDisk::new());
-        let before = committer.engine.stats().log_syncs;
+        let before = committer.engine.maintenance().stats().log_syncs;
         committer.run_group([Job::new(removal).0, Job::new(Put(-2)).0]).unwrap();
-        assert_eq!(committer.engine.stats().log_syncs, before + 1);
+        assert_eq!(committer.engine.maintenance().stats().log_syncs, before + 1);
     }
 
     #[test]

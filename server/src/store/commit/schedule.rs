@@ -77,9 +77,17 @@ impl Schedule {
         let is_first_large = waiting.front().is_some_and(|it| it.work.class() == Class::Large);
         self.was_large = has_large && (!self.was_large || (!has_small && is_first_large));
         self.shared_groups = self.shared_groups.saturating_sub(1);
-        let (passed, spent, control) = Default::default();
-        let class = Class::Ordered;
-        Choice { schedule: self, limits, waiting, passed, class, spent, jobs: 0, bytes: 0, control }
+        Choice {
+            schedule: self,
+            limits,
+            waiting,
+            passed: Vec::new(),
+            class: Class::Ordered,
+            spent: BTreeMap::new(),
+            jobs: 0,
+            bytes: 0,
+            control: None,
+        }
     }
 }
 

@@ -113,7 +113,7 @@ fn jobs<const N: usize>(ops: [Op; N]) -> ([Job; N], [Pending<u64>; N]) {
 }
 
 fn syncs(committer: &Committer) -> u64 {
-    committer.engine.stats().log_syncs
+    committer.engine.maintenance().stats().log_syncs
 }
 
 #[test]
@@ -141,13 +141,13 @@ struct Witness(mpsc::Sender<(&'static str, u64)>, Arc<dyn Engine>);
 
 impl Listener<u64> for Witness {
     fn on_made(&mut self, _: &u64) -> bool {
-        self.0.send(("made", self.1.stats().log_syncs)).unwrap();
+        self.0.send(("made", self.1.maintenance().stats().log_syncs)).unwrap();
         true
     }
 
     fn on_ended(self, outcome: Result<u64, CommitError>) {
         let with_callback = if outcome.is_ok() { "durable" } else { "refused" };
-        self.0.send((with_callback, self.1.stats().log_syncs)).unwrap();
+        self.0.send((with_callback, self.1.maintenance().stats().log_syncs)).unwrap();
     }
 }
 
@@ -509,8 +509,11 @@ fn concurrent_writers_on_a_real_disk_share_fsyncs_and_lose_nothing() {
     let home = tempfile::tempdir().unwrap();
     let opened = open(home.path(), &RocksOptions::default(), &mut || 7).unwrap();
     let engine = Arc::clone(&opened.engine);
-    let before = engine.stats().log_syncs;
-    let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
+    let before = engine.maintenance().stats().log_syncs;
+    // The writers queue up during each commit, however fast the disk is.
+    let limits =
+        QueueLimits { delay: std::time::Duration::from_millis(10), ..QueueLimits::default() };
+    let (handle, commit_loop) = queue(opened, limits, Faults::NONE).unwrap();
     let thread = commit_loop.spawn(|failure| panic!("{failure}")).unwrap();
     let write = || handle.submit(Op::Add(K)).unwrap().wait().unwrap();
     let write_all = || (0..WRITES).map(|_| write()).collect::<Vec<_>>();
@@ -522,7 +525,7 @@ fn concurrent_writers_on_a_real_disk_share_fsyncs_and_lose_nothing() {
     thread.join().unwrap();
     answers.sort_unstable();
     assert_eq!(answers, (1..=WRITERS * WRITES).collect::<Vec<_>>());
-    let syncs = engine.stats().log_syncs - before;
+    let syncs = engine.maintenance().stats().log_syncs - before;
     println!("{} writes by {WRITERS} writers: {syncs} fsyncs", WRITERS * WRITES);
     assert!(syncs < WRITERS * WRITES / 2);
     drop(engine);

@@ -98,8 +98,9 @@ impl View<'_> {
     /// Whether a row is certain to be as it was after the commit numbered `finished`; see
     /// [`crate::store::cache::write_tracker`].
     pub fn is_unwritten_since(&self, key: &[u8], finished: u64) -> bool {
+        let cache = self.shared.cache.as_ref();
         self.batch.get(Family::Rows, key).is_none()
-            && self.engine.write_tracker().is_some_and(|it| it.is_key_unwritten(key, finished))
+            && cache.is_some_and(|it| it.write_tracker().is_key_unwritten(key, finished))
     }
 
     /// Sets the value of `key`.
@@ -115,7 +116,7 @@ impl View<'_> {
         if !self.faults.on(Fault::OperandsUnjournaled) {
             self.record(family, &key, &operand);
         }
-        if let Some(known) = self.engine.known(family, &key)
+        if let Some(known) = self.shared.cache.as_ref().and_then(|it| it.known(family, &key))
             && self.batch.get(family, &key).is_none()
         {
             match known {

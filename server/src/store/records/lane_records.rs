@@ -1,8 +1,8 @@
 //! Records of a growing number that several commit lanes write.
 //!
 //! The batches of different lanes reach the WAL in any order, so an older number could replace a
-//! newer one under a shared key. Each lane therefore has its own copy of such a record, and a reader
-//! takes the highest number. The copies stay when the number of lanes is reduced.
+//! newer one under a shared key. Each lane therefore has its own copy of such a record, and a
+//! reader takes the highest number. The copies stay when the number of lanes is reduced.
 //!
 //! ```text
 //! local: key                     the copy of lane 0

@@ -3,8 +3,9 @@
 //! A store cannot detect by itself that it was rolled back, for example by a restored backup or by
 //! a disk that lost synced writes. It would issue the same epochs and mint the same dots again. So
 //! every commit that stores a peer's dot records the dot's epoch in the same batch. After a
-//! restart, a node asks its peers before it mints any dot ([`crate::store::identity::Identity::confirm`]),
-//! and they respond with [`peer_epoch`]. Each commit lane has [its own copies](lane_records).
+//! restart, a node asks its peers before it mints any dot
+//! ([`crate::store::identity::Identity::confirm`]), and they respond with [`peer_epoch`]. Each
+//! commit lane has [its own copies](lane_records).
 //!
 //! ```text
 //! local: "peer-epoch/" store id (16 bytes) -> version 1 (u8), epoch u64

@@ -1,7 +1,8 @@
 //! Records the last store that is known to lack no acknowledged write.
 //!
-//! [`crate::store::identity`] writes the record for the first store of a new node, in the batch that
-//! creates that store. `replica/repair/fence` writes it when a later store has recovered its rows.
+//! [`crate::store::identity`] writes the record for the first store of a new node, in the batch
+//! that creates that store. `replica/repair/fence` writes it when a later store has recovered its
+//! rows.
 //!
 //! ```text
 //! local: "exchanged" -> version 1 (u8), store 16 bytes

@@ -31,7 +31,7 @@ pub struct PassProgress {
 pub enum PassStage {
     /// It visits the rows, from this table id and ring partition on.
     Rows(u32, u16),
-    /// It scrubs the files, from this position of [`Engine::reread`] on.
+    /// It scrubs the files, from this position of [`crate::store::engine::Maintenance::reread`] on.
     Files(Bytes),
     /// It has ended.
     Done,
@@ -72,8 +72,8 @@ pub fn save_journal(
     engine.commit(&batch, Durability::Synced)
 }
 
-/// Returns the journal of `store`, if nothing was committed after it and before this run, whose first
-/// sequence number is given. Any other run, also of an earlier release, makes it invalid.
+/// Returns the journal of `store`, if nothing was committed after it and before this run, whose
+/// first sequence number is given. Any other run, also of an earlier release, makes it invalid.
 pub fn journal(engine: &dyn Engine, store: StoreId, first_sequence: u64) -> Option<SavedJournal> {
     let (owner, sequence, journal): (StoreId, u64, _) = read(engine, JOURNAL)?;
     (owner == store && sequence.checked_add(1) == Some(first_sequence)).then_some(journal)

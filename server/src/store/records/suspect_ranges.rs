@@ -10,8 +10,8 @@
 //! local: "unearthed" -> version 1 (u8), a list of start and end keys (postcard)
 //! ```
 //!
-//! [`crate::store::salvage`] and [`crate::store::identity`] write the record, and `upkeep/anti_entropy` reads it.
-//! It is deleted when the fence is lifted.
+//! [`crate::store::salvage`] and [`crate::store::identity`] write the record, and
+//! `upkeep/anti_entropy` reads it. It is deleted when the fence is lifted.
 
 use bytes::Bytes;
 use schema::KeyRange;

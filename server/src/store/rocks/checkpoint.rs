@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::StoreId;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{ColumnFamily, DB, ReadOptions};
@@ -38,7 +38,7 @@ const READAHEAD_BYTES: usize = 256 << 10;
 pub type CheckpointPage = (Vec<(Bytes, Bytes)>, bool);
 
 impl RocksEngine {
-    /// See [`Engine::copy_to`](crate::store::engine::Engine::copy_to).
+    /// See [`crate::store::engine::Maintenance::copy_to`].
     pub(super) fn link_into(&self, folder: &Path) -> Result<(), EngineError> {
         self.room()?;
         self.check_links(folder)?;
@@ -111,13 +111,13 @@ impl CheckpointReader {
     /// [`EngineError::Corrupt`] if a block is corrupt.
     pub fn store_id(&self) -> Result<Option<StoreId>, EngineError> {
         let record =
-            self.opened().read(|db| db.get_cf(handle(db, Family::Local), identity::NAME))?;
+            self.0.lock().read(|db| db.get_cf(handle(db, Family::Local), identity::NAME))?;
         Ok(identity::store_in(record.as_deref()))
     }
 
     /// The approximate size on disk of the rows in a range that has an end.
     pub fn bytes_of(&self, range: &KeyRange) -> u64 {
-        let db = &self.opened().db;
+        let db = &self.0.lock().db;
         let range = range.end().map(|end| rocksdb::Range::new(range.start(), end));
         db.get_approximate_sizes_cf(handle(db, Family::Rows), range.as_slice()).iter().sum()
     }
@@ -133,15 +133,11 @@ impl CheckpointReader {
         range: &KeyRange,
         bytes_max: usize,
     ) -> Result<CheckpointPage, EngineError> {
-        let opened = &mut *self.opened();
+        let opened = &mut *self.0.lock();
         if let Some(tables) = opened.tables.as_mut().filter(|_| family == Family::Rows) {
             tables.move_to(&mut opened.db, range.start())?;
         }
         opened.read(|db| read_page(db, family, range, bytes_max))
-    }
-
-    fn opened(&self) -> MutexGuard<'_, Opened> {
-        self.0.lock()
     }
 }
 

@@ -90,11 +90,14 @@ mod tests {
                 }
             }
             engine.commit(&batch, Durability::Unsynced).unwrap();
-            let (bytes, read) = engine.memtable_bytes_of(table);
+            let (bytes, read) = engine.maintenance().memtable_bytes_of(table);
             assert!(bytes.abs_diff(written) <= written * error_percent / 100, "{bytes} {written}");
             assert!(read <= 3_000, "{read}");
         }
         engine.db.flush_cf(engine.family(Family::Rows)).unwrap();
-        assert_eq!(engine.memtable_bytes_of(TableEpoch { table: 4, epoch: 0 }), (0, 0));
+        assert_eq!(
+            engine.maintenance().memtable_bytes_of(TableEpoch { table: 4, epoch: 0 }),
+            (0, 0)
+        );
     }
 }

@@ -18,7 +18,7 @@ use schema::KeyRange;
 use super::open::{level_bytes, rows_in_memory};
 use super::room::free_bytes;
 use super::{RocksEngine, read_error};
-use crate::store::engine::{Engine, EngineError, Family};
+use crate::store::engine::{Engine, EngineError, Family, Maintenance};
 
 /// The state at the last manual compaction, so that it is not repeated when nothing has changed.
 #[derive(Debug, Default)]
@@ -63,7 +63,7 @@ impl RocksEngine {
         tables.ok().flatten().unwrap_or(u64::MAX).min(level + new_bytes.max(level))
     }
 
-    /// See [`Engine::make_room`].
+    /// See [`Maintenance::make_room`].
     pub(super) fn reclaim(&self) -> Result<(), EngineError> {
         let written = self.stats().log_bytes;
         let is_news = written - self.reclaimed.log_bytes.load(Ordering::Relaxed) >= WORTH_BYTES;
@@ -91,7 +91,7 @@ impl RocksEngine {
         Ok(())
     }
 
-    /// See [`Engine::compact`].
+    /// See [`Maintenance::compact`].
     pub(super) fn compact_range(&self, family: Family, range: &KeyRange) {
         let mut how = CompactOptions::default();
         how.set_exclusive_manual_compaction(false);
@@ -100,7 +100,7 @@ impl RocksEngine {
         self.db.compact_range_cf_opt(self.family(family), Some(range.start()), range.end(), &how);
     }
 
-    /// See [`Engine::compact_emptied`].
+    /// See [`Maintenance::compact_emptied`].
     pub(super) fn flush_and_compact(
         &self,
         family: Family,

@@ -20,7 +20,7 @@ const PIECE_BYTES: usize = 4 << 20;
 const READAHEAD_BYTES: usize = 1 << 20;
 
 impl RocksEngine {
-    /// See [`Engine::reread`](crate::store::engine::Engine::reread).
+    /// See [`crate::store::engine::Maintenance::reread`].
     ///
     /// A position is the index of a family, followed by a key.
     pub(super) fn read_tables(

@@ -80,7 +80,7 @@ mod tests {
             assert!(engine.get(Family::Rows, key.as_bytes()).unwrap().is_some());
             let bytes = counters.metric(PerfMetric::BlockReadByte);
             assert!((1..16 << 10).contains(&bytes), "{bytes} bytes after {rewrites} compactions");
-            engine.compact(&TABLE.range());
+            engine.maintenance().compact(&TABLE.range());
         }
     }
 

@@ -173,7 +173,7 @@ fn log_that_ends_too_early_is_damaged() {
         let log = fs::OpenOptions::new().write(true).open(newest_log(home)).unwrap();
         log.set_len(log.metadata().unwrap().len() - 1).unwrap();
     });
-    assert_eq!(lab.engine().recovery(), Recovery::Damaged);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
     assert_eq!(lab.rows(Family::Rows).len(), 49);
 }
 
@@ -191,7 +191,7 @@ fn small_commits_overwrite_padding_that_does_not_accumulate() {
     assert!(lengths.len() < 25, "the file grew {} times", lengths.len());
     assert!(lengths.last().unwrap() - lab.log_bytes() <= PADDING_BYTES as u64);
     lab.crash_with(|_| {});
-    assert_eq!(lab.engine().recovery(), Recovery::Whole);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole);
     assert_eq!(lab.rows(Family::Rows).len(), 51);
 }
 
@@ -204,7 +204,12 @@ fn padding_hides_no_damage_to_synced_records() {
         let mut lab = lab_with_rows();
         assert!(fs::metadata(lab.log_path()).unwrap().len() > end);
         lab.crash_with(|log| log.write_all_at(&bytes, at).unwrap());
-        assert_eq!(lab.engine().recovery(), Recovery::Damaged, "{} bytes at {at}", bytes.len());
+        assert_eq!(
+            lab.engine().maintenance().recovery(),
+            Recovery::Damaged,
+            "{} bytes at {at}",
+            bytes.len()
+        );
     }
 }
 
@@ -228,10 +233,10 @@ fn an_ingestion_hides_no_damage_to_the_wal() {
         engine.ingest(&file).unwrap();
         drop(reader);
         lab.crash_with(spoil);
-        assert_eq!(lab.engine().recovery(), recovery, "case {number}");
-        lab.engine().settle().unwrap();
+        assert_eq!(lab.engine().maintenance().recovery(), recovery, "case {number}");
+        lab.engine().maintenance().settle().unwrap();
         lab.reopen();
-        assert_eq!(lab.engine().recovery(), Recovery::Whole, "case {number}");
+        assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole, "case {number}");
     }
 }
 
@@ -240,7 +245,10 @@ fn a_store_that_had_a_torn_write_still_tracks_its_wal_files() {
     let mut lab = lab_with_rows();
     let end = lab.log_bytes();
     lab.crash_with(|log| log.write_all_at(&[1, 2, 3, 4, 100, 0, 1, 9, 9], end).unwrap());
-    assert_eq!((lab.engine().recovery(), lab.rows(Family::Rows).len()), (Recovery::Whole, 50));
+    assert_eq!(
+        (lab.engine().maintenance().recovery(), lab.rows(Family::Rows).len()),
+        (Recovery::Whole, 50)
+    );
     let options = fs::read_dir(lab.home.path()).unwrap().map(|entry| entry.unwrap().path());
     let newest = options.filter(|path| path.to_string_lossy().contains("OPTIONS-")).max().unwrap();
     assert!(fs::read_to_string(newest).unwrap().contains("track_and_verify_wals_in_manifest=true"));
@@ -250,7 +258,7 @@ fn a_store_that_had_a_torn_write_still_tracks_its_wal_files() {
 fn log_that_is_missing_is_damaged() {
     let mut lab = lab_with_rows();
     lab.spoil(|home| fs::remove_file(newest_log(home)).unwrap());
-    assert_eq!(lab.engine().recovery(), Recovery::Damaged);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
 }
 
 #[test]
@@ -260,7 +268,7 @@ fn rows_after_a_damaged_wal_block_are_kept() {
         lab.put(&format!("{number:02}"), &"value".repeat(1000));
     }
     lab.spoil_the_synced_log();
-    assert_eq!(lab.engine().recovery(), Recovery::Damaged);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
     let kept = lab.rows(Family::Rows).len();
     assert!((35..50).contains(&kept), "{kept} rows");
     assert!(lab.get("00").is_some() && lab.get("49").is_some());
@@ -307,9 +315,9 @@ fn a_flipped_bit_anywhere_in_the_manifest_is_repaired_or_an_error() {
 
 /// Returns the number of operands that one read of the key merges.
 fn operands_read(lab: &RocksLab, key: &str) -> u64 {
-    let before = lab.engine().stats().operands_merged;
+    let before = lab.engine().maintenance().stats().operands_merged;
     lab.get(key).unwrap();
-    lab.engine().stats().operands_merged - before
+    lab.engine().maintenance().stats().operands_merged - before
 }
 
 #[test]
@@ -332,7 +340,7 @@ fn operand_chain_stays_short_under_ten_thousand_blind_writes() {
         }
     }
     assert_eq!(lab.get("hot"), Some(row(9_999)));
-    assert_eq!(lab.engine().stats().reads, 10_000_u64.div_ceil(611) + 1);
+    assert_eq!(lab.engine().maintenance().stats().reads, 10_000_u64.div_ceil(611) + 1);
     lab.flush();
     join_tables(&lab);
     assert_eq!(operands_read(&lab, "hot"), 0, "a compaction leaves one value");
@@ -416,7 +424,7 @@ fn the_cache_tier_returns_whole_rows_or_reports_a_miss() {
     assert!((10..100).contains(&misses), "{misses} misses");
     let stored = read_all(&lab, Tier::Disk, &keys);
     assert_eq!(read_all(&lab, Tier::Cache, &keys), stored);
-    assert_eq!(*lab.engine().watch_damage().borrow(), None);
+    assert_eq!(*lab.engine().maintenance().watch_damage().borrow(), None);
 }
 
 #[test]
@@ -434,7 +442,7 @@ fn zeros_or_garbage_after_the_wal_are_a_torn_tail() {
             log.extend([filler; 40]);
             fs::write(newest_log(home), log).unwrap();
         });
-        assert_eq!(lab.engine().recovery(), Recovery::Whole);
+        assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole);
         assert_eq!(lab.rows(Family::Rows).len(), 50);
     }
 }
@@ -460,11 +468,11 @@ fn lab_with_torn_write(page: usize) -> RocksLab {
 fn a_write_that_was_not_synced_may_be_torn_anywhere() {
     for page in [0, 3, 8, 15] {
         let mut lab = lab_with_torn_write(page);
-        assert_eq!(lab.engine().recovery(), Recovery::Whole, "page {page}");
+        assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole, "page {page}");
         assert_eq!(lab.rows(Family::Rows).len(), 50, "page {page}");
         lab.put("later", "value");
         lab.reopen();
-        assert_eq!(lab.engine().recovery(), Recovery::Whole, "page {page}");
+        assert_eq!(lab.engine().maintenance().recovery(), Recovery::Whole, "page {page}");
     }
 }
 
@@ -477,7 +485,7 @@ fn a_damaged_last_write_that_was_synced_is_noticed() {
         log[last] ^= 1;
         fs::write(newest_log(home), log).unwrap();
     });
-    assert_eq!(lab.engine().recovery(), Recovery::Damaged);
+    assert_eq!(lab.engine().maintenance().recovery(), Recovery::Damaged);
     assert_eq!(lab.rows(Family::Rows).len(), 49);
 }
 
@@ -510,17 +518,17 @@ fn join_tables(lab: &RocksLab) {
 }
 
 fn table_bytes(lab: &RocksLab) -> u64 {
-    lab.engine().space().unwrap().used_bytes
+    lab.engine().maintenance().space().unwrap().used_bytes
 }
 
 #[test]
 fn overwritten_rows_are_compacted_only_when_the_disk_is_full() {
     let mut lab = lab_with_tables();
     let (rows, before) = (lab.rows(Family::Rows), table_bytes(&lab));
-    lab.engine().make_room().unwrap();
+    lab.engine().maintenance().make_room().unwrap();
     assert_eq!(table_bytes(&lab), before, "there is room");
     lab.leave_only_the_reserve();
-    lab.engine().make_room().unwrap();
+    lab.engine().maintenance().make_room().unwrap();
     let after = table_bytes(&lab);
     assert!(after <= before, "{before} bytes have become {after}");
     assert_eq!(lab.rows(Family::Rows), rows);
@@ -532,7 +540,7 @@ fn the_space_of_a_deleted_range_is_freed_immediately() {
     join_tables(&lab);
     let before = table_bytes(&lab);
     lab.engine().remove_range(Family::Rows, &KeyRange::all()).unwrap();
-    lab.engine().reclaim_range(Family::Rows, &KeyRange::all()).unwrap();
+    lab.engine().maintenance().reclaim_range(Family::Rows, &KeyRange::all()).unwrap();
     let after = table_bytes(&lab);
     assert!(after * 4 < before, "{before} bytes have become {after}");
     assert_eq!(lab.rows(Family::Rows), []);
@@ -565,7 +573,7 @@ fn assert_scrub_finds_damage(place: impl Fn(usize) -> usize) {
     let lab = lab_with_tables();
     join_tables(&lab);
     let rows = lab.rows(Family::Rows);
-    lab.engine().reread(&[], &mut |_| {}).unwrap();
+    lab.engine().maintenance().reread(&[], &mut |_| {}).unwrap();
     let tables = files(lab.home.path(), "sst").into_iter();
     let largest = tables.max_by_key(|path| fs::metadata(path).unwrap().len()).unwrap();
     let mut table = fs::read(&largest).unwrap();
@@ -573,8 +581,8 @@ fn assert_scrub_finds_damage(place: impl Fn(usize) -> usize) {
     table[place] ^= 1;
     fs::write(&largest, table).unwrap();
     assert_eq!(lab.rows(Family::Rows), rows, "a cache has them");
-    let damage = lab.engine().watch_damage();
-    let found = lab.engine().reread(&[], &mut |_| {});
+    let damage = lab.engine().maintenance().watch_damage();
+    let found = lab.engine().maintenance().reread(&[], &mut |_| {});
     assert!(matches!(found, Err(EngineError::Corrupt { .. })), "{found:?}");
     assert!(damage.borrow().is_some());
 }

@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn a_scrub_reads_the_device_and_leaves_the_page_cache_alone() {
         let (_home, engine) = cached_store();
-        let scrub = || engine.reread(&[], &mut |_| {}).unwrap();
+        let scrub = || engine.maintenance().reread(&[], &mut |_| {}).unwrap();
         let fetched = device_bytes_of(scrub);
         assert!(fetched >= BYTES, "{fetched} bytes came from the device");
         let evicted = device_bytes_of(|| read_table_files(&engine));
@@ -116,7 +116,7 @@ mod tests {
     fn a_backup_is_read_from_the_device() {
         let (home, engine) = cached_store();
         let copy = home.path().join("copy");
-        engine.copy_to(&copy).unwrap();
+        engine.maintenance().copy_to(&copy).unwrap();
         let fetched = device_bytes_of(|| {
             CheckpointReader::open(&copy)
                 .unwrap()

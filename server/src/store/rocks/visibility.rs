@@ -74,9 +74,9 @@ impl Visibility {
         entries: usize,
         write: impl FnOnce() -> Result<(), E>,
     ) -> Result<(), E> {
-        self.wait_for_round(self.writers()).running += 1;
+        self.wait_for_round(self.writers.lock()).running += 1;
         let outcome = write();
-        let mut writers = self.writers();
+        let mut writers = self.writers.lock();
         writers.running -= 1;
         writers.finished_sequence += if outcome.is_ok() { entries as u64 } else { 0 };
         let snapshot = OwnedSnapshot::take(&self.db);
@@ -100,10 +100,6 @@ impl Visibility {
         let round = writers.round;
         self.has_published.wait_while(&mut writers, |it| it.is_awaited && it.round == round);
         writers
-    }
-
-    fn writers(&self) -> MutexGuard<'_, Writers> {
-        self.writers.lock()
     }
 }
 
@@ -239,7 +235,7 @@ mod tests {
                 });
                 told.recv().unwrap();
                 let quick = scope.spawn(|| visibility.write(1, || db.put("quick", "")));
-                while !quick.is_finished() && !visibility.writers().is_awaited {
+                while !quick.is_finished() && !visibility.writers.lock().is_awaited {
                     thread::yield_now();
                 }
                 let seen = (quick.is_finished(), visibility.snapshot().sequence());

@@ -179,8 +179,14 @@ impl RocksEngine {
 
 impl Log {
     pub(super) fn new(watermark: Watermark) -> Self {
-        let (padding, failure, stats) = Default::default();
-        Self { watermark, padding, failure, refusals: 0, refusals_overcome: 0, stats }
+        Self {
+            watermark,
+            padding: LogPadding::default(),
+            failure: None,
+            refusals: 0,
+            refusals_overcome: 0,
+            stats: EngineStats::default(),
+        }
     }
 
     /// Fails after any earlier failure, because the next sync could succeed without the lost pages.

@@ -111,7 +111,7 @@ fn records(engine: &RocksEngine) -> [Option<Bytes>; 3] {
 fn an_intact_store_is_not_salvaged() {
     let home = Home::filled();
     let engine = home.open();
-    assert_eq!(engine.recovery(), Recovery::Whole);
+    assert_eq!(engine.maintenance().recovery(), Recovery::Whole);
     assert_eq!(rows(&engine).len(), ROWS as usize);
     assert_eq!(home.names(), ["rows"]);
 }
@@ -127,10 +127,10 @@ fn a_damaged_block_loses_only_its_own_rows() {
         std::ops::ControlFlow::Continue(())
     });
     assert!(matches!(met, Err(EngineError::Corrupt { .. })), "{met:?}");
-    assert!(engine.watch_damage().borrow().is_some());
+    assert!(engine.maintenance().watch_damage().borrow().is_some());
     drop(engine);
     let engine = home.open();
-    assert_eq!(engine.recovery(), Recovery::Salvaged);
+    assert_eq!(engine.maintenance().recovery(), Recovery::Salvaged);
     let left = rows(&engine);
     let lost: Vec<_> = (0..ROWS).filter(|number| !left.contains_key(number)).collect();
     assert!(!lost.is_empty() && lost.len() < 300, "{} rows are lost", lost.len());
@@ -138,7 +138,7 @@ fn a_damaged_block_loses_only_its_own_rows() {
     assert!(lost.iter().all(|number| number % 2 == parity), "the other SSTable's rows survive");
     assert!(records(&engine).iter().all(Option::is_some));
     assert_eq!(home.names(), ["rows", "rows.damaged-1"]);
-    assert_eq!(engine.stats().salvages, 1);
+    assert_eq!(engine.maintenance().stats().salvages, 1);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn a_missing_manifest_loses_no_row() {
             |path: &PathBuf| path.file_name().unwrap().to_str().unwrap().starts_with(gone);
         names.filter(is_gone).for_each(|path| fs::remove_file(path).unwrap());
         let engine = home.open();
-        assert_eq!(engine.recovery(), Recovery::Salvaged, "{gone}");
+        assert_eq!(engine.maintenance().recovery(), Recovery::Salvaged, "{gone}");
         assert_eq!(rows(&engine).len(), ROWS as usize, "{gone}: tables and log");
         assert!(records(&engine).iter().all(Option::is_some), "{gone}");
     }
@@ -222,7 +222,7 @@ fn a_missing_manifest_loses_no_ingested_row_and_no_later_deletion() {
     drop(engine);
     fs::remove_file(home.manifest()).unwrap();
     let engine = home.open();
-    assert_eq!(engine.recovery(), Recovery::Salvaged);
+    assert_eq!(engine.maintenance().recovery(), Recovery::Salvaged);
     assert!(rows(&engine).into_keys().eq((0..2 * ROWS).filter(|number| *number != ROWS + 7)));
 }
 
@@ -238,7 +238,7 @@ fn a_missing_manifest_loses_no_row_of_a_store_without_sstables() {
     drop(engine);
     fs::write(home.rows().join("CURRENT"), "MANIFEST-999999\n").unwrap();
     let engine = home.open();
-    assert_eq!((engine.recovery(), rows(&engine).len()), (Recovery::Salvaged, 1));
+    assert_eq!((engine.maintenance().recovery(), rows(&engine).len()), (Recovery::Salvaged, 1));
 }
 
 /// The manifest's last records are missing, so it lists deleted `SSTables` or omits existing ones.
@@ -268,7 +268,7 @@ fn a_truncated_or_missing_sstable_loses_only_its_own_rows() {
             }
         }
         let engine = home.open();
-        assert_eq!(engine.recovery(), Recovery::Salvaged, "{kept:?}");
+        assert_eq!(engine.maintenance().recovery(), Recovery::Salvaged, "{kept:?}");
         let left = rows(&engine).len();
         assert!(left >= ROWS as usize / 2, "{kept:?}: {left} rows are left");
     }
@@ -281,7 +281,7 @@ fn a_directory_of_rubbish_becomes_an_empty_store() {
         fs::write(entry.unwrap().path(), "rubbish").unwrap();
     }
     let engine = home.open();
-    assert_eq!(engine.recovery(), Recovery::Salvaged);
+    assert_eq!(engine.maintenance().recovery(), Recovery::Salvaged);
     assert!(rows(&engine).is_empty());
 }
 
@@ -290,7 +290,10 @@ fn a_directory_of_rubbish_becomes_an_empty_store() {
 fn a_salvage_resumes_after_a_crash_at_any_step() {
     let whole = |home: &Home, recovery| {
         let engine = home.open();
-        assert_eq!((engine.recovery(), rows(&engine).len()), (recovery, ROWS as usize));
+        assert_eq!(
+            (engine.maintenance().recovery(), rows(&engine).len()),
+            (recovery, ROWS as usize)
+        );
         drop(engine);
         assert_eq!(home.names(), ["rows", "rows.damaged-1"]);
         assert!(!home.rows().join(NOTE).exists());
@@ -320,7 +323,7 @@ fn only_the_last_damaged_directory_is_kept() {
         home.open();
     }
     assert_eq!(home.names(), ["rows", "rows.damaged-3"]);
-    assert_eq!(home.open().stats().salvages, 3);
+    assert_eq!(home.open().maintenance().stats().salvages, 3);
 }
 
 #[test]
@@ -342,7 +345,7 @@ fn a_record_that_looks_recycled_is_repaired() {
         content[if is_log { 6 } else { first + 6 }] ^= 4;
         fs::write(&file, content).unwrap();
         let engine = home.open();
-        assert_eq!(engine.recovery(), Recovery::Whole, "log: {is_log}");
+        assert_eq!(engine.maintenance().recovery(), Recovery::Whole, "log: {is_log}");
         let rows = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, usize::MAX).unwrap();
         assert_eq!(rows.len(), ROWS as usize);
         drop(engine);

@@ -11,7 +11,6 @@ use schema::{PartitionPrefix, TableEpoch};
 use super::*;
 use crate::faults::Faults;
 use crate::replica::{Replica, StandInQuota};
-use crate::store::cache::row_cache::RowCache;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
 use crate::store::open_in_memory;
@@ -22,7 +21,7 @@ const CACHE_BYTES: usize = 1 << 20;
 
 fn replica() -> Replica {
     let mut opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
-    opened.engine = Arc::new(RowCache::before(opened.engine, CACHE_BYTES, Faults::NONE));
+    opened.add_cache(CACHE_BYTES, Faults::NONE);
     let engine = Arc::clone(&opened.engine);
     let (commits, _) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     Replica::new(engine, commits, StandInQuota::up_to(0)).with_partition_cache(CACHE_BYTES)
@@ -150,7 +149,7 @@ fn a_failed_commit_evicts_the_pages_of_its_tokens() {
     let (replica, query, mut batch) = (replica(), query(0, Order::Forward, 10), Batch::default());
     replica.reader().page(&query).unwrap();
     batch.put(Family::Rows, partition(0).row(b"c"), Row::default().encode());
-    replica.engine().write_tracker().unwrap().commit(&batch, || Err::<(), _>(())).unwrap_err();
+    replica.write_tracker().unwrap().commit(&batch, || Err::<(), _>(())).unwrap_err();
     assert_eq!((replica.reader().page(&query).unwrap().row_count(), hits(&replica)), (0, 0));
 }
 

@@ -14,7 +14,6 @@ use super::*;
 use crate::faults::Faults;
 use crate::replica::{Replica, ReplicaPage, StandInQuota};
 use crate::store::cache::range_index::SPAN_ROWS_MAX;
-use crate::store::cache::row_cache::RowCache;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::{Batch, Durability, Family};
 use crate::store::rocks::RocksOptions;
@@ -25,7 +24,7 @@ const TABLE: TableEpoch = TableEpoch { table: 1, epoch: 1 };
 const ORDERS: [Order; 2] = [Order::Forward, Order::Reverse];
 
 fn replica_of(mut opened: OpenStore, index_bytes: usize) -> Replica {
-    opened.engine = Arc::new(RowCache::before(opened.engine, index_bytes, Faults::NONE));
+    opened.add_cache(index_bytes, Faults::NONE);
     let engine = Arc::clone(&opened.engine);
     let (commits, _) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     Replica::new(engine, commits, StandInQuota::up_to(0))
@@ -84,9 +83,9 @@ fn keys(page: &ReplicaPage) -> Vec<Bytes> {
 
 /// Returns the first row of partition 0, and how many stored rows were read to find it.
 fn first_row(replica: &Replica, order: Order) -> (Vec<Bytes>, usize) {
-    let before = replica.engine().stats().rows_read;
+    let before = replica.store_stats().rows_read;
     let page = seek(replica, &partition(0).range(), order, 1);
-    (keys(&page), usize::try_from(replica.engine().stats().rows_read - before).unwrap())
+    (keys(&page), usize::try_from(replica.store_stats().rows_read - before).unwrap())
 }
 
 /// The oracle: reads every stored row of the range, and its whole range tombstones.
@@ -235,7 +234,7 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
         |row| replica.reader().fetch(Conflict::Lww, &partition(0).row(&clustering(row))).unwrap();
     assert!(fetch(1_001).is_some());
     commit(&replica, |batch| delete(batch, 0, 3_000..3_001, 7));
-    let before = replica.engine().stats().operands_merged;
+    let before = replica.store_stats().operands_merged;
     assert_eq!(fetch(3_000).unwrap().as_cells().unwrap().deletion(), Some(7));
     let mut around = Ranges::default();
     around.cover(clustering(1_000), Some(clustering(1_001)), 1_000);
@@ -247,7 +246,7 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
     }
     let scan = seek(&replica, &TABLE.range(), Order::Forward, 9);
     assert_eq!(keys(&scan), [key(0, 1_001)]);
-    let merged = replica.engine().stats().operands_merged - before;
+    let merged = replica.store_stats().operands_merged - before;
     assert_eq!(merged, 5, "each of the five pages merges the operand of its one row");
 }
 

@@ -31,13 +31,17 @@ fn inserted(timestamp: i64) -> Vec<u8> {
 
 /// Returns the view of the partition `p`, without holding its snapshot.
 fn view(engine: &RowCache) -> PartitionRanges<'_> {
-    RangeIndex::snapshot(engine, Tier::Disk, &KeyRange::prefix("p")).unwrap().partitions.remove(0)
+    let index = Some(engine.range_index());
+    RangeIndex::snapshot(index, engine, Tier::Disk, &KeyRange::prefix("p"))
+        .unwrap()
+        .partitions
+        .remove(0)
 }
 
 fn with_deleted_partition() -> RowCache {
     let engine = engine(1 << 20);
     merge(&engine, "p", deleted(b"", None, 5));
-    engine.range_index().unwrap().load(&engine, b"p");
+    engine.range_index().load(&engine, b"p");
     engine
 }
 
@@ -76,7 +80,7 @@ fn a_span_is_not_recorded_if_the_tombstones_were_purged_during_the_scan() {
     let mut batch = Batch::default();
     batch.put(Family::Rows, "p", deleted(b"", None, 4));
     engine.commit(&batch, Durability::Unsynced).unwrap();
-    engine.range_index().unwrap().load(&engine, b"p");
+    engine.range_index().load(&engine, b"p");
     scanning.record_span("pa".into(), "pc".into(), 1);
     assert_eq!(view(&engine).next_span(b"p", Order::Forward), None);
 }
@@ -97,17 +101,17 @@ fn an_older_snapshot_sees_neither_later_tombstones_nor_the_spans_under_them() {
 fn the_index_stays_within_its_limit_and_keeps_the_partition_in_use() {
     const BYTES_MAX: usize = 16 << 10;
     let engine = engine(BYTES_MAX);
-    let index = engine.range_index().unwrap();
+    let index = engine.range_index();
     let is_indexed = |prefix: u8| index.deletion_at(&engine, &[prefix], b"").is_some();
     for prefix in 0..200 {
         merge(&engine, vec![prefix], deleted(b"", None, 0));
         index.load(&engine, &[prefix]);
-        assert!(is_indexed(0) && index.state().bytes <= BYTES_MAX);
+        assert!(is_indexed(0) && index.state.lock().bytes <= BYTES_MAX);
     }
     assert!(is_indexed(199) && !is_indexed(1));
     for row in 0..200 {
         merge(&engine, vec![0], deleted(&[row], Some(vec![row + 1].into()), row.into()));
-        assert!(index.state().bytes <= BYTES_MAX);
+        assert!(index.state.lock().bytes <= BYTES_MAX);
     }
     assert!(!is_indexed(0), "it has outgrown the index");
 }

@@ -37,10 +37,10 @@ fn a_row_is_read_from_the_engine_once_and_reflects_the_last_write() {
     for _ in 0..3 {
         assert_eq!(get(&cache, "k"), Some(row(1)));
     }
-    assert_eq!(disk.open().stats().reads, 0);
+    assert_eq!(disk.open().maintenance().stats().reads, 0);
     let cache = cached(&disk, 1 << 20);
     assert_eq!((get(&cache, "k"), get(&cache, "k")), (Some(row(1)), Some(row(1))));
-    assert_eq!((cache.engine.stats().reads, cache.stats().reads), (1, 2));
+    assert_eq!((cache.engine.maintenance().stats().reads, cache.hits()), (1, 1));
     commit(&cache, |batch| batch.put(Family::Rows, "k", row(2)));
     assert_eq!(get(&cache, "k"), Some(row(2)));
     commit(&cache, |batch| batch.merge(Family::Rows, "k", row(3)));
@@ -124,9 +124,9 @@ fn memory_is_bounded_and_hot_rows_stay_cached() {
     let entries = |shard: &Mutex<Shard>| shard.lock().rows.len();
     let bytes: usize = cache.shards.iter().map(entries).sum::<usize>() * ENTRY_BYTES;
     assert!(bytes <= SHARDS * (4_096 + 2 * ENTRY_BYTES), "{bytes}");
-    let before = cache.engine.stats().reads;
+    let before = cache.engine.maintenance().stats().reads;
     get(&cache, "used");
-    assert_eq!(cache.engine.stats().reads, before);
+    assert_eq!(cache.engine.maintenance().stats().reads, before);
 }
 
 #[test]

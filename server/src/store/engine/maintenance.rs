@@ -1,0 +1,113 @@
+//! The statistics, compactions, checkpoints and integrity checks of a storage engine.
+//!
+//! Invariant: none of these operations changes the rows that a reader sees. The caches above the
+//! engine therefore need not know about them.
+
+use std::io;
+use std::path::Path;
+
+use schema::{KeyRange, TableEpoch};
+use tokio::sync::watch;
+
+use super::{EngineError, EngineStats, Family, Recovery, Space};
+use crate::durations::Durations;
+use crate::memory::MemoryUse;
+
+/// The operations on an engine's files. The defaults suit an engine in memory.
+pub trait Maintenance: Send + Sync {
+    /// The engine's metrics since it was opened.
+    fn stats(&self) -> EngineStats;
+
+    /// The latencies of synced commits, or `None` if the engine has no real disk.
+    fn sync_times(&self) -> Option<&Durations> {
+        None
+    }
+
+    /// Returns the state of the engine's caches.
+    fn memory(&self) -> Vec<MemoryUse> {
+        Vec::new()
+    }
+
+    /// Returns the used and the free disk space.
+    fn space(&self) -> Result<Space, EngineError>;
+
+    /// The approximate size of a range on disk, or 0 if the engine has no disk.
+    fn bytes_of(&self, _family: Family, _range: &KeyRange) -> u64 {
+        0
+    }
+
+    /// Estimates the size of a table's rows in the memtables, which [`Self::bytes_of`] leaves out.
+    /// Also returns the number of rows that were read for it.
+    fn memtable_bytes_of(&self, _table: TableEpoch) -> (u64, usize) {
+        (0, 0)
+    }
+
+    /// Whether flushes or compactions are so far behind that much more data would stall all writes.
+    fn is_congested(&self) -> bool {
+        false
+    }
+
+    /// Frees as much of the disk space of a deleted range as can be freed quickly. Also makes the
+    /// deletion durable.
+    ///
+    /// # Errors
+    /// See [`super::Engine::commit`].
+    fn reclaim_range(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// If the disk is too full for ordinary writes, compacts overwritten and deleted rows until
+    /// there is space again. This is slow.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn make_room(&self) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Compacts the rows of a range, which frees the space of overwritten and deleted values and
+    /// removes their keys from scans. This is slow.
+    fn compact(&self, _range: &KeyRange) {}
+
+    /// Frees the rest of the space of a range whose keys were all or mostly deleted, including that
+    /// in the WAL. Does nothing if that gains too little. This is slow.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn compact_emptied(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Writes a point-in-time copy of all committed data into a new directory on the store's file
+    /// system; see [`crate::store::rocks::CheckpointReader`]. Commits continue meanwhile.
+    ///
+    /// # Errors
+    /// [`EngineError::NoSpace`] if only the reserve is left, or a disk error. The directory may
+    /// then hold a partial copy.
+    fn copy_to(&self, _folder: &Path) -> Result<(), EngineError> {
+        let reason = "a store in memory has no files".to_owned();
+        Err(EngineError::Io { kind: io::ErrorKind::Unsupported, reason })
+    }
+
+    /// The state in which the store was found when it was opened.
+    fn recovery(&self) -> Recovery;
+
+    /// Clears the damage that was found at startup. Call this once the new store id is on disk.
+    fn settle(&self) -> Result<(), EngineError>;
+
+    /// Scrubs the store: reads all rows from disk, bypassing every cache, and reports corruption
+    /// like any other read. This is slow, so it calls `rest` periodically with its position. It
+    /// starts at the position `from`, which is empty for the beginning.
+    ///
+    /// # Errors
+    /// A disk error or corruption.
+    fn reread(&self, _from: &[u8], _rest: &mut dyn FnMut(&[u8])) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    /// Subscribes to the description of corruption, which the first reader that hits it publishes.
+    /// Even after corruption, a read returns correct data or an error.
+    fn watch_damage(&self) -> watch::Receiver<Option<String>> {
+        watch::channel(None).1 // This engine cannot be corrupted.
+    }
+}
