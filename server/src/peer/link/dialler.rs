@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures::future::{BoxFuture, maybe_done};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
@@ -61,10 +61,10 @@ impl Dialler {
             let (peer, class) = (self.address, self.class.name());
             tracing::error!(%peer, class, "the task of a peer connection panicked, reconnecting");
             // Dropped futures fail at once, and operations with callbacks end at their deadlines.
-            let callers = self.shared.line().disconnect();
+            let callers = self.shared.line.lock().disconnect();
             drop(callers);
             sleep(REDIAL_AFTER).await;
-            self.shared.line().refusal = None;
+            self.shared.line.lock().refusal = None;
         }
     }
 
@@ -81,7 +81,7 @@ impl Dialler {
     async fn is_wanted(&self) -> bool {
         loop {
             let (has_request, is_closed) = {
-                let line = self.shared.line();
+                let line = self.shared.line.lock();
                 (!line.waiting.is_empty(), line.is_closed)
             };
             if has_request || is_closed {
@@ -92,13 +92,23 @@ impl Dialler {
     }
 
     async fn dial(&self) -> Result<Connection, SendFailure> {
-        match timeout(self.shared.options.connect_timeout, self.shake_hands()).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err("timed out connecting to the peer".into()),
-        }
+        let limit = self.shared.options.connect_timeout;
+        let (connection, body) = timeout(limit, self.shake_hands())
+            .await
+            .map_err(|_| "timed out connecting to the peer")??;
+        // Each of the two probes can take as long as the handshake.
+        let checked = release::check(self.local.as_ref(), self.address, &connection.peer, &body);
+        timeout(limit * 2, checked)
+            .await
+            .ok()
+            .flatten()
+            .ok_or("could not check the peer's release")??;
+        self.local.met(&connection.peer);
+        Ok(connection)
     }
 
-    async fn shake_hands(&self) -> Result<Connection, SendFailure> {
+    /// Also returns the body of the peer's `Hello`.
+    async fn shake_hands(&self) -> Result<(Connection, Bytes), SendFailure> {
         let broken = |error| self.failure(DialError::of(error));
         let dialed = self.connect().await.map_err(|error| self.failure(error))?;
         let Dialed { connection: network::Connection { reader, mut writer, .. }, renewal } = dialed;
@@ -112,10 +122,7 @@ impl Dialler {
                 let welcome = check_welcome(&mine, &theirs);
                 self.local.dialed(self.address, welcome.as_ref().err().map(String::as_str));
                 welcome?;
-                let checked = release::check(self.local.as_ref(), self.address, &theirs, &body);
-                checked.await.ok_or("could not check the peer's release")??;
-                self.local.met(&theirs);
-                Ok(Connection { frames, writer, heard, peer: Arc::new(theirs), renewal })
+                Ok((Connection { frames, writer, heard, peer: Arc::new(theirs), renewal }, body))
             }
             Some(Ok(Frame { head: Head::Unwelcome(why), .. })) => {
                 self.local.dialed(self.address, Some(&why));
@@ -162,7 +169,7 @@ impl Dialler {
     }
 
     async fn serve(&self, mut connection: Connection) {
-        let refused = self.shared.line().connect(connection.peer.host, &self.shared.options);
+        let refused = self.shared.line.lock().connect(connection.peer.host, &self.shared.options);
         self.shared.refuse(refused);
         let check_interval = self.shared.options.check_interval;
         let (mut replaced, mut first_id) = (FuturesUnordered::new(), PING_ID);
@@ -188,15 +195,15 @@ impl Dialler {
             let Some(next) = next else { break };
             // The peer answers what it has read, and then closes its half too.
             let finish = async move { tokio::join!(biased; writer.shutdown(), reading) };
-            let ids = first_id..self.shared.line().first_unsent();
+            let ids = first_id..self.shared.line.lock().first_unsent();
             first_id = ids.end;
             replaced.push(timeout(REPLACED_MAX, finish).map(|_| {
-                let lost = self.shared.line().callers.take_all(ids);
+                let lost = self.shared.line.lock().callers.take_all(ids);
                 self.tell_lost(lost);
             }));
             connection = next;
         }
-        let (lost, unsent) = self.shared.line().disconnect();
+        let (lost, unsent) = self.shared.line.lock().disconnect();
         self.tell_lost(lost);
         let why = SendFailure::from("the connection broke");
         self.shared.refuse(unsent.into_iter().map(|caller| (caller, why.clone())));
@@ -213,7 +220,7 @@ impl Dialler {
     /// Whether any caller is waiting for a response.
     fn is_awaited(&self) -> bool {
         let now = self.shared.options.clock.now();
-        self.shared.line().callers.callers.iter().any(|caller| caller.is_waiting(now))
+        self.shared.line.lock().callers.callers.iter().any(|caller| caller.is_waiting(now))
     }
 
     async fn read(&self, mut frames: FramedRead<Reader, FrameDecoder>, peer: Arc<Hello>) {
@@ -235,7 +242,7 @@ impl Dialler {
                 }
                 _ => return,
             };
-            let caller = self.shared.line().callers.take(id);
+            let caller = self.shared.line.lock().callers.take(id);
             caller.tell(Ok(PeerReply { answer, body, part, epoch, from: Arc::clone(&peer) }));
         }
     }
@@ -250,7 +257,7 @@ impl Dialler {
         let (mut out, mut renewed) = (BytesMut::new(), pin!(maybe_done(renewed)));
         loop {
             let is_closed = {
-                let mut line = self.shared.line();
+                let mut line = self.shared.line.lock();
                 std::mem::swap(&mut out, &mut line.out);
                 (line.out_count, line.writing_bytes) = (0, out.len());
                 line.is_closed
@@ -264,7 +271,7 @@ impl Dialler {
                 }
                 exchange.note_written();
                 if self.class == Class::LargeRows {
-                    let mut line = self.shared.line();
+                    let mut line = self.shared.line.lock();
                     line.writing_bytes = 0;
                     line.release();
                 }
@@ -291,7 +298,7 @@ impl Dialler {
 
     async fn refuse_for_a_while(&self, why: SendFailure) {
         let waiting = {
-            let mut line = self.shared.line();
+            let mut line = self.shared.line.lock();
             line.refusal = Some(why.clone());
             line.waiting_bytes = 0;
             line.release();
@@ -299,7 +306,7 @@ impl Dialler {
         };
         self.shared.refuse(waiting.into_iter().map(|it| (it.caller, why.clone())));
         sleep(REDIAL_AFTER).await;
-        self.shared.line().refusal = None;
+        self.shared.line.lock().refusal = None;
     }
 }
 

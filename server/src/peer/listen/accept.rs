@@ -26,7 +26,7 @@ use crate::peer::release;
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
 
 /// How long the probe of the peer's release may delay a handshake.
-const PROBE_MAX: Duration = Duration::from_millis(500);
+const PROBE_MAX: Duration = Duration::from_millis(100);
 
 /// The maximum number of incoming connections.
 const CONNECTIONS_MAX: usize = 4_096;
@@ -155,7 +155,7 @@ async fn welcome(
             write_head(&mut writer, &Head::Unwelcome(why)).await.ok()?;
             return None;
         }
-        // The link may work one way only. 0.1.4 ignores the class of a response, and earlier
+        // The link may be slow or one-way. 0.1.4 ignores the class of a response, and earlier
         // releases cannot decode this one.
         Ok(None) | Err(_) => mine.class = Class::LargeRows,
     }
