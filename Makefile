@@ -61,7 +61,7 @@ test: test-build
 # Tests on real processes often wait, so other checks use the idle time. Those of `timing` run alone.
 test-long: deps test-build
 	@runnable=$$(tests/runnable long); \
-	    $(MAKE) --no-print-directory --keep-going --jobs --output-sync RUNNABLE="$$runnable" \
+	    RUNNABLE=$$runnable $(MAKE) --no-print-directory --keep-going --jobs --output-sync \
 	        long-processes long-simulation long-lint; \
 	    tests/stage timing cargo nextest run $(QUICK) --test long --profile timing -E "$$runnable"
 

@@ -52,9 +52,8 @@ use crate::{HostId, Node};
 /// Why a claim cannot be computed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ClaimError {
-    /// The list of nodes is empty.
     #[error("a ring needs at least one node")]
     NoNodes,
     /// Two members have the same host id.

@@ -26,18 +26,16 @@ use crate::{HostId, Node, PartitionId, Partitions, Token};
 /// Why the given members and owners do not form a valid ring.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RingError {
     /// The number of partitions is out of range.
     #[error("a ring has 1 to 65535 partitions, not {count}")]
     PartitionCount { count: usize },
-    /// The data centers have different numbers of partitions.
     #[error("data centers have different partition counts: {count} and {other}")]
     UnequalPartitions { count: usize, other: usize },
     /// Two members have the same host id.
     #[error("node {host} is listed twice")]
     DuplicateNode { host: HostId },
-    /// A partition's owner is not a member.
     #[error("partition {partition} is owned by {host}, which is not a member")]
     UnknownOwner { partition: usize, host: HostId },
 }

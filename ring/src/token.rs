@@ -70,9 +70,8 @@ pub const KEY_BYTES_MAX: usize = u16::MAX as usize;
 /// Why a partition key is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum KeyError {
-    /// The key or a component of it is longer than [`KEY_BYTES_MAX`].
     #[error("key length of {bytes} is longer than maximum of {KEY_BYTES_MAX}")]
     TooLong { bytes: usize },
     /// A serialized key does not consist of as many components as its table has key columns.

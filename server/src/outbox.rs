@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 
 use bytes::BytesMut;
 use futures::task::AtomicWaker;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Responses that wait to be written. `T` is a request that is returned to the connection's task
 /// for further processing.
@@ -45,7 +45,7 @@ impl<T> Default for Outbox<T> {
 impl<T> Outbox<T> {
     /// Completes a request with the response that `write` appends.
     pub fn answer(&self, write: impl FnOnce(&mut BytesMut)) {
-        let mut ready = self.ready();
+        let mut ready = self.ready.lock();
         write(&mut ready.bytes);
         ready.ended += 1;
         drop(ready);
@@ -54,7 +54,7 @@ impl<T> Outbox<T> {
 
     /// Returns a request to the connection's task for further processing.
     pub fn give_back(&self, rest: T) {
-        let mut ready = self.ready();
+        let mut ready = self.ready.lock();
         ready.rest.push(rest);
         ready.ended += 1;
         drop(ready);
@@ -64,7 +64,7 @@ impl<T> Outbox<T> {
     /// Appends the queued frames to `out`. Returns the number of requests that were answered or
     /// returned, and the returned requests themselves.
     pub fn take(&self, out: &mut BytesMut) -> (usize, Vec<T>) {
-        let mut ready = self.ready();
+        let mut ready = self.ready.lock();
         if out.is_empty() {
             std::mem::swap(out, &mut ready.bytes);
         } else {
@@ -76,7 +76,7 @@ impl<T> Outbox<T> {
 
     /// Takes the returned requests. This is for connections that never queue frames.
     pub fn take_back(&self) -> Vec<T> {
-        let mut ready = self.ready();
+        let mut ready = self.ready.lock();
         ready.ended = 0;
         // The next batch is probably as long. Growing it step by step would copy large items.
         let next = Vec::with_capacity(ready.rest.len());
@@ -85,16 +85,12 @@ impl<T> Outbox<T> {
 
     /// Returns `Ready` if there is something to take. Otherwise registers the task's waker.
     pub fn poll(&self, cx: &Context<'_>) -> Poll<()> {
-        if self.ready().ended > 0 {
+        if self.ready.lock().ended > 0 {
             return Poll::Ready(());
         }
         self.task.register(cx.waker());
         // An entry may have arrived before the waker was registered.
-        if self.ready().ended > 0 { Poll::Ready(()) } else { Poll::Pending }
-    }
-
-    fn ready(&self) -> MutexGuard<'_, Ready<T>> {
-        self.ready.lock()
+        if self.ready.lock().ended > 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 }
 

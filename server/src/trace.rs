@@ -26,7 +26,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -95,7 +95,7 @@ impl Trace {
             component,
             activity: shortened(activity()),
         };
-        recording.log().push(event);
+        recording.log.lock().push(event);
     }
 
     /// Returns the microseconds since the trace started, or 0 if the request is not traced.
@@ -107,7 +107,7 @@ impl Trace {
     /// traced.
     pub fn part(&self) -> Option<Bytes> {
         let recording = self.0.as_ref()?;
-        let events = recording.log().events.clone();
+        let events = recording.log.lock().events.clone();
         let part = Part { took_us: recording.elapsed_us(), events };
         Some(postcard::to_stdvec(&part).expect("serializing events does not fail").into())
     }
@@ -119,7 +119,7 @@ impl Trace {
         let Ok(Part { took_us, events }) = postcard::from_bytes(part) else { return };
         let waited_us = recording.elapsed_us().saturating_sub(asked_us);
         let begun_us = asked_us.saturating_add(waited_us.saturating_sub(took_us) / 2);
-        let mut log = recording.log();
+        let mut log = recording.log.lock();
         for event in events {
             log.push(Event {
                 at_us: begun_us.saturating_add(event.at_us),
@@ -132,7 +132,7 @@ impl Trace {
     /// Returns the events so far, sorted by time.
     pub fn events(&self) -> Vec<Event> {
         let Some(recording) = &self.0 else { return Vec::new() };
-        let log = recording.log();
+        let log = recording.log.lock();
         let mut events = log.events.clone();
         if log.beyond > 0 {
             let at_us = events.iter().map(|event| event.at_us).max().unwrap_or_default();
@@ -147,7 +147,7 @@ impl Trace {
 
     /// Returns the approximate memory use in bytes.
     pub fn bytes(&self) -> usize {
-        self.0.as_ref().map_or(0, |recording| recording.log().bytes)
+        self.0.as_ref().map_or(0, |recording| recording.log.lock().bytes)
     }
 }
 
@@ -155,10 +155,6 @@ impl Recording {
     fn elapsed_us(&self) -> u64 {
         let elapsed = self.clock.now().saturating_duration_since(self.begun);
         u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
-    }
-
-    fn log(&self) -> MutexGuard<'_, Log> {
-        self.log.lock()
     }
 }
 

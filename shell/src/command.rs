@@ -148,19 +148,14 @@ pub(crate) enum Show {
 /// Why a command is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum CommandError {
-    /// The consistency level is unknown.
     #[error("{0}; expected one of {levels}", levels = levels())]
     Level(#[from] UnknownConsistency),
-    /// SERIAL CONSISTENCY was given a regular level.
     #[error("{level} is not a serial consistency level; expected SERIAL or LOCAL_SERIAL")]
     NotSerial { level: Consistency },
-    /// The command has the wrong syntax.
     #[error("expected {form}")]
     Form { form: &'static str },
-    /// There is no such command.
     #[error("unknown command {name}; \\? lists all commands")]
     Unknown { name: String },
-    /// A COPY command is invalid.
     #[error(transparent)]
     Copy(#[from] FormError),
 }

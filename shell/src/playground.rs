@@ -82,13 +82,11 @@ enum PlaygroundError {
     /// Its directory or addresses cannot be used.
     #[error(transparent)]
     Place(#[from] PlaceError),
-    /// A node could not be started.
     #[error(transparent)]
     Node(#[from] NodeError),
     /// The nodes did not become ready in time.
     #[error("not ready within {limit:?}: {why}; logs are in {dir}", dir = dir.display())]
     NotReady { limit: Duration, why: String, dir: PathBuf },
-    /// The shell failed.
     #[error(transparent)]
     Shell(#[from] ShellError),
     /// A process or file operation failed.

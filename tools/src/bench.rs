@@ -90,13 +90,10 @@ enum BenchError {
     /// The cluster is unreachable, or the login failed.
     #[error(transparent)]
     Connect(AccessError),
-    /// The options for TLS and login are invalid.
     #[error(transparent)]
     Options(#[from] AccessError),
-    /// The tables could not be created.
     #[error("cannot create the tables: {0}")]
     Prepare(#[from] ExecuteError),
-    /// The rows could not be written.
     #[error("cannot fill the tables: {why}")]
     Fill { why: String },
     /// A sibling or merge workload was combined with `--plain`.
@@ -105,13 +102,10 @@ enum BenchError {
          --workload"
     )]
     NotPlain { workload: Workload, mode: &'static str },
-    /// The operations of a workload all failed.
     #[error("{workload}: no operation succeeded: {why}")]
     AllFailed { workload: Workload, why: String },
-    /// A file cannot be read or written.
     #[error("{file}: {why}", file = file.display())]
     File { file: PathBuf, why: String },
-    /// The async runtime could not be started.
     #[error("cannot start the load: {0}")]
     Runtime(#[from] std::io::Error),
 }

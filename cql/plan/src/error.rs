@@ -55,7 +55,7 @@ pub struct DamagedKey {
 /// The reason why a statement was rejected. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum PlanError {
     /// The row that `system_views.replicas` should show is not named correctly.
     #[error(transparent)]
@@ -68,49 +68,35 @@ pub enum PlanError {
         "No keyspace has been specified. USE a keyspace, or explicitly specify keyspace.tablename"
     )]
     NoKeyspace,
-    /// There is no such keyspace.
     #[error("keyspace {keyspace} does not exist")]
     UnknownKeyspace { keyspace: String },
-    /// USE names a keyspace that does not exist.
     #[error("Keyspace '{keyspace}' does not exist")]
     NoSuchKeyspace { keyspace: String },
-    /// There is no such table.
     #[error("unconfigured table {table}: table {table} does not exist")]
     UnknownTable { table: String },
-    /// The table has no such column.
     #[error("Undefined column name {column} in table {table}")]
     UnknownColumn { column: String, table: String },
-    /// There is no such function.
     #[error("Unknown function '{function}'")]
     UnknownFunction { function: String },
-    /// A function is called with invalid arguments.
     #[error("{function}() takes {takes}")]
     Arguments { function: String, takes: String },
     /// An aggregate or a function of a stored row, in a term.
     #[error("{function}() outside a list of selections is not allowed, because it reads rows")]
     FunctionOfRows { function: String },
-    /// A CAST between incompatible types.
     #[error("{from} cannot be cast to {to}")]
     Cast { from: CqlType, to: CqlType },
-    /// An element selection on a value that is not a collection.
     #[error("Invalid element selection: {name} is of type {kind}, which is not a collection")]
     NoElements { name: String, kind: CqlType },
-    /// A selection of a field that does not exist.
     #[error("{name} of type {kind} has no field {field}")]
     NoField { name: String, kind: CqlType, field: String },
-    /// A function result overflows its type.
     #[error("{function}() is out of the range of {kind}")]
     Overflow { function: &'static str, kind: CqlType },
-    /// A term whose type cannot be inferred.
     #[error("Cannot infer the type of {term}: write (type) before it")]
     Untyped { term: String },
-    /// A term of the wrong type.
     #[error("{term} is {}, not {}", gives.with_article(), wanted.with_article())]
     OtherType { term: String, gives: CqlType, wanted: CqlType },
-    /// An operator that does not support its operand types.
     #[error("the '{operator}' operation is not supported between {left} and {right}")]
     Operands { operator: sql::Operator, left: String, right: String },
-    /// An arithmetic operation failed.
     #[error("the operation '{}' failed: {source}", operation(*operator, arguments))]
     Arithmetic {
         operator: sql::Operator,
@@ -118,33 +104,24 @@ pub enum PlanError {
         arguments: Vec<CqlType>,
         source: ArithmeticError,
     },
-    /// JSON that is invalid for the expected type.
     #[error("Error decoding JSON value for {name}: {source}")]
     Json { name: String, source: JsonError },
-    /// `from_json()` cannot convert its argument.
     #[error("execution of 'system.from_json[text]' failed: {source}")]
     FromJson { source: Box<PlanError> },
-    /// SELECT DISTINCT of a column outside the partition key.
     #[error("SELECT DISTINCT queries must only request partition key columns (not {name})")]
     DistinctOther { name: String },
-    /// SELECT DISTINCT of only part of the partition key.
     #[error(
         "SELECT DISTINCT queries must request all the partition key columns (missing {column})"
     )]
     DistinctPart { column: String },
-    /// SELECT DISTINCT with a relation on the clustering key.
     #[error("SELECT DISTINCT with WHERE clause only supports restriction by partition key")]
     DistinctClustering,
-    /// PER PARTITION LIMIT in a query that does not support it.
     #[error("PER PARTITION LIMIT is not allowed with {clause} queries")]
     PerPartitionLimit { clause: &'static str },
-    /// A result with too many columns.
     #[error("A result has at most {max} columns")]
     TooManySelections { max: usize },
-    /// A change to a system keyspace.
     #[error("{keyspace} keyspace is not user-modifiable.")]
     SystemKeyspace { keyspace: String },
-    /// The number of values differs from the number of bind markers.
     #[error(
         "Invalid amount of bind variables: {markers} markers in the statement, {values} values"
     )]
@@ -152,10 +129,8 @@ pub enum PlanError {
     /// The request uses named values, and one is missing.
     #[error("no value is bound to marker {name}")]
     NoValue { name: String },
-    /// A constant that is invalid for the expected type.
     #[error("Invalid value for {name}: {source}")]
     Constant { name: String, source: ConstantError },
-    /// A literal of a kind that the expected type does not accept.
     #[error("Invalid {form} constant ({text}) for \"{name}\" of type {kind}: {source}")]
     LiteralKind {
         form: &'static str,
@@ -172,25 +147,19 @@ pub enum PlanError {
         conversion(call, gives, wanted)
     )]
     Returns { call: String, gives: CqlType, wanted: CqlType },
-    /// Bytes that are invalid for the expected type.
     #[error("Invalid value for {name}: {source}")]
     Value { name: String, source: types::ValueError },
-    /// Null where a value is required.
     #[error("Invalid null value for {name}")]
     Null { name: String },
-    /// An unset value where a value is required.
     #[error("Invalid unset value for {name}")]
     Unset { name: String },
     /// A single-column partition key with an empty value.
     #[error("Key may not be empty")]
     EmptyKey,
-    /// A key, or a part of it, that is too long.
     #[error("Key length of {len} is longer than maximum of {KEY_BYTES_MAX}")]
     KeyTooLong { len: usize },
-    /// Some partition key columns are missing.
     #[error("Some partition key parts are missing: {columns}")]
     PartitionKeyMissing { columns: String },
-    /// Some clustering columns are missing.
     #[error("Some clustering keys are missing: {columns}")]
     ClusteringMissing { columns: String },
     /// A DELETE of single columns addresses a range of rows.
@@ -199,37 +168,31 @@ pub enum PlanError {
          missing: {columns}"
     )]
     RangeOfColumns { columns: String },
-    /// An UPDATE has a range restriction on a clustering column.
     #[error(
         "Slice restrictions are not supported on the clustering columns in UPDATE statements. Some \
          clustering keys are missing: {columns}"
     )]
     SliceInUpdate { columns: String },
-    /// A clustering column is restricted, but a preceding one is not.
     #[error(
         "PRIMARY KEY column \"{column}\" cannot be restricted as preceding column \"{preceding}\" \
          is not restricted"
     )]
     ClusteringGap { column: String, preceding: String },
-    /// A clustering column is restricted after one with a range restriction.
     #[error(
         "Clustering column \"{column}\" cannot be restricted (preceding column \"{preceding}\" is \
          restricted by a non-EQ relation)"
     )]
     ClusteringBehindSlice { column: String, preceding: String },
-    /// A range restriction on a partition key column.
     #[error(
         "Only EQ and IN relation are supported on the partition key (unless you use the token() \
          function), got a range of {column}"
     )]
     PartitionKeyRange { column: String },
-    /// A multi-column relation includes a non-clustering column.
     #[error(
         "Multi-column relations can only be applied to clustering columns but was applied to: \
          {column}"
     )]
     TupleOfOther { column: String },
-    /// A multi-column relation whose columns are not consecutive in the key.
     #[error(
         "Clustering columns must appear in the PRIMARY KEY order in multi-column relations: \
          ({columns})"
@@ -238,13 +201,10 @@ pub enum PlanError {
     /// A tuple whose length differs from the number of columns.
     #[error("Expected {expected} elements in value tuple, but got {given}")]
     TupleLength { expected: usize, given: usize },
-    /// The arguments of `token()` are not the partition key.
     #[error("The token function arguments must be in the partition key order: {columns}")]
     TokenOrder { columns: String },
-    /// `token()` in the WHERE clause of a write.
     #[error("The token function cannot be used in WHERE clauses for {verb} statements")]
     TokenInWrite { verb: &'static str },
-    /// `token(k) IN (…)`.
     #[error("token() can only be compared with =, <, <=, > or >=")]
     TokenRelation,
     /// IN lists whose Cartesian product is too large.
@@ -253,26 +213,21 @@ pub enum PlanError {
          the statement"
     )]
     TooManyCombinations { max: u32 },
-    /// A paged query with ORDER BY over several partitions.
     #[error(
         "Cannot page queries with both ORDER BY and a IN restriction on the partition key; you \
          must either remove the ORDER BY or the IN and sort client side, or disable paging for \
          this query"
     )]
     OrderByOfPartitions,
-    /// ORDER BY in a token range scan.
     #[error("ORDER BY is only supported when the partition key is restricted by an EQ or an IN.")]
     OrderByOfScan,
-    /// ORDER BY in a SELECT that relies on an index.
     #[error("ORDER BY with 2ndary indexes is not supported, except for ANN queries.")]
     OrderByOfIndex,
-    /// An invalid ANN ordering.
     #[error(transparent)]
     Nearest(#[from] NearestError),
     /// A write selects by a column outside the primary key.
     #[error("Non PRIMARY KEY columns found in where clause: {column}")]
     NotKey { column: String },
-    /// Two conflicting relations on one column.
     #[error(
         "{column} cannot be restricted by more than one relation if it includes an Equal, nor \
          twice from the same side"
@@ -284,19 +239,15 @@ pub enum PlanError {
     /// `!=` on `token()`, or in the WHERE clause of a write.
     #[error("Unsupported \"!=\" relation on {column}")]
     NotEqual { column: String },
-    /// UPDATE sets a primary key column.
     #[error("PRIMARY KEY part {column} found in SET part")]
     SetKey { column: String },
-    /// DELETE names a primary key column.
     #[error("Invalid identifier {column} for deletion (should not be a PRIMARY KEY part)")]
     DeleteKey { column: String },
-    /// One column is written twice.
     #[error("Multiple definitions found for column {column}")]
     ColumnTwice { column: String },
     /// INSERT has different numbers of columns and values.
     #[error("Unmatched column names/values")]
     ColumnCount,
-    /// An operation that the column's type does not support.
     #[error("Invalid operation ({operation}) for column {column} of type {kind}")]
     Operation { operation: String, column: String, kind: CqlType },
     /// Arithmetic on the value of an ordinary column, in an UPDATE without IF.
@@ -308,7 +259,6 @@ pub enum PlanError {
     /// A function that requires a non-key column is applied to a key column.
     #[error("Cannot use selection function {function} on PRIMARY KEY part {column}")]
     FunctionOfKey { function: &'static str, column: String },
-    /// A negative TTL.
     #[error("A TTL must be greater or equal to 0, but was {ttl}")]
     TtlNegative {
         /// The time given, in seconds.
@@ -322,10 +272,8 @@ pub enum PlanError {
         /// The maximum, in seconds.
         max: i32,
     },
-    /// A USING attribute that the statement does not support.
     #[error("USING {attribute} is not allowed in {verb}")]
     Attribute { attribute: &'static str, verb: &'static str },
-    /// USING TIMESTAMP on a siblings table.
     #[error(
         "USING TIMESTAMP is not allowed on {table}: timestamps order writes only in a table WITH \
          conflict = 'lww'"
@@ -345,28 +293,20 @@ pub enum PlanError {
         ahead: Duration,
         ahead_max: Duration,
     },
-    /// A clause that requires a siblings table is used on an LWW table.
     #[error("{clause} is not allowed on {table}: conflict = 'lww' keeps no versions")]
     NoSiblings { clause: &'static str, table: String },
-    /// A list index is out of bounds.
     #[error("List index {index} out of bound, list has size {len}")]
     ListIndex { index: i32, len: usize },
-    /// USING TTL on a whole BATCH.
     #[error("Global TTL on the BATCH statement is not supported.")]
     BatchTtl,
-    /// USING CONTEXT on a whole BATCH.
     #[error("USING CONTEXT belongs to one statement of the BATCH: a context covers one row")]
     BatchContext,
-    /// Both a BATCH and one of its statements specify a timestamp.
     #[error("Timestamp must be set either on BATCH or individual statements")]
     BatchTimestamp,
-    /// A statement or clause that is not allowed in a BATCH.
     #[error("{what} is not allowed in a BATCH")]
     InBatch { what: &'static str },
-    /// A BATCH with too many statements.
     #[error("Batch too large: {count} statements; guardrails.batch_statements_max is {max}")]
     BatchTooLong { count: usize, max: u32 },
-    /// A BATCH that writes too many bytes.
     #[error("Batch too large: more than {bytes} bytes; guardrails.batch_bytes_max is {max}")]
     BatchTooLarge {
         /// The bytes counted when the limit was exceeded.
@@ -376,19 +316,15 @@ pub enum PlanError {
     /// A single-row clause in a statement that may address several rows.
     #[error("{clause} needs the whole primary key: a context covers only one row")]
     NeedsRow { clause: &'static str },
-    /// An expired causal context.
     #[error("expired context: read the row again")]
     ExpiredContext,
-    /// A causal context that is invalid for this row.
     #[error("context not accepted: {source}")]
     BadContext { source: SealError },
-    /// A paging state that is invalid for this statement.
     #[error("paging state not accepted: {source}")]
     BadPagingState { source: SealError },
     /// The paging state of a node-local table was sent to a different node.
     #[error("fetch this page from the node that returned the previous one")]
     PageOfOtherNode,
-    /// A read at consistency level ANY.
     #[error("ANY ConsistencyLevel is only supported for writes")]
     ReadAtAny,
     /// A serial consistency level for anything but a read of rows.
@@ -397,7 +333,6 @@ pub enum PlanError {
          IF for a linearizable write"
     )]
     SerialLevel { level: Consistency },
-    /// A limit that is zero or negative.
     #[error("{clause} must be strictly positive")]
     Limit { clause: &'static str },
     /// An ORDER BY that is neither the clustering order nor its reverse.
@@ -406,13 +341,11 @@ pub enum PlanError {
          of them as declared or all the other way round"
     )]
     OrderBy,
-    /// ORDER BY on a non-clustering column.
     #[error(
         "Order by is currently only supported on the clustered columns of the PRIMARY KEY, got \
          {column}"
     )]
     OrderByOther { column: String },
-    /// A partition or range DELETE matches too many rows.
     #[error(
         "a DELETE in a BATCH would remove more than {max} rows (guardrails.delete_rows_max): \
          nothing was removed; name a smaller range, or run the DELETE outside the batch"
@@ -421,7 +354,6 @@ pub enum PlanError {
     /// A guardrail's rejection threshold is exceeded.
     #[error("{what}; guardrails.{name}_max is {max}")]
     Guardrail { what: String, name: &'static str, max: u64 },
-    /// An unpaged result is too large.
     #[error(
         "the result has more than {max} bytes: read it in pages (a driver's fetch size), or select less"
     )]
@@ -432,7 +364,6 @@ pub enum PlanError {
     /// The statement needs too much memory or work.
     #[error(transparent)]
     OverBudget(#[from] OverBudget),
-    /// A tuple literal with too many fields.
     #[error("A tuple has at most {} fields", CqlType::FIELDS_MAX)]
     TooManyFields,
     /// A replica returned a row with a corrupt key.
@@ -441,31 +372,23 @@ pub enum PlanError {
     /// An invalid keyspace, table or type definition.
     #[error(transparent)]
     Definition(#[from] DefinitionError),
-    /// An invalid CREATE INDEX or DROP INDEX.
     #[error(transparent)]
     IndexDefinition(#[from] IndexDefinitionError),
-    /// An invalid use of static columns.
     #[error(transparent)]
     Static(#[from] StaticError),
-    /// An invalid conditional statement.
     #[error(transparent)]
     Condition(#[from] ConditionError),
-    /// A read of a change stream was refused.
     #[error(transparent)]
     ChangeStream(#[from] ChangeStreamError),
-    /// An invalid use of a counter.
     #[error(transparent)]
     Counter(#[from] CounterError),
     /// `conflicts()` of something that has no hidden values.
     #[error("conflicts() takes one column of a merge table that is neither a key nor a counter")]
     Conflicts,
-    /// The object of a DESCRIBE was not found.
     #[error(transparent)]
     Describe(#[from] DescribeError),
-    /// An invalid filter.
     #[error(transparent)]
     Filter(#[from] FilterError),
-    /// An invalid GROUP BY.
     #[error(transparent)]
     Group(#[from] GroupError),
     /// A Cassandra feature that Starling deliberately omits.
@@ -474,10 +397,8 @@ pub enum PlanError {
     /// The client lacks a permission, or a role or a resource does not exist.
     #[error(transparent)]
     Access(#[from] AccessError),
-    /// An invalid statement about roles.
     #[error(transparent)]
     Role(#[from] RoleError),
-    /// A statement about roles in an open cluster.
     #[error(
         "{what}: there are no roles yet: this cluster is open to every client until it is secured \
          (see docs/security.md)"

@@ -146,6 +146,7 @@ impl PartitionPrefix {
 /// Why a row key could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RowKeyError {
     /// The key ends before its partition key.
     #[error("a row key of {len} bytes is too short")]
@@ -153,7 +154,6 @@ pub enum RowKeyError {
         /// The key's length in bytes.
         len: usize,
     },
-    /// The partition key is malformed.
     #[error("invalid partition key in a row key: {0}")]
     PartitionKey(#[from] types::key::KeyError),
 }

@@ -17,18 +17,14 @@ use super::{index_change, user_types};
 
 /// Why a table cannot accept the rows of a backed-up table.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum SchemaMismatch {
-    /// The conflict modes differ.
     #[error("it has conflict = '{there}', but the table in the backup has '{stored}'")]
     Conflict { there: &'static str, stored: &'static str },
-    /// Only one of two merge tables was created with a counter.
     #[error("only one of it and the table in the backup was created with a counter")]
     Counters,
-    /// The primary keys differ.
     #[error("its primary key has different types or a different order")]
     Key,
-    /// A column is missing or has an incompatible type.
     #[error("it has no {}column {column} of type {ty}", if *is_static { "static " } else { "" })]
     Column { column: String, ty: String, is_static: bool },
 }

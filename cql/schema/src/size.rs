@@ -37,21 +37,18 @@ pub struct SchemaLimits {
 
 /// Why a schema change is too large.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum SizeError {
-    /// A table or a user-defined type would be too large.
     #[error(
         "{name} would take {bytes} bytes with its user-defined types expanded, and the limit is \
          {max}: shorten its comment, or use fewer columns, fields or nested types"
     )]
     Definition { name: String, bytes: usize, max: usize },
-    /// The schema would be too large.
     #[error(
         "the schema would exceed its limit of {max} bytes with user-defined types expanded: drop \
          unused tables, types or comments first"
     )]
     Schema { max: usize },
-    /// A type would be nested too deeply.
     #[error(
         "{name} would have more than {max} levels of nesting with its user-defined types \
          expanded: use fewer nested types"

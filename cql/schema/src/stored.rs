@@ -65,15 +65,13 @@ const ONE_LAYOUT: u8 = 3;
 
 /// Why cluster metadata could not be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum DecodeError {
-    /// The bytes are truncated or invalid.
     #[error("malformed cluster metadata of {len} bytes")]
     Malformed {
         /// The length of the input in bytes.
         len: usize,
     },
-    /// A newer release wrote the metadata.
     #[error("cluster metadata of format {found}, this release reads up to {FORMAT}")]
     Newer { found: u8 },
 }

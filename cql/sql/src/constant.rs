@@ -10,9 +10,8 @@ use crate::{Literal, Term, TermKind, TypeName};
 
 /// Why a term could not be evaluated as a constant of a type.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ConstantError {
-    /// The type does not accept this kind of constant.
     #[error("{given} is not {}{}", kind.with_article(), notation(kind))]
     WrongKind {
         kind: CqlType,
@@ -22,16 +21,13 @@ pub enum ConstantError {
     /// The kind of constant is right, but its text is invalid for the type.
     #[error(transparent)]
     Literal(#[from] LiteralError),
-    /// Null inside a collection.
     #[error("null inside {kind}")]
     NullElement { kind: CqlType },
-    /// A tuple of more values than its type has fields.
     #[error("{kind} takes {takes} values, not {given}")]
     TupleLength { kind: CqlType, takes: usize, given: usize },
     /// A vector of more or fewer values than its type has.
     #[error("{kind} takes {takes} elements, not {given}")]
     VectorLength { kind: CqlType, takes: u16, given: usize },
-    /// A field that the type does not have.
     #[error("Unknown field '{field}' in value of user defined type {kind}")]
     NoField { kind: CqlType, field: String },
     /// A bind marker or a function call, whose value is not in the text.

@@ -27,15 +27,12 @@ pub enum Compression {
 
 /// Why a body could not be decompressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum CompressionError {
-    /// The frame is marked as compressed, but `STARTUP` negotiated no algorithm.
     #[error("frame is compressed, but STARTUP named no compression")]
     NotNegotiated,
-    /// The body is too short to contain the length prefix.
     #[error("compressed body of {bytes} bytes is too short for its length prefix")]
     NoLength { bytes: usize },
-    /// The uncompressed body would exceed the limit.
     #[error("compressed body declares {bytes} uncompressed bytes; the limit is {bytes_max}")]
     TooLong { bytes: usize, bytes_max: usize },
     /// The declared length exceeds what a block of this size can expand to.

@@ -68,15 +68,12 @@ impl From<&FramingError> for ErrorReply {
 
 /// A protocol error code with its fields. `Display` gives the default message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ErrorKind {
-    /// An internal server error.
     #[error("internal error")]
     Server,
-    /// The client violated the protocol.
     #[error("protocol error")]
     Protocol,
-    /// Wrong or missing credentials.
     #[error("bad credentials")]
     BadCredentials,
     /// Too few replicas are live. The request was not executed.
@@ -85,16 +82,13 @@ pub enum ErrorKind {
     /// The node is overloaded. The request was not executed.
     #[error("node is overloaded")]
     Overloaded,
-    /// The node is not ready for clients yet.
     #[error("node is not ready yet")]
     IsBootstrapping,
-    /// A table could not be truncated.
     #[error("truncate failed")]
     Truncate,
     /// Too few replicas acknowledged in time. The write may still have been applied.
     #[error("{received} of {required} replicas acknowledged the write in time ({consistency})")]
     WriteTimeout { consistency: Consistency, received: u32, required: u32, write_type: WriteType },
-    /// Too few replicas responded in time.
     #[error("{received} of {required} replicas answered the read in time ({consistency})")]
     ReadTimeout {
         consistency: Consistency,
@@ -103,7 +97,6 @@ pub enum ErrorKind {
         /// Whether the replica that was asked for data, rather than a digest, responded.
         has_data: bool,
     },
-    /// Replicas responded to the read with an error.
     #[error("{failures} replicas failed; {received} of {required} answered ({consistency})")]
     ReadFailure {
         consistency: Consistency,
@@ -115,7 +108,6 @@ pub enum ErrorKind {
         /// Whether the replica that was asked for data, rather than a digest, responded.
         has_data: bool,
     },
-    /// A user-defined function failed.
     #[error("function {keyspace}.{function} failed")]
     FunctionFailure { keyspace: String, function: String, argument_types: Vec<String> },
     /// Replicas responded to the write with an error. The write may still have been applied.
@@ -129,10 +121,8 @@ pub enum ErrorKind {
         reasons: Vec<(IpAddr, FailureReason)>,
         write_type: WriteType,
     },
-    /// The log for change data capture is full.
     #[error("no room for change data capture")]
     CdcWriteFailure,
-    /// The outcome of a conditional write is unknown.
     #[error("{received} of {required} replicas answered; the write may have been applied")]
     CasWriteUnknown { consistency: Consistency, received: u32, required: u32 },
     /// The statement is not valid CQL.
@@ -147,7 +137,6 @@ pub enum ErrorKind {
     /// The statement specifies invalid settings.
     #[error("invalid configuration")]
     Config,
-    /// The keyspace or table to be created already exists.
     #[error("{} already exists", if table.is_empty() { keyspace } else { table })]
     AlreadyExists {
         keyspace: String,

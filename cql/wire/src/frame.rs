@@ -93,7 +93,7 @@ pub struct Frame {
 
 /// An error after which the connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum FramingError {
     /// The protocol version is unsupported. Drivers match this message and retry with a lower
     /// version.
@@ -102,35 +102,28 @@ pub enum FramingError {
         Version::NAMES.join(", ")
     )]
     UnsupportedVersion { version: u8, stream: i16 },
-    /// The frame's protocol version differs from the connection's.
     #[error(
         "a frame of protocol version {} on a connection of version {}",
         version.number(),
         connection.number()
     )]
     OtherVersion { version: Version, connection: Version, stream: i16 },
-    /// A segment was corrupted in transit.
     #[error(
         "the checksum of a segment's {part} does not match: {sent:08x} was sent, {computed:08x} computed"
     )]
     Checksum { part: &'static str, sent: u32, computed: u32 },
-    /// A segment is marked as self-contained, but ends inside a frame.
     #[error("a segment is marked as self-contained, but ends inside a frame")]
     CutFrame,
-    /// The payload of a segment could not be decompressed.
     #[error("a segment is damaged: {0}")]
     Segment(#[from] CompressionError),
-    /// The frame is marked as a reply.
     #[error("frame is a reply, but only requests are expected")]
     NotARequest { stream: i16 },
     /// The frame exceeds the protocol's size limit, or the lower limit that applies before
     /// the client is admitted.
     #[error("frame declares a body of {bytes} bytes; the limit is {bytes_max}")]
     TooLong { bytes: usize, bytes_max: usize, stream: i16 },
-    /// The connection ended within a frame.
     #[error("connection ended within a frame")]
     Truncated,
-    /// The connection failed.
     #[error("connection failed: {kind}")]
     Io { kind: io::ErrorKind },
 }

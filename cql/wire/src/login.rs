@@ -10,8 +10,8 @@ pub struct AuthToken(pub Option<Bytes>);
 
 /// Why a token is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum TokenError {
-    /// It does not have the three parts.
     #[error("invalid credentials: expected SASL PLAIN, with a user name in UTF-8 and a password")]
     Malformed,
     /// The client asks to act as another role.

@@ -239,55 +239,45 @@ pub enum Statement {
 /// Why a request could not be decoded. The connection stays usable, because the start of the next
 /// frame is known.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RequestError {
-    /// No request has this opcode.
     #[error("unknown opcode 0x{opcode:02x} of a request")]
     UnknownOpcode { opcode: u8 },
     /// The body exceeds the limit and was discarded unread.
     #[error("request of {bytes} bytes is too long; the limit is {bytes_max}")]
     TooLong { bytes: usize, bytes_max: usize },
-    /// The body could not be decompressed.
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    /// The body ends too early.
     #[error("request ends {missing} bytes before the end of its {field}")]
     Truncated {
         field: &'static str,
         /// The number of missing bytes.
         missing: usize,
     },
-    /// The body has trailing bytes.
     #[error("request has {bytes} bytes too many")]
     TrailingBytes {
         /// The number of extra bytes.
         bytes: usize,
     },
-    /// A field has an invalid negative length.
     #[error("invalid negative length {length} of a {field}")]
     NegativeLength { field: &'static str, length: i32 },
-    /// A string is not valid UTF-8.
     #[error("{field} is not UTF-8")]
     NotUtf8 { field: &'static str },
     /// A list exceeds its limit, which is higher than any client needs.
     #[error("{count} entries of {field}; the limit is {count_max}")]
     TooMany { field: &'static str, count: u16, count_max: u16 },
-    /// No consistency level has this code.
     #[error("unknown consistency level {code}")]
     UnknownConsistency { code: u16 },
     /// The request sets flags that its protocol version does not define.
     #[error("unknown flags 0x{flags:02x} in a request")]
     UnknownFlags { flags: u32 },
-    /// No kind of batch has this number.
     #[error("unknown kind of batch {kind}")]
     UnknownBatchKind { kind: u8 },
-    /// No kind of statement in a batch has this number.
     #[error("unknown kind of statement in a batch {kind}")]
     UnknownStatementKind { kind: u8 },
     /// A batch sets the flag for named values, which the batch format cannot represent.
     #[error("values in a batch cannot have names")]
     NamedBatchValues,
-    /// No event has this name.
     #[error("unknown event {name:?}")]
     UnknownEvent { name: String },
     /// `STARTUP` requests a compression algorithm that `SUPPORTED` does not list.

@@ -67,12 +67,11 @@ pub struct RowPart {
 /// Why a value cannot be decoded. No partial result is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum DecodeError {
     /// The input ends too early.
     #[error("truncated")]
     Truncated,
-    /// The checksum does not match.
     #[error("checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
     Damaged {
         /// The checksum in the last four bytes.

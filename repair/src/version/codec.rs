@@ -34,12 +34,11 @@ const FORMAT: u8 = 1;
 /// Why a value cannot be decoded. No partial result is returned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum DecodeError {
     /// The input ends too early.
     #[error("truncated")]
     Truncated,
-    /// The checksum does not match.
     #[error("checksum mismatch: stored {stored:08x}, computed {computed:08x}")]
     Damaged {
         /// The checksum in the last four bytes.
@@ -59,25 +58,18 @@ pub enum DecodeError {
     /// A number is not in its shortest form, or too large.
     #[error("malformed number")]
     Number,
-    /// The actors of a vector are not in ascending order.
     #[error("actors out of order")]
     ActorsOutOfOrder,
-    /// A dot's counter is zero.
     #[error("a dot's counter is zero")]
     ZeroCounter,
-    /// The time of a removal is before the Unix epoch.
     #[error("the removal time is before 1970")]
     NegativeRemoval,
-    /// The versions of a row are not in ascending order.
     #[error("versions out of order")]
     VersionsOutOfOrder,
-    /// The dot of a version is not in the row's vector.
     #[error("the version vector does not cover a version's dot")]
     UncoveredDot,
-    /// A version has an unknown marker tag.
     #[error("unknown marker {marker}")]
     UnknownMarker { marker: u8 },
-    /// The columns of a version are not in ascending order.
     #[error("columns out of order")]
     ColumnsOutOfOrder,
 }

@@ -67,7 +67,7 @@ impl Stamped {
 /// Why a write was rejected. Nothing was written, and no dot was exposed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum StampError {
     /// The local row does not include the client's context. Fetch the row, then stamp again.
     #[error("the context names writes that this replica has not seen")]
@@ -78,7 +78,6 @@ pub enum StampError {
     /// The versions that the context covers differ in columns that the statement does not set.
     #[error("the versions of the row differ in columns {columns:?}: set them, or write all of it")]
     BasesDiffer { columns: Vec<u32> },
-    /// The row has the maximum number of siblings.
     #[error(
         "row has {siblings} siblings: read context(), then write USING CONTEXT; or move the data to a \
          table WITH conflict = 'merge' (docs/how-to/change-conflict-mode.md)"
@@ -96,7 +95,6 @@ pub enum StampError {
     /// A collection column or its operand is malformed, or the result has too many elements.
     #[error("column {column}: {source}")]
     Set { column: u32, source: ValueError },
-    /// A list index is out of bounds.
     #[error("column {column}: List index {index} out of bound, list has size {len}")]
     ListIndex {
         column: u32,
@@ -110,13 +108,11 @@ pub enum StampError {
          the context of a new read"
     )]
     TooManyValues { values: usize },
-    /// A row of a merge table would have more than [`CELLS_MAX`] cells.
     #[error(
         "the row would have {cells} columns and collection elements, and a merge table allows \
          {CELLS_MAX}: store the elements as rows, or use a table WITH conflict = 'lww'"
     )]
     TooManyCells { cells: usize },
-    /// An increment would take a counter out of the range of `bigint`.
     #[error("column {column}: the counter would be out of the range of bigint")]
     CounterRange { column: u32 },
     /// The store has used up its dots for this row.

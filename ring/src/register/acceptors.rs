@@ -26,9 +26,8 @@ pub struct Stores(Vec<StoreId>);
 /// Why a set of stores is not a valid acceptor set.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum StoresError {
-    /// The number of stores is not 1, 3 or 5.
     #[error("a cluster has 1, 3 or 5 seeds, not {count}")]
     Count { count: usize },
     /// A store is listed twice, for example because two seed addresses resolve to one node.
@@ -159,12 +158,10 @@ impl Acceptors {
 /// Why an acceptor cannot be replaced.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ReplaceError {
-    /// The store to replace is not an acceptor.
     #[error("store {store} is not a seed of the cluster")]
     NoAcceptor { store: StoreId },
-    /// The new store is already an acceptor.
     #[error("store {store} is already a seed of the cluster")]
     AlreadyAcceptor { store: StoreId },
 }

@@ -153,15 +153,12 @@ pub struct SeedList(Arc<[String]>);
 /// Why a list of seeds cannot form a cluster.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum SeedListError {
-    /// The number of seeds is not 1, 3 or 5.
     #[error("a cluster has 1, 3 or 5 seeds, not {count}")]
     Count { count: usize },
-    /// A seed is listed twice.
     #[error("seed {seed} is listed twice")]
     Duplicate { seed: String },
-    /// A seed address is too long.
     #[error("a seed address has at most {SEED_BYTES_MAX} bytes, not {bytes}")]
     Length { bytes: usize },
 }

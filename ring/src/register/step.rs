@@ -64,7 +64,7 @@ pub enum Step<V: RegisterValue> {
 /// Why a proposal failed.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ProposeError {
     /// Too few acceptors responded, or other proposers preempted every ballot.
     ///
@@ -78,7 +78,6 @@ pub enum ProposeError {
         /// Whether an acceptor may have accepted the change, so that it can still be chosen.
         may_have_applied: bool,
     },
-    /// The caller gave up.
     #[error("the change was abandoned after {attempts} attempts")]
     GivenUp {
         attempts: u32,
@@ -128,12 +127,10 @@ fn listed(stores: &Stores) -> String {
 /// How a change function broke its contract.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum BadChange {
-    /// The epoch is not the next one.
     #[error("expected metadata epoch {expected}, found {found}")]
     Epoch { expected: u64, found: u64 },
-    /// The value does not record the id of the change that produced it.
     #[error("the value does not record change {change}")]
     Forgotten { change: ChangeId },
     /// The acceptors are not the previous set, the given set, or the result of one replacement.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use plan::ConnectedClient;
 use schema::Snapshot;
 use schema::access::{Actor, Password, Proof};
@@ -52,7 +52,7 @@ impl Clients {
         cluster: &Cluster,
     ) -> Registration {
         // The lock comes first, so that `close_revoked` sees the entry or this sees its metadata.
-        let (mut state, snapshot) = (self.state(), cluster.snapshot());
+        let (mut state, snapshot) = (self.0.lock(), cluster.snapshot());
         let is_derived = proofs.contains(&Proof::Password(Password::Derived));
         let entry = Entry { client, proofs, is_derived, certificate, close };
         if snapshot.is_some_and(|it| entry.is_revoked(&it)) {
@@ -67,7 +67,7 @@ impl Clients {
     /// Passes the password that is about to replace `current` on to the connections of `actor` from
     /// `address`.
     pub fn pass_on(&self, actor: &Actor, address: IpAddr, current: &Proof, next: &Proof) {
-        for Entry { client, proofs, .. } in self.state().connections.values() {
+        for Entry { client, proofs, .. } in self.0.lock().connections.values() {
             if client.actor == *actor && client.address.ip().to_canonical() == address {
                 proofs.expect(current, HeldProof { proof: next.clone(), is_inherited: true });
             }
@@ -76,14 +76,14 @@ impl Clients {
 
     /// Returns the connections, for `system_views.clients`.
     pub fn all(&self) -> Vec<ConnectedClient> {
-        self.state().connections.values().map(|entry| entry.client.clone()).collect()
+        self.0.lock().connections.values().map(|entry| entry.client.clone()).collect()
     }
 
     /// Returns each identity's newest connected certificate, the soonest to expire first. A
     /// connection outlives its certificate, so short-lived and expired ones say nothing about the
     /// client, and are left out.
     pub(super) fn certificates(&self, now: Duration) -> Vec<ClientCertificate> {
-        let (state, mut newest) = (self.state(), BTreeMap::new());
+        let (state, mut newest) = (self.0.lock(), BTreeMap::new());
         let all = state.connections.values().filter_map(|entry| entry.certificate.as_ref());
         for certificate in
             all.filter(|it| !it.validity.is_short_lived() && it.validity.includes(now))
@@ -99,7 +99,7 @@ impl Clients {
     /// How many connections have not logged in.
     pub(super) fn anonymous_count(&self) -> u64 {
         let is_anonymous = |entry: &&Entry| entry.client.actor == Actor::Anonymous;
-        self.state().connections.values().filter(is_anonymous).count() as u64
+        self.0.lock().connections.values().filter(is_anonymous).count() as u64
     }
 
     /// Closes the connections whose role was dropped, has lost LOGIN or has had its sessions ended,
@@ -115,13 +115,9 @@ impl Clients {
     }
 
     fn close_if(&self, applies: impl Fn(&Entry) -> bool) {
-        for entry in self.state().connections.values().filter(|entry| applies(entry)) {
+        for entry in self.0.lock().connections.values().filter(|entry| applies(entry)) {
             entry.close.cancel();
         }
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
     }
 }
 
@@ -137,6 +133,6 @@ impl Entry {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        self.0.state().connections.remove(&self.1);
+        self.0.0.lock().connections.remove(&self.1);
     }
 }

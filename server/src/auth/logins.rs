@@ -11,7 +11,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use schema::access::{
     Actor, Password, PasswordHash, Proof, ROLE_NAME_BYTES_MAX, ROLES_MAX, RoleId,
 };
@@ -33,7 +33,7 @@ const SUSPECT_PAUSE_FACTOR: u32 = 3;
 
 /// Why a client is not logged in.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum LoginError {
     /// The role does not exist or has another password. The client does not learn which.
     #[error("Provided username {user} and/or password are incorrect")]
@@ -41,7 +41,6 @@ pub enum LoginError {
     /// The password is right, but the role lacks LOGIN.
     #[error("{user} is not permitted to log in")]
     NoLogin { user: String },
-    /// Too many passwords wait to be hashed.
     #[error("too many passwords are waiting to be checked on this node: try again")]
     Overloaded,
 }
@@ -148,7 +147,7 @@ impl Logins {
         let (salt, cost) = (self.random.next_u128().to_be_bytes(), self.cost);
         let work = Box::new(move || Some(PasswordHash(password::hash(&password, salt, cost))));
         let source = Source::Known(network_of(client), [0; 16]);
-        let progress = self.state().queue.push(source, blake3::hash(&salt), false, work);
+        let progress = self.state.lock().queue.push(source, blake3::hash(&salt), false, work);
         self.outcome(progress).await?.ok_or(LoginError::Overloaded)
     }
 
@@ -158,7 +157,7 @@ impl Logins {
         loop {
             let begun = self.clock.now();
             let is_paused = begun < suspects_from;
-            let started = self.state().queue.start(!is_paused);
+            let started = self.state.lock().queue.start(!is_paused);
             let Some((turn, work)) = started else {
                 tokio::select! {
                     biased;
@@ -175,7 +174,7 @@ impl Logins {
                 let now = self.clock.now();
                 suspects_from = now + now.saturating_duration_since(begun) * SUSPECT_PAUSE_FACTOR;
             }
-            self.state().queue.finish(turn, outcome);
+            self.state.lock().queue.finish(turn, outcome);
         }
     }
 
@@ -205,10 +204,10 @@ impl Logins {
         };
         let digest = self.digest(user, stored.as_ref(), password);
         let work = self.verification(stored, password);
-        let attempt = self.state().throttle.attempt(client, user);
+        let attempt = self.state.lock().throttle.attempt(client, user);
         let (progress, is_counted) = 'queued: {
             let delay = {
-                let (mut state, now) = (self.state(), self.clock.now());
+                let (mut state, now) = (self.state.lock(), self.clock.now());
                 match state.throttle.delay(attempt, now) {
                     Some(delay) => delay,
                     None if state.verified.get(user) == Some(&digest) => {
@@ -220,11 +219,11 @@ impl Logins {
                 }
             };
             sleep(delay).await;
-            self.enqueue(&mut self.state(), attempt, digest, true, work)
+            self.enqueue(&mut self.state.lock(), attempt, digest, true, work)
         };
         let is_right = self.outcome(progress).await?.is_some();
         if is_right {
-            self.state().note_verified(user, digest, attempt, is_counted, self.clock.as_ref());
+            self.state.lock().note_verified(user, digest, attempt, is_counted, self.clock.as_ref());
         }
         Ok(is_right)
     }
@@ -274,10 +273,6 @@ impl Logins {
             hasher.update(&(part.len() as u64).to_be_bytes()).update(part);
         }
         hasher.finalize()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use schema::access::Actor;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -56,7 +56,7 @@ impl PendingConnections {
     /// Adds a connection, and evicts another if there are too many.
     pub fn enter(self: &Arc<Self>, client: IpAddr) -> Arc<Ticket> {
         let (network, evicted) = (network_of(client), CancellationToken::new());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.count >= self.max {
             state.evict();
         }
@@ -65,10 +65,6 @@ impl PendingConnections {
         (state.count, state.next) = (state.count + 1, number + 1);
         let is_released = AtomicBool::new(false);
         Arc::new(Ticket { pending: Arc::clone(self), network, number, evicted, is_released })
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 
@@ -120,7 +116,7 @@ impl Ticket {
     /// Lifts the limits, because the connection is authenticated.
     pub fn release(&self) {
         if !self.is_released.swap(true, Ordering::Relaxed) {
-            self.pending.state().remove(self.network, self.number);
+            self.pending.state.lock().remove(self.network, self.number);
         }
     }
 
@@ -158,7 +154,7 @@ mod tests {
             strangers[..901].iter().all(is_evicted) && !strangers[901..].iter().any(is_evicted)
         );
         drop((client, strangers));
-        assert!(pending.state().count == 0 && pending.state().by_network.is_empty());
+        assert!(pending.state.lock().count == 0 && pending.state.lock().by_network.is_empty());
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@
 //!
 //! Invariant: a connection has at most two proofs, the current one and one that may follow it.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use schema::access::{Access, AccessError, Actor, Proof};
 
 /// The proofs of one connection. An anonymous connection has none.
@@ -25,7 +25,8 @@ pub struct HeldProof {
 impl Proofs {
     /// Sets the proof of the login.
     pub fn log_in(&self, proof: Option<Proof>) {
-        *self.held() = Vec::from_iter(proof.map(|proof| HeldProof { proof, is_inherited: false }));
+        *self.0.lock() =
+            Vec::from_iter(proof.map(|proof| HeldProof { proof, is_inherited: false }));
     }
 
     /// Returns the proof that the role of `actor` has now, or `None` for an anonymous connection.
@@ -38,7 +39,7 @@ impl Proofs {
         actor: &Actor,
     ) -> Result<Option<HeldProof>, AccessError> {
         let mut outcome = Ok(None);
-        for held in self.held().iter() {
+        for held in self.0.lock().iter() {
             outcome = access.require_proof(actor, &held.proof).map(|()| Some(held.clone()));
             if outcome.is_ok() {
                 break;
@@ -49,7 +50,7 @@ impl Proofs {
 
     /// Adds the proof that is about to replace `current`, if the connection has `current`.
     pub fn expect(&self, current: &Proof, next: HeldProof) {
-        let mut held = self.held();
+        let mut held = self.0.lock();
         if let Some(kept) = held.iter().find(|it| it.proof == *current).cloned() {
             *held = vec![kept, next];
         }
@@ -57,10 +58,6 @@ impl Proofs {
 
     /// Whether the connection has `proof`.
     pub(super) fn contains(&self, proof: &Proof) -> bool {
-        self.held().iter().any(|it| it.proof == *proof)
-    }
-
-    fn held(&self) -> MutexGuard<'_, Vec<HeldProof>> {
-        self.0.lock()
+        self.0.lock().iter().any(|it| it.proof == *proof)
     }
 }

@@ -12,12 +12,11 @@ use crate::store::engine::EngineError;
 /// Why a backup failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum BackupError {
     /// The path is relative, is the root, contains `..` or is too long.
     #[error("{folder} is not a plain absolute path: name a new folder on the disk of each node")]
     NotAbsolute { folder: String },
-    /// The path exists and is not a directory of backup parts.
     #[error("{} already exists: name a new folder", path.display())]
     Exists { path: PathBuf },
     /// The directory already has a finished or unfinished part from this node.
@@ -26,7 +25,6 @@ pub enum BackupError {
         path.display()
     )]
     Begun { path: PathBuf },
-    /// Hard links to the store cannot be made in the directory.
     #[error(
         "{} is not on the same mount as the data directory, so it cannot hold hard links: name a \
          folder inside the data directory, or write a tar archive with `starling backup -`",
@@ -36,32 +34,25 @@ pub enum BackupError {
     /// The node is fenced: it may hold rows that were deleted, and lack others.
     #[error("the node is recovering rows from the other replicas: wait until it is ready")]
     Recovering,
-    /// Another backup is in progress.
     #[error("another backup is in progress")]
     Busy,
     /// The node has lost the state of this backup between two steps.
     #[error("the node restarted, timed out or began another backup meanwhile")]
     Interrupted,
-    /// This node has not joined a cluster yet.
     #[error("the node has not joined a cluster yet")]
     NoCluster,
-    /// The store could not be copied.
     #[error("{0}")]
     Store(#[from] EngineError),
-    /// The part could not be read or written.
     #[error(transparent)]
     Part(#[from] PartError),
-    /// The node is shutting down.
     #[error("the node is shutting down")]
     Stopping,
-    /// Some nodes are down.
     #[error(
         "{} down: start them, or use --accept-missing to back up without the writes that no \
          other node has",
         nodes.join(", ")
     )]
     Down { nodes: Vec<String> },
-    /// Some nodes failed to make their copy.
     #[error(
         "the backup is incomplete, because some nodes made no copy: {}. Fix the cause, and run \
          it again{}",
@@ -75,10 +66,8 @@ pub enum BackupError {
     /// The copies are so far apart that rows deleted and purged between them would reappear.
     #[error("the copies were made more than half of gc.age apart: take another backup")]
     Apart,
-    /// No node has a part in the directory.
     #[error("no node has a backup in {folder}: see `starling backup --list`")]
     NoBackup { folder: String },
-    /// The parts of some nodes cannot be exported.
     #[error(
         "the backup lacks the part of {}: use --accept-missing to fetch the other parts",
         nodes.join(", ")
@@ -87,10 +76,8 @@ pub enum BackupError {
     /// A directory that is named like a part has other content.
     #[error("{} is not a file of a backup, so nothing was deleted", path.display())]
     Foreign { path: PathBuf },
-    /// The node does not know the export or the file.
     #[error("the node has restarted or has given up this backup: run the command again")]
     NoExport,
-    /// The node has too many exports.
     #[error(
         "{EXPORTS_MAX} backups are being uploaded or written as archives: wait until one has ended"
     )]

@@ -19,7 +19,7 @@ use std::time::Duration;
 use api::ExportedPart;
 use backup_store::UploadState;
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -67,7 +67,7 @@ struct EndsLeases<'a>(&'a Exports);
 
 impl Drop for EndsLeases<'_> {
     fn drop(&mut self) {
-        self.0.leases().clear();
+        self.0.leases.lock().clear();
     }
 }
 
@@ -106,7 +106,8 @@ impl Exports {
 
     /// Reads the next chunk of a file. `file` is an index into [`ExportedPart::files`].
     pub(super) fn read(&self, export: u128, file: u32, offset: u64) -> Result<Bytes, BackupError> {
-        let found = self.leases().get(&export).and_then(|it| it.files.get(file as usize).cloned());
+        let found =
+            self.leases.lock().get(&export).and_then(|it| it.files.get(file as usize).cloned());
         let (path, bytes) = found.ok_or(BackupError::NoExport)?;
         let len = bytes.saturating_sub(offset).min(CHUNK_BYTES);
         let mut chunk = vec![0; usize::try_from(len).expect("a chunk fits in memory")];
@@ -123,7 +124,7 @@ impl Exports {
         order: UploadOrder,
     ) -> Result<(), BackupError> {
         let [part, _] = places(&self.temporary(export), &host.to_string());
-        let mut leases = self.leases();
+        let mut leases = self.leases.lock();
         let lease = leases.get_mut(&export).ok_or(BackupError::NoExport)?;
         lease.upload.get_or_insert_with(|| RunningUpload::start(host, part, order));
         Ok(())
@@ -132,19 +133,19 @@ impl Exports {
     /// Renews a lease, and returns the state of its upload.
     pub(super) fn progress(&self, export: u128) -> Result<UploadState, BackupError> {
         self.renew(export)?;
-        let leases = self.leases();
+        let leases = self.leases.lock();
         leases.get(&export).and_then(|it| it.upload.as_ref()).ok_or(BackupError::NoExport)?.state()
     }
 
     pub(super) fn renew(&self, export: u128) -> Result<(), BackupError> {
-        let mut leases = self.leases();
+        let mut leases = self.leases.lock();
         leases.get_mut(&export).ok_or(BackupError::NoExport)?.expires = self.clock.now() + LEASE;
         Ok(())
     }
 
     /// Ends a lease and removes its temporary part.
     pub(super) fn release(&self, export: u128) -> Result<(), BackupError> {
-        self.leases().remove(&export);
+        self.leases.lock().remove(&export);
         Ok(self.sweep()?)
     }
 
@@ -169,10 +170,10 @@ impl Exports {
 
     fn sweep(&self) -> Result<(), PartError> {
         let now = self.clock.now();
-        self.leases().retain(|_, lease| lease.expires > now);
+        self.leases.lock().retain(|_, lease| lease.expires > now);
         for entry in fs::read_dir(&self.data_dir).map_err(failed("read", &self.data_dir))? {
             let path = entry.map_err(failed("read", &self.data_dir))?.path();
-            if export_in(&path).is_some_and(|export| !self.leases().contains_key(&export)) {
+            if export_in(&path).is_some_and(|export| !self.leases.lock().contains_key(&export)) {
                 match fs::remove_dir_all(&path) {
                     // A concurrent sweep has removed it.
                     Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -189,7 +190,7 @@ impl Exports {
         lease: Duration,
         files: Vec<(PathBuf, u64)>,
     ) -> Result<(), BackupError> {
-        let mut leases = self.leases();
+        let mut leases = self.leases.lock();
         if leases.len() >= EXPORTS_MAX && !leases.contains_key(&export) {
             return Err(BackupError::TooManyExports);
         }
@@ -200,10 +201,6 @@ impl Exports {
 
     fn temporary(&self, export: u128) -> PathBuf {
         self.data_dir.join(format!("{PREFIX}{export:032x}{SUFFIX}"))
-    }
-
-    fn leases(&self) -> MutexGuard<'_, BTreeMap<u128, Lease>> {
-        self.leases.lock()
     }
 }
 

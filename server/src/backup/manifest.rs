@@ -96,9 +96,8 @@ pub(super) struct ManifestHeader {
 /// Why a part of a backup cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum PartError {
-    /// A file operation failed.
     #[error("cannot {doing} {}: {source}", path.display())]
     Io { doing: &'static str, path: PathBuf, source: io::Error },
     /// The manifest is corrupt, or a file does not match its digest.
@@ -110,7 +109,6 @@ pub enum PartError {
     /// A later release wrote the manifest.
     #[error("{} has format {found}, this release reads {FORMAT}", path.display())]
     Newer { path: PathBuf, found: u32 },
-    /// A file is missing.
     #[error("{} is missing: copy the whole folder", path.display())]
     Missing { path: PathBuf },
     /// A file's length differs from that in the manifest.

@@ -44,21 +44,16 @@ const TABLE_BYTES: usize = 8;
 /// Why a set of directories is not a usable backup.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum PartsError {
-    /// A directory is not a part, or the part is incomplete.
     #[error(transparent)]
     Part(#[from] PartError),
-    /// A directory contains no part.
     #[error("{} contains no backup part", folder.display())]
     None { folder: PathBuf },
-    /// Two parts are from different clusters.
     #[error("{} and {} are from different clusters", one.display(), other.display())]
     Clusters { one: PathBuf, other: PathBuf },
-    /// Two parts are from the same node.
     #[error("{} and {} are from the same node: omit the older one", one.display(), other.display())]
     Twice { one: PathBuf, other: PathBuf },
-    /// The parts of some nodes are missing.
     #[error(
         "missing backup part of {}: copy it from that machine, or use --accept-missing to \
          restore without the writes that no other node had",
@@ -77,17 +72,14 @@ pub enum PartsError {
          another backup"
     )]
     Moved,
-    /// A copy of a store cannot be read.
     #[error("{}: {source}", part.display())]
     Store { part: PathBuf, source: EngineError },
-    /// The logged batches of a part cannot be read.
     #[error(
         "cannot read the batch log of {}: {why}. Copy the part again, or use --accept-missing to \
          restore without the logged batches that no other node had",
         part.display()
     )]
     BatchLog { part: PathBuf, why: String },
-    /// A row is corrupt.
     #[error("{} has a damaged row in {table}", part.display())]
     Row { part: PathBuf, table: String },
 }

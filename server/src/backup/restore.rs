@@ -82,19 +82,16 @@ pub struct RestorePlan {
 /// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RestoreError {
-    /// The backup has no such table.
     #[error("the backup has no {wanted}")]
     NotInBackup { wanted: String },
-    /// The target name is invalid or reserved.
     #[error(
         "invalid keyspace or table name {name:?}: expected letters, digits and underscores, at \
          most {KEYSPACE_BYTES_MAX} for a keyspace and {TABLE_BYTES_MAX} for a table, outside the \
          system keyspaces"
     )]
     Name { name: String },
-    /// The existing table is incompatible with the backup.
     #[error(
         "table {into} is incompatible with the backup: {why}. Alter or drop it, or restore into \
          another table with --into"
@@ -109,19 +106,15 @@ pub enum RestoreError {
          keyspace with --into"
     )]
     OtherType { kind: String },
-    /// The backup is so old that rows deleted and purged since then would reappear.
     #[error(
         "this backup of table {into} is {days} days old, so rows deleted from the table since \
          then may reappear. TRUNCATE it first, or restore into another table with --into"
     )]
     TooOld { into: String, days: i64 },
-    /// The schema could not be changed.
     #[error("cannot create {what}: {why}")]
     NotMade { what: String, why: ProposeFailure },
-    /// The cluster cannot have the roles of the backup.
     #[error("cannot create the roles of the backup: {0}")]
     Roles(AccessError),
-    /// The table was truncated or dropped.
     #[error("the table was truncated or dropped during the restore")]
     Ended,
     /// The page is not a valid list of rows for the table.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api::Copied;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
@@ -114,7 +114,7 @@ impl Participant {
             Step::Finish(backup) => (backup, self.finish(backup).await.map(Some)),
         };
         if outcome.is_err() {
-            self.session().take_if(|session| session.backup == backup);
+            self.session.lock().take_if(|session| session.backup == backup);
         }
         outcome
     }
@@ -129,12 +129,12 @@ impl Participant {
 
     /// Ends the sessions that their coordinators have abandoned. Never returns.
     pub(super) async fn expire_sessions(&self) {
-        let deadline = || self.session().as_ref().map(|session| session.begun + SESSION_MAX);
+        let deadline = || self.session.lock().as_ref().map(|session| session.begun + SESSION_MAX);
         loop {
             self.begun.notified().await;
             while let Some(deadline) = deadline() {
                 sleep_until(deadline).await;
-                if self.session().take_if(|it| it.begun + SESSION_MAX <= deadline).is_some() {
+                if self.session.lock().take_if(|it| it.begun + SESSION_MAX <= deadline).is_some() {
                     tracing::info!("gave up a backup that its coordinator did not finish");
                 }
             }
@@ -144,7 +144,7 @@ impl Participant {
     /// Replaces any earlier session, so that an interrupted backup can be resumed at once.
     fn begin(&self, backup: u128) -> Result<(), BackupError> {
         let _turn = self.writing.try_lock().map_err(|_| BackupError::Busy)?;
-        let mut session = self.session();
+        let mut session = self.session.lock();
         let retention = self.replica.batch_log().retain(RETAINED_BYTES_MAX);
         *session = Some(Session { backup, begun: self.clock.now(), retention, part: None });
         self.begun.notify_one();
@@ -171,7 +171,7 @@ impl Participant {
     }
 
     async fn finish(&self, backup: u128) -> Result<(Copied, Coverage), BackupError> {
-        let session = self.session().take_if(|session| session.backup == backup);
+        let session = self.session.lock().take_if(|session| session.backup == backup);
         let Some(Session { retention, part: Some(part), .. }) = session else {
             return Err(BackupError::Interrupted);
         };
@@ -224,13 +224,9 @@ impl Participant {
         backup: u128,
         work: impl FnOnce(&mut Session) -> T,
     ) -> Result<T, BackupError> {
-        let mut session = self.session();
+        let mut session = self.session.lock();
         let session = session.as_mut().filter(|session| session.backup == backup);
         session.map(work).ok_or(BackupError::Interrupted)
-    }
-
-    fn session(&self) -> MutexGuard<'_, Option<Session>> {
-        self.session.lock()
     }
 }
 
@@ -267,7 +263,7 @@ mod tests {
         timeout(SESSION_MAX / 3 * 2, &mut job).await.unwrap_err();
         assert!(is_accepted(Step::Cut(2)).await, "the first session's deadline does not apply");
         timeout(SESSION_MAX / 3 * 2, &mut job).await.unwrap_err();
-        assert!(node.session().is_none());
+        assert!(node.session.lock().is_none());
     }
 
     #[test]

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use parking_lot::MutexGuard;
 use ring::HostId;
 use serde::{Deserialize, Serialize};
 
@@ -89,7 +88,7 @@ impl Cluster {
         epochs: Option<(u64, u64)>,
     ) {
         let description = description.chars().take(DESCRIPTION_CHARS_MAX).collect();
-        let mut history = self.history();
+        let mut history = self.history.lock();
         let events = history.events.entry(kind).or_default();
         if events.len() >= EVENTS_MAX {
             events.pop_front();
@@ -100,33 +99,33 @@ impl Cluster {
 
     /// Returns the latest `each_max` events of each kind. Those of one kind are oldest first.
     pub fn events(&self, each_max: usize) -> Vec<Event> {
-        let history = self.history();
+        let history = self.history.lock();
         let kinds = history.events.values();
         kinds.flat_map(|it| it.iter().skip(it.len().saturating_sub(each_max))).cloned().collect()
     }
 
     /// Returns a member's release, and since when it is down.
     pub fn history_of(&self, host: HostId) -> NodeHistory {
-        let mut known = self.history().nodes.get(&host).cloned().unwrap_or_default();
+        let mut known = self.history.lock().nodes.get(&host).cloned().unwrap_or_default();
         known.down_since_ms.take_if(|_| self.alive().contains(&host));
         known
     }
 
     /// Changes what is known about a member.
     pub fn update_history<T>(&self, host: HostId, update: impl FnOnce(&mut NodeHistory) -> T) -> T {
-        update(self.history().nodes.entry(host).or_default())
+        update(self.history.lock().nodes.entry(host).or_default())
     }
 
     /// Forgets the nodes that are not members.
     pub fn retain_history(&self, is_member: impl Fn(HostId) -> bool) {
-        let mut history = self.history();
+        let mut history = self.history.lock();
         history.nodes.retain(|host, _| is_member(*host));
         history.generations.retain(|host, _| is_member(*host));
     }
 
     /// Records the gossip generation of a node.
     pub fn note_generation(&self, host: HostId, generation: u64) {
-        let generations = &mut self.history().generations;
+        let generations = &mut self.history.lock().generations;
         if generations.len() < TRACKED_MAX || generations.contains_key(&host) {
             generations.insert(host, generation);
         }
@@ -134,11 +133,7 @@ impl Cluster {
 
     /// Returns a number that changes when the node restarts, if its gossip has arrived.
     pub fn generation_of(&self, host: HostId) -> Option<u64> {
-        self.history().generations.get(&host).copied()
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock()
+        self.history.lock().generations.get(&host).copied()
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::Cluster;
@@ -51,7 +51,7 @@ impl Refusals {
     ) -> Option<String> {
         let printable = reason.chars().filter(|it| !it.is_control());
         let reason: String = printable.take(REASON_CHARS_MAX).collect();
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         let before = entries.insert((address, kind), (reason.clone(), now));
         if entries.len() > ADDRESSES_MAX
             && let Some((&oldest, _)) = entries.iter().min_by_key(|(_, (_, at))| *at)
@@ -64,12 +64,12 @@ impl Refusals {
 
     /// Forgets a refusal that no longer applies.
     pub fn clear(&self, address: SocketAddr, kind: RefusalKind) {
-        self.entries().remove(&(address, kind));
+        self.0.lock().remove(&(address, kind));
     }
 
     /// Returns the reason if the node at `address` has recently refused a handshake.
     pub fn by_peer(&self, address: SocketAddr, now: Instant) -> Option<String> {
-        let entries = self.entries();
+        let entries = self.0.lock();
         let (reason, at) = entries.get(&(address, RefusalKind::ByPeer))?;
         (now < *at + REPORTED_FOR).then(|| reason.clone())
     }
@@ -77,16 +77,12 @@ impl Refusals {
     /// Describes the recent refusals, with one sentence per address.
     pub fn recent(&self, now: Instant) -> Vec<String> {
         let mut sentences = BTreeMap::new();
-        for (&(address, kind), (reason, at)) in self.entries().iter() {
+        for (&(address, kind), (reason, at)) in self.0.lock().iter() {
             if now < *at + REPORTED_FOR {
                 sentences.entry(address).or_insert_with(|| describe(address, kind, reason));
             }
         }
         sentences.into_values().collect()
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        self.0.lock()
     }
 }
 
@@ -95,7 +91,7 @@ impl Cluster {
     /// anything that such a release cannot read. That is so if the live nodes do not outnumber
     /// those nodes, or if one of them is live itself: it then gets data through nodes of 0.1.4.
     pub fn outdated_obstacle(&self, now: Instant) -> Option<String> {
-        let mut outdated = self.refusals.entries().clone();
+        let mut outdated = self.refusals.0.lock().clone();
         outdated.retain(|(address, kind), (_, at)| {
             *kind == RefusalKind::Outdated
                 && now < *at + REPORTED_FOR

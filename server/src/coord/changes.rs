@@ -22,9 +22,8 @@ pub struct ChangesPage {
 
 /// Why a read of the change stream has failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ChangesError {
-    /// Retention has removed entries that the consumer has not read.
     #[error(
         "change position is too old: {node} has removed later changes (cdc.retention, \
          cdc.bytes_max); take a new position and read the table again"

@@ -62,18 +62,14 @@ pub enum WriteError {
 /// concerns one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RowError {
-    /// The versions that the context covers differ in columns that the statement does not set.
     #[error("the versions of the row differ in columns that the statement does not set")]
     BasesDiffer { columns: Vec<u32> },
-    /// The row has the maximum number of siblings.
     #[error("{}", StampError::TooManySiblings { siblings: *siblings })]
     TooManySiblings { siblings: usize },
-    /// The elements cannot be added to a collection.
     #[error("cannot add the elements to the collection in column {column}")]
     Set { column: u32 },
-    /// A list index is out of bounds.
     #[error("List index {index} out of bound, list has size {len}")]
     ListIndex {
         column: u32,
@@ -93,7 +89,6 @@ pub enum RowError {
     /// A cell of a merge table has the maximum number of concurrent values.
     #[error("{}", StampError::TooManyValues { values: *values })]
     TooManyValues { values: usize },
-    /// An increment would take a counter out of the range of `bigint`.
     #[error("the counter in column {column} would be out of the range of bigint")]
     CounterRange { column: u32 },
     /// The idempotency key of an increment cannot be used.
@@ -182,7 +177,7 @@ impl WriteError {
 /// Why a logged batch did not complete.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum BatchError {
     /// A CQL partition cannot be written. Nothing was written.
     #[error("{error}")]
@@ -210,7 +205,6 @@ pub enum BatchError {
     /// No node has the log. Nothing was written.
     #[error("too few nodes could store the batch log: nothing was written")]
     NotLogged { needed: usize },
-    /// Too few nodes confirmed the log in time, but one may have it and replay it.
     #[error(
         "too few nodes confirmed the batch log in time: the batch may still be applied, entirely \
          or not at all"
@@ -269,12 +263,10 @@ impl From<PlacementError> for ReadError {
 /// Why a read failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ReadError {
-    /// Too few replicas are live.
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
     Unavailable { level: Consistency, required: u32, alive: u32 },
-    /// Too few replicas responded in time.
     #[error("{received} of {required} replicas answered in time for consistency {level}")]
     Timeout { level: Consistency, received: u32, required: u32 },
     /// The reachable nodes lack some of the writes that the client's context covers.
@@ -290,7 +282,6 @@ pub enum ReadError {
          of its collection elements, or raise internode.frame_bytes_max on all nodes"
     )]
     TooLarge { bytes: u32 },
-    /// The memory for large rows was not free in time.
     #[error("overloaded: too many reads of large rows or pages are waiting for memory")]
     Overloaded,
     /// The read needs more memory than was reserved. The coordinator then reads again.

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wire::{ErrorKind, ErrorReply};
@@ -96,14 +96,10 @@ impl ClientMemory {
         has_room
     }
 
-    fn readers(&self) -> MutexGuard<'_, (u64, BTreeMap<u64, Arc<Reader>>)> {
-        self.readers.lock()
-    }
-
     /// Closes the connection whose client has not read for the longest time, if that is at least
     /// [`SLOW`].
     fn drop_slowest(&self) {
-        let (now, readers) = (self.clock.now(), self.readers());
+        let (now, readers) = (self.clock.now(), self.readers.lock());
         let taken_at = |reader: &Reader| *reader.taken_at.lock();
         let slowest = readers.1.values().min_by_key(|reader| taken_at(reader));
         if let Some(reader) =
@@ -166,7 +162,7 @@ impl ConnectionMemory {
             return;
         }
         let reader = Arc::new(Reader { taken_at: Mutex::new(taken_at), is_gone: Notify::new() });
-        let mut readers = self.all.readers();
+        let mut readers = self.all.readers.lock();
         readers.0 += 1;
         let number = readers.0;
         readers.1.insert(number, Arc::clone(&reader));
@@ -184,7 +180,7 @@ impl ConnectionMemory {
 
     fn leave(&mut self) {
         if let Some((number, _)) = self.reader.take() {
-            self.all.readers().1.remove(&number);
+            self.all.readers.lock().1.remove(&number);
         }
     }
 }

@@ -23,18 +23,15 @@ pub struct Frame {
 
 /// Why a frame cannot be read. Any such error closes the connection.
 #[derive(Debug, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum CodecError {
     /// The declared length exceeds the limit.
     #[error("frame of {len} bytes exceeds internode.frame_bytes_max ({max} bytes)")]
     TooLong { len: usize, max: usize },
-    /// A checksum does not match.
     #[error("frame checksum mismatch")]
     Checksum,
-    /// The head cannot be decoded.
     #[error("malformed frame head")]
     Malformed,
-    /// The connection broke.
     #[error(transparent)]
     Io(#[from] std::io::Error),
 }

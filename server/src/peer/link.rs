@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::HostId;
 use tokio::io::{AsyncRead, AsyncWriteExt};
 use tokio::sync::{Notify, oneshot};
@@ -331,10 +331,6 @@ struct Shared {
 }
 
 impl Shared {
-    fn line(&self) -> MutexGuard<'_, SendQueue> {
-        self.line.lock()
-    }
-
     fn refuse(&self, refused: impl IntoIterator<Item = (Caller, SendFailure)>) {
         for (caller, why) in refused {
             PeerCounters::count(&self.counters.not_sent);
@@ -348,7 +344,7 @@ pub(super) struct Link(Arc<Shared>);
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.0.line().is_closed = true;
+        self.0.line.lock().is_closed = true;
         self.0.news.notify_one();
     }
 }
@@ -384,12 +380,12 @@ impl Link {
 
     /// Counts the queue against `account`.
     pub(super) fn count_against(&self, account: &Arc<Account>) {
-        self.0.line().memory = Some((account.empty(), account.max() / 2));
+        self.0.line.lock().memory = Some((account.empty(), account.max() / 2));
     }
 
     /// Queues a request. If it cannot be queued, its caller gets the error immediately.
     pub(super) fn send(&self, outgoing: Outgoing) {
-        let taken = self.0.line().take(outgoing, &self.0.options);
+        let taken = self.0.line.lock().take(outgoing, &self.0.options);
         match taken {
             Ok(()) => self.0.news.notify_one(),
             Err(refused) => self.0.refuse([refused]),
@@ -420,7 +416,7 @@ impl Link {
     }
 
     fn has_waiting(&self) -> bool {
-        let line = self.0.line();
+        let line = self.0.line.lock();
         !line.waiting.is_empty() || line.out_count > 0
     }
 }

@@ -440,9 +440,8 @@ pub enum PeerAnswer {
 
 /// Why a node rejected a request. Nothing was done.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum Refusal {
-    /// The node is not a replica of the row in its metadata epoch.
     #[error("not a replica of the row in epoch {epoch}")]
     NotReplica { epoch: u64 },
     /// The node does not know the table, even after fetching the sender's metadata.
@@ -454,16 +453,13 @@ pub enum Refusal {
     /// Too many requests are queued.
     #[error("overloaded")]
     Overloaded,
-    /// The disk is nearly full.
     #[error("disk nearly full")]
     NoSpace,
-    /// The node is not ready to serve.
     #[error("not ready")]
     NotReady,
     /// The row or the message cannot be read.
     #[error("damaged")]
     Damaged,
-    /// The store failed.
     #[error("store failed")]
     StoreFailed,
     /// The table was truncated or dropped. The request's rows are gone, even if some were written.

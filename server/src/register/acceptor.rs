@@ -37,8 +37,8 @@ pub struct Vote {
 
 /// Why the acceptor does not respond.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum VoteError {
-    /// The request cannot be decoded.
     #[error("malformed request to the register")]
     Malformed,
     /// The acceptor cannot read its earlier promises, so it must not vote.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::register::{RegisterValue, Version};
 use schema::EncodedMetadata;
 use tokio::time::Instant;
@@ -108,17 +108,17 @@ impl Deltas {
     /// Returns the newest chosen value of this node, or `None` if it has no metadata.
     pub fn installed(&self) -> Option<DeltaBase> {
         let snapshot = self.cluster.snapshot()?;
-        let noted = self.bases().chosen.as_ref().map(|(version, _)| *version);
+        let noted = self.bases.lock().chosen.as_ref().map(|(version, _)| *version);
         if noted < Some(snapshot.value.version()) {
             self.note_chosen(&EncodedMetadata::from(&snapshot.value));
         }
-        self.bases().chosen.as_ref().map(|(_, base)| base.clone())
+        self.bases.lock().chosen.as_ref().map(|(_, base)| base.clone())
     }
 
     /// Returns the value with this digest, if it is the installed one or a recent one.
     pub fn find(&self, digest: [u8; 16]) -> Option<DeltaBase> {
         let installed = self.installed();
-        let bases = self.bases();
+        let bases = self.bases.lock();
         installed.iter().chain(&bases.recent).find(|base| base.digest == digest).cloned()
     }
 
@@ -129,7 +129,7 @@ impl Deltas {
     /// Records a chosen value that is on this node's disk.
     pub(super) fn note_chosen(&self, value: &EncodedMetadata) {
         let base = self.remember(value);
-        let chosen = &mut self.bases().chosen;
+        let chosen = &mut self.bases.lock().chosen;
         if chosen.as_ref().is_none_or(|(version, _)| *version < value.version()) {
             *chosen = Some((value.version(), base));
         }
@@ -200,17 +200,13 @@ impl Deltas {
 
     fn remember(&self, value: &EncodedMetadata) -> DeltaBase {
         let base = DeltaBase::new(value.bytes().clone(), self.pool.row_bytes_max());
-        let recent = &mut self.bases().recent;
+        let recent = &mut self.bases.lock().recent;
         recent.retain(|other| other.digest != base.digest);
         if recent.len() == BASES_MAX {
             recent.pop_front();
         }
         recent.push_back(base.clone());
         base
-    }
-
-    fn bases(&self) -> MutexGuard<'_, Bases> {
-        self.bases.lock()
     }
 }
 

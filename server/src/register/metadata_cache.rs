@@ -45,14 +45,12 @@ const FETCH_DOUBLINGS_MAX: u32 = 5;
 
 /// Why the cached value cannot be loaded.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum LoadError {
-    /// The store cannot be read.
     #[error(transparent)]
     Engine(#[from] EngineError),
-    /// The value cannot be decoded.
     #[error(transparent)]
     Decode(#[from] DecodeError),
-    /// The value is inconsistent.
     #[error(transparent)]
     Ring(#[from] RingError),
 }

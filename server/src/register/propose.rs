@@ -63,7 +63,7 @@ pub enum Proposed {
 
 /// Why a proposal failed, as far as this node knows.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ProposeFailure {
     /// The change is not valid for the current metadata. Nothing was changed.
     #[error(transparent)]
@@ -71,7 +71,6 @@ pub enum ProposeFailure {
     /// Too few acceptors responded.
     #[error("{why}; reads and writes of rows still work")]
     NoAgreement { why: String, may_have_applied: bool },
-    /// This node is not part of a cluster yet.
     #[error("the cluster is not formed yet")]
     NotFormed,
     /// This node's proposal queue is full.

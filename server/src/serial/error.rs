@@ -10,9 +10,8 @@ use crate::coord::RowError;
 
 /// Why a conditional statement has no result. Nothing was written, unless the variant says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum SerialError {
-    /// Too few replicas are live.
     #[error("{alive} of {required} replicas are alive for consistency {level}")]
     Unavailable { level: Consistency, required: u32, alive: u32 },
     /// Only 0.1.4 uses this, for a member of an earlier release.
@@ -24,7 +23,6 @@ pub enum SerialError {
     /// The deadline passed before the statement was evaluated.
     #[error("no quorum of the key's replicas responded in time")]
     Timeout,
-    /// The queue of the key is full.
     #[error("too many conditional statements are waiting for this partition key")]
     QueueFull,
     /// A forwarded statement reached the proposer too late, by the two wall clocks.
@@ -51,7 +49,6 @@ pub enum SerialError {
          respond: read the row at SERIAL"
     )]
     NoResponse { required: u32 },
-    /// The statement was applied at a quorum, but its own level was not met in time.
     #[error(
         "the statement was applied, but only {received} of {required} replicas acknowledged in \
          time for consistency {level}"

@@ -55,8 +55,8 @@ pub(super) enum Reply {
 
 /// Why an acceptor did not confirm a request. Only [`Failure::Uncertain`] may have had an effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum Failure {
-    /// It has promised this ballot.
     #[error("another node is proposing")]
     Rejected(Ballot),
     /// It knows other replicas, stores or table epochs than the proposer.
@@ -68,13 +68,11 @@ pub enum Failure {
     /// Too many writes are waiting.
     #[error("the replica is overloaded")]
     Overloaded,
-    /// The disk is nearly full.
     #[error("the replica's disk is nearly full")]
     NoSpace,
     /// A row, a record or the message is unreadable.
     #[error("the replica's copy is damaged")]
     Damaged,
-    /// The rows do not fit in one message.
     #[error("the rows are too large to send")]
     TooLarge,
     /// No response arrived, the store failed, or the replicas changed during the fsync.

@@ -94,26 +94,16 @@ impl TermError {
 impl Terms {
     /// Drops the slots of the groups that `keep` rejects.
     pub(super) fn retain(&self, keep: impl Fn(GroupId) -> bool) {
-        self.slots().retain(|id, _| keep(*id));
+        self.0.lock().retain(|id, _| keep(*id));
     }
 
     /// Returns the last term of each group in which none is starting.
     pub(super) fn all(&self) -> Vec<Arc<Term>> {
-        self.slots().values().filter_map(|slot| slot.term.try_lock().ok()?.clone()).collect()
+        self.0.lock().values().filter_map(|slot| slot.term.try_lock().ok()?.clone()).collect()
     }
 
     fn slot(&self, id: GroupId) -> Arc<Slot> {
-        Arc::clone(self.slots().entry(id).or_default())
-    }
-
-    fn slots(&self) -> MutexGuard<'_, BTreeMap<GroupId, Arc<Slot>>> {
-        self.0.lock()
-    }
-}
-
-impl Slot {
-    fn rival(&self) -> MutexGuard<'_, Option<Ballot>> {
-        self.rival.lock()
+        Arc::clone(self.0.lock().entry(id).or_default())
     }
 }
 
@@ -162,7 +152,7 @@ impl Serial {
         {
             count(&self.counters.preempted);
             let slot = self.terms.slot(term.group.id);
-            let mut rival = slot.rival();
+            let mut rival = slot.rival.lock();
             *rival = (*rival).max(Some(ballot));
         }
     }
@@ -182,7 +172,7 @@ impl Serial {
         voters: Voters,
     ) -> Result<Term, TermError> {
         let (replica, host) = (&self.replica, self.cluster.me());
-        let rival = slot.rival().take();
+        let rival = slot.rival.lock().take();
         if rival.is_some_and(|rival| rival.host != host && self.is_reachable(rival.host)) {
             sleep(BACKOFF_MIN + self.random.up_to(BACKOFF_JITTER)).await;
         }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -33,7 +33,7 @@ pub struct TracedSession {
 impl TracedSession {
     /// Records the client's request.
     pub fn note_asked(&self, asked: TraceRequest) {
-        *self.asked() = Some(asked);
+        *self.asked.lock() = Some(asked);
     }
 
     /// Returns a snapshot for `system_traces`.
@@ -44,20 +44,16 @@ impl TracedSession {
             coordinator: self.coordinator,
             started_us: self.started_us,
             duration_us: (duration_us != UNDER_WAY).then_some(duration_us),
-            asked: self.asked().clone(),
+            asked: self.asked.lock().clone(),
             events: self.trace.events(),
         }
     }
 
     fn bytes(&self) -> usize {
-        let parameters = self.asked().as_ref().map_or(0, |asked| {
+        let parameters = self.asked.lock().as_ref().map_or(0, |asked| {
             asked.parameters.iter().map(|(name, value)| name.len() + value.len()).sum()
         });
         size_of::<Self>() + parameters + self.trace.bytes()
-    }
-
-    fn asked(&self) -> MutexGuard<'_, Option<TraceRequest>> {
-        self.asked.lock()
     }
 }
 
@@ -113,7 +109,7 @@ impl Traces {
             duration_us: AtomicU64::new(UNDER_WAY),
             asked: Mutex::default(),
         });
-        let mut sessions = self.sessions();
+        let mut sessions = self.sessions.lock();
         sessions.push_back(Arc::clone(&session));
         self.forget(&mut sessions, now);
         session
@@ -123,7 +119,7 @@ impl Traces {
     /// replicas can still be added afterwards.
     pub fn finish(&self, session: &TracedSession, now: Instant) {
         session.duration_us.store(session.trace.elapsed_us(), Ordering::Release);
-        self.forget(&mut self.sessions(), now);
+        self.forget(&mut self.sessions.lock(), now);
     }
 
     /// Returns the trace with this id.
@@ -133,7 +129,7 @@ impl Traces {
 
     /// Returns all traces, oldest first.
     pub fn all(&self, now: Instant) -> Vec<Arc<TracedSession>> {
-        let mut sessions = self.sessions();
+        let mut sessions = self.sessions.lock();
         self.forget(&mut sessions, now);
         sessions.iter().cloned().collect()
     }
@@ -149,9 +145,5 @@ impl Traces {
             bytes -= oldest.bytes().min(bytes);
             sessions.pop_front();
         }
-    }
-
-    fn sessions(&self) -> MutexGuard<'_, VecDeque<Arc<TracedSession>>> {
-        self.sessions.lock()
     }
 }

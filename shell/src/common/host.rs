@@ -19,12 +19,10 @@ pub struct Host {
 
 /// Why a `HOST[:PORT]` argument is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum HostError {
-    /// There is nothing before the port.
     #[error("no host before the port")]
     NoName,
-    /// The port is invalid.
     #[error("invalid port {port:?}")]
     Port { port: String },
     /// A bracketed IPv6 address is not closed, or is followed by something other than a port.

@@ -13,37 +13,28 @@ use crate::common::table::TableError;
 #[derive(Debug, thiserror::Error)]
 #[expect(private_interfaces, reason = "only its text leaves this module")]
 pub(crate) enum CopyError {
-    /// The table name has no keyspace, and none is in use.
     #[error("no keyspace selected: run USE, or write keyspace.table")]
     NoKeyspace,
-    /// The table cannot be described.
     #[error(transparent)]
     Table(#[from] TableError),
-    /// There is no such column.
     #[error("{table} has no column {column}")]
     NoColumn { column: String, table: String },
-    /// A column is named more than once.
     #[error("column {column} is named twice")]
     Twice { column: String },
-    /// The file lacks a primary key column.
     #[error("the file must have column {column}, which belongs to the primary key")]
     NoKey { column: String },
     /// SIBLINGS was requested for a table of another conflict mode.
     #[error("{table} is a {mode} table: it has no siblings")]
     NoSiblings { table: String, mode: &'static str },
-    /// An import into a table with counters was interrupted, or RESUME was requested for one.
     #[error(
         "an interrupted import into {table} cannot be resumed, because some rows may count twice: \
          TRUNCATE the table or delete the file's rows, and start over WITH RESUME = false"
     )]
     CountersResumed { table: String },
-    /// TTL was requested for a table with counters.
     #[error("{table} has counters, so its rows cannot have a TTL")]
     CountersExpire { table: String },
-    /// SIBLINGS was requested, but the file has no context column.
     #[error("SIBLINGS = true needs a file with a column context()")]
     NoContexts,
-    /// The header line is missing.
     #[error("{file} has no header")]
     NoHeader { file: String },
     /// The file seems to use a different delimiter from the configured one.
@@ -52,16 +43,13 @@ pub(crate) enum CopyError {
          WITH DELIMITER = '{found}'"
     )]
     Delimiter { header: String, found: char },
-    /// The file has bytes that are invalid in its encoding.
     #[error("{file} is not valid {encoding}")]
     Encoding { file: String, encoding: &'static str },
-    /// The first line is not a valid header for the table.
     #[error(
         "the first line has '{column}', which is not a column of {table}: expected names from \
          {columns}; use SKIPROWS to skip lines above the header, or SKIPCOLS to skip columns"
     )]
     Header { column: String, table: String, columns: String },
-    /// The file is not text.
     #[error("{file} is {format}")]
     Binary { file: String, format: &'static str },
     /// Several dialects fit the file, and they read it differently.
@@ -73,16 +61,12 @@ pub(crate) enum CopyError {
          imported rows, and import them again WITH {advice}"
     )]
     Misread { file: String, line: u64, advice: String },
-    /// A name or pattern matches no file.
     #[error("{pattern}: no file matches{why}")]
     NoMatch { pattern: String, why: String },
-    /// The names and patterns match too many files.
     #[error("more than {max} files match: import them in parts")]
     TooManyFiles { max: usize },
-    /// Some rows of a list of files were not imported.
     #[error("{} failed: see {file}.N for the rows of the Nth file", count_of_rows(*failed))]
     SomeOfListFailed { failed: u64, file: String },
-    /// The shell is already reading statements from standard input.
     #[error(
         "cannot COPY FROM STDIN while the shell reads its statements from it: pass them with -e \
          or -f"
@@ -94,13 +78,11 @@ pub(crate) enum CopyError {
          unclosed quote"
     )]
     TooLong { file: String, line: u64, max: usize },
-    /// A row of the table cannot be converted to a record.
     #[error("a row of the table cannot be read: {0}")]
     Row(#[from] RecordError),
     /// The number of failed rows exceeded its limit.
     #[error("stopped after {} that {what}: see {file}", count_of_rows(*failed))]
     TooManyErrors { failed: u64, what: &'static str, file: String },
-    /// Some rows were not imported.
     #[error(
         "{} failed: see {file} for the reason of each; COPY {table} FROM '{file}' WITH HEADER = \
          true{options} retries them{}",
@@ -115,22 +97,17 @@ pub(crate) enum CopyError {
         /// The reason for the first failure in this run, if any.
         first: Option<String>,
     },
-    /// An earlier COPY of this file was interrupted.
     #[error(
         "an earlier COPY of this file was interrupted: use WITH RESUME = true to continue it, or \
          RESUME = false to start over (state in {state})"
     )]
     Begun { state: String },
-    /// The state file does not match this COPY.
     #[error("{state} does not match this COPY: {why}")]
     State { state: String, why: String },
-    /// A file cannot be read or written.
     #[error("{}: {error}", path.display())]
     File { path: PathBuf, error: io::Error },
-    /// Standard output cannot be written.
     #[error(transparent)]
     Output(io::Error),
-    /// A request to the cluster failed.
     #[error(transparent)]
     Execute(#[from] ExecuteError),
     /// Values could not be bound to a statement.

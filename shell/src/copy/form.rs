@@ -43,13 +43,10 @@ impl Direction {
 /// Why a COPY command is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum FormError {
-    /// An unexpected token.
     #[error("expected {wanted} instead of {found}; {FORM}")]
     Expected { wanted: &'static str, found: String },
-    /// A quote is not closed.
     #[error("{quote} is not closed")]
     Open { quote: char },
-    /// An option is unknown or has an invalid value.
     #[error(transparent)]
     Option(#[from] OptionError),
 }

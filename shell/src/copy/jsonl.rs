@@ -12,13 +12,10 @@ use super::value::{self, FieldError};
 /// Why a JSON value is invalid for a column.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum JsonError {
-    /// The JSON value has the wrong type.
     #[error("{found} is not {}", kind.with_article())]
     Mismatch { kind: CqlType, found: &'static str },
-    /// A collection contains null.
     #[error("null inside {kind}")]
     NullElement { kind: CqlType },
-    /// The JSON parser may have dropped digits of a number.
     #[error("{kind} may lose digits as a JSON number: write it as a string")]
     Digits { kind: CqlType },
     /// A string is not a valid value of the type.

@@ -79,16 +79,13 @@ pub(super) struct Options {
 /// Why an option is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum OptionError {
-    /// The option does not exist for this direction.
     #[error(
         "COPY {way} has no option {name}; valid options are {known}",
         known = known(way).join(", ")
     )]
     Unknown { name: String, way: &'static str },
-    /// The option was given twice.
     #[error("{name} is given twice")]
     Twice { name: String },
-    /// The option's value is invalid.
     #[error("{name} must be {wanted}, not '{value}'")]
     Value { name: String, wanted: &'static str, value: String },
     /// An option conflicts with another option, or with the direction or the file.

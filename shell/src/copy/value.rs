@@ -24,7 +24,6 @@ pub(super) enum FieldError {
     /// Like `Literal`, for a type with configurable formats. `options` names the relevant options.
     #[error("{error}; {options}")]
     Spelled { error: LiteralError, options: &'static str },
-    /// A number was given for a timestamp or date, and its meaning is ambiguous.
     #[error(
         "the number '{text}' is ambiguous as a date or time: write 2017-01-01, or set \
          DATETIMEFORMAT, for example to '%Y%m%d', or to '%s' for seconds since 1970"
@@ -39,7 +38,6 @@ pub(super) enum FieldError {
          if they are escapes, or COLLECTIONS = 'cql' if they are part of the text"
     )]
     DoubtfulString { at: usize },
-    /// An integer was written as a float that is too large to be exact.
     #[error("'{text}' was written as a float and may have lost digits: export it as an integer")]
     Rounded { text: String },
     /// A collection would take too much memory.
@@ -48,7 +46,6 @@ pub(super) enum FieldError {
     /// A number does not use the configured separators.
     #[error("'{text}' does not match the number format set by DECIMALSEP and THOUSANDSSEP")]
     Number { text: String },
-    /// A time does not match the configured format.
     #[error("'{text}' does not match DATETIMEFORMAT '{format}'")]
     Time { text: String, format: String },
 }

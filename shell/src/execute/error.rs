@@ -16,76 +16,57 @@ use crate::playground::control::NodeError;
 /// Why a command or statement failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ShellError {
-    /// The shell could not connect or log in.
     #[error(transparent)]
     Connect(#[from] AccessError),
-    /// A request to the cluster failed.
     #[error(transparent)]
     Execute(#[from] ExecuteError),
-    /// The changes of a table cannot be read.
     #[error(transparent)]
     Changes(#[from] TableError),
     /// A statement has a syntax error, whose position is shown below the message.
     #[error("{error}\n{place}")]
     Syntax { error: ExecuteError, place: String },
-    /// A command is invalid.
     #[error(transparent)]
     Command(#[from] CommandError),
-    /// `\node` was used in a shell that has started no nodes.
     #[error("\\node works only in the shell of `starling playground`, which runs the nodes")]
     NoPlayground,
-    /// A node of the playground could not be controlled.
     #[error(transparent)]
     Node(#[from] NodeError),
-    /// The connected node has no views of request statistics.
     #[error("the connected node keeps no statistics: upgrade it, or connect to an upgraded node")]
     NoStatistics,
-    /// There is no such topic.
     #[error("no help on {topic}; HELP lists all topics")]
     NoTopic { topic: String },
     /// LOGIN has no effect, because the node does not ask this client for a login.
     #[error("LOGIN failed: the cluster is not secured, or has logins only over TLS")]
     NoRoles,
-    /// LOGIN cannot prompt for the password.
     #[error("LOGIN needs a terminal or a password: LOGIN user 'password'")]
     LoginWithoutPassword,
-    /// The request was not traced, or its trace is gone.
     #[error("no trace of session {id} was found")]
     NoTrace { id: String },
-    /// No keyspace was given, and none is in use.
     #[error("no keyspace selected: name one, or run USE")]
     NoKeyspace,
-    /// No name matches the pattern.
     #[error("no {kind} matches this name")]
     NothingFits { kind: &'static str },
-    /// There is no such keyspace.
     #[error("there is no keyspace {keyspace}")]
     UnknownKeyspace { keyspace: String },
     /// SHOW SIBLINGS or SHOW REPLICAS cannot be used with this table or key.
     #[error("{table}: {why}")]
     Row { table: String, why: String },
-    /// There is no context to bind to `USING CONTEXT ?`.
     #[error("USING CONTEXT ? takes the last context that was shown: first SELECT context()")]
     NoContextShown,
     /// There is no previous statement to repeat.
     #[error("nothing to watch: no statement was run yet")]
     NothingToWatch,
-    /// SOURCE commands are nested too deeply.
     #[error("SOURCE is nested more than {max} levels deep")]
     TooDeep { max: usize },
-    /// A non-interactive shell has no history.
     #[error("HISTORY needs a terminal")]
     NoHistory,
     /// A non-interactive shell cannot open an editor.
     #[error("\\e needs a terminal")]
     NoTerminal,
-    /// The user's editor failed.
     #[error("{name}: {status}; set EDITOR to the editor of your choice")]
     Editor { name: String, status: ExitStatus },
-    /// A file cannot be used.
     #[error("{name}: {error}")]
     File { name: String, error: io::Error },
-    /// A statement is too long.
     #[error(transparent)]
     TooLong(#[from] TooLong),
     /// A command or statement in a script failed.
@@ -94,13 +75,10 @@ pub(crate) enum ShellError {
     /// The user pressed Ctrl-C.
     #[error("interrupted; a statement that was sent may still be applied")]
     Interrupted,
-    /// A script cannot be read.
     #[error("{name}: {error}")]
     Script { name: String, error: io::Error },
-    /// An I/O error.
     #[error(transparent)]
     Io(#[from] io::Error),
-    /// A COPY failed, completely or in part.
     #[error(transparent)]
     Copy(CopyError),
 }

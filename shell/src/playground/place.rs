@@ -28,19 +28,16 @@ pub(super) struct Home {
 /// Why a playground's directory or addresses cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PlaceError {
-    /// A port that a node needs is already in use.
     #[error(
         "{address}:{port} is already in use: another playground, a node or Cassandra may be \
          running there"
     )]
     Taken { address: IpAddr, port: u16 },
-    /// A node cannot listen there.
     #[error("cannot listen on {address}:{port}: {error}")]
     Closed { address: IpAddr, port: u16, error: io::Error },
     /// The directory contains a playground with a different number of nodes.
     #[error("{dir} holds a playground of {found} nodes, not {wanted}", dir = dir.display())]
     OtherSize { dir: PathBuf, found: usize, wanted: u8 },
-    /// The directory cannot be used.
     #[error("{dir}: {error}", dir = dir.display())]
     Directory { dir: PathBuf, error: io::Error },
 }

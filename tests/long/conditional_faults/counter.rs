@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 use driver::{Answer, Consistency, Prepared, Request, Session, Value};
 use harness::wait;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 pub(super) const TABLE: &str = "counter (k int PRIMARY KEY, n bigint, id bigint)";
@@ -81,13 +81,13 @@ impl Counter {
 
     /// The highest value that any client has seen.
     pub(super) fn highest(&self) -> i64 {
-        self.history().writers.last_key_value().map_or(0, |(n, _)| *n)
+        self.history.lock().writers.last_key_value().map_or(0, |(n, _)| *n)
     }
 
     /// Waits for the answer to a statement that is sent from now on.
     pub(super) fn time_to_next_answer(&self, limit: Duration) -> Result<Duration> {
         let since = wait::now();
-        let is_answered = || self.history().answered > Some(since);
+        let is_answered = || self.history.lock().answered > Some(since);
         wait::until("an answer", limit, || Ok(is_answered().then(|| since.elapsed())))
     }
 
@@ -95,7 +95,7 @@ impl Counter {
     pub(super) async fn check(&self, session: &Session) -> Result<()> {
         let last = read(session).await?.context("the last read failed")?;
         self.observe(last, self.highest())?;
-        let history = self.history();
+        let history = self.history.lock();
         let mut applied_unknown = 0;
         for n in 1..=last.n {
             let id = *history.writers.get(&n).with_context(|| format!("{n} was skipped"))?;
@@ -119,7 +119,7 @@ impl Counter {
     async fn compare_and_set(&self, session: &Session, known: State) -> Result<Option<State>> {
         let (n, sent) = (known.n + 1, wait::now());
         let index = {
-            let statements = &mut self.history().statements;
+            let statements = &mut self.history.lock().statements;
             statements.push((n, Outcome::Unknown));
             statements.len() - 1
         };
@@ -133,7 +133,7 @@ impl Counter {
             Err(_) => (Outcome::NothingWritten, None),
         };
         ensure!(state != Some(known), "a true condition failed on {known:?}");
-        let mut history = self.history();
+        let mut history = self.history.lock();
         history.statements[index].1 = outcome;
         history.answered = history.answered.max(state.map(|_| sent));
         Ok(state)
@@ -142,13 +142,9 @@ impl Counter {
     /// Records a state. `floor` is the highest value that was seen before the request was sent.
     fn observe(&self, state: State, floor: i64) -> Result<State> {
         ensure!(state.n >= floor, "{state:?} was returned after {floor} had been seen");
-        let writer = *self.history().writers.entry(state.n).or_insert(state.id);
+        let writer = *self.history.lock().writers.entry(state.n).or_insert(state.id);
         ensure!(writer == state.id, "{} was won by both {writer} and {}", state.n, state.id);
         Ok(state)
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock()
     }
 }
 

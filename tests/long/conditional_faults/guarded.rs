@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use driver::{Consistency, ExecuteError, Lease, LockError, Prepared, Request, Session};
 use harness::wait;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::sleep;
 
 pub(super) const TABLE: &str =
@@ -62,7 +62,7 @@ impl GuardedRow {
 
     /// The highest token whose write was confirmed.
     pub(super) fn highest(&self) -> i64 {
-        self.history().applied.last().copied().unwrap_or(0)
+        self.history.lock().applied.last().copied().unwrap_or(0)
     }
 
     /// Checks that the writes are in the order of their tokens, and that no two leases overlapped.
@@ -73,7 +73,7 @@ impl GuardedRow {
         let disorder = writes.windows(2).find(|pair| pair[0] >= pair[1]);
         ensure!(disorder.is_none(), "the row was written with the tokens {disorder:?}");
 
-        let History { leases, applied, unknown, rejected } = &*self.history();
+        let History { leases, applied, unknown, rejected } = &*self.history.lock();
         let written: BTreeSet<_> = writes.into_iter().collect();
         let lost: Vec<_> = applied.difference(&written).collect();
         ensure!(lost.is_empty(), "confirmed writes are missing: {lost:?}");
@@ -97,7 +97,7 @@ impl GuardedRow {
     async fn hold(&self, session: &Session, mut lease: Lease<'_>, stop: &AtomicBool) -> Result<()> {
         let (token, acquired) = (lease.token(), wait::now());
         let stalls = {
-            let leases = &mut self.history().leases;
+            let leases = &mut self.history.lock().leases;
             let earlier = leases.insert(token, (acquired, acquired));
             ensure!(earlier.is_none(), "the token {token} was issued twice");
             leases.len() % STALL_EVERY == 1
@@ -115,24 +115,20 @@ impl GuardedRow {
         // A write with an outdated token must be rejected, so it can be repeated until it is.
         while outcome.is_err() && self.highest() > token && !stop.load(Ordering::Relaxed) {
             if outcome.as_ref().is_err_and(ExecuteError::may_have_applied) {
-                self.history().unknown.insert(token);
+                self.history.lock().unknown.insert(token);
             }
             sleep(WORK).await;
             outcome = session.execute(write.clone()).await;
         }
         match outcome {
-            Ok(answer) if answer.applied()? => _ = self.history().applied.insert(token),
-            Ok(_) => self.history().rejected += 1,
+            Ok(answer) if answer.applied()? => _ = self.history.lock().applied.insert(token),
+            Ok(_) => self.history.lock().rejected += 1,
             Err(error) if !error.is_passing() => return Err(error.into()),
-            Err(error) if error.may_have_applied() => _ = self.history().unknown.insert(token),
+            Err(error) if error.may_have_applied() => _ = self.history.lock().unknown.insert(token),
             Err(_) => {}
         }
-        self.history().leases.insert(token, (acquired, lease.expires_at().min(wait::now())));
+        self.history.lock().leases.insert(token, (acquired, lease.expires_at().min(wait::now())));
         tolerate(lease.release().await).map(drop)
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock()
     }
 }
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use driver::TlsFailure;
-use parking_lot::MutexGuard;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shell::Exit;
@@ -28,16 +27,13 @@ const BODY_BYTES_MAX: u64 = 64 << 20;
 /// Why an admin request failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum AdminError {
-    /// The node did not respond.
     #[error("cannot reach {node}: {why}")]
     Unreachable { node: String, why: String },
-    /// The node rejected the request.
     #[error("{node}: {message}")]
     Refused { node: String, message: String },
     /// The node is temporarily unavailable (HTTP 503 or 429).
     #[error("{node}: {message}")]
     Busy { node: String, message: String },
-    /// The response could not be parsed.
     #[error("invalid response from {node}: {why}")]
     Malformed { node: String, why: String },
     /// The options for TLS and login are invalid or insufficient.
@@ -168,7 +164,7 @@ impl Answer {
             None => None,
         };
         if let Some(access) = next {
-            *args.last_access() = Some(access);
+            *args.access.lock() = Some(access);
             connection = Connection::within(args, limit)?;
             sent = send(&connection.agent, connection.url(path));
         }
@@ -181,7 +177,7 @@ impl AdminArgs {
     /// Returns the access of the last request. Before the first one, it reads the files that the
     /// options name, and prompts for the password.
     pub(super) fn access(&self) -> Result<Access, AdminError> {
-        Ok(match &mut *self.last_access() {
+        Ok(match &mut *self.access.lock() {
             Some(access) => access.clone(),
             none => none.insert(self.options.resolve()?).clone(),
         })
@@ -254,12 +250,6 @@ impl Connection {
         let hint =
             if is_default { ". If the node listens on another address, use --host" } else { "" };
         AdminError::Unreachable { node, why: format!("{error}{hint}") }
-    }
-}
-
-impl AdminArgs {
-    fn last_access(&self) -> MutexGuard<'_, Option<Access>> {
-        self.access.lock()
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use driver::{Prepared, Session, Value};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// The columns of the table `registers`.
 pub(super) const COLUMNS: &str = "k bigint PRIMARY KEY, version bigint, v blob";
@@ -48,7 +48,7 @@ impl Registers {
         key: i64,
         value: &Bytes,
     ) -> Result<bool, String> {
-        let expected = self.versions().get(&key).copied();
+        let expected = self.versions.lock().get(&key).copied();
         let next = expected.unwrap_or(0) + 1;
         let request = self.update.bind_values((next, &value[..], key, expected));
         let answer = session.execute(request.map_err(|error| error.to_string())?).await;
@@ -59,11 +59,7 @@ impl Registers {
             Ok(Some(Value::Bigint(version))) => version,
             _ => return Err(format!("another client has reset row {key}")),
         };
-        self.versions().entry(key).and_modify(|it| *it = current.max(*it)).or_insert(current);
+        self.versions.lock().entry(key).and_modify(|it| *it = current.max(*it)).or_insert(current);
         Ok(is_applied)
-    }
-
-    fn versions(&self) -> MutexGuard<'_, BTreeMap<i64, i64>> {
-        self.versions.lock()
     }
 }

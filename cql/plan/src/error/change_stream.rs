@@ -8,30 +8,24 @@ const START_AGAIN: &str = "take a new position with AFTER null, and read the tab
 /// The reason why a read of a change stream was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ChangeStreamError {
-    /// A `change_*()` function in another statement.
     #[error("{function}() is only allowed in a SELECT with USING CHANGES AFTER")]
     NoClause { function: &'static str },
     /// A clause or selector that does not apply to events.
     #[error("USING CHANGES AFTER cannot be combined with {clause}")]
     Clause { clause: &'static str },
-    /// A relation that does not bound the token.
     #[error(
         "USING CHANGES AFTER allows only bounds on token() in WHERE: filter the events in the \
          application"
     )]
     Relation,
-    /// The bounds on the token leave no token.
     #[error("the token range of USING CHANGES AFTER is empty: split a range that wraps around")]
     EmptyRange,
-    /// The request has a paging state.
     #[error("USING CHANGES AFTER takes no paging state: continue with change_position()")]
     PagingState,
-    /// The table does not have `cdc = true`.
     #[error("{table} has no change log: run ALTER TABLE {table} WITH cdc = true")]
     NoLog { table: String },
-    /// The table has `cdc = true`, but no log.
     #[error(
         "{table} has no change log, because it got cdc = true from a restore or while a node ran \
          an earlier release: run ALTER TABLE {table} WITH cdc = true again"
@@ -43,10 +37,8 @@ pub enum ChangeStreamError {
          cluster was secured; {START_AGAIN}"
     )]
     Forged,
-    /// The position has a format that this release does not know.
     #[error("change position is invalid: a later release made it; upgrade this node")]
     Format,
-    /// The position belongs to another table.
     #[error(
         "change position is invalid: it belongs to another table than {table}, or to a dropped \
          table of that name; {START_AGAIN}"
@@ -58,13 +50,11 @@ pub enum ChangeStreamError {
          within that range, or {START_AGAIN}"
     )]
     WiderRange { first: i64, last: i64 },
-    /// The position belongs to an earlier log of the table.
     #[error(
         "change position is too old: {table} was truncated, or cdc was turned off and on again; \
          {START_AGAIN}"
     )]
     EarlierLog { table: String },
-    /// The position's log has ended, and the table has no other.
     #[error(
         "change position is too old: cdc was turned off, and {table} has no change log; run ALTER \
          TABLE {table} WITH cdc = true, {START_AGAIN}"
@@ -79,7 +69,6 @@ pub enum ChangeStreamError {
         /// The limit, in bytes.
         max: usize,
     },
-    /// A log entry cannot be decoded.
     #[error("an entry in the change log of {table} is damaged: {cause}")]
     Damaged { table: String, cause: String },
 }

@@ -3,21 +3,16 @@
 /// An invalid use of a counter or of an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum CounterError {
-    /// A counter in the primary key.
     #[error("counter type is not supported for PRIMARY KEY column '{column}'")]
     Key { column: String },
-    /// A counter inside another type.
     #[error("Counters are not allowed inside collections, tuples or user-defined types: {kind}")]
     Nested { kind: String },
-    /// A table with a counter has another conflict mode.
     #[error("a table with a counter has conflict = 'merge', not '{given}'")]
     Conflict { given: &'static str },
-    /// A table with a counter has a default TTL.
     #[error("Cannot set default_time_to_live on a table with counters")]
     DefaultTtl,
-    /// A value is assigned to a counter.
     #[error(
         "Cannot set the value of counter column {column} (counters can only be \
          incremented/decremented, not set)"
@@ -26,28 +21,21 @@ pub enum CounterError {
     /// An INSERT names a counter, or its table has only counters.
     #[error("INSERT statements are not allowed on counters, use UPDATE instead")]
     Insert,
-    /// The amount of an increment is null or empty.
     #[error("Invalid null value for counter increment/decrement")]
     Null,
-    /// An increment has a TTL.
     #[error("Cannot provide custom TTL for counter updates")]
     Ttl,
-    /// An increment at the level ANY.
     #[error("Consistency level ANY is not supported for counter updates")]
     LevelAny,
-    /// An increment in a LOGGED batch.
     #[error("Cannot include a counter statement in a logged batch")]
     Logged,
-    /// A COUNTER batch writes to a table without counters.
     #[error("Cannot include non-counter statement in a counter batch")]
     OtherTable,
     /// Concurrent increments have taken a counter out of the range of `bigint`.
     #[error("counter {column} is out of the range of bigint: decrement or delete it")]
     Range { column: String },
-    /// A statement that increments no counter has an idempotency key.
     #[error("USING IDEMPOTENCY KEY is only allowed in an UPDATE that increments a counter")]
     KeyWithoutIncrement,
-    /// An idempotency key was not issued for the statement's partition.
     #[error("idempotency key not accepted: malformed, or issued for another partition or table")]
     BadKey,
     /// `idempotency_key()` is used in another kind of statement.

@@ -5,18 +5,15 @@ use sql::DescribeKind;
 /// The object of a DESCRIBE was not found. The messages are Cassandra's.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum DescribeError {
     /// An unqualified name in a session without a current keyspace.
     #[error("No keyspace specified and no current keyspace")]
     NoKeyspace,
-    /// There is no such keyspace.
     #[error("'{name}' not found in keyspaces")]
     NoSuchKeyspace { name: String },
-    /// The keyspace has no object with this name.
     #[error("'{name}' not found in keyspace '{keyspace}'")]
     NotFound { name: String, keyspace: String },
-    /// The keyspace has no table or view with this name.
     #[error("{kind} '{name}' not found in keyspace '{keyspace}'")]
     Missing { kind: &'static str, name: String, keyspace: String },
     /// The keyspace has no index, type, function or aggregate with this name.

@@ -3,7 +3,7 @@
 /// The reason why a filter was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum FilterError {
     /// The SELECT requires filtering but lacks ALLOW FILTERING.
     #[error(
@@ -15,10 +15,8 @@ pub enum FilterError {
     /// Like [`Self::Needed`], for a filter that new indexes would serve.
     #[error("{}. To use an index instead: {statements}", Self::Needed)]
     NeedsIndex { statements: String },
-    /// A relation on a column with a vector index.
     #[error("Vector indexes only support ANN queries")]
     VectorIndex,
-    /// A LIKE pattern that starts with `%`, without ALLOW FILTERING.
     #[error(
         "the index on {column} serves only LIKE 'text' and LIKE 'prefix%': for a pattern that \
          starts with %, use ALLOW FILTERING"
@@ -27,7 +25,6 @@ pub enum FilterError {
     /// A test that applies to one column only, on a tuple of columns.
     #[error("Unsupported restriction: {relation}")]
     Restriction { relation: String },
-    /// LIKE on a column that is not text.
     #[error("LIKE is only supported on text columns. {relation} is not valid.")]
     Like { relation: String },
     /// A comparison of a whole non-frozen collection.
@@ -35,31 +32,23 @@ pub enum FilterError {
         "Collection column '{column}' ({kind}) cannot be restricted by a '{operator}' relation"
     )]
     Collection { column: String, kind: types::CqlType, operator: String },
-    /// A comparison of a whole non-frozen UDT.
     #[error("Non-frozen UDT column '{column}' ({kind}) cannot be restricted by any relation")]
     UserType { column: String, kind: types::CqlType },
     /// A range comparison on a type that has no ordering.
     #[error("Slice restrictions are not supported on duration columns")]
     NoOrder,
-    /// CONTAINS on a column that is not a collection.
     #[error("Cannot use CONTAINS on non-collection column {column}")]
     NoElements { column: String },
-    /// CONTAINS KEY on a column that is not a map.
     #[error("Cannot use CONTAINS KEY on non-map column {column}")]
     NoKeys { column: String },
-    /// A relation on a list element.
     #[error("Indexes on list entries ({column}[index] = value) are not supported.")]
     ListEntry { column: String },
-    /// An element relation on a column that is not a map.
     #[error("Column {column} cannot be used as a map")]
     NoMap { column: String },
-    /// A relation on an entry of a frozen map.
     #[error("Map-entry equality predicates on frozen map column {column} are not supported")]
     FrozenMap { column: String },
-    /// A relation on a map entry with an operator other than `=`.
     #[error("Only EQ relations are supported on map entries")]
     MapEntry,
-    /// Too many filtering relations.
     #[error("a SELECT filters by at most {max} relations")]
     TooMany { max: usize },
 }

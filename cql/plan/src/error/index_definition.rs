@@ -5,48 +5,39 @@ use types::CqlType;
 /// The reason why CREATE INDEX or DROP INDEX was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum IndexDefinitionError {
-    /// The keyspace has no index with this name.
     #[error("Index '{keyspace}.{index}' doesn't exist")]
     UnknownIndex { keyspace: String, index: String },
     /// The statement names more than one column.
     #[error("An index covers one column: create a separate index for each column")]
     SeveralColumns,
-    /// The column is the whole partition key.
     #[error("Cannot create secondary index on the only partition key column {column}")]
     OnlyPartitionKey { column: String },
-    /// The column's type cannot be indexed.
     #[error("Cannot create an index on column {column} of type {ty}: {why}")]
     Type { column: String, ty: CqlType, why: &'static str },
     /// The part of the column that the statement names does not apply to its type.
     #[error("Cannot create an index on {target} of type {ty}: expected {expected}")]
     Target { target: String, ty: CqlType, expected: String },
-    /// CREATE CUSTOM INDEX lacks USING.
     #[error("A CUSTOM index needs a class: add USING 'sai'")]
     ClassMissing,
-    /// The class after USING is unknown.
     #[error(
         "Unable to find custom indexer class '{class}': the classes are 'sai', \
          'legacy_local_table' and 'org.apache.cassandra.index.sasi.SASIIndex'"
     )]
     UnknownClass { class: String },
-    /// An index without a class has options.
     #[error("Cannot specify options for a non-CUSTOM index: add USING 'sai'")]
     OptionsWithoutClass,
     /// An option's name or value is null or a blob.
     #[error("The names and values of index options must be strings")]
     OptionForm,
-    /// The index class or its analyzer does not have this option.
     #[error("Index option '{option}' is not supported by {by}")]
     UnknownOption { option: String, by: &'static str },
     /// The SASI mode or analyzer is not implemented.
     #[error("SASI {option} '{given}' is not supported: use {supported}")]
     UnsupportedSasi { option: &'static str, given: String, supported: &'static str },
-    /// An option has an invalid value.
     #[error("Invalid value '{given}' for index option '{option}': expected {expected}")]
     OptionValue { option: &'static str, given: String, expected: &'static str },
-    /// An option does not apply to the indexed values.
     #[error("Index option '{option}' applies only to {applies_to}")]
     Inapplicable { option: &'static str, applies_to: &'static str },
 }

@@ -3,21 +3,17 @@
 /// The reason why an ANN ordering was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum NearestError {
-    /// The column is not a vector of floats.
     #[error("ANN ordering is only supported on float vector indexes, but {column} is {kind}")]
     Type { column: String, kind: types::CqlType },
-    /// The column has no vector index.
     #[error("ANN ordering by vector requires the column to be indexed: {statement}")]
     NoIndex { statement: String },
     /// LIMIT is missing, unset or too large.
     #[error("Top-K queries must have a limit specified, and the limit must be at most {max}")]
     Limit { max: u32 },
-    /// A clause or option that cannot be combined with the ordering.
     #[error("ANN ordering cannot be combined with {clause}")]
     Clause { clause: &'static str },
-    /// The query vector has no angle.
     #[error("Zero and near-zero vectors cannot be queried with cosine similarity")]
     Zero,
     /// The query vector has no finite similarity to itself.

@@ -4,12 +4,10 @@ use schema::access::Resource;
 
 /// Why a statement about roles is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RoleError {
-    /// An ALTER without options.
     #[error("ALTER [ROLE|USER] can't be empty")]
     EmptyAlter,
-    /// `OPTIONS = {…}`.
     #[error("Starling doesn't support OPTIONS of a role")]
     CustomOptions,
     /// A restriction to some data centers or networks.
@@ -18,7 +16,6 @@ pub enum RoleError {
          restrict access with a firewall"
     )]
     NetworkOption { option: &'static str },
-    /// No permission of a GRANT or a REVOKE applies to its resource.
     #[error(
         "Resource type {} does not support any of the requested permissions: {resource} supports {}",
         kind_of(resource),

@@ -3,24 +3,20 @@
 /// An invalid use of static columns.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum StaticError {
-    /// A write to only static columns restricts clustering columns.
     #[error(
         "Invalid restrictions on clustering columns since the {verb} statement modifies only static \
          columns"
     )]
     Restricted { verb: &'static str },
-    /// A SELECT of only static columns restricts clustering columns.
     #[error("Cannot restrict clustering columns when selecting only static columns")]
     Selected,
-    /// A static column in a table without clustering columns.
     #[error(
         "Static columns are only useful (and thus allowed) if the table has at least one clustering \
          column"
     )]
     NoClustering,
-    /// A static column in the primary key.
     #[error("Static column '{column}' cannot be part of the PRIMARY KEY")]
     Key { column: String },
     /// A write to only static columns has a causal context that does not cover the static row.

@@ -10,9 +10,8 @@ use super::{
 
 /// Why a statement or a change of roles was refused. Nothing was changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum AccessError {
-    /// The role lacks a permission.
     #[error("User {user} has no {permission} permission on {resource} or any of its parents")]
     NoPermission { user: String, permission: Permission, resource: Resource },
     /// No permission would allow this role to do it.
@@ -24,13 +23,10 @@ pub enum AccessError {
     /// The client's role was dropped or has lost LOGIN.
     #[error("{user} is no longer permitted to log in")]
     LoginRevoked { user: String },
-    /// The cluster has no roles, because it is not secured.
     #[error("this cluster is not secured: run `starling secure nodes` first")]
     NotSecured,
-    /// A role with this name exists.
     #[error("{role} already exists")]
     RoleExists { role: String },
-    /// There is no such role.
     #[error("Role {role} doesn't exist")]
     NoRole { role: String },
     /// A grant names something that does not exist.
@@ -39,16 +35,12 @@ pub enum AccessError {
     /// The membership exists already, or would form a cycle.
     #[error("{member} is a member of {role}")]
     IsMember { member: String, role: String },
-    /// The membership to revoke does not exist.
     #[error("{member} is not a member of {role}")]
     NotMember { member: String, role: String },
-    /// The name is empty or too long, or has a control character.
     #[error("a role's name must have 1 to {ROLE_NAME_BYTES_MAX} bytes and no control character")]
     InvalidName,
-    /// The cluster has too many roles.
     #[error("a cluster has at most {ROLES_MAX} roles")]
     TooManyRoles,
-    /// The cluster has too many grants.
     #[error("a cluster has at most {GRANTS_MAX} grants: grant on keyspaces, or through roles")]
     TooManyGrants,
     /// The members are not those that were checked for TLS.
@@ -63,16 +55,12 @@ pub enum AccessError {
     /// A client tried to drop the role that it has logged in as.
     #[error("Cannot DROP primary role for current login")]
     OwnRole,
-    /// The identity belongs to a role already.
     #[error("{identity} already exists")]
     IdentityExists { identity: String },
-    /// There is no such identity.
     #[error("identity '{identity}' doesn't exist")]
     NoIdentity { identity: String },
-    /// The identity is empty or too long, or has a control character.
     #[error("an identity must have 1 to {IDENTITY_BYTES_MAX} bytes and no control character")]
     InvalidIdentity,
-    /// The cluster has too many identities.
     #[error("a cluster has at most {IDENTITIES_MAX} identities")]
     TooManyIdentities,
 }

@@ -8,18 +8,14 @@ use crate::size::SizeError;
 
 /// Why a metadata change was rejected. The metadata is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum ChangeError {
-    /// A keyspace with this name already exists.
     #[error("keyspace {keyspace} already exists")]
     KeyspaceExists { keyspace: String },
-    /// A table with this name already exists.
     #[error("table {keyspace}.{table} already exists")]
     TableExists { keyspace: String, table: String },
-    /// There is no such keyspace.
     #[error("Keyspace '{keyspace}' doesn't exist")]
     NoKeyspace { keyspace: String },
-    /// There is no such table.
     #[error("Table '{keyspace}.{table}' doesn't exist")]
     NoTable { keyspace: String, table: String },
     /// The cluster is still being formed.
@@ -30,7 +26,6 @@ pub enum ChangeError {
         "the replication of keyspace {keyspace} cannot be changed: its data would have to move"
     )]
     ReplicationFixed { keyspace: String },
-    /// A replication strategy names a data center that has no members.
     #[error(
         "Unrecognized strategy option {{{datacenter}}} passed to NetworkTopologyStrategy for keyspace \
          {keyspace}: no data center has that name"
@@ -42,19 +37,14 @@ pub enum ChangeError {
     /// The store that should become an acceptor does not belong to a member.
     #[error("store {store} does not belong to a registered node")]
     NoMember { store: StoreId },
-    /// A column with this name already exists.
     #[error("Column with name '{column}' already exists in table {table}")]
     ColumnExists { column: String, table: String },
-    /// There is no such column.
     #[error("Column {column} was not found in table '{table}'")]
     NoColumn { column: String, table: String },
-    /// Primary key columns cannot be dropped.
     #[error("Cannot drop PRIMARY KEY column {column}")]
     KeyColumnDropped { column: String },
-    /// Only primary key columns can be renamed.
     #[error("Cannot rename non PRIMARY KEY column {column}")]
     RegularColumnRenamed { column: String },
-    /// Another column already has the new name.
     #[error(
         "Cannot rename column {from} to {to} in table '{table}'; another column with that name \
          already exists"
@@ -72,13 +62,11 @@ pub enum ChangeError {
     /// The table has run out of table epochs.
     #[error("table {table} was truncated too many times: drop it and create it again")]
     TruncationsUsedUp { table: String },
-    /// No member has this host id.
     #[error("no node of this cluster has the host id {host}")]
     NoHost { host: HostId },
     /// No member would be left to own ring partitions.
     #[error("this is the last node that stores data: add another node first")]
     NoOwnersLeft,
-    /// Fewer nodes would remain than a keyspace's replication factor.
     #[error(
         "keyspace {keyspace} has replication factor {copies} in {datacenter}, which would have \
          {nodes} node{}: ALTER KEYSPACE {keyspace} first, or start another node",
@@ -91,7 +79,6 @@ pub enum ChangeError {
          another node first"
     )]
     TooFewVoters { voters: usize, nodes: usize },
-    /// Some ring partitions have lost more than half of their replicas in a data center.
     #[error(
         "{partitions} ring partitions of keyspace {keyspace} have lost more than half of their \
          replicas in a data center, so rows acknowledged at QUORUM or LOCAL_QUORUM may be lost: \
@@ -104,13 +91,11 @@ pub enum ChangeError {
          remove nodes or use newer schema features"
     )]
     OldRelease { address: std::net::SocketAddr },
-    /// Too many topology changes are in progress.
     #[error(
         "{under_way} topology changes are already in progress: run `starling status` to see what \
          they are waiting for"
     )]
     TooManyMoves { under_way: usize },
-    /// A user-defined type with this name already exists.
     #[error("A user type with name '{name}' already exists")]
     TypeExists { name: String },
     /// There is no such user-defined type.
@@ -119,10 +104,8 @@ pub enum ChangeError {
     /// The type cannot be dropped because a table or another type uses it.
     #[error("Cannot drop user type '{kind}' as it is still used by {by}")]
     TypeUsed { kind: String, by: String },
-    /// The user-defined type already has a field with this name.
     #[error("Cannot add field {field} to type {kind}: a field with name {field} already exists")]
     FieldExists { kind: String, field: String },
-    /// The user-defined type has no field with this name.
     #[error("Unknown field {field} in user type {kind}")]
     NoField { kind: String, field: String },
     /// The type is used in a partition key, so a new field would change how keys are hashed.
@@ -150,15 +133,12 @@ pub enum ChangeError {
     /// The client lacks a right, or a change of roles is invalid.
     #[error(transparent)]
     Access(#[from] AccessError),
-    /// A counter was added to a table that was created without one.
     #[error(
         "Cannot add a counter column to {table}: only a table created with a counter takes one"
     )]
     NoCounters { table: String },
-    /// The keyspace already has an index with this name.
     #[error("Index '{index}' already exists")]
     IndexExists { index: String },
-    /// There is no such index.
     #[error("Index '{index}' doesn't exist")]
     NoIndex { index: String },
     /// An equivalent index exists under another name.
@@ -170,10 +150,8 @@ pub enum ChangeError {
          first, which has other options"
     )]
     ConflictingIndex { column: String, existing: String },
-    /// The table would exceed the limit on indexes.
     #[error("table {table} has reached the limit of {max} indexes: drop one first")]
     TooManyIndexes { table: String, max: usize },
-    /// An indexed column cannot be dropped or renamed.
     #[error(
         "Cannot {action} column {column} because it has dependent secondary indexes ({indexes})"
     )]

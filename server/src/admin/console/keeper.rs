@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::HostId;
 use schema::Member;
 use serde::{Deserialize, Serialize};
@@ -70,13 +70,13 @@ impl Keeper {
             let next = later.chain(members.filter(|member| member.host < cluster.me()));
             let requests: Vec<_> = next.take(COPIES).map(|member| self.copy(member)).collect();
             join_all(requests).await;
-            expire(&mut self.copies(), clock.now());
+            expire(&mut self.copies.lock(), clock.now());
         }
     }
 
     async fn copy(&self, member: &Member) {
         let now = self.state.clock.now();
-        let newest = self.copies().get(&member.host).and_then(|it| Some(it.back()?.0));
+        let newest = self.copies.lock().get(&member.host).and_then(|it| Some(it.back()?.0));
         // Ages vary with the delay of a response, so a known sample may look slightly newer.
         let age_max_ms =
             newest.map_or(HOUR_MS, |end| age_ms(now, end).saturating_sub(INTERVAL_MS / 2));
@@ -86,11 +86,7 @@ impl Keeper {
         let samples = activity.samples.into_iter().filter_map(|(age_ms, sample)| {
             Some((now.checked_sub(Duration::from_millis(age_ms.into()))?, sample))
         });
-        self.copies().entry(member.host).or_default().extend(samples);
-    }
-
-    fn copies(&self) -> MutexGuard<'_, Copies> {
-        self.copies.lock()
+        self.copies.lock().entry(member.host).or_default().extend(samples);
     }
 }
 
@@ -98,7 +94,7 @@ impl Keeper {
 impl Reporter<KeptSamples> for Keeper {
     async fn report(&self, query: KeptQuery) -> Result<KeptSamples, String> {
         let (now, mut kept) = (self.state.clock.now(), Vec::new());
-        for (host, samples) in &*self.copies() {
+        for (host, samples) in &*self.copies.lock() {
             let wanted = query.covered_ms.get(host).copied().unwrap_or(0)..=query.age_max_ms;
             let aged = samples.iter().map(|(end, sample)| (age_ms(now, *end), sample));
             let aged = aged.filter(|(age_ms, _)| wanted.contains(age_ms));

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::HostId;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
@@ -95,7 +95,7 @@ impl Sampler {
 
     /// Returns the samples up to this age, oldest first, each with its age in milliseconds.
     pub(super) fn samples(&self, age_max_ms: u32) -> Vec<(u32, Sample)> {
-        let (now, history) = (self.state.clock.now(), self.history());
+        let (now, history) = (self.state.clock.now(), self.history.lock());
         let recent = history.samples.iter().filter_map(|(end, sample)| {
             let age_ms = u32::try_from(now.saturating_duration_since(*end).as_millis()).ok()?;
             (age_ms <= age_max_ms).then(|| (age_ms, sample.clone()))
@@ -105,7 +105,7 @@ impl Sampler {
 
     /// Returns the latest count of hints, or `None` if there is none or it failed.
     pub(super) fn hints(&self) -> Option<Vec<PendingHints>> {
-        self.history().hints.clone()
+        self.history.lock().hints.clone()
     }
 
     async fn keep_samples(&self) {
@@ -129,7 +129,7 @@ impl Sampler {
                 members: self.state.cluster.snapshot().map_or(1, |it| it.value.members.len()),
             };
             before = totals;
-            self.history().push(end, sample);
+            self.history.lock().push(end, sample);
         }
     }
 
@@ -146,7 +146,7 @@ impl Sampler {
                 };
                 hints.iter().map(pending).collect()
             });
-            self.history().hints = hints;
+            self.history.lock().hints = hints;
             let took = clock.now().saturating_duration_since(start);
             sleep((took * HINTS_PAUSE_FACTOR).min(HINTS_PAUSE_MAX)).await;
             sleep(until_next_sample(clock).saturating_sub(HINTS_LEAD)).await;
@@ -174,10 +174,6 @@ impl Sampler {
             }
         }
         totals
-    }
-
-    fn history(&self) -> MutexGuard<'_, History> {
-        self.history.lock()
     }
 }
 

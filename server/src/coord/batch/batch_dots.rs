@@ -20,7 +20,7 @@ mod saved;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::version::{
     Actor, ActorRule, CounterOverflow, Dot, EpochSource, MintContext, VersionVector,
 };
@@ -120,14 +120,14 @@ impl BatchDots {
     /// Returns the moment to pass to [`Reservations::reuse`] with the result of a read of all
     /// replicas that begins now.
     pub(super) fn read_start(&self) -> ReadStart {
-        ReadStart(self.state().sequence)
+        ReadStart(self.state.lock().sequence)
     }
 
     /// Notes the current metadata. A write that missed a quorum can stay behind on a former replica
     /// after a move, where a read of all replicas does not find it. The actors of such writes
     /// therefore retire whenever replica sets may have changed.
     pub(super) fn note_metadata(&self, epoch: u64, is_moving: bool) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if epoch > state.metadata || is_moving {
             state.metadata = state.metadata.max(epoch);
             state.retired_up_to = state.retired_up_to.max(state.weak_up_to);
@@ -137,7 +137,7 @@ impl BatchDots {
     /// Whether a read of all replicas may find an actor to reuse, when `seen` has none. That is not
     /// worthwhile if only a few actors exist and other batches are using them.
     pub(super) fn may_find_actor(&self, seen: &VersionVector) -> bool {
-        let state = self.state();
+        let state = self.state.lock();
         let (mut busy, mut idle) = (0, 0);
         for dot in state.own(seen) {
             match state.last.get(&dot.actor.epoch) {
@@ -147,10 +147,6 @@ impl BatchDots {
             }
         }
         idle > 0 || busy >= ACTORS_MAX
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 
@@ -192,7 +188,7 @@ impl<'a> Reservations<'a> {
         seen: &VersionVector,
         of_all: Option<ReadStart>,
     ) -> Option<Lane<'a>> {
-        let mut state = self.dots.state();
+        let mut state = self.dots.state.lock();
         let is_complete = of_all.is_some_and(|ReadStart(start)| state.forgotten_at <= start);
         let is_covered = |dot: &Dot| match state.last.get(&dot.actor.epoch) {
             Some(last) => last.counter == dot.counter.get(),
@@ -204,7 +200,7 @@ impl<'a> Reservations<'a> {
 
     /// Reserves a new actor. `name` creates the store id of an actor for a single use.
     pub(in crate::coord) fn fresh(&self, name: impl FnOnce() -> StoreId) -> Lane<'a> {
-        let mut state = self.dots.state();
+        let mut state = self.dots.state.lock();
         let Some(store) = state.store else {
             return Lane { dots: self.dots, actor: Actor { store: name(), epoch: 0 } };
         };
@@ -218,7 +214,7 @@ impl<'a> Reservations<'a> {
 
     /// Records the last dot that the batch has minted in a lane, if any.
     pub(super) fn minted(&self, lane: &Lane<'_>, last: Option<Dot>) {
-        let (mut state, mut held) = (self.dots.state(), self.held());
+        let (mut state, mut held) = (self.dots.state.lock(), self.held.lock());
         let Some(at) = held.iter().rposition(|it| it.epoch == lane.actor.epoch) else { return };
         let Some(dot) = last else { return self.dots.undo(&mut state, &held.swap_remove(at)) };
         let counter = dot.counter.get();
@@ -228,8 +224,8 @@ impl<'a> Reservations<'a> {
 
     /// Ends a batch that replicas have acknowledged, on every row by a quorum if `has_quorums`.
     pub(in crate::coord) fn settle(self, has_quorums: bool) {
-        let mut state = self.dots.state();
-        for Reservation { epoch, counter, metadata, .. } in self.held().drain(..) {
+        let mut state = self.dots.state.lock();
+        for Reservation { epoch, counter, metadata, .. } in self.held.lock().drain(..) {
             if !has_quorums {
                 state.weak_up_to = state.weak_up_to.max(epoch);
                 if metadata != state.metadata {
@@ -244,8 +240,8 @@ impl<'a> Reservations<'a> {
 
     /// Ends a batch that no node has logged, so that its dots will never appear.
     pub(super) fn cancel(self) {
-        let mut state = self.dots.state();
-        for reservation in self.held().drain(..) {
+        let mut state = self.dots.state.lock();
+        for reservation in self.held.lock().drain(..) {
             self.dots.undo(&mut state, &reservation);
         }
     }
@@ -253,12 +249,8 @@ impl<'a> Reservations<'a> {
     fn reserve(&self, state: &mut State, actor: Actor) -> Lane<'a> {
         let (epoch, counter, metadata) = (actor.epoch, RESERVED, state.metadata);
         let before = state.last.insert(epoch, LastDot { counter, is_settled: false });
-        self.held().push(Reservation { epoch, before, counter, metadata });
+        self.held.lock().push(Reservation { epoch, before, counter, metadata });
         Lane { dots: self.dots, actor }
-    }
-
-    fn held(&self) -> MutexGuard<'_, Vec<Reservation>> {
-        self.held.lock()
     }
 }
 
@@ -283,7 +275,7 @@ impl Lane<'_> {
 
 impl ActorRule for Lane<'_> {
     fn mint(&self, seen: MintContext<'_>, _: &mut dyn EpochSource) -> Result<Dot, CounterOverflow> {
-        let mut state = self.dots.state();
+        let mut state = self.dots.state.lock();
         // A row or a context is ahead of the sequence only if the whole cluster was rolled back.
         let dot = seen.next_dot(self.actor)?.max(Dot::after(self.actor, state.sequence)?);
         state.sequence = dot.counter.get();

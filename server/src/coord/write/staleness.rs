@@ -18,7 +18,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::HostId;
 use types::Consistency;
 
@@ -163,7 +163,7 @@ impl Series {
 
     #[cold]
     fn sample(&self, now: Instant) {
-        let mut samples = self.samples();
+        let mut samples = self.samples.lock();
         // Another thread may have taken the sample while this one waited for the lock.
         if self.is_sample_due(now) {
             if samples.len() == SAMPLES_MAX {
@@ -176,7 +176,7 @@ impl Series {
 
     /// Returns the delays within [`WINDOW`], or `None` if there are none.
     fn recent(&self, now: Instant) -> Option<DelayHistogram> {
-        let samples = self.samples();
+        let samples = self.samples.lock();
         let (_, before) =
             samples.iter().find(|(at, _)| now.saturating_duration_since(*at) <= WINDOW)?;
         let totals = self.totals();
@@ -197,10 +197,6 @@ impl Series {
 
     fn age_ms(&self, at: Instant) -> u64 {
         u64::try_from(at.saturating_duration_since(self.created).as_millis()).unwrap_or(u64::MAX)
-    }
-
-    fn samples(&self) -> MutexGuard<'_, VecDeque<(Instant, DelayTotals)>> {
-        self.samples.lock()
     }
 }
 

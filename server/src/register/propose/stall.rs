@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::MutexGuard;
 use ring::register::Proposer;
 use schema::{ChangeDeclined, ClusterMetadata};
 
@@ -22,7 +21,7 @@ const READ_WAIT: Duration = Duration::from_secs(30);
 impl Proposals {
     /// Describes why the register is stalled, or returns `None` if it is not.
     pub fn stall(&self) -> Option<String> {
-        let why = self.stall_reason().clone()?;
+        let why = self.stall.lock().clone()?;
         Some(format!(
             "schema and membership changes are failing: {why}; check that a majority of the seeds \
              is up, reachable and not overloaded"
@@ -32,9 +31,9 @@ impl Proposals {
     /// Records the result of a proposal that this node has run.
     pub(super) fn note_outcome(&self, outcome: &Result<Proposed, ProposeFailure>) {
         match outcome {
-            Ok(_) | Err(ProposeFailure::Refused(_)) => *self.stall_reason() = None,
+            Ok(_) | Err(ProposeFailure::Refused(_)) => *self.stall.lock() = None,
             Err(ProposeFailure::NoAgreement { why, .. }) => {
-                *self.stall_reason() = Some(why.clone());
+                *self.stall.lock() = Some(why.clone());
             }
             Err(ProposeFailure::NotFormed | ProposeFailure::Overloaded) => {}
         }
@@ -42,7 +41,7 @@ impl Proposals {
 
     /// Reads the register until a read succeeds. Returns at once if the register is not stalled.
     pub(super) async fn retry_while_stalled(&self) {
-        while self.stall_reason().is_some() {
+        while self.stall.lock().is_some() {
             tokio::time::sleep(RETRY_PAUSE + self.random.up_to(RETRY_PAUSE)).await;
             // Every ballot costs each live acceptor an fsync, so wait until a read can succeed.
             let snapshot = self.cluster.snapshot().filter(|it| self.has_live_majority(&it.value));
@@ -59,9 +58,5 @@ impl Proposals {
         let (alive, acceptors) = (self.cluster.alive(), value.acceptors.now().as_slice());
         let live = value.members.iter().filter(|member| alive.contains(&member.host));
         live.filter(|member| acceptors.contains(&member.store)).count() > acceptors.len() / 2
-    }
-
-    fn stall_reason(&self) -> MutexGuard<'_, Option<String>> {
-        self.stall.lock()
     }
 }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::bucket::{Slice, buckets_of, slices_of};
 use repair::is_sound;
 use repair::merkle::{BucketDigest, Digest, Tree};
@@ -158,7 +158,7 @@ impl Digests {
         // Read the mark first, so that any write during the scan raises it.
         let mark = self.marks.total(table_epoch, tokens);
         let count = slices_of(tokens).len();
-        let known = self.known().remove(&(table_epoch, partition));
+        let known = self.known.lock().remove(&(table_epoch, partition));
         let mut known = match known.filter(|known| known.len == count) {
             Some(CachedPartition { buckets, .. }) if !buckets.is_empty() => {
                 CachedPartition::new(mark, self.renew(table_epoch, tokens, buckets, None).await)
@@ -176,7 +176,7 @@ impl Digests {
         };
         known.expires = self.expiry(tokens, &known);
         let root = known.root;
-        self.known().insert((table_epoch, partition), known);
+        self.known.lock().insert((table_epoch, partition), known);
         root
     }
 
@@ -223,7 +223,7 @@ impl Digests {
     pub fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
         // The entries of one table epoch are adjacent, so `is_kept` runs once for all of them.
         let mut last: Option<(TableEpoch, bool)> = None;
-        self.known().retain(|(table_epoch, _), _| {
+        self.known.lock().retain(|(table_epoch, _), _| {
             last.take_if(|(last, _)| last != table_epoch);
             last.get_or_insert_with(|| (*table_epoch, is_kept(*table_epoch))).1
         });
@@ -330,14 +330,10 @@ impl Digests {
         tokens: &RangeInclusive<Token>,
     ) -> Option<Digest> {
         let (now, mark) = (self.clock.now(), self.marks.total(table_epoch, tokens));
-        let held = self.known();
+        let held = self.known.lock();
         let known = held.get(&(table_epoch, partition))?;
         let is_same = known.len == slices_of(tokens).len();
         (is_same && known.is_current(mark, now)).then_some(known.root)
-    }
-
-    fn known(&self) -> MutexGuard<'_, BTreeMap<(TableEpoch, u16), CachedPartition>> {
-        self.known.lock()
     }
 }
 

@@ -8,7 +8,7 @@ use std::ops::{ControlFlow, Range};
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::compare::Span;
 use repair::is_sound;
 use repair::merkle::{Digest, PieceTree};
@@ -228,7 +228,7 @@ impl Replica {
             Ok(value) => value.is_some_and(|value| !is_sound(&value)),
             Err(_) => true,
         };
-        let mut keys = self.unreadable.keys();
+        let mut keys = self.unreadable.0.lock();
         keys.retain(is_unreadable);
         keys.iter().cloned().collect()
     }
@@ -236,7 +236,7 @@ impl Replica {
 
 impl UnreadableRows {
     fn add(&self, found: Vec<Bytes>) {
-        let mut keys = self.keys();
+        let mut keys = self.0.lock();
         let before = keys.len();
         for key in found {
             if keys.len() < UNREADABLE_MAX {
@@ -247,9 +247,5 @@ impl UnreadableRows {
         if count > 0 {
             tracing::error!(count, "rows cannot be read: repair will replace them");
         }
-    }
-
-    fn keys(&self) -> MutexGuard<'_, BTreeSet<Bytes>> {
-        self.0.lock()
     }
 }

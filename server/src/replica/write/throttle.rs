@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::version::{Change, ColumnChange, Expiry};
 use schema::{PartitionWrite, ReplicaMutation, RowChange, TableId};
 use tokio::time::Instant;
@@ -46,7 +46,7 @@ struct State {
 impl GarbageThrottle {
     /// Limits these tables, in addition to those that are limited already.
     pub fn limit(&self, tables: impl IntoIterator<Item = TableId>, rows_per_second: u32) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.tables.extend(tables);
         let rate = rows_per_second.max(RATE_MIN).into();
         state.pacer.get_or_insert_with(|| Pacer::new(rate, BURST)).rate = rate;
@@ -56,7 +56,7 @@ impl GarbageThrottle {
 
     /// Raises the rate, or ends the limit if it has not delayed a write since the last change.
     pub fn relax(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if std::mem::take(&mut state.has_delayed)
             && let Some(pacer) = &mut state.pacer
         {
@@ -77,13 +77,13 @@ impl GarbageThrottle {
         if !self.is_on.load(Ordering::Relaxed) {
             return Some(Duration::ZERO);
         }
-        let tables = self.state().tables.clone();
+        let tables = self.state.lock().tables.clone();
         let counts = |it: &&RowChange| tables.contains(&it.table.id) && leaves_garbage(&it.change);
         self.delay_rows(write.changes.iter().filter(counts).count(), now, wait_max)
     }
 
     fn delay_rows(&self, rows: usize, now: Instant, wait_max: Duration) -> Option<Duration> {
-        let State { pacer, has_delayed, .. } = &mut *self.state();
+        let State { pacer, has_delayed, .. } = &mut *self.state.lock();
         let Some(pacer) = pacer.as_ref().filter(|_| rows > 0) else { return Some(Duration::ZERO) };
         let wait = pacer.delay(now);
         if !wait.is_zero() {
@@ -94,10 +94,6 @@ impl GarbageThrottle {
             pacer.charge(rows, now);
             wait
         })
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
     }
 }
 
@@ -135,7 +131,7 @@ mod tests {
         let expected = [Some(0), Some(0), Some(100), Some(200), None, Some(0)];
         assert_eq!([100, 100, 100, 100, 100, 0].map(wait_ms), expected);
         throttle.relax();
-        assert_eq!(throttle.state().pacer.as_ref().unwrap().rate, 1_062);
+        assert_eq!(throttle.state.lock().pacer.as_ref().unwrap().rate, 1_062);
         throttle.relax();
         assert_eq!(wait_ms(100), Some(0), "the limit has ended");
     }

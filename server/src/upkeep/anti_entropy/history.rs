@@ -8,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::compare::ExchangeStats;
 use ring::{HostId, StoreId};
 use schema::TableEpoch;
@@ -87,7 +87,7 @@ impl RepairHistory {
 
     /// Records the outcome of a session.
     pub(super) fn note(&self, share: &SharedRanges, now_us: i64, failure: Option<String>) {
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         let entry = entries.entry((share.table_epoch, share.peer)).or_default();
         if failure.is_none() {
             entry.complete_us.extend(share.partitions.iter().map(|number| (*number, now_us)));
@@ -97,7 +97,7 @@ impl RepairHistory {
 
     /// Counts the rows that a session has found to differ, sent and received.
     pub(super) fn count(&self, table_epoch: TableEpoch, peer: HostId, found: ExchangeStats) {
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         let entry = entries.entry((table_epoch, peer)).or_default();
         entry.differences += found.differences;
         entry.rows_repaired += found.pulled + found.pushed;
@@ -106,7 +106,7 @@ impl RepairHistory {
     /// Records that this node has everything that the peer of each of `shares` had in it at `at_us`.
     /// The times of ring partitions that are no longer shared are dropped.
     pub(super) fn note_complete(&self, shares: &[SharedRanges], at_us: i64) {
-        let mut entries = self.entries();
+        let mut entries = self.entries.lock();
         for share in shares {
             let entry = entries.entry((share.table_epoch, share.peer)).or_default();
             entry.equal = Some((share.partitions.clone(), at_us));
@@ -124,7 +124,7 @@ impl RepairHistory {
         peer: HostId,
         partition: u16,
     ) -> Option<i64> {
-        let entries = self.entries();
+        let entries = self.entries.lock();
         let known = entries.get(&(table_epoch, peer)).and_then(|it| it.time_of(partition));
         known.or_else(|| self.kept_us(store, table_epoch, peer))
     }
@@ -138,7 +138,7 @@ impl RepairHistory {
     /// Returns the last full repair time of each ring partition of `share` that has one.
     fn complete_of(&self, store: StoreId, share: &SharedRanges) -> BTreeMap<u16, i64> {
         let kept = self.kept_us(store, share.table_epoch, share.peer);
-        let entries = self.entries();
+        let entries = self.entries.lock();
         let known = entries.get(&(share.table_epoch, share.peer));
         let complete_us = |number: &u16| known.and_then(|it| it.time_of(*number)).or(kept);
         let partitions = share.partitions.iter();
@@ -149,7 +149,7 @@ impl RepairHistory {
     /// returns the time of the least recent repair.
     fn progress_of(&self, store: StoreId, share: &SharedRanges) -> (usize, Option<i64>) {
         let key = (share.table_epoch, share.peer);
-        let common = self.entries().get(&key).and_then(|it| it.common_time(&share.partitions));
+        let common = self.entries.lock().get(&key).and_then(|it| it.common_time(&share.partitions));
         if common.is_some() {
             return (share.partitions.len(), common);
         }
@@ -209,7 +209,7 @@ impl RepairHistory {
             let (complete, oldest) = self.progress_of(store, share);
             let complete_us =
                 if by_partition { self.complete_of(store, share) } else { BTreeMap::new() };
-            let entries = self.entries();
+            let entries = self.entries.lock();
             let entry = entries.get(&(share.table_epoch, share.peer));
             PeerRepairStatus {
                 table: share.table.clone(),
@@ -231,7 +231,7 @@ impl RepairHistory {
 
     /// Clears the history and returns the deletions to persist.
     pub(super) fn forget(&self) -> Vec<(TableEpoch, HostId, Option<i64>)> {
-        self.entries().clear();
+        self.entries.lock().clear();
         let mut kept = self.kept.lock();
         let times = std::mem::take(&mut kept.1);
         times.into_keys().map(|(table_epoch, peer)| (table_epoch, peer, None)).collect()
@@ -239,11 +239,7 @@ impl RepairHistory {
 
     /// Drops the in-memory history of the table epochs that `is_kept` rejects.
     pub(super) fn retain(&self, is_kept: impl Fn(TableEpoch) -> bool) {
-        self.entries().retain(|(table_epoch, _), _| is_kept(*table_epoch));
-    }
-
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<(TableEpoch, HostId), Entries>> {
-        self.entries.lock()
+        self.entries.lock().retain(|(table_epoch, _), _| is_kept(*table_epoch));
     }
 }
 

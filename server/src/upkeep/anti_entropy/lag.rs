@@ -5,7 +5,7 @@ use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::compare::Span;
 use ring::HostId;
 use schema::{KeyRange, Snapshot};
@@ -60,16 +60,12 @@ pub struct RepairLag {
 
 impl Lags {
     pub(super) fn forget(&self, peer: HostId) {
-        self.state().peers.remove(&peer);
+        self.0.lock().peers.remove(&peer);
     }
 
     /// Why the last round with a peer failed.
     pub(super) fn failure_of(&self, peer: HostId) -> Option<String> {
-        self.state().peers.get(&peer)?.failure.clone()
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
+        self.0.lock().peers.get(&peer)?.failure.clone()
     }
 }
 
@@ -91,7 +87,7 @@ impl AntiEntropy {
     /// Returns how far anti-entropy is behind.
     pub fn lag(&self) -> RepairLag {
         let (now, mut all) = (self.clock.now(), RepairLag::default());
-        for lag in self.lags.state().peers.values() {
+        for lag in self.lags.0.lock().peers.values() {
             all.behind = all.behind.max(now.saturating_duration_since(lag.since));
             all.bytes += lag.bytes;
             all.partitions += lag.partitions;
@@ -101,7 +97,7 @@ impl AntiEntropy {
 
     /// Describes each live peer with which anti-entropy is behind, for an operator.
     pub fn problems(&self, snapshot: &Snapshot) -> Vec<String> {
-        let (now, alive, state) = (self.clock.now(), self.cluster.alive(), self.lags.state());
+        let (now, alive, state) = (self.clock.now(), self.cluster.alive(), self.lags.0.lock());
         let behind = state
             .peers
             .iter()
@@ -134,7 +130,7 @@ impl AntiEntropy {
         behind: Option<(Instant, &[Span])>,
         failure: Option<String>,
     ) {
-        let before = self.lags.state().peers.get(&peer).map(|lag| (lag.since, lag.logged_at));
+        let before = self.lags.0.lock().peers.get(&peer).map(|lag| (lag.since, lag.logged_at));
         let (now, name) = (self.clock.now(), snapshot.node_name(peer));
         let Some((begun, spans)) = behind else {
             if before.is_some_and(|(_, logged_at)| logged_at.is_some()) {
@@ -156,7 +152,7 @@ impl AntiEntropy {
             tracing::warn!(problem = lag.describe(&name, now), "anti-entropy is behind");
             lag.logged_at = Some(now);
         }
-        self.lags.state().peers.insert(peer, lag);
+        self.lags.0.lock().peers.insert(peer, lag);
     }
 
     /// The approximate size on disk of the local rows in `spans`.
@@ -170,7 +166,7 @@ impl AntiEntropy {
     pub(super) fn count_round(&self, peer: Option<HostId>) {
         let alive = self.cluster.alive();
         let mut awaited = alive.iter().filter(|it| self.has_rounds_with(**it));
-        let counted = &mut self.lags.state().counted;
+        let counted = &mut self.lags.0.lock().counted;
         counted.extend(peer);
         if awaited.all(|it| counted.contains(it)) {
             counted.clear();

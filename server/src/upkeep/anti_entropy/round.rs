@@ -5,7 +5,7 @@
 use std::collections::VecDeque;
 
 use api::{Round, RoundRequest};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::compare::{Mode, Request};
 use ring::HostId;
 use tokio::sync::Notify;
@@ -30,15 +30,12 @@ const EARLIER_MAX: usize = 16;
 /// Why a round cannot start.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-#[allow(missing_docs, reason = "the messages describe the fields")]
+#[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum RoundRefusal {
-    /// Another round is running.
     #[error("a repair is already running")]
     Busy,
-    /// This node is fenced and only pulls rows.
     #[error("this node is still recovering rows from the other replicas: repair it afterwards")]
     Fenced,
-    /// This node holds no replica of the table.
     #[error("this node is not a replica of {table}")]
     NoTable { table: String },
 }
@@ -53,16 +50,8 @@ pub(super) struct Rounds {
 }
 
 impl Rounds {
-    fn last(&self) -> MutexGuard<'_, Option<Round>> {
-        self.last.lock()
-    }
-
-    fn earlier(&self) -> MutexGuard<'_, VecDeque<Round>> {
-        self.earlier.lock()
-    }
-
     fn update(&self, change: impl FnOnce(&mut Round)) {
-        if let Some(round) = self.last().as_mut() {
+        if let Some(round) = self.last.lock().as_mut() {
             change(round);
         }
     }
@@ -86,13 +75,13 @@ impl AntiEntropy {
                 return Err(RoundRefusal::NoTable { table: table.clone() });
             }
         }
-        let mut last = self.rounds.last();
+        let mut last = self.rounds.last.lock();
         if last.as_ref().is_some_and(|round| !round.is_done) {
             return Err(RoundRefusal::Busy);
         }
         let id = last.as_ref().map_or(0, |round| round.id) + 1;
         if let Some(finished) = last.replace(Round { id, request, ..Round::default() }) {
-            let mut earlier = self.rounds.earlier();
+            let mut earlier = self.rounds.earlier.lock();
             earlier.push_front(finished);
             earlier.truncate(EARLIER_MAX);
         }
@@ -102,13 +91,13 @@ impl AntiEntropy {
 
     /// Returns the progress of the most recently requested round, if any.
     pub fn last_round(&self) -> Option<Round> {
-        self.rounds.last().clone()
+        self.rounds.last.lock().clone()
     }
 
     /// Returns the progress of a recent round.
     pub fn round_numbered(&self, id: u64) -> Option<Round> {
-        let last = self.rounds.last();
-        let earlier = self.rounds.earlier();
+        let last = self.rounds.last.lock();
+        let earlier = self.rounds.earlier.lock();
         last.iter().chain(earlier.iter()).find(|round| round.id == id).cloned()
     }
 

@@ -43,19 +43,15 @@ pub(super) enum SessionFailure {
     /// The table or the ownership of the ring partitions has changed in the metadata.
     #[error("the partitions or the table have changed")]
     Outdated,
-    /// The peer did not respond.
     #[error("the peer does not answer: {0}")]
     NoResponse(#[from] CallError),
     /// The peer's rows arrived so late that they may have been purged meanwhile.
     #[error("the peer's rows arrived too late")]
     Late,
-    /// The peer rejected a request.
     #[error("the peer refused: {0}")]
     Refused(Refusal),
-    /// The peer sent an invalid response.
     #[error("the peer sent an unexpected answer")]
     BadResponse,
-    /// The local rows could not be read.
     #[error("rows could not be read: {0}")]
     Read(#[from] EngineError),
     /// The peer's rows could not be merged locally.

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::compare::Span;
 use repair::journal::{Journal, Position};
 use ring::{HostId, PartitionId, Placement, StoreId};
@@ -64,10 +64,6 @@ impl Trust {
             State { journal, followed: None, occupied: None, acknowledged: BTreeMap::new() };
         Self { state: Mutex::new(state), grown: watch::Sender::default() }
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
 }
 
 impl State {
@@ -104,7 +100,7 @@ impl AntiEntropy {
             self.journal(Journal::reset);
         }
         let position = self.seal();
-        self.trust.state().occupied = occupied_tables(engine).ok().map(|it| (it, position));
+        self.trust.state.lock().occupied = occupied_tables(engine).ok().map(|it| (it, position));
         let Some(snapshot) = self.follow() else { return };
         if has_crashed && self.options.faults.on(Fault::TrustAfterCrash) {
             for member in &snapshot.value.members {
@@ -128,7 +124,7 @@ impl AntiEntropy {
 
     /// Runs `work` with the journal locked.
     pub(super) fn journal<T>(&self, work: impl FnOnce(&mut Journal) -> T) -> T {
-        work(&mut self.trust.state().journal)
+        work(&mut self.trust.state.lock().journal)
     }
 
     /// Adds the committed changes to the journal, and returns the position after them.
@@ -169,7 +165,7 @@ impl AntiEntropy {
 
     /// Returns the newest metadata, after withdrawing the trust that it ends.
     pub(super) fn follow(&self) -> Option<Arc<Snapshot>> {
-        let mut state = self.trust.state();
+        let mut state = self.trust.state.lock();
         let (end, now) = (state.journal.end(), self.cluster.snapshot());
         // A node stores no rows of a table that its metadata does not have yet.
         let since = state.occupied.as_mut().map(|(_, position)| std::mem::replace(position, end));
@@ -193,7 +189,7 @@ impl AntiEntropy {
     /// Records that a peer's store has everything that this node had in `spans` at `since`.
     pub(super) fn trust(&self, peer: HostId, store: StoreId, spans: &[Span], since: Position) {
         self.follow();
-        let State { journal, followed: Some(snapshot), .. } = &mut *self.trust.state() else {
+        let State { journal, followed: Some(snapshot), .. } = &mut *self.trust.state.lock() else {
             return;
         };
         if snapshot.member(peer).is_some_and(|member| member.store == store) {
@@ -212,14 +208,14 @@ impl AntiEntropy {
         since: Position,
     ) {
         if !self.journal(|journal| journal.untrusted(peer, spans)).is_empty() {
-            self.trust.state().acknowledged.insert(peer, self.clock.now());
+            self.trust.state.lock().acknowledged.insert(peer, self.clock.now());
             self.trust(peer, store, spans, since);
         }
     }
 
     /// When a comparison that the peer has made last increased the trust in it.
     pub(super) fn acknowledged_at(&self, peer: HostId) -> Option<Instant> {
-        self.trust.state().acknowledged.get(&peer).copied()
+        self.trust.state.lock().acknowledged.get(&peer).copied()
     }
 
     /// Returns the indexes of the hashes that the journal does not know.

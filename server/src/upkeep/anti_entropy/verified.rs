@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::completeness::{Completeness, CompletenessByPeer};
 use ring::{HostId, StoreId};
 use schema::Snapshot;
@@ -51,7 +51,7 @@ impl VerifiedRounds {
     /// Records the outcome of a session of the current round.
     pub(super) fn note_session(&self, peer: HostId, outcome: &SessionOutcome) {
         if outcome.failure.is_some() || outcome.is_peer_lacking {
-            let mut state = self.state();
+            let mut state = self.0.lock();
             state.unsent.insert(peer);
             state.unreceived.insert(peer);
         }
@@ -59,18 +59,14 @@ impl VerifiedRounds {
 
     /// Records that `peer` may have rows that the current round has not fetched.
     pub(super) fn note_unreceived(&self, peer: HostId) {
-        self.state().unreceived.insert(peer);
+        self.0.lock().unreceived.insert(peer);
     }
 
     /// Records that `peer` has everything that this node had at `start`.
     pub(super) fn note_sent(&self, start: RoundStart, snapshot: &Snapshot, peer: HostId) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         state.sent.extend(VerifiedRound::of(start, snapshot, peer).map(|round| (peer, round)));
         state.sent.retain(|host, _| snapshot.member(*host).is_some());
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
     }
 }
 
@@ -86,7 +82,7 @@ impl AntiEntropy {
     pub fn completeness(&self) -> CompletenessByPeer {
         let Some(snapshot) = self.cluster.snapshot() else { return BTreeMap::new() };
         let peers = placement_epochs(&snapshot, self.cluster.me());
-        let (store, state) = (self.replica.store_identity().store, self.verified.state());
+        let (store, state) = (self.replica.store_identity().store, self.verified.0.lock());
         let of_peer = |(peer, placed): (HostId, u64)| {
             let is_valid = |round: &&VerifiedRound| {
                 round.start.store == store
@@ -121,7 +117,7 @@ impl AntiEntropy {
         }
         let start = RoundStart { wall_us: now.wall_us.min(at_us), ..now };
         self.history.note_complete(&shares_with(snapshot, me, peer), start.wall_us);
-        let received = &mut self.verified.state().received;
+        let received = &mut self.verified.0.lock().received;
         received.extend(VerifiedRound::of(start, snapshot, peer).map(|round| (peer, round)));
         received.retain(|host, _| snapshot.member(*host).is_some());
     }
@@ -134,7 +130,7 @@ impl AntiEntropy {
     /// Starts to track a requested round. Only one runs at a time.
     pub(super) fn begin_verifying(&self) -> RoundStart {
         let start = self.round_start();
-        let mut state = self.verified.state();
+        let mut state = self.verified.0.lock();
         state.unsent.clear();
         state.unreceived.clear();
         start
@@ -149,7 +145,7 @@ impl AntiEntropy {
     ) {
         // A peer without shared tables got no request, so it may know tables that this node lacks.
         let sharing = placement_epochs(snapshot, self.cluster.me());
-        let mut state = self.verified.state();
+        let mut state = self.verified.0.lock();
         let State { sent, received, unsent, unreceived } = &mut *state;
         for (rounds, gaps) in [(sent, &*unsent), (received, &*unreceived)] {
             for peer in peers.iter().filter(|it| sharing.contains_key(it) && !gaps.contains(it)) {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::HostId;
 use schema::Snapshot;
 use tokio::time::Instant;
@@ -54,7 +54,7 @@ impl HandOffLog {
 
     /// Records a delivery attempt, which starts a handoff unless one is running.
     pub(super) fn begin(&self, snapshot: &Snapshot, host: HostId, now: Instant) {
-        let mut targets = self.targets();
+        let mut targets = self.targets.lock();
         let new = TargetLog { window_start: now, started: 0, running: None };
         let target = targets.entry(host).or_insert(new);
         if target.running.is_some() {
@@ -81,7 +81,8 @@ impl HandOffLog {
 
     /// Records a batch that has delivered `hints`, with `bytes` of rows.
     pub(super) fn note(&self, host: HostId, hints: usize, bytes: usize, now: Instant) {
-        if let Some(running) = self.targets().get_mut(&host).and_then(|it| it.running.as_mut()) {
+        if let Some(running) = self.targets.lock().get_mut(&host).and_then(|it| it.running.as_mut())
+        {
             running.hints += hints;
             running.bytes += bytes;
             running.last_batch = now;
@@ -90,7 +91,7 @@ impl HandOffLog {
 
     /// Records a batch that the target did not accept.
     pub(super) fn interrupt(&self, host: HostId) {
-        if let Some(running) = self.targets().get_mut(&host).and_then(|it| it.running.as_mut())
+        if let Some(running) = self.targets.lock().get_mut(&host).and_then(|it| it.running.as_mut())
             && !std::mem::replace(&mut running.was_interrupted, true)
             && running.is_logged
         {
@@ -102,7 +103,7 @@ impl HandOffLog {
 
     /// Ends the handoffs to all hosts except those that have `pending` hints.
     pub(super) fn finish_except(&self, pending: &[HostId], now: Instant) {
-        self.targets().retain(|host, target| {
+        self.targets.lock().retain(|host, target| {
             let finished = target.running.take_if(|_| !pending.contains(host));
             if let Some(running) = finished.filter(|running| running.is_logged) {
                 let Running { name, hints, bytes, start, last_batch, .. } = running;
@@ -123,10 +124,6 @@ impl HandOffLog {
         };
         let text = (target.to_owned(), format!("{description} from {}", me.internode));
         self.cluster.note_event(self.clock.wall_us(), EventKind::Handoff, text, None);
-    }
-
-    fn targets(&self) -> MutexGuard<'_, BTreeMap<HostId, TargetLog>> {
-        self.targets.lock()
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::HostId;
 use tokio::time::Instant;
 
@@ -34,19 +34,19 @@ pub struct TargetProgress {
 impl HandOffProgress {
     /// Returns the progress for each target host.
     pub fn targets(&self) -> BTreeMap<HostId, TargetProgress> {
-        self.state().targets.clone()
+        self.0.lock().targets.clone()
     }
 
     /// Returns the number of hints and of row bytes delivered since the node started.
     pub fn delivered(&self) -> (u64, u64) {
-        let state = self.state();
+        let state = self.0.lock();
         (state.delivered, state.delivered_bytes)
     }
 
     /// Records the start of a delivery. Resets the host's progress if its last batch failed.
     pub(super) fn begin(&self, host: HostId, now: Instant) {
         let fresh = TargetProgress { since: now, delivered: 0, bytes: 0, is_stuck: false };
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let target = state.targets.entry(host).or_insert(fresh);
         if target.is_stuck {
             *target = fresh;
@@ -54,7 +54,7 @@ impl HandOffProgress {
     }
 
     pub(super) fn note(&self, host: HostId, hints: usize, bytes: usize, is_stuck: bool) {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         let Some(target) = state.targets.get_mut(&host) else { return };
         target.is_stuck = is_stuck;
         if !is_stuck {
@@ -67,11 +67,7 @@ impl HandOffProgress {
 
     /// Drops the hosts that have no pending hints.
     pub(super) fn retain(&self, targets: &[HostId]) {
-        self.state().targets.retain(|host, _| targets.contains(host));
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
+        self.0.lock().targets.retain(|host, _| targets.contains(host));
     }
 }
 

@@ -11,10 +11,8 @@ use crate::playground::plan::NodeName;
 /// Why a `\node` command or the start of a node failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NodeError {
-    /// No node has this number.
     #[error("there is no node {number}: the nodes are numbered from 1 to {count}")]
     Unknown { number: usize, count: usize },
-    /// The node is already in the requested state.
     #[error("{node} is already {state}")]
     Already { node: NodeName, state: &'static str },
     /// The action does not apply to the node's state, and another one must come first.
@@ -26,10 +24,8 @@ pub(crate) enum NodeError {
     /// The only seed has the only vote on the cluster's metadata.
     #[error("{node} is the only seed and cannot be wiped: use a playground with --nodes 3 or more")]
     OnlySeed { node: NodeName },
-    /// No further node can be added.
     #[error("a playground has at most {NODES_MAX} nodes")]
     Full,
-    /// A node exited before it was ready.
     #[error("{node} exited with {status}; the end of {log}:\n{tail}", log = log.display())]
     Exited { node: NodeName, status: ExitStatus, log: PathBuf, tail: String },
     /// The cluster did not reach the expected state in time.
@@ -38,7 +34,6 @@ pub(crate) enum NodeError {
     /// The node's directory or address cannot be used.
     #[error(transparent)]
     Place(#[from] PlaceError),
-    /// A process could not be started or signalled.
     #[error("cannot run or signal a node's process: {0}")]
     Io(#[from] io::Error),
 }

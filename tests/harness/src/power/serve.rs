@@ -12,7 +12,7 @@ use fuser::{
     INodeNo, LockOwner, OpenFlags, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
     ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
 };
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 use super::Tear;
 use super::content::Content;
@@ -57,27 +57,27 @@ enum Power {
 impl PoweredDisk {
     /// Cuts the power. All later requests block.
     pub(super) fn cut(&self, tear: Tear, chance: &mut TestRng) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.power = Power::Off;
         state.disk.cut_power(tear, chance);
     }
 
     /// Fails the blocked requests. Their process has been killed and never sees the error.
     pub(super) fn refuse(&self) {
-        self.lock().power = Power::Refusing;
+        self.state.lock().power = Power::Refusing;
         self.changed.notify_all();
     }
 
     /// Restores the power and lets syncs succeed again.
     pub(super) fn restore(&self) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.power = Power::On;
         state.syncs_left = None;
     }
 
     /// Lets this many syncs succeed and fails all that follow.
     pub(super) fn fail_syncs_after(&self, syncs: u64) {
-        self.lock().syncs_left = Some(syncs);
+        self.state.lock().syncs_left = Some(syncs);
     }
 
     fn sync(&self, number: u64) -> Reply<()> {
@@ -89,10 +89,6 @@ impl PoweredDisk {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Executes one request.
     fn run<T>(&self, request: impl FnOnce(&mut Disk) -> Result<T, rustix::io::Errno>) -> Reply<T> {
         self.run_state(|state| request(&mut state.disk))
@@ -102,7 +98,7 @@ impl PoweredDisk {
         &self,
         request: impl FnOnce(&mut State) -> Result<T, rustix::io::Errno>,
     ) -> Reply<T> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         while state.power == Power::Off {
             self.changed.wait(&mut state);
         }

@@ -32,7 +32,7 @@ impl BatchDots {
     pub(in crate::coord) fn open(&self, saved: Option<&[u8]>, node_store: StoreId, name: StoreId) {
         let saved =
             saved.and_then(|it| postcard::from_bytes::<Saved>(it.strip_prefix(&[VERSION])?).ok());
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let Some(saved) = saved.filter(|saved| saved.node_store == node_store) else {
             state.store = Some(name);
             return;
@@ -48,7 +48,7 @@ impl BatchDots {
 
     /// Stops reusing actors, and returns the state to save. Returns `None` if they were not open.
     pub(in crate::coord) fn close(&self, node_store: StoreId) -> Option<Vec<u8>> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let unsettled = state.last.iter().filter(|(_, last)| !last.is_settled);
         let unsettled = unsettled.map(|(epoch, last)| (*epoch, last.counter)).collect();
         let saved = Saved {

@@ -57,7 +57,7 @@ fn rows_keep_their_actors_when_there_are_more_rows_than_remembered_dots() {
             *row = next;
         }
     }
-    assert_eq!(dots.state().last.len(), 10);
+    assert_eq!(dots.state.lock().last.len(), 10);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn too_many_unknown_outcomes_retire_all_actors() {
     for _ in 0..UNSETTLED_MAX {
         dots.begin().fresh(|| StoreId(9));
     }
-    assert_eq!(dots.state().last.len(), 1);
+    assert_eq!(dots.state.lock().last.len(), 1);
     assert_ne!(finished(&dots, &[first], true).actor, first.actor);
 }
 

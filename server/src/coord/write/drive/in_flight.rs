@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::changes::Cause;
 use ring::HostId;
 use smallvec::SmallVec;
@@ -133,7 +133,8 @@ impl WriteInFlight {
 
     /// Records that the stamp has not run, because the replica set has changed.
     pub(super) fn on_moved(self: &Arc<Self>) {
-        self.state().newer = self.check_local_epoch().err().and_then(ReplicaError::newer_epoch);
+        self.state.lock().newer =
+            self.check_local_epoch().err().and_then(ReplicaError::newer_epoch);
         self.event(|op| op.on_stamp_failed(&WriteFailure::Moved));
     }
 
@@ -149,7 +150,7 @@ impl WriteInFlight {
 
     /// Gives access to the caller's request. Returns `None` once the attempt has its result.
     pub(super) fn with_request<T>(&self, access: impl FnOnce(&mut WriteRequest) -> T) -> Option<T> {
-        self.state().request.as_mut().map(access)
+        self.state.lock().request.as_mut().map(access)
     }
 
     pub(super) fn is_finished(&self) -> bool {
@@ -182,7 +183,7 @@ impl WriteInFlight {
 
     /// Enforces the deadline with a task that lasts only while the caller waits.
     fn start_timer(self: &Arc<Self>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.request.is_some() {
             let write = Arc::clone(self);
             let timer = self.coordinator.runtime.spawn(async move {
@@ -193,13 +194,9 @@ impl WriteInFlight {
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     /// Like [`Self::event`]. `rows` is what the event's send steps send.
     fn advance(self: &Arc<Self>, rows: &Rows, event: impl FnOnce(&mut State) -> WriteSteps) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let steps = event(&mut state);
         self.measure(&mut state, &steps);
         state.keys.extend(rows.iter().map(|(key, _)| key.clone()));
@@ -230,7 +227,7 @@ impl WriteInFlight {
                 }
                 WriteStep::StoreHints(hints) if hints.is_empty() => {}
                 WriteStep::StoreHints(hints) => {
-                    let keys = self.state().keys.to_vec();
+                    let keys = self.state.lock().keys.to_vec();
                     self.coordinator.finish_in_background(&self.plan, hints, keys);
                 }
             }
