@@ -14,6 +14,7 @@ use super::CopyError;
 use super::error::of_file;
 use crate::common::file_name::with_suffix;
 use crate::common::output_file::PARTIAL_SUFFIX;
+use crate::common::screen::note;
 use crate::common::state_file::{LOCK_SUFFIX, StateError, StateFile};
 
 /// The format version.
@@ -71,6 +72,11 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
         self.is_in_use = matches!(self.file.lock(), Err(StateError::InUse));
         match resume {
             None if self.file.path().exists() => Err(CopyError::Begun { state: self.shown() }),
+            Some(true) if self.is_in_use => Err(self.failed(StateError::InUse)),
+            _ if self.is_in_use => {
+                note("warning: another COPY imports this file, so this one cannot be resumed");
+                Ok(None)
+            }
             None | Some(false) => self.remove().map(|()| None),
             Some(true) => self.load(),
         }
@@ -132,6 +138,7 @@ mod tests {
             "{error}"
         );
         assert_eq!(other.resume(Some(false)).unwrap(), None);
+        assert!(other.resume(Some(true)).unwrap_err().to_string().ends_with("command uses it"));
         other.save(9).unwrap();
         assert_eq!(state.load().unwrap(), Some(8));
         state.remove().unwrap();
