@@ -32,7 +32,9 @@ fn a_cluster_of_the_third_release_is_upgraded() -> Result<()> {
 #[test]
 fn a_schema_that_the_second_release_let_grow_too_large_can_shrink() -> Result<()> {
     let (released, _directory) = released(SECOND)?;
-    let mut cluster = cluster_of(&released).start_app(&[])?;
+    // Only that release has this text. Its store is still busy with the votes when it stops.
+    let builder = cluster_of(&released).listed(&["did not stop in time: ending without it"]);
+    let mut cluster = builder.start_app(&[])?;
     // That release may never learn that the value is chosen, because its rounds time out.
     wait::until("the seeds to accept the large value", READY_LIMIT, || {
         let reply = cluster.node(0).client()?.query(&commented("large", OVERSIZED_BYTES))?;
@@ -99,7 +101,7 @@ fn a_table_with_cdc_from_the_third_release_gets_a_log_when_the_option_is_set_aga
     restart_with(&mut cluster, 0, &place::binary()?)?;
     let mut client = cluster.node(0).client()?;
     let consumer = Consumer::new("t", "k");
-    consumer.expect_refusal(&mut client, "cdc = true again")?;
+    consumer.expect_refusal(&mut client, "app.t has no change log")?;
     client.run("ALTER TABLE app.t WITH cdc = true")?;
     let mut consumer = consumer.start(&mut client)?;
     client.run("INSERT INTO app.t (k) VALUES (0)")?;
