@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::str::FromStr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use proptest::prelude::*;
@@ -52,22 +52,30 @@ const DEFINITIONS: &[&str] = &[
 
 impl Fixture {
     pub(super) fn new() -> Self {
-        let mut value = founded();
-        for host in [2, 3] {
-            apply(&mut value, &MetadataChange::Join(member(host)));
-        }
-        let mut fixture = Self {
+        // Property tests create thousands of fixtures.
+        static VALUE: LazyLock<ClusterMetadata> = LazyLock::new(|| {
+            let mut value = founded();
+            for host in [2, 3] {
+                apply(&mut value, &MetadataChange::Join(member(host)));
+            }
+            let mut fixture = Fixture::of_metadata(value);
+            for definition in DEFINITIONS {
+                fixture.define(definition);
+            }
+            fixture.change(&MetadataChange::Join(member(4)));
+            fixture.snapshot.value
+        });
+        Self::of_metadata(VALUE.clone())
+    }
+
+    fn of_metadata(value: ClusterMetadata) -> Self {
+        Self {
             snapshot: Snapshot::new(value).unwrap(),
             rights: Rights::anonymous(),
             local: local(),
             peer_metadata: BTreeMap::new(),
             limits: limits(),
-        };
-        for definition in DEFINITIONS {
-            fixture.define(definition);
         }
-        fixture.change(&MetadataChange::Join(member(4)));
-        fixture
     }
 
     /// Executes a DDL statement.

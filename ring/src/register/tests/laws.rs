@@ -23,6 +23,9 @@ impl Chosen {
     /// Records a chosen value. Checks that each version has one value, that each value extends all
     /// earlier ones, and that no change is applied twice.
     pub(super) fn note(&mut self, value: &Value) -> Result<(), Violation> {
+        if self.0.contains(value) {
+            return Ok(());
+        }
         for (index, change) in value.changes.iter().enumerate() {
             if value.changes[..index].contains(change) {
                 return Err(format!("{change} was applied twice: {value:?}"));
@@ -41,10 +44,8 @@ impl Chosen {
                 return Err(format!("{newer:?} does not contain {older:?}"));
             }
         }
-        if !self.0.contains(value) {
-            self.0.push(value.clone());
-            self.0.sort_by_key(RegisterValue::version);
-        }
+        self.0.push(value.clone());
+        self.0.sort_by_key(RegisterValue::version);
         Ok(())
     }
 

@@ -1,31 +1,28 @@
-//! Copy-on-write parts of a world, each with a cached hash.
+//! Copy-on-write parts of a world, each with a hash that is computed on demand.
 
+use std::cell::OnceCell;
 use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::rc::Rc;
 
 #[derive(Clone, Debug)]
-pub(super) struct Shared<T> {
-    part: Rc<T>,
-    hash: u64,
-}
+pub(super) struct Shared<T>(Rc<(T, OnceCell<u64>)>);
 
 impl<T: Clone + Hash> Shared<T> {
     pub(super) fn new(part: T) -> Self {
-        let hash = hash_of(&part);
-        Self { part: Rc::new(part), hash }
+        Self(Rc::new((part, OnceCell::new())))
     }
 
     pub(super) fn change<R>(&mut self, change: impl FnOnce(&mut T) -> R) -> R {
-        let part = Rc::make_mut(&mut self.part);
-        let result = change(part);
-        self.hash = hash_of(part);
-        result
+        let (part, hash) = Rc::make_mut(&mut self.0);
+        hash.take();
+        change(part)
     }
 
     /// A 64-bit hash. Among a million parts, a collision has a probability below 10⁻⁷.
     pub(super) fn hash(&self) -> u64 {
-        self.hash
+        let (part, hash) = &*self.0;
+        *hash.get_or_init(|| hash_of(part))
     }
 }
 
@@ -33,13 +30,13 @@ impl<T> Deref for Shared<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
-        &self.part
+        &self.0.0
     }
 }
 
-impl<T> Hash for Shared<T> {
+impl<T: Clone + Hash> Hash for Shared<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        self.hash.hash(state);
+        state.write_u64(self.hash());
     }
 }
 
@@ -54,10 +51,12 @@ struct Mixer(u64);
 
 impl Hasher for Mixer {
     fn write(&mut self, bytes: &[u8]) {
-        for part in bytes.chunks(8) {
-            let mut word = [0; 8];
-            word[..part.len()].copy_from_slice(part);
-            self.write_u64(u64::from_le_bytes(word));
+        let (words, rest) = bytes.as_chunks();
+        for word in words {
+            self.write_u64(u64::from_le_bytes(*word));
+        }
+        if !rest.is_empty() {
+            self.write_u64(rest.iter().rfold(0, |word, byte| (word << 8) | u64::from(*byte)));
         }
     }
 
