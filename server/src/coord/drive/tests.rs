@@ -123,7 +123,7 @@ impl Handler for Peer {
                 self.pages.fetch_add(usize::from(!digest), Ordering::Relaxed);
                 return Some(page_answer(&(&page).into(), digest, PageForm::Stored));
             }
-            PeerRequest::Metadata => {
+            PeerRequest::Metadata | PeerRequest::MetadataDelta { .. } => {
                 return Some((
                     PeerAnswer::Metadata,
                     self.metadata.get().cloned().into_iter().collect(),
