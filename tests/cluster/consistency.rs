@@ -3,9 +3,8 @@
 //! Three nodes, replication factor 3: QUORUM needs two of them.
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
 use harness::cql::code::UNAVAILABLE;
-use harness::{Client, Cluster, Consistency, Reply, log};
+use harness::{Client, Cluster, Consistency, log};
 
 const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
@@ -15,24 +14,6 @@ fn write(client: &mut Client, key: i32, level: Consistency) -> Result<()> {
 
 fn read(client: &mut Client, key: i32, level: Consistency) -> Result<Vec<String>> {
     client.rows_at(&format!("SELECT v FROM app.t WHERE k = {key}"), level)?.texts("v")
-}
-
-/// Waits until every running node sees exactly `alive` of the three replicas as live.
-fn wait_alive(cluster: &Cluster, alive: i32) -> Result<()> {
-    for node in cluster.running() {
-        settle(&format!("{} to see {alive} nodes alive", node.address()), || {
-            match node.client()?.query_at("SELECT v FROM app.t WHERE k = 0", Consistency::All)? {
-                Reply::Rows(_) => ensure!(alive == 3, "all three are alive"),
-                Reply::Refused(refusal) => {
-                    ensure!(refusal.code == UNAVAILABLE, "{refusal:?}");
-                    ensure!(refusal.counts == Some((3, alive)), "{refusal:?}");
-                }
-                reply => anyhow::bail!("{reply:?}"),
-            }
-            Ok(())
-        })?;
-    }
-    Ok(())
 }
 
 fn assert_unavailable(
@@ -58,7 +39,7 @@ fn assert_unavailable(
 fn with_one_of_three_down_quorum_works_and_all_is_unavailable() -> Result<()> {
     let mut cluster = Cluster::builder("one-dead").listed(log::PEER_LOSS).start_app(TABLE)?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive()?;
     let mut key = 0;
     for node in 0..2 {
         let mut client = cluster.node(node).client()?;
@@ -83,7 +64,7 @@ fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
     write(&mut client, 1, Consistency::All)?;
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 1)?;
+    cluster.wait_alive()?;
     assert_unavailable(&mut client, Consistency::Quorum, 2, 1)?;
     assert_eq!(read(&mut client, 1, Consistency::One)?, ["v1"]);
     write(&mut client, 2, Consistency::One)?;
@@ -97,15 +78,15 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
     const ROWS: i32 = 200;
     let mut cluster = Cluster::builder("overlap").listed(log::PEER_LOSS).start_app(TABLE)?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;
     (0..ROWS).try_for_each(|key| write(&mut client, key, Consistency::Quorum))?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
-    wait_alive(&cluster, 3)?;
+    cluster.wait_alive()?;
     for away in 0..3 {
         cluster.node(away).kill()?;
-        wait_alive(&cluster, 2)?;
+        cluster.wait_alive()?;
         for node in (0..3).filter(|node| *node != away) {
             let mut client = cluster.node(node).client()?;
             for key in 0..ROWS {
@@ -115,7 +96,7 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
         }
         cluster.node(away).start()?;
         cluster.wait_ready()?;
-        wait_alive(&cluster, 3)?;
+        cluster.wait_alive()?;
     }
     cluster.finish()
 }
@@ -124,7 +105,7 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
 fn the_level_of_a_statement_overrides_that_of_the_request() -> Result<()> {
     let mut cluster = Cluster::builder("override").listed(log::PEER_LOSS).start_app(TABLE)?;
     cluster.node(2).kill()?;
-    wait_alive(&cluster, 2)?;
+    cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;
     let insert = "INSERT INTO app.t (k, v) VALUES (1, 'v1') USING CONSISTENCY";
     client.run_at(&format!("{insert} ONE"), Consistency::All)?;

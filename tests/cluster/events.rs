@@ -113,13 +113,7 @@ fn disturb(cluster: &mut Cluster) -> Result<()> {
     client.run("CREATE TABLE app.stays (k int PRIMARY KEY, v text)")?;
     client.run("DROP TABLE app.gone")?;
     cluster.node(2).kill()?;
-    let victim = cluster.nodes()[2].address();
-    settle("the node to be down", || {
-        let mut client = cluster.nodes()[0].client()?;
-        let refusal = client.refusal_at("SELECT v FROM app.stays WHERE k = 1", Consistency::All)?;
-        ensure!(refusal.counts == Some((3, 2)), "{victim}: {refusal:?}");
-        Ok(())
-    })?;
+    cluster.wait_alive()?;
     cluster.node(2).start()?;
     cluster.wait_ready()
 }

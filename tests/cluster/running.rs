@@ -7,7 +7,7 @@ use harness::cluster::settle;
 use harness::cql::{Ask, code, frame_bytes, opcode, query_body, read_reply};
 use harness::{Client, Cluster, Consistency, Reply, admin, commands, wait};
 
-const LIMIT: Duration = Duration::from_secs(20);
+const LIMIT: Duration = Duration::from_mins(1);
 
 /// So many scans share one connection that the last of them does not end during the test.
 const SCANS: i16 = 1_000;

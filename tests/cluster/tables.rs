@@ -1,14 +1,15 @@
 //! Tables that are altered and truncated while they are in use.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::code::{INVALID, UNAVAILABLE};
-use harness::{Client, Cluster, Consistency, Reply, log};
+use harness::{Client, Cluster, Consistency, Reply, log, wait};
 
 const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
@@ -187,23 +188,26 @@ fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<(
     let cluster = Cluster::builder("truncate-race").listed(log::PEER_LOSS).start_app(TABLE)?;
     let nodes = cluster.addresses();
     let stop = AtomicBool::new(false);
+    let progress: [AtomicBool; 6] = Default::default();
     let (began, ended, written) = thread::scope(|scope| {
-        let writers: Vec<_> = (0..6_i32)
-            .map(|writer| {
+        let writers: Vec<_> = (0_i32..)
+            .zip(&progress)
+            .map(|(writer, has_written)| {
                 let node = nodes[usize::try_from(writer).expect("small") % nodes.len()];
                 let stop = &stop;
-                scope.spawn(move || write_until(node, writer, stop))
+                scope.spawn(move || write_until(node, writer, has_written, stop))
             })
             .collect();
-        let truncated = truncate_often(nodes[0]);
+        let truncated = truncate_often(nodes[0], &progress);
         thread::sleep(Duration::from_millis(300));
         stop.store(true, Ordering::Relaxed);
         let written = writers
             .into_iter()
             .map(|it| it.join().expect("a writer ends"))
             .collect::<Result<Vec<_>>>();
+        let written = written?;
         let (began, ended) = truncated?;
-        anyhow::Ok((began, ended, written?.into_iter().flatten().collect::<Vec<_>>()))
+        anyhow::Ok((began, ended, written.into_iter().flatten().collect::<Vec<_>>()))
     })?;
     let mut client = Client::connect(nodes[1])?;
     let mut counts = BTreeMap::<&str, usize>::new();
@@ -227,32 +231,42 @@ fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<(
 }
 
 /// Truncates several times, and returns when the last TRUNCATE began and ended.
-#[expect(clippy::disallowed_methods, reason = "the test orders what it saw by real time")]
-fn truncate_often(node: std::net::IpAddr) -> Result<(Instant, Instant)> {
+fn truncate_often(node: IpAddr, progress: &[AtomicBool]) -> Result<(Instant, Instant)> {
     let mut client = Client::connect(node)?;
     let mut last = None;
     for _ in 0..8 {
-        thread::sleep(Duration::from_millis(150));
-        let began = Instant::now();
+        // A write that overlaps three TRUNCATEs is refused, so each writer gets a turn in between.
+        for has_written in progress {
+            has_written.store(false, Ordering::Relaxed);
+            wait::until("a write", READY_LIMIT, || {
+                Ok(has_written.load(Ordering::Relaxed).then_some(()))
+            })?;
+        }
+        let began = wait::now();
         client.run("TRUNCATE app.t")?;
-        last = Some((began, Instant::now()));
+        last = Some((began, wait::now()));
     }
     Ok(last.expect("there were some"))
 }
 
-#[expect(clippy::disallowed_methods, reason = "the test orders what it saw by real time")]
-fn write_until(node: std::net::IpAddr, writer: i32, stop: &AtomicBool) -> Result<Vec<Written>> {
+fn write_until(
+    node: IpAddr,
+    writer: i32,
+    has_written: &AtomicBool,
+    stop: &AtomicBool,
+) -> Result<Vec<Written>> {
     let mut client = Client::connect(node)?;
     let mut written = Vec::new();
     for number in 0.. {
         // The last write begins after the last TRUNCATE.
         let is_last = stop.load(Ordering::Relaxed);
         let key = writer * 1_000_000 + number;
-        let began = Instant::now();
+        let began = wait::now();
         let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'x')");
         // No node is down, so a TRUNCATE must not make a write fail.
         client.run(&insert)?;
-        written.push(Written { key, began, acknowledged: Instant::now() });
+        written.push(Written { key, began, acknowledged: wait::now() });
+        has_written.store(true, Ordering::Relaxed);
         if is_last {
             break;
         }

@@ -8,13 +8,11 @@ mod faults;
 mod ledger;
 mod shoppers;
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use driver::resolve::{self, CausalSet};
-use driver::{DeserializeRow, SerializeRow, Session, Versions, scylla};
-use harness::address_map::BehindProxies;
+use driver::{DeserializeRow, SerializeRow, Versions, scylla};
 use harness::{Cluster, Consistency, TestRng, log, wait};
 use tokio::runtime::Runtime;
 
@@ -71,10 +69,7 @@ fn no_item_is_lost_or_resurrected_while_nodes_are_killed_and_partitioned() -> Re
 
 /// Reads the cart at ALL.
 async fn read_all(cluster: &Cluster) -> Result<Versions<Cart>> {
-    let builder = Session::builder().address_translator(Arc::new(BehindProxies));
-    let nodes = cluster.addresses().into_iter();
-    let builder = nodes.fold(builder, |builder, node| builder.contact(node.to_string()));
-    let session = builder.connect().await?;
+    let session = cluster.through_proxies().connect().await?;
     let cart = session.table("shop.carts").at(Consistency::All).key(("family",));
     // The nodes need a moment to reconnect.
     for _ in 0..TRIES_MAX {

@@ -16,7 +16,6 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use driver::Session;
-use harness::address_map::BehindProxies;
 use harness::guarantees::{Guarantee, GuaranteeViolation};
 use harness::{Cluster, Consistency, TestRng, log, wait};
 use tokio::runtime::Runtime;
@@ -61,13 +60,8 @@ fn a_causal_session_never_reads_stale_data_at_one_and_a_plain_one_does() -> Resu
 }
 
 async fn connect(cluster: &Cluster) -> Result<Arc<Session>> {
-    let builder = Session::builder()
-        .consistency(Consistency::One)
-        .request_limit(Duration::from_secs(12))
-        .address_translator(Arc::new(BehindProxies));
-    let nodes = cluster.addresses().into_iter();
-    let builder = nodes.fold(builder, |builder, node| builder.contact(node.to_string()));
-    Ok(Arc::new(builder.connect().await?))
+    let builder = cluster.through_proxies().consistency(Consistency::One);
+    Ok(Arc::new(builder.request_limit(Duration::from_secs(12)).connect().await?))
 }
 
 /// Runs the sessions while nodes are isolated, and returns the violations.

@@ -81,8 +81,7 @@ fn check_none_waits(cluster: &Cluster) -> Result<()> {
 
 /// How many batches the running nodes have replayed since they started.
 fn replayed(cluster: &Cluster) -> Result<u64> {
-    let name = "starling_logged_batches_replayed_total";
-    cluster.running().map(|node| admin::counter(node.address(), name)).sum()
+    cluster.total("starling_logged_batches_replayed_total")
 }
 
 #[test]

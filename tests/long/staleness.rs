@@ -49,10 +49,7 @@ fn staleness_is_measured_added_up_and_shown() -> Result<()> {
     // A replica that is down misses writes, and is named as missing from the result.
     let down = addresses[2];
     cluster.node(2).stop()?;
-    settle("the node to be down", || {
-        ensure!(admin::gauge(addresses[0], "starling_members_down")? == 1);
-        Ok(())
-    })?;
+    cluster.wait_alive()?;
     for key in 10..15 {
         client.run(&format!("INSERT INTO app.siblings (k) VALUES ({key})"))?;
     }
@@ -81,11 +78,7 @@ fn staleness_is_measured_added_up_and_shown() -> Result<()> {
 }
 
 fn show(cluster: &Cluster) -> Result<String> {
-    let mut shell = std::process::Command::new(harness::place::binary()?);
-    shell.args(["shell", &cluster.addresses()[0].to_string(), "-e", "SHOW STALENESS"]);
-    let outcome = wait::run(&mut shell, std::time::Duration::from_mins(1))?;
-    ensure!(outcome.status.success(), "{}", outcome.stderr);
-    Ok(outcome.stdout)
+    cluster.command(0, &["shell", "-e", "SHOW STALENESS"])
 }
 
 /// Returns one sample of a replica's delay histogram.

@@ -19,6 +19,7 @@ const GC_AGE: Duration = Duration::from_secs(10);
 
 fn start(name: &str) -> Result<Cluster> {
     let builder = Cluster::builder(name).with_test_clock().listed(log::PEER_LOSS);
+    let builder = builder.set("cluster.partitions=4");
     builder.set(&format!("gc.age={GC_AGE:?}")).set("repair.interval=1s").start_app(&TABLES)
 }
 

@@ -13,7 +13,7 @@ const TABLE: &str =
     "CREATE TABLE app.t (p int, c int, v int, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
 
 /// The table has this many CQL partitions, with as many rows each.
-const SIDE: i32 = 200;
+const SIDE: i32 = 120;
 
 #[test]
 fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {

@@ -52,10 +52,5 @@ fn write_at_once(clients: Vec<Client>) -> Result<()> {
 
 /// Mutations and fsyncs of all nodes together.
 fn counters(cluster: &Cluster) -> Result<(u64, u64)> {
-    let mut sums = (0, 0);
-    for node in cluster.addresses() {
-        sums.0 += admin::counter(node, admin::MUTATIONS)?;
-        sums.1 += admin::counter(node, admin::LOG_SYNCS)?;
-    }
-    Ok(sums)
+    Ok((cluster.total(admin::MUTATIONS)?, cluster.total(admin::LOG_SYNCS)?))
 }

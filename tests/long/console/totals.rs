@@ -41,13 +41,7 @@ fn the_page_shows_the_rate_and_the_hints_of_all_nodes() -> Result<()> {
     cluster.node(3).kill()?;
     cluster.node(4).kill()?;
     // A write may be forwarded, so every live node must know which replicas need stand-ins.
-    for address in &nodes[..3] {
-        settle("two nodes to be marked down", || {
-            let states = admin::states(*address)?;
-            ensure!(states.values().filter(|state| *state == "down").count() == 2, "{states:?}");
-            Ok(())
-        })?;
-    }
+    cluster.wait_alive()?;
     for node in 0..3 {
         let mut client = cluster.node(node).client()?;
         for key in 0..30 {

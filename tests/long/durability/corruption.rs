@@ -128,14 +128,13 @@ fn one_cluster(count: usize, chance: &mut TestRng) -> Result<Found> {
 }
 
 fn define(cluster: &Cluster, replicas: usize) -> Result<()> {
-    cluster.define(&[
-        &format!(
-            "CREATE KEYSPACE app WITH replication = \
-             {{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}"
-        ),
-        "CREATE TABLE app.siblings (k int PRIMARY KEY, v text)",
-        "CREATE TABLE app.lww (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
-    ])
+    cluster.define_app(
+        replicas,
+        &[
+            "CREATE TABLE app.siblings (k int PRIMARY KEY, v text)",
+            "CREATE TABLE app.lww (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
+        ],
+    )
 }
 
 /// Corrupts a file while the node is killed or stopped, or occasionally while it is running.

@@ -99,8 +99,7 @@ fn corrupted_bytes_are_counted_and_never_become_rows() -> Result<()> {
         }
     }
     cluster.links().heal();
-    let count = |node: &harness::Node| admin::counter(node.address(), admin::CORRUPT);
-    let counted: u64 = cluster.nodes().iter().map(count).sum::<Result<_>>()?;
+    let counted = cluster.total(admin::CORRUPT)?;
     let flips = cluster.links().flips();
     eprintln!(
         "{flips} bits flipped, {counted} connections ended for it; {} of {ROWS} writes \

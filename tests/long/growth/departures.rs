@@ -35,7 +35,8 @@ fn leave_and_restart(cluster: &mut Cluster) -> Result<()> {
 #[test]
 fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
-    let builder = Cluster::builder("departures").nodes(4).set("cluster.nodes_min=4");
+    let builder =
+        Cluster::builder("departures").shipped_timeouts().nodes(4).set("cluster.nodes_min=4");
     let mut cluster =
         builder.listed(log::PEER_LOSS).start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let directory = place::scratch("departures-client")?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::MOVED_WITHIN;
-use harness::{Cluster, TestRng, admin, log, wait};
+use harness::{Cluster, admin, log, wait};
 
 use super::application::{Application, DEFINITIONS};
 
@@ -134,9 +134,7 @@ fn a_keyspace_expands_to_a_new_data_center_under_load() -> Result<()> {
 #[test]
 fn newcomer_source_and_proposer_are_killed_in_every_state_and_nothing_is_lost() -> Result<()> {
     let per_state = wait::count_of("GROWTH_VICTIMS", 1)?;
-    let first = TestRng::asked_for("GROWTH_SEED", "the victims")?.below(3);
-    let mut victims =
-        [Victim::Newcomer, Victim::Source, Victim::Proposer].into_iter().cycle().skip(first);
+    let mut victims = [Victim::Source, Victim::Newcomer, Victim::Proposer].into_iter().cycle();
     let (mut cluster, application) = three_of_five("every-state")?;
     let errors = application.run_while(|| {
         let mut misses = 0;

@@ -115,11 +115,7 @@ fn define(cluster: &Cluster, replicas: usize) -> Result<()> {
              WITH conflict = '{conflict}' AND speculative_retry = 'NONE'"
         )
     };
-    let keyspace = format!(
-        "CREATE KEYSPACE app WITH replication = \
-         {{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}"
-    );
-    cluster.define(&[&keyspace, &table("lww"), &table("siblings")])
+    cluster.define_app(replicas, &[&table("lww"), &table("siblings")])
 }
 
 /// Runs a statement at QUORUM. Returns its error code, if any, and how long it took.
