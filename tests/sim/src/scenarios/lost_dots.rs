@@ -1,12 +1,12 @@
 //! A replica loses power after it has replicated writes that are not on its own disk.
 //!
 //! ```text
-//! 1. A stamps writes. Its disk then hangs, so its next writes are stored only on B and C.
-//! 2. A loses power. It restarts on a full disk, so its peers cannot send those writes back.
-//! 3. A stamps new writes of the same rows. They must not get the dots of the lost ones.
+//! 1. A stamps writes. Its disk then hangs, so its DELETEs are stored only on B and C.
+//! 2. A loses power. It restarts on a full disk, so its peers cannot send the DELETEs back.
+//! 3. A stamps new writes of the same rows. They must not get the dots of the DELETEs.
 //! ```
 
-use futures::future::join;
+use futures::future::{join, join_all};
 use server::store::simulated::Room;
 
 use super::{HANGS, RESTARTED_AFTER, SENT_AFTER, Testbed, read, write};
@@ -20,6 +20,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         client.speak_to(stamper);
     }
     write(clients, &rows).await;
+    testbed.pause(SENT_AFTER).await;
     testbed.slow_down(&[stamper], HANGS);
     let crash = async {
         testbed.pause(SENT_AFTER).await;
@@ -27,7 +28,8 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         testbed.host(stamper).set_room(Room::ReserveOnly);
         testbed.pause(RESTARTED_AFTER).await;
     };
-    join(write(clients, &rows), crash).await;
+    let deletes = clients.iter_mut().zip(&rows).map(|(client, row)| client.erase(*row));
+    join(join_all(deletes), crash).await;
     testbed.host(stamper).set_room(Room::Ample);
     write(clients, &rows).await;
     read(clients, &rows).await;

@@ -3,13 +3,14 @@
 //! ```text
 //! 1. A B C are to become A B D. D streams from C, but cannot report that yet.
 //! 2. Writes reach B and C, but not A, whose disk is full.
-//! 3. B and C are cut off. D must not report completion after streaming only from A.
+//! 3. C is cut off, and B reaches only D. D must not report completion after streaming only from A.
 //! ```
 
 use server::store::simulated::Room;
 
 use super::roles::Roles;
 use super::{FETCHED_AFTER, SENT_AFTER, STEP_MAX, Testbed, read, write};
+use crate::host::address;
 use crate::writer::Writer;
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
@@ -35,7 +36,9 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     testbed.pause(SENT_AFTER).await;
     testbed.host(stays).set_room(Room::Ample);
     testbed.part(&[unasked, leaves], &[stays, other]);
-    testbed.join(&[comes], &[stays, other]);
+    // For its other ring partitions, D may need B, and must not wait long for C.
+    testbed.fabric.break_between(address(comes), address(leaves));
+    testbed.join(&[comes], &[stays, unasked, other]);
     testbed.until_held(partition, &[stays, unasked, comes]).await?;
     for client in &mut *clients {
         client.speak_to(stays);

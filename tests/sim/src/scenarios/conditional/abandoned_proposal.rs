@@ -1,7 +1,7 @@
 //! A proposer is cut off with proposals that only it has, and returns after another term.
 //!
 //! ```text
-//! 1. A stores proposals, and is cut off before it sends them. Its clock is ahead.
+//! 1. A stores proposals, which B's and C's full disks refuse. A is cut off. Its clock is ahead.
 //! 2. B establishes a term with C, reads the keys and writes some of them.
 //! 3. In one variant, C loses the end of its WAL, which holds all records of B's term. In
 //!    another, these records are damaged.
@@ -12,8 +12,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use server::store::engine::Family;
+use server::store::simulated::Room;
 
 use super::{ALL, CLOCK_AHEAD_US, Script, reset_connections};
+use crate::conditional::Contender;
 
 /// The time for a new store to register and to fetch its rows.
 const REFILLED_AFTER: Duration = Duration::from_millis(1_500);
@@ -64,10 +66,14 @@ async fn rejoin_after_restart(script: &mut Script<'_>) -> Option<()> {
 }
 
 async fn supersede_proposals(script: &mut Script<'_>) -> Option<()> {
-    let (testbed, [a, b, _]) = (script.testbed, script.replicas);
+    let (testbed, [a, b, c]) = (script.testbed, script.replicas);
     testbed.host(a).jump(CLOCK_AHEAD_US);
     script.write_all(a).await?;
-    script.interrupt_writes(async { testbed.part(&[a], &ALL) }).await;
+    let set_room = |room| [b, c].map(|node| testbed.host(node).set_room(room));
+    set_room(Room::ReserveOnly);
+    script.through(a, Contender::write).await;
+    testbed.part(&[a], &ALL);
+    set_room(Room::Ample);
     script.read_and_write_some(b).await
 }
 
