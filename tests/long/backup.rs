@@ -26,7 +26,7 @@ const LIMIT: Duration = Duration::from_mins(3);
 
 /// Rows per CQL partition of `app.many`, written in one batch, and the number of partitions.
 const TOGETHER: usize = 100;
-const PARTITIONS: usize = 1_000;
+const PARTITIONS: usize = 300;
 
 const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -91,9 +91,11 @@ fn refusal(node: &Node, words: &[&str]) -> Result<String> {
 }
 
 fn fill(client: &mut Client) -> Result<()> {
+    // A restore sends these rows in several pieces, so it can be interrupted.
+    let v = "x".repeat(200);
     for partition in 0..PARTITIONS {
         let insert =
-            |row| format!("INSERT INTO app.many (p, c, v) VALUES ({partition}, {row}, 'x');");
+            |row| format!("INSERT INTO app.many (p, c, v) VALUES ({partition}, {row}, '{v}');");
         let rows: String = (0..TOGETHER).map(insert).collect();
         client.run(&format!("BEGIN BATCH {rows} APPLY BATCH"))?;
     }
@@ -526,7 +528,7 @@ fn a_restore_brings_back_purged_rows_and_keeps_newer_data() -> Result<()> {
         "DELETE FROM TABLE WHERE k = 3",
     ])?;
     cluster.wait_equal()?;
-    cluster.advance_clocks(Duration::from_secs(11))?;
+    cluster.skip_gc_ages(Duration::from_secs(10))?;
     settle("removed rows to be purged", || {
         for node in cluster.nodes() {
             let purged = admin::counter(node.address(), "starling_purged_rows_total")?;

@@ -53,7 +53,7 @@ fn deleted_rows_are_purged_from_every_replica_and_live_rows_stay() -> Result<()>
     let cluster = start("purge")?;
     fill_and_remove(&cluster)?;
     cluster.wait_equal()?;
-    cluster.advance_clocks(2 * GC_AGE)?;
+    cluster.skip_gc_ages(GC_AGE)?;
     // The rows of two tables, the expired row, 40 rows under a range tombstone, and that tombstone.
     let expected = 2 * u64::from(ROWS.unsigned_abs()) + 1 + 40 + 1;
     settle("every replica to purge all", || {
@@ -89,19 +89,12 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
     cluster.node(2).kill()?;
     cluster.wait_alive_count(2)?;
     fill_and_remove(&cluster)?;
-    let rounds = |cluster: &Cluster| -> Result<u64> {
-        admin::counter(cluster.nodes()[0].address(), "starling_purge_rounds_total")
-    };
-    cluster.advance_clocks(2 * GC_AGE)?;
-    let before = rounds(&cluster)?;
-    settle("purge rounds beyond gc.age", || {
-        ensure!(rounds(&cluster)? > before + 5);
-        Ok(())
-    })?;
+    cluster.skip_gc_ages(GC_AGE)?;
     ensure!(purged(&cluster)? == [0, 0], "{:?}", purged(&cluster)?);
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     cluster.wait_alive_count(3)?;
+    cluster.skip_gc_ages(GC_AGE)?;
     settle("every replica to purge all", || {
         let purged = purged(&cluster)?;
         ensure!(

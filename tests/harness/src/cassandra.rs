@@ -1,8 +1,9 @@
 //! One real Cassandra node, as the source of an import.
 //!
-//! `CASSANDRA_START` is the absolute path of a script that starts it. Its arguments are a directory,
-//! the number of nodes, the `commitlog_sync` mode and the heap size. The node listens on `$NET.1`,
-//! and requires a login if `AUTH` is 1. The script prints the process id once the node responds.
+//! `CASSANDRA_START` is the absolute path of a script that starts it. Its arguments are a
+//! directory, the number of nodes, the `commitlog_sync` mode and the heap size. The node listens on
+//! `$NET.1`, and requires a login if `AUTH` is 1. The script prints the process id once the node
+//! responds.
 //!
 //! `tests/runnable` leaves out the tests with `from_cassandra` in their names if that script or
 //! Java is missing.
@@ -25,6 +26,11 @@ const START_LIMIT: Duration = Duration::from_mins(5);
 /// The features that Cassandra disables by default.
 const FEATURES: [&str; 4] =
     ["dynamic_data_masking", "materialized_views", "sasi_indexes", "user_defined_functions"];
+
+/// Whether `make prove-import` runs the tests, and compares times.
+pub fn is_measured() -> bool {
+    std::env::var_os("IMPORT_ROWS").is_some()
+}
 
 /// A running node. It is killed when this value is dropped.
 #[derive(Debug)]
@@ -74,9 +80,11 @@ impl Cassandra {
     fn launch(is_secured: bool) -> Result<Self> {
         let (network, home) = (Network::take()?, place::scratch("cassandra")?);
         let features = FEATURES.map(|name| format!("-Dcassandra.settings.{name}_enabled=true"));
+        // The optimizing compiler costs more time than it gains in a short test.
+        let tier = if is_measured() { 4 } else { 1 };
         let options = format!(
             "-Dcassandra.skip_wait_for_gossip_to_settle=0 -Dcassandra.unsafesystem=true \
-             -Dcassandra.config.allow_system_properties=true {}",
+             -Dcassandra.config.allow_system_properties=true -XX:TieredStopAtLevel={tier} {}",
             features.join(" ")
         );
         let script = std::env::var_os("CASSANDRA_START");

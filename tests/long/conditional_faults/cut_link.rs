@@ -20,7 +20,7 @@ const STATEMENTS_MIN: usize = 1_200;
 
 /// The cut outlasts the closing of silent connections, and the recovery of abandoned proposals.
 const CUT_MIN: Duration = Duration::from_secs(15);
-const CUT_MAX: Duration = Duration::from_mins(3);
+const CUT_MAX: Duration = Duration::from_mins(10);
 
 /// The outcomes of one client's statements.
 #[derive(Default)]

@@ -1,12 +1,12 @@
 //! Imports every type and a large table from the real Cassandra, in each conflict mode.
 //!
-//! `IMPORT_ROWS` sets the size of the large table.
+//! `IMPORT_ROWS` sets the size of the large table, and adds a comparison with the time of cqlsh.
 
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use harness::cassandra::Cassandra;
+use harness::cassandra::{Cassandra, is_measured};
 use harness::python::{CQLSH, Python};
 use harness::{Client, Cluster, commands, wait};
 use tokio::runtime::Runtime;
@@ -81,7 +81,9 @@ fn every_type_and_a_large_table_arrive_from_cassandra() -> Result<()> {
         sides.import_every_type(mode)?;
         sides.import_through_kills(mode, rows)?;
     }
-    sides.compare_with_csv(rows)?;
+    if is_measured() {
+        sides.compare_with_csv(rows)?;
+    }
     sides.import_refused_row()?;
     cluster.finish()
 }

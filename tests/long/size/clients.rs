@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use harness::TestRng;
 use harness::place::CQL_PORT;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
@@ -138,11 +139,7 @@ impl Clients {
 
 /// The columns of a row in one of its versions.
 fn row(number: u32, version: u32) -> (i64, i32, i32, Vec<u8>) {
-    let first = u64::from(number) << 32 | u64::from(version);
-    let next =
-        |word: &u64| Some((word ^ word >> 29).wrapping_add(1).wrapping_mul(0x5851_F42D_4C95_7F2D));
-    let words = std::iter::successors(Some(first), next).skip(1);
-    let value = words.flat_map(u64::to_be_bytes).take(VALUE_BYTES).collect();
+    let value = TestRng::of(u64::from(number) << 32 | u64::from(version)).bytes(VALUE_BYTES);
     let (partition, index) = (number / PARTITION_ROWS, number % PARTITION_ROWS);
     (partition.into(), index.cast_signed(), (number % 100_003).cast_signed(), value)
 }

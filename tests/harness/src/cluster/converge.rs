@@ -47,6 +47,22 @@ impl Cluster {
         wait_settled_at(self.running(), members)
     }
 
+    /// Advances the clocks by more than `gc_age` three times, with purge rounds before and after. A
+    /// purge needs two confirmations that are that far apart.
+    pub fn skip_gc_ages(&self, gc_age: Duration) -> Result<()> {
+        for _ in 0..3 {
+            self.wait_purge_rounds()?;
+            self.advance_clocks(gc_age + Duration::from_secs(1))?;
+        }
+        self.wait_purge_rounds()
+    }
+
+    fn wait_purge_rounds(&self) -> Result<()> {
+        let rounds = || self.total("starling_purge_rounds_total");
+        let wanted = rounds()? + 2 * self.running().count() as u64;
+        wait::until("purge rounds", SETTLED_WITHIN, || Ok((rounds()? >= wanted).then_some(())))
+    }
+
     /// Waits until the three replicas of every ring partition hold the same rows, byte for byte.
     pub fn wait_equal(&self) -> Result<()> {
         wait_equal_at(&self.running().map(Node::address).collect::<Vec<_>>(), 3, SETTLED_WITHIN)
