@@ -82,7 +82,7 @@ fn a_dump_that_is_killed_and_one_that_is_interrupted_end_as_one_file() -> Result
     ensure!(said.contains("interrupted"), "{said}");
     assert_eq!(place.read("parts.csv")?, "previous");
     place.run(&format!("COPY app.t {COLUMNS} FROM 'parts.csv' WITH SKIPROWS = 1"))?;
-    let said = place.run(&copy)?;
+    let said = place.run(&copy.replace("PAGESIZE = 2", "PAGESIZE = 500"))?;
     ensure!(said.starts_with("continuing after row "), "{said}");
     ensure!(place.read("parts.csv")? == place.read("whole.csv")?, "the files differ");
     ensure!(!state.exists(), "the state file was not removed");
