@@ -43,8 +43,12 @@ fn every_statement_ends_with_a_result_or_a_clear_error() -> Result<()> {
     let cluster = builder.start()?;
     let (mut client, mut generator) = (cluster.nodes()[0].client()?, Generator::new(rng));
     let (end, mut sent, mut outcomes) = (wait::now() + duration, 0, BTreeMap::new());
+    // Few generated statements reach the limit of a result row. This one has 5 MiB.
+    reset(&mut client)?;
+    let wide = "SELECT t, t, t, t, t FROM app.lww WHERE k = 0 AND p = 'a' AND c = 0 AND d = 'a'";
+    outcomes.insert(classify(Some(client.query(wide)?))?, 1);
     while sent < ROUNDS * ROUND || wait::now() < end {
-        if sent % ROUND == 0 {
+        if sent > 0 && sent % ROUND == 0 {
             reset(&mut client)?;
         }
         let text = generator.statement();

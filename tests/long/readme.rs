@@ -16,8 +16,8 @@ use serde_json::Value;
 
 /// Timeout of an example program.
 const LIMIT: Duration = Duration::from_mins(1);
-/// Timeout for a cold build of a crate that uses the driver.
-const BUILD_LIMIT: Duration = Duration::from_mins(9);
+/// Timeout for a cold build of a crate that uses the driver, while other tests share the cores.
+const BUILD_LIMIT: Duration = Duration::from_mins(25);
 
 /// The keyspace and the table of the tour.
 const SHOP: [&str; 2] = [
