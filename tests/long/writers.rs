@@ -14,7 +14,7 @@ use anyhow::Result;
 use harness::checkers::WriteOutcome;
 use harness::checkers::refusals::fate;
 use harness::{Client, Consistency, Reply, Rows, wait};
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// A client's delay after a failure.
 const BACKOFF: Duration = Duration::from_millis(20);
@@ -57,7 +57,7 @@ impl Writers {
 
     /// Sets the nodes for new connections.
     pub(crate) fn set_nodes(&self, nodes: Vec<IpAddr>) {
-        *lock(&self.nodes) = nodes;
+        *self.nodes.lock() = nodes;
     }
 
     /// Has every client repeat `step` while `disturb` runs.
@@ -67,7 +67,7 @@ impl Writers {
         disturb: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
         let (stop, step) = (&AtomicBool::new(false), &step);
-        lock(&self.tally).last_success = Some(wait::now());
+        self.tally.lock().last_success = Some(wait::now());
         thread::scope(|scope| {
             for number in 0..self.count {
                 let mut writer =
@@ -92,12 +92,12 @@ impl Writers {
     }
 
     pub(crate) fn acknowledged(&self) -> usize {
-        lock(&self.tally).acknowledged
+        self.tally.lock().acknowledged
     }
 
     /// Returns the codes of the errors that writes have got.
     pub(crate) fn error_codes(&self) -> Vec<i32> {
-        lock(&self.tally).errors.keys().copied().collect()
+        self.tally.lock().errors.keys().copied().collect()
     }
 
     /// Waits for ten further writes per client, so that the next fault hits a full load.
@@ -113,7 +113,7 @@ impl Writers {
     }
 
     pub(crate) fn summary(&self) -> String {
-        let Tally { acknowledged, unknown, errors, longest_gap, .. } = &*lock(&self.tally);
+        let Tally { acknowledged, unknown, errors, longest_gap, .. } = &*self.tally.lock();
         format!(
             "{acknowledged} writes acknowledged, {unknown} unknown, at most {longest_gap:?} \
              without a success; errors: {errors:x?}"
@@ -127,7 +127,7 @@ impl Writer<'_> {
         let Some(mut client) = self.client.take() else { return WriteOutcome::Refused };
         let reply = client.query_at(statement, self.writers.level);
         let outcome = reply.as_ref().map_or(WriteOutcome::Open, fate);
-        let mut tally = lock(&self.writers.tally);
+        let mut tally = self.writers.tally.lock();
         if let Ok(Reply::Refused(refusal)) = reply {
             tally.errors.entry(refusal.code).or_insert((0, refusal.message)).0 += 1;
         }
@@ -153,13 +153,9 @@ impl Writer<'_> {
     fn connect(&mut self) -> bool {
         if self.client.is_none() {
             self.turn += 1;
-            let node = lock(&self.writers.nodes).iter().cycle().nth(self.turn).copied();
+            let node = self.writers.nodes.lock().iter().cycle().nth(self.turn).copied();
             self.client = node.and_then(|node| Client::connect(node).ok());
         }
         self.client.is_some()
     }
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

@@ -3,7 +3,6 @@
 //! While the cluster is open, a member with `--insecure` dials TLS first and falls back to plain
 //! text, so that it can run beside nodes without the secret.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -12,7 +11,6 @@ use std::task::{Context, Poll};
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use parking_lot::MutexGuard;
 use schema::access::Stage;
 use security::{SecretId, explain};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -128,10 +126,6 @@ impl Security {
             || self.faults.on(Fault::FallBackToPlain)
     }
 
-    pub(super) fn plain_links(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, usize>> {
-        self.plain_links.lock()
-    }
-
     fn revocable(
         self: &Arc<Self>,
         connection: Connection,
@@ -218,14 +212,14 @@ struct PlainLink(Arc<Security>, SocketAddr);
 
 impl PlainLink {
     fn new(security: Arc<Security>, to: SocketAddr) -> Self {
-        *security.plain_links().entry(to).or_default() += 1;
+        *security.plain_links.lock().entry(to).or_default() += 1;
         Self(security, to)
     }
 }
 
 impl Drop for PlainLink {
     fn drop(&mut self) {
-        self.0.plain_links().retain(|to, count| {
+        self.0.plain_links.lock().retain(|to, count| {
             *count -= usize::from(*to == self.1);
             *count > 0
         });

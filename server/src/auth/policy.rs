@@ -196,7 +196,7 @@ impl Security {
             secrets: security.secret_ids().iter().map(|id| id.0).collect(),
             is_insecure: security.is_insecure,
             anonymous_clients,
-            plain_links: security.plain_links().keys().copied().collect(),
+            plain_links: security.plain_links.lock().keys().copied().collect(),
         }
     }
 

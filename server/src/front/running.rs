@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use plan::RunningStatement;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep_until};
@@ -120,7 +120,7 @@ impl Front {
         let (begun, actor) = (request.context.begun, request.context.actor.clone());
         let so_far =
             self.log_entry(self.parts.clock.now().saturating_duration_since(begun), request);
-        let mut list = self.running.list();
+        let mut list = self.running.0.lock();
         // The time keeps an id from being used again after a restart.
         list.last = (list.last + 1).max(so_far.started_us / 1_000);
         let id = format!("{:.8}-{:x}", self.parts.cluster.me().to_string(), list.last);
@@ -138,17 +138,13 @@ impl Running {
             statement.so_far.took = now.saturating_duration_since(entry.begun);
             statement
         };
-        self.list().entries.values().map(current).collect()
-    }
-
-    fn list(&self) -> MutexGuard<'_, List> {
-        self.0.lock()
+        self.0.lock().entries.values().map(current).collect()
     }
 }
 
 impl Drop for Listed<'_> {
     fn drop(&mut self) {
-        self.0.list().entries.remove(&self.1);
+        self.0.0.lock().entries.remove(&self.1);
     }
 }
 
@@ -162,7 +158,7 @@ impl Report for Cancellation {
 #[async_trait]
 impl Reporter<Cancellation> for Front {
     async fn report(&self, id: String) -> Result<Cancellation, String> {
-        let cancel = self.running.list().entries.get(&id).map(|entry| entry.cancel.clone());
+        let cancel = self.running.0.lock().entries.get(&id).map(|entry| entry.cancel.clone());
         Ok(match cancel {
             None => Cancellation::Unknown,
             Some(None) => Cancellation::Unstoppable,

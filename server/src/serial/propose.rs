@@ -65,7 +65,7 @@ impl Serial {
             return Err(TermError::NoQuorum(Failure::Outdated));
         }
         let (sequence, progress) = {
-            let mut progress = term.progress();
+            let mut progress = term.progress.lock();
             (progress.begin(), progress.clone())
         };
         let (me, rows, faults) = (term.ballot.host, value.rows.clone(), self.faults);
@@ -93,9 +93,9 @@ impl Serial {
             let has_own = |it: &Round| term.voters.contains(me) || it.committed.contains(&me);
             round.until(|it| term.voters.is_quorum(&it.committed) && has_own(it)).await?;
         }
-        term.progress().finish(sequence);
+        term.progress.lock().finish(sequence);
         // These replicas have the rows, so the next read will not find them behind.
-        term.responders().clone_from(&round.committed);
+        term.responders.lock().clone_from(&round.committed);
         term.needs_release.store(true, Ordering::Release);
         let (sender, commits) = watch::channel(round.committed.clone());
         let replicas = term.group.replicas().into();
@@ -106,7 +106,7 @@ impl Serial {
     /// Tells the acceptors to discard the term's committed proposals, if they may have any.
     pub(super) async fn release(self: &Arc<Self>, term: &Term) {
         if term.needs_release.swap(false, Ordering::AcqRel) {
-            let release = Request::Vote(Vote::Release(term.ballot, term.progress().clone()));
+            let release = Request::Vote(Vote::Release(term.ballot, term.progress.lock().clone()));
             let hosts = self.peers(&term.group).into_iter().chain([term.ballot.host]);
             // An acceptor that misses this recovers the proposals later, which changes nothing.
             join_all(hosts.map(|host| self.ask(&term.group, host, release.clone()))).await;

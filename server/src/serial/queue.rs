@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use plan::ConditionalPlan;
 use ring::{HostId, Tally};
 use schema::RowKey;
@@ -123,7 +123,7 @@ impl Waiting {
 impl Queues {
     /// Adds a statement, and returns whether its key needs a task.
     fn push(&self, waiting: Waiting) -> Result<bool, SerialError> {
-        match self.lock().entry(waiting.statement.key.clone()) {
+        match self.0.lock().entry(waiting.statement.key.clone()) {
             Entry::Occupied(queue) if queue.get().len() >= QUEUE_MAX => Err(SerialError::QueueFull),
             Entry::Occupied(queue) => {
                 queue.into_mut().push_back(waiting);
@@ -139,7 +139,7 @@ impl Queues {
     /// Returns the unanswered statements to the head of the queue, and takes the statements that
     /// run next. If there are none, the queue is removed and its task must end.
     fn next(&self, key: &RowKey, unanswered: Vec<Waiting>, now: Instant) -> Vec<Waiting> {
-        let mut queues = self.lock();
+        let mut queues = self.0.lock();
         let Some(queue) = queues.get_mut(key) else { return Vec::new() };
         unanswered.into_iter().rev().for_each(|waiting| queue.push_front(waiting));
         let (mut taken, mut rows) = (Vec::new(), Vec::new());
@@ -170,16 +170,12 @@ impl Queues {
         }
         taken
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<RowKey, VecDeque<Waiting>>> {
-        self.0.lock()
-    }
 }
 
 impl Drop for QueueGuard<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.lock().remove(self.1);
+            self.0.0.lock().remove(self.1);
         }
     }
 }

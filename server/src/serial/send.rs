@@ -78,7 +78,7 @@ impl Serial {
         let ask = |host| self.ask(&term.group, host, request.clone());
         let (mut first, mut spare) = (self.peers(&term.group), Hosts::new());
         if let Request::Read { .. } = request {
-            let responders = term.responders();
+            let responders = term.responders.lock();
             (first, spare) = first.into_iter().partition(|host| responders.contains(host));
         }
         let mut calls: FuturesUnordered<_> = first.into_iter().map(ask).collect();
@@ -105,7 +105,7 @@ impl Serial {
                 None => calls.extend(spare.drain(..).map(ask)),
             }
         }
-        *term.responders() = hosts[1..].into();
+        *term.responders.lock() = hosts[1..].into();
         Ok(replies)
     }
 

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::serial::{Ballot, Progress, Voters, recover};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -41,9 +41,9 @@ pub(super) struct Term {
     pub(super) window: Semaphore,
     /// Whether acceptors may still store a proposal that a quorum has committed.
     pub(super) needs_release: AtomicBool,
-    progress: Mutex<Progress>,
+    pub(super) progress: Mutex<Progress>,
     /// The other replicas of the quorum that responded first to the last request.
-    responders: Mutex<Hosts>,
+    pub(super) responders: Mutex<Hosts>,
     is_ended: AtomicBool,
 }
 
@@ -71,14 +71,6 @@ struct Slot {
 }
 
 impl Term {
-    pub(super) fn progress(&self) -> MutexGuard<'_, Progress> {
-        self.progress.lock()
-    }
-
-    pub(super) fn responders(&self) -> MutexGuard<'_, Hosts> {
-        self.responders.lock()
-    }
-
     pub(super) fn is_ended(&self) -> bool {
         self.is_ended.load(Ordering::Acquire)
     }

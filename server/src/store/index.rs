@@ -27,7 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use schema::{CopyError, IndexId, Indexer, KeyRange, TableEpoch};
 
 pub use self::changed_rows::ChangedRows;
@@ -242,13 +242,13 @@ impl LocalIndex {
 
     /// The keys of the rows that the build has not indexed yet, or `None` if it has ended.
     pub fn unbuilt(&self) -> Option<KeyRange> {
-        let cursor = lock(&self.progress).cursor.clone()?;
+        let cursor = self.progress.lock().cursor.clone()?;
         Some(self.table_epoch().range().within(&KeyRange::from(cursor)))
     }
 
     /// Records progress that is committed.
     pub fn set_progress(&self, progress: Progress) {
-        *lock(&self.progress) = progress;
+        *self.progress.lock() = progress;
     }
 
     /// Appends the keys of the entries that a stored value or a merge operand needs.
@@ -281,7 +281,7 @@ impl LocalIndex {
 
     /// Queues a stale entry for cleanup, unless the queue is full. A sweep finds it in any case.
     pub fn suspect(&self, entry: Bytes) {
-        let (entries, bytes) = &mut *lock(&self.suspects);
+        let (entries, bytes) = &mut *self.suspects.lock();
         let len = entry.len();
         if *bytes < SUSPECT_BYTES_MAX && entries.insert(entry) {
             *bytes += len;
@@ -290,10 +290,6 @@ impl LocalIndex {
 
     /// Empties the queue of stale entries.
     pub fn take_suspects(&self) -> Vec<Bytes> {
-        std::mem::take(&mut *lock(&self.suspects)).0.into_iter().collect()
+        std::mem::take(&mut *self.suspects.lock()).0.into_iter().collect()
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

@@ -92,7 +92,7 @@ impl MemoryDisk {
 
     /// Opens the store, as a starting process does. Any engine opened earlier is closed.
     pub fn open(&self) -> MemoryEngine {
-        let mut state = self.write();
+        let mut state = self.0.write();
         state.opening += 1;
         state.log.is_broken = false;
         state.stats = EngineStats::default();
@@ -103,7 +103,7 @@ impl MemoryDisk {
 
     /// Cuts the power. Only the first `kept_bytes` of the unsynced WAL survive.
     pub fn crash(&self, kept_bytes: usize) {
-        let mut state = self.write();
+        let mut state = self.0.write();
         state.opening += 1;
         let State { visible, synced, log, merges, .. } = &mut *state;
         log.unsynced.truncate(kept_bytes);
@@ -127,34 +127,34 @@ impl MemoryDisk {
 
     /// Sets how much free space the disk has.
     pub fn set_room(&self, room: Room) {
-        self.write().faults.room = room;
+        self.0.write().faults.room = room;
     }
 
     /// Sets whether reads of rows fail.
     pub fn set_reads_fail(&self, fail: bool) {
-        self.write().faults.reads_fail = fail;
+        self.0.write().faults.reads_fail = fail;
     }
 
     /// Sets whether the disk is slow. A third of its keys are then missing from [`Tier::Cache`],
     /// and each commit changes which.
     pub fn set_slow(&self, is_slow: bool) {
-        self.write().faults.is_slow = is_slow;
+        self.0.write().faults.is_slow = is_slow;
     }
 
     /// Sets whether syncs fail. After a failed sync, its records stay unsynced in the WAL and the
     /// engine accepts no more commits.
     pub fn set_syncs_fail(&self, fail: bool) {
-        self.write().faults.syncs_fail = fail;
+        self.0.write().faults.syncs_fail = fail;
     }
 
     /// Sets whether replacing a file fails.
     pub fn set_replaces_fail(&self, fail: bool) {
-        self.write().faults.replaces_fail = fail;
+        self.0.write().faults.replaces_fail = fail;
     }
 
     /// Corrupts the synced part of the WAL. The next open reports [`Recovery::Damaged`].
     pub fn damage(&self) {
-        self.write().is_damaged = true;
+        self.0.write().is_damaged = true;
     }
 
     /// Returns an independent copy of the disk, for tests of restored backups.
@@ -182,14 +182,14 @@ impl MemoryDisk {
     /// Deletes a value without the open engine noticing. Changes to it that are still in the
     /// unsynced WAL reappear if the WAL is replayed.
     pub fn lose(&self, family: Family, key: &[u8]) {
-        let mut state = self.write();
+        let mut state = self.0.write();
         state.visible[family.index()].remove(key);
         state.synced[family.index()].remove(key);
     }
 
     /// Replaces a value without the open engine noticing, like [`Self::lose`].
     pub fn overwrite(&self, family: Family, key: &Bytes, value: &Bytes) {
-        let mut state = self.write();
+        let mut state = self.0.write();
         state.visible[family.index()].insert(key.clone(), value.clone());
         state.synced[family.index()].insert(key.clone(), value.clone());
     }
@@ -198,7 +198,7 @@ impl MemoryDisk {
     /// synced. The next open reports [`Recovery::Damaged`].
     pub fn lose_since(&self, earlier: &Self) {
         let before = earlier.0.read().visible.clone();
-        let mut state = self.write();
+        let mut state = self.0.write();
         state.opening += 1;
         state.log.unsynced.clear();
         state.visible.clone_from(&before);
@@ -208,18 +208,14 @@ impl MemoryDisk {
 
     /// Replaces the disk with an empty one. An open engine is closed.
     pub fn wipe(&self) {
-        let mut state = self.write();
+        let mut state = self.0.write();
         let opening = state.opening + 1;
         *state = State { opening, ..State::default() };
     }
 
     /// Deletes a file if it exists.
     pub fn remove_file(&self, name: &str) {
-        self.write().files.remove(name);
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.0.write()
+        self.0.write().files.remove(name);
     }
 }
 
@@ -229,7 +225,7 @@ impl Directory for MemoryDisk {
     }
 
     fn replace(&self, name: &str, content: &[u8]) -> Result<(), EngineError> {
-        let mut state = self.write();
+        let mut state = self.0.write();
         if state.faults.syncs_fail {
             return Err(sync_failed());
         }
@@ -260,7 +256,7 @@ impl MemoryEngine {
     }
 
     fn for_write(&self) -> Result<RwLockWriteGuard<'_, State>, EngineError> {
-        let state = self.disk.write();
+        let state = self.disk.0.write();
         if state.opening != self.opening {
             return Err(EngineError::Closed);
         }

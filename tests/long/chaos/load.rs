@@ -14,7 +14,7 @@ use harness::cql::blob_literal;
 use harness::{Consistency, Rows, TestRng, wait};
 use parking_lot::Mutex;
 
-use crate::writers::{Writer, Writers, lock};
+use crate::writers::{Writer, Writers};
 
 /// The keyspace and the tables.
 pub(crate) const DEFINITIONS: &[&str] = &[
@@ -75,22 +75,22 @@ impl Load {
         };
         self.writers.run_while(step, disturb)?;
         eprintln!("{}", self.writers.summary());
-        Ok(std::mem::take(&mut *lock(&self.wrong)))
+        Ok(std::mem::take(&mut *self.wrong.lock()))
     }
 
     fn step(&self, writer: &mut Writer<'_>) {
-        let mut chance = lock(&self.chances[writer.number]);
+        let mut chance = self.chances[writer.number].lock();
         let (key, name) = (chance.below(ROWS), format!("{}/{}", writer.number, writer.step));
         match chance.below(3) {
             2 if chance.below(3) == 0 => self.read_latest(writer, key),
             2 => {
                 let (row, time) =
                     (&self.latest[key], self.next_time.fetch_add(1, Ordering::Relaxed));
-                lock(row).begin(time, Some(name.clone()));
+                row.lock().begin(time, Some(name.clone()));
                 let outcome = writer.write(&format!(
                     "INSERT INTO app.latest (k, v) VALUES ({key}, '{name}') USING TIMESTAMP {time}"
                 ));
-                lock(row).end(time, outcome);
+                row.lock().end(time, outcome);
             }
             table => {
                 self.write_sibling(writer, &self.siblings[table], key, &name, chance.below(10));
@@ -119,9 +119,9 @@ impl Load {
         } else {
             format!("INSERT INTO app.{table} (k, v) VALUES ({key}, '{name}') {context}")
         };
-        lock(row).begin(name, seen, is_removal);
+        row.lock().begin(name, seen, is_removal);
         let outcome = writer.write(&statement);
-        lock(row).end(name, outcome);
+        row.lock().end(name, outcome);
     }
 
     /// Returns the values of a row, and the clause that replaces them.
@@ -131,27 +131,27 @@ impl Load {
         table: &SiblingTable,
         key: usize,
     ) -> Option<(BTreeSet<String>, String)> {
-        let owed = lock(&table.rows[key]).owed();
+        let owed = table.rows[key].lock().owed();
         let rows =
             writer.read(&format!("SELECT context(), v FROM app.{} WHERE k = {key}", table.name))?;
         let read = siblings(&rows).map_err(|error| self.note(table.name, key, [error]));
         let (found, context) = read.ok()?;
         if table.is_strict {
-            self.note(table.name, key, lock(&table.rows[key]).check(&owed, &found));
+            self.note(table.name, key, table.rows[key].lock().check(&owed, &found));
         }
         Some((found.into_iter().collect(), format!("USING CONTEXT {context}")))
     }
 
     fn read_latest(&self, writer: &mut Writer<'_>, key: usize) {
-        let owed = lock(&self.latest[key]).owed();
+        let owed = self.latest[key].lock().owed();
         let rows = writer.read(&format!("SELECT v FROM app.latest WHERE k = {key}"));
         let Some(Ok(found)) = rows.map(|rows| rows.texts("v")) else { return };
-        let wrong = lock(&self.latest[key]).check(owed, found.first().map(String::as_str));
+        let wrong = self.latest[key].lock().check(owed, found.first().map(String::as_str));
         self.note("latest", key, wrong);
     }
 
     fn note(&self, table: &str, key: usize, wrong: impl IntoIterator<Item = impl Display>) {
-        lock(&self.wrong).extend(wrong.into_iter().map(|it| format!("app.{table} {key}: {it:#}")));
+        self.wrong.lock().extend(wrong.into_iter().map(|it| format!("app.{table} {key}: {it:#}")));
     }
 }
 

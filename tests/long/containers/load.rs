@@ -12,7 +12,7 @@ use harness::compose::Compose;
 use harness::cql::code::{BOOTSTRAPPING, OVERLOADED, UNAVAILABLE, WRITE_TIMEOUT};
 use parking_lot::Mutex;
 
-use crate::writers::{Writer, Writers, lock};
+use crate::writers::{Writer, Writers};
 
 /// Errors that a down or slow replica explains.
 const EXPLAINED: [i32; 4] = [UNAVAILABLE, OVERLOADED, BOOTSTRAPPING, WRITE_TIMEOUT];
@@ -68,14 +68,14 @@ impl Load {
     }
 
     pub(super) fn acknowledged(&self) -> BTreeSet<i64> {
-        lock(&self.acknowledged).clone()
+        self.acknowledged.lock().clone()
     }
 
     fn write(&self, writer: &mut Writer<'_>) {
         let key = self.next.fetch_add(1, Ordering::Relaxed);
         let insert = format!("INSERT INTO app.t (k, v) VALUES ({key}, 'v{key}')");
         if writer.write(&insert) == WriteOutcome::Acknowledged {
-            lock(&self.acknowledged).insert(key);
+            self.acknowledged.lock().insert(key);
         }
         // Keep the load steady without saturating the machine.
         thread::sleep(Duration::from_millis(20));

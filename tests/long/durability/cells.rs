@@ -10,7 +10,7 @@ use harness::{Client, TestRng, wait};
 use parking_lot::Mutex;
 
 use super::load::read_back;
-use crate::writers::{Writer, lock};
+use crate::writers::Writer;
 
 /// The table that they write to.
 pub(crate) const TABLE: &str = "CREATE TABLE app.cells \
@@ -42,7 +42,7 @@ impl CellLoad {
     pub(crate) fn write(&self, writer: &mut Writer<'_>) {
         let (k, c) = (writer.number / 2 % PARTITIONS, writer.step / STATEMENTS_A_ROW);
         let time = self.begun_us + i64::try_from(writer.step).expect("a run is short");
-        let columns = *lock(&self.chance).of_these(&COLUMNS);
+        let columns = *self.chance.lock().of_these(&COLUMNS);
         let value = format!("{columns}:{}@{time}", writer.number);
         let set: Vec<_> = columns.chars().map(|column| format!("{column} = '{value}'")).collect();
         let (table, row) =
@@ -52,7 +52,7 @@ impl CellLoad {
         } else {
             format!("UPDATE {table} SET {} WHERE {row}", set.join(", "))
         });
-        let mut rows = lock(&self.rows);
+        let mut rows = self.rows.lock();
         for (cell, column) in rows.entry((k, c)).or_default().iter_mut().zip(['a', 'b']) {
             if set.is_empty() {
                 cell.record(2 * time + 1, None, outcome);
@@ -79,7 +79,7 @@ impl CellLoad {
                 Ok(())
             })?;
         }
-        for (key, history) in &*lock(&self.rows) {
+        for (key, history) in &*self.rows.lock() {
             for (cell, value) in history.iter().zip(found.remove(key).unwrap_or_default()) {
                 wrong.extend(
                     cell.check_settled(value.as_deref()).map(|it| format!("{key:?}: {it}")),

@@ -8,7 +8,7 @@ use harness::{Client, Cluster, Consistency, History, Node, Rows};
 use parking_lot::Mutex;
 
 use super::cells::{self, CellLoad};
-use crate::writers::{Writer, Writers, lock};
+use crate::writers::{Writer, Writers};
 
 /// How many clients write at once.
 pub(crate) const WRITERS: usize = 64;
@@ -48,10 +48,10 @@ pub(crate) fn write_while(
 fn write_row(writer: &mut Writer<'_>, history: &Mutex<History>) {
     let (number, n) = (writer.number, writer.step);
     let element = format!("{number}/{n}");
-    lock(history).try_write(&element);
+    history.lock().try_write(&element);
     let insert = format!("INSERT INTO app.t (writer, n) VALUES ({number}, {n})");
     if writer.write(&insert) == WriteOutcome::Acknowledged {
-        lock(history).acknowledge(&element);
+        history.lock().acknowledge(&element);
     }
 }
 
@@ -76,7 +76,7 @@ pub(crate) fn wrong(node: &Node, Promises { rows, cells, .. }: &Promises) -> Res
             Ok(())
         })?;
     }
-    let verdict = lock(rows).check(found.iter().map(String::as_str));
+    let verdict = rows.lock().check(found.iter().map(String::as_str));
     let named = [("lost", verdict.lost), ("twin", verdict.twins), ("phantom", verdict.phantoms)];
     let named = named.into_iter().flat_map(|(what, elements)| {
         elements.into_iter().map(move |element| format!("{what}: {element}"))

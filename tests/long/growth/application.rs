@@ -23,8 +23,6 @@ use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::writers::lock;
-
 /// The keyspace and the tables.
 pub(crate) const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -91,7 +89,7 @@ impl Application {
         let fresh = Self::over(connect_with(node, builder)?)?;
         for (old, new) in self.tables.iter().zip(&fresh.tables) {
             new.next.store(old.next.load(Ordering::Relaxed), Ordering::Relaxed);
-            std::mem::swap(&mut *lock(&old.promised), &mut *lock(&new.promised));
+            std::mem::swap(&mut *old.promised.lock(), &mut *new.promised.lock());
         }
         Ok(fresh)
     }
@@ -128,7 +126,7 @@ impl Application {
             stop.store(true, Ordering::Relaxed);
             happened
         })?;
-        let errors = std::mem::take(&mut *lock(&self.errors));
+        let errors = std::mem::take(&mut *self.errors.lock());
         ensure!(errors.wrong.is_empty(), "{:#?}", errors.wrong);
         Ok(errors)
     }
@@ -140,7 +138,7 @@ impl Application {
                 let pages = self.session.query_iter(format!("SELECT k FROM {name}"), ()).await?;
                 anyhow::Ok(pages.rows_stream::<(i64,)>()?.try_collect().await?)
             })?;
-            let promised = lock(promised);
+            let promised = promised.lock();
             let wrong = promised.iter().filter(|(key, lives)| found.contains(&(**key,)) != **lives);
             let wrong: Vec<_> = wrong.collect();
             ensure!(wrong.is_empty(), "{name}: lost (true) or back (false): {wrong:?}");
@@ -155,10 +153,10 @@ impl Application {
     async fn act(&self, table: &Table) -> Option<()> {
         let key = table.next.fetch_add(1, Ordering::Relaxed);
         self.execute(&table.insert, key).await?;
-        lock(&table.promised).insert(key, true);
+        table.promised.lock().insert(key, true);
         // Removing the row from the map gives this task exclusive use of it.
         let older = key / 3;
-        let mut lives = lock(&table.promised).remove(&older)?;
+        let mut lives = table.promised.lock().remove(&older)?;
         if key % 6 == 0 {
             self.execute(&table.delete, older).await?;
             lives = false;
@@ -167,10 +165,10 @@ impl Application {
             let count = found.into_rows_result().map(|rows| rows.rows_num()).ok();
             if count != Some(lives.into()) {
                 let wrong = format!("{} {older}: {count:?} rows, promised {lives}", table.name);
-                lock(&self.errors).wrong.push(wrong);
+                self.errors.lock().wrong.push(wrong);
             }
         }
-        lock(&table.promised).insert(older, lives);
+        table.promised.lock().insert(older, lives);
         Some(())
     }
 
@@ -180,9 +178,9 @@ impl Application {
             Err(ExecutionError::LastAttemptError(RequestAttemptError::BrokenConnectionError(
                 _,
             ))) => {
-                lock(&self.errors).cut_off += 1;
+                self.errors.lock().cut_off += 1;
             }
-            Err(error) => lock(&self.errors).refused.push(error.to_string()),
+            Err(error) => self.errors.lock().refused.push(error.to_string()),
         }
         None
     }

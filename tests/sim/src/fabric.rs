@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use harness::reorder::FrameAction;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use server::clock::Random;
 use server::network::{Connection, ListenSocket, Network, PEER_SILENCE_MAX, Purpose, QuickAck};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -104,12 +104,12 @@ impl Fabric {
     pub(crate) fn cut(&self, from: IpAddr, to: IpAddr, now: Duration) {
         self.record.note_at(now, format_args!("cut {from}>{to}"));
         let cut = Cut { since: now, has_broken: false };
-        self.lock().cuts.entry((from, to)).or_insert(cut);
+        self.state.lock().cuts.entry((from, to)).or_insert(cut);
     }
 
     /// Unblocks traffic from one host to another.
     pub(crate) fn heal(&self, from: IpAddr, to: IpAddr, now: Duration) {
-        if self.lock().cuts.remove(&(from, to)).is_some() {
+        if self.state.lock().cuts.remove(&(from, to)).is_some() {
             self.record.note_at(now, format_args!("mend {from}>{to}"));
             self.wake_all();
         }
@@ -117,7 +117,7 @@ impl Fabric {
 
     /// Resets the connections that have been cut for too long.
     pub(crate) fn pass_time(&self, now: Duration) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let is_old =
             |cut: &Cut| !cut.has_broken && now.saturating_sub(cut.since) > PEER_SILENCE_MAX;
         let old = state.cuts.iter_mut().filter(|(_, cut)| is_old(cut));
@@ -138,13 +138,13 @@ impl Fabric {
 
     /// Resets all connections between two hosts, as when one of them has restarted.
     pub(crate) fn break_between(&self, one: IpAddr, other: IpAddr) {
-        *self.lock().breaks.entry(pair(one, other)).or_default() += 1;
+        *self.state.lock().breaks.entry(pair(one, other)).or_default() += 1;
         self.wake_all();
     }
 
     /// Turns duplication and reordering between two nodes on or off, in both directions.
     pub(crate) fn meddle(&self, one: IpAddr, other: IpAddr, is_on: bool) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         for way in [(one, other), (other, one)] {
             if is_on {
                 state.meddled.insert(way);
@@ -158,15 +158,15 @@ impl Fabric {
     pub(crate) fn hold_responses(&self, from: IpAddr, to: IpAddr, is_on: bool) {
         self.record.note(format_args!("hold responses {from}>{to}: {is_on}"));
         if is_on {
-            self.lock().held.insert((from, to));
-        } else if self.lock().held.remove(&(from, to)) {
+            self.state.lock().held.insert((from, to));
+        } else if self.state.lock().held.remove(&(from, to)) {
             self.wake_all();
         }
     }
 
     /// Decides what happens to the next message from one host to another.
     fn meddling(&self, from: IpAddr, to: IpAddr) -> FrameAction {
-        if !self.lock().meddled.contains(&(from, to)) {
+        if !self.state.lock().meddled.contains(&(from, to)) {
             return FrameAction::Pass;
         }
         match self.random.below(MEDDLED_EVERY) {
@@ -176,32 +176,28 @@ impl Fabric {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn wake_all(&self) {
         // Wake outside of the lock: a waker may hold the last reference to a cancelled task.
-        let waiting = std::mem::take(&mut self.lock().waiting);
+        let waiting = std::mem::take(&mut self.state.lock().waiting);
         waiting.into_values().for_each(Waker::wake);
     }
 
     /// Registers `half` to be woken on the next cut, heal or reset.
     fn wait(&self, half: u64, context: &Context<'_>) {
-        let before = self.lock().waiting.insert(half, context.waker().clone());
+        let before = self.state.lock().waiting.insert(half, context.waker().clone());
         drop(before);
     }
 
     fn forget(&self, half: u64) {
-        let before = self.lock().waiting.remove(&half);
+        let before = self.state.lock().waiting.remove(&half);
         drop(before);
     }
 
     /// Waits until both directions between two hosts are open.
     async fn passable(&self, me: IpAddr, peer: IpAddr) {
-        let half = self.lock().next_half();
+        let half = self.state.lock().next_half();
         poll_fn(|context| {
-            let state = self.lock();
+            let state = self.state.lock();
             if state.is_cut(me, peer) || state.is_cut(peer, me) {
                 drop(state);
                 self.wait(half, context);
@@ -216,7 +212,7 @@ impl Fabric {
         let (local, remote) = (stream.local_addr()?, stream.peer_addr()?);
         let (reader, writer) = stream.into_split();
         let name: Arc<str> = format!("{local} {remote} {carries}").into();
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         let born = state.breaks(local.ip(), remote.ip());
         let end = |half| End {
             fabric: self.clone(),
@@ -339,7 +335,7 @@ impl AsyncRead for TracedReader {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self { end, inner } = &mut *self;
-        let state = end.fabric.lock();
+        let state = end.fabric.state.lock();
         end.check(&state)?;
         let is_held = end.requests_rows && state.held.contains(&(end.remote, end.local));
         let is_cut = is_held || state.is_cut(end.remote, end.local);
@@ -367,7 +363,7 @@ impl AsyncWrite for TracedWriter {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let Self { end, inner } = &mut *self;
-        end.check(&end.fabric.lock())?;
+        end.check(&end.fabric.state.lock())?;
         let polled = Pin::new(inner).poll_write(context, bytes);
         match &polled {
             Poll::Pending => end.fabric.wait(end.half, context),

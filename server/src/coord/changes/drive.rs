@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::join_all;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use repair::changes::{ChangePosition, Cursor, LogEntry, LogPage, cut};
 use ring::{HostId, StoreId};
 use schema::{ChangeLog, LogRead, Member, RowKey, Snapshot};
@@ -153,7 +153,7 @@ impl Coordinator {
         let members = snapshot.value.logging_members().filter(|it| !is_skipped(it));
         // Behind a cut link, a live member would make every page wait for its timeout.
         let is_reachable = |host| alive.contains(&host) && self.cluster.relay_to(host).is_none();
-        let (mut slow, now) = (lock(&self.streams.skipped), self.clock.now());
+        let (mut slow, now) = (self.streams.skipped.lock(), self.clock.now());
         slow.retain(|_, until| now < *until);
         let is_slow = |host| read.position.is_some() && slow.contains_key(&host);
         let (asked, unread): (Vec<_>, Vec<_>) =
@@ -220,7 +220,7 @@ impl Coordinator {
             let answer = self.ask_log(snapshot, member, query, deadline);
             answer.inspect(move |answer| {
                 if matches!(answer, Ok(None)) && self.clock.now() >= deadline {
-                    lock(&self.streams.skipped).insert(member.host, deadline + SKIP_FOR);
+                    self.streams.skipped.lock().insert(member.host, deadline + SKIP_FOR);
                 }
             })
         });
@@ -287,7 +287,7 @@ impl Coordinator {
     /// timed out. Only then does reading all other logs to their end make up for that store.
     fn are_losses_old(&self, last_change: u64) -> bool {
         let now = self.clock.now();
-        let mut known = lock(&self.streams.last_loss);
+        let mut known = self.streams.last_loss.lock();
         known.take_if(|(epoch, _)| *epoch < last_change);
         let (_, since) = *known.get_or_insert((last_change, now));
         now >= since + 3 * self.timeouts.write
@@ -330,10 +330,6 @@ impl StreamRead<'_> {
         let replicas = keyspace.placement.replicas(snapshot.ring.partition_of(token));
         asked.iter().any(|it| replicas.contains(&it.host) && !holders.contains(&it.store))
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 /// For a planted bug: whether `host` is a replica of any row that the consumer reads.

@@ -10,7 +10,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use schema::TableId;
 use serde::{Deserialize, Serialize};
 use thread_local::ThreadLocal;
@@ -95,7 +95,7 @@ impl Tally {
         subject: impl FnOnce() -> Subject,
         count: impl FnOnce(&mut Counts),
     ) {
-        let mut shard = lock(&self.shards.get_or_default().0);
+        let mut shard = self.shards.get_or_default().0.lock();
         if shard.len() >= SHARD_ENTRIES_MAX && !shard.contains_key(&id) {
             self.collect_shard(&mut shard);
             shard.clear();
@@ -106,12 +106,12 @@ impl Tally {
     /// Moves the counts of all threads to the entries, and drops the slots that are too old.
     pub(super) fn collect(&self) {
         let oldest = self.slot().saturating_sub(self.window.slots);
-        lock(&self.entries).retain(|_, entry| {
+        self.entries.lock().retain(|_, entry| {
             entry.slots.retain(|(slot, _)| *slot >= oldest);
             self.window.keeps_idle || !entry.slots.is_empty()
         });
         for shard in &self.shards {
-            self.collect_shard(&mut lock(&shard.0));
+            self.collect_shard(&mut shard.0.lock());
         }
     }
 
@@ -124,13 +124,13 @@ impl Tally {
             let usage = Usage { since_us: entry.since_us, total: entry.total.clone(), recent };
             (entry.subject.clone(), usage)
         };
-        lock(&self.entries).values().filter(|it| is_wanted(&it.subject)).map(usage).collect()
+        self.entries.lock().values().filter(|it| is_wanted(&it.subject)).map(usage).collect()
     }
 
     /// Moves the counts of one thread. A subject stays in the shard for as long as it has requests.
     fn collect_shard(&self, shard: &mut Uncollected) {
         shard.retain(|_, (_, counts)| !counts.is_empty());
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         let (slot, since_us) = (self.slot(), self.clock.wall_us());
         for (id, (subject, counts)) in shard {
             if entries.len() >= ENTRIES_MAX && !entries.contains_key(id) {
@@ -171,10 +171,6 @@ fn evict(entries: &mut BTreeMap<SubjectId, Entry>) {
     for (.., id) in &*least {
         entries.remove(id);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
 
 #[cfg(test)]
@@ -225,7 +221,7 @@ mod tests {
         tally.collect();
         note(&tally, 20_000, 2, 50_000);
         (100_000..200_000).for_each(|number| note(&tally, number, 1, 100));
-        assert!(tally.shards.iter().all(|shard| lock(&shard.0).len() <= SHARD_ENTRIES_MAX));
+        assert!(tally.shards.iter().all(|shard| shard.0.lock().len() <= SHARD_ENTRIES_MAX));
         assert!(tally.usage(|_| true).len() <= ENTRIES_MAX);
         assert_eq!(calls(&tally, 20_000), Some((2, 2)));
     }

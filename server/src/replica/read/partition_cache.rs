@@ -148,7 +148,7 @@ impl PartitionCache {
     /// Returns the memory that the cache uses.
     pub(in crate::replica) fn part(&self) -> MemoryUse {
         let sum = |of: fn(&Shard) -> u64| {
-            usize::try_from((0..SHARDS).map(|at| of(&self.shard(at))).sum::<u64>()).unwrap_or(0)
+            usize::try_from(self.shards.iter().map(|it| of(&it.lock())).sum::<u64>()).unwrap_or(0)
         };
         MemoryUse::of_cache("partition_cache", sum(Shard::weight), sum(Shard::capacity))
     }
@@ -195,11 +195,7 @@ impl PartitionCache {
 
     fn shard_of(&self, head: &KeyHead) -> MutexGuard<'_, Shard> {
         let [.., low_token_byte] = *head;
-        self.shard(usize::from(low_token_byte) % SHARDS)
-    }
-
-    fn shard(&self, at: usize) -> MutexGuard<'_, Shard> {
-        self.shards[at].lock()
+        self.shards[usize::from(low_token_byte) % SHARDS].lock()
     }
 }
 

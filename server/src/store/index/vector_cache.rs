@@ -18,11 +18,11 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use schema::{KeyRange, Similarity};
 
+use super::ChangedRows;
 use super::graph::{GraphError, VectorGraph, vector_bytes};
-use super::{ChangedRows, lock};
 
 /// A search releases its lock after this many unlinked rows, so that it does not stall the linking.
 const LOCKED_ROWS_MAX: usize = 256;
@@ -90,7 +90,7 @@ impl VectorCache {
 
     /// Whether most of the graph's memory belongs to removed vectors. Only a new cache frees it.
     pub fn is_sparse(&self) -> bool {
-        read(&self.graph).is_sparse()
+        self.graph.read().is_sparse()
     }
 
     /// The number of vectors, linked or not.
@@ -100,27 +100,27 @@ impl VectorCache {
 
     /// The number of rows whose vectors are not linked.
     pub fn unlinked_rows(&self) -> usize {
-        read(&self.unlinked).len()
+        self.unlinked.read().len()
     }
 
     /// Locks the list of changed rows. The commit loop waits for this lock.
     pub fn changed(&self) -> MutexGuard<'_, ChangedRows> {
-        lock(&self.changed)
+        self.changed.lock()
     }
 
     pub(super) fn note_removal(&self, range: &KeyRange) {
-        lock(&self.removed).push(range.clone());
+        self.removed.lock().push(range.clone());
     }
 
     /// Lists the rows of one removed range as changed. Returns whether there was such a range.
     pub fn expand_removal(&self) -> bool {
-        let range = lock(&self.removed).pop();
+        let range = self.removed.lock().pop();
         range.inspect(|range| self.note_range(range, |_| true)).is_some()
     }
 
     /// Lists those cached rows within `range` as changed whose keys pass `is_affected`.
     pub fn note_range(&self, range: &KeyRange, is_affected: impl Fn(&[u8]) -> bool) {
-        let (unlinked, graph) = (read(&self.unlinked), read(&self.graph));
+        let (unlinked, graph) = (self.unlinked.read(), self.graph.read());
         let keys = unlinked.range(range.start().clone()..).map(|(key, _)| key);
         let keys = keys.take_while(|key| range.contains(key)).chain(graph.rows(range));
         for key in keys.filter(|key| is_affected(key)) {
@@ -132,8 +132,8 @@ impl VectorCache {
     pub fn set(&self, key: &[u8], vectors: &[Vec<f32>]) -> Result<(), GraphError> {
         let vectors: Vec<_> = vectors.iter().filter_map(|it| self.prepare(it)).collect();
         let (added, vectors) = (vectors.len(), vectors.concat());
-        let linked = read(&self.graph).count(key);
-        let is_linked = read(&self.graph).has_vectors(key, &vectors);
+        let linked = self.graph.read().count(key);
+        let is_linked = self.graph.read().has_vectors(key, &vectors);
         let unlinked = self.set_unlinked(key, if is_linked { Vec::new() } else { vectors });
         if added == 0 && linked > 0 {
             self.set_linked(Bytes::copy_from_slice(key), &[])?;
@@ -149,7 +149,7 @@ impl VectorCache {
 
     /// Moves one unlinked row into the graph. Returns whether there was one.
     pub fn link_row(&self) -> Result<bool, GraphError> {
-        let first = read(&self.unlinked).first_key_value().map(|it| (it.0.clone(), it.1.clone()));
+        let first = self.unlinked.read().first_key_value().map(|it| (it.0.clone(), it.1.clone()));
         let Some((key, vectors)) = first else { return Ok(false) };
         self.set_linked(key.clone(), &vectors)?;
         self.set_unlinked(&key, Vec::new());
@@ -165,7 +165,7 @@ impl VectorCache {
         };
         let mut next = Some(Bytes::new());
         while let Some(start) = next {
-            let unlinked = read(&self.unlinked);
+            let unlinked = self.unlinked.read();
             let mut rows = unlinked.range(start..);
             for (key, vectors) in rows.by_ref().take(LOCKED_ROWS_MAX) {
                 let scores = vectors.chunks(self.dimensions).map(|it| similarity.score(&query, it));
@@ -182,15 +182,15 @@ impl VectorCache {
         count: usize,
         visit: impl FnMut(f32, &Bytes),
     ) -> Result<(), GraphError> {
-        self.prepare(query).map_or(Ok(()), |query| read(&self.graph).search(&query, count, visit))
+        self.prepare(query).map_or(Ok(()), |query| self.graph.read().search(&query, count, visit))
     }
 
     /// Replaces the unlinked vectors of a row, and returns how many it had.
     fn set_unlinked(&self, key: &[u8], vectors: Vec<f32>) -> usize {
         let added = vectors.len() / self.dimensions;
         let replaced = match added {
-            0 => write(&self.unlinked).remove(key),
-            _ => write(&self.unlinked).insert(Bytes::copy_from_slice(key), vectors.into()),
+            0 => self.unlinked.write().remove(key),
+            _ => self.unlinked.write().insert(Bytes::copy_from_slice(key), vectors.into()),
         };
         let removed = replaced.map_or(0, |it| it.len() / self.dimensions);
         let each_bytes = key.len() + vector_bytes(self.dimensions);
@@ -200,7 +200,7 @@ impl VectorCache {
     }
 
     fn set_linked(&self, key: Bytes, vectors: &[f32]) -> Result<(), GraphError> {
-        let mut graph = write(&self.graph);
+        let mut graph = self.graph.write();
         graph.set(key, vectors)?;
         self.graph_bytes.store(graph.bytes(), Ordering::Relaxed);
         Ok(())
@@ -221,14 +221,6 @@ impl std::fmt::Debug for VectorCache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("VectorCache").field("bytes", &self.bytes()).finish_non_exhaustive()
     }
-}
-
-fn read<T>(lock: &RwLock<T>) -> RwLockReadGuard<'_, T> {
-    lock.read()
-}
-
-fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
-    lock.write()
 }
 
 #[cfg(test)]

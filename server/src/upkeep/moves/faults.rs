@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use ring::PartitionId;
 
 use super::Moves;
@@ -11,8 +11,7 @@ use crate::faults::Fault;
 
 /// The ring partitions that this node has ever reported complete. Only [`Fault::KeepReports`] adds
 /// to the set.
-#[derive(Debug, Default)]
-pub struct PastReports(Mutex<BTreeSet<u16>>);
+pub type PastReports = Mutex<BTreeSet<u16>>;
 
 impl Moves {
     /// Whether a fault skips sources. Their rows must then not arrive in another way.
@@ -55,11 +54,5 @@ impl Moves {
             || (faults.on(Fault::AskNewcomersOnly) && stays())
             || (faults.on(Fault::AskHalfOfFewer) && stays() && view.has_reports(partition));
         if skips_all { Vec::new() } else { sources }
-    }
-}
-
-impl PastReports {
-    pub(super) fn lock(&self) -> MutexGuard<'_, BTreeSet<u16>> {
-        self.0.lock()
     }
 }

@@ -130,7 +130,7 @@ impl Rows {
         rows.map(|cell| Ok(String::from_utf8(cell?.to_vec())?)).collect()
     }
 
-    /// A set<text>.
+    /// A `set<text>`.
     pub fn text_set(&self, row: usize, column: &str) -> Result<Vec<String>> {
         let Some(bytes) = self.cell(row, column)? else { return Ok(Vec::new()) };
         let mut reader = Reader(bytes);

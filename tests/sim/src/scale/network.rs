@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use server::clock::{Clock as _, SystemClock};
 use server::network::{Connection, ListenSocket, Network, Purpose, QuickAck, Reader, Writer};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -39,7 +39,7 @@ pub(super) struct CountingNetwork {
 impl CountingNetwork {
     /// Returns the traffic of each class since the previous call.
     pub(super) fn take_traffic(&self) -> BTreeMap<&'static str, Traffic> {
-        std::mem::take(&mut lock(&self.traffic))
+        std::mem::take(&mut self.traffic.lock())
     }
 
     fn pipe(&self, class: &'static str, is_response: bool) -> (Reader, Writer) {
@@ -54,7 +54,7 @@ impl CountingNetwork {
 impl Network for CountingNetwork {
     async fn connect(&self, to: SocketAddr, class: &'static str) -> io::Result<Connection> {
         sleep(2 * LATENCY).await;
-        let port = lock(&self.ports).get(&to).cloned().ok_or(io::ErrorKind::ConnectionRefused)?;
+        let port = self.ports.lock().get(&to).cloned().ok_or(io::ErrorKind::ConnectionRefused)?;
         let (far_reader, writer) = self.pipe(class, false);
         let (reader, far_writer) = self.pipe(class, true);
         // A node learns the address of its peer from the handshake.
@@ -71,7 +71,7 @@ impl Network for CountingNetwork {
 
     async fn listen(&self, at: SocketAddr, _: Purpose) -> io::Result<Box<dyn ListenSocket>> {
         let (sender, backlog) = mpsc::unbounded_channel();
-        lock(&self.ports).insert(at, sender);
+        self.ports.lock().insert(at, sender);
         Ok(Box::new(Port { at, backlog: backlog.into() }))
     }
 }
@@ -123,7 +123,7 @@ impl AsyncRead for PipeReader {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let Self { pipe, delay } = &mut *self;
-        let mut pipe = lock(pipe);
+        let mut pipe = pipe.lock();
         let Some((arrival, chunk)) = pipe.chunks.front_mut() else {
             pipe.reader = Some(context.waker().clone());
             return if pipe.is_closed { Poll::Ready(Ok(())) } else { Poll::Pending };
@@ -158,11 +158,11 @@ impl AsyncWrite for PipeWriter {
         if bytes.is_empty() {
             return Poll::Ready(Ok(0));
         }
-        let mut classes = lock(&self.network.traffic);
+        let mut classes = self.network.traffic.lock();
         let traffic = classes.entry(self.class).or_default();
         traffic.bytes += bytes.len() as u64;
         traffic.responses += u64::from(self.is_response);
-        let mut pipe = lock(&self.pipe);
+        let mut pipe = self.pipe.lock();
         pipe.chunks.push_back((SystemClock.now() + LATENCY, Bytes::copy_from_slice(bytes)));
         pipe.wake();
         Poll::Ready(Ok(bytes.len()))
@@ -180,7 +180,7 @@ impl AsyncWrite for PipeWriter {
 
 impl PipeWriter {
     fn close(&self) {
-        let mut pipe = lock(&self.pipe);
+        let mut pipe = self.pipe.lock();
         pipe.is_closed = true;
         pipe.wake();
     }
@@ -190,8 +190,4 @@ impl Drop for PipeWriter {
     fn drop(&mut self) {
         self.close();
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }

@@ -181,7 +181,7 @@ fn the_cache_stays_within_its_size_and_keeps_no_long_page() {
     // The cached pages grow.
     (0..20_000).for_each(|of| insert(&replica, of, 0, 1));
     let cache = replica.partitions.as_ref().unwrap();
-    let bytes: u64 = (0..SHARDS).map(|shard| cache.shard(shard).weight()).sum();
+    let bytes: u64 = cache.shards.iter().map(|shard| shard.lock().weight()).sum();
     assert!((CACHE_BYTES as u64 / 2..=CACHE_BYTES as u64).contains(&bytes), "{bytes}");
 
     (0..200).for_each(|row| insert(&replica, -1, row, 1));
