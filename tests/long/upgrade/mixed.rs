@@ -90,7 +90,7 @@ fn either_release_repairs_differences_in_both_directions() -> Result<()> {
             }
             start_and_wait(&mut cluster, absent)?;
         }
-        cluster.command(initiator, &["repair"])?;
+        cluster.command(initiator, &["repair", "--wait"])?;
         let digests = [admin::api(nodes[0], "digests")?, admin::api(nodes[1], "digests")?];
         assert_eq!(digests[0]["tables"], digests[1]["tables"], "after node {initiator}'s repair");
     }
