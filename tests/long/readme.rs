@@ -1,4 +1,4 @@
-//! Runs the examples in the README.
+//! Runs the programs in the README.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,72 +10,40 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{rows, succeed};
 use harness::manual::examples;
-use harness::python::{self, Python};
+use harness::python::Python;
 use harness::{Cluster, Consistency, log, place, wait};
-use serde_json::Value;
 
 /// Timeout of an example program.
 const LIMIT: Duration = Duration::from_mins(1);
 /// Timeout for a cold build of a crate that uses the driver, while other tests share the cores.
 const BUILD_LIMIT: Duration = Duration::from_mins(25);
 
-/// The keyspace and the table of the tour.
+/// The keyspace and the table of the README.
 const SHOP: [&str; 2] = [
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
     "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
 ];
 
 #[test]
-fn the_tour_makes_a_conflict_and_resolves_it() -> Result<()> {
-    let cluster = Cluster::builder("tour").start()?;
-    let host = cluster.addresses()[0].to_string();
-    let directory = place::scratch("tour")?;
-    let script = directory.path().join("tour.cql");
-    fs::write(&script, examples::code("README.md", "sql")?.first().context("README has a tour")?)?;
-    let script = script.to_str().context("the name is not UTF-8")?;
-    let stdout = succeed(&["shell", &host, "-f", script, "--format", "json"])?;
-
-    let items = rows(&stdout, "items");
-    ensure!(items.len() == 3, "two siblings, then one row: {stdout}");
-    let mut siblings = items[..2].to_vec();
-    siblings.sort_by_key(Value::to_string);
-    assert_eq!(siblings, [serde_json::json!(["milk"]), serde_json::json!(["tea"])]);
-    assert_eq!(items[2], serde_json::json!(["milk", "tea"]));
-    cluster.finish()
-}
-
-#[test]
-fn an_application_connects_as_readme_says_in_python_and_in_rust() -> Result<()> {
+fn an_application_in_rust_connects_with_either_driver() -> Result<()> {
     let cluster = Cluster::builder("connect").start()?;
-    cluster.define(&SHOP)?;
     let host = cluster.addresses()[0].to_string();
-    let mut client = cluster.nodes()[0].client()?;
-    client.run("INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})")?;
-    client.run("INSERT INTO shop.carts (who, items) VALUES ('alice', {'milk'})")?;
-    let items = "SELECT items FROM shop.carts WHERE who = 'alice'";
-    let carts =
-        || anyhow::Ok(rows(&succeed(&["shell", &host, "-e", items, "--format", "json"])?, "items"));
+    let shell = |script: &str| succeed(&["shell", &host, "-e", script, "--format", "json"]);
+    shell(&examples::readme_statements()?)?;
 
-    let python = Python::with(python::DRIVER)?;
-    let [plain, siblings]: [String; 2] = here("python", &host)?;
-    let seen = "CONSISTENCY ALL; SELECT seen FROM shop.visits WHERE page = '/'";
-    let seen =
-        || anyhow::Ok(rows(&succeed(&["shell", &host, "-e", seen, "--format", "json"])?, "seen"));
-    printed(python.command("python").args(["-c", &plain]), LIMIT)?;
-    assert_eq!(seen()?, [serde_json::json!(2)]);
-    printed(python.command("python").args(["-c", &siblings]), LIMIT)?;
-    assert_eq!(carts()?, [serde_json::json!(["bread", "milk", "tea"])], "the siblings are merged");
-
-    let [plain, siblings] = here("rust", &host)?;
     let place = place::scratch("connect")?;
     // The driver re-exports `scylla`, which an application would depend on directly.
+    let plain = here("docs/from-cassandra.md", "rust", &host)?;
     let plain = format!("use starling_driver::scylla;\n{plain}");
+    let siblings = here("README.md", "rust", &host)?;
     make_crate(place.path(), &[("plain", &plain), ("siblings", &siblings)])?;
     for name in ["plain", "siblings"] {
         printed(cargo(place.path())?.args(["run", "--bin", name]), BUILD_LIMIT)?;
     }
-    assert_eq!(carts()?, [serde_json::json!(["bread", "butter", "milk", "tea"])]);
-    assert_eq!(seen()?, [serde_json::json!(3)]);
+    let items = shell("SELECT items FROM shop.carts WHERE who = 'alice'")?;
+    assert_eq!(rows(&items, "items"), [serde_json::json!(["butter", "milk", "tea"])]);
+    let seen = shell("CONSISTENCY ALL; SELECT seen FROM shop.visits WHERE page = '/'")?;
+    assert_eq!(rows(&seen, "seen"), [serde_json::json!(3)]);
     cluster.finish()
 }
 
@@ -89,8 +57,9 @@ fn with_sloppy_reads_the_carts_stay_writable_while_their_replicas_are_down() -> 
         (cluster.addresses()[outside].to_string(), cluster.node(outside).client()?);
     let tea = "INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})";
     client.run_at(tea, Consistency::All)?;
-    let ([_, in_python], [_, in_rust]) = (here("python", &host)?, here("rust", &host)?);
-    let (python, place) = (Python::with(python::DRIVER)?, place::scratch("sloppy-carts")?);
+    let in_python = here("README.md", "python", &host)?;
+    let in_rust = here("README.md", "rust", &host)?;
+    let (python, place) = (Python::with_starling()?, place::scratch("sloppy-carts")?);
     make_crate(place.path(), &[("sloppy", &in_rust)])?;
     for (down, live) in [(&owners[1..], 3), (&owners[..1], 2)] {
         down.iter().try_for_each(|node| cluster.node(*node).kill())?;
@@ -111,11 +80,10 @@ fn with_sloppy_reads_the_carts_stay_writable_while_their_replicas_are_down() -> 
     cluster.finish()
 }
 
-/// Returns the README's two programs in one language, pointed at this cluster.
-fn here(language: &str, host: &str) -> Result<[String; 2]> {
-    let programs = examples::code("README.md", language)?;
-    let programs: Vec<_> = programs.iter().map(|it| it.replace("127.0.0.1", host)).collect();
-    programs.try_into().map_err(|all: Vec<_>| anyhow::anyhow!("{} programs", all.len()))
+/// Returns a page's program in one language, pointed at this cluster.
+fn here(page: &str, language: &str, host: &str) -> Result<String> {
+    let program = examples::code(page, language)?.pop().context("the page has no program")?;
+    Ok(program.replace("127.0.0.1", host))
 }
 
 /// Runs a program that must succeed, and returns its stdout.

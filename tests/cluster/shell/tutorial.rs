@@ -1,4 +1,4 @@
-//! Runs `docs/tutorial.md` exactly as it is printed.
+//! Runs `docs/tutorial.md` and the shell commands of the README exactly as they are printed.
 //!
 //! The `sh` block opens the playground. Each `sql` block is typed into its shell, and must print
 //! the `text` block that follows. Only these may differ: times, the padding of tables, the counts
@@ -13,7 +13,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::commands::LIMIT;
+use harness::manual::examples;
 use harness::prompt::PROMPT;
+use harness::python::Python;
 use harness::{place, wait};
 
 use super::playground::Playground;
@@ -56,6 +58,27 @@ fn the_tutorial_prints_what_it_shows() -> Result<()> {
     if is_writing {
         fs::write(path, parts.join("```"))?;
     }
+    shell.close()
+}
+
+#[test]
+fn the_readme_prints_what_it_shows_in_the_shell_and_in_python() -> Result<()> {
+    let python = Python::with_starling()?;
+    let (_lock, home) = (place::lock("playground")?, place::scratch("readme")?);
+    let mut command = Command::new(place::binary()?);
+    command.arg("playground").env("HOME", home.path()).envs(place::LONG_TIMEOUTS);
+    let (mut shell, _) = Playground::open(&command)?;
+    for (input, shown) in examples::readme_session()? {
+        let printed = enter(&mut shell, &input)?;
+        ensure!(masked(&printed, &[]) == masked(&shown, &[]), "{input} printed\n{printed}");
+    }
+
+    let program = examples::code("README.md", "python")?.concat();
+    let outcome = wait::run(python.command("python").args(["-c", &program]), LIMIT)?;
+    ensure!(outcome.status.success(), "{}", outcome.stderr);
+    assert_eq!(program.rsplit("# ").next(), Some(outcome.stdout.as_str()));
+    let cart = enter(&mut shell, "SELECT * FROM shop.carts;")?;
+    ensure!(cart.contains("(1 row,"), "the siblings are not merged: {cart}");
     shell.close()
 }
 

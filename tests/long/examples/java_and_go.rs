@@ -23,7 +23,7 @@ const PASSWORD: &str = "password of shop";
 fn java_and_go_merge_siblings() -> Result<()> {
     let cluster = Cluster::builder("examples-drivers").start()?;
     let reader = Reader::new(&cluster)?;
-    reader.cql(&first("README.md", "sql")?, "")?;
+    reader.cql(&examples::readme_statements()?, "")?;
     let mut client = cluster.nodes()[0].client()?;
     for (language, file, command, sibling, merged) in [
         ("java", "Cart.java", JAVA, "jam", &["coffee", "jam", "milk", "tea"][..]),

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result};
 
 use super::OPERATIONS;
 use crate::place;
+use crate::prompt::PROMPT;
 
 /// The test that runs the examples of all pages that need no special cluster.
 pub const GENERAL: &str = "tests/long/examples.rs";
@@ -30,6 +31,7 @@ const JAVA_AND_GO: &str = "tests/long/examples/java_and_go.rs";
 pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("DIFFERENCES.md", &["sql"], "tests/cluster/sql.rs"),
     ("DIFFERENCES.md", &["python"], "tests/python/models.py"),
+    ("README.md", &["console"], "tests/cluster/shell/tutorial.rs"),
     ("README.md", &["rust"], "tests/long/readme.rs"),
     ("README.md", &["sh"], ".ci/run"),
     ("docs/from-cassandra.md", &["java", "go"], JAVA_AND_GO),
@@ -51,7 +53,6 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/reference/cql.md", &["sql"], "tests/cluster/sql.rs"),
     ("docs/reference/driver.md", &["rust"], "driver/src/lib.rs"),
     ("docs/reference/driver.md", &["toml"], "tests/long/readme.rs"),
-    ("docs/reference/errors.md", &["sql"], "tests/cluster/sql.rs"),
     ("docs/reference/roles.md", &["sql"], SECURED),
     ("docs/reference/shell.md", &["sh"], GENERAL),
     ("docs/security.md", &["sh", "sql", "python", "toml"], "tests/long/security_manual.rs"),
@@ -140,4 +141,17 @@ pub fn of_page(page: &str) -> Result<Vec<Example>> {
 pub fn code(page: &str, language: &str) -> Result<Vec<String>> {
     let examples = of_page(page)?.into_iter().filter(|it| it.language == language);
     Ok(examples.map(|it| it.text).collect())
+}
+
+/// Returns each line that is typed into the shell in the README, and what it prints.
+pub fn readme_session() -> Result<Vec<(String, String)>> {
+    let session = code("README.md", "console")?.pop().context("the README shows no shell")?;
+    let steps = session.split(PROMPT).filter_map(|step| step.split_once('\n'));
+    Ok(steps.map(|(input, output)| (input.to_owned(), output.to_owned())).collect())
+}
+
+/// Returns those lines as a script for any cluster, without the commands of the playground.
+pub fn readme_statements() -> Result<String> {
+    let typed = readme_session()?.into_iter().map(|(input, _)| input + "\n");
+    Ok(typed.filter(|input| !input.starts_with("\\node")).collect())
 }
