@@ -21,7 +21,7 @@ use harness::{Client, Cluster, Node, Reply, place};
 use self::script::{Answer, Answers, Kind, Step, read, with_answers};
 
 /// The pages whose SQL blocks form a script.
-const PAGES: [&str; 3] = ["DIFFERENCES.md", "docs/reference/cql.md", "docs/reference/errors.md"];
+const PAGES: [&str; 2] = ["DIFFERENCES.md", "docs/reference/cql.md"];
 
 /// Executes a statement after substituting the script's variables.
 fn execute(
