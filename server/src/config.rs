@@ -167,6 +167,8 @@ impl ClusterConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NodeConfig {
+    /// The name that operators see. Empty means the host name, or none on a loopback address.
+    pub name: String,
     /// The node's data center.
     pub datacenter: String,
     /// The node's rack.
@@ -189,6 +191,7 @@ pub struct NodeConfig {
 impl Default for NodeConfig {
     fn default() -> Self {
         Self {
+            name: String::new(),
             datacenter: "datacenter1".to_owned(),
             rack: "rack1".to_owned(),
             data_dir: PathBuf::from("data"),
@@ -787,6 +790,11 @@ impl Config {
         }
         if !(1..=65_535).contains(&self.cluster.partitions) {
             return refuse("cluster.partitions", "must be between 1 and 65535".to_owned());
+        }
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || ".-_".contains(it);
+        if self.node.name.len() > 64 || !self.node.name.chars().all(is_plain) {
+            let why = "must be at most 64 ASCII letters, digits, dots, hyphens or underscores";
+            return refuse("node.name", why.to_owned());
         }
         if self.listen.address.is_unspecified() && self.listen.advertise == Advertise::Listen {
             return refuse(

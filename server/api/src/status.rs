@@ -80,6 +80,8 @@ pub struct MemberStatus {
     /// When it was marked down, in milliseconds since the Unix epoch. `None` if it is up, or if no
     /// running node has seen it go down.
     pub down_since_ms: Option<i64>,
+    /// Its name. `None` if it has none, or if no running node has learned it.
+    pub name: Option<String>,
 }
 
 impl MemberStatus {

@@ -1,5 +1,5 @@
 //! Watches the cluster for operators. It records the events that follow from the metadata and from
-//! liveness, and learns the release of each member and since when it is down.
+//! liveness, and learns the name and release of each member and since when it is down.
 //!
 //! A member is asked once for each of its starts, so a cluster at rest exchanges no messages here.
 
@@ -18,7 +18,7 @@ use super::console::version_of;
 use super::events::changes;
 use super::status::AdminState;
 use crate::cluster::{Cluster, EventKind};
-use crate::reports::{Report, Reporter};
+use crate::reports::{MissingReason, Report, Reporter};
 use crate::store::identity::{Origin, RenewalReason};
 
 /// The interval at which restarts of members and of the store are looked for.
@@ -47,8 +47,26 @@ impl Reporter<Outages> for Cluster {
     }
 }
 
-/// Runs until the task is dropped. `address` is this node's internode address.
-pub async fn observe(state: AdminState, address: String) {
+/// The names of the requested members, as far as a node knows them.
+#[derive(Debug, Serialize, Deserialize)]
+struct Names(Vec<Option<String>>);
+
+impl Report for Names {
+    const NAME: &'static str = "names/1";
+    type Query = Vec<HostId>;
+}
+
+#[async_trait]
+impl Reporter<Names> for Cluster {
+    async fn report(&self, hosts: Vec<HostId>) -> Result<Names, String> {
+        Ok(Names(hosts.into_iter().map(|host| self.history_of(host).name).collect()))
+    }
+}
+
+/// Runs until the task is dropped. `address` is this node's internode address, and `name` its name.
+pub async fn observe(state: AdminState, address: String, name: Option<String>) {
+    state.cluster.update_history(state.cluster.me(), |it| it.name = name);
+    state.reports.register::<Names>(&state.cluster);
     state.reports.register::<Outages>(&state.cluster);
     let observer = Observer { state, address };
     let started = format!("started with release {}", observer.state.version);
@@ -166,7 +184,28 @@ impl Observer {
                 }
             }
         }
-        Some((member.host, generation))
+        self.learn_names(snapshot, member).await.then_some((member.host, generation))
+    }
+
+    /// Learns a member's name from it, and the unknown names of the members that are down. Returns
+    /// false if the member must be asked again.
+    async fn learn_names(&self, snapshot: &Snapshot, member: &Member) -> bool {
+        let AdminState { cluster, reports, .. } = &self.state;
+        let alive = cluster.alive();
+        let is_wanted = |host: &HostId| {
+            *host == member.host
+                || (!alive.contains(host) && cluster.history_of(*host).name.is_none())
+        };
+        let hosts: Vec<_> =
+            snapshot.value.members.iter().map(|it| it.host).filter(is_wanted).collect();
+        let names = match reports.request::<Names>(member, &hosts).await {
+            Ok(Names(names)) => names,
+            Err(missing) => return missing.reason == MissingReason::Unsupported,
+        };
+        for (host, name) in hosts.into_iter().zip(names).filter(|(host, _)| is_wanted(host)) {
+            cluster.update_history(host, |it| it.name = name);
+        }
+        true
     }
 
     fn note_store(&self, origin: Origin) {

@@ -214,7 +214,8 @@ impl AdminState {
             .into_iter()
             .map(|member| {
                 let partitions = snapshot.value.owned_by(member.host);
-                let NodeHistory { version, down_since_ms } = self.cluster.history_of(member.host);
+                let NodeHistory { name, version, down_since_ms } =
+                    self.cluster.history_of(member.host);
                 MemberStatus {
                     host_id: member.host.to_string(),
                     store_id: member.store.to_string(),
@@ -227,6 +228,7 @@ impl AdminState {
                     role: snapshot.value.role_of(member.host).to_owned(),
                     version,
                     down_since_ms,
+                    name,
                 }
             })
             .collect()

@@ -1,4 +1,4 @@
-//! What this node has observed since it started: events, and each member's release and outage.
+//! What this node has observed since it started: events, and members' names, releases and outages.
 //!
 //! Invariant: each kind of event has its own limit, so a burst of schema changes does not evict
 //! the failure of a node.
@@ -50,6 +50,8 @@ pub struct Event {
 /// What this node knows about another one beyond the metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NodeHistory {
+    /// Its `node.name`, or else its host name.
+    pub name: Option<String>,
     /// The release that it last ran.
     pub version: Option<String>,
     /// When it was marked down, in milliseconds since the Unix epoch.
@@ -104,7 +106,7 @@ impl Cluster {
         kinds.flat_map(|it| it.iter().skip(it.len().saturating_sub(each_max))).cloned().collect()
     }
 
-    /// Returns a member's release, and since when it is down.
+    /// Returns a member's name and release, and since when it is down.
     pub fn history_of(&self, host: HostId) -> NodeHistory {
         let mut known = self.history.lock().nodes.get(&host).cloned().unwrap_or_default();
         known.down_since_ms.take_if(|_| self.alive().contains(&host));

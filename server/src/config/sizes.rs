@@ -5,7 +5,7 @@
 //! the rest, in 16ths   3 requests   3 vectors   2 coordinator   2 peer queues   1 replica
 //!                      1 in flight   1 prepared statements   3 for everything that is not counted
 //! ```
-//!//!
+//!
 //! A configured value always wins. The rule is pure: `node/machine` measures the machine.
 
 use super::{ByteSize, Config, StoreConfig};

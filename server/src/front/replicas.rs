@@ -97,7 +97,8 @@ impl Front {
             return Ok(Done { warnings, ..Outcome::Rows(query.answer(Vec::new())?).into() });
         };
         let RowReplicas { lookup, nodes, warnings } = self.look_up(&snapshot, lookup).await;
-        Ok(Done { warnings, ..Outcome::Rows(query.answer(lookup.records(nodes))?).into() })
+        let records = lookup.records(nodes, |host| self.parts.cluster.history_of(host).name);
+        Ok(Done { warnings, ..Outcome::Rows(query.answer(records)?).into() })
     }
 
     async fn look_up(&self, snapshot: &Snapshot, lookup: RowLookup) -> RowReplicas {

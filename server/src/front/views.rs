@@ -113,7 +113,7 @@ impl Front {
             NodeTable::Ring => records::ring(&*self.snapshot()?, &cluster.alive()),
             NodeTable::Nodes => records::nodes(&*self.snapshot()?, &cluster.alive(), |host| {
                 let history = cluster.history_of(host);
-                (history.version, history.down_since_ms)
+                (history.name, history.version, history.down_since_ms)
             }),
             NodeTable::Requests => {
                 let now = self.parts.clock.now();

@@ -1,7 +1,8 @@
 //! Measures the memory, cores and disk that this process may use, and sizes the node for them.
+//! Also reads the machine's name.
 
 use std::path::{self, Path};
-use std::thread;
+use std::{fs, thread};
 
 use rustix::fs::statvfs;
 use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
@@ -33,6 +34,16 @@ pub fn memory_limit(config: &Config) -> u64 {
     config.limit(Machine { memory_bytes, ..Machine::STANDARD }).memory_bytes
 }
 
+/// Returns the name that operators see. Nodes on loopback addresses share one machine, so its host
+/// name would not tell them apart.
+pub(super) fn node_name(config: &Config) -> Option<String> {
+    let mut name = config.node.name.clone();
+    if name.is_empty() && !config.listen.advertised().is_loopback() {
+        name = fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
+    }
+    Some(name.trim().to_owned()).filter(|name| !name.is_empty())
+}
+
 /// Returns the lowest memory limit of this process's cgroup and its ancestors, in cgroup v1 or v2.
 /// Without a limit, returns the machine's memory.
 fn memory_bytes() -> Option<u64> {
@@ -46,7 +57,17 @@ fn memory_bytes() -> Option<u64> {
     });
     // In some containers only the root of the cgroup file system is readable.
     let limits = own.or_else(|| system.cgroup_limits());
-    Some(limits.map_or(machine_bytes, |limits| limits.total_memory.min(machine_bytes)))
+    let cgroups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let high = memory_high(Path::new("/sys/fs/cgroup"), &cgroups);
+    [Some(machine_bytes), limits.map(|it| it.total_memory), high].into_iter().flatten().min()
+}
+
+/// Returns the lowest `memory.high` of a cgroup v2 and its ancestors. Above it, the kernel throttles
+/// the process. `cgroups` is the text of `/proc/self/cgroup`.
+fn memory_high(mount: &Path, cgroups: &str) -> Option<u64> {
+    let own = cgroups.lines().find_map(|line| line.strip_prefix("0::/"))?;
+    let files = Path::new(own).ancestors().map(|group| mount.join(group).join("memory.high"));
+    files.filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok()).min()
 }
 
 /// Returns the size of the file system that holds `data_dir`, which may not exist yet.
@@ -63,6 +84,22 @@ mod tests {
     fn memory_and_disk_are_measured_before_the_data_directory_exists() {
         assert!(memory_bytes().is_some_and(|bytes| bytes > 0));
         assert_eq!(disk_bytes(Path::new("not/created/yet")), disk_bytes(Path::new(".")));
+    }
+
+    #[test]
+    fn the_lowest_memory_high_of_a_cgroup_and_its_ancestors_counts() {
+        let mount = tempfile::tempdir().unwrap();
+        fs::create_dir_all(mount.path().join("slice/service")).unwrap();
+        for (group, high, expected) in [
+            ("slice/service", "max\n", None),
+            ("slice/service", "8192\n", Some(8_192)),
+            ("slice", "16384\n", Some(8_192)),
+            ("", "4096\n", Some(4_096)),
+        ] {
+            fs::write(mount.path().join(group).join("memory.high"), high).unwrap();
+            assert_eq!(memory_high(mount.path(), "1:cpu:/\n0::/slice/service\n"), expected);
+        }
+        assert_eq!(memory_high(mount.path(), "0::/\n"), Some(4_096), "in a container");
     }
 
     #[test]

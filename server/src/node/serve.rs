@@ -13,7 +13,7 @@ use super::auth_parts::credentials;
 use super::environment::{CommitLoopHandle, Environment, Orders, Threads};
 use super::files::Files;
 use super::jobs::Jobs;
-use super::machine::size_store;
+use super::machine::{node_name, size_store};
 use super::parts::{NodeParts, advertised, block_cache_bytes};
 use crate::auth::{PendingConnections, Security};
 use crate::clock::{Clock, Random};
@@ -330,7 +330,7 @@ impl NodeParts {
             let console = admin::Console::new(&admin, self.config.admin_bind().port());
             jobs.start("console samples", console.clone().keep_samples());
             let address = advertised(&self.config, self.config.internode.port).to_string();
-            jobs.start("observer", admin::observe(admin.clone(), address));
+            jobs.start("observer", admin::observe(admin.clone(), address, node_name(&self.config)));
             jobs.start("admin port", admin::serve(port, admin, console, pending("admin")));
         }
         let time = Arc::clone(&front.time);

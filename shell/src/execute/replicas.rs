@@ -36,8 +36,10 @@ impl Shell {
         }
         let [keyspace, table, key] =
             [keyspace, table.name.text, terms(key).join(", ")].map(Value::Text);
+        // With `*`, the layout gets the column `name` from the releases that have it.
+        let columns = if self.format == Format::Table { "*" } else { COLUMNS };
         let select = format!(
-            "SELECT {COLUMNS} FROM system_views.replicas \
+            "SELECT {columns} FROM system_views.replicas \
              WHERE keyspace_name = {keyspace} AND table_name = {table} AND key = {key}"
         );
         if self.format != Format::Table {
@@ -71,7 +73,9 @@ fn layout(nodes: &[Row]) -> String {
 }
 
 fn node_table(nodes: &[Row], hints_per_line: usize) -> String {
-    let mut table = Table::new(["node", "role", "state", "copy", "hints for"]);
+    let name = nodes.iter().any(|node| value(node, "name").is_some()).then_some("name");
+    let mut table =
+        Table::new(["node", "role", "state", "copy", "hints for"].into_iter().chain(name));
     for node in nodes {
         let role = match text(node, "stands_in_for") {
             absent if absent.is_empty() => text(node, "role"),
@@ -80,7 +84,8 @@ fn node_table(nodes: &[Row], hints_per_line: usize) -> String {
         let hints = texts(node, "hints_for");
         let mut hints = hints.chunks(hints_per_line).map(|names| names.join(", "));
         let first = hints.next().unwrap_or_default();
-        table.line([text(node, "node"), role, text(node, "state"), text(node, "copy"), first]);
+        let cells = [text(node, "node"), role, text(node, "state"), text(node, "copy"), first];
+        table.line(cells.into_iter().chain(name.map(|column| text(node, column))));
         hints.for_each(|more| table.line(["", "", "", "", &more]));
     }
     table.text()

@@ -15,6 +15,7 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
     let builder = Cluster::builder("history").set("cluster.partitions=16").listed(log::PEER_LOSS);
     // The test may end while the salvaged node is still registering its new store.
     let builder = builder.seeds(1).listed(log::DAMAGE).listed(&["not a member of the cluster yet"]);
+    let builder = builder.set_on(2, "node.name=third");
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
     let nodes = cluster.addresses();
     let (first, dead) = (nodes[0], format!("{}:7000", nodes[2]));
@@ -39,7 +40,7 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
     let select = "SELECT went_down_at FROM system_views.nodes WHERE state = 'down'";
     assert_eq!(Client::connect(first)?.rows(select)?.integer_at(0, 0)?, since_ms);
 
-    // A node that starts during the outage learns its time, the release and the past from the others.
+    // A node that starts during the outage learns its time, the name, the release and the past.
     cluster.node(1).stop()?;
     cluster.node(1).start()?;
     settle("the time of the outage", || {
@@ -47,6 +48,14 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
         Ok(())
     })?;
     settle("the dead node's writes", || is_charted(nodes[1]))?;
+    let select = "SELECT * FROM system_views.nodes WHERE state = 'down'";
+    for words in
+        [&["status"][..], &["shell", "-e", "SHOW REPLICAS app.t 1"], &["shell", "-e", select]]
+    {
+        let shown = run_on(nodes[1], words)?.stdout;
+        let is_named = |line: &str| line.contains(" down ") && line.ends_with("| third");
+        ensure!(shown.lines().any(is_named), "{shown}");
+    }
 
     write(first)?;
     cluster.node(2).start()?;

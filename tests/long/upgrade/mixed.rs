@@ -34,13 +34,14 @@ fn both_releases_coordinate_every_kind_of_request() -> Result<()> {
         cluster.node(upgraded).stop()?;
         write_and_read(&cluster, &mut rows)?; // Two of three nodes are a quorum.
         cluster.node(upgraded).replace_program(place::binary()?);
+        cluster.node(upgraded).set(&format!("node.name=db{upgraded}"));
         start_and_wait(&mut cluster, upgraded)?;
         write_and_read(&cluster, &mut rows)?;
         for (number, node) in cluster.nodes().iter().enumerate() {
             node.client()?.run(&format!("ALTER TABLE app.kept ADD v{upgraded}_{number} int"))?;
             cluster.wait_schema()?;
         }
-        show_the_releases(&cluster)?;
+        show_the_releases(&cluster, upgraded)?;
         take_turns(&cluster, 3 * upgraded)?;
         follow_changes(&cluster)?;
     }
@@ -110,14 +111,17 @@ fn one_of_each(previous: &Path) -> Result<Cluster> {
     Ok(cluster)
 }
 
-/// Checks that the first node's status has the version that each node reports for itself.
-fn show_the_releases(cluster: &Cluster) -> Result<()> {
+/// Checks that the first node's status has the version that each node reports for itself, and the
+/// names of the nodes up to `upgraded`.
+fn show_the_releases(cluster: &Cluster, upgraded: usize) -> Result<()> {
     let nodes = cluster.addresses();
     settle("the releases to be shown", || {
         let status = admin::api(nodes[0], "status")?;
         for (place, node) in nodes.iter().enumerate() {
             let own = admin::api(*node, "status")?;
             ensure!(status["members"][place]["version"] == own["version"], "{status} {own}");
+            let name = (place <= upgraded).then(|| format!("db{place}"));
+            ensure!(status["members"][place]["name"].as_str() == name.as_deref(), "{status}");
         }
         Ok(())
     })

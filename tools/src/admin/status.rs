@@ -124,24 +124,33 @@ fn releases(status: &Status) -> Vec<String> {
     lines.collect()
 }
 
+/// Returns an empty table with these columns, and with `name` if any member has one.
+fn member_table(status: &Status, columns: &[&str]) -> Table {
+    let has_names = status.members.iter().any(|member| member.name.is_some());
+    Table::new(columns.iter().copied().chain(has_names.then_some("name")))
+}
+
 fn members(status: &Status) -> String {
-    let mut table = Table::new([
-        "state",
-        "address",
-        "cql",
-        "datacenter",
-        "rack",
-        "partitions",
-        "role",
-        "seed",
-        "clock ms",
-        "host id",
-        "store id",
-        "release",
-    ]);
+    let mut table = member_table(
+        status,
+        &[
+            "state",
+            "address",
+            "cql",
+            "datacenter",
+            "rack",
+            "partitions",
+            "role",
+            "seed",
+            "clock ms",
+            "host id",
+            "store id",
+            "release",
+        ],
+    );
     for member in &status.members {
         let is_seed = status.acceptors.contains(&member.store_id);
-        table.line([
+        let cells = [
             member.state.as_str(),
             &member.address,
             &member.cql,
@@ -154,7 +163,8 @@ fn members(status: &Status) -> String {
             &member.host_id,
             &member.store_id,
             member.version.as_deref().unwrap_or("unknown"),
-        ]);
+        ];
+        table.line(cells.into_iter().chain(member.name.as_deref()));
     }
     for numbers in [5, 8] {
         table.align_right(numbers);
@@ -166,18 +176,20 @@ fn members(status: &Status) -> String {
 fn members_by_rack(status: &Status) -> String {
     let mut members: Vec<&MemberStatus> = status.members.iter().collect();
     members.sort_by_key(|member| (&member.datacenter, &member.rack));
-    let mut table = Table::new(["state", "address", "owns", "role", "clock ms", "host id"]);
+    let mut table =
+        member_table(status, &["state", "address", "owns", "role", "clock ms", "host id"]);
     for member in &members {
         let near = members.iter().filter(|other| other.datacenter == member.datacenter);
         let whole = near.map(|other| other.partitions).sum();
-        table.line([
+        let cells = [
             &member.state,
             &member.address,
             &percentage(member.partitions, whole),
             &member.role,
             &skew(status, member),
             &member.host_id,
-        ]);
+        ];
+        table.line(cells.into_iter().chain(&member.name));
     }
     for numbers in [2, 4] {
         table.align_right(numbers);
@@ -267,6 +279,16 @@ release  unknown on 127.0.0.2:7000
  up    | 127.0.0.1:7000 | 100.0% | replica     |     +0.0 | h1
 ";
         assert_eq!(narrow_text(&status, 50), expected);
+    }
+
+    #[test]
+    fn names_come_last_even_if_only_some_members_have_one() {
+        let mut status: Status = serde_json::from_str(ANSWER).unwrap();
+        status.members[1].name = Some("db2".to_owned());
+        for text in [wide_text(&status), narrow_text(&status, 100)] {
+            let last = text.lines().filter_map(|line| Some(line.rsplit_once('|')?.1.trim()));
+            assert_eq!(last.collect::<Vec<_>>(), ["name", "", "db2"]);
+        }
     }
 
     #[test]

@@ -12,14 +12,16 @@ mod nodes;
 
 use std::sync::Arc;
 
-use ring::PartitionId;
+use ring::{HostId, PartitionId};
 use schema::access::{Permission, Resource, Rights, is_system_keyspace};
 use schema::{Column, RowKey, Snapshot, Table};
 use sql::{Name, Qualified};
 use types::Value;
 
 use super::bound::BoundSelect;
-use super::table::{NodeTable, Record, Rows, SystemTable, clustering, partition, regular, text};
+use super::table::{
+    NodeTable, Record, Rows, SystemTable, appended, clustering, partition, regular, text,
+};
 use crate::bind::{BoundValues, Markers};
 use crate::column::has_static;
 use crate::error::{LookupError, PlanError};
@@ -59,6 +61,7 @@ pub(super) const TABLES: &[SystemTable] = &[SystemTable {
         regular("token", "bigint"),
         regular("version_vector", "frozen<list<text>>"),
         regular("versions", ENTRIES),
+        appended("name", "text"),
     ],
     rows: Rows::Node(NodeTable::Replicas),
 }];
@@ -133,12 +136,16 @@ impl RowLookup {
         self.key.is_static().then(|| format!("A partition key shows {shown}: add ({columns})"))
     }
 
-    /// Converts the nodes' copies into rows of the view.
-    pub fn records(&self, nodes: Vec<NodeCopy>) -> Vec<Record> {
-        (1..).zip(nodes).map(|(position, node)| self.record(position, node)).collect()
+    /// Converts the nodes' copies into rows of the view. `name_of` returns a `node.name`.
+    pub fn records(
+        &self,
+        nodes: Vec<NodeCopy>,
+        name_of: impl Fn(HostId) -> Option<String>,
+    ) -> Vec<Record> {
+        (1..).zip(nodes).map(|(at, node)| self.record(at, name_of(node.host), node)).collect()
     }
 
-    fn record(&self, position: i32, node: NodeCopy) -> Record {
+    fn record(&self, position: i32, name: Option<String>, node: NodeCopy) -> Record {
         let texts = |each: Vec<String>| Value::List(each.into_iter().map(text).collect());
         let entries = |each: Vec<CopyEntry>| {
             let tuple = |entry: CopyEntry| {
@@ -166,6 +173,7 @@ impl RowLookup {
             ("cells", entries(cells)),
             ("omitted", int(omitted)),
         ];
+        record.extend(name.map(|name| ("name", text(name))));
         record.extend(node.stands_in_for.map(|name| ("stands_in_for", text(name))));
         record.extend(node.copy.map(|copy| ("copy", text(copy))));
         record.extend(node.digest.map(|digest| ("digest", text(digest))));

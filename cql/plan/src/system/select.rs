@@ -268,12 +268,12 @@ fn shown(
     Ok((SystemProjection::Columns(shown), result_columns(table, &named)))
 }
 
-/// Expands `*`: key columns first, then the others by name.
+/// Expands `*`: key columns first, then the others by name, then the appended ones as declared.
 fn all(table: &SystemTable) -> Vec<usize> {
     let mut all: Vec<usize> = (0..table.columns.len()).collect();
     all.sort_by_key(|at| {
         let column = &table.columns[*at];
-        (column.part == Part::Regular).then_some(column.name)
+        (column.is_appended.then_some(*at), (column.part == Part::Regular).then_some(column.name))
     });
     all
 }

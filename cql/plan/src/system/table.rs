@@ -34,6 +34,8 @@ pub(super) struct SystemColumn {
     pub(super) part: Part,
     /// The type in CQL syntax.
     pub(super) ty: &'static str,
+    /// Whether it was added to a released table, and so comes last in `SELECT *`.
+    pub(super) is_appended: bool,
 }
 
 /// A column's role in the primary key.
@@ -169,15 +171,19 @@ pub(crate) fn is_virtual(keyspace: &str) -> bool {
 }
 
 pub(super) const fn partition(name: &'static str, ty: &'static str) -> SystemColumn {
-    SystemColumn { name, part: Part::Partition, ty }
+    SystemColumn { part: Part::Partition, ..regular(name, ty) }
 }
 
 pub(super) const fn clustering(name: &'static str, ty: &'static str) -> SystemColumn {
-    SystemColumn { name, part: Part::Clustering, ty }
+    SystemColumn { part: Part::Clustering, ..regular(name, ty) }
 }
 
 pub(super) const fn regular(name: &'static str, ty: &'static str) -> SystemColumn {
-    SystemColumn { name, part: Part::Regular, ty }
+    SystemColumn { name, part: Part::Regular, ty, is_appended: false }
+}
+
+pub(super) const fn appended(name: &'static str, ty: &'static str) -> SystemColumn {
+    SystemColumn { is_appended: true, ..regular(name, ty) }
 }
 
 pub(super) fn text(text: impl Into<String>) -> Value {

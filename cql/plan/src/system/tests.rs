@@ -113,12 +113,13 @@ fn every_table_has_valid_types_and_matching_rows() {
         let all =
             ask(&fixture, &format!("SELECT * FROM {}.\"{}\"", table.keyspace, table.name)).unwrap();
         let (mut names, mut regular) = (Vec::new(), Vec::new());
-        for column in table.columns {
+        for column in table.columns.iter().filter(|it| !it.is_appended) {
             let is_key = column.part != Part::Regular;
             if is_key { names.push(column.name) } else { regular.push(column.name) }
         }
         regular.sort_unstable();
         names.append(&mut regular);
+        names.extend(table.columns.iter().filter(|it| it.is_appended).map(|it| it.name));
         assert_eq!(all.names(), names, "the key, then the others by name");
         all.texts(); // Checks that every cell is valid for its column's type.
         let Fixture { snapshot, local, peer_metadata, .. } = &fixture;
@@ -477,7 +478,11 @@ fn the_ring_shows_every_partition_and_the_nodes_every_member() {
     assert_eq!(ring[0], format!("0 | {}", i64::MIN));
     let text = "SELECT address, state, rack FROM system_views.nodes";
     assert_eq!(
-        answered(&fixture, text, &records::nodes(&fixture.snapshot, &alive, |_| (None, None))),
+        answered(
+            &fixture,
+            text,
+            &records::nodes(&fixture.snapshot, &alive, |_| (None, None, None))
+        ),
         [
             "127.0.0.1 | up | r1",
             "127.0.0.2 | up | r2",
@@ -521,11 +526,12 @@ fn node_records_match_the_columns_of_their_tables() {
     let Fixture { snapshot, .. } = Fixture::new();
     let (alive, kept) = (BTreeSet::new(), [kept(1, &[(0, "x")])]);
     let failed = RepairStats { failure: Some("silent".to_owned()), ..exchanges() };
+    let history = |_| (Some("n".to_owned()), Some("v".to_owned()), Some(1));
     let reported = [
         (NodeTable::TraceSessions, traces::sessions(&kept)),
         (NodeTable::TraceEvents, traces::events(&kept)),
         (NodeTable::Ring, views::ring(&snapshot, &alive)),
-        (NodeTable::Nodes, views::nodes(&snapshot, &alive, |_| (Some("v".to_owned()), Some(1)))),
+        (NodeTable::Nodes, views::nodes(&snapshot, &alive, history)),
         (NodeTable::Hints, views::hints(&[hints()])),
         (NodeTable::Repair, views::repair(&[failed])),
     ];

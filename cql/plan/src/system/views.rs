@@ -12,7 +12,9 @@ use schema::{Member, Snapshot};
 use types::Value;
 use uuid::Uuid;
 
-use super::table::{NodeTable, Record, Rows, SystemTable, clustering, partition, regular, text};
+use super::table::{
+    NodeTable, Record, Rows, SystemTable, appended, clustering, partition, regular, text,
+};
 
 pub(super) const TABLES: &[SystemTable] = &[
     SystemTable {
@@ -69,6 +71,7 @@ pub(super) const TABLES: &[SystemTable] = &[
             regular("store_id", "text"),
             regular("version", "text"),
             regular("went_down_at", "timestamp"),
+            appended("name", "text"),
         ],
         rows: Rows::Node(NodeTable::Nodes),
     },
@@ -189,12 +192,12 @@ fn moves_to(snapshot: &Snapshot, partition: PartitionId) -> Option<Value> {
     (!nodes.is_empty()).then_some(Value::Set(nodes))
 }
 
-/// A row for each member. `history` returns a member's release, and when it went down in
+/// A row for each member. `history` returns a member's name, its release, and when it went down in
 /// milliseconds since the Unix epoch.
 pub fn nodes(
     snapshot: &Snapshot,
     alive: &BTreeSet<HostId>,
-    history: impl Fn(HostId) -> (Option<String>, Option<i64>),
+    history: impl Fn(HostId) -> (Option<String>, Option<String>, Option<i64>),
 ) -> Vec<Record> {
     let copies = snapshot.copies();
     let record = |member: &Member| {
@@ -214,7 +217,8 @@ pub fn nodes(
         ];
         record.extend(address(Some(member.internode)));
         record.extend(location(member));
-        let (version, down_ms) = history(member.host);
+        let (name, version, down_ms) = history(member.host);
+        record.extend(name.map(|name| ("name", text(name))));
         record.extend(version.map(|version| ("version", text(version))));
         record.extend(down_ms.map(|ms| ("went_down_at", Value::Timestamp(ms))));
         record

@@ -16,11 +16,13 @@ export function clusterOf({ status, nodes: reports, missing, end_ms: endMs }, hi
     const ip = ipOf(member.address);
     const sharesIp = members.some((other) => !isMember(other) && ipOf(other.address) === ip);
     const datacenter = members.filter((other) => other.datacenter === member.datacenter);
+    const shortAddress = sharesIp ? member.address : ip;
     return {
       ...member,
       number: index + 1,
       hue: HUES[index % HUES.length],
-      name: sharesIp ? member.address : ip,
+      name: member.name ? `${member.name} at ${shortAddress}` : shortAddress,
+      labels: [member.name, shortAddress].filter(Boolean),
       share: member.partitions / (sum(datacenter, (it) => it.partitions) || 1),
       report,
       missingReason: report ? undefined : (missing.find(isMember)?.reason ?? "no response"),

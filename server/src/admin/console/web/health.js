@@ -61,6 +61,8 @@ export function nodeBadge(node) {
 /** Links to a node's page. The number identifies the node in the picture of the ring. */
 export function nodeLink(node) {
   const number = html("span", { class: "node-number", "--hue": node.hue }, node.number);
-  const link = html("a", { href: `#/nodes/${node.host_id}` }, node.name);
-  return html("span", { class: "node" }, number, link);
+  const [label, address] = node.labels;
+  const link = html("a", { href: `#/nodes/${node.host_id}` }, label);
+  const below = address ? [html("div", { class: "muted" }, address)] : [];
+  return html("span", { class: "node" }, number, html("div", {}, link, ...below));
 }
