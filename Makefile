@@ -1,6 +1,11 @@
 # CI and people call the same targets. CONTRIBUTING.md lists them.
 # Everything uses the release profile, so RocksDB is compiled once.
 
+ifneq ($(shell uname -s),Linux)
+$(error The server builds only on Linux. On macOS and Windows, run `docker compose up --detach` \
+    in docker/; see docs/how-to/containers.md)
+endif
+
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .DEFAULT_GOAL := playground
@@ -12,6 +17,7 @@ SHELL := /bin/bash
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
+RUST_MIN := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 NEXTEST := 0.9.143
 ONLY ?= all()
 SEEDS ?= 100
@@ -264,15 +270,25 @@ shipped: build-deps
 	install -D $(TARGET)/release/starling $(SHIPPED)
 	package/check-no-faults $(SHIPPED)
 
-# $(call apt,PACKAGES) installs the packages that are missing.
+# $(call apt,PACKAGES) installs the packages that are missing. Without apt, it looks for what each
+# provides, and names the missing ones. That is the command of the same name, unless listed here.
+ifeq ($(shell command -v apt-get),)
+installed = $(or $(provided.$(1)),command -v $(1))
+else
+installed = dpkg-query -W -f='$${db:Status-Status}' $(1) | grep -x installed
+endif
+provided.ca-certificates := test -d /etc/ssl/certs
+provided.iproute2 := command -v ip
+provided.python3-venv := python3 -c 'import ensurepip'
+provided.libclang-dev := test -n "$$(ls -d \
+    {"$${LIBCLANG_PATH:-}",/usr/{,local/}lib*{,/llvm*/{,*/}lib*}}/libclang{,-[0-9]*}.so*)"
 SUDO := $(shell [ "$$(id -u)" = 0 ] || echo sudo)
 define apt
-	@lacking=; for package in $(1); do \
-	    dpkg-query -W -f='$${db:Status-Status}' $$package 2>/dev/null | grep -qx installed \
-	        || lacking+=" $$package"; \
-	done; \
+	@lacking=; \
+	$(foreach it,$(1),{ $(call installed,$(it)); } >/dev/null 2>&1 || lacking+=' $(it)';) \
 	[ -z "$$lacking" ] || { \
-	    command -v apt-get >/dev/null || { echo "not a Debian, so install by hand:$$lacking"; exit 1; }; \
+	    command -v apt-get >/dev/null \
+	        || { echo "Install the equivalents of these Debian packages:$$lacking"; exit 1; }; \
 	    $(SUDO) apt-get update -qq; \
 	    $(SUDO) env DEBIAN_FRONTEND=noninteractive \
 	        apt-get install -y -qq --no-install-recommends $$lacking; \
@@ -280,19 +296,23 @@ define apt
 endef
 
 build-deps:
-	$(call apt,ca-certificates curl g++ libclang-dev)
-	@rustc --version 2>/dev/null | grep -qF 'rustc $(RUST) ' || { \
-	    command -v rustup >/dev/null \
-	        || curl --proto '=https' --tlsv1.2 -fsS https://sh.rustup.rs \
-	            | sh -s -- -y --profile minimal --default-toolchain $(RUST); \
-	    rustup toolchain install $(RUST) --profile minimal; \
-	}
+	$(call apt,ca-certificates g++ libclang-dev)
+	@{ echo 'rustc $(RUST_MIN)'; rustc --version 2>/dev/null; } | sort -CV \
+	    || $(MAKE) --no-print-directory rust
+
+.PHONY: rust
+rust:
+	$(call apt,curl)
+	@command -v rustup >/dev/null \
+	    || curl --proto '=https' --tlsv1.2 -fsS https://sh.rustup.rs \
+	        | sh -s -- -y --profile minimal --default-toolchain $(RUST)
+	rustup toolchain install $(RUST) --profile minimal
 
 deps: test-deps
 	$(call apt,chromium iproute2 strace)
 
 test-deps: build-deps
-	$(call apt,python3-venv zstd)
+	$(call apt,curl python3-venv zstd)
 	@{ cargo clippy --version && cargo fmt --version; } >/dev/null 2>&1 \
 	    || rustup component add clippy rustfmt
 	@cargo nextest --version >/dev/null 2>&1 \

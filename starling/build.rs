@@ -7,6 +7,10 @@ use std::path::Path;
 use std::process::Command;
 
 fn main() {
+    // This stops the build long before the compiler reaches the server's Linux system calls.
+    if std::env::var_os("CARGO_CFG_TARGET_OS").is_some_and(|system| system != "linux") {
+        println!("cargo::error=the server builds only on Linux; see docs/how-to/containers.md");
+    }
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=STARLING_COMMIT");
     let version = env!("CARGO_PKG_VERSION");
