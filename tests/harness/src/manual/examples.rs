@@ -26,7 +26,7 @@ const JAVA_AND_GO: &str = "tests/long/examples/java_and_go.rs";
 
 /// A page, the languages of some of its blocks, and the file that runs these blocks.
 ///
-/// The commands that build, install or start containers change the machine. Their runners take the
+/// The commands that build, install or use Kubernetes change the machine. Their runners take the
 /// same steps, but do not read them from the page.
 pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("DIFFERENCES.md", &["sql"], "tests/cluster/sql.rs"),
@@ -41,7 +41,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
         &["sh", "ini", "yaml"],
         "tests/long/backup/objects/faults.rs",
     ),
-    ("docs/how-to/containers.md", &["sh"], "tests/long/containers.rs"),
+    ("docs/how-to/containers.md", &["sh", "sql"], "tests/long/containers.rs"),
     ("docs/how-to/import.md", &["sh"], GENERAL),
     ("docs/how-to/install.md", &["sh", "toml", "ini"], "package/prove"),
     ("docs/how-to/leaked-password.md", &["sh"], "tests/cluster/security/sessions.rs"),
