@@ -16,7 +16,6 @@ pub const OPERATIONS: &[&str] = &[
     "docs/how-to/add-node.md",
     "docs/how-to/back-up.md",
     "docs/how-to/change-replication.md",
-    "docs/how-to/check-health.md",
     "docs/how-to/decommission-node.md",
     "docs/how-to/disk-failures.md",
     "docs/how-to/monitor.md",
@@ -25,7 +24,7 @@ pub const OPERATIONS: &[&str] = &[
     "docs/how-to/repair.md",
     "docs/how-to/replace-node.md",
     "docs/how-to/restore-seed-vote.md",
-    "docs/how-to/restore.md",
+    "docs/how-to/troubleshoot.md",
     "docs/how-to/upgrade.md",
     "docs/reference/backups.md",
 ];

@@ -35,6 +35,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("README.md", &["rust"], "tests/long/readme.rs"),
     ("README.md", &["sh"], ".ci/run"),
     ("docs/from-cassandra.md", &["java", "go"], JAVA_AND_GO),
+    ("docs/from-cassandra.md", &["rust"], "tests/long/readme.rs"),
     ("docs/how-to/change-conflict-mode.md", &["sh"], GENERAL),
     (
         "docs/how-to/back-up-to-object-storage.md",
