@@ -23,7 +23,7 @@ use crate::coord::BATCH_DOTS_MAX;
 use crate::network::{Network, TcpNetwork};
 use crate::replica::DiskPool;
 use crate::store::commit::{CommitFailure, CommitLoop};
-use crate::store::engine::EngineError;
+use crate::store::engine::{Engine, EngineError};
 
 /// Time, randomness, network, credentials and threads.
 #[derive(Debug)]
@@ -147,10 +147,14 @@ pub(super) enum CommitLoopHandle {
 
 impl CommitLoopHandle {
     #[expect(clippy::disallowed_methods, reason = "the commit loop of a node without threads")]
-    pub(super) fn start(commit_loop: CommitLoop, threads: Threads) -> io::Result<Self> {
+    pub(super) fn start(
+        commit_loop: CommitLoop,
+        engine: Arc<dyn Engine>,
+        threads: Threads,
+    ) -> io::Result<Self> {
         match threads {
             Threads::Own { .. } => {
-                let thread = commit_loop.spawn(|failure| match failure {
+                let thread = commit_loop.spawn(move |failure| match failure {
                     // The engine has already reported the damage to its watchers.
                     CommitFailure::Log(EngineError::Corrupt { reason }) => {
                         tracing::error!(
@@ -159,8 +163,11 @@ impl CommitLoopHandle {
                         );
                     }
                     failure => {
-                        tracing::error!(%failure, "the store failed: stopping the node at once");
-                        std::process::exit(1);
+// A stop fails a stalled commit, and the process is then exiting already.
+if engine.maintenance().stop() {
+tracing::error!(%failure, "the store failed: stopping the node at once");
+std::process::exit(1);
+}
                     }
                 });
                 Ok(Self::Thread(thread?))

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{sleep, timeout, timeout_at};
 
 use super::auth_parts::credentials;
 use super::environment::{CommitLoopHandle, Environment, Orders, Threads};
@@ -83,11 +85,21 @@ pub async fn run(
     environment.credentials = credentials(&config, &environment.clock)?;
     let files = Files::take(&mut config);
     let sizes = size_store(&mut config);
-    let Some(opened) = open(&config, sizes, files, environment.random.clone()).await? else {
-        return Ok(restart());
+    let stop = stop.shared();
+    let opened = tokio::select! {
+        biased;
+        opened = open(&config, sizes, files, environment.random.clone()) => opened?,
+        // A salvage can take hours. The next start repeats it, as after a crash.
+        () = stop.clone().then(|()| sleep(DRAIN_MAX)) => {
+            tracing::warn!("the store is still being opened: exiting without waiting for it");
+            return Ok(Ended::Stopped);
+        }
     };
-    let damage = opened.engine.maintenance().watch_damage();
+    let Some(opened) = opened else { return Ok(restart()) };
+    let engine = Arc::clone(&opened.engine);
+    let damage = engine.maintenance().watch_damage();
     let ended = serve(config, version, opened, environment, stop, leave).await;
+    engine.maintenance().stop();
     // Damage may be detected before `serve` watches for it. It is the cause of any later error.
     match ended {
         Err(_) if damage.borrow().is_some() => Ok(restart()),
@@ -127,7 +139,7 @@ async fn serve(
     let listeners = Listeners::bind(&config, &environment).await?;
     let (threads, first_sequence) = (environment.threads.clone(), opened.first_sequence);
     let (parts, queued, commit_loop) = NodeParts::new(config, version, opened, environment)?;
-    let mut committing = CommitLoopHandle::start(commit_loop, threads)?;
+    let mut committing = CommitLoopHandle::start(commit_loop, Arc::clone(&parts.engine), threads)?;
     parts.metadata_cache.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
     if let Err(refusal) = Security::check_start(parts.auth.security.as_deref(), &parts.cluster) {
         parts.commits.stop();
@@ -158,9 +170,12 @@ async fn serve(
         Err(ended) => tracing::error!(%ended, "stopping"),
     }
     let deadline = parts.clock.now() + DRAIN_MAX;
+    let _watchdog = matches!(parts.threads, Threads::Own { .. })
+        .then(|| stop_engine_after(DRAIN_MAX + STORE_STOP_MAX, Arc::clone(&parts.engine)));
     front.drain(DRAIN_MAX).await;
     parts.peers.pool.flush(deadline.min(parts.clock.now() + FLUSH_MAX)).await;
-    jobs.stop().await;
+    // A job that is inside a call of the engine ends only after that call.
+    _ = timeout_at(deadline, jobs.stop()).await;
     let stop_store = async {
         parts.coordinator.save_batch_actors().await;
         parts.replica.drain_prefetches().await;
@@ -168,10 +183,21 @@ async fn serve(
         committing.ended().await;
         parts.anti_entropy.save_journal();
     };
-    if tokio::time::timeout(STORE_STOP_MAX, stop_store).await.is_err() {
+    if timeout(STORE_STOP_MAX, stop_store).await.is_err() {
         tracing::warn!("the store did not stop in time: exiting without waiting for it");
     }
     Ok(outcome?)
+}
+
+/// Stops the engine after `limit`, or when the result is dropped. This needs a thread, because no
+/// timeout interrupts a call that waits for a compaction, such as a stalled commit.
+fn stop_engine_after(limit: Duration, engine: Arc<dyn Engine>) -> std::sync::mpsc::Sender<()> {
+    let (guard, dropped) = std::sync::mpsc::channel();
+    tokio::task::spawn_blocking(move || {
+        _ = dropped.recv_timeout(limit);
+        engine.maintenance().stop();
+    });
+    guard
 }
 
 impl Clients for Front {

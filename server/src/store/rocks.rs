@@ -37,7 +37,7 @@ mod write;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -124,6 +124,7 @@ pub struct RocksEngine {
     salvages: u64,
     /// The number of sorted files so far, which names the next one.
     files_written: AtomicU64,
+    is_stopped: AtomicBool,
 }
 
 impl RocksEngine {
@@ -197,6 +198,7 @@ impl RocksEngine {
             damage: watch::Sender::default(),
             salvages: salvage::count(path),
             files_written: AtomicU64::new(0),
+            is_stopped: AtomicBool::new(false),
         }
     }
 
@@ -398,6 +400,12 @@ impl Maintenance for RocksEngine {
 
     fn copy_to(&self, folder: &Path) -> Result<(), EngineError> {
         self.link_into(folder)
+    }
+
+    fn stop(&self) -> bool {
+        let was_stopped = self.is_stopped.swap(true, Ordering::SeqCst);
+        self.db.cancel_all_background_work(false);
+        !was_stopped
     }
 
     fn recovery(&self) -> Recovery {

@@ -1,10 +1,14 @@
-//! On a graceful shutdown, a node first sends its pending writes to the other replicas.
+//! On a graceful shutdown, a node first sends its pending writes to the other replicas. It does not
+//! wait for the long work of its store.
 
+use std::hash::{BuildHasher, RandomState};
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
-use harness::cql::{Ask, frame_bytes, opcode, query_body};
+use harness::cluster::{READY_LIMIT, settle};
+use harness::cql::{Ask, blob_literal, frame_bytes, opcode, query_body};
 use harness::{Cluster, Consistency, log};
 
 use super::load::define;
@@ -44,6 +48,62 @@ fn a_stopping_node_delivers_writes_acknowledged_at_one_to_every_replica() -> Res
             })?;
         }
     }
+    cluster.finish()
+}
+
+/// Returns the SSTables of rows, oldest first. Those of the other column families are small.
+fn large_tables(data_dir: &Path) -> Result<Vec<PathBuf>> {
+    let files = std::fs::read_dir(data_dir.join("rows"))?.flatten().map(|entry| entry.path());
+    let mut tables: Vec<_> = files.filter(|it| it.extension() == Some("sst".as_ref())).collect();
+    tables.retain(|table| table.metadata().is_ok_and(|it| it.len() > 256 << 10));
+    tables.sort();
+    Ok(tables)
+}
+
+#[test]
+fn a_stop_abandons_a_compaction() -> Result<()> {
+    let slow_reads = "strace -D -f -qq --seccomp-bpf -o /dev/null -e trace=pread64 \
+                      -e inject=pread64:delay_exit=30000";
+    let builder = Cluster::builder("stop-compacting").nodes(1).seeds(0);
+    let builder = builder.under(&slow_reads.split(' ').collect::<Vec<_>>());
+    let mut cluster = builder.set("store.memtable_bytes=4MiB").start()?;
+    cluster
+        .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
+    let node = cluster.node(0);
+    let (mut client, mut k) = (node.client()?, 0);
+    // Four tables start a compaction, which reads them for many seconds.
+    while large_tables(&node.data_dir())?.len() < 5 {
+        ensure!(k < 2_000, "the compactions are too fast for this test");
+        let noise = (0..1_024).flat_map(|_| RandomState::new().hash_one(k).to_be_bytes());
+        let value = blob_literal(&noise.collect::<Vec<_>>());
+        client.run(&format!("INSERT INTO app.t (k, v) VALUES ({k}, {value})"))?;
+        k += 1;
+    }
+    drop(client);
+    let oldest = large_tables(&node.data_dir())?.remove(0);
+    node.stop()?;
+    ensure!(oldest.exists(), "the compaction was finished");
+    node.start()?;
+    node.wait_ready(READY_LIMIT)?;
+    let ends = format!("SELECT k FROM app.t WHERE k IN (0, {})", k - 1);
+    assert_eq!(node.client()?.rows(&ends)?.count(), 2);
+    cluster.finish()
+}
+
+#[test]
+fn a_stop_abandons_a_store_that_takes_long_to_open() -> Result<()> {
+    let builder = Cluster::builder("stop-opening").nodes(1).seeds(0);
+    let mut cluster = builder.listed(&["still being opened"]).start()?;
+    let node = cluster.node(0);
+    node.stop()?;
+    // The node reads this pipe for as long as the test keeps it open.
+    let identity = node.data_dir().join("identity");
+    std::fs::remove_file(&identity)?;
+    ensure!(Command::new("mkfifo").arg(&identity).status()?.success());
+    node.start()?;
+    let _pipe = std::fs::File::options().write(true).open(identity)?;
+    node.stop()?;
+    ensure!(node.log()?.contains("still being opened"));
     cluster.finish()
 }
 

@@ -89,6 +89,12 @@ pub trait Maintenance: Send + Sync {
         Err(EngineError::Io { kind: io::ErrorKind::Unsupported, reason })
     }
 
+    /// Cancels all compactions for good, and fails the calls that wait for one. A process that exits
+    /// without this waits for them. Returns `false` if the engine had been stopped before.
+    fn stop(&self) -> bool {
+        true
+    }
+
     /// The state in which the store was found when it was opened.
     fn recovery(&self) -> Recovery;
 

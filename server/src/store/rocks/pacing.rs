@@ -58,4 +58,32 @@ mod tests {
         commit(usize::try_from(rate.unwrap().unwrap() / 4).unwrap());
         assert!(stopwatch.elapsed() >= Duration::from_millis(240));
     }
+
+    #[test]
+    fn a_stop_ends_the_calls_that_wait_for_a_compaction_and_loses_no_row() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let commit = |value: &'static str| {
+            let mut batch = Batch::default();
+            batch.put(Family::Rows, "key", value);
+            engine.commit(&batch, Durability::Synced)
+        };
+        commit("flushed").and_then(|()| engine.flush()).unwrap();
+        commit("logged").unwrap();
+        // One table starts no compaction, so this stall never ends.
+        let stall = [("level0_stop_writes_trigger", "1")];
+        engine.db.set_options_cf(engine.family(Family::Rows), &stall).unwrap();
+        std::thread::scope(|scope| {
+            let stalled = scope.spawn(|| commit("stalled"));
+            std::thread::sleep(STEP);
+            assert!(!stalled.is_finished());
+            assert!(engine.maintenance().stop() && !engine.maintenance().stop());
+            assert!(stalled.join().unwrap().is_err());
+        });
+        engine.maintenance().compact(&schema::KeyRange::all());
+        assert_eq!(engine.property_of_rows(&properties::num_files_at_level(0)), 1);
+        drop(engine);
+        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        assert_eq!(engine.get(Family::Rows, b"key"), Ok(Some("logged".into())));
+    }
 }
