@@ -56,7 +56,18 @@ impl RocksEngine {
     fn open_beside(&self) -> Result<DB, rocksdb::Error> {
         let options =
             RocksOptions { cache_bytes: 8 << 20, open_files_max: 64, ..self.options.clone() };
-        uncached::open(&self.path, &options)
+        self.keeping_files(|| uncached::open(&self.path, &options))
+    }
+
+    /// Deletes no file during `open`. That reads the manifest and then the files in it, and RocksDB
+    /// would log an error for each one that a compaction has deleted in between.
+    fn keeping_files(
+        &self,
+        open: impl FnOnce() -> Result<DB, rocksdb::Error>,
+    ) -> Result<DB, rocksdb::Error> {
+        self.db.disable_file_deletions()?;
+        let opened = open();
+        self.db.enable_file_deletions().and(opened)
     }
 }
 
@@ -100,4 +111,77 @@ fn read_on(
         *place = vec![index + 1];
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::sync::Arc;
+
+    use parking_lot::Mutex;
+    use schema::KeyRange;
+    use tracing::field::Field;
+    use tracing::span::{Attributes, Id, Record};
+    use tracing::{Event, Level, Metadata};
+
+    use super::*;
+    use crate::store::engine::{Batch, Durability, Engine};
+    use crate::store::rocks::leave_out::{is_manifest, list};
+
+    /// Collects the logged errors.
+    #[derive(Default)]
+    struct Errors(Mutex<Vec<String>>);
+
+    impl tracing::Subscriber for Errors {
+        fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+            *metadata.level() == Level::ERROR
+        }
+        fn event(&self, event: &Event<'_>) {
+            event.record(&mut |_: &Field, it: &dyn std::fmt::Debug| {
+                self.0.lock().push(format!("{it:?}"));
+            });
+        }
+        fn new_span(&self, _: &Attributes<'_>) -> Id {
+            Id::from_u64(1)
+        }
+        fn record(&self, _: &Id, _: &Record<'_>) {}
+        fn record_follows_from(&self, _: &Id, _: &Id) {}
+        fn enter(&self, _: &Id) {}
+        fn exit(&self, _: &Id) {}
+    }
+
+    /// Opens a second instance that has read the manifest just before a compaction of `key`.
+    fn open_across_compaction(engine: &RocksEngine, key: u8) -> Result<DB, rocksdb::Error> {
+        let view = tempfile::tempdir().unwrap();
+        for file in list(&engine.path).unwrap() {
+            let seen = view.path().join(file.file_name().unwrap());
+            if is_manifest(&file) {
+                fs::copy(file, seen).unwrap();
+            } else if file.extension().is_none_or(|it| it != "log") {
+                std::os::unix::fs::symlink(file, seen).unwrap();
+            }
+        }
+        engine.maintenance().compact(&KeyRange::prefix(vec![key, 0]));
+        uncached::open(view.path(), &engine.options)
+    }
+
+    #[test]
+    fn a_compaction_during_the_opening_logs_an_error_unless_its_input_is_kept() {
+        let (home, errors) = (tempfile::tempdir().unwrap(), Arc::<Errors>::default());
+        let _logging = tracing::subscriber::set_default(Arc::clone(&errors));
+        let engine = RocksEngine::open(home.path(), RocksOptions::default()).unwrap();
+        let manual = [("disable_auto_compactions", "true")];
+        engine.db.set_options_cf(engine.family(Family::Rows), &manual).unwrap();
+        // RocksDB opens the newest 16 tables at once, and later reads the properties of 20.
+        for key in 0..20 {
+            let mut batch = Batch::default();
+            batch.put(Family::Rows, vec![key, 0], "row");
+            engine.commit(&batch, Durability::Unsynced).and_then(|()| engine.flush()).unwrap();
+        }
+        engine.keeping_files(|| open_across_compaction(&engine, 0)).unwrap();
+        assert_eq!(errors.0.lock().concat(), "");
+        drop(open_across_compaction(&engine, 1));
+        let logged = errors.0.lock().concat();
+        assert!(logged.contains("Unable to load table properties"), "{logged}");
+    }
 }
