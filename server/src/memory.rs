@@ -1,8 +1,9 @@
 //! The part of a node's memory budget that requests use. `config/sizes` divides the whole budget.
 //!
 //! ```text
-//! Account     what is kept for an unknown time   reserved at once, or refused
+//! Account     what is kept for an unknown time      reserved at once, or refused
 //! RowMemory   large rows while they are worked on   reserved in turn, within a deadline
+//! SlotPool    requests in flight                    reserved in turn, within a deadline
 //! ```
 //!
 //! The size of a row or a page is unknown until it is read. So every read and every stamp first runs
@@ -14,6 +15,7 @@
 
 mod account;
 mod rows;
+mod slots;
 
 use std::sync::Arc;
 
@@ -23,6 +25,7 @@ use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System};
 
 pub use self::account::{Account, Reservation};
 pub use self::rows::{Permit, RowMemory, Share, SharePermit};
+pub use self::slots::{SLOT_BYTES, SlotPool, Slots};
 use crate::config::{Config, Machine, MemorySizes};
 
 /// Requests, rows and pages of up to this size are not counted one by one.
@@ -40,7 +43,7 @@ pub struct Memory {
     /// The large requests, plans, results and unsent replies of clients.
     pub requests: Arc<Account>,
     /// A fixed amount for each request in flight.
-    pub in_flight: Arc<Account>,
+    pub in_flight: Arc<SlotPool>,
     /// The large messages that wait to be sent to other nodes.
     pub peer_queues: Arc<Account>,
     /// The large rows and pages that this node reads or writes as a coordinator.
@@ -57,7 +60,7 @@ impl Memory {
         Self {
             large_bytes,
             requests: Account::new(sizes.requests),
-            in_flight: Account::new(sizes.in_flight),
+            in_flight: SlotPool::new(sizes.in_flight),
             peer_queues: Account::new(sizes.peer_queues),
             tables: std::array::from_fn(|_| coordinator.share()),
             coordinator,

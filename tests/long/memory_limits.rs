@@ -71,6 +71,32 @@ fn clients_that_read_no_responses_share_one_memory_limit_and_block_no_others() -
 }
 
 #[test]
+fn many_connections_with_small_reads_are_all_answered_within_the_memory() -> Result<()> {
+    allow_open_files()?;
+    let cluster = Cluster::builder("crowd").nodes(2).set("node.memory_bytes=192MiB").start()?;
+    let table =
+        "CREATE TABLE app.t (k int, c int, v blob, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
+    cluster.define_app(2, &[table])?;
+    let (node, value) = (&cluster.nodes()[0], blob_literal(&vec![7; 28_000]));
+    let insert = format!("INSERT INTO app.t (k, c, v) VALUES (1, 1, {value})");
+    node.client()?.run_at(&insert, Consistency::All)?;
+    let body = query_body("SELECT v FROM app.t WHERE k = 1", &Ask::at(Consistency::All));
+    let reads: Vec<_> = (0..16).flat_map(|it| frame_bytes(4, it, opcode::QUERY, &body)).collect();
+    let mut clients = (0..CONNECTIONS).map(|_| node.client()).collect::<Result<Vec<_>>>()?;
+    clients.iter_mut().try_for_each(|client| client.send(&reads))?;
+    for client in &mut clients {
+        for _ in 0..16 {
+            let frame = client.receive()?;
+            ensure!(frame.opcode == opcode::RESULT, "{frame:?}");
+        }
+        let resident = node.resident_bytes()?;
+        ensure!(resident < 192 * MIB, "{resident} bytes resident");
+    }
+    drop(clients);
+    cluster.finish()
+}
+
+#[test]
 fn a_client_over_the_connection_limit_gets_an_error() -> Result<()> {
     let builder = Cluster::builder("too-many").nodes(1).seeds(0).set("cluster.nodes_min=1");
     let cluster = builder.set("cql.connections_max=3").start()?;

@@ -16,7 +16,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use wire::{Compression, SegmentWriter};
 
 /// The buffer of a larger segment is freed instead of reused.
-const KEPT_BYTES_MAX: usize = 16 << 10;
+const KEPT_BYTES_MAX: usize = 4 << 10;
 
 /// Wraps a connection's output in segments.
 #[derive(Debug)]

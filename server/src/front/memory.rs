@@ -26,12 +26,6 @@ use crate::memory::{Account, LARGE_BYTES, Memory, Reservation};
 /// A connection starts no request while its large ones have one part in this many of the limit.
 const CONNECTION_DIVISOR: usize = 4;
 
-/// What a request in flight counts, whatever its size.
-const SLOT_BYTES: usize = LARGE_BYTES / 2;
-
-/// Every connection may have this many requests in flight. It reserves more in steps of this size.
-const SLOTS_PER_STEP: usize = 16;
-
 /// A client that has read something within this time does not count as stalled.
 const SLOW: Duration = Duration::from_secs(1);
 
@@ -39,13 +33,12 @@ const SLOW: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(super) struct ClientMemory {
     requests: Arc<Account>,
-    in_flight: Arc<Account>,
     clock: Arc<dyn Clock>,
-    /// The last id issued, and the connections with large unsent replies, by id.
+    /// The last id issued, and the connections with unsent replies, by id.
     readers: Mutex<(u64, BTreeMap<u64, Arc<Reader>>)>,
 }
 
-/// A connection with large unsent replies.
+/// A connection with unsent replies.
 #[derive(Debug)]
 struct Reader {
     taken_at: Mutex<Instant>,
@@ -64,7 +57,6 @@ pub(super) struct RequestPermit {
 pub(super) struct ConnectionMemory {
     all: Arc<ClientMemory>,
     buffers: Reservation,
-    slots: Reservation,
     /// The sum of its [`RequestPermit`]s.
     requests: Arc<AtomicUsize>,
     reader: Option<(u64, Arc<Reader>)>,
@@ -72,8 +64,7 @@ pub(super) struct ConnectionMemory {
 
 impl ClientMemory {
     pub(super) fn new(memory: &Memory, clock: Arc<dyn Clock>) -> Arc<Self> {
-        let (requests, in_flight) = (Arc::clone(&memory.requests), Arc::clone(&memory.in_flight));
-        Arc::new(Self { requests, in_flight, clock, readers: Mutex::default() })
+        Arc::new(Self { requests: Arc::clone(&memory.requests), clock, readers: Mutex::default() })
     }
 
     /// Reserves `bytes`. Returns `None` if the size is too small to be counted.
@@ -98,7 +89,7 @@ impl ClientMemory {
 
     /// Closes the connection whose client has not read for the longest time, if that is at least
     /// [`SLOW`].
-    fn drop_slowest(&self) {
+    pub(super) fn drop_slowest(&self) {
         let (now, readers) = (self.clock.now(), self.readers.lock());
         let taken_at = |reader: &Reader| *reader.taken_at.lock();
         let slowest = readers.1.values().min_by_key(|reader| taken_at(reader));
@@ -125,8 +116,8 @@ impl Drop for RequestPermit {
 impl ConnectionMemory {
     /// Creates the empty reservations of a new connection.
     pub(super) fn new(all: &Arc<ClientMemory>) -> Self {
-        let (buffers, slots) = (all.requests.empty(), all.in_flight.empty());
-        Self { all: Arc::clone(all), buffers, slots, requests: Arc::default(), reader: None }
+        let buffers = all.requests.empty();
+        Self { all: Arc::clone(all), buffers, requests: Arc::default(), reader: None }
     }
 
     /// Resizes the reservation for the buffers. Returns `false` if the limit would be exceeded.
@@ -142,19 +133,21 @@ impl ConnectionMemory {
         }))
     }
 
-    /// Whether a request may start beside those that are `in_flight`. Reserves or releases slots.
-    pub(super) fn has_room(&mut self, in_flight: usize) -> bool {
-        let wanted = in_flight / SLOTS_PER_STEP * SLOTS_PER_STEP * SLOT_BYTES;
-        let is_enough = (wanted..=2 * wanted).contains(&self.slots.bytes());
+    /// Whether a request may start beside those that are `in_flight`.
+    pub(super) fn has_room(&self, in_flight: usize) -> bool {
         let share = self.all.requests.max() / CONNECTION_DIVISOR;
-        (is_enough || self.slots.resize(wanted))
-            && (in_flight == 0 || self.requests.load(Ordering::Relaxed) <= share)
+        in_flight == 0 || self.requests.load(Ordering::Relaxed) <= share
+    }
+
+    /// The size of the reservation for the buffers.
+    pub(super) fn buffer_bytes(&self) -> usize {
+        self.buffers.bytes()
     }
 
     /// Records that `bytes` are unsent. `taken_at` is when the client last read, or last had
     /// nothing to read.
     pub(super) fn note_waiting(&mut self, bytes: usize, taken_at: Instant) {
-        if bytes <= LARGE_BYTES {
+        if bytes == 0 {
             return self.leave();
         }
         if let Some((_, reader)) = &self.reader {
@@ -197,6 +190,12 @@ pub(super) fn overloaded() -> ErrorReply {
     ErrorReply::new(ErrorKind::Overloaded, text)
 }
 
+/// Returns the error for a request that has waited too long for a slot.
+pub(super) fn out_of_slots() -> ErrorReply {
+    let text = "too many connections have requests in progress: see node.memory_bytes";
+    ErrorReply::new(ErrorKind::Overloaded, text)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -207,27 +206,19 @@ mod tests {
 
     fn memory(requests: usize) -> Arc<ClientMemory> {
         let standard = Config::default().memory_sizes(Machine::STANDARD);
-        let sizes = MemorySizes { requests, in_flight: 64 * SLOT_BYTES, ..standard };
+        let sizes = MemorySizes { requests, ..standard };
         ClientMemory::new(&Memory::new(&sizes, LARGE_BYTES), Arc::new(SystemClock))
     }
 
     #[test]
     fn a_connection_with_its_share_of_large_requests_starts_no_more() {
         let all = memory(8 * LONG);
-        let (mut busy, mut other) = (ConnectionMemory::new(&all), ConnectionMemory::new(&all));
+        let (busy, other) = (ConnectionMemory::new(&all), ConnectionMemory::new(&all));
         assert!(busy.admit(LARGE_BYTES).unwrap().is_none());
         let request = busy.admit(3 * LONG).unwrap();
         assert!(!busy.has_room(1) && other.has_room(0) && other.admit(6 * LONG).is_err());
         drop(request);
         assert!(busy.has_room(0) && other.admit(6 * LONG).is_ok());
-    }
-
-    #[test]
-    fn every_connection_has_a_few_slots_and_shares_the_others() {
-        let all = memory(LONG);
-        let (mut busy, mut other) = (ConnectionMemory::new(&all), ConnectionMemory::new(&all));
-        assert!(busy.has_room(64) && other.has_room(15) && !other.has_room(16));
-        assert!(busy.has_room(0) && other.has_room(16));
     }
 
     #[tokio::test(start_paused = true)]

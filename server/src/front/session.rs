@@ -42,7 +42,7 @@ use super::client_clock::ClockEstimate;
 use super::dispatch::{Attempt, Dispatch, Finish};
 use super::events::Subscription;
 use super::framing::{SegmentedOutput, write_some};
-use super::memory::{ConnectionMemory, overloaded};
+use super::memory::{ConnectionMemory, out_of_slots, overloaded};
 use super::point_read::PendingReads;
 use super::request::{
     ClientConnection, ClientReply, InFlightRequest, RequestContext, StatementRequest,
@@ -51,7 +51,7 @@ use super::statement::unprepared;
 use super::{Front, FrontCounters};
 use crate::coord::ClientShare;
 use crate::heavy::{Workload, run_by_cost};
-use crate::memory::LARGE_BYTES;
+use crate::memory::{LARGE_BYTES, SLOT_BYTES, Slots};
 use crate::outbox::Outbox;
 
 /// How long a client has to send its STARTUP and to log in.
@@ -136,6 +136,9 @@ pub(super) struct Session<R, W> {
     /// Whether `load` knows that the next request is long.
     is_announced: bool,
     holding: ConnectionMemory,
+    slots: Slots,
+    /// Set while the requests that have waited too long for a slot are refused.
+    is_refusing: bool,
 }
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
@@ -144,6 +147,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         let codec = FrameCodec::new(front.parts.config.cql.frame_bytes_max.as_len());
         let taken_at = front.parts.clock.now();
         let holding = ConnectionMemory::new(&front.memory);
+        let slots = front.parts.coordinator.memory().in_flight.empty();
         let connection = Arc::new(ClientConnection {
             address: entrance.address(),
             id: OnceLock::new(),
@@ -184,6 +188,8 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             load: Arc::default(),
             is_announced: false,
             holding,
+            slots,
+            is_refusing: false,
         }
     }
 
@@ -215,6 +221,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
                 self.take_finished();
             }
             self.write_now();
+            self.slots.release(self.slots_used());
             if self.has_waiting && self.has_room() {
                 yield_now().await;
                 self.take_requests();
@@ -295,7 +302,17 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
 
     /// Waits for the next event and handles it.
     async fn turn(&mut self, startup_by: Instant, draining: Pin<&mut impl Future<Output = ()>>) {
-        let has_room = self.has_room();
+        let has_room = !self.has_waiting && self.has_room();
+        // No request of its own will wake this connection.
+        let awaits_slot = self.has_waiting
+            && self.entrance.step == Step::Admitted
+            && self.in_flight() + self.out.len() == 0;
+        if !awaits_slot {
+            self.slots.leave_queue();
+        }
+        // `count_memory` may have reserved the unsent replies elsewhere.
+        self.slots.release(self.slots_used());
+        let (read_max, timeouts) = (self.read_max(), &self.front.parts.config.timeouts);
         let may_tell = self.is_reading && self.out.len() < EVENT_BACKLOG_MAX;
         let received = match &mut self.segments {
             None => &mut self.inbound,
@@ -304,7 +321,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         // Reading a little ahead shows whether a client with many long requests has gone.
         let looks_ahead = self.entrance.step == Step::Admitted
             && self.out.len() < OUT_MAX
-            && received.len() < READ_MAX;
+            && received.len() < read_max;
         let may_read = self.is_reading && (has_room || looks_ahead);
         if may_read && received.capacity() == received.len() {
             received.reserve(self.read_size);
@@ -337,6 +354,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             () = self.holding.is_given_up(), if is_stalled => self.abandon(),
             () = self.pending_reads.wait_until_due(), if !self.pending_reads.is_empty() => {
                 self.pending_reads.continue_slow(self.front.parts.clock.now());
+            }
+            has_slot = self.slots.wait(timeouts.read.min(timeouts.write) / 2), if awaits_slot => {
+                self.after_slot_wait(has_slot);
             }
             () = news(&mut self.subscription), if may_tell => self.tell(),
             read = self.reader.read_buf(received), if may_read => {
@@ -382,7 +402,9 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
         } else {
             self.abandon();
         }
-        if self.out.is_empty() && self.out.capacity() > READ_MAX {
+        // The capacity leaves out the written bytes, so it does not show the size of the buffer.
+        let kept_bytes = (READ_MIN + self.in_flight() * SLOT_BYTES).min(OUT_MAX);
+        if self.out.is_empty() && self.out.try_reclaim(kept_bytes + 1) {
             self.out = BytesMut::new();
         }
     }
@@ -401,6 +423,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             Request::AuthResponse { token } => self.log_in(stream, &token),
             _ if self.entrance.step != Step::Admitted => self.refuse_out_of_turn(stream),
             Request::Register { events } => self.register(stream, &events),
+            _ if self.is_refusing => self.refuse(stream, &out_of_slots()),
             Request::Batch(batch) => {
                 let mut context = self.request_context(stream, is_traced, now);
                 if let Some(overrides) = &batch.overrides {

@@ -15,7 +15,7 @@ use super::admission::Step;
 use super::{Client, OUT_MAX, READ_MAX, READ_MIN, Session};
 use crate::front::memory::overloaded;
 use crate::heavy::TimeSlice;
-use crate::memory::LARGE_BYTES;
+use crate::memory::{LARGE_BYTES, SLOT_BYTES};
 
 /// A longer request is parsed on the threads for expensive requests.
 const HEAVY_BYTES: usize = 256 << 10;
@@ -24,14 +24,42 @@ const HEAVY_BYTES: usize = 256 << 10;
 const STRANGER_OUT_MAX: usize = 4 << 10;
 
 impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
-    /// Whether another request may start.
+    /// Whether another request may start. If one has arrived, this takes its slot.
     pub(super) fn has_room(&mut self) -> bool {
         if self.entrance.step != Step::Admitted {
             return self.entrance.login.is_none() && self.out.len() < STRANGER_OUT_MAX;
         }
         let in_flight_max = self.front.parts.config.cql.in_flight_max as usize;
         let in_flight = self.in_flight();
-        self.holding.has_room(in_flight) && in_flight < in_flight_max && self.out.len() < OUT_MAX
+        self.holding.has_room(in_flight)
+            && in_flight < in_flight_max
+            && self.out.len() < OUT_MAX
+            && (self.is_refusing
+                || !needs_slot(&self.inbound)
+                || self.slots.take(self.slots_used() + 1))
+    }
+
+    /// The slots of the requests in flight, and of the unsent replies that have no reservation.
+    pub(super) fn slots_used(&self) -> usize {
+        let unreserved = self.out.len().saturating_sub(self.holding.buffer_bytes());
+        self.in_flight() + unreserved.div_ceil(SLOT_BYTES)
+    }
+
+    /// The most that is read at once, or ahead. With many busy connections, requests stay in the
+    /// sockets.
+    pub(super) fn read_max(&self) -> usize {
+        if self.slots.are_scarce() { READ_MIN } else { READ_MAX }
+    }
+
+    /// Starts the next request, or refuses the received ones if the wait has timed out.
+    pub(super) fn after_slot_wait(&mut self, has_slot: bool) {
+        if !has_slot {
+            // Unsent replies may have the slots.
+            self.front.memory.drop_slowest();
+        }
+        self.is_refusing = !has_slot;
+        self.take_requests();
+        self.is_refusing = false;
     }
 
     pub(super) fn after_read(&mut self, count: usize) {
@@ -47,7 +75,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             Some(segments) => segments.received(),
         };
         let is_full = received.len() == received.capacity();
-        self.read_size = if is_full { (self.read_size * 2).min(READ_MAX) } else { READ_MIN };
+        self.read_size = if is_full { (self.read_size * 2).min(self.read_max()) } else { READ_MIN };
         self.take_requests();
     }
 
@@ -154,4 +182,12 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             self.poll_running();
         }
     }
+}
+
+/// Whether `frames` starts with a whole frame that has a body. A driver's heartbeat has none.
+fn needs_slot(frames: &[u8]) -> bool {
+    let Some((&[_, _, _, _, _, length @ ..], body)) = frames.split_first_chunk::<9>() else {
+        return false;
+    };
+    (1..=body.len()).contains(&(u32::from_be_bytes(length) as usize))
 }

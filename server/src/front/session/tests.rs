@@ -368,6 +368,29 @@ async fn a_client_that_reads_no_replies_gets_backpressure() {
     assert_eq!(client.answer().await, (1, SUPPORTED));
 }
 
+#[tokio::test(start_paused = true)]
+async fn without_a_free_slot_a_statement_waits_and_is_then_refused() {
+    let (mut client, _) = Connected::registered_over_a_pipe_of(1 << 16).await;
+    let pool = Arc::clone(&client.front.parts.coordinator.memory().in_flight);
+    let others = std::iter::repeat_with(|| pool.empty());
+    let mut others: Vec<_> = others.map_while(|mut it| it.take(1).then_some(it)).collect();
+    let query = b"\0\0\0\x1cSELECT key FROM system.local\0\x01\0";
+    client.send(1, OPTIONS, b"").await;
+    client.send(2, QUERY, query).await;
+    assert_eq!([client.answer().await, client.answer().await], [(1, SUPPORTED), (2, ERROR)]);
+    client.send(3, QUERY, query).await;
+    client.send(4, QUERY, query).await;
+    assert!(timeout(Duration::from_millis(500), client.answer()).await.is_err());
+    others.pop();
+    assert_eq!([client.answer().await, client.answer().await], [(3, RESULT), (4, RESULT)]);
+    assert!(pool.empty().take(1), "an idle connection has no slot");
+    for _ in 0..2_000 {
+        client.send(5, QUERY, query).await;
+    }
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(!pool.empty().take(1), "an unsent reply keeps its slot");
+}
+
 #[tokio::test]
 async fn events_come_as_whole_frames_between_answers() {
     let (mut client, mut value) = Connected::registered_over_a_pipe_of(1 << 16).await;
