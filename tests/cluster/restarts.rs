@@ -4,7 +4,7 @@
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::READY_LIMIT;
+use harness::cluster::{READY_LIMIT, settle};
 use harness::commands::succeed_on;
 use harness::{Cluster, log, place, wait};
 
@@ -26,6 +26,39 @@ fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<
     succeed_on(second, &["shell", "-e", &format!("COPY app.t TO '{}'", export.display())])?;
     assert_eq!(std::fs::read_to_string(export)?.lines().collect::<Vec<_>>(), rows);
     cluster.finish()
+}
+
+#[test]
+fn a_node_that_has_lost_writes_without_another_replica_logs_an_error() -> Result<()> {
+    for (nodes, seeds) in [(1, 0), (2, 1)] {
+        let builder = Cluster::builder("lost-writes").nodes(nodes).seeds(seeds);
+        let mut cluster = builder.listed(log::PEER_LOSS).listed(log::DAMAGE).start()?;
+        cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
+        let node = cluster.node(nodes - 1);
+        // After this restart, the write-ahead log does not have the schema.
+        node.stop()?;
+        node.start()?;
+        node.wait_ready(READY_LIMIT)?;
+        let update = "UPDATE app.t SET v = 1 WHERE k IN (1, 2, 3, 4, 5, 6)";
+        settle("a write", || node.client()?.run(update))?;
+        node.kill()?;
+        for file in std::fs::read_dir(node.data_dir().join("rows"))? {
+            let path = file?.path();
+            if path.extension().is_some_and(|it| it == "log") {
+                std::fs::write(path, "")?;
+            }
+        }
+        node.start()?;
+        node.wait_ready(READY_LIMIT)?;
+        let line = settle("the error", || {
+            let logged = node.log()?;
+            Ok(logged.lines().find(|it| it.contains(log::LOST_WRITES)).context("none")?.to_owned())
+        })?;
+        ensure!(line.contains("ERROR") && line.contains(r#"keyspaces=["app"]"#), "{line}");
+        ensure!(!node.log()?.contains("recovered all rows"));
+        cluster.finish()?;
+    }
+    Ok(())
 }
 
 #[test]

@@ -5,8 +5,18 @@ pub const PEER_LOSS: &[&str] =
     &["is down", "unreachable", "connection", "cannot connect", "is behind"];
 
 /// Phrases that a node logs when it detects corruption.
-pub const DAMAGE: &[&str] =
-    &["damaged", "salvag", "cannot be opened", "cannot be read", "rocksdb", "took a new store id"];
+pub const DAMAGE: &[&str] = &[
+    "damaged",
+    "salvag",
+    "cannot be opened",
+    "cannot be read",
+    "rocksdb",
+    "took a new store id",
+    LOST_WRITES,
+];
+
+/// The phrase that a node logs if it cannot recover its rows from other nodes.
+pub const LOST_WRITES: &str = "no other replica has them";
 
 /// The phrase that a node logs if its data directory is older than its peers remember.
 pub const ROLLED_BACK: &str = "the data directory was rolled back";

@@ -55,7 +55,8 @@ const ROWS_PER_MIB: u64 = 200;
 const FAULTS_MIN: u32 = 5;
 
 /// Logged errors that the injected faults are expected to cause.
-const LISTED: [&str; 3] = [
+const LISTED: [&str; 4] = [
+    "no other replica has them",
     "testing.planted: this node has a deliberate bug",
     "testing.forget_hints: replicas will miss",
     "error=the disk is full",

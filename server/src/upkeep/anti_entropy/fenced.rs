@@ -1,7 +1,7 @@
 //! Recovery of a fenced store: the node pulls all rows from its peers and sends none.
 //!
 //! ```text
-//! no table has another replica                          lower the fence immediately
+//! no table has another replica                          log an error, and lower the fence
 //! half of the replicas, rounded up, are unfenced        pull the ring partition from them
 //! too few are unfenced, but all replicas are live       pull from all of them, fenced or not
 //! too few are unfenced, and some replicas are down      wait
@@ -28,6 +28,7 @@ use super::shared_ranges::{SharedRanges, lists_of, shares, table_epoch_of};
 use crate::faults::{Fault, Faults};
 use crate::membership::LISTEN_MAX;
 use crate::replica::GroupId;
+use crate::store::identity::{Origin, StoreIdentity};
 
 /// The maximum number of ring partitions pulled in one session.
 const PARTITIONS_TOGETHER: usize = 16;
@@ -151,8 +152,9 @@ impl<'a> Recovery<'a> {
             journal.reset();
             journal.forget_hashes();
         });
+        let has_reported_loss = report_loss(&snapshot, store_identity);
         let is_lowered = self.lower_fence(store_identity.store).await;
-        if is_lowered {
+        if is_lowered && !has_reported_loss {
             tracing::info!(store = %store_identity.store, "recovered all rows from the other replicas");
         }
         is_lowered
@@ -276,6 +278,32 @@ impl<'a> Recovery<'a> {
         }
         lacking == 0
     }
+}
+
+/// Logs an error if this node has the only replica of some rows, and returns whether it has.
+fn report_loss(snapshot: &Snapshot, me: StoreIdentity) -> bool {
+    let is_other = |host: &HostId| *host != me.host && !snapshot.value.is_given_up(*host);
+    let unreplicated = snapshot.keyspaces.iter().filter(|(_, entry)| {
+        let mut lists = snapshot.ring.partitions().iter().map(|it| entry.placement.old(it));
+        !entry.tables.is_empty()
+            && lists.any(|it| it.contains(&me.host) && !it.iter().any(is_other))
+    });
+    let keyspaces: Vec<_> = unreplicated.map(|(name, _)| name).collect();
+    // A lone node also has the only copy of the schema.
+    if keyspaces.is_empty() && snapshot.value.members.len() > 1 {
+        return false;
+    }
+    let cause = match me.origin {
+        Origin::Generated { reason, .. } => Some(reason.to_string()),
+        Origin::Kept => None,
+    };
+    tracing::error!(
+        cause,
+        ?keyspaces,
+        "acknowledged writes may be lost, and no other replica has them: check the rows, or \
+         restore a backup"
+    );
+    true
 }
 
 /// Returns the key ranges that `me` can hold only as a stand-in, each with its owners. Most of
