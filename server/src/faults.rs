@@ -147,6 +147,8 @@ planted_bugs! {
     DropOverflow = "drop_overflow",
     /// A replica reports that a joining node has its rows, without passing them to the relay.
     RelayUnverified = "relay_unverified",
+    /// A move takes a span with one row for an empty one.
+    SkipSparseSpan = "skip_sparse_span",
     /// A sorted file lacks the first row that was sent for it.
     IngestShortFile = "ingest_short_file",
     /// Range tombstones are purged although rows that they cover are still stored.

@@ -18,6 +18,7 @@
 //! rate-limited.
 
 mod answer;
+mod empty;
 mod fenced;
 mod history;
 mod kept_trees;

@@ -9,6 +9,7 @@ use ring::{HostId, PartitionId, Placement};
 use schema::{EpochState, Snapshot, TableEpoch, TableId};
 
 use super::AntiEntropy;
+use super::empty::Gap;
 use super::spans::parts_where;
 use crate::peer::{Refusal, RowList, decode};
 use crate::replica::{Piece, PieceSize, WriteFailure};
@@ -127,7 +128,14 @@ impl Responder<'_> {
     /// Returns the digests of the first spans. It reads twice as much as the sender's piece has.
     async fn digests(&mut self, spans: &[Span]) -> Result<Reply, Refusal> {
         let (mut left, mut digests) = (self.reading_max(), Vec::new());
-        for span in spans {
+        let (engine, mut gap) = (self.service.replica.engine().as_ref(), Gap::default());
+        let no_rows = Some((Digest::of_row(&[], &[]), 0));
+        for (index, span) in spans.iter().enumerate() {
+            self.check_held(span)?;
+            if gap.covers_first(engine, &spans[index..]).map_err(unreadable)? {
+                digests.push(no_rows);
+                continue;
+            }
             let piece = self.read(span, left)?;
             digests.push(summary(&piece));
             let Some(rest) = left.without(&piece) else { break };

@@ -15,6 +15,7 @@ use ring::{HostId, PartitionId, StoreId};
 use schema::{Snapshot, Table};
 
 use super::AntiEntropy;
+use super::empty::is_same_table;
 use super::session::{SessionFailure, SessionOutcome};
 use super::shared_ranges::{SharedRanges, keyspace_shares};
 use super::spans::spans_of;
@@ -71,7 +72,7 @@ impl Streaming {
             let shares = keyspace_shares(&snapshot, keyspace, peer, &partitions);
             all.add(match origin.filter(|_| !self.service.fence.is_up()) {
                 Some(origin) => self.catch_up(&snapshot, peer, &shares, origin).await,
-                None => self.pull(&shares).await,
+                None => self.pull(peer, spans_of(&snapshot, &shares)).await,
             });
             if let Some(failure) = &all.failure {
                 tracing::debug!(%peer, %failure, "rows could not be moved, will retry");
@@ -93,6 +94,7 @@ impl Streaming {
         let me = (self.service.cluster.me(), self.service.replica.store_identity().store);
         let mut pairs: BTreeMap<(HostId, HostId), Vec<Span>> = BTreeMap::new();
         for (keyspace, entry) in &snapshot.keyspaces {
+            let mut shared: BTreeMap<_, Vec<u16>> = BTreeMap::new();
             for partition in partitions {
                 let number = partition.number();
                 let Some(origin) = self.origin_of(keyspace, number) else { continue };
@@ -100,9 +102,12 @@ impl Streaming {
                 for peer in
                     staying.filter(|it| **it != origin && self.service.has_rounds_with(**it))
                 {
-                    let shares = keyspace_shares(snapshot, keyspace, *peer, &[number]);
-                    pairs.entry((*peer, origin)).or_default().extend(spans_of(snapshot, &shares));
+                    shared.entry((*peer, origin)).or_default().push(number);
                 }
+            }
+            for (pair, numbers) in shared {
+                let shares = keyspace_shares(snapshot, keyspace, pair.0, &numbers);
+                pairs.entry(pair).or_default().extend(spans_of(snapshot, &shares));
             }
         }
         let patience = self.service.patience(pairs.values().flatten());
@@ -193,16 +198,21 @@ impl Streaming {
         given.await.inspect_err(log).is_ok()
     }
 
-    /// Compares all stored rows of `shares`, and stops at the first failure.
-    async fn pull(&self, shares: &[SharedRanges]) -> SessionOutcome {
-        let mut all = SessionOutcome::default();
-        for share in shares {
-            all.add(self.service.run_session(share, Mode::Pull).await);
-            if all.failure.is_some() {
-                break;
+    /// Compares all stored rows of `spans`, and stops at the first failure.
+    async fn pull(&self, peer: HostId, mut spans: Vec<Span>) -> SessionOutcome {
+        let mut session = match self.service.session(peer, Mode::Pull) {
+            Ok(session) => session,
+            Err(failure) => return SessionOutcome::failed(failure),
+        };
+        let pulled = async {
+            // The peer reads some rows twice for this, which the spans of one table are not worth.
+            if spans.chunk_by(is_same_table).nth(1).is_some() {
+                spans = session.skip_empty(&spans).await?;
             }
-        }
-        all
+            session.compare_spans(spans).await
+        };
+        let result = pulled.await;
+        session.end(result)
     }
 
     /// Groups ring partitions by their origin. Each group is ascending.

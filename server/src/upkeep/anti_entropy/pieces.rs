@@ -81,11 +81,20 @@ impl Session<'_> {
         span: Span,
         position: Position,
     ) -> Result<(), SessionFailure> {
+        self.acknowledge_all(vec![span], position).await
+    }
+
+    /// Like [`Self::acknowledge`], for any number of spans.
+    pub(super) async fn acknowledge_all(
+        &mut self,
+        spans: Vec<Span>,
+        position: Position,
+    ) -> Result<(), SessionFailure> {
         // A move must not rely on a peer that has lost rows, not even through the peer's journal.
-        if self.outcome.is_peer_lacking {
+        if self.outcome.is_peer_lacking || spans.is_empty() {
             return Ok(());
         }
-        self.tell(Request::Acknowledge(vec![span], position)).await
+        self.tell(Request::Acknowledge(spans, position)).await
     }
 
     /// Compares the rows with these keys, which are ascending.

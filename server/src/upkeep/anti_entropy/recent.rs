@@ -145,11 +145,16 @@ impl AntiEntropy {
             return Err(SessionFailure::Outdated);
         }
         let open = session.verify_recent(position, &spans).await?;
-        let Some(via) = via.filter(|_| !open.is_empty()) else { return Ok(open) };
-        let relayed = timeout(self.patience(&open), self.relay(via, to, &open, position)).await;
-        match relayed.unwrap_or(Err(SessionFailure::Late)) {
-            Ok(passed) => self.trust(to.0, to.1, &passed, position),
-            Err(failure) => tracing::debug!(%via, %failure, "could not verify through a relay"),
+        if open.is_empty() {
+            return Ok(open);
+        }
+        let open = session.trust_where_empty(&open, position).await?;
+        if let Some(via) = via.filter(|_| !open.is_empty()) {
+            let relayed = timeout(self.patience(&open), self.relay(via, to, &open, position)).await;
+            match relayed.unwrap_or(Err(SessionFailure::Late)) {
+                Ok(passed) => self.trust(to.0, to.1, &passed, position),
+                Err(failure) => tracing::debug!(%via, %failure, "could not verify through a relay"),
+            }
         }
         session.verify_recent(position, &spans).await
     }

@@ -14,7 +14,8 @@ use super::shared_ranges::SharedRanges;
 
 /// Returns the span of a table's rows with these tokens.
 pub fn span_of(table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> Span {
-    let place = |token: &Token| place_of(table_epoch.range_of_tokens(&(*token..=*token)).start());
+    let table = u128::from(table_epoch.table) << 96 | u128::from(table_epoch.epoch) << 64;
+    let place = |token: &Token| table | u128::from(token.value().abs_diff(i64::MIN));
     key_of(place(tokens.start()))..key_of(place(tokens.end()).saturating_add(1))
 }
 
@@ -43,6 +44,10 @@ pub(super) fn parts_where(
     let Some(table_epoch) = TableEpoch::of_key(&span.start) else { return Vec::new() };
     let Some(placement) = placement_of(snapshot, table_epoch) else { return Vec::new() };
     let (ring, partitions) = (snapshot.ring.partitions(), partitions_of(snapshot, span));
+    let is_in_table = place_of(&span.end) >> 64 == place_of(&span.start) >> 64;
+    if is_in_table && !span.is_empty() && partitions.clone().all(|it| is_wanted(placement, it)) {
+        return vec![span.clone()];
+    }
     let wanted: Vec<_> = partitions.filter(|it| is_wanted(placement, *it)).collect();
     let part = |run: &[PartitionId]| {
         let tokens = *ring.tokens_of(run[0]).start()..=ring.end_of(run[run.len() - 1]);
@@ -57,7 +62,7 @@ pub(super) fn parts_where(
 pub(super) fn partitions_of(
     snapshot: &Snapshot,
     span: &Span,
-) -> impl Iterator<Item = PartitionId> + use<> {
+) -> impl Iterator<Item = PartitionId> + Clone + use<> {
     let ring = snapshot.ring.partitions();
     let is_at_place = span.end.len() <= size_of::<u128>();
     let (first, last) = (place_of(&span.start), place_of(&span.end));

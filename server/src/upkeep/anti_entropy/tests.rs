@@ -1,6 +1,7 @@
 //! Anti-entropy tests with in-process nodes, in-memory stores and real connections.
 
 mod cleanup;
+mod empty;
 mod journal;
 mod trees;
 
