@@ -34,8 +34,17 @@ pub enum ConfigError {
 /// The prefix of the environment variables that set configuration keys.
 const PREFIX: &str = "STARLING_";
 
-/// The variables of the shell and the commands, which may share their environment with a node.
-const OF_CLIENTS: [&str; 3] = ["STARLING_CA", "STARLING_PASSWORD", "STARLING_USER"];
+/// The variables of the commands, the Compose files and the build. A node may inherit them.
+const NOT_SETTINGS: [&str; 8] = [
+    "STARLING_CA",
+    "STARLING_COMMIT",
+    "STARLING_FROM_PASSWORD",
+    "STARLING_IMAGE",
+    "STARLING_PASSWORD",
+    "STARLING_TOKEN",
+    "STARLING_USER",
+    "STARLING_VERSION",
+];
 
 impl Config {
     /// Applies the layers to the defaults and validates the result.
@@ -45,7 +54,7 @@ impl Config {
             None => Table::new(),
         };
         let variables = layers.environment.iter();
-        let variables = variables.filter(|(name, _)| !OF_CLIENTS.contains(&name.as_str()));
+        let variables = variables.filter(|(name, _)| !NOT_SETTINGS.contains(&name.as_str()));
         let variables = variables.filter(|(name, value)| !is_service_link(name, value));
         let variables = variables.filter_map(|(name, value)| {
             let key = name.strip_prefix(PREFIX)?.to_ascii_lowercase().replace("__", ".");

@@ -14,6 +14,20 @@ use super::NodeError;
 use super::plan::Plan;
 use crate::common::screen::note;
 
+/// The settings whose defaults a playground needs. The environment may have them for another node.
+const FIXED_SETTINGS: &[&str] = &[
+    "ADMIN__PORT",
+    "CQL__PORT",
+    "CQL__TLS_CERT",
+    "CQL__TLS_CLIENT_CA",
+    "CQL__TLS_KEY",
+    "INTERNODE__PORT",
+    "LISTEN__ADVERTISE",
+    "NODE__LEAVE_ON_STOP",
+    "NODE__NAME",
+    "SECURITY__SECRET_FILE",
+];
+
 /// How long a node may take to stop after SIGTERM. Its own shutdown limit is 10 s.
 const STOP_LIMIT: Duration = Duration::from_secs(15);
 /// The polling interval.
@@ -87,8 +101,9 @@ impl Nodes {
         let log = File::options().append(true).create(true).open(plan.log(index))?;
         let mut command = Command::new(std::env::current_exe()?);
         command.args(plan.arguments(index)).process_group(0);
-        // This may be set for the commands that talk to another cluster.
-        command.env_remove("STARLING_SECURITY__SECRET_FILE");
+        for setting in FIXED_SETTINGS {
+            command.env_remove(format!("STARLING_{setting}"));
+        }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let process = Process { child: command.spawn()?, is_paused: false };
         match self.0.get_mut(index) {
