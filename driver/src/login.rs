@@ -1,6 +1,7 @@
 //! A session's user name and password.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use async_trait::async_trait;
@@ -8,15 +9,18 @@ use scylla::authentication::{
     AuthError, AuthenticatorProvider, AuthenticatorSession, PlainTextAuthenticator,
 };
 
+/// Returns the password for a new connection.
+type PasswordSource = Arc<dyn Fn() -> String + Send + Sync>;
+
 /// The credentials, and whether a node has asked for them. `Debug` omits the password.
 pub(crate) struct Login {
     name: String,
-    password: String,
+    password: PasswordSource,
     is_used: AtomicBool,
 }
 
 impl Login {
-    pub(crate) fn new(name: String, password: String) -> Self {
+    pub(crate) fn new(name: String, password: PasswordSource) -> Self {
         Self { name, password, is_used: AtomicBool::new(false) }
     }
 
@@ -29,7 +33,7 @@ impl Login {
 /// A clone is for another session, so it is unused.
 impl Clone for Login {
     fn clone(&self) -> Self {
-        Self::new(self.name.clone(), self.password.clone())
+        Self::new(self.name.clone(), Arc::clone(&self.password))
     }
 }
 
@@ -46,7 +50,7 @@ impl AuthenticatorProvider for Login {
         authenticator: &str,
     ) -> Result<(Option<Vec<u8>>, Box<dyn AuthenticatorSession>), AuthError> {
         self.is_used.store(true, Ordering::Relaxed);
-        let plain = PlainTextAuthenticator::new(self.name.clone(), self.password.clone());
+        let plain = PlainTextAuthenticator::new(self.name.clone(), (self.password)());
         plain.start_authentication_session(authenticator).await
     }
 }

@@ -100,7 +100,23 @@ impl Builder {
     /// let builder = starling_driver::Session::builder().user("alice", "secret");
     /// ```
     pub fn user(self, name: impl Into<String>, password: impl Into<String>) -> Self {
-        Self { user: Some(Login::new(name.into(), password.into())), ..self }
+        let password: String = password.into();
+        self.user_with(name, move || password.clone())
+    }
+
+    /// Like [`Builder::user`], for a password that changes during the session. Each new connection
+    /// calls `password`, which must return quickly.
+    ///
+    /// ```
+    /// let password = || std::fs::read_to_string("password").unwrap_or_default();
+    /// let builder = starling_driver::Session::builder().user_with("alice", password);
+    /// ```
+    pub fn user_with(
+        self,
+        name: impl Into<String>,
+        password: impl Fn() -> String + Send + Sync + 'static,
+    ) -> Self {
+        Self { user: Some(Login::new(name.into(), Arc::new(password))), ..self }
     }
 
     /// Sets the keyspace used for unqualified table names.
