@@ -26,6 +26,7 @@ mod lag;
 mod moved;
 mod peers;
 mod pieces;
+mod read_ahead;
 mod recent;
 mod roots;
 mod round;

@@ -123,7 +123,10 @@ impl<'a> Recovery<'a> {
         if self.store != Some(store_identity.store) {
             *self = Self { store: Some(store_identity.store), ..Self::new(self.service) };
         }
-        let shares = shares(&snapshot, me);
+        let mut shares = shares(&snapshot, me);
+        // The first replica sends the rows. The later ones send only those that it lacked.
+        let datacenter = |host| snapshot.member(host).map(|it| &it.datacenter);
+        shares.sort_by_cached_key(|share| datacenter(share.peer) != datacenter(me));
         if !self.fetch_all(&shares).await {
             return false;
         }

@@ -81,12 +81,12 @@ pub(super) fn placement_of(snapshot: &Snapshot, table_epoch: TableEpoch) -> Opti
     (table.epoch == table_epoch.epoch).then_some(entry.placement.as_ref())
 }
 
-fn place_of(key: &[u8]) -> u128 {
+pub(super) fn place_of(key: &[u8]) -> u128 {
     let (mut place, len) = ([0; size_of::<u128>()], key.len().min(size_of::<u128>()));
     place[..len].copy_from_slice(&key[..len]);
     u128::from_be_bytes(place)
 }
 
-fn key_of(place: u128) -> Bytes {
+pub(super) fn key_of(place: u128) -> Bytes {
     Bytes::copy_from_slice(&place.to_be_bytes())
 }

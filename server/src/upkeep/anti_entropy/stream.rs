@@ -3,16 +3,31 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesOrdered;
 use repair::compare::{ExchangeStats, Reply, Request, Span};
+use repair::journal::Position;
 
-use super::session::{Session, SessionFailure};
+use super::read_ahead::ReadAhead;
+use super::session::{Session, SessionFailure, SessionOutcome};
 use crate::peer::RowList;
 
 /// The bounds of a file's size. The rows of one file are in memory at the same time.
 const FILE_BYTES: (usize, usize) = (1 << 20, 64 << 20);
 
-/// A file takes no rows after this time, so that the peer's journal still knows their position.
+/// A file requests no rows after this time, so that the peer's journal still knows their position.
 const FILL_MAX: Duration = Duration::from_secs(3);
+
+/// The response to one request for rows.
+struct Page {
+    asked: Span,
+    rows: Bytes,
+    /// The part of `asked` that did not fit. It may be empty.
+    rest: Span,
+    position: Position,
+    outcome: SessionOutcome,
+}
 
 impl Session<'_> {
     /// Merges all rows that the peer has in `span`.
@@ -30,23 +45,29 @@ impl Session<'_> {
         let until = begun + FILL_MAX.min(service.options.age_max / 4);
         let (mut done, mut pages) = (span.start.clone()..span.start.clone(), Vec::new());
         let (mut bytes, mut first_position) = (0, None);
-        let theirs = loop {
-            let asked = done.end.clone()..span.end.clone();
-            let (Reply::Rows { rows, rest }, position) = self.ask(Request::Scan(asked)).await?
-            else {
-                return Err(SessionFailure::BadResponse);
-            };
-            let end = rest.unwrap_or_else(|| span.end.clone());
-            if end <= done.end || end > span.end {
-                return Err(SessionFailure::BadResponse);
+        let (mut plan, mut in_flight) = (ReadAhead::new(span.clone()), FuturesOrdered::new());
+        let mut room = file_bytes;
+        loop {
+            while let Some(slice) = plan.next_slice(in_flight.len(), room) {
+                in_flight.push_back(self.fork().scan(slice));
             }
-            let position = *first_position.get_or_insert(position);
-            (done.end, bytes) = (end, bytes + rows.len());
+            let Some(page) = in_flight.next().await else { break };
+            let Page { asked, rows, rest, position, outcome } = page?;
+            self.outcome.add(outcome);
+            // The first request is sent alone, so its position precedes all reads of this file.
+            first_position.get_or_insert(position);
+            (done.end, bytes) = (rest.start.clone(), bytes + rows.len());
+            room = if service.clock.now() < until { file_bytes.saturating_sub(bytes) } else { 0 };
+            let gap = plan.note(&asked, rest, rows.len());
             pages.push(rows);
-            if done.end == span.end || bytes >= file_bytes || service.clock.now() >= until {
-                break position;
+            match gap {
+                Some(_) if room == 0 => break,
+                Some(gap) => in_flight.push_front(self.fork().scan(gap)),
+                None => {}
             }
-        };
+        }
+        drop(in_flight);
+        let theirs = first_position.ok_or(SessionFailure::BadResponse)?;
         let mine = service.seal();
         let was_empty = !service.replica.has_rows_in(&done)?;
         let count = pages.iter().map(|page| RowList::entries(page).count() as u64).sum();
@@ -61,5 +82,20 @@ impl Session<'_> {
         self.acknowledge(done.clone(), theirs).await?;
         self.spend(bytes).await;
         Ok(done)
+    }
+
+    /// Returns a session for a request that runs beside others.
+    fn fork(&self) -> Self {
+        Self { snapshot: self.snapshot.clone(), outcome: SessionOutcome::default(), ..*self }
+    }
+
+    async fn scan(mut self, asked: Span) -> Result<Page, SessionFailure> {
+        let (reply, position) = self.ask(Request::Scan(asked.clone())).await?;
+        let Reply::Rows { rows, rest } = reply else { return Err(SessionFailure::BadResponse) };
+        let rest = rest.unwrap_or_else(|| asked.end.clone())..asked.end.clone();
+        if rest.start <= asked.start || rest.start > asked.end {
+            return Err(SessionFailure::BadResponse);
+        }
+        Ok(Page { asked, rows, rest, position, outcome: self.outcome })
     }
 }

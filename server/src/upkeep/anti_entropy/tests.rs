@@ -118,6 +118,8 @@ struct PendingNode {
     commits: CommitHandle,
     engine: Arc<dyn Engine>,
     address: SocketAddr,
+    datacenter: &'static str,
+    piece_rows: Option<usize>,
 }
 
 #[expect(clippy::disallowed_methods, reason = "the commit loops of the test")]
@@ -134,7 +136,7 @@ async fn unborn(number: u128) -> PendingNode {
     let listener =
         Listener::bind(&TcpNetwork::default(), ([127, 0, 0, 1], 0).into(), 16 << 20).await.unwrap();
     let address = listener.address().unwrap();
-    PendingNode { listener, commits: handle, engine, address }
+    PendingNode { listener, commits: handle, engine, address, datacenter: "dc1", piece_rows: None }
 }
 
 /// Builds metadata for `nodes` with a table `app.t` at replication factor 3.
@@ -143,7 +145,7 @@ fn metadata(nodes: &[PendingNode], conflict: Conflict) -> ClusterMetadata {
     let members = nodes.iter().map(|node| {
         let store_identity = node.commits.store_identity();
         let (host, store, internode) = (store_identity.host, store_identity.store, node.address);
-        schema::Member { host, store, internode, ..member(1) }
+        schema::Member { host, store, internode, datacenter: node.datacenter.into(), ..member(1) }
     });
     let members: Vec<_> = members.collect();
     value.members = vec![members[0].clone()];
@@ -168,7 +170,7 @@ fn metadata(nodes: &[PendingNode], conflict: Conflict) -> ClusterMetadata {
 
 #[expect(clippy::disallowed_methods, reason = "the listeners of the test")]
 fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
-    let PendingNode { listener, commits, engine, address } = unborn;
+    let PendingNode { listener, commits, engine, address, piece_rows, .. } = unborn;
     let store_identity = commits.store_identity();
     let cluster = Arc::new(Cluster::new(store_identity.host));
     cluster.install(Snapshot::new(value.clone()).unwrap());
@@ -195,7 +197,7 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
     ));
     let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone()).unwrap());
     let replica = Replica::new(Arc::clone(&engine), commits.clone(), StandInQuota::up_to(1 << 20));
-    let replica = replica.behind(Arc::clone(&fence));
+    let replica = replica.behind(Arc::clone(&fence)).in_pieces_of(piece_rows);
     let digests = Arc::new(Digests::new(
         Arc::clone(&engine),
         Arc::clone(commits.marks()),
@@ -563,6 +565,37 @@ async fn a_store_without_peers_lowers_its_fence_once_it_is_registered() {
     assert!(!recovery.attempt().await, "the metadata lists another store id");
     node.commits.renew(store).await.unwrap();
     assert!(recovery.attempt().await);
+}
+
+#[tokio::test]
+async fn a_fenced_node_gets_from_another_data_center_only_what_its_own_lacks() {
+    for (near, far) in [(1, 2), (2, 1)] {
+        let mut pending = [unborn(1).await, unborn(2).await, unborn(3).await];
+        pending[0].commits.renew(StoreId(1 << 32)).await.unwrap();
+        pending[far].datacenter = "dc2";
+        let value = metadata(&pending, Conflict::Lww);
+        let nodes = pending.map(|node| born(node, &value));
+        for (node, rows) in [(&nodes[near], 0..500), (&nodes[far], 0..501)] {
+            node.free().await;
+            node.write(rows, 1).await;
+        }
+        let reads = || nodes[far].engine.maintenance().stats().reads;
+        let before = reads();
+        assert!(Recovery::new(&nodes[0].service).attempt().await);
+        assert_eq!((nodes[0].rows().len(), reads() - before), (501, 1), "one row is fetched");
+    }
+}
+
+#[tokio::test]
+async fn a_stream_of_many_pages_brings_each_row_once() {
+    let pending = [unborn(1).await, PendingNode { piece_rows: Some(3), ..unborn(2).await }];
+    let value = metadata(&pending, Conflict::Lww);
+    let [new, old] = pending.map(|node| born(node, &value));
+    old.free().await;
+    old.write(0..3_000, 1).await;
+    let outcome = new.run_session(&old, Mode::Pull).await;
+    assert_eq!((outcome.failure, outcome.found.pulled), (None, 3_000));
+    assert!(new.rows() == old.rows(), "the replicas differ");
 }
 
 #[tokio::test]

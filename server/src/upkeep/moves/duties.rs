@@ -133,8 +133,8 @@ impl<'a> View<'a> {
     }
 
     /// Returns the pre-copy sources of a ring partition: one live replica per keyspace in which
-    /// this node is a new replica. Returns `None` while a participant is down, because the joint
-    /// phase would soon be withdrawn.
+    /// this node is a new replica, in its own data center if possible. Returns `None` while a
+    /// participant is down, because the joint phase would soon be withdrawn.
     pub(super) fn copy_sources(self, partition: PartitionId) -> Option<Vec<Source>> {
         let mut sources = Vec::new();
         for (name, placement) in self.placements() {
@@ -147,6 +147,11 @@ impl<'a> View<'a> {
             if is_newcomer(placement, partition, self.me) && has_copies {
                 let living = old.iter().filter(|host| self.alive.contains(host));
                 let mut living: Vec<&HostId> = living.collect();
+                let datacenter = |host| self.snapshot.member(host).map(|it| &it.datacenter);
+                let is_near = |host: &&HostId| datacenter(**host) == datacenter(self.me);
+                if living.iter().any(is_near) {
+                    living.retain(is_near);
+                }
                 // A replica that leaves can later delete its rows without another comparison.
                 let leaves = |host: &&HostId| !placement.next(partition).contains(host);
                 if living.iter().any(leaves) {

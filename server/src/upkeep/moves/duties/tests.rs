@@ -73,3 +73,27 @@ fn a_replica_that_was_given_up_does_not_lower_the_sources_while_half_remain() {
     assert_eq!(sources(&[1, 2, 4]), Some([member(1).host, member(2).host].into()));
     assert_eq!(sources(&[1, 4]), None, "a write at QUORUM may be only on the second node");
 }
+
+#[test]
+fn a_replacement_copies_from_its_own_data_center_and_catches_up_with_both() {
+    let join = |number| {
+        let datacenter = if number <= 3 { "dc1" } else { "dc2" }.to_owned();
+        MetadataChange::Join(Member { datacenter, ..member(number) })
+    };
+    let factors = ["dc1", "dc2"].map(|name| (name.to_owned(), 3));
+    let keyspace = keyspace("app", Strategy::NetworkTopology(factors.into()));
+    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+    let leaving = Some(Leaving::Lost { accepts_loss: false });
+    let lose = MetadataChange::SetLeaving { host: member(6).host, leaving };
+    let changes: Vec<_> = (2..=6).map(join).chain([create, join(7), lose]).collect();
+    let snapshot = &Snapshot::new(after(founded(1), &changes)).unwrap();
+    let hosts = |numbers: &[u8]| numbers.iter().map(|it| member(*it).host).collect::<BTreeSet<_>>();
+    let (Member { host: me, store, .. }, alive) = (member(7), &hosts(&[1, 2, 3, 4, 5, 7]));
+    let view = View { snapshot, alive, me, store, lacking: &hosts(&[]), faults: Faults::NONE };
+    let mut copied = BTreeSet::new();
+    for partition in snapshot.ring.partitions().iter() {
+        copied.extend(view.copy_sources(partition).unwrap().iter().map(|it| it.peer));
+        assert_eq!(view.sources(partition, true).unwrap().len(), 4, "two in each data center");
+    }
+    assert_eq!(copied, hosts(&[4, 5]));
+}
