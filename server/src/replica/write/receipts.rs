@@ -133,9 +133,12 @@ impl Replica {
     pub async fn delete_receipts(&self, from_us: i64, until_us: i64) -> anyhow::Result<i64> {
         let range =
             |end_us: i64| KeyRange::between(start_of(from_us), start_of(end_us.max(from_us)));
+        let closed_us = self.engine.get(Family::Local, FROM.as_bytes())?;
+        let closed_us = closed_us.and_then(|stored| decode_from(&stored)).unwrap_or(i64::MIN);
         let newest = self.receipt_keys(&range(until_us), Order::Reverse, 1)?;
         let Some(newest) = newest.first().and_then(|key| issued_of(key)) else {
-            return Ok(from_us);
+            // Without this, every round after a restart would step over the deleted receipts.
+            return Ok(from_us.max(closed_us.min(until_us)));
         };
         // From this commit on, no receipt is added to the range.
         let end_us = newest + 1;
@@ -218,6 +221,10 @@ fn receipts_from(view: &View<'_>) -> Option<i64> {
     let Some(stored) = view.get(Family::Local, FROM.as_bytes()).ok()? else {
         return Some(i64::MIN);
     };
+    decode_from(&stored)
+}
+
+fn decode_from(stored: &[u8]) -> Option<i64> {
     Some(i64::from_be_bytes(stored.strip_prefix(&[VERSION])?.try_into().ok()?))
 }
 

@@ -102,6 +102,8 @@ async fn old_receipts_are_deleted_and_their_keys_never_count_again() {
     assert_eq!(increment(&replica, key(last), 1).await, Ok(count));
     // A clock that is far ahead deletes every receipt, but refuses no newer key.
     assert_eq!(replica.delete_receipts(from, i64::MAX).await.unwrap(), last + 1);
+    let restarted = replica.delete_receipts(i64::MIN, i64::MAX).await.unwrap();
+    assert_eq!(restarted, last + 1, "the next round skips the deleted receipts");
     assert_eq!(increment(&replica, key(last + 1), 1).await, Ok(count + 1));
     assert_eq!(replica.delete_receipts(last + 1, 0).await.unwrap(), last + 1);
 }
