@@ -544,7 +544,7 @@ pub struct HintConfig {
 
 impl Default for HintConfig {
     fn default() -> Self {
-        Self { window: Duration::from_hours(3), rate: ByteSize::mib(16) }
+        Self { window: Duration::from_hours(3), rate: ByteSize::mib(64) }
     }
 }
 

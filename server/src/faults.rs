@@ -55,6 +55,8 @@ planted_bugs! {
     SkipReadRepair = "skip_read_repair",
     /// A delivered hint and its row are deleted even if a write arrived meanwhile.
     DeleteHintUncompared = "delete_hint_uncompared",
+    /// A target counts as having no hints, although some were stored during their delivery.
+    OverlookLateHints = "overlook_late_hints",
     /// A row that exceeds the memory limit of its read counts as absent.
     LargeMeansAbsent = "large_means_absent",
     /// A merge into a large row loses the versions that it has left encoded.

@@ -25,6 +25,7 @@ pub mod change_log;
 pub mod commit;
 pub mod directory;
 pub mod engine;
+pub mod hint_targets;
 pub mod identity;
 pub mod index;
 pub mod marks;

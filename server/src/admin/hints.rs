@@ -6,7 +6,6 @@ use api::{ClusterHints, HintTarget, Hints, HintsResponse, MissingNode};
 use async_trait::async_trait;
 use axum::Json;
 use axum::extract::{Query, State};
-use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use plan::HintStats;
 use ring::HostId;
@@ -14,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::status::AdminState;
 use super::views::Views;
-use crate::front::{NodeViews as _, ViewFailure};
+use crate::front::NodeViews as _;
 use crate::reports::{Report, Reporter};
 
 /// A member's part of [`ClusterHints`].
@@ -48,12 +47,7 @@ pub(super) async fn serve(
     State(state): State<AdminState>,
     Query(query): Query<HintsQuery>,
 ) -> Response {
-    let local = match state.hints().await {
-        Ok(hints) => hints,
-        Err(error) => {
-            return (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")).into_response();
-        }
-    };
+    let local = state.hints();
     if query.cluster {
         Json(HintsResponse { local, cluster: state.cluster_hints().await }).into_response()
     } else {
@@ -69,8 +63,7 @@ impl Report for HintsReport {
 #[async_trait]
 impl Reporter<HintsReport> for Views {
     async fn report(&self, (): ()) -> Result<HintsReport, String> {
-        let hints = self.hints().await.map_err(|error| error.to_string())?;
-        let targets = hints.into_iter().map(|stats| {
+        let targets = self.hints().into_iter().map(|stats| {
             let HintStats { host, pending, delivered, is_stuck, seconds_left, .. } = stats;
             (host, Backlog { pending, delivered, is_stuck, seconds_left })
         });
@@ -117,17 +110,14 @@ impl AdminState {
     }
 
     /// Returns the hints stored on this node.
-    ///
-    /// # Errors
-    /// [`ViewFailure`] if the hints cannot be read from the store.
-    pub async fn hints(&self) -> Result<Hints, ViewFailure> {
+    pub fn hints(&self) -> Hints {
         let (delivered, delivered_bytes) = self.handoff.delivered();
-        Ok(Hints {
-            targets: self.front.views().hints().await?.iter().map(target).collect(),
+        Hints {
+            targets: self.front.views().hints().iter().map(target).collect(),
             held_bytes: self.replica.stand_in_quota().bytes(),
             delivered,
             delivered_bytes,
-        })
+        }
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn render(state: &AdminState) -> String {
     cluster(&mut registry, state);
     conditional::register(&mut registry, state.front.serial_counters());
     coordination(&mut registry, state);
-    hints(&mut registry, state).await;
+    hints(&mut registry, state);
     repair(&mut registry, state);
     staleness::register(&mut registry, state);
     change_logs::register(&mut registry, state).await;
@@ -205,12 +205,11 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     gauge(registry, "standin_bytes", held, state.replica.stand_in_quota().bytes());
 }
 
-async fn hints(registry: &mut Registry, state: &AdminState) {
+fn hints(registry: &mut Registry, state: &AdminState) {
     let (delivered, bytes) = state.handoff.delivered();
     total(registry, "hints_delivered", "Hints delivered", delivered);
     total(registry, "hints_delivered_bytes", "Bytes of rows delivered from hints", bytes);
-    // If the hints cannot be read, the other metrics are still useful.
-    let Ok(hints) = state.front.views().hints().await else { return };
+    let hints = state.front.views().hints();
     let pending = hints.iter().map(|it| it.pending).sum();
     gauge(registry, "hints_pending", "Hints waiting to be delivered", pending);
     let left = hints.iter().filter_map(|it| it.seconds_left).reduce(f64::max).unwrap_or(0.0);

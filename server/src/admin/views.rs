@@ -1,21 +1,15 @@
 //! Supplies `system_views` with hint counts, repair statistics and table sizes.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use bytes::Bytes;
 use plan::{
     ChangeLogStats, ClusterEvent, HintStats, IndexStats, RepairPair, RepairStats, TableSize,
 };
 use repair::completeness::CompletenessByPeer;
-use repair::hint::Hint;
 use ring::HostId;
-use schema::{Index, KeyRange, Order, Table, TableEpoch};
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use schema::{Index, Table, TableEpoch};
 
 use super::events::EventsReport;
 use super::hints::HintsReport;
@@ -25,15 +19,9 @@ use crate::cluster::Cluster;
 use crate::front::{Coverage, NodeViews, ViewFailure};
 use crate::replica::Replica;
 use crate::reports::Reports;
-use crate::store::engine::{Engine, EngineError, Family};
+use crate::store::engine::{Engine, Family};
 use crate::upkeep::anti_entropy::{AntiEntropy, PeerRepairStatus};
 use crate::upkeep::handoff::HandOffProgress;
-
-/// The number of hints to scan before yielding to other tasks.
-const ROUND_HINTS: usize = 10_000;
-/// A hint count is cached for this multiple of the time that the scan took. This bounds the cost of
-/// counting, regardless of the number of hints and queries.
-const GOOD_FOR: u32 = 20;
 
 /// The node components that `system_views` reads.
 pub struct Views {
@@ -49,10 +37,8 @@ pub struct Views {
     pub handoff: Arc<HandOffProgress>,
     /// The anti-entropy service.
     pub anti_entropy: Arc<AntiEntropy>,
-    /// The clock for handoff estimates and for expiring the cached count.
+    /// The clock for handoff estimates.
     pub clock: Arc<dyn Clock>,
-    /// The cached number of pending hints per node, and its expiry time.
-    pub counted: Mutex<Option<(BTreeMap<HostId, u64>, Instant)>>,
 }
 
 impl Views {
@@ -64,21 +50,6 @@ impl Views {
         views.reports.register::<EventsReport>(&views);
         views
     }
-
-    /// Returns the number of pending hints per node. Concurrent callers share one scan.
-    async fn pending(&self) -> Result<BTreeMap<HostId, u64>, EngineError> {
-        let mut counted = self.counted.lock().await;
-        let begun = self.clock.now();
-        if let Some((pending, until)) = &*counted
-            && begun < *until
-        {
-            return Ok(pending.clone());
-        }
-        let pending = count(self.engine.as_ref()).await?;
-        let took = self.clock.now().saturating_duration_since(begun);
-        *counted = Some((pending.clone(), begun + took * GOOD_FOR));
-        Ok(pending)
-    }
 }
 
 impl fmt::Debug for Views {
@@ -89,8 +60,8 @@ impl fmt::Debug for Views {
 
 #[async_trait]
 impl NodeViews for Views {
-    async fn hints(&self) -> Result<Vec<HintStats>, ViewFailure> {
-        let pending = self.pending().await.map_err(|_| ViewFailure)?;
+    fn hints(&self) -> Vec<HintStats> {
+        let pending = self.replica.commits().hints().pending();
         let snapshot = self.cluster.snapshot();
         let (alive, progress) = (self.cluster.alive(), self.handoff.targets());
         let now = self.clock.now();
@@ -107,7 +78,7 @@ impl NodeViews for Views {
                 seconds_left: left.map(|left| left.as_secs_f64()),
             }
         };
-        Ok(pending.into_iter().map(shown).collect())
+        pending.into_iter().map(shown).collect()
     }
 
     async fn events(&self) -> (Vec<ClusterEvent>, Coverage) {
@@ -186,8 +157,9 @@ impl NodeViews for Views {
                     continue;
                 }
                 let log = snapshot.value.change_logs.of(table.id);
-                let stats = log.map(|log| self.replica.change_log_stats(log.id));
-                let stats = stats.transpose().map_err(|_| ViewFailure)?;
+                let id = log.map(|log| log.id);
+                let read = move |it: &Replica| id.map(|id| it.change_log_stats(id)).transpose();
+                let stats = self.replica.read_in_pool(read).await.map_err(|_| ViewFailure)?;
                 logs.push(ChangeLogStats {
                     keyspace: table.keyspace.clone(),
                     table: table.name.clone(),
@@ -195,7 +167,6 @@ impl NodeViews for Views {
                     bytes: stats.as_ref().map_or(0, |stats| stats.bytes),
                     oldest_us: stats.and_then(|stats| stats.oldest_us?.try_into().ok()),
                 });
-                tokio::task::yield_now().await;
             }
         }
         Ok(logs)
@@ -212,27 +183,4 @@ pub(super) async fn measure_table(engine: &dyn Engine, table: &Table) -> (u64, u
         tokio::task::yield_now().await;
     }
     (bytes, rows_read)
-}
-
-/// Counts the hints per node by scanning all of them, yielding after each chunk.
-async fn count(engine: &dyn Engine) -> Result<BTreeMap<HostId, u64>, EngineError> {
-    let mut pending: BTreeMap<HostId, u64> = BTreeMap::new();
-    let mut rest = KeyRange::all();
-    loop {
-        let (mut seen, mut last) = (0, None);
-        engine.scan(Family::Hints, &rest, Order::Forward, &mut |key, value| {
-            if let Ok(hint) = Hint::read(key, value) {
-                *pending.entry(hint.host).or_default() += 1;
-            }
-            seen += 1;
-            if seen < ROUND_HINTS {
-                return ControlFlow::Continue(());
-            }
-            last = Some(Bytes::copy_from_slice(key));
-            ControlFlow::Break(())
-        })?;
-        let Some(last) = last else { return Ok(pending) };
-        rest = rest.after(&last);
-        tokio::task::yield_now().await;
-    }
 }

@@ -35,8 +35,9 @@ impl Front {
                     continue;
                 }
                 let tokens = ring.partitions().tokens_of(partition);
-                let (partitions, mean_bytes) =
-                    replica.estimate_size(table_epoch, &tokens).map_err(|_| ViewFailure)?;
+                let sampled = tokens.clone();
+                let read = replica.read_in_pool(move |it| it.estimate_size(table_epoch, &sampled));
+                let (partitions, mean_bytes) = read.await.map_err(|_| ViewFailure)?;
                 estimates.push(SizeEstimate {
                     keyspace: table.keyspace.clone(),
                     table: table.name.clone(),
@@ -45,8 +46,6 @@ impl Front {
                     partitions,
                     mean_bytes,
                 });
-                // Let other requests on this connection and thread run.
-                tokio::task::yield_now().await;
             }
         }
         Ok(estimates)

@@ -15,7 +15,7 @@ use types::Consistency;
 use wire::ErrorReply;
 
 use super::Front;
-use super::views::{Coverage, ViewFailure};
+use super::views::Coverage;
 use crate::coord::DelayHistogram;
 use crate::reports::{Report, Reporter};
 
@@ -37,7 +37,7 @@ impl Report for StalenessReport {
 #[async_trait]
 impl Reporter<StalenessReport> for Front {
     async fn report(&self, (): ()) -> Result<StalenessReport, String> {
-        self.staleness_report().await.map_err(|failure| failure.to_string())
+        Ok(self.staleness_report())
     }
 }
 
@@ -53,7 +53,7 @@ impl Front {
             let reports = gathered.reports.into_iter().map(|(it, report)| (it.host, report));
             (reports.collect(), gathered.missing)
         } else {
-            (vec![(self.parts.cluster.me(), self.staleness_report().await?)], Vec::new())
+            (vec![(self.parts.cluster.me(), self.staleness_report())], Vec::new())
         };
         let members = snapshot.value.members.iter();
         let stats: Vec<_> = members.flat_map(|it| add_up(it, &reports, now_us)).collect();
@@ -61,14 +61,14 @@ impl Front {
         Ok((rows, Coverage { missing, ..Coverage::default() }))
     }
 
-    async fn staleness_report(&self) -> Result<StalenessReport, ViewFailure> {
-        let hints = self.parts.views.hints().await?;
+    fn staleness_report(&self) -> StalenessReport {
+        let hints = self.parts.views.hints();
         let now = self.parts.clock.now().into_std();
-        Ok(StalenessReport {
+        StalenessReport {
             delays: self.parts.coordinator.counters.delays.recent(now),
             hints: hints.iter().map(|it| (it.host, it.pending)).collect(),
             completeness: self.parts.views.completeness(),
-        })
+        }
     }
 }
 

@@ -30,10 +30,7 @@ pub struct ViewFailure;
 #[async_trait]
 pub trait NodeViews: fmt::Debug + Send + Sync {
     /// Returns statistics on the stored hints.
-    ///
-    /// # Errors
-    /// [`ViewFailure`].
-    async fn hints(&self) -> Result<Vec<HintStats>, ViewFailure>;
+    fn hints(&self) -> Vec<HintStats>;
 
     /// Returns the recent events of all members, newest first.
     async fn events(&self) -> (Vec<ClusterEvent>, Coverage);
@@ -92,7 +89,7 @@ impl Front {
                     _ => records::events(&traces),
                 }
             }
-            NodeTable::Hints => records::hints(&views.hints().await.map_err(ErrorReply::from)?),
+            NodeTable::Hints => records::hints(&views.hints()),
             NodeTable::Repair => records::repair(&views.exchanges()),
             NodeTable::RepairPairs => {
                 let tables = query.named_tables(&*self.snapshot()?);

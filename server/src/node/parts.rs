@@ -242,7 +242,6 @@ impl NodeParts {
             handoff: Arc::clone(&self.handoff),
             anti_entropy: Arc::clone(&self.anti_entropy),
             clock: Arc::clone(&self.clock),
-            counted: Mutex::default(),
         };
         views.register()
     }
@@ -328,6 +327,7 @@ impl NodeParts {
             peers: self.peers.clone(),
             replica: Arc::clone(&self.replica),
             clock: Arc::clone(&self.clock),
+            anti_entropy: Arc::clone(&self.anti_entropy),
             rate: self.config.hints.rate.bytes(),
             progress: Arc::clone(&self.handoff),
             faults: self.config.faults(),

@@ -314,7 +314,7 @@ impl NodeParts {
         let (cluster, engine) = (Arc::clone(&self.cluster), Arc::clone(&self.engine));
         let dropped_rows =
             DroppedRows { cluster, engine, garbage: Arc::clone(self.replica.garbage()) };
-        jobs.start("dropped rows", async move { dropped_rows.run().await });
+        jobs.start_on(&bulk, "dropped rows", async move { dropped_rows.run().await });
         let handoff = self.handoff();
         jobs.start("handoff", async move { handoff.run().await });
         let coordinator = Arc::clone(&self.coordinator);

@@ -9,11 +9,13 @@
 //! threads therefore run at normal priority.
 
 use std::cell::{Cell, RefCell};
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::Replica;
 use crate::clock::Stopwatch;
 use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::engine::EngineError;
 
 /// The approximate time that the commit loop needs to merge one row from another replica.
 pub(super) const MERGE_COST: Duration = Duration::from_micros(3);
@@ -60,6 +62,18 @@ impl Replica {
             Some(pool) => pool.run_long(work).await,
             None => Some(work()),
         }
+    }
+
+    /// Runs a background read on the disk pool, so that it blocks no request thread.
+    ///
+    /// # Errors
+    /// Those of `read`, or the node is stopping.
+    pub async fn read_in_pool<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce(&Self) -> Result<T, EngineError> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let replica = Arc::clone(self);
+        self.run_long(move || read(&replica)).await.ok_or(EngineError::Closed)?
     }
 
     /// Waits until the mutations that are queued now have been committed.

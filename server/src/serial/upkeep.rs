@@ -64,21 +64,27 @@ impl Serial {
     /// Deletes obsolete groups, and returns the proposals of the others.
     async fn scan(&self) -> BTreeSet<ProposalId> {
         let (cluster, replica) = (Arc::clone(&self.cluster), &self.replica);
-        let (mut proposals, mut obsolete) = (BTreeSet::new(), Vec::new());
-        let (was_fenced, mut damaged) = (replica.is_fenced(), None);
+        let was_fenced = replica.is_fenced();
         self.terms.retain(|id| !is_obsolete(&cluster, id));
-        let scanned = replica.visit_groups(|id, state| match state {
-            _ if is_obsolete(&cluster, id) => obsolete.push(id),
-            Some(state) => {
-                proposals.extend(state.proposals().iter().map(|it| (id, it.ballot, it.sequence)));
+        let known = Arc::clone(&cluster);
+        let scanned = replica.read_in_pool(move |replica| {
+            let (mut proposals, mut obsolete, mut damaged) = (BTreeSet::new(), Vec::new(), None);
+            let scanned = replica.visit_groups(|id, state| match state {
+                _ if is_obsolete(&known, id) => obsolete.push(id),
+                Some(state) => {
+                    let stored = state.proposals().iter();
+                    proposals.extend(stored.map(|it| (id, it.ballot, it.sequence)));
+                }
+                None => damaged = Some(id),
+            });
+            if let Err(error) = scanned {
+                tracing::warn!(%error, "could not read the Paxos records, will retry");
             }
-            None => damaged = Some(id),
+            Ok((proposals, obsolete, damaged))
         });
+        let (proposals, mut obsolete, damaged) = scanned.await.unwrap_or_default();
         if let Some(group) = damaged.filter(|_| !was_fenced) {
             self.recover_store(group).await;
-        }
-        if let Err(error) = scanned {
-            tracing::warn!(%error, "could not read the Paxos records, will retry");
         }
         obsolete.truncate(FORGET_MAX);
         if !obsolete.is_empty()

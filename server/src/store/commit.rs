@@ -57,6 +57,7 @@ use super::backlog::Backlog;
 use super::cache::row_cache::RowCache;
 use super::change_log::LocalLogs;
 use super::engine::{Batch, Durability, Engine, EngineError};
+use super::hint_targets::HintTargets;
 use super::identity::{Identity, RenewalReason, StoreIdentity};
 use super::index::Indexes;
 use super::marks::Marks;
@@ -183,6 +184,7 @@ struct Shared {
     recent: RecentChanges,
     logs: Arc<LocalLogs>,
     backlog: Backlog,
+    hints: HintTargets,
 }
 
 /// The identity holds the lock of the data directory. Only the lanes have it, so that the directory
@@ -222,6 +224,7 @@ impl Committer {
             recent: RecentChanges::default(),
             logs: Arc::new(LocalLogs::load(engine.as_ref())?),
             backlog: Backlog::default(),
+            hints: HintTargets::load(engine.as_ref())?,
         });
         Ok(Self {
             engine,
@@ -383,7 +386,7 @@ impl Committer {
     }
 
     fn make_durable(&mut self, batch: &mut Batch) -> Result<(), EngineError> {
-        let Shared { counters, marks, indexes, recent, logs, backlog, .. } = &*self.shared;
+        let Shared { counters, marks, indexes, recent, logs, backlog, hints, .. } = &*self.shared;
         let mut durability = Durability::Synced;
         if self.faults.on(Fault::AcknowledgeBeforeSync) {
             // This sync covers earlier groups, which were acknowledged long ago.
@@ -399,12 +402,14 @@ impl Committer {
         if batch.is_empty() {
             return Ok(());
         }
+        let hint_changes = hints.stage(self.engine.as_ref(), batch);
         let committed = self.engine.commit(batch, durability);
         // Raise the marks after a failed commit too, because the batch may have been applied.
         let sequence = self.engine.sequence();
         marks.raise(batch, self.effects.emptied.drain(..), sequence);
         indexes.committed(batch);
         if committed.is_ok() {
+            hints.committed(batch, hint_changes);
             recent.publish(&mut self.effects.changes);
             logs.committed(&mut self.effects.log_heads);
             backlog.add(&self.effects.garbage);

@@ -1,8 +1,8 @@
 //! Hinted handoff delivers each missed row to a recovered replica once.
 
 use anyhow::{Result, ensure};
-use harness::Consistency;
 use harness::cluster::settle;
+use harness::{Cluster, Consistency, admin};
 
 use super::{cluster, pending, side_by_side, values};
 
@@ -128,5 +128,46 @@ fn a_row_larger_than_an_internode_frame_is_handed_off_and_blocks_no_other() -> R
     let output = cluster.command(0, &["repair", "--wait", "--json"])?;
     let round: serde_json::Value = serde_json::from_str(&output)?;
     ensure!(round["differences"] == 0, "anti-entropy finds nothing to do: {round}");
+    cluster.finish()
+}
+
+#[test]
+fn many_hints_are_each_read_and_sent_once_and_anti_entropy_reads_none_of_their_rows() -> Result<()>
+{
+    const PARTITIONS: u64 = 60;
+    const WIDTH: u64 = 100;
+    let table = "CREATE TABLE app.wide (k int, c int, a int, b int, PRIMARY KEY (k, c)) \
+                 WITH conflict = 'lww'";
+    // Only the returning node runs rounds, so it asks for the hashes of the rows that it receives.
+    let builder = Cluster::builder("many-hints").nodes(2).listed(&super::listed());
+    let builder = builder.set_on(0, "repair.interval=1h").set_on(1, "repair.interval=200ms");
+    let mut cluster = builder.set_on(1, "timeouts.write=200ms").start()?;
+    cluster.define_app(2, &[table])?;
+    cluster.node(1).kill()?;
+    cluster.wait_alive_count(1)?;
+    let (mut client, nodes) = (cluster.nodes()[0].client()?, cluster.addresses());
+    let rows = (0..WIDTH).map(|c| c.to_string()).collect::<Vec<_>>().join(", ");
+    // After two writes, a row has the hash of neither.
+    for (k, column) in (0..PARTITIONS).flat_map(|k| [(k, 'a'), (k, 'b')]) {
+        let write = format!("UPDATE app.wide SET {column} = 1 WHERE k = {k} AND c IN ({rows})");
+        client.run_at(&write, Consistency::One)?;
+    }
+    ensure!(admin::gauge(nodes[0], "starling_hints_pending")? == PARTITIONS * WIDTH);
+    let reads = || admin::counter(nodes[0], "starling_store_reads_total");
+    let before = reads()?;
+    cluster.node(1).start()?;
+    cluster.wait_ready()?;
+    settle("all hints to be delivered", || {
+        ensure!(pending(&cluster)? == 0);
+        Ok(())
+    })?;
+    let rounds = || admin::counter(nodes[1], "starling_repair_rounds_total");
+    let earlier = rounds()?;
+    settle("a whole round", || {
+        ensure!(rounds()? >= earlier + 3);
+        Ok(())
+    })?;
+    let counts = [cluster.total("starling_hints_delivered_total")?, reads()? - before];
+    ensure!(counts == [PARTITIONS * WIDTH; 2], "delivered and read: {counts:?}");
     cluster.finish()
 }

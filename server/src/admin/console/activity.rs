@@ -69,7 +69,7 @@ impl Reporter<Activity> for ActivityReporter {
             clients: state.front.connected(),
             disk_used_bytes: space.map(|space| space.used_bytes),
             disk_free_bytes: space.map(|space| space.free_bytes),
-            hints: self.sampler.hints(),
+            hints: Some(self.sampler.hints()),
             hints_delivered: state.handoff.delivered().0,
             sloppy_writes: state.coordination.sloppy_writes.load(Ordering::Relaxed),
             repair_sessions: repair.exchanges.load(Ordering::Relaxed),

@@ -21,12 +21,6 @@ pub(super) const INTERVAL_MS: u32 = 5_000;
 /// The number of samples in an hour.
 pub(super) const SAMPLES_MAX: u32 = 720;
 
-/// Hints are counted this long before a sample.
-const HINTS_LEAD: Duration = Duration::from_millis(500);
-/// Counting scans all hints. It then pauses for this multiple of the time that the scan took.
-const HINTS_PAUSE_FACTOR: u32 = 100;
-const HINTS_PAUSE_MAX: Duration = Duration::from_secs(30);
-
 /// What a node did in one interval, and its state at the end.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Sample {
@@ -72,7 +66,6 @@ pub(super) struct Sampler {
 struct History {
     /// The samples with their end times, oldest first.
     samples: VecDeque<(Instant, Sample)>,
-    hints: Option<Vec<PendingHints>>,
 }
 
 /// The counters and histograms since the node started.
@@ -88,11 +81,6 @@ impl Sampler {
         Self { state, history: Mutex::default() }
     }
 
-    /// Takes the samples. Never returns.
-    pub(super) async fn run(&self) {
-        tokio::join!(self.keep_samples(), self.keep_counting_hints());
-    }
-
     /// Returns the samples up to this age, oldest first, each with its age in milliseconds.
     pub(super) fn samples(&self, age_max_ms: u32) -> Vec<(u32, Sample)> {
         let (now, history) = (self.state.clock.now(), self.history.lock());
@@ -103,12 +91,18 @@ impl Sampler {
         recent.collect()
     }
 
-    /// Returns the latest count of hints, or `None` if there is none or it failed.
-    pub(super) fn hints(&self) -> Option<Vec<PendingHints>> {
-        self.history.lock().hints.clone()
+    /// Returns the hints that the node stores now.
+    pub(super) fn hints(&self) -> Vec<PendingHints> {
+        let pending = |it: &plan::HintStats| PendingHints {
+            target: it.host,
+            pending: it.pending,
+            is_stuck: it.is_stuck,
+        };
+        self.state.front.views().hints().iter().map(pending).collect()
     }
 
-    async fn keep_samples(&self) {
+    /// Takes the samples. Never returns.
+    pub(super) async fn run(&self) {
         let mut before = Totals::default();
         before.counts.cpu_us = cpu_us();
         loop {
@@ -118,7 +112,7 @@ impl Sampler {
                 counts: totals.counts.combine(before.counts, u64::saturating_sub),
                 read_latency: totals.read_latency.since(&before.read_latency).sparse(),
                 write_latency: totals.write_latency.since(&before.write_latency).sparse(),
-                hints: self.hints().map(|hints| hints.iter().map(|it| it.pending).sum()),
+                hints: Some(self.hints().iter().map(|it| it.pending).sum()),
                 disk_bytes: self
                     .state
                     .engine
@@ -130,26 +124,6 @@ impl Sampler {
             };
             before = totals;
             self.history.lock().push(end, sample);
-        }
-    }
-
-    /// A count can take seconds, so it has its own loop and never delays a sample.
-    async fn keep_counting_hints(&self) {
-        let clock = self.state.clock.as_ref();
-        loop {
-            let start = clock.now();
-            let hints = self.state.front.views().hints().await.ok().map(|hints| {
-                let pending = |it: &plan::HintStats| PendingHints {
-                    target: it.host,
-                    pending: it.pending,
-                    is_stuck: it.is_stuck,
-                };
-                hints.iter().map(pending).collect()
-            });
-            self.history.lock().hints = hints;
-            let took = clock.now().saturating_duration_since(start);
-            sleep((took * HINTS_PAUSE_FACTOR).min(HINTS_PAUSE_MAX)).await;
-            sleep(until_next_sample(clock).saturating_sub(HINTS_LEAD)).await;
         }
     }
 

@@ -20,7 +20,7 @@ const WORK_MAX: usize = 20_000;
 const BYTES_PER_UNIT: usize = 1_024;
 /// The cost of starting a scan, or of estimating a table's size.
 pub(super) const SEEK_WORK: usize = 5;
-/// The most work between two yields to other tasks.
+/// The most work in one turn of a table.
 const TURN_WORK_MAX: usize = 1_000;
 
 /// The rows with siblings of one table on one node.
@@ -35,7 +35,7 @@ pub(super) struct SiblingCounts {
 }
 
 /// Counts the rows with siblings at `now_us` in each table's key range. Also returns the work done.
-pub(super) async fn count_siblings(
+pub(super) fn count_siblings(
     engine: &dyn Engine,
     mut tables: VecDeque<(Arc<Table>, KeyRange)>,
     partitions: Partitions,
@@ -45,7 +45,7 @@ pub(super) async fn count_siblings(
     // Every table gets its first turn, however many tables there are.
     let work_max = WORK_MAX + tables.len() * SEEK_WORK;
     let turn_work = (WORK_MAX / tables.len().max(1)).clamp(1, TURN_WORK_MAX);
-    let (mut work, mut yielded_at) = (0, 0);
+    let mut work = 0;
     while let Some((table, range)) = tables.pop_front() {
         let counts = found.entry(table.id).or_default();
         if work >= work_max {
@@ -63,10 +63,6 @@ pub(super) async fn count_siblings(
             tables.push_back((Arc::clone(&table), range.after(&Bytes::copy_from_slice(key))));
             ControlFlow::Break(())
         })?;
-        if work - yielded_at >= TURN_WORK_MAX {
-            yielded_at = work;
-            tokio::task::yield_now().await;
-        }
     }
     Ok((found, work))
 }
@@ -113,8 +109,8 @@ mod tests {
     use crate::store::engine::{Batch, Durability};
     use crate::store::simulated::MemoryDisk;
 
-    #[tokio::test]
-    async fn a_large_table_is_scanned_in_part_and_a_small_one_in_full() {
+    #[test]
+    fn a_large_table_is_scanned_in_part_and_a_small_one_in_full() {
         let (engine, mut batch) = (MemoryDisk::new().open(), Batch::default());
         let mut tables = VecDeque::new();
         let keyspace = keyspace("app", Strategy::Simple { replication_factor: 1 });
@@ -133,7 +129,7 @@ mod tests {
         }
         engine.commit(&batch, Durability::Unsynced).unwrap();
         let partitions = Partitions::new(256).unwrap();
-        let (found, work) = count_siblings(&engine, tables, partitions, 0).await.unwrap();
+        let (found, work) = count_siblings(&engine, tables, partitions, 0).unwrap();
         assert!(found[&TableId(1)].is_partial && !found[&TableId(2)].is_partial, "{found:?}");
         assert!(work < WORK_MAX + 2 * TURN_WORK_MAX, "{work}");
     }

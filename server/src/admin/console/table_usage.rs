@@ -109,8 +109,11 @@ impl TableUsage {
         let (engine, measured_us) = (self.state.engine.as_ref(), self.state.clock.wall_us());
         let with_siblings = tables(&snapshot).filter(|it| it.conflict != Conflict::Lww);
         let ranges = with_siblings.map(|table| (Arc::clone(table), range_of(table))).collect();
-        let counted = count_siblings(engine, ranges, snapshot.ring.partitions(), measured_us).await;
-        let (mut siblings, mut work) = counted.map_err(|error| error.to_string())?;
+        let partitions = snapshot.ring.partitions();
+        let counted = self.state.replica.read_in_pool(move |replica| {
+            count_siblings(replica.engine().as_ref(), ranges, partitions, measured_us)
+        });
+        let (mut siblings, mut work) = counted.await.map_err(|error| error.to_string())?;
         let mut report = TablesReport { measured_us, tables: BTreeMap::new() };
         for table in tables(&snapshot).collect::<Vec<_>>() {
             let (bytes, rows_read) = measure_table(engine, table).await;

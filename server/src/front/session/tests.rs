@@ -51,8 +51,8 @@ struct NoViews;
 
 #[async_trait]
 impl NodeViews for NoViews {
-    async fn hints(&self) -> Result<Vec<HintStats>, ViewFailure> {
-        Ok(Vec::new())
+    fn hints(&self) -> Vec<HintStats> {
+        Vec::new()
     }
 
     async fn events(&self) -> (Vec<plan::ClusterEvent>, Coverage) {

@@ -131,19 +131,11 @@ impl Replica {
         if self.is_fenced() || self.batch_log.has_late() {
             return Ok(true);
         }
-        let (engine, rows) = (self.engine(), table_epoch.range_of_tokens(tokens));
-        let mut rest = KeyRange::all();
-        while let Some((key, value)) =
-            engine.rows(Family::Hints, &rest, Order::Forward, 1)?.into_iter().next()
-        {
-            // An unreadable hint could be for any row.
-            let Ok(hint) = Hint::read(&key, &value) else { return Ok(true) };
-            if self.has_hints_for(hint.host, &rows)? {
+        let rows = table_epoch.range_of_tokens(tokens);
+        for host in self.commits.hints().hosts() {
+            if self.has_hints_for(host, &rows)? {
                 return Ok(true);
             }
-            let of_host = KeyRange::prefix(Hint::prefix(hint.host).to_vec());
-            let Some(end) = of_host.end() else { break };
-            rest = KeyRange::from(end.clone());
         }
         Ok(false)
     }

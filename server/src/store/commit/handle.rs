@@ -11,6 +11,7 @@ use super::{CommitCounters, CommitError, Job, Listener, Mutation, Pending, Share
 use crate::store::backlog::Backlog;
 use crate::store::cache::row_cache::RowCache;
 use crate::store::change_log::LocalLogs;
+use crate::store::hint_targets::HintTargets;
 use crate::store::identity::StoreIdentity;
 use crate::store::index::Indexes;
 use crate::store::marks::Marks;
@@ -146,6 +147,11 @@ impl CommitHandle {
     /// The garbage that the commits have left.
     pub fn backlog(&self) -> &Backlog {
         &self.shared.backlog
+    }
+
+    /// The hosts for which the store has hints.
+    pub fn hints(&self) -> &HintTargets {
+        &self.shared.hints
     }
 
     /// The number of queued mutations.

@@ -16,7 +16,7 @@ use crate::replica::{Piece, PieceSize, WriteFailure};
 use crate::store::engine::EngineError;
 
 /// The other tasks of the thread get a turn after this many separate reads.
-const READS_PER_TURN: usize = 64;
+const READS_PER_TURN: usize = 16;
 
 /// What a response needs for a row in addition to its key.
 const LISTED_ROW_BYTES: usize = 24;
@@ -290,7 +290,7 @@ fn summary(piece: &Piece) -> Option<(Digest, u32)> {
     Some((piece.digest(), count))
 }
 
-async fn take_turns(reads: usize) {
+pub(super) async fn take_turns(reads: usize) {
     if reads.is_multiple_of(READS_PER_TURN) {
         tokio::task::yield_now().await;
     }

@@ -13,6 +13,7 @@ use repair::pieces::pieces;
 use ring::HostId;
 
 use super::AntiEntropy;
+use super::answer::take_turns;
 use super::session::{Session, SessionFailure};
 use crate::cluster::Feature;
 use crate::faults::Fault;
@@ -212,7 +213,8 @@ impl Session<'_> {
     /// Returns those of the ascending `keys` whose rows differ.
     async fn differing_keys(&mut self, keys: &[Bytes]) -> Result<Differing, SessionFailure> {
         let (mut spans, mut listed) = (Vec::new(), Vec::new());
-        for key in keys {
+        for (number, key) in (1..).zip(keys) {
+            take_turns(number).await;
             let row = self.service.replica.readable_row(key)?;
             if row.is_some() || self.mode != Mode::Give {
                 spans.push(span_of_key(key));
@@ -247,7 +249,8 @@ impl Session<'_> {
         are_new: bool,
     ) -> Result<Vec<Bytes>, SessionFailure> {
         let mut open = Differing::new();
-        for (key, theirs) in differing {
+        for (number, (key, theirs)) in (1..).zip(differing) {
+            take_turns(number).await;
             // A write that was in flight may have arrived.
             let mine =
                 self.service.replica.readable_row(&key)?.map(|row| Digest::of_row(&key, &row));
@@ -271,6 +274,7 @@ impl Session<'_> {
         let (mut rows, mut bytes, mut sent) = (Vec::new(), 0, Vec::new());
         let mut open = open.into_iter().peekable();
         while let Some((key, theirs)) = open.next() {
+            take_turns(open.len() + 1).await;
             let row = self.service.replica.readable_row(&key)?;
             if let Some(row) = row.filter(|row| theirs != Some(Digest::of_row(&key, row))) {
                 self.count(&key, ExchangeStats { pushed: 1, ..Default::default() });

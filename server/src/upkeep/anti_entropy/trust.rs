@@ -228,7 +228,7 @@ impl AntiEntropy {
     }
 
     /// Records the hashes of stored content that is sent to a peer.
-    pub(super) fn note_sent(&self, hashes: impl Iterator<Item = u64>) {
+    pub(in crate::upkeep) fn note_sent(&self, hashes: impl Iterator<Item = u64>) {
         let (uptime, hashes) = (self.uptime(), hashes.collect::<Vec<_>>());
         self.journal(|journal| hashes.into_iter().for_each(|it| journal.note_sent(it, uptime)));
     }

@@ -1,19 +1,33 @@
 //! A batch of hints for one host, with the current state of their rows and the receivers of each.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use repair::hint::Hint;
+use repair::journal::hash_of;
 use repair::pieces::pieces;
 use ring::HostId;
-use schema::{EpochState, RowKey, Snapshot, TableEpoch, TableId};
+use schema::{EpochState, KeyRange, Order, RowKey, Snapshot, TableEpoch, TableId};
 
 use crate::peer::RowList;
-use crate::replica::DeliveredHint;
+use crate::replica::{DeliveredHint, yield_between_rows};
 use crate::store::engine::{Engine, EngineError, Family};
 
-/// The limit on row bytes in a batch and in a message. The last row may exceed it.
+/// A batch ends at this size. A row above it is large, and ends the batch before it.
+pub(super) const BATCH_BYTES: usize = 256 << 10;
+
+/// The limit on row bytes in a batch of large rows and in a message. The last row may exceed it.
 const BATCH_BYTES_MAX: usize = 1 << 20;
+
+/// The most hints in a chunk.
+const CHUNK_HINTS: usize = 256;
+
+/// The keys and values of consecutive hints.
+pub(super) type Chunk = Vec<(Bytes, Bytes)>;
+
+/// Each receiver's messages, which must be applied in order.
+pub(super) type Messages = BTreeMap<Receiver, Vec<RowList>>;
 
 /// Hints with their rows.
 pub(super) struct Batch {
@@ -44,6 +58,8 @@ pub(super) struct Sender<'a> {
     /// The live nodes, set only if the sender is leaving. It then passes rows for down replicas to
     /// one of these.
     pub(super) heirs: Option<&'a BTreeSet<HostId>>,
+    /// Whether it has the memory for large rows now.
+    pub(super) takes_large: bool,
 }
 
 impl Batch {
@@ -60,24 +76,30 @@ impl Batch {
         host: HostId,
         hints: &[(Bytes, Bytes)],
     ) -> Result<Self, EngineError> {
-        let me = sender.me;
+        let bytes_max = if sender.takes_large { BATCH_BYTES_MAX } else { BATCH_BYTES };
         let mut batch = Self { entries: Vec::with_capacity(hints.len()), hints: 0, bytes: 0 };
         for (key, value) in hints {
-            if batch.bytes >= BATCH_BYTES_MAX {
+            if batch.bytes >= bytes_max {
                 break;
             }
-            batch.hints += 1;
-            let Ok(hint) = Hint::read(key, value) else { continue };
-            let row = key.slice_ref(hint.row);
+            yield_between_rows();
+            // The value is only compared, so a hint is delivered even if that is unreadable.
+            let row = key.slice(Hint::prefix(host).len()..);
             if is_future_table(snapshot, &row) {
+                batch.hints += 1;
                 continue;
             }
-            let owners = owners(snapshot, &row);
+            let (owners, is_kept) = (owners(snapshot, &row), is_kept_by(snapshot, &row, sender.me));
             let stored = match &owners {
+                Some(_) if is_kept => engine.get_stored(Family::Rows, &row)?,
+                // The commit loop reads a stand-in row again, so it should be in the row cache.
                 Some(_) => engine.get(Family::Rows, &row)?,
                 None => None,
             };
-            let is_kept = is_kept_by(snapshot, &row, me);
+            if !sender.takes_large && stored.as_ref().is_some_and(|it| it.len() > BATCH_BYTES) {
+                break;
+            }
+            batch.hints += 1;
             let delivered = DeliveredHint {
                 hint: key.clone(),
                 hint_value: value.clone(),
@@ -93,7 +115,7 @@ impl Batch {
         Ok(batch)
     }
 
-    /// Returns the number of hints examined, which is at least one if any were given.
+    /// Returns the number of hints examined. It is 0 if the first row was too large.
     pub(super) fn hints(&self) -> usize {
         self.hints
     }
@@ -103,10 +125,15 @@ impl Batch {
         self.bytes
     }
 
-    /// Returns each receiver's messages, which must be applied in order. A row larger than
-    /// `row_bytes_max` is split into pieces.
-    pub(super) fn sends(&self, row_bytes_max: usize) -> BTreeMap<Receiver, Vec<RowList>> {
-        let mut lists: BTreeMap<Receiver, Vec<RowList>> = BTreeMap::new();
+    /// Returns the journal's hashes of the rows that are sent and also stay on this node.
+    pub(super) fn kept_hashes(&self) -> impl Iterator<Item = u64> {
+        let kept = self.entries.iter().filter(|entry| entry.delivered.held.is_none());
+        kept.filter_map(|entry| Some(hash_of(&entry.delivered.row, &entry.row.as_ref()?.0)))
+    }
+
+    /// Encodes the rows. A row larger than `row_bytes_max` is split into pieces.
+    pub(super) fn sends(&self, row_bytes_max: usize) -> Messages {
+        let mut lists = Messages::new();
         for entry in &self.entries {
             let Some((row, receivers)) = &entry.row else { continue };
             let pieces = pieces(row, row_bytes_max);
@@ -137,6 +164,25 @@ impl Batch {
         };
         self.entries.iter().filter(is_delivered).map(|entry| entry.delivered.clone()).collect()
     }
+}
+
+/// Returns the first hints of `range`, and the rest of it if more may follow.
+///
+/// # Errors
+/// Hints cannot be read.
+pub(super) fn list(
+    engine: &dyn Engine,
+    range: &KeyRange,
+) -> Result<(Chunk, Option<KeyRange>), EngineError> {
+    let (mut hints, mut bytes, mut rest) = (Chunk::new(), 0, None);
+    // This fills the cache, from which the commit loop later compares the hints.
+    engine.scan(Family::Hints, range, Order::Forward, &mut |key, value| {
+        hints.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
+        bytes += key.len();
+        rest = (hints.len() == CHUNK_HINTS || bytes >= BATCH_BYTES).then(|| range.after(key));
+        if rest.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    })?;
+    Ok((hints, rest))
 }
 
 /// Returns the size in bytes of the hinted rows that `me` holds as a stand-in.

@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
+use repair::hint::Hint;
 use ring::Token;
 use schema::testing::{after, create_table, formed, keyspace};
-use schema::{MetadataChange, RowKey, Snapshot, TableEpoch};
+use schema::{KeyRange, MetadataChange, Order, RowKey, Snapshot, TableEpoch};
 
 use super::batch::{Batch, Receiver, Sender};
 use super::*;
 use crate::peer::RowList;
-use crate::store::engine::{Batch as Changes, Durability, Engine};
+use crate::replica::DeliveredHint;
+use crate::store::engine::{Batch as Changes, Durability, Engine, Family};
 use crate::store::simulated::MemoryDisk;
 
 /// A three-node cluster with one table at replication factor 2.
@@ -64,7 +67,7 @@ fn sent_to(batch: &Batch) -> BTreeSet<HostId> {
 
 /// A sender that is not leaving.
 fn stays(me: HostId) -> Sender<'static> {
-    Sender { me, heirs: None }
+    Sender { me, heirs: None, takes_large: true }
 }
 
 /// Receivers that are not asked to store hints.
@@ -84,6 +87,7 @@ fn an_owner_sends_the_row_to_the_hint_target_and_keeps_its_copy() {
     assert_eq!(delivered.len(), 2, "the row that is gone needs no delivery");
     assert!(delivered.iter().all(|delivered| delivered.held.is_none()));
     assert_eq!(batch.delivered_to(&[]).len(), 1);
+    assert_eq!(batch.kept_hashes().count(), 1);
 }
 
 #[test]
@@ -94,6 +98,7 @@ fn a_stand_in_sends_to_all_owners_and_deletes_the_row_only_when_all_have_it() {
     let (engine, hints) = hinted(&snapshot, both[0], &[row]);
     let batch = Batch::read(&engine, &snapshot, stays(me), both[0], &hints).unwrap();
     assert_eq!(sent_to(&batch), both.iter().copied().collect());
+    assert_eq!(batch.kept_hashes().count(), 0, "it will not have the row");
     let is_held = |delivered: &DeliveredHint| delivered.held.is_some();
     assert!(!batch.delivered_to(&plain(&both[..1])).iter().any(is_held));
     let delivered = batch.delivered_to(&plain(&both));
@@ -122,7 +127,7 @@ fn a_leaving_node_passes_hints_for_down_nodes_to_a_live_replica() {
     let (engine, hints) = hinted(&snapshot, dead, &[row]);
     let read = |alive: &[HostId]| {
         let alive = alive.iter().copied().collect();
-        let sender = Sender { me, heirs: Some(&alive) };
+        let sender = Sender { heirs: Some(&alive), ..stays(me) };
         Batch::read(&engine, &snapshot, sender, dead, &hints).unwrap()
     };
     let batch = read(&[me, one]);
@@ -175,6 +180,9 @@ fn a_batch_ends_at_its_byte_limit_and_oversized_rows_are_split() {
     let hints = engine.rows(Family::Hints, &KeyRange::all(), Order::Forward, 99).unwrap();
     let batch = Batch::read(&engine, &snapshot, stays(me), both[0], &hints).unwrap();
     assert_eq!(batch.hints(), 2, "the third one waits");
+    let sender = Sender { takes_large: false, ..stays(me) };
+    let small = Batch::read(&engine, &snapshot, sender, both[0], &hints).unwrap();
+    assert_eq!((small.hints(), small.bytes()), (0, 0), "large rows wait for their turn");
     assert_eq!(batch.delivered_to(&plain(&both)).len(), 2);
     for (row_bytes_max, pieces) in [(1 << 20, 1), (300 << 10, 3)] {
         let sends = batch.sends(row_bytes_max);

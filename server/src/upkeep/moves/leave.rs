@@ -21,11 +21,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use ring::HostId;
-use schema::{KeyRange, Leaving, MetadataChange, Order, Snapshot};
+use schema::{Leaving, MetadataChange, Snapshot};
 use tokio::time::sleep;
 
 use super::{DEAD_MAX, Moves};
-use crate::store::engine::Family;
 
 /// How long a node rejects writes while it waits for its last hints to be delivered.
 const CLOSED_MAX: Duration = Duration::from_secs(4);
@@ -149,8 +148,7 @@ impl Moves {
 
     /// Returns whether this node has no hints and an empty batch log.
     fn keeps_nothing(&self) -> bool {
-        let hints = self.replica.engine().rows(Family::Hints, &KeyRange::all(), Order::Forward, 1);
-        hints.is_ok_and(|hints| hints.is_empty()) && self.replica.batch_log().is_empty()
+        self.replica.commits().hints().hosts().is_empty() && self.replica.batch_log().is_empty()
     }
 
     /// Sends the other live replicas of this node's ring partitions the rows that they lack.
