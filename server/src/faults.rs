@@ -269,6 +269,8 @@ planted_bugs! {
     LossesNotCounted = "losses_not_counted",
     /// The descent in a piece's Merkle tree skips the last child that differs.
     SkipSubtree = "skip_subtree",
+    /// A replica counts as having a write that its relay has not delivered.
+    TrustRelay = "trust_relay",
 }
 
 /// The set of faults that a node has.

@@ -44,7 +44,7 @@ pub struct Memory {
     pub requests: Arc<Account>,
     /// A fixed amount for each request in flight.
     pub in_flight: Arc<SlotPool>,
-    /// The large messages that wait to be sent to other nodes.
+    /// The large messages that wait to be sent to other nodes, and the rows of relayed writes.
     pub peer_queues: Arc<Account>,
     /// The large rows and pages that this node reads or writes as a coordinator.
     pub coordinator: RowMemory,

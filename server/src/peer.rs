@@ -26,7 +26,7 @@ pub use link::{CallError, OnReply, PeerReply};
 pub use listen::{Answers, Handler, HandlerStart, Listener};
 pub use message::{
     Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest,
-    Refusal,
+    Refusal, RelayRole, RelayedApply,
 };
 pub use pool::{Handshake, Pool, PoolOptions, Target};
 

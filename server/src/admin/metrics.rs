@@ -139,6 +139,10 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     counter(registry, "read_repairs_awaited", awaited, &done.repairs_awaited);
     let behind = "Background read repairs: stale replicas repaired after the response";
     counter(registry, "read_repairs_behind", behind, &done.repairs_behind);
+    let relayed = "Copies of writes that a relay delivered inside another data center";
+    counter(registry, "relayed_copies", relayed, &done.relayed_copies);
+    let resent = "Copies of writes sent directly because their relay failed or was late";
+    counter(registry, "relay_resends", resent, &done.relay_resends);
     let forgone = "Writes for which no hint could be stored";
     counter(registry, "hints_forgone", forgone, &done.hints_forgone);
     let past = "Hints not stored: the replica has been down for longer than hints.window";

@@ -51,6 +51,8 @@ pub enum Feature {
     Slices,
     /// Descending in the Merkle tree of a piece.
     PieceTrees,
+    /// Writes whose rows cross to another data center once.
+    Relays,
 }
 
 /// The features of one node.
@@ -59,8 +61,8 @@ pub struct Features(u64);
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 4] =
-        [Self::SparedDots, Self::ClientClocks, Self::Slices, Self::PieceTrees];
+    pub const ALL: [Self; 5] =
+        [Self::SparedDots, Self::ClientClocks, Self::Slices, Self::PieceTrees, Self::Relays];
 
     /// The gossip entries that this release announces.
     pub fn gossip_entries() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -74,6 +76,7 @@ impl Feature {
             Self::ClientClocks => ("client_clocks", "1"),
             Self::Slices => ("slices", "1"),
             Self::PieceTrees => ("trees", "1"),
+            Self::Relays => ("relays", "1"),
         }
     }
 }

@@ -39,7 +39,7 @@ use super::placement::drive::replica_plan::ReplicaPlan;
 use super::placement::latency::Latencies;
 use super::read::drive::speculation::kind_of;
 use super::timeouts::Timeouts;
-use super::write::drive::deadlines::Deadlines;
+use super::write::drive::SharedWriteState;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
@@ -55,7 +55,7 @@ use crate::trace::{Component, Trace};
 #[derive(Debug, Clone)]
 pub struct Coordinator {
     parts: Arc<CoordinatorParts>,
-    pub(super) deadlines: Arc<Deadlines>,
+    pub(super) writes: Arc<SharedWriteState>,
     pub(super) batches: Arc<BatchActors>,
     pub(super) runtime: Handle,
     /// When this node started.
@@ -127,7 +127,7 @@ impl Coordinator {
         Self {
             started: parts.clock.now(),
             parts: Arc::new(parts),
-            deadlines: Arc::default(),
+            writes: Arc::default(),
             batches: Arc::default(),
             runtime: Handle::current(),
             trace: Trace::default(),
@@ -165,6 +165,7 @@ impl Coordinator {
             request,
             PeerRequest::Apply { .. }
                 | PeerRequest::ApplyOther { .. }
+                | PeerRequest::ApplyRelayed(_)
                 | PeerRequest::KeepBatch { .. }
         ) && body.iter().map(Bytes::len).sum::<usize>() > self.memory().large_bytes;
         (Class::of_rows(is_large), request)

@@ -8,6 +8,7 @@
 //! [learn] if it lacks versions that a context covers, it fetches the rows and stamps once more
 //! [read]  if it finds contested cells that the read has not, it reads and stamps once more
 //! send    the rows go to every other live replica and stand-in, during the local fsync
+//!         they cross to another data center once (`drive/relay`)
 //! answer  when the level is met and the local fsync has ended, when the level can no longer be
 //!         met, or at the deadline
 //! hint    when all targets have responded, or at the deadline: hints for those that missed it
@@ -27,6 +28,7 @@
 
 pub(super) mod ack_tracker;
 pub(super) mod drive;
+mod relay_paths;
 pub(super) mod staleness;
 
 use bytes::Bytes;

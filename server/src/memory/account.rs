@@ -40,6 +40,14 @@ impl Account {
         Reservation { account: Arc::clone(self), bytes: 0 }
     }
 
+    /// Reserves exactly `bytes` for something optional, if at most one part in `divisor` of the
+    /// limit is then used. A failure does not count as a refusal.
+    pub fn spare(self: &Arc<Self>, bytes: usize, divisor: usize) -> Option<Reservation> {
+        let grown = |used: usize| Some(used + bytes).filter(|sum| *sum <= self.max / divisor);
+        self.used.fetch_update(Relaxed, Relaxed, grown).ok()?;
+        Some(Reservation { account: Arc::clone(self), bytes })
+    }
+
     pub(super) fn part(&self, name: &'static str) -> MemoryUse {
         let (used, refused) = (self.used.load(Relaxed), self.refused.load(Relaxed));
         MemoryUse { name, used, max: self.max, waiting: 0, refused }
@@ -84,6 +92,15 @@ mod tests {
     use super::*;
 
     const MIB: usize = 1 << 20;
+
+    #[test]
+    fn spare_memory_counts_every_byte_and_stays_within_its_part() {
+        let account = Account::new(100);
+        let held = [(20, 4), (6, 4), (30, 2)].map(|(bytes, part)| account.spare(bytes, part));
+        assert_eq!(held.each_ref().map(Option::is_some), [true, false, true]);
+        drop(held);
+        assert_eq!((account.part("").used, account.part("").refused), (0, 0));
+    }
 
     #[test]
     fn reservations_share_a_limit_that_only_one_of_them_can_exceed() {

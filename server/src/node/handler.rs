@@ -126,6 +126,11 @@ impl Handler for PeerHandler {
             let _ = self.heartbeats.try_send((from.internode, received.body));
             return None;
         }
+        if let PeerRequest::RelayedRows { id } = received.request {
+            let wait = Duration::from_millis(received.wait_ms.into());
+            self.coordinator.on_relayed_rows(id, received.body, wait);
+            return None;
+        }
         let trace = received.trace.clone();
         trace.note(Component::Replica, || {
             format!("Asked by {}: {}", from.internode, work(&received))
@@ -177,7 +182,9 @@ impl PeerHandler {
         let wait = Duration::from_millis(received.wait_ms.into());
         let copied = |body: Bytes| with_body(PeerAnswer::Copied, body);
         match received.request {
-            PeerRequest::Ping | PeerRequest::Gossip => Ok((PeerAnswer::Pong, self.shared_time())),
+            PeerRequest::Ping | PeerRequest::Gossip | PeerRequest::RelayedRows { .. } => {
+                Ok((PeerAnswer::Pong, self.shared_time()))
+            }
             PeerRequest::Metadata => self.metadata(None),
             PeerRequest::MetadataDelta { base } => self.metadata(Some(base)),
             PeerRequest::Register => self.vote(received.body, None).await,
@@ -209,12 +216,15 @@ impl PeerHandler {
             PeerRequest::Apply { created_us, missed, as_stand_in } => {
                 let (body, cause) = (received.body, Cause::Write);
                 let rows = IncomingRows { body, created_us, missed, as_stand_in, cause };
-                self.apply_and_wait(from, rows, wait).await
+                self.apply_and_wait(from.class, rows, wait).await
             }
             PeerRequest::ApplyOther { created_us, missed, as_stand_in, cause } => {
                 let rows =
                     IncomingRows { body: received.body, created_us, missed, as_stand_in, cause };
-                self.apply_and_wait(from, rows, wait).await
+                self.apply_and_wait(from.class, rows, wait).await
+            }
+            PeerRequest::ApplyRelayed(apply) => {
+                self.apply_relayed(from.class, *apply, received.body, wait).await
             }
             PeerRequest::ReadChanges => self.read_changes(&received.body, wait).await,
             PeerRequest::InheritChanges => self.inherit_changes(&received.body).await,
@@ -314,6 +324,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::ReadLarge { .. }
         | PeerRequest::AnnounceDelete
         | PeerRequest::ApplyOther { .. }
+        | PeerRequest::ApplyRelayed(_)
         | PeerRequest::ReadChanges
         | PeerRequest::InheritChanges
         | PeerRequest::HoldingRows
@@ -342,6 +353,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Propose
         | PeerRequest::HighestEpoch { .. }
         | PeerRequest::Gossip
+        | PeerRequest::RelayedRows { .. }
         | PeerRequest::Probe { .. }
         | PeerRequest::Security
         | PeerRequest::Trace { .. } => false,
@@ -358,6 +370,8 @@ fn work(received: &ReceivedRequest) -> String {
         PeerRequest::Apply { .. } | PeerRequest::ApplyOther { .. } => {
             format!("rows to merge, {bytes} bytes")
         }
+        PeerRequest::ApplyRelayed(_) if bytes == 0 => "rows to merge, from a relay".to_owned(),
+        PeerRequest::ApplyRelayed(_) => format!("rows to merge and to relay, {bytes} bytes"),
         PeerRequest::ReadRow { digest: true, .. } => "a digest of a row".to_owned(),
         PeerRequest::ReadRow { .. } => "a row".to_owned(),
         PeerRequest::ReadRange(range)
@@ -381,6 +395,7 @@ fn done(answer: &PeerAnswer, body: &Body) -> String {
     let bytes: usize = body.iter().map(Bytes::len).sum();
     match answer {
         PeerAnswer::Applied => "Merged, and on disk here".to_owned(),
+        PeerAnswer::NotRelayed => "The rows have not arrived from the relay".to_owned(),
         PeerAnswer::Written => "Executed the forwarded write".to_owned(),
         PeerAnswer::Row if bytes == 0 => "There is no such row here".to_owned(),
         PeerAnswer::Row => format!("Read the row here: {bytes} bytes"),

@@ -331,6 +331,44 @@ pub enum PeerRequest {
         /// See [`PeerRequest::SeekRange`].
         may_abridge: bool,
     },
+    /// Like [`PeerRequest::Apply`], for a write whose rows cross to a data center only once. Body:
+    /// the rows for the relay, and nothing for a receiver.
+    ApplyRelayed(Box<RelayedApply>),
+    /// Passes rows from a relay to a receiver, and has no response. Body: the rows.
+    RelayedRows {
+        /// See [`RelayedApply::id`].
+        id: Uuid,
+    },
+}
+
+/// The parameters of [`PeerRequest::ApplyRelayed`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RelayedApply {
+    /// When the sender created the rows, by its wall clock, in microseconds.
+    pub created_us: i64,
+    /// The replicas for which the node should store hints with the rows.
+    pub missed: Vec<HostId>,
+    /// Whether the node is a stand-in for a replica that is down.
+    pub as_stand_in: bool,
+    /// A random id that matches the rows with their requests.
+    pub id: Uuid,
+    /// How the node gets the rows.
+    pub role: RelayRole,
+}
+
+/// The part that a node has in a relayed write.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum RelayRole {
+    /// It gets the rows with the request, and passes them on.
+    Relay {
+        /// The nodes that wait for them.
+        receivers: Vec<HostId>,
+    },
+    /// It waits for the rows from the relay.
+    Receiver {
+        /// Whether they travel as [`Class::LargeRows`].
+        is_large: bool,
+    },
 }
 
 /// The parameters of a request for a page of rows.
@@ -436,6 +474,8 @@ pub enum PeerAnswer {
         /// The size of its rows.
         page_bytes: u32,
     },
+    /// The rows of [`PeerRequest::ApplyRelayed`] have not arrived in time. Nothing was done.
+    NotRelayed,
 }
 
 /// Why a node rejected a request. Nothing was done.

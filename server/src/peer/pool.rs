@@ -230,7 +230,7 @@ impl Pool {
         wait: Duration,
     ) {
         let deadline = self.options.clock.now() + wait;
-        // Gossip is periodic, so a lost heartbeat needs no error report.
+        // Gossip is periodic, and the receiver of relayed rows reports their loss.
         let (expected, epoch, is_traced, caller) = (None, 0, false, Caller::Nobody);
         let outgoing = Outgoing { expected, epoch, deadline, request, body, is_traced, caller };
         self.link(to, class).send(outgoing);

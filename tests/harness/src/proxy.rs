@@ -66,7 +66,8 @@ struct Net {
     proxies: Vec<ProxyAddresses>,
     /// Indexed by sender, then by receiver. The last index stands for all non-nodes.
     links: Vec<Vec<watch::Sender<State>>>,
-    counts: Arc<Counts>,
+    /// Indexed like `links`.
+    counts: Vec<Vec<Arc<Counts>>>,
 }
 
 impl Links {
@@ -75,7 +76,8 @@ impl Links {
         let parties = proxies.len() + 1;
         let row = || (0..parties).map(|_| watch::Sender::default()).collect();
         let links = (0..parties).map(|_| row()).collect();
-        let net = Arc::new(Net { proxies, links, counts: Arc::default() });
+        let counts = (0..parties).map(|_| (0..parties).map(|_| Arc::default()).collect()).collect();
+        let net = Arc::new(Net { proxies, links, counts });
         let mut runtime = tokio::runtime::Builder::new_multi_thread();
         let runtime = runtime.worker_threads(1).thread_name("links").enable_all().build()?;
         for (index, proxy) in net.proxies.iter().enumerate() {
@@ -133,12 +135,17 @@ impl Links {
 
     /// How many bits were flipped.
     pub fn flips(&self) -> u64 {
-        self.net.counts.flips.load(Ordering::Relaxed)
+        self.net.counts.iter().flatten().map(|it| it.flips.load(Ordering::Relaxed)).sum()
     }
 
     /// How many bytes have passed the proxies.
     pub fn bytes(&self) -> u64 {
-        self.net.counts.bytes.load(Ordering::Relaxed)
+        self.net.counts.iter().flatten().map(|it| it.bytes.load(Ordering::Relaxed)).sum()
+    }
+
+    /// How many bytes have passed from one node to another.
+    pub fn bytes_from(&self, from: usize, to: usize) -> u64 {
+        self.net.counts[from][to].bytes.load(Ordering::Relaxed)
     }
 
     fn pairs(&self) -> impl Iterator<Item = (usize, usize)> + use<> {
@@ -182,8 +189,8 @@ async fn connect(mut dialler: TcpStream, from: usize, to: usize, net: &Net) -> s
             let ended = {
                 let (dialler_reads, dialler_writes) = dialler.split();
                 let (node_reads, node_writes) = node.split();
-                let requests = Pump::new(there, Role::Request, Arc::clone(&net.counts));
-                let answers = Pump::new(back, Role::Answer, Arc::clone(&net.counts));
+                let requests = Pump::new(there, Role::Request, Arc::clone(&net.counts[from][to]));
+                let answers = Pump::new(back, Role::Answer, Arc::clone(&net.counts[to][from]));
                 tokio::select! {
                     ended = requests.run(dialler_reads, node_writes) => ended,
                     ended = answers.run(node_reads, dialler_writes) => ended,

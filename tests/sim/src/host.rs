@@ -30,6 +30,9 @@ pub(crate) const NODES: u8 = 5;
 /// Number of seed nodes, which vote on the metadata. They are the first nodes.
 pub(crate) const SEEDS: u8 = 3;
 
+/// The nodes of the second data center, in the runs that have one.
+pub(crate) const WEST: [u8; 3] = [2, 3, 4];
+
 /// Number of ring partitions. It is small because there are few rows.
 const PARTITIONS: u32 = 16;
 
@@ -302,6 +305,9 @@ impl Host {
         config.cluster.nodes_min = u32::from(NODES);
         config.cluster.partitions = PARTITIONS;
         config.node.weight = self.weight.get();
+        if Plan::has_two_datacenters(self.seed) && WEST.contains(&self.node) {
+            "west".clone_into(&mut config.node.datacenter);
+        }
         config.listen.address = address(self.node);
         config.listen.insecure = true;
         config.store.set_sizes(config.store.sizes(Machine::STANDARD));

@@ -43,6 +43,8 @@
 //! seed mod 128 = 53       The scenario in which a replica loses dots that its peers have.
 //! seed mod 128 = 50       The scenario in which a stand-in delivers hints during writes.
 //! seed mod 128 = 56       The scenario in which a seed node forgets a vote.
+//! seed mod 128 = 42       The scenario in which a relay in another data center fails.
+//! seed mod 128 = 20, 21, 23, 29, 39, 81, 95   The nodes are in two data centers.
 //! ```
 //!
 //! One seed in eight has merge tables and counters instead of the other tables:
@@ -149,6 +151,7 @@ impl Plan {
             _ if seed % 128 == 53 => Self::Scenario(Scenario::LostDots),
             _ if seed % 128 == 50 => Self::Scenario(Scenario::BusyStandIn),
             _ if seed % 128 == 56 => Self::Scenario(Scenario::ForgottenVote),
+            _ if seed % 128 == 42 => Self::Scenario(Scenario::FailingRelay),
             _ if seed % 128 == 16 => Self::Rows,
             _ if seed % 128 == 80 => Self::Scenario(Scenario::numbered(seed / 128)),
             _ if seed % 64 == 48 => Self::Scenario(Scenario::of_merging(seed / 64)),
@@ -167,6 +170,11 @@ impl Plan {
     /// Whether the run has merge tables and counters instead of the other tables.
     pub(crate) fn merges(seed: u64) -> bool {
         Focus::of(seed).is_none() && matches!(seed % 64, 16 | 18 | 19 | 29 | 30 | 31 | 44 | 48)
+    }
+
+    /// Whether the nodes are in two data centers, so that writes are relayed.
+    pub(crate) fn has_two_datacenters(seed: u64) -> bool {
+        Focus::of(seed).is_none() && matches!(seed % 128, 20 | 21 | 23 | 29 | 39 | 42 | 81 | 95)
     }
 
     /// Returns the tables of the run.
@@ -268,6 +276,7 @@ impl Plan {
                 | Scenario::LostDots
                 | Scenario::BusyStandIn
                 | Scenario::ForgottenVote
+                | Scenario::FailingRelay
                 | Scenario::ClientOrder,
             ) => 0,
             Self::Moves => 60,

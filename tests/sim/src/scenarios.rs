@@ -16,6 +16,7 @@ mod dropped_and_back;
 mod emptied_replica;
 mod ended_logs;
 mod expired_winner;
+mod failing_relay;
 mod fewer_and_more;
 mod fewer_copies;
 mod forgotten_vote;
@@ -168,6 +169,8 @@ pub(crate) enum Scenario {
     BusyStandIn,
     /// A seed node forgets its vote for a metadata change.
     ForgottenVote,
+    /// The relay of another data center is cut off, or its disk hangs.
+    FailingRelay,
 }
 
 impl Scenario {
@@ -254,6 +257,7 @@ impl Testbed {
             Scenario::CrossingClients => crossing_clients::run(self).await,
             Scenario::SharedAddress => shared_address::run(self).await,
             Scenario::StalledDelete => stalled_delete::run(self).await,
+            Scenario::FailingRelay => failing_relay::run(self).await,
             Scenario::LostDots => lost_dots::run(self, clients).await,
             Scenario::BusyStandIn => busy_stand_in::run(self, clients).await,
             Scenario::ForgottenVote => forgotten_vote::run(self, &mut clients[0]).await,

@@ -546,6 +546,13 @@ impl Writer {
     /// Executes a statement on the connected node. After an error or a timeout, the next statement
     /// picks a new coordinator.
     async fn ask(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
+        // The checkers count the replicas of the whole cluster.
+        let level = match level {
+            _ if !Plan::has_two_datacenters(self.seed) => level,
+            Consistency::LocalOne => Consistency::One,
+            Consistency::LocalQuorum | Consistency::EachQuorum => Consistency::Quorum,
+            _ => level,
+        };
         let me = self.me;
         self.record.note(format_args!("client {me} asks {statement} at {level}"));
         self.ledger.statements.set(self.ledger.statements.get() + 1);

@@ -25,6 +25,10 @@ pub struct CoordCounters {
     pub batches_replayed: AtomicU64,
     /// Rows that a write has read again, because another client had just written the same cells.
     pub contested_rows: AtomicU64,
+    /// Copies of writes that nodes of other data centers got from a relay and acknowledged.
+    pub relayed_copies: AtomicU64,
+    /// Copies that were sent directly, because their relay had not delivered them in time.
+    pub relay_resends: AtomicU64,
     /// How long after the answer each replica acknowledged the writes.
     pub delays: ReplicationDelays,
 }

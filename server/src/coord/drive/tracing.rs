@@ -12,7 +12,7 @@ use super::Coordinator;
 use crate::coord::ack_count::AckCount;
 use crate::coord::error::WriteError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
-use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, Target};
+use crate::peer::{Body, CallError, Class, PeerAnswer, PeerReply, PeerRequest, RelayRole, Target};
 use crate::replica::FetchFailure;
 use crate::trace::{Component, TraceRecord, decode_trace};
 
@@ -155,6 +155,10 @@ fn asked(request: &PeerRequest) -> &'static str {
         PeerRequest::Write { .. } => "Forwarding the write to be stamped:",
         PeerRequest::Apply { as_stand_in: true, .. } => "Sending rows to a stand-in:",
         PeerRequest::Apply { .. } | PeerRequest::ApplyOther { .. } => "Sending rows:",
+        PeerRequest::ApplyRelayed(apply) => match apply.role {
+            RelayRole::Relay { .. } => "Sending rows to the relay of its data center:",
+            RelayRole::Receiver { .. } => "Asking to merge the rows from the relay:",
+        },
         PeerRequest::Hint { .. } => "Asking to keep hints:",
         _ => "Asking:",
     }
@@ -165,6 +169,7 @@ fn heard(reply: &Result<PeerReply, CallError>) -> String {
         Err(error) => format!("has not answered: {error}"),
         Ok(reply) => match &reply.answer {
             PeerAnswer::Applied => "has it on disk".to_owned(),
+            PeerAnswer::NotRelayed => "has not received the rows from the relay".to_owned(),
             PeerAnswer::Written => "has carried the write out".to_owned(),
             PeerAnswer::Row if reply.body.is_empty() => "has no such row".to_owned(),
             PeerAnswer::Row => format!("has sent the row ({} bytes)", reply.body.len()),

@@ -22,6 +22,7 @@ pub(in crate::coord) mod in_flight;
 mod load;
 pub(in crate::coord) mod range_delete;
 pub(in crate::coord) mod read_first;
+mod relay;
 pub(in crate::coord) mod stamp;
 
 use std::sync::Arc;
@@ -35,7 +36,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until};
 use types::Consistency;
 
+use self::deadlines::Deadlines;
 use self::in_flight::WriteInFlight;
+use self::relay::Relays;
 use super::ack_tracker::WriteOutcome;
 use crate::coord::ack_count::AckCount;
 use crate::coord::drive::replica_error::NewerEpoch;
@@ -50,6 +53,13 @@ use crate::replica::StampedRows;
 const WAITING_DIVISOR: u32 = 2;
 
 type WriteCallback = Box<dyn FnOnce(Result<WriteResult, WriteError>) + Send>;
+
+/// What all writes of a node share.
+#[derive(Debug, Default)]
+pub(in crate::coord) struct SharedWriteState {
+    deadlines: Deadlines,
+    relays: Relays,
+}
 
 /// Where a write comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

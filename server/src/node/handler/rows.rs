@@ -17,7 +17,7 @@ use super::{Outcome, PeerHandler, refusal};
 use crate::cluster::Cluster;
 use crate::memory::Permit;
 use crate::node::table_epoch::current_table;
-use crate::peer::{Body, Class, Hello, PeerAnswer, Refusal, RowList};
+use crate::peer::{Body, Class, PeerAnswer, Refusal, RelayRole, RelayedApply, RowList};
 use crate::replica::Missed;
 use crate::trace::Trace;
 
@@ -54,17 +54,43 @@ impl PeerHandler {
     /// Like [`Self::apply`], but returns the response. Large rows first wait for their memory.
     pub(super) async fn apply_and_wait(
         &self,
-        from: &Hello,
+        class: Class,
         incoming: IncomingRows,
         wait: Duration,
     ) -> Outcome {
-        let _memory = match from.class {
+        let _memory = match class {
             Class::LargeRows => Some(self.reserve_for_merge(incoming.body.len(), wait).await?),
             _ => None,
         };
         let (sender, receiver) = oneshot::channel();
         self.apply(incoming, |_: &Cluster, answer| drop(sender.send(answer)));
         Ok((receiver.await.map_err(|_| Refusal::StoreFailed)?, Body::new()))
+    }
+
+    /// Like [`Self::apply_and_wait`], as the relay or a receiver of a relayed write.
+    pub(super) async fn apply_relayed(
+        &self,
+        class: Class,
+        RelayedApply { created_us, missed, as_stand_in, id, role }: RelayedApply,
+        body: Bytes,
+        wait: Duration,
+    ) -> Outcome {
+        let rows =
+            |body| IncomingRows { body, created_us, missed, as_stand_in, cause: Cause::Write };
+        match role {
+            RelayRole::Relay { receivers } => {
+                // The receivers depend neither on this node's disk nor on its checks.
+                self.coordinator.relay_rows(id, &receivers, &body, wait);
+                self.apply_and_wait(class, rows(body), wait).await
+            }
+            RelayRole::Receiver { is_large } => {
+                let arrived = self.coordinator.wait_for_relay(id, is_large, wait).await;
+                let Some((body, _memory)) = arrived else {
+                    return Ok((PeerAnswer::NotRelayed, Body::new()));
+                };
+                self.apply_and_wait(Class::of_rows(is_large), rows(body), wait).await
+            }
+        }
     }
 
     /// Waits for the memory to merge large rows, and for the store to catch up with earlier ones.

@@ -16,6 +16,7 @@ use uuid::Uuid;
 
 use crate::coord::{AckCount, RowError, WriteError};
 use crate::peer::message::{Class, Head, Hello, PeerAnswer, PeerRequest, RangeRequest, Refusal};
+use crate::peer::{RelayRole, RelayedApply};
 use crate::replica::ReceiptError;
 
 const ID: Uuid = Uuid::from_bytes([0xaa; 16]);
@@ -55,6 +56,9 @@ fn requests_keep_their_bytes() {
         as_stand_in: false,
         digest: false,
     };
+    let role = RelayRole::Receiver { is_large: false };
+    assert_variants(&[(RelayRole::Relay { receivers: vec![host] }, "01 ID"), (role.clone(), "00")]);
+    let relayed = RelayedApply { created_us, missed: Vec::new(), as_stand_in: true, id: ID, role };
     assert_variants(&[
         (R::Ping, ""),
         (R::Metadata, ""),
@@ -115,6 +119,8 @@ fn requests_keep_their_bytes() {
             "01 02 01 06 04 05 01 00 00 01 07 09",
         ),
         (R::ReadSlices { range, may_abridge: true }, "01 02 01 06 04 05 01 00 00 01"),
+        (R::ApplyRelayed(Box::new(relayed)), "08 00 01 ID 01 00"),
+        (R::RelayedRows { id: ID }, "ID"),
     ]);
 }
 
@@ -148,6 +154,7 @@ fn responses_keep_their_bytes() {
         (A::Candidates, ""),
         (A::Changes, ""),
         (A::EvaluatedRows { digest: [1; 16], page_bytes: 1 }, &"01 ".repeat(17)),
+        (A::NotRelayed, ""),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),

@@ -56,7 +56,7 @@ pub(super) struct Pump {
     chance: TestRng,
 }
 
-/// What all pumps of a cluster have done.
+/// What all pumps of a link have done.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     pub(super) bytes: AtomicU64,

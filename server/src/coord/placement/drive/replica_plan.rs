@@ -8,6 +8,7 @@
 //! epoch and the sender's.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -46,6 +47,8 @@ pub(in crate::coord) struct ReplicaPlan {
     partial: Hosts,
     /// The live replicas, in preference order. [`Coordinator::nearest`] sorts them for requests.
     pub(in crate::coord) alive: Hosts,
+    /// The live replicas and the stand-ins of each other data center that has several.
+    pub(in crate::coord) remote_targets: Vec<Hosts>,
     /// The replicas whose digest can confirm the local row. `None` if this node is not a replica or
     /// a replica is down.
     pub(in crate::coord) digest_candidates: Option<Arc<DigestCandidates>>,
@@ -210,6 +213,8 @@ impl Coordinator {
             let is_in_both = |host: &HostId| stampers.contains(host) && new.contains(host);
             partial.extend(replicas.iter().copied().filter(|host| !is_in_both(host)));
         }
+        let live = alive_replicas.iter().copied().chain(stand_ins.iter().map(|it| it.host));
+        let remote_targets = group_remote(snapshot, me, live);
         let targets = WriteTargets { replicas, down, stand_ins: stand_ins.into(), tally };
         let (snapshot, alive) = (Arc::clone(snapshot), alive_replicas);
         Ok(ReplicaPlan {
@@ -219,6 +224,7 @@ impl Coordinator {
             stampers,
             partial,
             alive,
+            remote_targets,
             digest_candidates,
         })
     }
@@ -350,4 +356,19 @@ pub(in crate::coord) fn keyspace_of<'a>(
 /// Returns the error for an operation that reached no replica and so did nothing.
 pub(in crate::coord) fn no_live_replica(level: Consistency, required: u32) -> Unavailable {
     Unavailable { level, required, alive: 0 }
+}
+
+/// Groups `hosts` by data center, and omits that of `me` and those with a single host.
+fn group_remote(
+    snapshot: &Snapshot,
+    me: HostId,
+    hosts: impl Iterator<Item = HostId>,
+) -> Vec<Hosts> {
+    let datacenter = |host| snapshot.member(host).map(|member| &member.datacenter);
+    let Some(local) = datacenter(me) else { return Vec::new() };
+    let mut groups = BTreeMap::<_, Hosts>::new();
+    for host in hosts.filter(|host| datacenter(*host) != Some(local)) {
+        groups.entry(datacenter(host)).or_default().push(host);
+    }
+    groups.into_values().filter(|group| group.len() > 1).collect()
 }

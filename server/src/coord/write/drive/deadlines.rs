@@ -66,7 +66,7 @@ impl Deadlines {
 impl Coordinator {
     /// Arranges for a write to end at its deadline. Returns `false` if the queue is full.
     pub(super) fn watch(&self, write: &Arc<WriteInFlight>) -> bool {
-        let (mut queue, deadline) = (self.deadlines.queue(), write.deadline);
+        let (mut queue, deadline) = (self.writes.deadlines.queue(), write.deadline);
         if queue.writes.len() == WRITES_MAX {
             return false;
         }
@@ -79,7 +79,7 @@ impl Coordinator {
         queue.writes.insert(at, Arc::clone(write));
         match queue.wakes_at {
             Some(wakes_at) if wakes_at <= deadline => return true,
-            Some(_) => self.deadlines.earlier_deadline.notify_one(),
+            Some(_) => self.writes.deadlines.earlier_deadline.notify_one(),
             None => self.spawn(self.clone().expire_writes()),
         }
         queue.wakes_at = Some(deadline);
@@ -88,11 +88,11 @@ impl Coordinator {
 
     /// Ends writes at their deadlines, until the queue is empty.
     async fn expire_writes(self) {
-        while let Some(next) = self.deadlines.next_wake() {
+        while let Some(next) = self.writes.deadlines.next_wake() {
             // After a timeout or a notification alike, the queue is checked again.
-            let _ = timeout_at(next, self.deadlines.earlier_deadline.notified()).await;
+            let _ = timeout_at(next, self.writes.deadlines.earlier_deadline.notified()).await;
             let now = self.clock.now();
-            while let Some(write) = self.deadlines.pop_due(now) {
+            while let Some(write) = self.writes.deadlines.pop_due(now) {
                 // If a panic ended this task, no later write would ever time out.
                 if catch_unwind(AssertUnwindSafe(|| write.event(WriteOp::on_deadline))).is_err() {
                     tracing::error!("a write panicked at its deadline");

@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::WriteRequest;
 use super::delays::WriteAnswer;
+use super::relay::RelayedWrite;
 use crate::coord::drive::replica_error::{NewerEpoch, ReplicaError};
 use crate::coord::error::WriteError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
@@ -207,7 +208,7 @@ impl WriteInFlight {
             state.timer.take().inspect(AbortHandle::abort);
         }
         drop(state);
-        let mut body = None;
+        let mut outgoing = None;
         for step in steps {
             match step {
                 WriteStep::Read => self.start_read(ReadPurpose::Stamp),
@@ -218,7 +219,11 @@ impl WriteInFlight {
                     self.merge_locally(&send, rows);
                 }
                 WriteStep::Send(send) => {
-                    self.send(send, body.get_or_insert_with(|| row_list(rows)));
+                    let (body, relayed) = outgoing.get_or_insert_with(|| self.prepare_sends(rows));
+                    match relayed.iter().find(|it| it.includes(send.to)) {
+                        Some(relayed) => relayed.send(send),
+                        None => self.send(send, body),
+                    }
                 }
                 WriteStep::Answer(outcome) => {
                     if let Some(request) = request.take() {
@@ -249,7 +254,16 @@ impl WriteInFlight {
         }
     }
 
-    fn send(self: &Arc<Self>, SendTo { to, as_stand_in, missed }: SendTo, body: &Bytes) {
+    /// Encodes the rows, and chooses the relays of a client's write.
+    fn prepare_sends(self: &Arc<Self>, rows: &Rows) -> (Bytes, Vec<Arc<RelayedWrite>>) {
+        let body = row_list(rows);
+        let is_direct = self.plan.remote_targets.is_empty() || self.cause != Cause::Write;
+        let relayed = if is_direct { Vec::new() } else { RelayedWrite::plan(self, &body) };
+        (body, relayed)
+    }
+
+    /// Sends the rows directly to a target.
+    pub(super) fn send(self: &Arc<Self>, SendTo { to, as_stand_in, missed }: SendTo, body: &Bytes) {
         let created_us = self.coordinator.clock.wall_us();
         let request = PeerRequest::Apply { created_us, missed: missed.into_vec(), as_stand_in };
         let request = request.with_cause(self.cause, &self.plan.snapshot);
