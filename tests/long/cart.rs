@@ -7,6 +7,7 @@
 mod faults;
 mod ledger;
 mod shoppers;
+mod with_python;
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use harness::manual::examples::{self, Example};
 use harness::manual::{Manual, command_lines};
-use harness::python::{self, Python};
+use harness::python::Python;
 use harness::{Cluster, Consistency, place, wait};
 use tempfile::TempDir;
 
@@ -61,6 +61,7 @@ fn the_examples_of_the_manual_run_after_those_of_the_readme() -> Result<()> {
     source.define(&STORE)?;
     cluster.define(&APP)?;
     let reader = Reader::new(&cluster)?;
+    reader.cql(&examples::readme_statements()?, "")?;
     for (name, text) in FILES {
         reader.write(name, text)?;
     }
@@ -105,7 +106,7 @@ impl<'a> Reader<'a> {
         match example.language.as_str() {
             "sql" => self.cql(&example.text, "").map(drop),
             "python" => {
-                let mut python = Python::with(python::DRIVER)?.command("python");
+                let mut python = Python::with_starling()?.command("python");
                 let program = self.pointed_here(&example.text, "127.0.0.1")?;
                 self.succeed(python.args(["-c", &program])).map(drop)
             }

@@ -33,6 +33,7 @@ mod overload;
 mod pipelined;
 #[cfg(test)]
 mod power_disk;
+mod python_install;
 mod readme;
 mod reads;
 mod scans;

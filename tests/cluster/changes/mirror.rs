@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::commands::LIMIT;
 use harness::manual::examples;
-use harness::python::{self, Python};
+use harness::python::Python;
 use harness::{Client, Cluster, place, wait};
 
 const PAGE: &str = "docs/how-to/mirror-to-sqlite.md";
@@ -28,7 +28,7 @@ impl Drop for Running {
 
 #[test]
 fn the_sqlite_mirror_equals_the_table_after_writes_a_kill_and_a_truncate() -> Result<()> {
-    let (python, home) = (Python::with(python::DRIVER)?, place::scratch("mirror")?);
+    let (python, home) = (Python::with_starling()?, place::scratch("mirror")?);
     let cluster = Cluster::builder("changes-mirror").nodes(1).start()?;
     cluster.define(&[
         "CREATE KEYSPACE shop WITH replication = \

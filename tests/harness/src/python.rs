@@ -37,7 +37,37 @@ impl Python {
     /// Returns the environment with these packages, created once per target directory.
     pub fn with(package: &str) -> Result<Self> {
         let name = format!("venv-{}", package.replace("==", "-").replace(' ', "-"));
-        let _lock = place::lock(&name)?;
+        Self::named(&name, package)
+    }
+
+    /// Returns an environment with [`DRIVER`] and the wheel of `driver/python/`. The wheel is built
+    /// again when its sources have changed.
+    pub fn with_starling() -> Result<Self> {
+        let python = Self::named(&format!("venv-starling-{}", DRIVER.replace("==", "-")), DRIVER)?;
+        let _lock = place::lock("starling-wheel")?;
+        let project = place::repository().join("driver/python");
+        let mut sources = fs::read(project.join("pyproject.toml"))?;
+        for entry in fs::read_dir(project.join("starling"))? {
+            let path = entry?.path();
+            if path.is_file() {
+                sources.extend(fs::read(path)?);
+            }
+        }
+        let installed = python.interpreter.with_file_name("starling-sources");
+        if fs::read(&installed).ok().as_ref() != Some(&sources) {
+            let wheels = place::scratch("wheels")?;
+            let build = ["-m", "pip", "wheel", "--no-deps", "--wheel-dir"];
+            succeed(python.command("python").args(build).arg(wheels.path()).arg(project))?;
+            let wheel = fs::read_dir(wheels.path())?.next().context("pip has built no wheel")??;
+            let install = ["-m", "pip", "install", "--no-deps", "--force-reinstall"];
+            succeed(python.command("python").args(install).arg(wheel.path()))?;
+            fs::write(installed, sources)?;
+        }
+        Ok(python)
+    }
+
+    fn named(name: &str, package: &str) -> Result<Self> {
+        let _lock = place::lock(name)?;
         let home = place::shared()?.join(name);
         let interpreter = home.join("bin/python");
         let complete = home.join("complete");

@@ -24,8 +24,22 @@ struct Shopper {
 impl Shoppers {
     /// Starts `count` shoppers.
     pub(crate) fn start(count: usize, nodes: &[IpAddr], chance: &mut TestRng) -> Result<Self> {
-        let shopper = |number: usize| Shopper::start(number, nodes, chance.below(usize::MAX));
-        (0..count).map(shopper).collect::<Result<_>>().map(Self)
+        let mut shoppers = Self(Vec::new());
+        for _ in 0..count {
+            shoppers.add(Command::new(env!("CARGO_BIN_EXE_shopper")), nodes, chance)?;
+        }
+        Ok(shoppers)
+    }
+
+    /// Starts a program that takes the arguments of a shopper.
+    pub(crate) fn add(
+        &mut self,
+        command: Command,
+        nodes: &[IpAddr],
+        chance: &mut TestRng,
+    ) -> Result<()> {
+        self.0.push(Shopper::start(command, self.0.len(), nodes, chance.below(usize::MAX))?);
+        Ok(())
     }
 
     /// Stops the shoppers and returns their output, concatenated.
@@ -57,8 +71,7 @@ impl Drop for Shoppers {
 
 impl Shopper {
     #[expect(clippy::disallowed_methods, reason = "one background thread per pipe")]
-    fn start(number: usize, nodes: &[IpAddr], seed: usize) -> Result<Self> {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_shopper"));
+    fn start(mut command: Command, number: usize, nodes: &[IpAddr], seed: usize) -> Result<Self> {
         command.arg(format!("s{number}")).arg(seed.to_string());
         // Each shopper contacts a different node first.
         let hosts = nodes.iter().cycle().skip(number % nodes.len()).take(nodes.len());

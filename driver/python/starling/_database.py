@@ -1,0 +1,110 @@
+"""Connecting, and the entry points to tables, locks and statements."""
+
+import math
+import os
+import ssl
+from collections.abc import Sequence
+from contextlib import AbstractContextManager, ExitStack
+from typing import Any
+
+from cassandra import DriverException
+from cassandra.auth import PlainTextAuthProvider
+from cassandra.cluster import Cluster, NoHostAvailable, Session
+from cassandra.policies import ExponentialReconnectionPolicy
+
+from ._errors import NotApplied
+from ._lock import DEFAULT_KEYSPACE, Claim, Lease
+from ._reader import Reader
+from ._requests import Client, Request
+from ._table import Table
+from ._values import Row, Rule
+
+
+class Database(AbstractContextManager["Database"]):
+    """A connection to a cluster; see `connect` and `wrap`. Threads can share it and its tables."""
+
+    def __init__(self, client: Client, cleanup: ExitStack) -> None:
+        self.session = client.session
+        self._client = client
+        self._cleanup = cleanup
+
+    def table(self, name: str, /, **rules: Rule) -> Table:
+        """Reads the definition of a table. Each rule merges the siblings' values of one column."""
+        return Table(Reader(self._client, name, rules))
+
+    def lock(
+        self,
+        name: str,
+        ttl: float = 30,
+        *,
+        wait: float = math.inf,
+        table: str = f"{DEFAULT_KEYSPACE}.locks",
+    ) -> AbstractContextManager[Lease]:
+        """Holds a lock during a `with` block, and renews it in a thread. Creates a missing table.
+
+        Raises `LockHeld` after `wait` seconds, and `LeaseLost` if the block outlives the lease.
+        """
+        return Claim(self._client, table, name, ttl).hold(wait)
+
+    def execute(self, cql: str, values: Sequence[Any] = ()) -> list[Row]:
+        """Executes a statement with `?` markers, and returns all its rows without merging them."""
+        request = Request(cql, values)
+        columns, rows, request.paging_state = self._client.run(request)
+        if request.paging_state:
+            rows.extend(self._client.rows(request))
+        return [Row(**dict(zip(columns, row, strict=True))) for row in rows]
+
+    def close(self) -> None:
+        """Closes the connections that `connect` has opened. A wrapped session stays open."""
+        self._cleanup.close()
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+def connect(
+    host: str,
+    *hosts: str,
+    keyspace: str | None = None,
+    user: str | None = None,
+    password: str | None = None,
+    tls: str | os.PathLike[str] | ssl.SSLContext | None = None,
+    consistency: str = "QUORUM",
+    timeout: float = 12,
+    retry_for: float = 30,
+    **options: Any,
+) -> Database:
+    """Connects to a cluster through any of these nodes.
+
+    `tls` is the file of the trusted CAs, or a context. `timeout` limits one attempt in seconds, and
+    `retry_for` the retries of a request. cassandra-driver's `Cluster` gets the other options.
+    """
+    if (user is None) != (password is None):
+        raise ValueError("a login needs both user and password")
+    if tls is not None and not isinstance(tls, ssl.SSLContext):
+        tls = ssl.create_default_context(cafile=tls)
+    defaults = {
+        "auth_provider": None if user is None else PlainTextAuthProvider(user, password),
+        "ssl_context": tls,
+        "protocol_version": 4,
+        "control_connection_timeout": timeout,
+        # By default, a hung node delays each new statement, and reconnecting takes up to 10 min.
+        "prepare_on_all_hosts": False,
+        "reconnection_policy": ExponentialReconnectionPolicy(0.2, 5, max_attempts=None),
+    }
+    with ExitStack() as cleanup:
+        try:
+            cluster = cleanup.enter_context(Cluster([host, *hosts], **defaults | options))
+            client = Client(cluster.connect(), consistency, timeout, retry_for)
+            if keyspace is not None:
+                client.session.set_keyspace(keyspace)
+        except (NoHostAvailable, DriverException) as cause:
+            raise NotApplied(f"cannot connect to {', '.join([host, *hosts])}: {cause!r}") from cause
+        return Database(client, cleanup.pop_all())
+
+
+def wrap(
+    session: Session, *, consistency: str = "QUORUM", timeout: float = 12, retry_for: float = 30
+) -> Database:
+    """Uses a session of cassandra-driver, but not its consistency level or retry policy."""
+    return Database(Client(session, consistency, timeout, retry_for), ExitStack())

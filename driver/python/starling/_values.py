@@ -1,0 +1,135 @@
+"""Rows, and the rules that merge the values of siblings. This module does no I/O."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, MutableSet
+from datetime import datetime, timedelta
+from types import SimpleNamespace
+from typing import Any, TypeVar
+
+from cassandra.util import SortedSet
+
+T = TypeVar("T")
+
+Rule = Callable[[list[Any]], Any]
+"""Merges a column's non-null values. Their order and duplicates must not affect the result."""
+
+
+class Row(SimpleNamespace):
+    """The columns of a row, as `row.name` or `row["name"]`. `vars(row)` is their dictionary."""
+
+    def __getitem__(self, column: str) -> Any:
+        return vars(self)[column]
+
+    def __setitem__(self, column: str, value: Any) -> None:
+        vars(self)[column] = value
+
+
+class CausalSet(MutableSet[T]):
+    """A set in a `map<T, int>` column, whose removals survive concurrent writes.
+
+    `counts` has how often each element was added or removed, and an odd count means present. A
+    merge takes the greater count. The Rust driver's `CausalSet` has the same format.
+    """
+
+    def __init__(self, elements: Iterable[T] = ()) -> None:
+        self.counts = dict.fromkeys(elements, 1)
+
+    @classmethod
+    def from_counts(cls, *maps: Mapping[T, int]) -> "CausalSet[T]":
+        """Returns the merge of stored maps."""
+        merged = cls()
+        for counts in maps:
+            for element, count in counts.items():
+                merged.counts[element] = max(count, merged.counts.get(element, 0))
+        return merged
+
+    def add(self, value: T) -> None:
+        if value not in self:
+            self.counts[value] = self.counts.get(value, 0) + 1
+
+    def discard(self, value: T) -> None:
+        if value in self:
+            self.counts[value] += 1
+
+    def update(self, elements: Iterable[T]) -> None:
+        """Adds several elements."""
+        for element in elements:
+            self.add(element)
+
+    def clear(self) -> None:
+        for element in self:
+            self.discard(element)
+
+    def __contains__(self, value: Any) -> bool:
+        return self.counts.get(value, 0) % 2 == 1
+
+    def __iter__(self) -> Iterator[T]:
+        return (element for element, count in self.counts.items() if count % 2)
+
+    def __len__(self) -> int:
+        return sum(count % 2 for count in self.counts.values())
+
+    def __repr__(self) -> str:
+        return f"CausalSet({list(self)})"
+
+
+def union(values: list[set[T]]) -> set[T]:
+    """Keeps the elements of all sets. A concurrent write can bring a removed element back."""
+    return set[T]().union(*values)
+
+
+def newest(values: list[T]) -> T:
+    """Keeps the latest value by the nodes' clocks, even if it is null. The others are lost."""
+    return values[0]
+
+
+def merge(rule: Rule, values: list[Any]) -> Any:
+    """Applies a rule to the differing values of a column, which are ordered newest first."""
+    if rule is CausalSet:
+        return CausalSet.from_counts(*(value.counts for value in values))
+    return rule([value for value in values if value is not None or rule is newest])
+
+
+def assigned(old: CausalSet[T], new: Iterable[T] | None) -> CausalSet[T]:
+    """Returns the elements of `new` with counts that continue those of `old`.
+
+    If an assignment such as `cart.items = {"tea"}` dropped the counts, removed items would return.
+    """
+    if isinstance(new, str | bytes | Mapping):
+        raise TypeError(f"a CausalSet column needs a set, not {type(new).__name__}")
+    wanted = set(new or ())
+    result = CausalSet.from_counts(old.counts, new.counts if isinstance(new, CausalSet) else {})
+    result -= set(result) - wanted
+    result.update(wanted)
+    return result
+
+
+def decoded(value: Any, is_hashed: bool = False) -> Any:
+    """Converts collections to Python's own, and to hashable ones in sets and the keys of maps."""
+    if isinstance(value, datetime):
+        # cassandra-driver decodes through a float, so a far date would lose 1 ms in each write.
+        return value + timedelta(microseconds=round(value.microsecond, -3) - value.microsecond)
+    if isinstance(value, Mapping):
+        items = {decoded(key, True): decoded(item, is_hashed) for key, item in value.items()}
+        return _FrozenMap(items) if is_hashed else items
+    if isinstance(value, SortedSet):
+        return (frozenset if is_hashed else set)(decoded(item, True) for item in value)
+    if isinstance(value, list | tuple):
+        make = getattr(value, "_make", tuple if is_hashed else type(value))
+        return make(decoded(item, is_hashed) for item in value)
+    return value
+
+
+def stored(value: Any) -> Any:
+    """Returns a value as its column stores it."""
+    return value.counts if isinstance(value, CausalSet) else value
+
+
+def same(first: Any, second: Any) -> bool:
+    """Compares two values of a column. Unlike with `==`, a NaN equals a NaN."""
+    first, second = stored(first), stored(second)
+    return bool(first == second) or ("nan" in repr(first) and repr(first) == repr(second))
+
+
+class _FrozenMap(dict[Any, Any]):
+    def __hash__(self) -> int:  # type: ignore[override]
+        return hash(frozenset(self.items()))

@@ -1,0 +1,58 @@
+//! The Python package in `driver/python/`, installed from its wheel. `tests/long/cart/` has it
+//! beside the Rust driver while nodes are killed.
+
+use std::fs;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::python::Python;
+use harness::{Cluster, place};
+
+const LIMIT: Duration = Duration::from_mins(5);
+
+#[test]
+fn rows_are_merged_and_changed_in_every_conflict_mode() -> Result<()> {
+    run_class("Rows")
+}
+
+#[test]
+fn a_copy_follows_its_table() -> Result<()> {
+    run_class("Changes")
+}
+
+#[test]
+fn locks_are_renewed_and_shared_with_rust() -> Result<()> {
+    run_class("Locks")
+}
+
+#[test]
+fn a_write_whose_response_is_lost_is_applied_once() -> Result<()> {
+    run_class("Retries")
+}
+
+#[test]
+fn a_role_logs_in_over_tls() -> Result<()> {
+    let (python, home) = (Python::with_starling()?, place::scratch("python-login")?);
+    let cluster = Cluster::builder("python-login").nodes(1).secured().start()?;
+    cluster.define_app(1, &[])?;
+    let password_file = home.path().join("password");
+    fs::write(&password_file, cluster.admin_password())?;
+    let arguments = [
+        cluster.addresses()[0].to_string(),
+        cluster.ca_file().display().to_string(),
+        password_file.display().to_string(),
+    ];
+    assert_eq!(python.run("package_login.py", &arguments, LIMIT)?, 1);
+    cluster.finish()
+}
+
+/// Runs one class of tests in `tests/python/package.py`.
+fn run_class(class: &str) -> Result<()> {
+    let python = Python::with_starling()?;
+    let cluster = Cluster::builder("python-package").nodes(1).start()?;
+    cluster.define_app(1, &[])?;
+    let program = place::binary()?.display().to_string();
+    let arguments = [cluster.addresses()[0].to_string(), program, class.to_owned()];
+    ensure!(python.run("package.py", &arguments, LIMIT)? != 0, "{class} has no tests");
+    cluster.finish()
+}
