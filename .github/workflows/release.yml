@@ -1,4 +1,4 @@
-# For a tag such as v0.1.5, attaches the tarball, the Debian package and the image to a release.
+# For a tag such as v0.1.5, attaches the packages, the Python wheel and the image to a release.
 name: Release
 
 on:
@@ -44,6 +44,7 @@ jobs:
         with:
           path: dist
           merge-multiple: true
+      - run: python3 -m pip wheel --no-deps --wheel-dir dist ./driver/python
       - name: Create the release
         env:
           GH_TOKEN: ${{ github.token }}
