@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::python::Python;
-use harness::{Cluster, place};
+use harness::{Cluster, log, place};
 
 const LIMIT: Duration = Duration::from_mins(5);
 
@@ -28,6 +28,18 @@ fn locks_are_renewed_and_shared_with_rust() -> Result<()> {
 #[test]
 fn a_write_whose_response_is_lost_is_applied_once() -> Result<()> {
     run_class("Retries")
+}
+
+#[test]
+fn a_paused_node_is_avoided() -> Result<()> {
+    let python = Python::with_starling()?;
+    let builder = Cluster::builder("python-paused").shipped_timeouts().listed(log::PEER_LOSS);
+    let cluster = builder.listed(&[log::LATE_GREETING]).nodes(3).start()?;
+    cluster.define_app(3, &["CREATE TABLE app.sets (k int PRIMARY KEY, items set<int>)"])?;
+    let paused = cluster.nodes()[1].process_id()?;
+    let arguments = [cluster.addresses()[0].to_string(), paused.to_string()];
+    assert_eq!(python.run("package_paused.py", &arguments, LIMIT)?, 20);
+    cluster.finish()
 }
 
 #[test]

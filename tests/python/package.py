@@ -86,7 +86,8 @@ class Rows(unittest.TestCase):
     def test_differing_columns_need_a_rule(self):
         name = create()
         carts = db.table(name, n=max)
-        race(carts, "a", assign(note="old", n=5), assign(n=3))
+        with self.assertNoLogs("starling"):
+            race(carts, "a", assign(note="old", n=5), assign(n=3))
         for call in carts.get, lambda key: carts.change(key, self.fail):
             with self.assertRaisesRegex(starling.Conflict, 'differ in "note"') as caught:
                 call("a")
@@ -340,7 +341,7 @@ class LossyProxy:
                 threading.Thread(target=self.forward, args=pair, daemon=True).start()
 
     def forward(self, source, target):
-        with contextlib.suppress(OSError), source.makefile("rb") as frames:
+        with contextlib.suppress(OSError), source, source.makefile("rb") as frames:
             while header := frames.read(9):
                 body = frames.read(int.from_bytes(header[5:], "big"))
                 is_void = body == b"\0\0\0\1" or (header[1] & 8 and body.endswith(b"\0\0\0\1"))

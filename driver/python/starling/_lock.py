@@ -51,6 +51,8 @@ class Claim:
         self._ttl = math.ceil(ttl)
         # The margin allows for clock skew between the nodes.
         self._usable_s = self._ttl - max(self._ttl / 10, 1)
+        renew = f"{self._set_owner} IF owner = ?"
+        self._renewal = self._request(renew, self._ttl, self._owner, name, self._owner)
 
     @contextmanager
     def hold(self, wait: float) -> Iterator[Lease]:
@@ -80,6 +82,7 @@ class Claim:
         attempts = Attempts(self._client.retry_for)
         while True:
             try:
+                self._client.statement(self._renewal)  # Preparing it later could outlast the lease.
                 rows = self._client.send(Request(select, [self._name], "SERIAL")).rows
                 owner, token = rows[0] if rows else (None, None)
                 sent_at = time.monotonic()
@@ -109,9 +112,7 @@ class Claim:
         return bool(self._client.send(request).rows[0][0])
 
     def _renew(self) -> bool:
-        cql = f"{self._set_owner} IF owner = ?"
-        request = self._request(cql, self._ttl, self._owner, self._name, self._owner)
-        return bool(self._client.send(request).rows[0][0])
+        return bool(self._client.send(self._renewal).rows[0][0])
 
     def _keep(self, lease: Lease, ended: threading.Event) -> None:
         """Renews the lease whenever a third of its remaining time has passed."""

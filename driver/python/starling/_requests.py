@@ -141,7 +141,7 @@ class Client:
     def send(self, request: Request) -> Result:
         """Sends a request once."""
         is_read = request.cql.lstrip().upper().startswith("SELECT")
-        statement = self._statement(request)
+        statement = self.statement(request)
         host = self._coordinator(statement)
         future = self.session.execute_async(
             statement,
@@ -160,9 +160,12 @@ class Client:
             if is_read or (isinstance(cause, _NOT_APPLIED) and not is_partial):
                 raise NotApplied(str(cause)) from cause
             raise OutcomeUnknown(str(cause)) from cause
-        if future.warnings and future.warnings != self._last_warnings:
-            self._last_warnings = future.warnings
-            log.warning("%s", "; ".join(future.warnings))
+        warnings = future.warnings or []
+        if "USING CONTEXT" in request.cql:  # The next change merges the siblings.
+            warnings = [warning for warning in warnings if "read context()" not in warning]
+        if warnings and warnings != self._last_warnings:
+            self._last_warnings = warnings
+            log.warning("%s", "; ".join(warnings))
         if request.values and is_read:
             # After ALTER TYPE, a write that was prepared earlier would drop the new fields.
             types = [kind.cass_parameterized_type() for kind in result.column_types]
@@ -171,7 +174,8 @@ class Client:
         rows = (row.values() if isinstance(row, Mapping) else row for row in result.current_rows)
         return Result(result.column_names, [decoded((*row,)) for row in rows], result.paging_state)
 
-    def _statement(self, request: Request) -> Any:
+    def statement(self, request: Request) -> Any:
+        """Prepares a request if necessary, and binds its values."""
         if self.session.is_shutdown:
             raise NotApplied("the connection is closed")
         statement = self._bind(request) if request.values else SimpleStatement(request.cql)
