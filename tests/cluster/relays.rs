@@ -35,8 +35,9 @@ fn a_write_crosses_the_link_once_and_hints_stay_per_replica() -> Result<()> {
         assert_eq!(cluster.total(RELAYED)? - relayed_before, 2 * rows, "{statement}");
     }
     let before = cluster.total(RELAYED)?;
-    client.run_at(&batch.replace('#', "0").replace('?', "''"), Consistency::All)?;
-    client.run_at("UPDATE app.c SET n = n + 1 WHERE k = 0", Consistency::All)?;
+    client.run_at(&padded(&batch.replace('#', "0")), Consistency::All)?;
+    client.run_at(&padded("UPDATE app.c SET n = n + 1 WHERE k = ?"), Consistency::All)?;
+    client.run_at("INSERT INTO app.l (k, v) VALUES (0, 'too small to relay')", Consistency::All)?;
     assert_eq!((cluster.total(RELAYED)? - before, cluster.total(RESENT)?), (6, 0));
 
     cluster.node(1).kill()?;
@@ -71,7 +72,12 @@ fn replicas_that_are_cut_off_from_their_relay_get_the_rows_directly() -> Result<
 }
 
 fn insert(key: u64) -> String {
-    format!("INSERT INTO app.l (k, v) VALUES ({key}, '')")
+    padded(&format!("INSERT INTO app.l (k, v) VALUES ({key}, ?)"))
+}
+
+/// Replaces each `?` with a text that is long enough to be relayed.
+fn padded(statement: &str) -> String {
+    statement.replace('?', &format!("'{}'", "v".repeat(256)))
 }
 
 /// Starts node 0 in one data center and [`WEST`] in another. Every node has every row.
@@ -86,12 +92,12 @@ fn two_data_centers(name: &str) -> Result<Cluster> {
         "CREATE TABLE app.l (k int PRIMARY KEY, v text) WITH conflict = 'lww'",
         "CREATE TABLE app.s (k int PRIMARY KEY, v text) WITH conflict = 'siblings'",
         "CREATE TABLE app.m (k int PRIMARY KEY, v text) WITH conflict = 'merge'",
-        "CREATE TABLE app.c (k int PRIMARY KEY, n counter) WITH conflict = 'merge'",
+        "CREATE TABLE app.c (k text PRIMARY KEY, n counter) WITH conflict = 'merge'",
     ])?;
     let mut client = cluster.node(0).client()?;
     settle("node 0 to stamp writes, and to know that the others can relay", || {
         let before = cluster.total(RELAYED)?;
-        client.run_at("INSERT INTO app.m (k, v) VALUES (0, '')", Consistency::All)?;
+        client.run_at(&padded("INSERT INTO app.m (k, v) VALUES (0, ?)"), Consistency::All)?;
         ensure!(cluster.total(RELAYED)? == before + 2, "the write was not relayed");
         Ok(())
     })?;

@@ -342,6 +342,10 @@ impl Host {
         config.testing.forget_hints = plan.forgets_hints(self.seed);
         // The rows are tiny, so some seeds make most of them count as large.
         config.testing.large_bytes = (self.seed % 7 == 2).then_some(64);
+        if Plan::has_two_datacenters(self.seed) {
+            // This also lowers the size from which rows are relayed.
+            config.testing.large_bytes.get_or_insert(1 << 10);
+        }
         config.testing.planted = self.planted;
         config
     }

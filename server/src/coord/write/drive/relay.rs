@@ -36,6 +36,10 @@ use crate::peer::{
     Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, RelayRole, RelayedApply,
 };
 
+/// Rows below one part in this many of a large row (256 bytes) are sent directly. A relay would
+/// save few bytes, and cost a message for each receiver.
+const SMALL_DIVISOR: usize = 128;
+
 /// A path that has failed is avoided for this many write timeouts.
 const PAUSE_TIMEOUTS: u32 = 5;
 
@@ -68,6 +72,9 @@ impl RelayedWrite {
     /// Chooses a relay in each data center in which one saves a copy of `rows`.
     pub(super) fn plan(write: &Arc<WriteInFlight>, rows: &Bytes) -> Vec<Arc<Self>> {
         let coordinator = &write.coordinator;
+        if rows.len() < coordinator.memory().large_bytes / SMALL_DIVISOR {
+            return Vec::new();
+        }
         let can_relay =
             |host: &HostId| coordinator.cluster.supports(*host, Feature::Relays) == Some(true);
         let plan_one = |targets: &Hosts| {
