@@ -202,7 +202,9 @@ class Rows(unittest.TestCase):
     def test_mistakes_are_named_and_write_nothing(self):
         name = create()
         carts = db.table(name, items=CausalSet)
+        lww = db.table(create(mode="lww"), items=CausalSet)
         for kind, text, call in [
+            (ValueError, "siblings table", lambda: lww.change("a", assign(), ttl=9)),
             (ValueError, "invalid table name", lambda: db.table("app.t; DROP TABLE t")),
             (starling.NotApplied, "no table", lambda: db.table("missing")),
             (ValueError, "no regular column", lambda: db.table(name, item=max)),

@@ -94,7 +94,9 @@ class Claim:
             except Error as error:
                 attempts.failed(error)
                 continue
-            if is_ours:
+            # A slow claim leaves too little of the lease, so the next round renews it first.
+            slowest_s = self._usable_s / 3 if owner is None else self._usable_s
+            if is_ours and time.monotonic() - sent_at < slowest_s:
                 return Lease(token, sent_at + self._usable_s)
             # A claim can lose against a delayed attempt of its own, which the next read shows.
             if owner not in (None, self._owner) and time.monotonic() >= give_up_at:

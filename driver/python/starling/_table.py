@@ -54,6 +54,9 @@ class Table:
         A missing row is created. A siblings table gets a whole version. Other tables get only what
         has changed, unless `ttl` gives the seconds after which all columns expire.
         """
+        is_version = self._reader.schema.mode == "siblings"
+        if ttl is not None and not is_version and CausalSet in self._reader.rules.values():
+            raise ValueError("ttl with a CausalSet needs a siblings table, or removed items return")
         key = self._reader.schema.bind_key(key)
         seen = self._reader.read(key)
         # An INSERT would erase a column that was added since the schema was loaded.
@@ -64,7 +67,6 @@ class Table:
         old = self._reader.resolve(versions)
         writable = [c for c in schema.types if c not in key and schema.types[c] != "counter"]
         row = _edited(old, edit, writable)
-        is_version = schema.mode == "siblings"
         columns = writable if is_version or ttl is not None else differing(row, versions)
         is_whole = ttl is not None or not seen.versions
         using, options = self._using(seen)
