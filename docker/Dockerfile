@@ -29,7 +29,7 @@ RUN STARLING_COMMIT=$COMMIT cargo build --release --locked --bin starling \
 # The final stage. `make image` reuses it for a program that was built outside Docker.
 FROM scratch
 COPY --from=build /image/system /
-# The data directory. A new volume that is mounted there inherits its owner.
+# /data and /backups. A new volume that is mounted there inherits their owner.
 COPY --from=build --chown=10001:10001 /image/own /
 ENV STARLING_NODE__DATA_DIR=/data \
     STARLING_LISTEN__ADDRESS=0.0.0.0 \

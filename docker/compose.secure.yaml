@@ -1,12 +1,12 @@
 # Secures the nodes of compose.yaml with TLS and login. Name both files in every command:
 #
-#   export COMPOSE_FILE=docker/compose.yaml:docker/compose.secure.yaml
+#   export COMPOSE_FILE=compose.yaml:compose.secure.yaml
 #   docker compose up --detach                                 makes the secret the first time
 #   docker compose run --rm shell                              opens a CQL shell as admin
 #   docker compose exec -T north1 starling secret ca > ca.pem  the CA for drivers
 #   docker compose exec north1 starling secret password        the password of admin
 #
-# The admin page is at https://127.0.0.1:7080. docs/how-to/containers.md describes how to
+# The console is at https://127.0.0.1:7080. docs/how-to/containers.md describes how to
 # secure the nodes if they have already run without this file.
 x-secured: &secured
   command: [serve]

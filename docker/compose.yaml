@@ -1,13 +1,11 @@
-# Five nodes in two data centers, plus any number of extra nodes.
+# Five nodes in two data centers, plus any number of extra nodes. In this directory:
 #
-#   docker compose -f docker/compose.yaml up --detach        builds the image the first time
-#   docker compose -f docker/compose.yaml run --rm shell     opens a CQL shell
-#   docker compose -f docker/compose.yaml up --detach --scale node=2
-#                                                            seven nodes; --scale node=0: five again
-#   docker compose -f docker/compose.yaml --profile observe up --detach
-#                                                            dashboards: http://127.0.0.1:3000
+#   docker compose up --detach                    builds the image the first time
+#   docker compose run --rm shell                 opens a CQL shell
+#   docker compose up --detach --scale node=2     seven nodes; --scale node=0: five again
+#   docker compose --profile observe up --detach  dashboards: http://127.0.0.1:3000
 #
-# The admin page is at http://127.0.0.1:7080, and drivers connect to 127.0.0.1:9042. This cluster
+# The console is at http://127.0.0.1:7080, and drivers connect to 127.0.0.1:9042. This cluster
 # is open: it has no TLS and no login. Ports are therefore published on loopback only, and
 # --insecure declares that the container network is trusted. compose.secure.yaml secures it.
 x-node: &node
@@ -21,10 +19,14 @@ x-node: &node
   mem_limit: 2g
   # A node drains its in-flight requests before it stops.
   stop_grace_period: 30s
+  # The name `cluster` resolves to the permanent nodes that are running.
+  networks:
+    default: {aliases: [cluster]}
 
 x-settings: &settings
   STARLING_CLUSTER__SEEDS: north1:7000,north2:7000,south1:7000
   STARLING_CLUSTER__NODES_MIN: 5
+  STARLING_ADMIN__HOSTS: cluster
   # The nodes share one machine, so they do not size their stores for it.
   STARLING_STORE__CACHE_BYTES: 256MiB
   STARLING_STORE__MEMTABLE_BYTES: 64MiB
@@ -43,7 +45,7 @@ services:
       STARLING_LISTEN__ADVERTISE: north1
       STARLING_NODE__DATACENTER: north
       STARLING_NODE__RACK: a
-    volumes: ["north1:/data"]
+    volumes: ["north1:/data", "backups:/backups"]
     ports: ["127.0.0.1:${CQL_PORT:-9042}:9042", "127.0.0.1:${ADMIN_PORT:-7080}:7080"]
   north2:
     <<: *node
@@ -53,7 +55,7 @@ services:
       STARLING_LISTEN__ADVERTISE: north2
       STARLING_NODE__DATACENTER: north
       STARLING_NODE__RACK: b
-    volumes: ["north2:/data"]
+    volumes: ["north2:/data", "backups:/backups"]
   north3:
     <<: *node
     hostname: north3
@@ -62,7 +64,7 @@ services:
       STARLING_LISTEN__ADVERTISE: north3
       STARLING_NODE__DATACENTER: north
       STARLING_NODE__RACK: c
-    volumes: ["north3:/data"]
+    volumes: ["north3:/data", "backups:/backups"]
   south1:
     <<: *node
     hostname: south1
@@ -71,7 +73,8 @@ services:
       STARLING_LISTEN__ADVERTISE: south1
       STARLING_NODE__DATACENTER: south
       STARLING_NODE__RACK: a
-    volumes: ["south1:/data"]
+    volumes: ["south1:/data", "backups:/backups"]
+    ports: ["127.0.0.1:${SOUTH_CQL_PORT:-9242}:9042", "127.0.0.1:${SOUTH_ADMIN_PORT:-7280}:7080"]
   south2:
     <<: *node
     hostname: south2
@@ -80,7 +83,7 @@ services:
       STARLING_LISTEN__ADVERTISE: south2
       STARLING_NODE__DATACENTER: south
       STARLING_NODE__RACK: b
-    volumes: ["south2:/data"]
+    volumes: ["south2:/data", "backups:/backups"]
 
   # Extra nodes, added with --scale. Each has an anonymous volume, which is not reused after its
   # container is removed. A container cannot distinguish a stop from a scale-down. So these nodes
@@ -88,6 +91,8 @@ services:
   node:
     <<: *node
     scale: 0
+    networks: [default]
+    volumes: ["backups:/backups"]
     environment:
       <<: *settings
       STARLING_LISTEN__ADVERTISE: eth0
@@ -104,7 +109,16 @@ services:
   shell:
     image: ${STARLING_IMAGE:-starling:latest}
     profiles: [shell]
-    command: [shell, north1]
+    command: [shell, cluster]
+    # COPY and SOURCE use this directory of the host. Its owner is not known here, so the shell runs
+    # as root, with only the capability that overrides file permissions.
+    volumes: ["./files:/files:z"]
+    working_dir: /files
+    user: "0:0"
+    cap_drop: [ALL]
+    cap_add: [DAC_OVERRIDE]
+    security_opt: ["no-new-privileges:true"]
+    healthcheck: {disable: true}
     stdin_open: true
     tty: true
 
@@ -132,6 +146,7 @@ services:
     ports: ["127.0.0.1:${GRAFANA_PORT:-3000}:3000"]
 
 volumes:
+  backups:
   north1:
   north2:
   north3:

@@ -3,6 +3,7 @@
 
 mod backup;
 mod load;
+mod page;
 mod secured;
 
 use std::collections::BTreeSet;
@@ -19,6 +20,7 @@ use harness::{Client, Consistency, admin, place, wait};
 use serde_json::Value;
 
 use load::Load;
+use page::{Reader, SHELL};
 
 /// The limit for the shipped image, which `make prove-image` names in `CONTAINER_IMAGE`, and for
 /// that of the program under test, whose 16 codegen units have more code and symbols.
@@ -40,7 +42,7 @@ pub(crate) fn require_engine() -> Result<()> {
 }
 
 #[test]
-fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Result<()> {
+fn the_image_is_small_works_as_its_page_says_and_stops_in_order_under_load() -> Result<()> {
     require_engine()?;
     let compose = Compose::new("image")?;
     let bytes = Compose::image_bytes()?;
@@ -49,12 +51,27 @@ fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Resul
         bytes < if is_shipped { SHIPPED_BYTES_MAX } else { TESTED_BYTES_MAX },
         "the image has {bytes} bytes"
     );
-    compose.up()?;
+    let mut reader = Reader::new(&compose)?;
+    reader.follow("Five nodes")?;
     wait_members(&compose, NODES.len())?;
-    let status = compose.run(&["run", "--rm", "-T", "shell", "status", "--host", "south2"])?;
-    ensure!(status.matches(" up ").count() == 5, "{status}");
-    let words = ["run", "--rm", "-T", "shell", "shell", "north1", "-e", "SHOW HOST"];
-    ensure!(compose.run(&words)?.contains("connected to starling at"), "no shell");
+    reader.follow("Stop a node")?;
+    wait::until_ok("the hint", Duration::from_mins(1), || {
+        let hints = reader.run(SHELL, "SHOW HINTS;")?;
+        ensure!(hints.replace(' ', "").contains("|down|1|"), "{hints}");
+        Ok(())
+    })?;
+    let published = compose.run(&["port", "south1", "7080"])?;
+    let status = get(&format!("http://{}/api/status", published.trim()))?;
+    let members = status["members"].as_array().context("members")?;
+    let names: BTreeSet<_> = members.iter().filter_map(|it| it["name"].as_str()).collect();
+    assert_eq!(names, BTreeSet::from(NODES));
+    reader.follow("Watch the handoff")?;
+    wait_members(&compose, NODES.len())?;
+    reader.follow("Export and back up")?;
+    let exported = std::fs::read_to_string(reader.path("docker/files/carts.csv"))?;
+    ensure!(exported.contains("alice") && exported.contains("tea"), "{exported}");
+    let restored = reader.run(SHELL, "SELECT * FROM restored.carts;")?;
+    ensure!(restored.contains("tea"), "{restored}");
     let locked = compose.inspect("north2", "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}}")?;
     assert_eq!(locked, "10001:10001 true");
     let mut client = Client::connect(compose.address("north1")?)?;
@@ -71,7 +88,9 @@ fn the_image_is_small_runs_without_root_and_stops_in_order_under_load() -> Resul
             compose.wait_ready()
         })
     })?;
-    find_all(&compose, &load)
+    find_all(&compose, &load)?;
+    reader.follow("Shut down")?;
+    reader.expect_readme_run()
 }
 
 #[test]
@@ -164,6 +183,21 @@ fn five_nodes_become_seven_and_five_again_by_scale_alone() -> Result<()> {
         load.find(&compose)
     })?;
     find_all(&compose, &load)
+}
+
+#[test]
+#[ignore = "restarts all nodes twice; `make docker-test` runs it"]
+fn an_open_cluster_is_scaled_and_secured_as_the_page_says() -> Result<()> {
+    require_engine()?;
+    let compose = Compose::new("securing")?.secured();
+    let mut reader = Reader::new(&compose)?;
+    reader.follow("Five nodes")?;
+    reader.follow("Scale up and down")?;
+    wait_members(&compose, NODES.len())?;
+    reader.follow("Secure running containers")?;
+    let status = reader.run("docker compose exec north1 starling secure status", "")?;
+    ensure!(status.contains("the cluster is secured"), "{status}");
+    Ok(())
 }
 
 /// Waits until all nodes know `count` members, each up and done streaming.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::net::IpAddr;
+use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
@@ -95,6 +96,8 @@ impl Compose {
             ("STARLING_IMAGE", IMAGE),
             ("CQL_PORT", "0"),
             ("ADMIN_PORT", "0"),
+            ("SOUTH_CQL_PORT", "0"),
+            ("SOUTH_ADMIN_PORT", "0"),
             ("PROMETHEUS_IMAGE", PROMETHEUS),
             ("PROMETHEUS_PORT", "0"),
             ("GRAFANA_PORT", "0"),
@@ -119,6 +122,19 @@ impl Compose {
             options.extend(["--file", file.to_str().context("the path is not UTF-8")?]);
         }
         run(&composer(&[&options, words].concat()), &self.environment)
+    }
+
+    /// Runs a shell script in `directory`, in which `docker compose` acts on this project and has no
+    /// terminal. Returns its output.
+    pub fn script(&self, directory: &Path, script: &str, input: &str) -> Result<String> {
+        let program = composer(&["--project-name", &self.project]).join(" ");
+        let script = script.replace(" exec -T ", " exec ").replace(" exec ", " exec -T ");
+        let script = format!("printf %s \"$0\" | ({})", script.replace("docker compose", &program));
+        let mut command = Command::new("sh");
+        command.args(["-c", &script, input]).current_dir(directory).envs(&self.environment);
+        let outcome = wait::run(&mut command, 3 * LIMIT)?;
+        ensure!(outcome.status.success(), "{script} with {input:?}: {outcome:?}");
+        Ok(outcome.stdout)
     }
 
     /// Starts all nodes and waits until Docker reports them healthy.

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use harness::compose::{Compose, NODES};
 use harness::{log, place, wait};
 
+use super::page::{Reader, SHELL};
 use super::require_engine;
 
 const LIMIT: Duration = Duration::from_mins(1);
@@ -20,13 +21,14 @@ fn the_secured_file_makes_one_secret_and_only_outsiders_need_a_password() -> Res
         let line = format!("exec -T north1 starling {command}");
         compose.run(&line.split(' ').collect::<Vec<_>>())
     };
-    compose.run(&["up", "--detach", "--no-build"])?;
-    compose.wait_healthy()?;
+    let mut reader = Reader::new(&compose)?;
+    reader.run("cd docker", "")?;
+    reader.follow("With TLS and login")?;
     let status = inside("secure status")?;
     ensure!(status.contains("the cluster is secured"), "{status}");
     ensure!(status.matches(":7000").count() == NODES.len(), "{status}");
-    let words = ["run", "--rm", "-T", "shell", "shell", "north1", "-e", "LIST ROLES"];
-    ensure!(compose.run(&words)?.contains("admin"), "no shell");
+    let roles = reader.run(SHELL, "LIST ROLES;")?;
+    ensure!(roles.contains("admin"), "no shell");
 
     // The service runs again with every `up`.
     let before = inside("secret id")?;
@@ -34,7 +36,7 @@ fn the_secured_file_makes_one_secret_and_only_outsiders_need_a_password() -> Res
     assert_eq!(inside("secret id")?, before);
 
     let directory = place::scratch("secured")?;
-    fs::write(directory.path().join("ca.pem"), inside("secret ca")?)?;
+    fs::copy(reader.path("docker/ca.pem"), directory.path().join("ca.pem"))?;
     fs::write(directory.path().join("password"), inside("secret password")?)?;
     let published = compose.run(&["port", "north1", "7080"])?;
     let status = |options: &str| {

@@ -1,0 +1,104 @@
+//! Follows the Compose sections of `docs/how-to/containers.md` as they are printed.
+
+use std::fs;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use harness::compose::Compose;
+use harness::manual::{Manual, command_lines};
+use harness::{place, wait};
+use tempfile::TempDir;
+
+const PAGE: &str = "docs/how-to/containers.md";
+
+/// The command that opens the shell for the `sql` blocks.
+pub(super) const SHELL: &str = "docker compose run --rm shell";
+
+/// A reader of the page, with a copy of the Compose files.
+pub(super) struct Reader<'a> {
+    compose: &'a Compose,
+    checkout: TempDir,
+    /// The commands that have run.
+    commands: Vec<String>,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(compose: &'a Compose) -> Result<Self> {
+        let checkout = place::scratch("compose-page")?;
+        fs::create_dir_all(checkout.path().join("docker/files"))?;
+        for file in ["docker/compose.yaml", "docker/compose.secure.yaml"] {
+            fs::copy(place::repository().join(file), checkout.path().join(file))?;
+        }
+        Ok(Self { compose, checkout, commands: Vec::new() })
+    }
+
+    /// Returns a path in the reader's checkout.
+    pub(super) fn path(&self, path: &str) -> PathBuf {
+        self.checkout.path().join(path)
+    }
+
+    /// Runs the blocks under a heading. The command before a `text` block is repeated until it
+    /// prints those lines.
+    pub(super) fn follow(&mut self, heading: &str) -> Result<()> {
+        let page = fs::read_to_string(place::repository().join(PAGE))?;
+        let section =
+            page.split("\n#").find(|it| it.trim_start_matches(['#', ' ']).starts_with(heading));
+        let section = section.with_context(|| format!("{PAGE} has no section {heading}"))?;
+        let mut last = (String::new(), "", String::new());
+        for block in section.split("```").skip(1).step_by(2) {
+            match block.split_once('\n') {
+                Some(("sh", lines)) => {
+                    for line in command_lines(lines) {
+                        let output = self.run(&line, "")?;
+                        last = (line, "", output);
+                    }
+                }
+                Some(("sql", input)) => last = (SHELL.to_owned(), input, self.run(SHELL, input)?),
+                Some(("text", expected)) if shows(&last.2, expected) => {}
+                Some(("text", expected)) => {
+                    wait::until_ok(expected, Duration::from_mins(2), || {
+                        let output = self.run(&last.0, last.1)?;
+                        ensure!(shows(&output, expected), "{output}");
+                        Ok(())
+                    })?;
+                }
+                _ => bail!("cannot run {block}"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs a command after the earlier `cd` and `export` commands, and waits for started nodes.
+    pub(super) fn run(&mut self, command: &str, input: &str) -> Result<String> {
+        let earlier = self.commands.iter().map(String::as_str);
+        let earlier = earlier.filter(|it| it.starts_with("cd ") || it.starts_with("export "));
+        let script = earlier.chain([command]).collect::<Vec<_>>().join(" && ");
+        let output = self.compose.script(self.checkout.path(), &script, input)?;
+        if command.contains(" compose up ") || command.contains(" compose start ") {
+            self.compose.wait_healthy()?;
+        }
+        self.commands.push(command.to_owned());
+        Ok(output)
+    }
+
+    /// Checks that the README has Compose commands, and that all of them have run.
+    pub(super) fn expect_readme_run(&self) -> Result<()> {
+        let readme = Manual::read("README.md")?;
+        let commands: Vec<_> = readme.commands().filter(|it| it.contains("docker")).collect();
+        let have_run = commands.iter().all(|it| self.commands.contains(it));
+        ensure!(!commands.is_empty() && have_run, "the README has {commands:#?}");
+        Ok(())
+    }
+}
+
+/// Whether `output` has each expected line. Addresses, column widths and the order may differ.
+fn shows(output: &str, expected: &str) -> bool {
+    let words = |line: &str| -> Vec<String> {
+        let varies =
+            |word: &&str| word.starts_with("--") || word.parse::<std::net::IpAddr>().is_ok();
+        line.split_whitespace().filter(|word| !varies(word)).map(str::to_owned).collect()
+    };
+    let mut lines = expected.lines().map(words).filter(|line| !line.is_empty());
+    lines.all(|wanted| output.lines().any(|line| words(line) == wanted))
+}
