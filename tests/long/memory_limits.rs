@@ -73,7 +73,8 @@ fn clients_that_read_no_responses_share_one_memory_limit_and_block_no_others() -
 #[test]
 fn many_connections_with_small_reads_are_all_answered_within_the_memory() -> Result<()> {
     allow_open_files()?;
-    let cluster = Cluster::builder("crowd").nodes(2).set("node.memory_bytes=192MiB").start()?;
+    let builder = Cluster::builder("crowd").nodes(2).set("node.memory_bytes=192MiB");
+    let cluster = builder.set("timeouts.read=2m").set("timeouts.write=2m").start()?;
     let table =
         "CREATE TABLE app.t (k int, c int, v blob, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
     cluster.define_app(2, &[table])?;

@@ -42,6 +42,7 @@ pub(super) struct ClientMemory {
 #[derive(Debug)]
 struct Reader {
     taken_at: Mutex<Instant>,
+    unsent_bytes: AtomicUsize,
     is_gone: Notify,
 }
 
@@ -82,17 +83,18 @@ impl ClientMemory {
     fn resize(&self, reservation: &mut Reservation, bytes: usize) -> bool {
         let has_room = reservation.resize(bytes);
         if !has_room {
-            self.drop_slowest();
+            self.drop_slowest(LARGE_BYTES);
         }
         has_room
     }
 
     /// Closes the connection whose client has not read for the longest time, if that is at least
-    /// [`SLOW`].
-    pub(super) fn drop_slowest(&self) {
+    /// [`SLOW`]. Connections with at most `spared_bytes` unsent are left out.
+    pub(super) fn drop_slowest(&self, spared_bytes: usize) {
         let (now, readers) = (self.clock.now(), self.readers.lock());
         let taken_at = |reader: &Reader| *reader.taken_at.lock();
-        let slowest = readers.1.values().min_by_key(|reader| taken_at(reader));
+        let has_more = |it: &&Arc<Reader>| it.unsent_bytes.load(Ordering::Relaxed) > spared_bytes;
+        let slowest = readers.1.values().filter(has_more).min_by_key(|reader| taken_at(reader));
         if let Some(reader) =
             slowest.filter(|it| now.saturating_duration_since(taken_at(it)) >= SLOW)
         {
@@ -152,9 +154,14 @@ impl ConnectionMemory {
         }
         if let Some((_, reader)) = &self.reader {
             *reader.taken_at.lock() = taken_at;
+            reader.unsent_bytes.store(bytes, Ordering::Relaxed);
             return;
         }
-        let reader = Arc::new(Reader { taken_at: Mutex::new(taken_at), is_gone: Notify::new() });
+        let reader = Arc::new(Reader {
+            taken_at: Mutex::new(taken_at),
+            unsent_bytes: bytes.into(),
+            is_gone: Notify::new(),
+        });
         let mut readers = self.all.readers.lock();
         readers.0 += 1;
         let number = readers.0;
@@ -233,6 +240,8 @@ mod tests {
         let is_given_up = async |holding: &ConnectionMemory| {
             tokio::time::timeout(SLOW / 8, holding.is_given_up()).await.is_ok()
         };
+        let mut unreserved = ConnectionMemory::new(&all);
+        unreserved.note_waiting(1, all.clock.now());
         wait(&mut slowest).await;
         wait(&mut slow).await;
         assert!(all.share(2 * LONG).is_err());

@@ -162,12 +162,11 @@ impl CommitLoopHandle {
                             "the store is damaged and no longer accepts writes"
                         );
                     }
+                    // A stop fails a stalled commit, and the process is then exiting already.
+                    _ if !engine.maintenance().stop() => {}
                     failure => {
-// A stop fails a stalled commit, and the process is then exiting already.
-if engine.maintenance().stop() {
-tracing::error!(%failure, "the store failed: stopping the node at once");
-std::process::exit(1);
-}
+                        tracing::error!(%failure, "the store failed: stopping the node at once");
+                        std::process::exit(1);
                     }
                 });
                 Ok(Self::Thread(thread?))

@@ -55,7 +55,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     pub(super) fn after_slot_wait(&mut self, has_slot: bool) {
         if !has_slot {
             // Unsent replies may have the slots.
-            self.front.memory.drop_slowest();
+            self.front.memory.drop_slowest(0);
         }
         self.is_refusing = !has_slot;
         self.take_requests();
