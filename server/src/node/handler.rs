@@ -87,7 +87,8 @@ impl Handler for PeerHandler {
     ) -> HandlerStart {
         // A traced response carries this node's events, which only `handle` can add.
         let is_ready = !received.trace.is_on() && received.epoch <= self.cluster.epoch();
-        if !is_ready || from.class == Class::LargeRows || !self.may_serve(from, &received) {
+        let may_wait = matches!(from.class, Class::LargeRows | Class::Upkeep);
+        if !is_ready || may_wait || !self.may_serve(from, &received) {
             return HandlerStart::Later(received);
         }
         let read = match received.request {

@@ -9,8 +9,8 @@
 //!
 //! A hint does not record whether this node is an owner or a stand-in. The metadata decides that at
 //! delivery time, so a row reaches its new owner if ownership has changed. Delivery is paced by the
-//! receiver's acknowledgements and by a byte rate. Each target has its own passes, so a slow
-//! one delays no other.
+//! receiver's acknowledgements and by a byte rate. Each target has its own passes, and an
+//! equal share of the batches in flight.
 //!
 //! Invariant: a hint's value is read before its row, and both are removed by compare-and-delete. A
 //! crash or a concurrent write therefore costs at most a second delivery.

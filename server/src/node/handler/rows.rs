@@ -58,6 +58,10 @@ impl PeerHandler {
         incoming: IncomingRows,
         wait: Duration,
     ) -> Outcome {
+        if class == Class::Upkeep {
+            let prefetch = Box::pin(self.replica.prefetch_bulk(incoming.body.clone()));
+            timeout_at(self.clock.now() + wait, prefetch).await.map_err(|_| Refusal::Overloaded)?;
+        }
         let _memory = match class {
             Class::LargeRows => Some(self.reserve_for_merge(incoming.body.len(), wait).await?),
             _ => None,

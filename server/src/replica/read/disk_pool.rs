@@ -34,6 +34,8 @@ pub struct DiskPool {
     threads: Arc<Semaphore>,
     reads: Arc<Semaphore>,
     waiting_bytes: Arc<Semaphore>,
+    /// Limits the prefetches of background work to half of the threads.
+    pub(super) bulk: Semaphore,
 }
 
 impl DiskPool {
@@ -42,7 +44,8 @@ impl DiskPool {
         let permits = |count| Arc::new(Semaphore::new(count));
         let (threads, reads) = (permits(THREADS_MAX), permits(READS_MAX));
         let waiting_bytes = permits(WAITING_BYTES_MAX as usize);
-        Self { scans: runtime.clone(), runtime, simulated: None, threads, reads, waiting_bytes }
+        let (scans, bulk) = (runtime.clone(), Semaphore::new(THREADS_MAX / 2));
+        Self { scans, runtime, simulated: None, threads, reads, waiting_bytes, bulk }
     }
 
     /// Runs [`Self::run_scan`] on the blocking threads of another runtime, if there is one.

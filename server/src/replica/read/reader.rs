@@ -13,11 +13,13 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use repair::cells::{Kind, kind_of};
 use schema::{KeyRange, Order, RowKey};
 
 use super::page::PAGE_BYTES_MAX;
 use crate::faults::Fault;
 use crate::replica::{DiskPool, FetchFailure, Replica, ReplicaCounters};
+use crate::row_list::RowList;
 use crate::store::cache::range_index::{IndexedSnapshot, RangeIndex};
 use crate::store::engine::{EngineError, Family, Tier, Visitor};
 
@@ -213,6 +215,20 @@ impl Replica {
     /// Whether a local read may currently have to wait in the disk pool.
     pub fn has_slow_disk(&self) -> bool {
         self.pool_if_slow().is_some()
+    }
+
+    /// Loads the local rows that merging a [`RowList`] will read from a slow disk. A write's own
+    /// prefetch gives up too early for many rows, and the commit loop would then read them.
+    pub async fn prefetch_bulk(&self, list: Bytes) {
+        let Some(pool) = self.pool_if_slow() else { return };
+        let (_permit, engine) = (pool.bulk.acquire().await, Arc::clone(&self.engine));
+        let load = move || {
+            let rows = RowList::entries(&list).map_while(|row| row);
+            let mut read = rows.filter(|(_, row)| matches!(kind_of(row), Some(Kind::Siblings)));
+            // After an error the commit loop fails in the same way, and reports it.
+            _ = read.try_for_each(|(key, _)| engine.get(Family::Rows, key).map(drop));
+        };
+        pool.run_long(load).await;
     }
 
     /// Waits until the writes that wait for a prefetch have been queued.

@@ -22,7 +22,7 @@ use repair::changes::Cause;
 use ring::HostId;
 use schema::{KeyRange, Snapshot};
 use tokio::sync::{Mutex, Semaphore};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::HandOff;
 use super::batch::{self, Batch, Chunk, Messages, Receiver, Sender};
@@ -56,6 +56,8 @@ pub(super) struct Deliveries {
     deletions: Semaphore,
     /// The hints that short passes have deleted since the last compaction.
     uncompacted: AtomicUsize,
+    /// The number of running passes, which divide the batches among them.
+    passes: AtomicUsize,
 }
 
 struct Delivery<'a> {
@@ -85,24 +87,30 @@ impl Deliveries {
     pub(super) fn new(log: HandOffLog) -> Self {
         let (batches, deletions) = (Semaphore::new(BATCHES_MAX), Semaphore::new(DELETIONS_MAX));
         // The last run may have stopped before its compaction.
-        Self { log, batches, deletions, uncompacted: COMPACTED_MIN.into() }
+        Self { log, batches, deletions, uncompacted: COMPACTED_MIN.into(), passes: 0.into() }
     }
 
     /// Runs one pass, and returns `host` when the next one may start.
     pub(super) async fn deliver_to(&self, service: &HandOff, host: HostId) -> HostId {
         let (targets, mut liveness) = (service.targets(), service.cluster.watch_liveness());
         let (last, pacer) = (targets.last(host), Pacer::new(service.rate, Duration::ZERO));
+        let mut epochs = service.cluster.watch_epoch();
         liveness.mark_unchanged();
+        epochs.mark_unchanged();
         service.progress.begin(host, service.clock.now());
         let delivery = Delivery { service, shared: self, host, pacer, large: Mutex::default() };
-        let outcome = delivery.run().await.unwrap_or_else(|error| {
+        let mut passed = hints_of(host);
+        self.passes.fetch_add(1, Ordering::Relaxed);
+        let outcome = delivery.run(&mut passed).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "could not deliver hints, will retry");
             Outcome::stuck()
         });
+        self.passes.fetch_sub(1, Ordering::Relaxed);
         let Outcome { examined, delivered, deleted, is_stuck, .. } = outcome;
         if self.uncompacted.fetch_add(deleted, Ordering::Relaxed) + deleted > COMPACTED_MIN {
             self.uncompacted.store(0, Ordering::Relaxed);
-            service.replica.garbage().add_emptied(Family::Hints, hints_of(host));
+            let range = if is_stuck { passed } else { hints_of(host) };
+            service.replica.garbage().add_emptied(Family::Hints, range);
         }
         if is_stuck {
             service.progress.note(host, 0, 0, true);
@@ -112,19 +120,26 @@ impl Deliveries {
             targets.clear(host, if overlooks { targets.last(host) } else { last });
         } else {
             let waiting = u32::try_from(examined - delivered).unwrap_or(u32::MAX);
-            _ = timeout((REST_PER_HINT * waiting).min(REST_MAX), liveness.changed()).await;
+            tokio::select! {
+                biased;
+                () = sleep((REST_PER_HINT * waiting).min(REST_MAX)) => {}
+                _ = liveness.changed() => {}
+                _ = epochs.changed() => {}
+            }
         }
         host
     }
 }
 
 impl Delivery<'_> {
-    async fn run(&self) -> Result<Outcome, EngineError> {
+    /// Sets `passed` to the keys before the last chunk.
+    async fn run(&self, passed: &mut KeyRange) -> Result<Outcome, EngineError> {
         let mut chunks = pin!(try_unfold(Some(hints_of(self.host)), |rest| self.list(rest)));
         let (mut running, mut window) = (FuturesUnordered::new(), Window::new(self.service.rate));
         let (mut all, mut compacted, mut has_more) = (Outcome::default(), 0, true);
         loop {
-            let has_room = has_more && !all.is_stuck && running.len() < window.size;
+            let share = BATCHES_MAX.div_ceil(self.shared.passes.load(Ordering::Relaxed));
+            let has_room = has_more && !all.is_stuck && running.len() < window.size.min(share);
             tokio::select! {
                 biased;
                 chunk = chunks.next(), if has_room => {
@@ -133,10 +148,10 @@ impl Delivery<'_> {
                         has_more = false;
                         continue;
                     };
+                    *passed = hints_of(self.host).before(first);
                     if all.deleted >= compacted + UNCOMPACTED_MAX {
                         compacted = all.deleted;
-                        let behind = hints_of(self.host).before(first);
-                        self.service.replica.garbage().add_emptied(Family::Hints, behind);
+                        self.service.replica.garbage().add_emptied(Family::Hints, passed.clone());
                     }
                     running.push(self.deliver_chunk(chunk));
                 }
