@@ -111,12 +111,12 @@ services:
     profiles: [shell]
     command: [shell, cluster]
     # COPY and SOURCE use this directory of the host. Its owner is not known here, so the shell runs
-    # as root, with only the capability that overrides file permissions.
+    # as root, with only the capabilities to write there and to keep a replaced file's owner.
     volumes: ["./files:/files:z"]
     working_dir: /files
     user: "0:0"
     cap_drop: [ALL]
-    cap_add: [DAC_OVERRIDE]
+    cap_add: [CHOWN, DAC_OVERRIDE, FOWNER]
     security_opt: ["no-new-privileges:true"]
     healthcheck: {disable: true}
     stdin_open: true
