@@ -41,13 +41,10 @@ fn counts_and_filters_send_a_tenth_of_the_bytes_of_a_scan() -> Result<()> {
     let cluster = builder.behind_proxies().start_app(&[])?;
     fill(&cluster, "lww", ROWS, 1_000)?;
     let mut client = cluster.nodes()[0].client()?;
-    // Gossip only adds to the bytes.
     let mut bytes_of = |select: &str, wanted: &str| {
-        (0..3).try_fold(u64::MAX, |least, _| {
-            let before = cluster.links().bytes();
-            expect(&mut client, select, Consistency::Quorum, &[wanted])?;
-            anyhow::Ok(least.min(cluster.links().bytes() - before))
-        })
+        let before = cluster.links().bytes();
+        expect(&mut client, select, Consistency::Quorum, &[wanted])?;
+        anyhow::Ok(cluster.links().bytes() - before)
     };
     let whole = bytes_of("SELECT count(v) FROM app.lww", "4000")?;
     let counted = bytes_of("SELECT count(*) FROM app.lww", "4000")?;

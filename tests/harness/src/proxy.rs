@@ -138,12 +138,12 @@ impl Links {
         self.net.counts.iter().flatten().map(|it| it.flips.load(Ordering::Relaxed)).sum()
     }
 
-    /// How many bytes have passed the proxies.
+    /// How many bytes have passed the proxies. Gossip is left out, because it grows with time.
     pub fn bytes(&self) -> u64 {
         self.net.counts.iter().flatten().map(|it| it.bytes.load(Ordering::Relaxed)).sum()
     }
 
-    /// How many bytes have passed from one node to another.
+    /// How many bytes have passed from one node to another, apart from gossip.
     pub fn bytes_from(&self, from: usize, to: usize) -> u64 {
         self.net.counts[from][to].bytes.load(Ordering::Relaxed)
     }

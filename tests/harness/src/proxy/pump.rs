@@ -14,6 +14,9 @@ use super::State;
 use super::condition::{Condition, Role};
 use crate::{TestRng, wait};
 
+/// The encoding of the server's `Class::Gossip`.
+const GOSSIP_CLASS: u8 = 2;
+
 /// Maximum bytes in flight on a link without a bandwidth limit.
 const ON_THE_WAY_MAX: usize = 1 << 20;
 
@@ -53,6 +56,8 @@ pub(super) struct Pump {
     /// The corruption rate, and the number of bytes until the next flip at that rate.
     next_flip: Option<(u32, u64)>,
     counts: Arc<Counts>,
+    /// Whether the connection carries gossip. `None` until its first bytes arrive.
+    is_gossip: Option<bool>,
     chance: TestRng,
 }
 
@@ -77,6 +82,7 @@ impl Pump {
             has_ended: false,
             next_flip: None,
             counts,
+            is_gossip: None,
             chance: TestRng::of(wait::wall_us().cast_unsigned()),
         }
     }
@@ -130,6 +136,7 @@ impl Pump {
     }
 
     fn on_read(&mut self, bytes: &[u8], condition: &Condition) {
+        self.is_gossip.get_or_insert_with(|| class_of(bytes) == Some(GOSSIP_CLASS));
         let mut bytes = bytes.to_vec();
         self.corrupt(&mut bytes, condition);
         let now = now();
@@ -149,7 +156,9 @@ impl Pump {
 
     fn on_written(&mut self, count: usize) {
         self.count -= count;
-        self.counts.bytes.fetch_add(count as u64, Ordering::Relaxed);
+        if self.is_gossip == Some(false) {
+            self.counts.bytes.fetch_add(count as u64, Ordering::Relaxed);
+        }
         let chunk = self.on_the_way.front_mut().expect("written bytes belong to a queued chunk");
         chunk.written += count;
         if chunk.written == chunk.bytes.len() {
@@ -185,4 +194,10 @@ fn on_the_way_max(condition: &Condition) -> usize {
 
 fn now() -> Instant {
     Instant::from_std(wait::now())
+}
+
+/// Returns the class of a connection without TLS: the last byte of the head of its first frame.
+fn class_of(hello: &[u8]) -> Option<u8> {
+    let (head_length, rest) = hello.get(12..)?.split_first_chunk()?;
+    rest.get(..u32::from_be_bytes(*head_length) as usize)?.last().copied()
 }
