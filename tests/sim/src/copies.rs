@@ -108,7 +108,7 @@ fn placed(metadata: &Snapshot, hosts: &[Rc<Host>], key: &Bytes) -> Option<(Strin
     let table = metadata.table_by_id(TableId(table)).filter(|table| table.epoch == epoch)?;
     let number = i32::from_be_bytes(key.partition_key().try_into().ok()?);
     let partition = metadata.ring.partition_of(key.token());
-    let replicas = metadata.keyspaces.get(KEYSPACE)?.placement.replicas(partition);
+    let replicas = metadata.keyspaces.get(&table.keyspace)?.placement.replicas(partition);
     let node = |host: &HostId| {
         let at = metadata.member(*host)?.internode.ip();
         (0..NODES).position(|node| address(node) == at).filter(|node| *node < hosts.len())

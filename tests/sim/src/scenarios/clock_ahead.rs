@@ -35,7 +35,6 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
     let create = format!("CREATE KEYSPACE IF NOT EXISTS {SINGLE} WITH replication = {replication}");
     session.define(&create).await.ok()?;
     let outcome = write_and_jump(testbed, &mut session).await;
-    // The final checks know only the replicas of the usual keyspace.
     session.define(&format!("DROP KEYSPACE IF EXISTS {SINGLE}")).await.ok()?;
     outcome
 }
