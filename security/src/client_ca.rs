@@ -4,7 +4,11 @@
 //! [`ClientCa::verify`] checks the certificate afterwards. A refused client can therefore be told
 //! why, and can still log in with a password. A resumed session is verified again too.
 //!
-//! Invariant: an identity comes only from [`ClientCa::verify`].
+//! A certificate without an identity counts as none, so the handshake does not check its key. That
+//! includes every certificate that the parser refuses, such as one of X.509 version 1.
+//!
+//! Invariant: an identity comes only from [`ClientCa::verify`]. It and the handshake both call
+//! `identity_of`, so every client that gets an identity has proved its key.
 
 use std::fmt;
 use std::path::Path;
@@ -79,9 +83,7 @@ impl ClientCa {
                 return Err(explain_tls(&error));
             }
         }
-        let identity = webpki::EndEntityCert::try_from(own).ok().and_then(|parsed| {
-            parsed.valid_uri_names().find(|it| it.starts_with("spiffe://")).map(str::to_owned)
-        });
+        let identity = identity_of(own);
         Ok(ClientCertificate {
             identity: identity.ok_or("its certificate has no spiffe:// URI in subjectAltName")?,
             validity: Validity::of_all(chain).ok_or("its certificate is malformed")?,
@@ -106,7 +108,13 @@ impl fmt::Debug for ClientCa {
     }
 }
 
-/// Verifies only that a client has the key of its certificate.
+/// Returns the identity that a certificate claims, without verifying it.
+fn identity_of(certificate: &CertificateDer<'_>) -> Option<String> {
+    let parsed = webpki::EndEntityCert::try_from(certificate).ok()?;
+    parsed.valid_uri_names().find(|it| it.starts_with("spiffe://")).map(str::to_owned)
+}
+
+/// Verifies only that a client which claims an identity has the key of its certificate.
 #[derive(Debug)]
 struct KeyOnly(Arc<dyn ClientCertVerifier>);
 
@@ -134,7 +142,10 @@ impl ClientCertVerifier for KeyOnly {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls12_signature(message, certificate, signature)
+        match identity_of(certificate) {
+            Some(_) => self.0.verify_tls12_signature(message, certificate, signature),
+            None => Ok(HandshakeSignatureValid::assertion()),
+        }
     }
 
     fn verify_tls13_signature(
@@ -143,7 +154,10 @@ impl ClientCertVerifier for KeyOnly {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.0.verify_tls13_signature(message, certificate, signature)
+        match identity_of(certificate) {
+            Some(_) => self.0.verify_tls13_signature(message, certificate, signature),
+            None => Ok(HandshakeSignatureValid::assertion()),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -77,7 +77,7 @@ impl Validity {
 }
 
 /// Splits a DER sequence.
-fn elements(der: &[u8]) -> Option<Vec<Vec<u8>>> {
+pub(crate) fn elements(der: &[u8]) -> Option<Vec<Vec<u8>>> {
     #[expect(clippy::redundant_closure_for_method_calls, reason = "its lifetimes are too narrow")]
     yasna::parse_der(der, |reader| reader.collect_sequence_of(|it| it.read_der())).ok()
 }

@@ -4,14 +4,16 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use driver::{Session, Tls};
 use harness::cluster::settle;
 use harness::{Client, Cluster, Reply, place, wait};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, SanType, date_time_ymd};
-use rustls::{ClientConnection, StreamOwned};
+use rustls::sign::SingleCertAndKey;
+use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use tokio::runtime::Runtime;
 
 use super::driver::{Authority, REFUSALS};
@@ -92,6 +94,10 @@ fn a_certificate_logs_in_as_its_role_until_its_identity_is_dropped() -> Result<(
         logged(cluster.node(1), why)?;
     }
 
+    let old = Client::dial_tls(node, as_version_1(tls("app")?.into_config())?)?;
+    assert_eq!(role_of(&mut old.start_as("ann", "of ann")?)?, ["ann"]);
+    logged(cluster.node(1), "X.509 version 1")?;
+
     let mut ann = Client::dial_tls(node, ca.clone().into_config())?.start_as("ann", "of ann")?;
     admin.run("GRANT CREATE ON ALL ROLES TO ann")?;
     for (statement, why) in [
@@ -125,6 +131,18 @@ fn a_certificate_logs_in_as_its_role_until_its_identity_is_dropped() -> Result<(
     user.refused(&format!("{status} {}", with("app")), 1, "not authorized")?;
     assert_eq!(role_of(&mut ann)?, ["ann"]);
     cluster.finish()
+}
+
+/// Sets the field `version` of the client's certificate to 1.
+fn as_version_1(mut config: ClientConfig) -> Result<ClientConfig> {
+    const VERSION_3: [u8; 5] = [0xa0, 3, 2, 1, 2];
+    let own = config.client_auth_cert_resolver.resolve(&[], &[]).context("no certificate")?;
+    let (mut der, mut own) = (own.cert[0].to_vec(), Arc::unwrap_or_clone(own));
+    let at = der.windows(5).position(|it| it == VERSION_3).context("no version")?;
+    der[at + 4] = 0;
+    own.cert[0] = der.into();
+    config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(own));
+    Ok(config)
 }
 
 /// Writes a client certificate and its key. Without an issuer it is self-signed and marked as a CA.
