@@ -58,10 +58,6 @@ impl Authority {
         Ok(Self(CertifiedIssuer::self_signed(params, key.pair)?))
     }
 
-    pub(crate) fn pem(&self) -> String {
-        self.0.pem()
-    }
-
     /// Returns the certificate of the CA for clients. Its bytes depend only on the secret.
     pub(crate) fn client_pem(secret: &Secret) -> Result<String, CertificateError> {
         let (params, key) = parts_of(secret, Purpose::Clients)?;

@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use crate::authority::{Authority, CertificateError, Purpose};
+use crate::authority::{Authority, CertificateError};
 
 /// The maximum number of secrets in a file.
 const SECRETS_MAX: usize = 8;
@@ -221,11 +221,6 @@ impl SecretFile {
     /// The certificates that clients must trust, as PEM: one per secret.
     pub fn client_ca_pem(&self) -> Result<String, CertificateError> {
         self.secrets.iter().map(Authority::client_pem).collect()
-    }
-
-    /// Like [`Self::client_ca_pem`], for this process's own use. The bytes differ each time.
-    pub fn trust_anchors_pem(&self) -> Result<String, CertificateError> {
-        self.secrets.iter().map(|it| Ok(Authority::of(it, Purpose::Clients)?.pem())).collect()
     }
 
     /// Whether `password` is derived from any of the secrets. The time does not depend on how much

@@ -3,11 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rcgen::{CertificateParams, CertifiedIssuer, KeyPair, SanType, SigningKey as _};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
 
 use super::*;
 use crate::authority::{Purpose, provider, roots};
 use crate::explain::explain_tls;
+use crate::validity::elements;
 
 const ONE: &str = "000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f";
 const TWO: &str = "202122232425262728292a2b2c2d2e2f303132333435363738393a3b3c3d3e3f";
@@ -172,12 +175,12 @@ fn a_client_verifies_the_ca_the_name_and_the_dates() {
 fn the_operators_certificate_is_checked_and_served_except_under_the_node_name() {
     let directory = tempfile::tempdir().unwrap();
     let path = |name| directory.path().join(name);
-    let mut params = rcgen::CertificateParams::new(["db1".to_owned()]).unwrap();
+    let mut params = CertificateParams::new(["db1".to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(2001, 1, 1);
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = KeyPair::generate().unwrap();
     std::fs::write(path("cert"), params.self_signed(&key).unwrap().pem()).unwrap();
     std::fs::write(path("key"), key.serialize_pem()).unwrap();
-    std::fs::write(path("other"), rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    std::fs::write(path("other"), KeyPair::generate().unwrap().serialize_pem()).unwrap();
     for (cert, key, why) in [
         ("cert", "other", "other: the key does not belong to the first certificate"),
         ("key", "key", "key: no certificate in PEM format"),
@@ -193,6 +196,76 @@ fn the_operators_certificate_is_checked_and_served_except_under_the_node_name() 
     let client = Arc::new(trust_cluster(&file(&[ONE])).unwrap());
     assert_eq!(shake(&client, "db1", &server).unwrap_err(), "its certificate has expired");
     shake(&client, NODE_NAME, &server).unwrap();
+}
+
+/// Removes the field `version` from a certificate, and signs it again. Its names remain.
+fn as_version_1(certificate: &[u8], issuer: &KeyPair) -> Vec<u8> {
+    let sequence = |parts: &[Vec<u8>]| {
+        yasna::construct_der(|it| it.write_sequence(|it| it.next().write_der(&parts.concat())))
+    };
+    let mut parts = elements(certificate).unwrap();
+    parts[0] = sequence(&elements(&parts[0]).unwrap()[1..]);
+    let signature = issuer.sign(&parts[0]).unwrap();
+    parts[2] = yasna::construct_der(|it| it.write_bitvec_bytes(&signature, 8 * signature.len()));
+    sequence(&parts)
+}
+
+#[test]
+fn an_identity_needs_its_key_and_other_certificates_connect_without_one() {
+    let [ca_key, key, other_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    let issuer = CertifiedIssuer::self_signed(params.clone(), &ca_key).unwrap();
+    let nameless = params.signed_by(&key, &issuer).unwrap().der().to_vec();
+    params.subject_alt_names.push(SanType::URI("spiffe://test/app".try_into().unwrap()));
+    let named = params.signed_by(&key, &issuer).unwrap().der().to_vec();
+    let (old, garbage) = (as_version_1(&named, &ca_key), vec![0x30, 0]);
+
+    let (secrets, pem) = (file(&[ONE]), tempfile::NamedTempFile::new().unwrap());
+    std::fs::write(&pem, issuer.pem()).unwrap();
+    let ca = ClientCa::read(pem.path()).unwrap();
+    let server = ClientTls::new(secrets.current(), &[], None, Some(&ca), now()).unwrap().0;
+    for version in rustls::ALL_VERSIONS {
+        let present = |chain: &[&Vec<u8>], key: &KeyPair| {
+            let key = key.serialize_der().try_into().unwrap();
+            let key = provider().key_provider.load_private_key(key).unwrap();
+            let own = CertifiedKey::new(chain.iter().map(|it| (*it).clone().into()).collect(), key);
+            let client = ClientConfig::builder_with_provider(provider())
+                .with_protocol_versions(&[version])
+                .unwrap()
+                .with_root_certificates(roots(secrets.all(), Purpose::Clients).unwrap())
+                .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+            let shaken = shake(&Arc::new(client), NODE_NAME, &server).ok()?;
+            Some(ca.verify(shaken.peer_certificates().unwrap(), now()).map(|it| it.identity))
+        };
+        assert_eq!(present(&[&named], &key), Some(Ok("spiffe://test/app".to_owned())));
+        assert_eq!(present(&[&named], &other_key), None, "the handshake fails");
+        assert_eq!(present(&[&named, &old], &other_key), None);
+        for (own, why) in [(&old, "version 1"), (&nameless, "no spiffe"), (&garbage, "malformed")] {
+            for outcome in [present(&[own], &key), present(&[own, &named], &other_key)] {
+                let refusal = outcome.expect("the handshake succeeds").unwrap_err();
+                assert!(refusal.contains(why), "{refusal}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_command_trusts_the_secrets_that_its_file_has_now() {
+    let path = tempfile::NamedTempFile::new().unwrap();
+    let followed = Arc::new(FollowedSecrets::new(path.path(), file(&[ONE])));
+    let client = Arc::new(followed.client_config().unwrap());
+    let server = |line| ClientTls::new(file(&[line]).current(), &[], None, None, now()).unwrap().0;
+    let servers = [ONE, TWO].map(server);
+    for (lines, current, trusted) in [
+        (&[ONE][..], ONE, [true, false]),
+        (&[TWO, ONE], TWO, [true, true]),
+        (&[TWO], TWO, [false, true]),
+        (&["half written"], TWO, [false, true]),
+    ] {
+        std::fs::write(&path, lines.join("\n")).unwrap();
+        assert_eq!(servers.each_ref().map(|it| shake(&client, "db1", it).is_ok()), trusted);
+        assert_eq!(followed.latest().current().to_line(), current);
+    }
 }
 
 #[test]

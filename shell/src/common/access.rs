@@ -24,7 +24,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use driver::{ConnectError, Tls, TlsError, TlsFailure};
 use rustls::ClientConfig;
-use security::{CertificateError, NODE_NAME, Secret, SecretError, SecretFile, Validity, exposure};
+use security::{
+    CertificateError, FollowedSecrets, NODE_NAME, SecretError, SecretFile, Validity, exposure,
+};
 
 use crate::Exit;
 use crate::common::clock;
@@ -85,8 +87,8 @@ pub struct Access {
     tls: Option<Arc<ClientConfig>>,
     /// Like `tls`, with a client certificate. It is used unless there is a role.
     certified: Option<Arc<ClientConfig>>,
-    /// The secret file that `tls` trusts, and its current secret.
-    secret: Option<(PathBuf, Secret)>,
+    /// The secret file that `tls` trusts.
+    secret: Option<Arc<FollowedSecrets>>,
     role: Option<(String, Password)>,
     /// The role in `STARLING_USER`, if its password is asked for only once a node demands a login.
     ambient_user: Option<String>,
@@ -203,7 +205,7 @@ impl Access {
             (Some((name, password)), _) => {
                 Some(format!("Basic {}", STANDARD.encode(format!("{name}:{}", password.0))))
             }
-            (None, Some((_, secret))) => Some(format!("Bearer {}", secret.admin_token())),
+            (None, Some(file)) => Some(format!("Bearer {}", file.latest().current().admin_token())),
             (None, None) => None,
         }
     }
@@ -239,8 +241,8 @@ impl Access {
     /// Names the options that may fix a failed handshake. The text continues an error message.
     pub fn tls_hint(&self, failure: &TlsFailure) -> String {
         match (failure, &self.secret) {
-            (TlsFailure::UnknownCa, Some((path, _))) => {
-                format!(". The node does not use the secret in {}", path.display())
+            (TlsFailure::UnknownCa, Some(file)) => {
+                format!(". The node does not use the secret in {}", file.path().display())
             }
             (TlsFailure::UnknownCa, None) => ". Give the CA with --ca FILE".to_owned(),
             (TlsFailure::WrongName { .. }, None) => {
@@ -283,13 +285,10 @@ impl Access {
 
     /// Uses TLS under a secret file, and its token or password unless there is a role.
     pub fn trusting(&self, path: &Path, secrets: &SecretFile) -> Result<Self, AccessError> {
-        let tls = Tls::ca_pem(secrets.trust_anchors_pem()?)?.verify_name(NODE_NAME)?;
-        let mut config = tls.into_config();
-        // Asks for the derived certificate, in case the node also has the operator's.
-        config.alpn_protocols = vec![NODE_NAME.into(), "http/1.1".into()];
+        let file = Arc::new(FollowedSecrets::new(path, secrets.clone()));
         Ok(Self {
-            tls: Some(Arc::new(config)),
-            secret: Some((path.to_owned(), secrets.current().clone())),
+            tls: Some(Arc::new(file.client_config()?)),
+            secret: Some(file),
             sends_plain_password: false,
             ..self.clone()
         })
@@ -337,6 +336,8 @@ fn is_loopback(node: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use security::Secret;
+
     use super::*;
 
     fn alice(access: &Access) -> Access {

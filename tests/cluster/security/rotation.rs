@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::manual::Manual;
-use harness::{Client, Cluster, Consistency, admin};
+use harness::{Client, Cluster, Consistency, Terminal, admin};
 
 use super::shell::User;
 
@@ -67,6 +67,39 @@ fn the_status_names_a_forgotten_node_and_no_step_cuts_it_off() -> Result<()> {
     for (_, file) in &operator.nodes {
         assert_eq!(fs::metadata(file)?.permissions().mode() & 0o777, 0o640);
     }
+    cluster.finish()
+}
+
+#[test]
+fn a_lock_and_a_change_stream_survive_a_rotation() -> Result<()> {
+    let cluster = Cluster::builder("rotated-commands").nodes(1).secured().start()?;
+    cluster.define_app(1, &["CREATE TABLE app.t (k text PRIMARY KEY) WITH cdc = true"])?;
+    let (user, mut witness) = (User::of(&cluster)?, cluster.nodes()[0].client()?);
+    witness.run("INSERT INTO app.t (k) VALUES ('before')")?;
+    let start = |command: &str, rest: &str| {
+        let line = format!("exec starling {command} --host $NODE --secret-file $SECRET {rest}");
+        Terminal::start(&user.command(&line))
+    };
+    let mut changes = start("changes app.t", "--position-file position --snapshot")?;
+    let mut lock = start("lock job", "--ttl 1h -- sh -c 'echo began; read -r line'")?;
+    changes.expect("before")?;
+    lock.expect("began")?;
+
+    user.run(
+        "old=$(starling secret id $SECRET) && new=$(starling secret new | starling secret add - \
+         $SECRET) && starling secret use $new $SECRET --host $NODE && starling secret remove $old \
+         $SECRET --host $NODE",
+    )?;
+    // The node closes all connections that have logged in with the old secret.
+    witness.drain()?;
+    let insert = "-e \"INSERT INTO app.t (k) VALUES ('afterwards')\"";
+    start("shell", insert)?.finish()?;
+    changes.expect("afterwards")?;
+    // The lock is free only if its holder could log in again to release it.
+    lock.type_in("\r")?;
+    lock.finish()?;
+    start("lock job", "--wait 0s -- true")?.finish()?;
+    drop(changes);
     cluster.finish()
 }
 

@@ -225,7 +225,7 @@ impl User {
         Ok(Self { home: place::scratch("user")?, variables })
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub(super) fn command(&self, line: &str) -> Command {
         let mut command = Command::new("sh");
         command.arg("-c").arg(format!("cd; {line}")).env("HOME", self.home.path());
         // The secret file of this machine, if it has one, is not that of the cluster.

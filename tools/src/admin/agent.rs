@@ -29,10 +29,8 @@ pub(super) fn agent(access: &Access, limit: Duration) -> Agent {
         .timeout_connect(Some(CONNECT_LIMIT))
         .timeout_global(Some(limit))
         .proxy(None);
-    if let Some(value) = access.authorization() {
-        let mut value = HeaderValue::try_from(value).expect("base64 and hexadecimal are valid");
-        value.set_sensitive(true);
-        config = config.max_redirects(0).middleware(Authorization(value));
+    if access.authorization().is_some() {
+        config = config.max_redirects(0).middleware(Authorization(access.clone()));
     }
     match access.tls() {
         Some(tls) => {
@@ -43,7 +41,8 @@ pub(super) fn agent(access: &Access, limit: Duration) -> Agent {
     }
 }
 
-struct Authorization(HeaderValue);
+/// Adds the credentials to each request. The admin token changes when the secret is rotated.
+struct Authorization(Access);
 
 impl Middleware for Authorization {
     fn handle(
@@ -51,7 +50,11 @@ impl Middleware for Authorization {
         mut request: Request<SendBody<'_>>,
         next: MiddlewareNext<'_>,
     ) -> Result<Response<Body>, Error> {
-        request.headers_mut().insert(AUTHORIZATION, self.0.clone());
+        if let Some(value) = self.0.authorization() {
+            let mut value = HeaderValue::try_from(value).expect("base64 and hexadecimal are valid");
+            value.set_sensitive(true);
+            request.headers_mut().insert(AUTHORIZATION, value);
+        }
         next.handle(request)
     }
 }

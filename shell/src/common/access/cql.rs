@@ -53,9 +53,11 @@ impl Access {
         if self.sends_plain_password && !self.allows_plain_password {
             builder = builder.address_translator(Arc::<LoopbackOnly>::clone(guard));
         }
-        match (self.sent_role(), &self.secret) {
+        match (self.sent_role(), self.secret.clone()) {
             (Some((name, password)), _) => builder.user(name, &password.0),
-            (None, Some((_, secret))) => builder.user(ADMIN, secret.admin_password()),
+            (None, Some(file)) => {
+                builder.user_with(ADMIN, move || file.latest().current().admin_password())
+            }
             (None, None) => builder,
         }
     }
@@ -63,10 +65,10 @@ impl Access {
     fn explain(&self, error: ConnectError) -> AccessError {
         let hint = match (&error, &self.secret) {
             (ConnectError::Tls { failure, .. }, _) => self.tls_hint(failure),
-            (_, Some((path, _))) if is_about_login(&error) && self.role.is_none() => format!(
+            (_, Some(file)) if is_about_login(&error) && self.role.is_none() => format!(
                 ". The password was derived from {}. If it has been changed, give -u {ADMIN}, or \
                  run `starling secure reset-admin`",
-                path.display()
+                file.path().display()
             ),
             _ => String::new(),
         };
