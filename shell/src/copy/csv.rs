@@ -118,11 +118,11 @@ impl Dialect {
                 return Scan::Incomplete; // A line feed may follow.
             } else if matches!(byte, b'\n' | b'\r') {
                 let is_pair = byte == b'\r' && next == Some(b'\n');
-                return Self::record(fields, field, place + usize::from(is_pair));
+                return self.record(fields, field, place + usize::from(is_pair));
             } else if byte == self.quote && at == At::Start {
                 field.is_quoted = true;
                 at = At::Quoted;
-            } else {
+            } else if at == At::Plain || !self.is_trimmed(byte) {
                 // DSBulk leaves quotes bare. After an escape character, they point to cqlsh.
                 let may_be_bare =
                     self.style == Style::Dsbulk && field.bytes.last() != Some(&self.escape);
@@ -136,7 +136,7 @@ impl Dialect {
             if at == At::Quoted {
                 field.mark(FieldForm::Open);
             }
-            return Self::record(fields, field, bytes.len());
+            return self.record(fields, field, bytes.len());
         }
         Scan::Incomplete
     }
@@ -162,7 +162,7 @@ impl Dialect {
         if at == At::Start { At::Plain } else { at }
     }
 
-    fn record(mut fields: Vec<Field>, field: Field, len: usize) -> Scan {
+    fn record(&self, mut fields: Vec<Field>, field: Field, len: usize) -> Scan {
         if !fields.is_empty()
             || !field.bytes.is_empty()
             || field.is_quoted
@@ -170,7 +170,15 @@ impl Dialect {
         {
             fields.push(field);
         }
+        for field in fields.iter_mut().filter(|field| !field.is_quoted) {
+            while field.bytes.pop_if(|byte| self.is_trimmed(*byte)).is_some() {}
+        }
         Scan::Record { fields, len }
+    }
+
+    /// Whether `byte` is dropped before and after a field.
+    fn is_trimmed(&self, byte: u8) -> bool {
+        self.trims && matches!(byte, b' ' | b'\t') && byte != self.delimiter
     }
 
     /// Whether a record ends inside a field, so that any text written after it would become part of
@@ -209,6 +217,7 @@ impl Dialect {
         text.is_empty()
             || text == self.null
             || text.bytes().any(is_special)
+            || text.trim_matches([' ', '\t']).len() < text.len() // An import would warn or trim.
             || text.starts_with('\u{feff}') // It could be taken for a byte order mark.
             || (self.style == Style::Dsbulk && text.as_bytes().contains(&self.escape))
     }
@@ -221,7 +230,11 @@ mod tests {
     use super::*;
 
     fn fields(text: &str) -> Vec<(String, bool)> {
-        let Scan::Record { fields, .. } = Dialect::default().scan(text.as_bytes(), true) else {
+        fields_in(&Dialect::default(), text)
+    }
+
+    fn fields_in(dialect: &Dialect, text: &str) -> Vec<(String, bool)> {
+        let Scan::Record { fields, .. } = dialect.scan(text.as_bytes(), true) else {
             panic!("{text:?} is not a record")
         };
         let shown = |it: Field| (String::from_utf8(it.bytes).unwrap(), it.is_quoted);
@@ -243,6 +256,17 @@ mod tests {
         assert_eq!(fields("a\\\"b,c\\,d"), [plain("a\"b"), plain("c,d")]);
         assert_eq!(fields("\"a,\nb\",\"x\\\"y\""), [quoted("a,\nb"), quoted("x\"y")]);
         assert_eq!(fields("a\"b,"), [plain("a\"b"), plain("")]);
+    }
+
+    #[test]
+    fn trimming_keeps_delimiters_and_quoted_spaces() {
+        let dialect = Dialect { trims: true, ..Dialect::default() };
+        let wanted = [plain("a b"), plain(""), quoted(" c, ")];
+        assert_eq!(fields_in(&dialect, " a b\t, , \" c, \" \r\n"), wanted);
+        assert_eq!(
+            fields_in(&Dialect { delimiter: b'\t', ..dialect }, "a b \t\t \" c, \""),
+            wanted
+        );
     }
 
     #[test]
@@ -305,8 +329,8 @@ mod tests {
     proptest! {
         #[test]
         fn written_records_round_trip(
-            dialect in dialects(),
-            texts in prop::collection::vec(prop::option::of("[ab,;|\t\"'\\\\^\r\n.NUL-]{0,6}"), 1..5),
+            dialect in (dialects(), any::<bool>()).prop_map(|(it, trims)| Dialect { trims, ..it }),
+            texts in prop::collection::vec(prop::option::of("[a ,;|\t\"'\\\\^\r\n.NUL-]{0,6}"), 1..5),
         ) {
             let mut out = Vec::new();
             for (place, text) in texts.iter().enumerate() {

@@ -31,6 +31,8 @@ pub(super) struct Dialect {
     pub(super) booleans: [String; 2],
     /// The value of the COLLECTIONS option.
     pub(super) literals: Option<Literals>,
+    /// Whether spaces and tabs around a field are dropped. Those inside quotes always remain.
+    pub(super) trims: bool,
 }
 
 /// A value of the DIALECT option.
@@ -93,6 +95,7 @@ impl Default for Dialect {
             null: String::new(),
             booleans: ["True".to_owned(), "False".to_owned()],
             literals: None,
+            trims: false,
         }
     }
 }
@@ -124,12 +127,13 @@ impl Dialect {
     /// Describes the dialect for a state file. Earlier releases wrote the same text, so their
     /// interrupted commands can be resumed.
     pub(super) fn identity(&self) -> String {
-        let Self { style, delimiter, quote, escape, null, booleans, literals } = self;
+        let Self { style, delimiter, quote, escape, null, booleans, literals, trims } = self;
+        let trimmed = if *trims { " trimmed" } else { "" };
         let is_default = *style == Style::Starling && literals.is_none();
         let more = if is_default { String::new() } else { format!(" {style:?} {literals:?}") };
         format!(
             "Dialect {{ delimiter: {delimiter}, quote: {quote}, escape: {escape}, null: {null:?}, \
-             booleans: {booleans:?} }}{more}"
+             booleans: {booleans:?} }}{more}{trimmed}"
         )
     }
 }

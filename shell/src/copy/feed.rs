@@ -18,6 +18,7 @@ use super::input::{Record, line_ends};
 use super::options::Options;
 use super::record::Decoded;
 use super::records::Records;
+use crate::common::screen::warn;
 
 /// The maximum number of rows in a unit. No table row has this many versions.
 const UNIT_ROWS_MAX: usize = 10_000;
@@ -90,6 +91,8 @@ pub(super) struct Feed {
     begin: Begin,
     /// A unit to which more rows may belong.
     open: Option<Unit>,
+    /// Whether the next text with spaces around it gets a warning.
+    warns_of_padding: bool,
 }
 
 impl Feed {
@@ -104,7 +107,8 @@ impl Feed {
             records.input.go_to(begin.spot)?;
         }
         let (skip_rows, rows_max) = (options.skip_rows, options.rows_max);
-        Ok(Self { records, key, skip_rows, rows_max, begin, open: None })
+        let warns_of_padding = !options.is_given("TRIM");
+        Ok(Self { records, key, skip_rows, rows_max, begin, open: None, warns_of_padding })
     }
 
     pub(super) fn records(&self) -> &Records {
@@ -138,8 +142,20 @@ impl Feed {
         Ok(Some(Unit { first, end, content }))
     }
 
-    fn content(&self, row: u64, record: Record) -> Content {
+    fn content(&mut self, row: u64, record: Record) -> Content {
         let Record { text, fields, end } = record;
+        let line_number = || end.lines + 1 - line_ends(&text);
+        if self.warns_of_padding
+            && let Some(column) = self.records.layout.padded_column(&fields)
+        {
+            self.warns_of_padding = false;
+            warn(&format!(
+                "{}, line {}: the spaces around the text of column {column} are imported too: \
+                 WITH TRIM = true strips them, and TRIM = false keeps them without this warning",
+                self.records.input.name(),
+                line_number()
+            ));
+        }
         match self.records.layout.decode(&text, fields) {
             Ok(Decoded { values, context, was_refused, may_have_counted }) => {
                 let time_us = self.begin.time_us.saturating_add_unsigned(row);
@@ -148,8 +164,7 @@ impl Feed {
                 Content::Rows(vec![line], bytes)
             }
             Err(error) => {
-                let ends = line_ends(&text);
-                let reason = format!("line {}: {error}", end.lines + 1 - ends);
+                let reason = format!("line {}: {error}", line_number());
                 Content::Refused { text, reason }
             }
         }

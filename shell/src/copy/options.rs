@@ -115,7 +115,8 @@ const COMMON: [&str; 18] = [
     "REPORTFREQUENCY",
 ];
 const OF_TO: [&str; 5] = ["VERSIONS", "PAGESIZE", "PAGETIMEOUT", "BEGINTOKEN", "ENDTOKEN"];
-const OF_FROM: [&str; 13] = [
+const OF_FROM: [&str; 14] = [
+    "TRIM",
     "COLLECTIONS",
     "CHUNKSIZE",
     "INGESTRATE",
@@ -132,7 +133,8 @@ const OF_FROM: [&str; 13] = [
 ];
 /// Options that affect how rows are interpreted, and so also apply to the error file. FORMAT and
 /// ENCODING are handled separately.
-const OF_ROWS: [&str; 13] = [
+const OF_ROWS: [&str; 14] = [
+    "TRIM",
     "DIALECT",
     "COLLECTIONS",
     "SIBLINGS",
@@ -268,6 +270,7 @@ impl Options {
             "FORMAT" => self.format = given.format()?,
             "DIALECT" => self.dialect.style = given.style()?,
             "COLLECTIONS" => self.dialect.literals = Some(given.literals()?),
+            "TRIM" => self.dialect.trims = given.boolean()?,
             "SIBLINGS" => self.siblings = given.boolean()?,
             "VERSIONS" => self.versions = given.versions()?,
             "RESUME" => self.resume = Some(given.boolean()?),
@@ -331,6 +334,8 @@ impl Options {
             "COPY TO writes DIALECT = 'starling' or 'spreadsheet'"
         } else if *style == Style::Spreadsheet && self.format == FileFormat::Jsonl {
             "DIALECT = 'spreadsheet' needs FORMAT = 'csv'"
+        } else if self.dialect.trims && self.format == FileFormat::Jsonl {
+            "TRIM needs FORMAT = 'csv'"
         } else if way == Direction::To && self.encoding.is_some() {
             "COPY TO writes UTF-8 only"
         } else if self.siblings && self.versions == Versions::Newest {

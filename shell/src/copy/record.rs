@@ -259,6 +259,16 @@ impl Layout {
         })
     }
 
+    /// Returns the first text column whose field begins or ends with a space, and has no quotes.
+    pub(super) fn padded_column(&self, fields: &[Field]) -> Option<&str> {
+        let is_padded = |(slot, field): (&Slot, &Field)| {
+            matches!(self.kind(slot), CqlType::Text | CqlType::Ascii)
+                && !field.is_quoted
+                && (field.bytes.starts_with(b" ") || field.bytes.ends_with(b" "))
+        };
+        self.names().nth(self.slots.iter().zip(fields).position(is_padded)?)
+    }
+
     fn put_fields(&self, row: &[Option<&Bytes>], out: &mut Vec<u8>) -> Result<(), RecordError> {
         for place in 0..self.slots.len() {
             let Some(value) = self.value(row, place)? else {
