@@ -120,7 +120,7 @@ pub(crate) const COMMANDS: &[Topic] = &[
         &["WATCH"],
         "WATCH table",
         "prints each change of a table from now on, until Ctrl-C; the table needs the option cdc = \
-         true",
+         true; see HELP CHANGES",
     ),
     topic(
         &["\\D", "\\DT", "\\L"],

@@ -273,12 +273,19 @@ pub(crate) struct Printer {
     pages: u64,
     /// How many rows have been printed or skipped.
     rows: u64,
+    /// The widths of the columns so far, if all pages continue one table.
+    widths: Option<Vec<usize>>,
 }
 
 impl Printer {
     /// A printer that has printed nothing.
     pub(crate) fn new(format: Format, look: DisplayOptions) -> Self {
-        Self { format, look, is_wide: false, pages: 0, rows: 0 }
+        Self { format, look, is_wide: false, pages: 0, rows: 0, widths: None }
+    }
+
+    /// A printer whose pages continue one table, under one header.
+    pub(crate) fn continuous(format: Format, look: DisplayOptions) -> Self {
+        Self { widths: Some(Vec::new()), ..Self::new(format, look) }
     }
 
     /// Formats the next page as complete lines.
@@ -307,7 +314,11 @@ impl Printer {
         let is_vertical = self.is_wide || self.look.expand == Expand::On;
         // An empty result is always a table, so that it shows the column names.
         if !is_vertical || page.lines.is_empty() {
-            match table::rows(page, self.look) {
+            let text = match &mut self.widths {
+                Some(widths) => table::continued(page, self.look, widths),
+                None => table::rows(page, self.look),
+            };
+            match text {
                 Some(text) => return text,
                 None => self.is_wide = true,
             }

@@ -5,6 +5,18 @@ use super::{Topic, topic};
 /// The concepts, each with the commands that show it at work.
 pub(crate) const CONCEPTS: &[Topic] = &[
     topic(
+        &["CHANGES", "CHANGE STREAM", "CDC"],
+        "ALTER TABLE table WITH cdc = true;  WATCH table;  SELECT change_position(), … FROM table \
+         USING CHANGES AFTER null|position",
+        "The change stream lists the writes of a table that has cdc = true. AFTER null returns the \
+         current position. AFTER a position returns the events since then, and the next \
+         position. WATCH prints events as they arrive. In the system's shell, starling changes \
+         writes them as JSON, and stores its position in a file.\n\
+         Each write that was acknowledged at QUORUM comes at least once, or the reader gets an \
+         error. Events have no global order. To keep a copy of the table, read the row of each \
+         event at QUORUM.",
+    ),
+    topic(
         &["CONDITIONS", "CONDITION", "IF", "LWT"],
         "INSERT … IF NOT EXISTS;  UPDATE … IF column = value AND …;  DELETE … IF EXISTS",
         "A write with IF is applied only if its condition holds, and no other conditional write \

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::manual::{command_lines, examples};
-use harness::terminal::CTRL_C;
+use harness::terminal::{CTRL_C, plain};
 use harness::wait::{self, Outcome};
-use harness::{Client, Cluster, place, prompt};
+use harness::{Client, Cluster, Terminal, place, prompt};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -35,6 +35,7 @@ fn the_command_and_watch_print_every_change() -> Result<()> {
     user.kill_the_command().context("kills")?;
     user.read_debezium().context("Debezium")?;
     user.watch().context("WATCH")?;
+    user.watch_siblings().context("WATCH of siblings")?;
     user.use_bad_positions().context("bad positions")?;
     cluster.finish()
 }
@@ -137,6 +138,27 @@ impl User {
         let refusal = prompt::ask(&mut shell, "WATCH shop.missing")?;
         ensure!(refusal.contains("there is no table shop.missing"), "{refusal}");
         Ok(())
+    }
+
+    fn watch_siblings(&mut self) -> Result<()> {
+        let start = |format: &str| -> Result<Terminal> {
+            let mut command = Command::new(place::binary()?);
+            command.args(["shell", &self.host, "--format", format, "-e", "WATCH shop.carts"]);
+            let mut shell = Terminal::start(&command)?;
+            shell.expect("waiting for changes")?;
+            Ok(shell)
+        };
+        let (mut table, mut csv, mut seen) = (start("table")?, start("csv")?, String::new());
+        for (item, last) in [("tea", "tea"), ("milk", "sibling 2 of 2")] {
+            let insert =
+                format!("INSERT INTO shop.carts (who, items) VALUES ('bob', {{'{item}'}})");
+            self.client.run(&insert)?;
+            seen += &plain(&table.expect(last)?);
+        }
+        let counts = ["time (UTC)", "upsert", "sibling", ":"].map(|it| seen.matches(it).count());
+        assert_eq!(counts, [1, 3, 2, 6], "{seen}");
+        csv.expect("who,items,change_is_repair(),change_details(),received(),sibling_count()")?;
+        [",1\r", ",2\r", ",2\r"].into_iter().try_for_each(|end| csv.expect(end).map(drop))
     }
 
     fn use_bad_positions(&mut self) -> Result<()> {

@@ -23,6 +23,9 @@ const STYLE: TableStyle = TableStyle::new()
 const COLUMN_WIDTH_MIN: usize = 12;
 /// A row that would wrap to more lines than this is easier to read vertically.
 const LINES_MAX: usize = 3;
+/// The room that a column of a continued table keeps for later values, at least and at most.
+const KEPT_WIDTH_MIN: usize = 8;
+const KEPT_WIDTH_MAX: usize = 40;
 
 /// A table that is filled line by line.
 pub struct Table(Layout);
@@ -125,9 +128,37 @@ impl Table {
 
 /// Formats a page as a table. Returns `None` if it does not fit the screen.
 pub(super) fn rows(page: &Page, look: DisplayOptions) -> Option<String> {
+    let mut table = filled(page, look, &[]);
+    let fits = look.width.is_none_or(|width| table.fits(width));
+    (fits || look.expand == Expand::Off || page.lines.is_empty()).then(|| table.text())
+}
+
+/// Formats a page below the earlier ones, whose columns had `widths`. Only the first page has a
+/// header. Returns `None` if that page would not fit the screen even without its last column.
+pub(super) fn continued(
+    page: &Page,
+    look: DisplayOptions,
+    widths: &mut Vec<usize>,
+) -> Option<String> {
+    let skipped_lines = if widths.is_empty() { 0 } else { 2 };
+    widths.resize(page.columns.len(), KEPT_WIDTH_MIN);
+    let table = filled(page, look, widths);
+    let needed = table.0.column_max_content_widths().into_iter().map(usize::from);
+    *widths = needed.clone().map(|width| width.min(KEPT_WIDTH_MAX)).collect();
+    let before_last: usize = needed.rev().skip(1).map(|width| width + 3).sum();
+    let fits = look.width.is_none_or(|width| before_last <= width);
+    let text = || table.text().split_inclusive('\n').skip(skipped_lines).collect();
+    (fits || look.expand == Expand::Off || skipped_lines > 0).then(text)
+}
+
+/// Fills a table with a page. Its columns are at least as wide as `widths`.
+fn filled(page: &Page, look: DisplayOptions, widths: &[usize]) -> Table {
     let mark = page.has_siblings().then_some("");
-    let names = page.columns.iter().map(|column| column.name.as_str()).chain(mark);
-    let mut table = Table::new(names);
+    let names = page.columns.iter().enumerate().map(|(place, column)| {
+        let (name, width) = (&column.name, widths.get(place).copied().unwrap_or(0));
+        if is_number(column) { format!("{name:>width$}") } else { format!("{name:width$}") }
+    });
+    let mut table = Table::new(names.chain(mark.map(str::to_owned)));
     if look.has_colours {
         table.0.enforce_styling();
         table.0.style_text_only();
@@ -141,6 +172,5 @@ pub(super) fn rows(page: &Page, look: DisplayOptions) -> Option<String> {
     for (place, _) in page.columns.iter().enumerate().filter(|(_, column)| is_number(column)) {
         table.align_right(place);
     }
-    let fits = look.width.is_none_or(|width| table.fits(width));
-    (fits || look.expand == Expand::Off || page.lines.is_empty()).then(|| table.text())
+    table
 }

@@ -248,3 +248,11 @@ fn a_list_with_nulls_is_shown_as_a_list() {
     assert_eq!(printed(Format::Json, &page), "{\"ttl(l)\":[9,null]}\n");
     assert_eq!(printed(Format::Csv, &page), "ttl(l)\n\"[9, null]\"\n");
 }
+
+#[test]
+fn a_continuous_table_has_one_header_and_keeps_its_widths() {
+    let mut printer = Printer::continuous(Format::Table, DisplayOptions::PLAIN);
+    let pages = [1_000_000_000, 2].map(|k| printer.page(&page(vec![vec![number(k), text("a")]])));
+    assert_eq!(pages[0], "          k | name\n------------+----------\n 1000000000 | a\n");
+    assert_eq!(pages[1], "          2 | a\n");
+}
