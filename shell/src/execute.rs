@@ -19,12 +19,14 @@ mod trace;
 mod watch;
 
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use driver::{Builder, Coordinator, Session};
 use sql::Names;
+use tokio::time::timeout;
 use types::Consistency;
 
 use crate::catalog::Catalog;
@@ -32,7 +34,7 @@ use crate::causal::Contexts;
 use crate::command::Command;
 use crate::common::access::{Access, Password};
 use crate::common::print::{Expand, Format};
-use crate::common::screen::{Output, Screen, data};
+use crate::common::screen::{Output, Screen, data, note, warn};
 use crate::copy::{Copier, CopyCommand};
 use crate::help::help;
 use crate::playground::control::Playground;
@@ -42,11 +44,17 @@ use paging::PageSize;
 pub(crate) use error::ShellError;
 pub(crate) use paging::{Pause, Turn};
 
+/// How long the prompt waits for a new session after Ctrl-C, before and after it says so. The
+/// driver needs ten seconds to give up on a node that does not respond.
+const RECONNECT_NOTICE: Duration = Duration::from_secs(1);
+const RECONNECT_LIMIT: Duration = Duration::from_secs(15);
+
 /// A shell that is connected to a cluster.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent states")]
 pub(crate) struct Shell {
     session: Session,
-    /// The contact points and the access of `session`, for LOGIN.
+    /// The contact points and the access of `session`, for a session that replaces it.
     hosts: Vec<String>,
     access: Access,
     /// The version of this program.
@@ -73,6 +81,8 @@ pub(crate) struct Shell {
     last: Option<String>,
     /// Whether statements are read from standard input.
     input_is_taken: bool,
+    /// Whether a request may be running. It stays set if Ctrl-C drops the future of `run`.
+    is_running: bool,
     /// The nodes that `\node` controls, if this is the shell of a playground.
     playground: Option<Arc<Playground>>,
 }
@@ -90,6 +100,8 @@ pub(crate) struct Options {
     pub(crate) access: Access,
     /// The initial keyspace.
     pub(crate) keyspace: Option<String>,
+    /// The initial consistency level.
+    pub(crate) consistency: Consistency,
     /// The maximum number of rows whose contexts are kept.
     pub(crate) contexts_max: usize,
 }
@@ -117,7 +129,8 @@ pub(crate) enum Next {
 impl Shell {
     /// Connects to a cluster through these contact points, given as `host:port`.
     pub(crate) async fn connect(hosts: &[String], options: Options) -> Result<Self, ShellError> {
-        let (session, access) = options.access.connect(builder(options.keyspace), hosts).await?;
+        let builder = builder(options.keyspace).consistency(options.consistency);
+        let (session, access) = options.access.connect(builder, hosts).await?;
         access.warn_if_anonymous(&session);
         let screen = Screen::detect();
         Ok(Self {
@@ -140,6 +153,7 @@ impl Shell {
             shown_context: None,
             last: None,
             input_is_taken: false,
+            is_running: false,
             playground: None,
         })
     }
@@ -188,10 +202,42 @@ impl Shell {
 
     /// Executes one command or statement.
     pub(crate) async fn run(&mut self, item: &str) -> Result<Next, ShellError> {
-        match Command::parse(item) {
+        let command = Command::parse(item);
+        self.is_running = !matches!(command, Some(Ok(Command::Node(_) | Command::Login { .. })));
+        let next = match command {
             Some(command) => self.command(command?).await,
             None => self.statement(item).await.map(|()| Next::Go),
+        };
+        self.is_running = false;
+        next
+    }
+
+    /// Stops the read that an interrupted [`Self::run`] may have left on a node.
+    ///
+    /// The protocol cannot cancel a request, but a node stops the reads of a closed connection. So
+    /// this replaces the session, which needs neither a permission nor the admin port.
+    pub(crate) async fn cancel_abandoned(&mut self) {
+        if !std::mem::take(&mut self.is_running) {
+            return;
         }
+        // The first contact point becomes the coordinator.
+        let home = self.home.map(|home| home.address.to_string());
+        let hosts: Vec<_> = home.into_iter().chain(self.hosts.clone()).collect();
+        let mut connecting = pin!(self.access.connect(self.same_settings(), &hosts));
+        let mut connected = timeout(RECONNECT_NOTICE, &mut connecting).await;
+        if connected.is_err() {
+            note("reconnecting, which stops a read on the node; Ctrl-C skips this");
+            connected = timeout(RECONNECT_LIMIT, connecting).await;
+        }
+        let why = match connected {
+            Ok(Ok((session, _))) => {
+                self.session = session;
+                return;
+            }
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "timed out".to_owned(),
+        };
+        warn(&format!("a read may continue until the shell exits: cannot reconnect: {why}"));
     }
 
     async fn command(&mut self, command: Command) -> Result<Next, ShellError> {

@@ -24,6 +24,7 @@ use std::time::Duration;
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{SignalKind, signal};
+use types::Consistency;
 
 use crate::Exit;
 use crate::causal::CONTEXTS_MAX;
@@ -52,7 +53,7 @@ pub struct PlaygroundArgs {
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1", value_parser = place::first_address)]
     listen: Ipv4Addr,
     /// Statements to run instead of opening a shell; may be repeated.
-    #[arg(short, value_name = "STATEMENT")]
+    #[arg(short, long, value_name = "STATEMENT")]
     execute: Vec<String>,
     /// Leave the nodes running and print how to stop them.
     #[arg(long)]
@@ -137,6 +138,7 @@ fn run(args: &PlaygroundArgs, version: &str) -> Result<(), PlaygroundError> {
         has_colours: true,
         access: Access::default(),
         keyspace: None,
+        consistency: Consistency::Quorum,
         contexts_max: CONTEXTS_MAX,
     };
     let mut shell = runtime.block_on(interruptible(Shell::connect(&hosts, options)))?;

@@ -21,6 +21,7 @@ use std::{iter, thread};
 
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
+use types::Consistency;
 
 use crate::Exit;
 use crate::causal::CONTEXTS_MAX;
@@ -53,17 +54,20 @@ pub struct ShellArgs {
     #[arg(long, value_name = "HOST[:PORT]", conflicts_with = "node")]
     host: Option<Host>,
     /// Statements to run instead of opening the shell; may be repeated.
-    #[arg(short, value_name = "STATEMENT")]
+    #[arg(short, long, value_name = "STATEMENT")]
     execute: Vec<String>,
     /// Run the statements in this file, stopping at the first error.
-    #[arg(short, value_name = "FILE", conflicts_with = "execute")]
+    #[arg(short, long, value_name = "FILE", conflicts_with = "execute")]
     file: Option<PathBuf>,
     /// Output format.
     #[arg(long, value_enum, default_value = "table")]
     format: Format,
     /// The initial keyspace.
-    #[arg(short, value_name = "KEYSPACE")]
+    #[arg(short, long, value_name = "KEYSPACE")]
     keyspace: Option<String>,
+    /// The initial consistency level.
+    #[arg(long, value_name = "LEVEL", default_value = "QUORUM")]
+    consistency: Consistency,
     /// History file; `/dev/null` disables it [default: `~/.local/share/starling/history`].
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
@@ -91,6 +95,7 @@ fn run(args: &ShellArgs, version: &str) -> Result<(), ShellError> {
         has_colours: !args.no_color,
         access: args.access.resolve()?,
         keyspace: args.keyspace.clone(),
+        consistency: args.consistency,
         contexts_max: args.contexts_max,
     };
     let hosts = [args.host.as_ref().unwrap_or(&args.node).at(CQL_PORT)];
@@ -308,6 +313,7 @@ impl<'a> Repl<'a> {
                         1 => note("the statement after it was not run"),
                         left => note(&format!("the {left} statements after it were not run")),
                     }
+                    self.cancel_abandoned()?;
                     break;
                 }
             }
@@ -352,7 +358,16 @@ impl<'a> Repl<'a> {
                 shell.run(statement).await?;
             }
         };
-        until_ctrl_c(self.runtime, watched)
+        until_ctrl_c(self.runtime, watched)?;
+        self.cancel_abandoned()
+    }
+
+    /// Stops on the node what Ctrl-C has interrupted. A second Ctrl-C ends the attempt.
+    fn cancel_abandoned(&mut self) -> Result<(), ShellError> {
+        until_ctrl_c(self.runtime, async {
+            self.shell.cancel_abandoned().await;
+            Ok(())
+        })
     }
 
     fn list_history(&self, entries: usize) -> Result<(), ShellError> {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::cql::{Ask, code, frame_bytes, opcode, query_body, read_reply};
-use harness::{Client, Cluster, Consistency, Reply, admin, commands, wait};
+use harness::terminal::CTRL_C;
+use harness::{Client, Cluster, Consistency, Reply, admin, commands, place, prompt, wait};
 
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -60,6 +61,44 @@ fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> 
 
     drop(scanner);
     wait::until("the end of all scans", LIMIT, || Ok((listed()?.count() == 0).then_some(())))?;
+    cluster.finish()
+}
+
+#[test]
+fn ctrl_c_in_the_shell_stops_a_scan_on_the_node() -> Result<()> {
+    /// The number of CQL partitions, and of the rows of each. The read can stop after each one.
+    const SIDE: i64 = 200;
+    let (cluster, home) = (Cluster::builder("ctrl-c").nodes(1).start()?, place::scratch("ctrl-c")?);
+    let table =
+        "CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n)) WITH conflict = 'lww'";
+    cluster.define_app(1, &[table])?;
+    let mut operator = cluster.nodes()[0].client()?;
+    let numbers = (0..SIDE).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
+    for p in 0..SIDE {
+        operator.run(&format!("UPDATE app.t SET v = 'v' WHERE p = {p} AND n IN ({numbers})"))?;
+    }
+    let mut shell = prompt::person(&cluster.addresses()[0].to_string(), home.path())?;
+    prompt::ask(&mut shell, "USE app;")?;
+    prompt::ask(&mut shell, "CONSISTENCY ONE")?;
+    let costly = format!("max({}v{})", "mask_hash(".repeat(30), ")".repeat(30));
+    let columns = [costly.as_str(); 5].join(",");
+    shell.type_in(&format!("SELECT {columns} FROM t WHERE p IN ({numbers});"))?;
+    shell.read_for(prompt::QUIET);
+    shell.type_in("\r")?;
+    let mut wait_for_scan = |select: &str| {
+        wait::until(select, LIMIT, || {
+            let rows = operator.rows(select)?;
+            let at = rows.texts("statement")?.iter().position(|it| it.contains("mask_hash"));
+            Ok(at.map(|at| (rows, at)))
+        })
+    };
+    wait_for_scan("SELECT statement FROM system_views.statements")?;
+    let seen = prompt::press(&mut shell, CTRL_C)?;
+    ensure!(seen.contains("interrupted") && seen.contains("starling:app (ONE)>"), "{seen}");
+    let (ended, at) =
+        wait_for_scan("SELECT rows_read, statement FROM system_views.statement_stats")?;
+    ensure!(ended.integer_at(at, 0)? < SIDE * SIDE, "the scan has run to its end");
+    ensure!(prompt::ask(&mut shell, "SELECT v FROM t LIMIT 1;")?.contains("(1 row"));
     cluster.finish()
 }
 

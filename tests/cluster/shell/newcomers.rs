@@ -15,7 +15,12 @@ fn first_attempts_work_or_say_what_to_type() -> Result<()> {
     ensure!(succeed(&["status", &host])?.contains("datacenter1"));
     let wrong = starling(&["status", &format!("{host}:9042")])?;
     ensure!(wrong.stderr.contains(&format!("try {host}:7080")), "{wrong:?}");
-    for (topic, text) in [("staleness", "SHOW STALENESS"), ("lock", "fencing"), ("vector", "ANN")] {
+    for (topic, text) in [
+        ("staleness", "SHOW STALENESS"),
+        ("lock", "fencing"),
+        ("vector", "ANN"),
+        ("changes", "cdc = true"),
+    ] {
         let help = shell(&format!("HELP {topic}"))?;
         ensure!(help.stdout.contains(text) && help.stderr.is_empty(), "{help:?}");
     }
@@ -23,12 +28,43 @@ fn first_attempts_work_or_say_what_to_type() -> Result<()> {
     shell("INSERT INTO app.carts (who, v) VALUES ('bob', 1)")?;
     let shown = shell("SHOW SIBLINGS app.carts 'bob'")?;
     ensure!(shown.stdout.contains("only version, written 2"), "{shown:?}");
+    for (level, is_met) in [("one", true), ("TWO", false)] {
+        let select = ["--keyspace", "app", "--execute", "SELECT who FROM carts"];
+        let read = starling(&[["shell", &host, "--consistency", level], select].concat())?;
+        ensure!(
+            read.stdout.contains("bob") == is_met && read.stderr.contains(level) != is_met,
+            "{read:?}"
+        );
+    }
     for command in ["SIBLINGS", "CONFLICTS", "REPLICAS"] {
         let said = shell(&format!("SHOW {command} app.carts bob"))?.stderr;
         ensure!(said.contains("needs single quotes: 'bob'") && !said.contains("SELECT"), "{said}");
     }
     let unbound = shell("DELETE FROM app.carts USING CONTEXT ? WHERE who = 'bob'")?;
     ensure!(unbound.stderr.contains("first SELECT context()"), "{unbound:?}");
+    cluster.finish()
+}
+
+#[test]
+fn an_import_warns_once_about_spaces_around_text_or_trims_them() -> Result<()> {
+    let cluster = Cluster::builder("padded-csv").nodes(1).start()?;
+    cluster
+        .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v text) WITH conflict = 'lww'"])?;
+    let (host, directory) = (cluster.addresses()[0].to_string(), place::scratch("padded-csv")?);
+    let (file, mut client) = (directory.path().join("t.csv"), cluster.nodes()[0].client()?);
+    for (rows, option, warnings, values) in [
+        ("1, a\n2, b", "", 1, [" a", " b"]),
+        ("1,a\n2,b ", "", 1, ["a", "b "]),
+        (" 1 ,\" a\"\n2,b c", "", 0, [" a", "b c"]),
+        ("1, a\n2, b", "AND TRIM = false", 0, [" a", " b"]),
+        ("1, a \n2, \" b, c\" ", "AND TRIM = true", 0, ["a", " b, c"]),
+    ] {
+        fs::write(&file, format!("k, v\n{rows}\n"))?;
+        let copy = format!("COPY app.t FROM '{}' WITH HEADER = true {option}", file.display());
+        let said = starling(&["shell", &host, "-e", &copy])?.stderr;
+        assert_eq!(said.matches("TRIM = true").count(), warnings, "{said}");
+        assert_eq!(client.rows("SELECT v FROM app.t WHERE k IN (1, 2)")?.texts("v")?, values);
+    }
     cluster.finish()
 }
 

@@ -148,3 +148,28 @@ fn the_shell_outlives_all_nodes() -> Result<()> {
     shell.expect("SELECT key FROM system.local;", "(1 row")?;
     shell.close()
 }
+
+#[test]
+fn the_variables_of_commands_containers_and_other_nodes_do_not_stop_it() -> Result<()> {
+    let (network, directory) = (Network::take()?, place::scratch("exported")?);
+    // These are all our variables with single underscores, which are not settings.
+    let mut grep = Command::new("grep");
+    grep.args(["-rohwIE", "STARLING(_[A-Z]+)+"]).current_dir(place::repository());
+    grep.args("Makefile README.md docker docs driver package shell starling tools".split(' '));
+    let names = wait::run(&mut grep, LIMIT)?.stdout;
+    ensure!(names.contains("STARLING_IMAGE") && names.contains("STARLING_TOKEN"), "{names}");
+
+    let (mut playground, other) = (command(directory.path(), &network)?, network.address(1));
+    playground.envs(names.lines().map(|name| (name, "1"))).envs([
+        ("STARLING_CLUSTER__NODES_MIN", "5"),
+        ("STARLING_CLUSTER__SEEDS", &format!("{other}:7000")),
+        ("STARLING_CQL__PORT", "9043"),
+        ("STARLING_CQL__TLS_CLIENT_CA", "absent"),
+        ("STARLING_LISTEN__ADVERTISE", &other.to_string()),
+        ("STARLING_SECURITY__SECRET_FILE", "absent"),
+    ]);
+    playground.args(["--nodes=1", "--format=json", "--execute", "SELECT key FROM system.local"]);
+    let outcome = wait::run(&mut playground, LIMIT)?;
+    assert_eq!(rows(&outcome.stdout, "key"), ["local"], "{outcome:?}");
+    Ok(())
+}
