@@ -3,13 +3,14 @@
 mod addresses;
 mod allocator;
 mod generate;
+mod help;
 mod processor;
 mod restore;
 mod serve;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use shell::{Exit, PlaygroundArgs, ShellArgs};
 use tools::{
     BackupArgs, BenchArgs, CancelArgs, ChangesArgs, HintsArgs, ImportArgs, LeaveArgs, LockArgs,
@@ -88,7 +89,8 @@ fn main() -> ExitCode {
         eprintln!("starling: {refusal}");
         return Exit::Failed.into();
     }
-    let exit = match Arguments::parse().command {
+    let arguments = Arguments::from_arg_matches(&program().get_matches());
+    let exit = match arguments.unwrap_or_else(|error| error.exit()).command {
         Command::Serve(args) => serve::serve(&args, VERSION),
         Command::Playground(args) => shell::playground(&args, VERSION),
         Command::Shell(args) => shell::shell(&args, VERSION),
@@ -111,10 +113,15 @@ fn main() -> ExitCode {
         Command::Secret(args) => tools::secret(&args),
         Command::Secure(args) => tools::secure(&args),
         Command::Sessions(args) => tools::sessions(&args),
-        Command::Completions(args) => generate::completions(&args, Arguments::command()),
-        Command::Man(args) => generate::man(&args, Arguments::command()),
+        Command::Completions(args) => generate::completions(&args, program()),
+        Command::Man(args) => generate::man(&args, program()),
     };
     exit.into()
+}
+
+/// Returns the definition of the command line.
+fn program() -> clap::Command {
+    help::describe(Arguments::command())
 }
 
 #[cfg(test)]
@@ -127,7 +134,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_well_formed() {
-        Arguments::command().debug_assert();
+        program().debug_assert();
     }
 
     #[test]
@@ -195,6 +202,23 @@ mod tests {
             "starling sessions end shop --host ::1",
         ] {
             assert!(parse(line).is_ok(), "{line}: {:?}", parse(line).err());
+        }
+    }
+
+    #[test]
+    fn both_spellings_of_an_option_mean_the_same() {
+        for (command, old, new) in [
+            ("shell", "-k k -e USE", "--keyspace k --execute USE"),
+            ("shell", "-f f", "--file f"),
+            ("playground", "-e USE", "--execute USE"),
+            ("repair", "--preview", "--dry-run"),
+            ("bench", "--level ONE", "--consistency ONE"),
+            ("import --from a --roles", "--level ONE", "--consistency ONE"),
+            ("import --from a --roles", "--from-level ALL", "--from-consistency ALL"),
+        ] {
+            let read = |it| format!("{:?}", parse(&format!("starling {command} {it}")).unwrap());
+            assert_eq!(read(old), read(new));
+            assert_ne!(read(""), read(new));
         }
     }
 

@@ -62,7 +62,7 @@ pub struct BenchArgs {
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     value_bytes: u32,
     /// Consistency level.
-    #[arg(long, default_value = "QUORUM")]
+    #[arg(long = "consistency", visible_alias = "level", default_value = "QUORUM")]
     level: Consistency,
     /// Benchmark any CQL server: disallow sibling and merge workloads and do not use the admin
     /// port.

@@ -99,10 +99,12 @@ pub struct ImportArgs {
     #[arg(long, value_name = "FILE", default_value = "starling-import.state")]
     state_file: PathBuf,
     /// The consistency level at the target.
-    #[arg(long, value_name = "LEVEL", default_value = "QUORUM")]
+    #[arg(long = "consistency", visible_alias = "level")]
+    #[arg(value_name = "LEVEL", default_value = "QUORUM")]
     level: Consistency,
     /// The consistency level at the source.
-    #[arg(long, value_name = "LEVEL", default_value = "QUORUM")]
+    #[arg(long = "from-consistency", visible_alias = "from-level")]
+    #[arg(value_name = "LEVEL", default_value = "QUORUM")]
     from_level: Consistency,
     #[command(flatten)]
     from_access: SourceAccessArgs,

@@ -24,28 +24,28 @@ pub struct SecretArgs {
 enum SecretCommand {
     /// Make a cluster secret. Every node of the cluster needs the same one.
     New {
-        /// Create this file, readable only by its owner, instead of printing the secret.
+        /// Create this new file, atomically and with mode 0600, instead of printing the secret.
         file: Option<PathBuf>,
         /// Succeed and change nothing if FILE is a valid secret file already.
         #[arg(long, requires = "file")]
         if_missing: bool,
     },
-    /// Print the CA certificates that clients must trust, as PEM.
+    /// Print the CA certificates that clients must trust, as PEM, one per secret.
     Ca(FileArg),
     /// Print the first password of the superuser "admin".
     Password(FileArg),
     /// Print the fingerprint of each secret. The first one is in use, and all are accepted.
     Id(FileArg),
-    /// Rotation, step 1: accept a new secret too, and print its fingerprint.
+    /// Begin a rotation: accept a new secret too, and print its fingerprint.
     Add {
         /// The file that `starling secret new` has made, or `-` for standard input.
         new: PathBuf,
         #[command(flatten)]
         file: FileArg,
     },
-    /// Rotation, step 2: use the new secret. Refuses unless all members accept it.
+    /// Use the added secret, once clients trust its CA. Refuses unless all members accept it.
     Use(StepArgs),
-    /// Rotation, step 3: remove the old secret. Refuses while a member uses it.
+    /// End a rotation: remove the old secret. Refuses while a member uses it.
     Remove(StepArgs),
 }
 

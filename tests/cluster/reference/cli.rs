@@ -5,56 +5,64 @@ use harness::help::{Help, HelpItem};
 
 use super::page::{Page, paragraph, table};
 
-/// The heading of the options that most commands share. The page lists them once.
+/// The heading of the options of all commands that connect.
 const CONNECTION: &str = "Connection options";
+
+/// Options that the page lists once, under a heading of this name.
+type Shared<'a> = (&'a str, Vec<&'a HelpItem>);
 
 #[test]
 fn the_command_line_page_matches_the_help() -> Result<()> {
     let commands = Help::of_all_commands()?;
     let mut page = Page::read("cli.md")?;
-    page.generate("overview", &subcommands(&commands[0]))?;
-    let status = commands.iter().find(|command| command.name == "starling status");
-    let status = status.context("there is no command `starling status`")?;
-    page.generate("connection options", &options(status, |heading| heading == CONNECTION))?;
-    page.generate("commands", &commands[1..].iter().map(section).collect::<String>())?;
+    page.generate("overview", &overview(&commands[0]))?;
+    // This command has no options of its own.
+    let plain = commands.iter().find(|command| command.name == "starling secure status");
+    let admin = &plain.context("there is no command `starling secure status`")?.items;
+    let (connection, others): (Vec<_>, _) = admin.iter().partition(|it| it.heading == CONNECTION);
+    page.generate("admin options", &options(&others))?;
+    page.generate("connection options", &options(&connection))?;
+    let shared = [("admin options", admin.iter().collect()), ("connection options", connection)];
+    let sections = commands[1..].iter().map(|command| section(command, &shared));
+    page.generate("commands", &sections.collect::<String>())?;
     page.finish()
 }
 
-fn section(command: &Help) -> String {
-    let Help { name, about, usage, items } = command;
-    let mut parts = vec![
-        format!("## {name}\n"),
-        paragraph(&format!("{}.", about.trim_end_matches('.'))),
-        format!("```text\n{usage}\n```\n"),
-        subcommands(command),
-        options(command, |heading| !["Commands", CONNECTION].contains(&heading)),
-    ];
-    if items.iter().any(|item| item.heading == CONNECTION) {
-        parts.push("It also takes the [connection options](#connection-options).\n".to_owned());
-    }
-    parts.retain(|part| !part.is_empty());
-    parts.join("\n") + "\n"
-}
-
-/// Renders the table of a command's subcommands, if it has any.
-fn subcommands(command: &Help) -> String {
-    let items = command.items.iter().filter(|item| item.heading == "Commands");
-    let row = |item: &HelpItem| {
-        let name = format!("{} {}", command.name, item.syntax);
-        [format!("[`{name}`](#{})", name.replace(' ', "-")), description(item)]
+/// Renders the groups of commands, with links to their sections.
+fn overview(program: &Help) -> String {
+    let groups = program.items.chunk_by(|a, b| a.heading == b.heading);
+    let row = |group: &[HelpItem]| {
+        let links = group.iter().map(|item| format!("[`{0}`](#starling-{0})", item.syntax));
+        [group[0].heading.replace(" commands", ""), links.collect::<Vec<_>>().join(", ")]
     };
-    table_unless_empty("command", items.map(row).collect())
+    table(["group", "commands"], groups.filter(|group| group[0].is_command()).map(row))
 }
 
-/// Renders the table of the arguments and options under some headings, if there are any.
-fn options(command: &Help, is_wanted: impl Fn(&str) -> bool) -> String {
-    let items = command.items.iter().filter(|item| is_wanted(&item.heading));
-    let row = |item: &HelpItem| [format!("`{}`", item.syntax), description(item)];
-    table_unless_empty("argument", items.map(row).collect())
+/// Renders a command. It refers to the first set of `shared` that it has completely.
+fn section(command: &Help, shared: &[Shared<'_>]) -> String {
+    let Help { name, about, usage, items } = command;
+    let heading = format!("{} {name}", "#".repeat(name.split(' ').count()));
+    let about = format!("{}.", about.trim_end_matches('.'));
+    if items.iter().any(HelpItem::is_command) {
+        return format!("{heading}\n\n{}\n", paragraph(&about));
+    }
+    let has = |all: &[&HelpItem], item: &HelpItem| all.iter().any(|it| row(it) == row(item));
+    let mut own: Vec<_> = items.iter().collect();
+    let mut usage = format!("`{usage}`\n");
+    if let Some((title, set)) = shared.iter().find(|(_, set)| set.iter().all(|it| has(&own, it))) {
+        own.retain(|item| !has(set, item));
+        usage = format!("{usage}with [{title}](#{})\n", title.replace(' ', "-"));
+    }
+    let options = if own.is_empty() { String::new() } else { options(&own) + "\n" };
+    format!("{heading}\n\n{}\n{usage}\n{options}", paragraph(&about))
 }
 
-fn table_unless_empty(title: &str, rows: Vec<[String; 2]>) -> String {
-    if rows.is_empty() { String::new() } else { table([title, "meaning"], rows) }
+fn options(items: &[&HelpItem]) -> String {
+    table(["argument", "meaning"], items.iter().copied().map(row))
+}
+
+fn row(item: &HelpItem) -> [String; 2] {
+    [format!("`{}`", item.syntax), description(item)]
 }
 
 /// Joins the lines of a description. Each possible value, `- name: meaning`, gets its own line.

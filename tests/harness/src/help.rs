@@ -37,6 +37,13 @@ pub struct HelpItem {
     pub description: Vec<String>,
 }
 
+impl HelpItem {
+    /// Whether it is a subcommand.
+    pub fn is_command(&self) -> bool {
+        self.heading.to_lowercase().ends_with("commands")
+    }
+}
+
 impl Help {
     /// Returns the help of `starling` and of every subcommand, in the order of their listing.
     pub fn of_all_commands() -> Result<Vec<Self>> {
@@ -46,7 +53,7 @@ impl Help {
             let outcome = wait::run(command.args(name.split(' ').skip(1)).arg("--help"), LIMIT)?;
             ensure!(outcome.status.success(), "{name} --help: {}", outcome.stderr);
             let help = Self::parse(name, &outcome.stdout)?;
-            let subcommands = help.items.iter().filter(|item| item.heading == "Commands");
+            let subcommands = help.items.iter().filter(|item| item.is_command());
             pending.extend(subcommands.rev().map(|item| format!("{} {}", help.name, item.syntax)));
             all.push(help);
         }
@@ -63,7 +70,9 @@ impl Help {
         let (about, rest) = text.split_once("\nUsage: ").context("the help has no synopsis")?;
         let (usage, rest) = rest.split_once("\n\n").context("the help has no options")?;
         let (mut heading, mut items) = ("", Vec::<HelpItem>::new());
-        for line in rest.lines().filter(|line| !line.trim().is_empty()) {
+        for line in
+            rest.lines().take_while(|it| *it != "Examples:").filter(|it| !it.trim().is_empty())
+        {
             let text = line.trim();
             match line.len() - line.trim_start().len() {
                 0 => heading = text.trim_end_matches(':'),

@@ -41,7 +41,7 @@ pub struct RepairArgs {
     #[arg(long, value_name = "KEYSPACE.TABLE")]
     table: Option<String>,
     /// Count the differences without repairing them.
-    #[arg(long)]
+    #[arg(long = "dry-run", visible_alias = "preview")]
     preview: bool,
     /// Wait for the repair to finish and show its progress. Fail if some data was not compared.
     /// If a repair is already running, join it, or start another one after it.

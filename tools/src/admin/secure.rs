@@ -23,7 +23,8 @@ pub struct SecureArgs {
 enum SecureCommand {
     /// Show the security stage, the state of each member and the next step.
     Status(AdminArgs),
-    /// Require TLS between nodes, and create the role "admin". This cannot be undone.
+    /// Require TLS between nodes, create the role "admin", and list the admitted members. This
+    /// cannot be undone.
     Nodes(AdminArgs),
     /// Require a login from all clients, on the admin port too. This cannot be undone.
     Clients {
