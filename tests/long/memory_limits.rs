@@ -83,7 +83,7 @@ fn many_connections_with_small_reads_are_all_answered_within_the_memory() -> Res
     node.client()?.run_at(&insert, Consistency::All)?;
     let body = query_body("SELECT v FROM app.t WHERE k = 1", &Ask::at(Consistency::All));
     let reads: Vec<_> = (0..16).flat_map(|it| frame_bytes(4, it, opcode::QUERY, &body)).collect();
-    let mut clients = (0..CONNECTIONS).map(|_| node.client()).collect::<Result<Vec<_>>>()?;
+    let mut clients = (0..500).map(|_| node.client()).collect::<Result<Vec<_>>>()?;
     clients.iter_mut().try_for_each(|client| client.send(&reads))?;
     for client in &mut clients {
         for _ in 0..16 {

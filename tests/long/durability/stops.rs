@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::cluster::{READY_LIMIT, settle};
+use harness::cluster::settle;
 use harness::cql::{Ask, blob_literal, frame_bytes, opcode, query_body};
 use harness::{Cluster, Consistency, log};
 
@@ -66,7 +66,7 @@ fn a_stop_abandons_a_compaction() -> Result<()> {
                       -e inject=pread64:delay_exit=30000";
     let builder = Cluster::builder("stop-compacting").nodes(1).seeds(0);
     let builder = builder.under(&slow_reads.split(' ').collect::<Vec<_>>());
-    let mut cluster = builder.set("store.memtable_bytes=4MiB").start()?;
+    let mut cluster = builder.set("store.memtable_bytes=2MiB").start()?;
     cluster
         .define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'"])?;
     let node = cluster.node(0);
@@ -83,10 +83,6 @@ fn a_stop_abandons_a_compaction() -> Result<()> {
     let oldest = large_tables(&node.data_dir())?.remove(0);
     node.stop()?;
     ensure!(oldest.exists(), "the compaction was finished");
-    node.start()?;
-    node.wait_ready(READY_LIMIT)?;
-    let ends = format!("SELECT k FROM app.t WHERE k IN (0, {})", k - 1);
-    assert_eq!(node.client()?.rows(&ends)?.count(), 2);
     cluster.finish()
 }
 

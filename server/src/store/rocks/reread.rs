@@ -150,8 +150,14 @@ mod tests {
         fn exit(&self, _: &Id) {}
     }
 
-    /// Opens a second instance that has read the manifest just before a compaction of `key`.
-    fn open_across_compaction(engine: &RocksEngine, key: u8) -> Result<DB, rocksdb::Error> {
+    /// Replaces the table with the first key, and deletes it if that is allowed.
+    fn compact_first(engine: &RocksEngine) {
+        engine.maintenance().compact(&KeyRange::prefix(vec![0]));
+        engine.db.wait_for_compact(&rocksdb::WaitForCompactOptions::default()).unwrap();
+    }
+
+    /// Opens a second instance that has read the manifest just before a compaction.
+    fn open_across_compaction(engine: &RocksEngine) -> Result<DB, rocksdb::Error> {
         let view = tempfile::tempdir().unwrap();
         for file in list(&engine.path).unwrap() {
             let seen = view.path().join(file.file_name().unwrap());
@@ -161,7 +167,7 @@ mod tests {
                 std::os::unix::fs::symlink(file, seen).unwrap();
             }
         }
-        engine.maintenance().compact(&KeyRange::prefix(vec![key, 0]));
+        compact_first(engine);
         uncached::open(view.path(), &engine.options)
     }
 
@@ -172,15 +178,16 @@ mod tests {
         let engine = RocksEngine::open(home.path(), RocksOptions::default()).unwrap();
         let manual = [("disable_auto_compactions", "true")];
         engine.db.set_options_cf(engine.family(Family::Rows), &manual).unwrap();
-        // RocksDB opens the newest 16 tables at once, and later reads the properties of 20.
+        // RocksDB opens 16 tables of level 0 at once, and later reads the properties of 20.
         for key in 0..20 {
             let mut batch = Batch::default();
             batch.put(Family::Rows, vec![key, 0], "row");
             engine.commit(&batch, Durability::Unsynced).and_then(|()| engine.flush()).unwrap();
         }
-        engine.keeping_files(|| open_across_compaction(&engine, 0)).unwrap();
+        compact_first(&engine);
+        engine.keeping_files(|| open_across_compaction(&engine)).unwrap();
         assert_eq!(errors.0.lock().concat(), "");
-        drop(open_across_compaction(&engine, 1));
+        drop(open_across_compaction(&engine));
         let logged = errors.0.lock().concat();
         assert!(logged.contains("Unable to load table properties"), "{logged}");
     }
