@@ -83,7 +83,8 @@ impl Members {
             MoveCause::Weight => (self.weigh(world, &metadata, [node, asked], now), None),
             MoveCause::Factor => (self.replicate(world, &metadata, asked, now), None),
             MoveCause::Leave => (self.leave(&metadata, node, now), None),
-            MoveCause::Disk if may_lose_disk => {
+            // The only replica in a data center cannot be removed without accepting a loss.
+            MoveCause::Disk if may_lose_disk && !Plan::has_two_datacenters(self.seed) => {
                 let lost = self.lose_disk(world, &metadata, sim, node, false);
                 (lost.is_some(), lost)
             }
