@@ -73,7 +73,8 @@ impl Replica {
         read: impl FnOnce(&Self) -> Result<T, EngineError> + Send + 'static,
     ) -> Result<T, EngineError> {
         let replica = Arc::clone(self);
-        self.run_long(move || read(&replica)).await.ok_or(EngineError::Closed)?
+        let Some(pool) = &self.disk_pool else { return read(self) };
+        pool.run_background(move || read(&replica)).await.ok_or(EngineError::Closed)?
     }
 
     /// Waits until the mutations that are queued now have been committed.

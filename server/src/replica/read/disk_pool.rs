@@ -79,6 +79,18 @@ impl DiskPool {
         self.run_in(self.runtime.clone(), place, read).await
     }
 
+    /// Like [`Self::run_long`]. A simulated read runs first, and then takes a part of a commit's
+    /// time. Queued writes can then overtake its result, as on a real disk.
+    pub(in crate::replica) async fn run_background<T: Send + 'static>(
+        self: &Arc<Self>,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
+        let Some(latency) = &self.simulated else { return self.run_long(read).await };
+        let found = read();
+        tokio::time::sleep(latency() / 16).await;
+        Some(found)
+    }
+
     /// Like [`Self::run_long`], for an expensive request of a client.
     pub(in crate::replica) async fn run_scan<T: Send + 'static>(
         self: &Arc<Self>,

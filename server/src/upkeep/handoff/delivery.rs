@@ -116,8 +116,9 @@ impl Deliveries {
             service.progress.note(host, 0, 0, true);
             self.log.interrupt(host);
         } else if deleted == examined {
-            let overlooks = service.faults.on(Fault::OverlookLateHints);
-            targets.clear(host, if overlooks { targets.last(host) } else { last });
+            targets.clear(host, last);
+        } else if delivered == examined && service.faults.on(Fault::OverlookLateHints) {
+            targets.clear(host, targets.last(host));
         } else {
             let waiting = u32::try_from(examined - delivered).unwrap_or(u32::MAX);
             tokio::select! {
