@@ -1,9 +1,12 @@
 //! `pip` installs the Python package from a Git address. The other tests install its wheel.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
-use harness::commands::LIMIT;
 use harness::python::{self, Python};
 use harness::{place, wait};
+
+const LIMIT: Duration = Duration::from_mins(5);
 
 #[test]
 fn pip_installs_the_typed_package_of_this_version_from_git() -> Result<()> {
