@@ -66,8 +66,8 @@ fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> 
 
 #[test]
 fn ctrl_c_in_the_shell_stops_a_scan_on_the_node() -> Result<()> {
-    /// The number of CQL partitions, and of the rows of each. The read can stop after each one.
-    const SIDE: i64 = 200;
+    /// The number of CQL partitions, and of the rows of each.
+    const SIDE: i64 = 250;
     let (cluster, home) = (Cluster::builder("ctrl-c").nodes(1).start()?, place::scratch("ctrl-c")?);
     let table =
         "CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n)) WITH conflict = 'lww'";
@@ -81,8 +81,7 @@ fn ctrl_c_in_the_shell_stops_a_scan_on_the_node() -> Result<()> {
     prompt::ask(&mut shell, "USE app;")?;
     prompt::ask(&mut shell, "CONSISTENCY ONE")?;
     let costly = format!("max({}v{})", "mask_hash(".repeat(30), ")".repeat(30));
-    let columns = [costly.as_str(); 5].join(",");
-    shell.type_in(&format!("SELECT {columns} FROM t WHERE p IN ({numbers});"))?;
+    shell.type_in(&format!("SELECT {costly}, {costly}, {costly} FROM t;"))?;
     shell.read_for(prompt::QUIET);
     shell.type_in("\r")?;
     let mut wait_for_scan = |select: &str| {

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use plan::{
     ChangeStreamPlan, ChangesRead, ConditionalPlan, ConflictsOp, NodeQuery, ReadPartitionPlan,
@@ -25,6 +26,11 @@ use crate::faults::Fault;
 use crate::heavy::TimeSlice;
 use crate::memory::Reservation;
 use crate::register::Proposed;
+
+/// A read stops only between rounds. Once the rows of a round have taken this much CPU time to
+/// evaluate, the later rounds are short.
+const COSTLY_ROUND: Duration = Duration::from_millis(100);
+const SHORT_ROUND_ROWS: u32 = 500;
 
 /// The part of a bound request that a future executes.
 pub(super) enum Work {
@@ -182,7 +188,11 @@ impl Front {
         let mut slice = TimeSlice::new(clock.now());
         let pushdown = plan.page.pushdown().map(|it| Arc::new(it) as Arc<dyn Pushdown>);
         let (mut previous, mut joiner) = (None, RoundJoiner::new(pushdown.is_some()));
-        while let Some(round) = plan.page.next_round() {
+        let mut is_costly = false;
+        while let Some(mut round) = plan.page.next_round() {
+            if is_costly {
+                round.rows_max = round.rows_max.min(SHORT_ROUND_ROWS);
+            }
             if previous.replace(*round.tokens.start()) != Some(*round.tokens.start()) {
                 self.sample_keys(false, || plan.page.partition().cloned());
             }
@@ -211,7 +221,12 @@ impl Front {
                     })
                 };
                 match merged {
-                    Ok(Some(merged)) => joiner.answer(page, merged)?,
+                    Ok(Some(merged)) => {
+                        let is_long = merged.rows.len() > SHORT_ROUND_ROWS as usize;
+                        let limit = is_long.then(|| clock.thread_cpu_time() + COSTLY_ROUND);
+                        joiner.answer(page, merged)?;
+                        is_costly |= limit.is_some_and(|it| clock.thread_cpu_time() > it);
+                    }
                     // The rest of the page is scanned.
                     Ok(None) => searches.clear(),
                     Err(ReadError::Timeout { .. } | ReadError::Overloaded) if page.on_late() => {
