@@ -132,7 +132,7 @@ impl Responder<'_> {
         let no_rows = Some((Digest::of_row(&[], &[]), 0));
         for (index, span) in spans.iter().enumerate() {
             self.check_held(span)?;
-            if gap.covers_first(engine, &spans[index..]).map_err(unreadable)? {
+            if spans.len() > 1 && gap.covers_first(engine, &spans[index..]).map_err(unreadable)? {
                 digests.push(no_rows);
                 continue;
             }
