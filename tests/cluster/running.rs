@@ -81,9 +81,11 @@ fn ctrl_c_in_the_shell_stops_a_scan_on_the_node() -> Result<()> {
     prompt::ask(&mut shell, "USE app;")?;
     prompt::ask(&mut shell, "CONSISTENCY ONE")?;
     let costly = format!("max({}v{})", "mask_hash(".repeat(30), ")".repeat(30));
-    shell.type_in(&format!("SELECT {costly}, {costly}, {costly} FROM t;"))?;
-    shell.read_for(prompt::QUIET);
+    // Pasted text is drawn once, and not after each key.
+    shell.type_in(&format!("\x1b[200~SELECT {costly}, {costly}, {costly} FROM t;\x1b[201~"))?;
+    shell.expect("mask_hash")?;
     shell.type_in("\r")?;
+    shell.expect(prompt::GIVEN)?;
     let mut wait_for_scan = |select: &str| {
         wait::until(select, LIMIT, || {
             let rows = operator.rows(select)?;
@@ -92,7 +94,8 @@ fn ctrl_c_in_the_shell_stops_a_scan_on_the_node() -> Result<()> {
         })
     };
     wait_for_scan("SELECT statement FROM system_views.statements")?;
-    let seen = prompt::press(&mut shell, CTRL_C)?;
+    shell.type_in(CTRL_C)?;
+    let seen = shell.expect(prompt::TAKEN)? + &shell.expect(prompt::DRAWN)?;
     ensure!(seen.contains("interrupted") && seen.contains("starling:app (ONE)>"), "{seen}");
     let (ended, at) =
         wait_for_scan("SELECT rows_read, statement FROM system_views.statement_stats")?;
