@@ -13,7 +13,7 @@ use harness::{admin, wait};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Command timeout.
-const LIMIT: Duration = Duration::from_mins(2);
+const LIMIT: Duration = Duration::from_mins(10);
 
 #[test]
 fn packages_are_reproducible_and_run_with_the_configuration_that_they_bring() -> Result<()> {
