@@ -15,6 +15,16 @@ use serde::{Deserialize, Serialize};
 pub use self::page::{Cut, LogPage, cut};
 pub use self::position::{ChangePosition, Cursor};
 
+/// Decodes a last field that release 0.1.4 neither writes nor reads. It has its default if absent.
+///
+/// # Errors
+/// None. Serde requires this signature.
+pub fn appended<'de, D: serde::Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(from).unwrap_or_default())
+}
+
 /// Why a replica merges a row. This decides whether the row is logged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Cause {

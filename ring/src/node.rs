@@ -37,15 +37,15 @@ impl FromStr for HostId {
 pub struct StoreId(pub u128);
 
 impl StoreId {
-    /// Returns the id under which a node mints dots for logged batches until it crashes: the
-    /// high half of the store id, followed by 64 random bits.
+    /// Returns a writer id, under which this store may mint dots: the high half of the store id,
+    /// followed by 64 random bits.
     #[must_use]
-    pub fn of_batches(self, drawn: u64) -> Self {
+    pub fn writer_id(self, drawn: u64) -> Self {
         Self(self.0 >> 64 << 64 | u128::from(drawn))
     }
 
-    /// Whether this id comes from [`Self::of_batches`] on the store `other`.
-    pub fn is_of_batches_of(self, other: Self) -> bool {
+    /// Whether this id comes from [`Self::writer_id`] on the store `other`.
+    pub fn is_writer_of(self, other: Self) -> bool {
         self.0 >> 64 != 0 && self.0 >> 64 == other.0 >> 64
     }
 }
@@ -60,6 +60,19 @@ impl fmt::Debug for StoreId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "StoreId({self})")
     }
+}
+
+/// Identifies one run of a store, from a start to the stop or crash. It is random.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct RunId(pub u64);
+
+/// A point in the history of a store. A store that no longer has it has lost synced writes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Place {
+    /// The run.
+    pub run: RunId,
+    /// A sequence number of the storage engine that was durable in this run.
+    pub sequence: u64,
 }
 
 /// The text is not a valid store id.

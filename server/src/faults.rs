@@ -43,10 +43,20 @@ planted_bugs! {
     AcknowledgeUnmade = "acknowledge_unmade",
     /// A row without an entry for its own store restarts its counter, so dots are reused.
     ReuseDot = "reuse_dot",
-    /// After a crash, a store keeps its counters although peers may have later dots.
-    CountOnAfterCrash = "count_on_after_crash",
-    /// A store that was rolled back keeps its id and restarts its actor epochs.
-    ReuseStoreId = "reuse_store_id",
+    /// After a crash, a store keeps its writer id although peers may have later dots.
+    KeepWriterAfterCrash = "keep_writer_after_crash",
+    /// A start keeps the writer id in its stop record without asking the notary.
+    KeepWriterUnasked = "keep_writer_unasked",
+    /// A notary approves the same ticket again.
+    GrantTwice = "grant_twice",
+    /// A store takes every place for its own whose sequence number it has reached in any run.
+    NumberWithoutRun = "number_without_run",
+    /// A store takes every place of a listed run for its own, however early its copy was made.
+    RunWithoutNumber = "run_without_number",
+    /// A store ignores the places that peers present once one peer has confirmed it.
+    CheckOnlyAtStart = "check_only_at_start",
+    /// A copy that has a new store id is never refused for its age, so purged rows return.
+    RenewalSkipsAge = "renewal_skips_age",
     /// A merge keeps only one of two siblings with equal content.
     CollapseEqual = "collapse_equal",
     /// A hint for a replica that is down counts as that replica's acknowledgement.
@@ -143,10 +153,16 @@ planted_bugs! {
     JournalKeysOnly = "journal_keys_only",
     /// Cells that are merged without a read, whether written or hinted, are not in the journal.
     OperandsUnjournaled = "operands_unjournaled",
-    /// A node trusts its peers after a crash, although its journal is lost.
-    TrustAfterCrash = "trust_after_crash",
+    /// A journal record follows its rows in a batch of its own, which a crash may lose.
+    RecordAfterRows = "record_after_rows",
+    /// A round takes the number of a batch that is still being committed for a hole.
+    ReadPastOpenBatch = "read_past_open_batch",
+    /// A start with an empty journal reuses numbers that the stored trust calls verified.
+    NumbersRestart = "numbers_restart",
+    /// Anti-entropy trusts a peer without recording how far the peer's store has got.
+    TrustWithoutPlace = "trust_without_place",
     /// A full journal drops unverified changes and keeps its trust.
-    DropOverflow = "drop_overflow",
+    TrimKeepsTrust = "trim_keeps_trust",
     /// A replica reports that a joining node has its rows, without passing them to the relay.
     RelayUnverified = "relay_unverified",
     /// A move takes a span with one row for an empty one.
@@ -197,7 +213,7 @@ planted_bugs! {
     OneDotPerStatement = "one_dot_per_statement",
     /// A DELETE removes the shards of a counter without leaving resets.
     DeleteDropsShards = "delete_drops_shards",
-    /// A table with counters sends rows during their fsync, and keeps its actors after a crash.
+    /// A table with counters sends rows during their fsync, so an increment can outlive its receipt.
     SendBeforeFsync = "send_before_fsync",
     /// A forwarded write whose response is lost goes to the next replica.
     StampAgain = "stamp_again",
@@ -275,7 +291,10 @@ planted_bugs! {
 
 /// The set of faults that a node has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Faults(u128);
+pub struct Faults([u64; WORDS]);
+
+/// The length of that set. `LoseJob` is the last variant.
+const WORDS: usize = Fault::LoseJob as usize / 64 + 1;
 
 /// The `[testing]` section of the configuration.
 #[cfg(feature = "faults")]
@@ -300,17 +319,22 @@ pub struct TestingConfig {
 
 impl Faults {
     /// A correct node.
-    pub const NONE: Self = Self(0);
+    pub const NONE: Self = Self([0; WORDS]);
 
     /// Whether the node has this fault.
     #[inline]
     pub const fn on(self, fault: Fault) -> bool {
-        IS_ENABLED && self.0 & Self::only(fault).0 != 0
+        IS_ENABLED && self.0[fault as usize / 64] & (1 << (fault as usize % 64)) != 0
     }
 
     /// The set with one fault.
     pub const fn only(fault: Fault) -> Self {
-        Self(1 << fault as u32)
+        Self::NONE.with(fault)
+    }
+
+    const fn with(mut self, fault: Fault) -> Self {
+        self.0[fault as usize / 64] |= 1 << (fault as usize % 64);
+        self
     }
 
     /// Logs an error for each fault that can lose data.
@@ -330,9 +354,6 @@ impl Faults {
     }
 }
 
-// `LoseJob` is the last variant. Widen the set when this fails.
-const _: () = assert!((Fault::LoseJob as u32) < u128::BITS);
-
 #[cfg(feature = "faults")]
 impl From<&TestingConfig> for Faults {
     fn from(config: &TestingConfig) -> Self {
@@ -342,7 +363,7 @@ impl From<&TestingConfig> for Faults {
             config.forget_hints.then_some(Fault::ForgetHints),
             config.lose_job.then_some(Fault::LoseJob),
         ];
-        Self(faults.into_iter().flatten().map(|fault| Self::only(fault).0).sum())
+        faults.into_iter().flatten().fold(Self::NONE, Self::with)
     }
 }
 

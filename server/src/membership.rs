@@ -3,7 +3,7 @@
 //! ```text
 //! discover   ping every seed, and fetch the metadata if one has any
 //! form       if this node is a seed and all seeds report no metadata, propose the first value
-//! confirm    before minting a dot, ask all peers whether this store was rolled back
+//! confirm    before minting a dot, contact all peers, so that they can report a rollback
 //! register   propose this node's store id and addresses if the metadata differs
 //! listen     after a start, or after the last required member joins, wait briefly until every
 //!            member is live and none reports newer metadata
@@ -14,7 +14,9 @@
 
 pub mod gossip;
 pub mod liveness;
+pub mod notary;
 mod remarks;
+pub mod witness;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -23,15 +25,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use futures::StreamExt;
 use futures::future::join_all;
-use futures::stream::FuturesUnordered;
 use ring::StoreId;
 use schema::access::Stage;
 use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secrets, Snapshot};
 use tokio::time::{Instant, timeout};
 
 pub use self::remarks::MembershipWarnings;
+use self::witness::Witness;
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, Phase};
 use crate::peer::{Call, Class, PeerAnswer, PeerReply, PeerRequest, Peers, Target};
@@ -77,6 +78,8 @@ pub struct Membership {
     pub engine: Arc<dyn Engine>,
     /// Keeps the store from serving until its peers have been asked whether it was rolled back.
     pub fence: Arc<Fence>,
+    /// Checks the places that peers present.
+    pub witness: Arc<Witness>,
     /// The highest write time bound that peers may have been sent before this start.
     pub announced_bound_us: i64,
     /// Connections to other nodes.
@@ -220,7 +223,11 @@ impl Membership {
                 return self.form(&found, all_answered_at).await;
             }
         }
+        notary::redeem(&self.peers, &self.commits).await;
         let is_confirmed = self.confirm().await;
+        if self.commits.runs().is_refused() {
+            return Phase::Confirming;
+        }
         if let Some(obstacle) = self.was_member() {
             // Purging ignores a former member, so its rows may be stale and must not be served.
             return Phase::Registering { obstacle: Some(obstacle) };
@@ -404,11 +411,10 @@ impl Membership {
         Member { host: self.cluster.me(), store, internode, cql, datacenter, rack }
     }
 
-    /// Checks that this store was not rolled back, and returns whether it is now confirmed.
+    /// Lets the peers report a rollback, and returns whether the store is now confirmed.
     ///
-    /// A peer detects a rollback if it has seen an actor epoch that the store has not issued, or a
-    /// higher write time bound. One response is enough, but all peers are asked, because another
-    /// one may have seen more.
+    /// The handshake of each request presents the peer's place. One response is enough, but all
+    /// peers are asked, because another one may have seen more.
     async fn confirm(&self) -> bool {
         let store_identity = self.commits.store_identity();
         if store_identity.is_confirmed {
@@ -417,44 +423,24 @@ impl Membership {
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let me = self.cluster.me();
         let others = snapshot.value.members.iter().filter(|member| member.host != me);
-        let mut asked: FuturesUnordered<_> =
-            others.map(|peer| self.last_seen(peer, store_identity.store)).collect();
-        let is_alone = asked.is_empty();
-        let mut seen = None;
-        while let Some(answer) = asked.next().await {
-            let Some((epoch, bound_us)) = answer else { continue };
-            if bound_us > Some(self.announced_bound_us) {
-                // The lost writes may have had no dots, so no actor epoch reveals them.
-                seen = Some(u64::MAX);
-                break;
-            }
-            seen = seen.max(Some(epoch));
-        }
-        if seen.is_none() && !is_alone {
+        let asked = others.map(|peer| self.knows_higher_bound(peer, store_identity.store));
+        let answers = join_all(asked).await;
+        let confirmed = if answers.contains(&Some(true)) {
+            self.witness.renew().await
+        } else if answers.contains(&Some(false)) || answers.is_empty() {
+            self.commits.confirm().await.map(drop)
+        } else {
             return false;
+        };
+        if let Err(error) = &confirmed {
+            tracing::error!(%error, "could not confirm this store's identity");
         }
-        let seen = seen.filter(|epoch| *epoch > 0);
-        let fresh = StoreId(self.random.next_u128());
-        match self.commits.confirm(store_identity.store, seen, fresh).await {
-            Ok(now) => {
-                if now.store != store_identity.store {
-                    tracing::warn!(
-                        old = %store_identity.store, new = %now.store,
-                        "the data directory was rolled back (peers have seen a newer state of it): \
-                         it took a new store id"
-                    );
-                }
-                now.is_confirmed
-            }
-            Err(error) => {
-                tracing::error!(%error, "could not confirm this store's identity");
-                false
-            }
-        }
+        confirmed.is_ok()
     }
 
-    /// Asks a peer for the highest actor epoch and write time bound that it has seen from `store`.
-    async fn last_seen(&self, peer: &Member, store: StoreId) -> Option<(u64, Option<i64>)> {
+    /// Asks whether a peer has seen a write time bound that `store` has lost. This reveals a
+    /// rollback where there are no places, because one of the two nodes has run release 0.1.4.
+    async fn knows_higher_bound(&self, peer: &Member, store: StoreId) -> Option<bool> {
         for address in self.cluster.addresses_of(peer) {
             let target = Target { address, host: Some(peer.host) };
             let reply = self.ask(target, PeerRequest::HighestEpoch { store }).await;
@@ -464,8 +450,10 @@ impl Membership {
                 self.metadata_cache.catch_up(reply.from.internode, reply.epoch, deadline).await;
             }
             let answer = reply.map(|reply| reply.answer);
-            if let Some(PeerAnswer::HighestEpoch { epoch, bound_us }) = answer {
-                return Some((epoch, bound_us));
+            if let Some(PeerAnswer::HighestEpoch { bound_us, .. }) = answer {
+                let has_places =
+                    self.witness.has_met(peer.host) && !self.commits.runs().follows_unlisted();
+                return Some(!has_places && bound_us > Some(self.announced_bound_us));
             }
         }
         None

@@ -15,6 +15,7 @@ mod counters;
 mod link;
 mod listen;
 mod message;
+mod places;
 mod pool;
 mod release;
 mod silence;
@@ -26,8 +27,9 @@ pub use link::{CallError, OnReply, PeerReply};
 pub use listen::{Answers, Handler, HandlerStart, Listener};
 pub use message::{
     Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest,
-    Refusal, RelayRole, RelayedApply,
+    Refusal, RelayRole, RelayedApply, TurnRequest,
 };
+pub use places::PlaceExchange;
 pub use pool::{Handshake, Pool, PoolOptions, Target};
 
 pub use crate::row_list::RowList;

@@ -85,6 +85,8 @@ use crate::store::cache::write_tracker::WriteTracker;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::{Engine, EngineStats};
 use crate::store::identity::StoreIdentity;
+use crate::store::records::peer_places::PeerPlaces;
+use crate::store::runs::PlaceReport;
 
 /// The rows that this node stores, and the operations on them.
 pub struct Replica {
@@ -269,6 +271,16 @@ impl Replica {
     #[must_use]
     pub fn with_faults(self, faults: Faults) -> Self {
         Self { faults, ..self }
+    }
+
+    /// Returns a place of the store that covers every row which is readable now.
+    pub fn place_report(&self) -> PlaceReport {
+        self.commits.runs().report(self.engine().as_ref())
+    }
+
+    /// The latest places of the other members.
+    pub fn peer_places(&self) -> &Arc<PeerPlaces> {
+        self.commits.peer_places()
     }
 
     /// The current identity of the store.

@@ -2,13 +2,13 @@
 //!
 //! One [`engine::Engine`] holds all rows of a node. Any thread may read from it directly. All
 //! changes go through the commit loop in [`commit`], which writes the queued changes as one batch
-//! with one fsync (group commit). [`identity`] holds the host id and the store id, and issues the
-//! actor epochs under which the store mints dots.
+//! with one fsync (group commit). [`identity`] holds the host id and the store id, and [`writer`] the
+//! actors under which the store mints dots.
 //!
 //! ```text
 //! data_dir/lock        locked by the process that uses the directory
-//!          identity    host id, store id, lease of actor epochs
-//!          rows/       RocksDB: rows, marks, hints, register, local, default
+//!          identity    host id, store id, start counter
+//!          rows/       RocksDB: rows, marks, hints, register, local, default, journal
 //!              WATERMARK   the WAL was synced at least up to this point
 //!              INGESTIONS  the WAL has counted at least this many ingested files
 //!              ingest/     sorted files that are about to be ingested
@@ -28,17 +28,19 @@ pub mod engine;
 pub mod hint_targets;
 pub mod identity;
 pub mod index;
+pub mod journal;
 pub mod marks;
 mod merge;
 pub mod os_cache;
-pub mod recent;
 pub mod records;
 pub mod rocks;
+pub mod runs;
 mod salvage;
 pub mod simulated;
 #[cfg(test)]
 mod suite;
 mod watermark;
+pub mod writer;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,6 +53,7 @@ use identity::{Identity, IdentityError};
 use rocks::RocksOptions;
 use salvage::Salvage;
 use simulated::MemoryDisk;
+use writer::Writer;
 
 /// An open store: the engine and the store's identity.
 pub struct OpenStore {
@@ -58,6 +61,8 @@ pub struct OpenStore {
     pub engine: Arc<dyn Engine>,
     /// The store's identity. The commit loop takes ownership of it.
     pub identity: Identity,
+    /// The source of its actors.
+    writer: Writer,
     /// The engine's sequence number before this run's first commit.
     pub first_sequence: u64,
     /// The same object as `engine`, if that has a cache.
@@ -116,7 +121,8 @@ pub fn open(
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);
     let first_sequence = engine.sequence();
     let identity = Identity::boot(engine.as_ref(), Box::new(directory), fresh)?;
-    Ok(OpenStore { engine, identity, first_sequence, cache: None })
+    let writer = Writer::boot(engine.as_ref(), identity.store_identity(), first_sequence, fresh())?;
+    Ok(OpenStore { engine, identity, writer, first_sequence, cache: None })
 }
 
 /// Opens the store on a simulated disk, for tests of whole nodes.
@@ -128,7 +134,8 @@ pub fn open_in_memory(
     let engine: Arc<dyn Engine> = Arc::new(disk.open());
     let first_sequence = engine.sequence();
     let identity = Identity::boot(engine.as_ref(), Box::new(disk.clone()), fresh)?;
-    Ok(OpenStore { engine, identity, first_sequence, cache: None })
+    let writer = Writer::boot(engine.as_ref(), identity.store_identity(), first_sequence, fresh())?;
+    Ok(OpenStore { engine, identity, writer, first_sequence, cache: None })
 }
 
 #[cfg(test)]

@@ -148,6 +148,7 @@ impl ClusterMetadata {
             // The removal of a member can be cancelled.
             if !self.members.iter().any(|member| member.store == *store) {
                 position.cursors.remove(store);
+                position.places.remove(store);
             }
         }
     }
@@ -174,8 +175,8 @@ impl ClusterMetadata {
 }
 
 impl Table {
-    /// Whether the table has `cdc = true`. One that got the option from an earlier release or from a
-    /// backup has no log until it is set again.
+    /// Whether the table has `cdc = true`. One that got the option from an earlier release has no
+    /// log until it is set again.
     pub fn has_cdc_option(&self) -> bool {
         has_cdc(&self.options)
     }
@@ -186,6 +187,7 @@ impl MetadataChange {
     pub fn sets_cdc(&self) -> Option<(&str, &str)> {
         let (keyspace, name, options) = match self {
             Self::CreateTable { spec, .. } => (&spec.keyspace, &spec.name, &spec.options),
+            Self::RestoreTable { table } => (&table.keyspace, &table.name, &table.options),
             Self::AlterTable { keyspace, name, alteration: Alteration::Options(new), .. } => {
                 (keyspace, name, &new.others)
             }
@@ -198,7 +200,7 @@ impl MetadataChange {
     fn creates_table(&self) -> bool {
         match self {
             Self::OnBehalfOf { change, .. } => change.creates_table(),
-            change => matches!(change, Self::CreateTable { .. }),
+            change => matches!(change, Self::CreateTable { .. } | Self::RestoreTable { .. }),
         }
     }
 }

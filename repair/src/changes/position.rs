@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring::StoreId;
+use ring::{Place, StoreId};
 use serde::{Deserialize, Serialize};
 
 /// The progress of one consumer in one table. Clients store it, so its encoding must not change.
@@ -15,6 +15,9 @@ pub struct ChangePosition {
     /// The stores whose cursors began as [`Cursor::Since`]. A wrong clock may have put such a cursor
     /// too late, so their logs count as lost.
     pub guessed: BTreeSet<StoreId>,
+    /// The place of each store when its cursor was last read. A store that lacks it was rolled back.
+    #[serde(deserialize_with = "super::appended", skip_serializing_if = "BTreeMap::is_empty")]
+    pub places: BTreeMap<StoreId, Place>,
 }
 
 /// The progress in the log of one store.

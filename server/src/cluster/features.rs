@@ -53,6 +53,12 @@ pub enum Feature {
     PieceTrees,
     /// Writes whose rows cross to another data center once.
     Relays,
+    /// Places, their witnesses, and notaries of writer ids.
+    Runs,
+    /// Turns for the senders of missed rows.
+    Turns,
+    /// Uploads of backups that the node encrypts.
+    EncryptedBackups,
 }
 
 /// The features of one node.
@@ -61,8 +67,16 @@ pub struct Features(u64);
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 5] =
-        [Self::SparedDots, Self::ClientClocks, Self::Slices, Self::PieceTrees, Self::Relays];
+    pub const ALL: [Self; 8] = [
+        Self::SparedDots,
+        Self::ClientClocks,
+        Self::Slices,
+        Self::PieceTrees,
+        Self::Relays,
+        Self::Runs,
+        Self::Turns,
+        Self::EncryptedBackups,
+    ];
 
     /// The gossip entries that this release announces.
     pub fn gossip_entries() -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -77,6 +91,9 @@ impl Feature {
             Self::Slices => ("slices", "1"),
             Self::PieceTrees => ("trees", "1"),
             Self::Relays => ("relays", "1"),
+            Self::Runs => ("runs", "1"),
+            Self::Turns => ("turns", "1"),
+            Self::EncryptedBackups => ("encrypted_backups", "1"),
         }
     }
 }

@@ -32,7 +32,8 @@ pub enum ChangesError {
     /// All logs that had some write may be gone.
     #[error(
         "change position has lost its logs: too many nodes have lost their disks or were removed \
-         before it read their changes; take a new position and read the table again"
+         before it read their changes, or a disk was rolled back; take a new position and read the \
+         table again"
     )]
     LogsLost,
     /// A member may not know that the table has a log.

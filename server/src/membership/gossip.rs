@@ -2,7 +2,7 @@
 //!
 //! `chitchat` spreads heartbeats and a few keys per node over the internode connections. The keys
 //! hold the node's metadata version, schema version, supported features, default conflict mode,
-//! persisted write time bound, and whether it serves clients. `chitchat` also runs a phi accrual
+//! write time bound and place, and whether it serves clients. `chitchat` also runs a phi accrual
 //! failure detector. Its verdict is only a suspicion, which `liveness` confirms with probes:
 //!
 //! ```text
@@ -37,16 +37,18 @@ use futures::StreamExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use ring::register::{ChangeId, Generation, Version};
-use ring::{HostId, StoreId};
+use ring::{HostId, Place, RunId, StoreId};
 use schema::PeerMetadata;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 use transport::{ANY_CONTACT, Internode};
 
 use super::liveness::{Liveness, LivenessChange, Outcome};
+use super::witness::Witness;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, Feature, Features, Phase, RefusalKind};
 use crate::peer::{Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Target};
+use crate::store::runs::PlaceReport;
 
 /// The gossip key for a node's metadata version.
 const VERSION_KEY: &str = "version";
@@ -65,6 +67,13 @@ const CONFLICT_KEY: &str = "conflict";
 
 /// The gossip key for the write time bound that a node's store has persisted.
 const BOUND_KEY: &str = "bound";
+
+/// The gossip key for the place of a node's store.
+const PLACE_KEY: &str = "place";
+
+/// A node publishes its place once per [`PROBE_WAIT`] for each this many members. The rate of
+/// updates in the whole cluster therefore does not grow with its size.
+const PLACE_MEMBERS: usize = 16;
 
 /// The value of [`CLIENTS_KEY`] while the node serves clients.
 const SERVED: &str = "served";
@@ -120,6 +129,7 @@ pub struct PeerAhead {
 pub async fn run(
     options: GossipOptions,
     peers: Peers,
+    witness: Arc<Witness>,
     phase: Arc<ArcSwap<Phase>>,
     inbox: mpsc::Receiver<Heartbeat>,
     ahead: watch::Sender<Option<PeerAhead>>,
@@ -127,7 +137,8 @@ pub async fn run(
     let Peers { cluster, pool, clock } = peers.clone();
     let transport = Internode::new(pool, Arc::clone(&cluster), options.address, inbox);
     let handle = start(&options, transport, &cluster).await?;
-    let watcher = Watcher { peers, clock, cluster, liveness: Liveness::default(), turn: 0, ahead };
+    let watcher =
+        Watcher { peers, witness, clock, cluster, liveness: Liveness::default(), turn: 0, ahead };
     supervise(&handle, follow(&handle, &options, watcher, &phase)).await
 }
 
@@ -156,6 +167,7 @@ async fn follow(
     let mut probe = tokio::time::interval(PROBE_WAIT);
     probe.set_missed_tick_behavior(MissedTickBehavior::Delay);
     epoch.mark_changed();
+    let mut ticks = 0;
     loop {
         tokio::select! {
             biased;
@@ -173,6 +185,12 @@ async fn follow(
             _ = probe.tick() => {
                 // Phase changes send no notification, so poll for them.
                 tell(handle, &watcher.cluster, &phase.load()).await;
+                ticks += 1;
+                if ticks * PLACE_MEMBERS >= watcher.cluster.alive().len() {
+                    ticks = 0;
+                    let place = write_place(watcher.witness.report());
+                    handle.with_chitchat(|it| it.self_node_state().set(PLACE_KEY, &place)).await;
+                }
                 // Metadata that peers reported earlier may not have been fetched yet.
                 let nodes = live.borrow().clone();
                 watcher.hear(&nodes);
@@ -273,6 +291,17 @@ fn read_bound(value: &str) -> Option<(StoreId, i64)> {
     Some((StoreId(u128::from_str_radix(store, 16).ok()?), bound_us.parse().ok()?))
 }
 
+fn write_place(PlaceReport { place, generation, time_us }: PlaceReport) -> String {
+    format!("{}.{}.{generation}.{time_us}", place.run.0, place.sequence)
+}
+
+fn read_place(value: &str) -> Option<PlaceReport> {
+    let mut parts = value.split('.');
+    let mut next = || parts.next()?.parse::<u64>().ok();
+    let place = Place { run: RunId(next()?), sequence: next()? };
+    Some(PlaceReport { place, generation: next()?, time_us: next()?.try_into().ok()? })
+}
+
 /// The result of probing a node.
 struct ProbeResult {
     host: HostId,
@@ -284,6 +313,7 @@ struct ProbeResult {
 
 /// Derives the set of live nodes from chitchat's state and from probes.
 struct Watcher {
+    witness: Arc<Witness>,
     peers: Peers,
     clock: Arc<dyn Clock>,
     cluster: Arc<Cluster>,
@@ -317,6 +347,9 @@ impl Watcher {
             self.cluster.note_generation(host, node.generation_id);
             if let Some((store, bound_us)) = state.get(BOUND_KEY).and_then(read_bound) {
                 self.cluster.note_clock_bound(store, bound_us);
+            }
+            if let Some(report) = state.get(PLACE_KEY).and_then(read_place) {
+                self.witness.hear(host, report);
             }
             if let Some(announced) = read_metadata(|key| state.get(key)) {
                 news.insert(host, announced);
@@ -495,6 +528,14 @@ mod tests {
         };
         let error = supervise(&handle, work).await.unwrap_err();
         assert_eq!(format!("{error:#}"), "gossip has stopped: Chitchat server panicked");
+    }
+
+    #[test]
+    fn the_format_of_places_is_stable() {
+        let place = Place { run: RunId(7), sequence: 8 };
+        let report = PlaceReport { place, generation: 1, time_us: 2 };
+        assert_eq!(write_place(report), "7.8.1.2");
+        assert_eq!((read_place("7.8.1.2"), read_place("7.8.1")), (Some(report), None));
     }
 
     #[test]

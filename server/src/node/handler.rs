@@ -8,6 +8,7 @@ mod batches;
 mod change_log;
 mod metadata;
 mod reads;
+mod rollbacks;
 mod rows;
 mod search;
 mod upkeep;
@@ -33,6 +34,8 @@ use crate::coord::Coordinator;
 use crate::faults::{Fault, Faults};
 use crate::front::Front;
 use crate::membership::gossip::Heartbeat;
+use crate::membership::notary::Notary;
+use crate::membership::witness::Witness;
 use crate::peer::{
     Answers, Body, Call, Class, Handler, HandlerStart, Hello, PeerAnswer, PeerRequest, Peers,
     ReceivedRequest, Refusal, encode,
@@ -42,8 +45,6 @@ use crate::replica::{Replica, WriteFailure};
 use crate::reports::Reports;
 use crate::serial::Serial;
 use crate::store::engine::Engine;
-use crate::store::records::clock_bound::peer_bound;
-use crate::store::records::peer_epochs::peer_epoch;
 use crate::trace::{Component, Trace, Traces, encode_trace};
 use crate::upkeep::anti_entropy::AntiEntropy;
 use crate::upkeep::shared_time;
@@ -62,6 +63,7 @@ pub(crate) struct PeerHandler {
     pub(crate) engine: Arc<dyn Engine>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) anti_entropy: Arc<AntiEntropy>,
+    pub(crate) witness: Arc<Witness>,
     pub(crate) heartbeats: mpsc::Sender<Heartbeat>,
     pub(crate) limits: SiblingLimits,
     /// Rows that were read or created longer ago than this are rejected.
@@ -75,6 +77,7 @@ pub(crate) struct PeerHandler {
     pub(crate) security: Option<Arc<Security>>,
     pub(crate) clients: Arc<Clients>,
     pub(crate) reports: Arc<Reports>,
+    pub(crate) notary: Notary,
     pub(crate) faults: Faults,
 }
 
@@ -181,6 +184,7 @@ impl PeerHandler {
 
     async fn execute(&self, from: &Hello, received: ReceivedRequest) -> Outcome {
         let wait = Duration::from_millis(received.wait_ms.into());
+        let verdict = |agrees: bool| with_body(PeerAnswer::Applied, encode(&agrees));
         let copied = |body: Bytes| with_body(PeerAnswer::Copied, body);
         match received.request {
             PeerRequest::Ping | PeerRequest::Gossip | PeerRequest::RelayedRows { .. } => {
@@ -194,13 +198,13 @@ impl PeerHandler {
                 let outcome = self.proposals.propose_forwarded(&received.body, wait).await?;
                 Ok(with_body(PeerAnswer::Proposed, encode(&outcome)))
             }
-            PeerRequest::HighestEpoch { store } => {
-                let epoch = peer_epoch(self.engine.as_ref(), store);
-                let epoch = epoch.map_err(|_| Refusal::StoreFailed)?.unwrap_or(0);
-                let bound_us = peer_bound(self.engine.as_ref(), store);
-                let bound_us = bound_us.map_err(|_| Refusal::StoreFailed)?;
-                let bound_us = bound_us.max(self.cluster.clock_bound_of(store));
-                Ok((PeerAnswer::HighestEpoch { epoch, bound_us }, Body::new()))
+            PeerRequest::HighestEpoch { store } => self.highest_bound(store),
+            PeerRequest::CheckPlace => self.check_place(&received.body).await,
+            PeerRequest::DepositTicket { number } => {
+                Ok(verdict(self.notary.accept(&self.cluster, from.host, number)))
+            }
+            PeerRequest::RedeemTicket { number } => {
+                Ok(verdict(self.notary.approve(from.host, number, self.faults)))
             }
             PeerRequest::Write { level, as_stand_in } => {
                 self.write(received.body, level, as_stand_in, wait, received.trace).await
@@ -241,11 +245,15 @@ impl PeerHandler {
             PeerRequest::Compare { created_us } => {
                 self.anti_entropy.answer(from.host, created_us, &received.body).await.map(exchanged)
             }
+            PeerRequest::Turn(request) => {
+                let is_granted = self.anti_entropy.grant_turn(from.host, request);
+                Ok(with_body(PeerAnswer::Applied, encode(&is_granted)))
+            }
             PeerRequest::LoadRows { created_us } => self.load_rows(received.body, created_us).await,
             PeerRequest::HoldingRows => self.holding_rows(received.body).await,
             PeerRequest::CoveredRows => self.covered_rows(&received.body),
             PeerRequest::HasHints { table, table_epoch, partition } => {
-                self.has_hints(TableEpoch { table, epoch: table_epoch }, partition)
+                self.has_hints(TableEpoch { table, epoch: table_epoch }, partition).await
             }
             PeerRequest::Purge { created_us } => self.purge(received.body, created_us).await,
             PeerRequest::DropExpired { expired_us } => {
@@ -321,6 +329,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Exchange { .. }
         | PeerRequest::CompareTables { .. }
         | PeerRequest::Compare { .. }
+        | PeerRequest::Turn(_)
         | PeerRequest::LoadRows { .. }
         | PeerRequest::ReadLarge { .. }
         | PeerRequest::AnnounceDelete
@@ -352,7 +361,10 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::Register
         | PeerRequest::RegisterDelta { .. }
         | PeerRequest::Propose
+        | PeerRequest::DepositTicket { .. }
+        | PeerRequest::RedeemTicket { .. }
         | PeerRequest::HighestEpoch { .. }
+        | PeerRequest::CheckPlace
         | PeerRequest::Gossip
         | PeerRequest::RelayedRows { .. }
         | PeerRequest::Probe { .. }

@@ -7,15 +7,15 @@ use std::time::Duration;
 use crate::auth::Security;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, RefusalKind, Skews};
+use crate::membership::witness::Witness;
 use crate::network::Network;
-use crate::peer::{Class, Handshake, Hello, PROTOCOL};
-use crate::store::commit::CommitHandle;
+use crate::peer::{Class, Handshake, Hello, PROTOCOL, PlaceExchange};
 
 /// This node's identity, for handshakes.
 #[derive(Debug)]
 pub(crate) struct NodeHandshake {
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) commits: CommitHandle,
+    pub(crate) witness: Arc<Witness>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) network: Arc<dyn Network>,
     pub(crate) cluster_name: String,
@@ -33,7 +33,7 @@ impl Handshake for NodeHandshake {
             cluster_name: self.cluster_name.clone(),
             cluster_id: snapshot.as_ref().map(|snapshot| snapshot.value.cluster_id),
             host: self.cluster.me(),
-            store: self.commits.store_identity().store,
+            store: self.witness.commits.store_identity().store,
             internode: self.internode,
             epoch: self.cluster.epoch(),
             wall_us: self.clock.wall_us(),
@@ -59,6 +59,10 @@ impl Handshake for NodeHandshake {
         if u128::from(skew_us.unsigned_abs()) > self.skew_warn.as_micros() {
             tracing::warn!(peer = %peer.host, skew_us, "the clocks of two nodes differ");
         }
+    }
+
+    fn places(&self) -> Option<&dyn PlaceExchange> {
+        Some(self.witness.as_ref())
     }
 
     fn security(&self) -> Option<&Arc<Security>> {

@@ -27,6 +27,8 @@ use crate::coord::{
 use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
 use crate::membership::gossip::Heartbeat;
+use crate::membership::notary::Notary;
+use crate::membership::witness::{Witness, WitnessState};
 use crate::membership::{FormationSettings, MemberAddress, Membership};
 use crate::memory::{LARGE_BYTES, Memory};
 use crate::network::Network;
@@ -74,6 +76,7 @@ pub(super) struct NodeParts {
     pub(super) cluster: Arc<Cluster>,
     pub(super) auth: AuthParts,
     pub(super) introduction: Arc<NodeHandshake>,
+    pub(super) witness: Arc<Witness>,
     pub(super) peers: Peers,
     pub(super) metadata_cache: Arc<MetadataCache>,
     pub(super) replica: Arc<Replica>,
@@ -108,12 +111,11 @@ impl NodeParts {
         let (memory, limits) = memory_limits(&config, &threads);
         let faults = config.faults();
         faults.log();
-        if faults.on(Fault::ReuseStoreId) {
-            opened.identity.reuse_retired();
-        }
         let (commits, commit_loop) = queue(opened, limits, faults)?;
         commits.logs().follow(Arc::clone(&cluster), Arc::clone(&clock));
-        let introduction = introduction(&config, &cluster, &commits, &clock, &network, &auth);
+        let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?.with_faults(faults));
+        let witness = witness(&config, &cluster, &commits, &engine, &fence, &clock, &random);
+        let introduction = introduction(&config, &witness, &network, &auth);
         let pool = Pool::new(introduction.clone(), pool_options(&config, &clock, network));
         let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
         let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
@@ -123,7 +125,6 @@ impl NodeParts {
             Arc::clone(&pool),
             Arc::clone(&clock),
         ));
-        let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?.with_faults(faults));
         let replica = replica(&config, &engine, &commits, &threads).with_memory(memory);
         let replica = Arc::new(replica.behind(fence.clone()));
         let coordinator = Coordinator::new(CoordinatorParts {
@@ -170,7 +171,7 @@ impl NodeParts {
         let votes_blank = |_: &_| faults.on(Fault::LetBlankSeedVote);
         let voter = commits.store_identity().retired().filter(votes_blank);
         let parts = Self {
-            reclaimer: reclaimer(&config, &coordinator, peers.clone()),
+            reclaimer: reclaimer(&config, &coordinator, peers.clone(), &witness),
             reports: Arc::new(Reports::new(peers.clone())),
             clock,
             write_clock,
@@ -182,6 +183,7 @@ impl NodeParts {
             cluster,
             auth,
             introduction,
+            witness,
             peers,
             metadata_cache,
             replica,
@@ -235,6 +237,7 @@ impl NodeParts {
     /// The source of the `system_views` tables.
     fn views(&self) -> Arc<Views> {
         let views = Views {
+            upkeep: self.threads.upkeep(),
             replica: Arc::clone(&self.replica),
             reports: Arc::clone(&self.reports),
             cluster: Arc::clone(&self.cluster),
@@ -268,6 +271,7 @@ impl NodeParts {
         front: &Arc<Front>,
     ) -> Arc<PeerHandler> {
         Arc::new(PeerHandler {
+            notary: Notary::default(),
             cluster: Arc::clone(&self.cluster),
             metadata_cache: Arc::clone(&self.metadata_cache),
             peers: self.peers.clone(),
@@ -279,6 +283,7 @@ impl NodeParts {
             engine: Arc::clone(&self.engine),
             clock: Arc::clone(&self.clock),
             anti_entropy: Arc::clone(&self.anti_entropy),
+            witness: Arc::clone(&self.witness),
             heartbeats,
             limits: SiblingLimits {
                 warn: self.config.siblings.warn as usize,
@@ -404,6 +409,7 @@ impl NodeParts {
             commits: self.commits.clone(),
             engine: Arc::clone(&self.engine),
             fence: Arc::clone(self.anti_entropy.fence()),
+            witness: Arc::clone(&self.witness),
             announced_bound_us: self.announced_bound_us,
             peers: self.peers.clone(),
             clock: Arc::clone(&self.clock),
@@ -443,6 +449,7 @@ impl NodeParts {
             reclaimer: Arc::clone(&self.reclaimer),
             moves: Arc::clone(&self.moves),
             anti_entropy: Arc::clone(&self.anti_entropy),
+            upkeep: self.threads.upkeep(),
             names: Arc::new(AllowedHosts::of_this_machine(&self.config)),
             faults: self.config.faults(),
             front: Arc::clone(front),
@@ -516,18 +523,38 @@ fn digests(
     Arc::new(Digests::new(Arc::clone(engine), marks, Arc::clone(clock), options))
 }
 
-fn introduction(
+fn witness(
     config: &Config,
     cluster: &Arc<Cluster>,
     commits: &CommitHandle,
+    engine: &Arc<dyn Engine>,
+    fence: &Arc<Fence>,
     clock: &Arc<dyn Clock>,
+    random: &Random,
+) -> Arc<Witness> {
+    Arc::new(Witness {
+        cluster: Arc::clone(cluster),
+        commits: commits.clone(),
+        engine: Arc::clone(engine),
+        fence: Arc::clone(fence),
+        clock: Arc::clone(clock),
+        random: random.clone(),
+        gc_age: config.gc.age,
+        faults: config.faults(),
+        state: WitnessState::default(),
+    })
+}
+
+fn introduction(
+    config: &Config,
+    witness: &Arc<Witness>,
     network: &Arc<dyn Network>,
     auth: &AuthParts,
 ) -> Arc<NodeHandshake> {
     Arc::new(NodeHandshake {
-        cluster: Arc::clone(cluster),
-        commits: commits.clone(),
-        clock: Arc::clone(clock),
+        cluster: Arc::clone(&witness.cluster),
+        witness: Arc::clone(witness),
+        clock: Arc::clone(&witness.clock),
         network: Arc::clone(network),
         cluster_name: config.cluster.name.clone(),
         internode: advertised(config, config.internode.port),
@@ -547,11 +574,13 @@ fn view_of_cluster(config: &Config, opened: &OpenStore) -> Arc<Cluster> {
 
 /// The anti-entropy options.
 fn exchanges(config: &Config) -> AntiEntropyOptions {
-    let journal_bytes = (cache_bytes(config) / 8).clamp(4 << 20, 256 << 20);
+    let journal_bytes = config.repair.journal_bytes;
+    let memory_bytes = (cache_bytes(config) / 8).clamp(4 << 20, 256 << 20);
     AntiEntropyOptions {
         interval: config.repair.interval,
         settle: config.timeouts.write.min(config.repair.interval / 2),
-        journal_bytes: config.repair.journal_bytes.map_or(journal_bytes, ByteSize::as_len),
+        journal_bytes: journal_bytes.map(ByteSize::bytes),
+        memory_bytes: memory_bytes.min(journal_bytes.map_or(usize::MAX, ByteSize::as_len)),
         concurrency: config.repair.concurrency as usize,
         bytes_per_second: config.repair.bytes_per_second.bytes(),
         moves_bytes_per_second: config.moves.bytes_per_second.bytes(),
@@ -561,13 +590,19 @@ fn exchanges(config: &Config) -> AntiEntropyOptions {
     }
 }
 
-fn reclaimer(config: &Config, coordinator: &Coordinator, peers: Peers) -> Arc<Reclaimer> {
+fn reclaimer(
+    config: &Config,
+    coordinator: &Coordinator,
+    peers: Peers,
+    witness: &Arc<Witness>,
+) -> Arc<Reclaimer> {
     Arc::new(Reclaimer::new(ReclaimerParts {
         cluster: Arc::clone(&coordinator.cluster),
         peers,
         replica: Arc::clone(&coordinator.replica),
         clock: Arc::clone(&coordinator.clock),
         random: coordinator.random.clone(),
+        witness: Arc::clone(witness),
         age: config.gc.age,
         faults: config.faults(),
     }))

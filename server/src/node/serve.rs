@@ -22,6 +22,7 @@ use crate::clock::{Clock, Random};
 use crate::config::{Config, StoreSizes};
 use crate::front::Front;
 use crate::membership::gossip::{self, GossipOptions, Heartbeat, INBOX_MAX, PeerAhead};
+use crate::membership::notary;
 use crate::network::{ListenSocket, Purpose};
 use crate::peer::{Handshake, Listener};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
@@ -163,6 +164,7 @@ async fn serve(
         ended = departure.begin_when(leave) => Ok(ended),
         failure = committing.failed() => return Err(failure.into()),
         reason = damaged(parts.engine.as_ref()) => bail!("the store is damaged: {reason}"),
+        refusal = parts.witness.refused() => return Err(refusal.into()),
         ended = jobs.ended() => Err(ended),
     };
     match &outcome {
@@ -172,16 +174,19 @@ async fn serve(
     let deadline = parts.clock.now() + DRAIN_MAX;
     let _watchdog = matches!(parts.threads, Threads::Own { .. })
         .then(|| stop_engine_after(DRAIN_MAX + STORE_STOP_MAX, Arc::clone(&parts.engine)));
-    front.drain(DRAIN_MAX).await;
+    let deposit = notary::deposit(&parts.peers, &parts.commits, &parts.random);
+    futures::future::join(front.drain(DRAIN_MAX), deposit).await;
     parts.peers.pool.flush(deadline.min(parts.clock.now() + FLUSH_MAX)).await;
     // A job that is inside a call of the engine ends only after that call.
     _ = timeout_at(deadline, jobs.stop()).await;
     let stop_store = async {
+        // Without this, the stored places are only some seconds older.
+        _ = parts.witness.save().await;
         parts.coordinator.save_batch_actors().await;
         parts.replica.drain_prefetches().await;
+        parts.anti_entropy.save_trust().await;
         parts.commits.stop();
         committing.ended().await;
-        parts.anti_entropy.save_journal();
     };
     if timeout(STORE_STOP_MAX, stop_store).await.is_err() {
         tracing::warn!("the store did not stop in time: exiting without waiting for it");
@@ -308,6 +313,8 @@ impl NodeParts {
         jobs.start("proposals", async move { proposals.work(queued).await });
         let membership = self.membership();
         jobs.start("membership", async move { membership.run().await });
+        let (witness, peers) = (Arc::clone(&self.witness), self.peers.clone());
+        jobs.start("witness", async move { witness.run(&peers).await });
         let write_clock = Arc::clone(&self.write_clock);
         let (commits, cluster) = (self.commits.clone(), Arc::clone(&self.cluster));
         jobs.start("clock bound", upkeep::clock_bound::keep(write_clock, commits, cluster));
@@ -342,6 +349,8 @@ impl NodeParts {
             jobs.start("disk room", upkeep::reclaim::disk_room::keep(Arc::clone(&self.engine)));
             let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
             jobs.start("compaction", upkeep::reclaim::compaction::run(replica, clock));
+            let (engine, clock) = (Arc::clone(&self.engine), Arc::clone(&self.clock));
+            jobs.start("small tables", upkeep::reclaim::small_tables::join(engine, clock));
         }
         if let Threads::None { orders, .. } = &self.threads {
             let (proposals, clock) = (Arc::clone(&self.proposals), Arc::clone(&self.clock));
@@ -393,7 +402,8 @@ impl NodeParts {
             interval: self.config.gossip.interval,
             phi: self.config.gossip.phi,
         };
-        let gossiping = gossip::run(options, self.peers.clone(), self.phase.clone(), inbox, ahead);
+        let (peers, witness) = (self.peers.clone(), Arc::clone(&self.witness));
+        let gossiping = gossip::run(options, peers, witness, self.phase.clone(), inbox, ahead);
         match self.threads {
             Threads::Own { .. } => {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;

@@ -15,6 +15,7 @@ use smallvec::SmallVec;
 use types::Consistency;
 use uuid::Uuid;
 
+use crate::store::runs::PlaceReport;
 use crate::trace::Trace;
 
 /// The version of the internode protocol.
@@ -92,8 +93,8 @@ pub enum PeerRequest {
     Register,
     /// Proposes a metadata change to the register. Body: the change id and the change.
     Propose,
-    /// Fetches the highest actor epoch that the node has seen for a store, and the highest write
-    /// time bound that the store is known to have had on disk.
+    /// Fetches the highest write time bound that a store is known to have had on disk. Release
+    /// 0.1.4 detects a rollback by it.
     HighestEpoch {
         /// The sender's store id.
         store: StoreId,
@@ -339,6 +340,34 @@ pub enum PeerRequest {
         /// See [`RelayedApply::id`].
         id: Uuid,
     },
+    /// Takes, renews or ends a turn to send missed rows. The response says whether it is granted.
+    Turn(TurnRequest),
+    /// Makes the receiver the notary of the sender's stop. The response says whether it agrees.
+    DepositTicket {
+        /// The ticket's random number.
+        number: u64,
+    },
+    /// Asks the notary whether the sender may keep its writer id.
+    RedeemTicket {
+        /// The number that the sender has deposited.
+        number: u64,
+    },
+    /// Presents the receiver's latest known place, as a handshake does. Body: an optional
+    /// [`PlaceReport`]. The response has the current one.
+    CheckPlace,
+}
+
+/// The parameter of [`PeerRequest::Turn`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum TurnRequest {
+    /// The sender is delivering hints. This is always granted.
+    Handoff,
+    /// It has delivered them.
+    EndHandoff,
+    /// The sender wants to verify a batch of its backlog, or is still doing so.
+    Backlog,
+    /// That batch has ended.
+    EndBacklog,
 }
 
 /// The parameters of [`PeerRequest::ApplyRelayed`].
@@ -407,7 +436,7 @@ pub enum PeerAnswer {
     Proposed,
     /// What the node knows about the sender's store.
     HighestEpoch {
-        /// The highest actor epoch seen, or 0 if none was.
+        /// The highest actor epoch that 0.1.4 has seen. Later releases send 0, and ignore it.
         epoch: u64,
         /// The highest write time bound that the store is known to have had on disk, in
         /// microseconds since the Unix epoch.
@@ -568,6 +597,10 @@ pub enum Head {
         /// The length of the trace events at the start of the body.
         part_len: u32,
     },
+    /// The second frame of a handshake: the latest place of the receiver that the sender knows.
+    KnownPlace(Option<PlaceReport>),
+    /// The third frame: the sender has checked its known place, and is now at this one.
+    OwnPlace(PlaceReport),
 }
 
 /// The pieces of a body, sent one after the other.

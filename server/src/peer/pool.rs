@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 use super::counters::PeerCounters;
 use super::link::{CallError, Caller, Link, OnReply, Outgoing, PeerReply};
 use super::message::{Body, Class, Hello, PROTOCOL, PeerRequest};
+use super::places::PlaceExchange;
 use crate::auth::Security;
 use crate::clock::Clock;
 use crate::memory::{Account, Memory};
@@ -30,6 +31,11 @@ pub trait Handshake: Send + Sync + 'static {
 
     /// Called with the peer's [`Hello`] after an incoming or outgoing handshake.
     fn met(&self, peer: &Hello);
+
+    /// The places that handshakes exchange, if the node has a store.
+    fn places(&self) -> Option<&dyn PlaceExchange> {
+        None
+    }
 
     /// The node's TLS, if it has a secret.
     fn security(&self) -> Option<&Arc<Security>> {

@@ -19,17 +19,28 @@ use super::link::frames;
 use super::{Body, Class, CodecError, Frame, Handshake, Head, Hello, codec};
 use crate::network::{Connection, Writer};
 
-/// The body of this node's `Hello`: the number of its release. 0.1.4 was the fourth.
-const RELEASE: &[u8] = &[5];
+/// The first byte of the body of this node's `Hello`: its release. 0.1.4 was the fourth. The second
+/// byte is 1 if the node exchanges [places](super::places).
+const RELEASE: u8 = 5;
 
 /// The size limit of the response to a probe.
 const HELLO_BYTES_MAX: usize = 64 << 10;
 
 /// Sends this node's `Hello`.
-pub(super) async fn write_hello(writer: &mut Writer, hello: Hello) -> io::Result<()> {
+pub(super) async fn write_hello(
+    writer: &mut Writer,
+    local: &dyn Handshake,
+    hello: Hello,
+) -> io::Result<()> {
+    let body = Bytes::from(vec![RELEASE, local.places().is_some().into()]);
     let mut out = BytesMut::new();
-    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(RELEASE)]), &mut out);
+    codec::write(&Head::Hello(hello), &Body::from_iter([body]), &mut out);
     writer.write_all(&out).await
+}
+
+/// Whether the sender of a `Hello` with this body exchanges places.
+pub(super) fn has_places(body: &[u8]) -> bool {
+    body.get(1) == Some(&1)
 }
 
 /// Checks the release of the peer at `address`, which has sent `hello` with `body`. The error is the
@@ -63,7 +74,7 @@ async fn probe(local: &dyn Handshake, address: SocketAddr, peer: &Hello) -> Opti
         Some(security) => security.dial(network, address, peer.class.name()).await.ok()?.connection,
         None => network.connect(address, peer.class.name()).await.ok()?,
     };
-    write_hello(&mut writer, local.hello(Class::LargeRows)).await.ok()?;
+    write_hello(&mut writer, local, local.hello(Class::LargeRows)).await.ok()?;
     match frames(reader, HELLO_BYTES_MAX).next().await {
         Some(Ok(Frame { head: Head::Hello(hello), .. })) if hello.host == peer.host => Some(true),
         None => Some(false),

@@ -310,11 +310,8 @@ impl Proposals {
         };
         let outcome = self.drive(proposer, steps, &BTreeMap::new(), make, deadline).await?;
         self.settle(deadline).await;
-        if is_alone {
-            let fresh = StoreId(self.random.next_u128());
-            if let Err(error) = self.commits.confirm(mine, None, fresh).await {
-                tracing::warn!(%error, "could not confirm this store's identity yet");
-            }
+        if is_alone && let Err(error) = self.commits.confirm().await {
+            tracing::warn!(%error, "could not confirm this store's identity yet");
         }
         Ok(outcome)
     }

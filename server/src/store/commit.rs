@@ -16,7 +16,7 @@
 //! wrote nothing, because it may have read what the group is about to write.
 //!
 //! A mutation's output may be sent to other replicas before the fsync ([`Listener::on_made`]). Each
-//! of them acknowledges only its own disk. `identity` describes what this means after a crash.
+//! of them acknowledges only its own disk. A crash therefore ends the writer id (`writer`).
 //!
 //! After a failed fsync the state of the disk is unknown. The loop then acknowledges nothing more
 //! and ends with a [`CommitFailure`], and the process must exit. [`Committer`] is the synchronous
@@ -28,6 +28,7 @@ mod handle;
 mod index;
 mod ingest;
 mod job;
+mod journal;
 mod lanes;
 mod queue;
 mod removal;
@@ -47,6 +48,7 @@ pub use handle::CommitHandle;
 pub use index::{BuildIndex, CleanIndex, CreateIndex, DropIndex};
 pub use ingest::{IngestEntries, IngestRows};
 pub use job::{Job, Listener, Pending};
+pub use journal::SaveTrust;
 pub use queue::QueueLimits;
 pub use removal::Removal;
 pub use request::Route;
@@ -58,11 +60,13 @@ use super::cache::row_cache::RowCache;
 use super::change_log::LocalLogs;
 use super::engine::{Batch, Durability, Engine, EngineError};
 use super::hint_targets::HintTargets;
-use super::identity::{Identity, RenewalReason, StoreIdentity};
+use super::identity::{Identity, StoreIdentity};
 use super::index::Indexes;
+use super::journal::JournalRecords;
 use super::marks::Marks;
-use super::recent::RecentChanges;
-use super::records::peer_epochs::PeerEpochs;
+use super::records::peer_places::PeerPlaces;
+use super::runs::Runs;
+use super::writer::Writer;
 use crate::faults::{Fault, Faults};
 use crate::memory::LARGE_BYTES;
 use lanes::Turn;
@@ -157,10 +161,6 @@ pub struct CommitCounters {
     pub log_syncs: AtomicU64,
     /// Bytes of keys and values written to the WAL.
     pub bytes: AtomicU64,
-    /// Renewals of the actor epoch lease.
-    pub lease_renewals: AtomicU64,
-    /// Times that a mutation found the lease exhausted.
-    pub lease_waits: AtomicU64,
 }
 
 fn count(counter: &AtomicU64, by: u64) {
@@ -171,6 +171,8 @@ fn count(counter: &AtomicU64, by: u64) {
 struct Group {
     batch: Batch,
     done: Vec<Job>,
+    /// The open number of the batch's journal record, if it changes any row.
+    record: Option<u64>,
     /// Whether any of the group's output was sent to other nodes before the fsync.
     was_sent_early: bool,
 }
@@ -181,10 +183,13 @@ struct Shared {
     counters: CommitCounters,
     marks: Arc<Marks>,
     indexes: Indexes,
-    recent: RecentChanges,
+    journal: JournalRecords,
     logs: Arc<LocalLogs>,
     backlog: Backlog,
     hints: HintTargets,
+    runs: Arc<Runs>,
+    peer_places: Arc<PeerPlaces>,
+    writer: Mutex<Writer>,
 }
 
 /// The identity holds the lock of the data directory. Only the lanes have it, so that the directory
@@ -204,7 +209,6 @@ pub struct Committer {
     shared: Arc<Shared>,
     identity: SharedIdentity,
     lane: u8,
-    peers: PeerEpochs,
     effects: Effects,
     faults: Faults,
     large_bytes: usize,
@@ -214,24 +218,25 @@ pub struct Committer {
 impl Committer {
     /// Creates a committer for a store that was just opened.
     pub fn new(opened: OpenStore, faults: Faults) -> Result<Self, EngineError> {
-        let OpenStore { engine, identity, cache, .. } = opened;
-        let peers = PeerEpochs::load(engine.as_ref())?;
+        let OpenStore { engine, identity, writer, cache, .. } = opened;
         let shared = Arc::new(Shared {
             cache,
             counters: CommitCounters::default(),
             marks: Arc::default(),
             indexes: Indexes::load(engine.as_ref())?,
-            recent: RecentChanges::default(),
+            journal: JournalRecords::load(engine.as_ref(), faults)?,
             logs: Arc::new(LocalLogs::load(engine.as_ref())?),
             backlog: Backlog::default(),
             hints: HintTargets::load(engine.as_ref())?,
+            runs: Arc::clone(identity.runs()),
+            peer_places: Arc::new(PeerPlaces::load(engine.as_ref())?),
+            writer: Mutex::new(writer.with_faults(faults)),
         });
         Ok(Self {
             engine,
             shared,
             identity: SharedIdentity(Arc::new(Mutex::new(identity))),
             lane: 0,
-            peers,
             effects: Effects::default(),
             faults,
             large_bytes: LARGE_BYTES,
@@ -242,9 +247,8 @@ impl Committer {
     /// Creates the committer of a lane of the same store.
     fn for_lane(&self, lane: u8) -> Self {
         let (engine, shared) = (Arc::clone(&self.engine), Arc::clone(&self.shared));
-        let (identity, peers, effects) =
-            (self.identity.clone(), self.peers.clone(), Effects::default());
-        Self { engine, shared, identity, lane, peers, effects, failure: None, ..*self }
+        let (identity, effects) = (self.identity.clone(), Effects::default());
+        Self { engine, shared, identity, lane, effects, failure: None, ..*self }
     }
 
     /// The store's current identity.
@@ -297,7 +301,7 @@ impl Committer {
         let shortage = self.engine.room().err();
         let mut batch = Batch::default();
         let (mut done, mut was_sent_early) = (Vec::new(), false);
-        let stamping = StampingState::of(&self.identity.lock());
+        let stamping = StampingState::of(&self.identity.lock(), &mut self.shared.writer.lock());
         let mut view = View {
             faults: self.faults,
             large_bytes: self.large_bytes,
@@ -306,7 +310,6 @@ impl Committer {
             shared: &self.shared,
             identity: &self.identity,
             stamping,
-            peers: &mut self.peers,
             snapshot: self.shared.logs.snapshot().filter(|_| turn == Turn::Exclusive),
             effects: &mut self.effects,
             sequence: self.engine.sequence().saturating_add(1),
@@ -325,7 +328,13 @@ impl Committer {
                 }
             }
         }
-        Ok(Group { batch, done, was_sent_early })
+        let is_late = self.faults.on(Fault::RecordAfterRows);
+        let record = if is_late {
+            None
+        } else {
+            self.shared.journal.open(&self.effects.changes, &mut batch)
+        };
+        Ok(Group { batch, done, record, was_sent_early })
     }
 
     /// Commits a group's batch and reports the result to its jobs.
@@ -333,8 +342,15 @@ impl Committer {
     /// # Errors
     /// See [`Committer::run_group`].
     fn commit_group(&mut self, group: Group) -> Result<(), EngineError> {
-        let Group { mut batch, done, was_sent_early } = group;
+        let Group { mut batch, done, mut record, was_sent_early } = group;
         let made = self.make_durable(&mut batch);
+        if self.faults.on(Fault::RecordAfterRows) {
+            let mut late = Batch::default();
+            record = self.shared.journal.open(&self.effects.changes, &mut late);
+            _ = self.engine.commit(&late, Durability::Unsynced);
+        }
+        self.shared.journal.close(record, made.is_ok().then_some(&self.effects.changes));
+        self.effects.changes.clear();
         self.count_group(done.len(), &batch);
         for mut job in done {
             job.0.end(made.as_ref().copied().map_err(|error| match error {
@@ -347,7 +363,9 @@ impl Committer {
         match made {
             Ok(()) => Ok(()),
             Err(EngineError::NoSpace { .. }) => {
-                self.identity.lock().forget_stamped();
+                if was_sent_early {
+                    self.shared.writer.lock().renew();
+                }
                 Ok(())
             }
             Err(failure) => {
@@ -357,36 +375,30 @@ impl Committer {
         }
     }
 
-    /// Checks `store` against the highest actor epoch that a peer has seen; see
-    /// [`Identity::confirm`].
-    pub fn confirm(
-        &self,
-        store: StoreId,
-        seen: Option<u64>,
-        fresh: StoreId,
-    ) -> Result<StoreIdentity, EngineError> {
-        self.identity.lock().confirm(self.engine.as_ref(), store, seen, fresh)?;
-        Ok(self.store_identity())
+    /// See [`Identity::confirm`].
+    pub fn confirm(&self) -> StoreIdentity {
+        self.identity.lock().confirm();
+        self.store_identity()
     }
 
     /// Replaces the store id with `fresh`; see [`Identity::renew`].
     pub fn renew(&self, fresh: StoreId) -> Result<StoreIdentity, EngineError> {
-        self.identity.lock().renew(self.engine.as_ref(), RenewalReason::Asked, fresh)?;
+        self.identity.lock().renew(self.engine.as_ref(), fresh)?;
         Ok(self.store_identity())
     }
 
     /// Records a clean shutdown. This is the loop's last action.
     fn finish(&self) -> Result<(), EngineError> {
-        let stopped = self.identity.lock().stop(self.engine.as_ref());
+        let stopped = self.shared.writer.lock().stop(self.engine.as_ref());
         match stopped {
-            // The next start assumes a crash, which only costs some actor epochs.
+            // The next start assumes a crash, which only costs a new writer id.
             Err(EngineError::NoSpace { .. }) => self.engine.sync(),
             stopped => stopped,
         }
     }
 
     fn make_durable(&mut self, batch: &mut Batch) -> Result<(), EngineError> {
-        let Shared { counters, marks, indexes, recent, logs, backlog, hints, .. } = &*self.shared;
+        let Shared { counters, marks, indexes, logs, backlog, hints, .. } = &*self.shared;
         let mut durability = Durability::Synced;
         if self.faults.on(Fault::AcknowledgeBeforeSync) {
             // This sync covers earlier groups, which were acknowledged long ago.
@@ -397,8 +409,6 @@ impl Committer {
         }
         indexes.stage(batch, self.faults);
         self.effects.log_heads.stage(batch);
-        self.peers.stage(self.lane, batch);
-        let epochs = self.identity.lock().stage(self.lane, batch);
         if batch.is_empty() {
             return Ok(());
         }
@@ -410,20 +420,14 @@ impl Committer {
         indexes.committed(batch);
         if committed.is_ok() {
             hints.committed(batch, hint_changes);
-            recent.publish(&mut self.effects.changes);
             logs.committed(&mut self.effects.log_heads);
             backlog.add(&self.effects.garbage);
             self.effects.garbage.clear();
         } else {
             self.effects = Effects::default();
-            self.identity.lock().abandon(epochs);
         }
         committed?;
         indexes.forget_dropped(batch);
-        self.peers.committed();
-        if self.identity.lock().committed(epochs)? {
-            count(&counters.lease_renewals, 1);
-        }
         Ok(())
     }
 

@@ -30,6 +30,7 @@ mod read_time;
 mod reclaim;
 mod reread;
 mod room;
+mod small_tables;
 mod table_format;
 mod uncached;
 mod visibility;
@@ -110,6 +111,8 @@ pub struct RocksEngine {
     options: RocksOptions,
     recovery: Mutex<Recovery>,
     log: Mutex<Log>,
+    /// A restart may not find the sequence numbers above this. `u64::MAX` if all are durable.
+    unsynced_after: AtomicU64,
     /// Synced commits share this lock; see [`RocksEngine::pause_commits`].
     commits: RwLock<()>,
     pacing: Pacing,
@@ -186,6 +189,7 @@ impl RocksEngine {
             options,
             recovery: Mutex::new(recovery),
             log: Mutex::new(Log::new(watermark)),
+            unsynced_after: AtomicU64::new(0),
             commits: RwLock::default(),
             pacing: Pacing::default(),
             chains: Chains::default(),
@@ -323,6 +327,10 @@ impl Engine for RocksEngine {
 }
 
 impl Maintenance for RocksEngine {
+    fn synced_sequence(&self) -> u64 {
+        self.sequence().min(self.unsynced_after.load(Ordering::SeqCst))
+    }
+
     fn stats(&self) -> EngineStats {
         let mut stats = self.log().stats;
         self.reads.add_to(&mut stats);
@@ -392,6 +400,10 @@ impl Maintenance for RocksEngine {
 
     fn compact(&self, range: &KeyRange) {
         self.compact_range(Family::Rows, range);
+    }
+
+    fn fragmented_ranges(&self) -> Result<Vec<KeyRange>, EngineError> {
+        self.runs_of_small_tables()
     }
 
     fn compact_emptied(&self, family: Family, range: &KeyRange) -> Result<(), EngineError> {

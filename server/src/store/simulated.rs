@@ -208,9 +208,14 @@ impl MemoryDisk {
 
     /// Replaces the disk with an empty one. An open engine is closed.
     pub fn wipe(&self) {
+        self.replace_with(&Self::new());
+    }
+
+    /// Replaces the disk with a copy of `other`. An open engine is closed.
+    pub fn replace_with(&self, other: &Self) {
+        let copy = std::mem::take(&mut *other.copy().0.write());
         let mut state = self.0.write();
-        let opening = state.opening + 1;
-        *state = State { opening, ..State::default() };
+        *state = State { opening: state.opening + 1, ..copy };
     }
 
     /// Deletes a file if it exists.
@@ -331,6 +336,10 @@ impl Engine for MemoryEngine {
 }
 
 impl Maintenance for MemoryEngine {
+    fn synced_sequence(&self) -> u64 {
+        self.disk.0.read().log.synced_sequence
+    }
+
     fn stats(&self) -> EngineStats {
         let state = self.disk.0.read();
         let mut stats = state.stats;

@@ -5,8 +5,8 @@
 //! several times per lease, even on an idle node, so that the first write after a long pause does
 //! not get an old timestamp. A forward jump of the wall clock wakes the loop immediately.
 //!
-//! Nodes gossip their persisted bounds and store those of their peers. If a data directory has a
-//! lower bound than its peers remember, it was rolled back (see `membership`).
+//! Nodes gossip their persisted bounds and store those of their peers, because release 0.1.4
+//! detects a rollback by them.
 
 use std::sync::Arc;
 use std::time::Duration;

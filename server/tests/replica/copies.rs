@@ -15,7 +15,6 @@ use starling_server::store::commit::{CommitError, Job, QueueLimits, queue};
 use starling_server::store::engine::Family;
 use starling_server::store::identity::EpochError;
 use starling_server::store::open_in_memory;
-use starling_server::store::records::peer_epochs::peer_epoch;
 use starling_server::store::simulated::{MemoryDisk, Room};
 
 use super::store::{Refused, Store, key, write};
@@ -105,17 +104,6 @@ fn an_unreadable_row_is_never_treated_as_missing() {
 }
 
 #[test]
-fn actor_epochs_of_other_stores_are_stored_with_their_rows() {
-    let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
-    let row = stamped(&mut theirs, 1, insert("x")).row;
-    let epoch = row.vector().actors().next().unwrap().epoch;
-    assert_eq!(peer_epoch(mine.engine.as_ref(), theirs.id()), Ok(None));
-    mine.apply(key(1), row, SafeRule).unwrap();
-    assert_eq!(peer_epoch(mine.engine.as_ref(), theirs.id()), Ok(Some(epoch)));
-    assert_eq!(peer_epoch(mine.engine.as_ref(), mine.id()), Ok(None));
-}
-
-#[test]
 fn a_merge_that_changes_nothing_is_not_written() {
     let (mut mine, mut theirs) = (Store::new(1), Store::new(2));
     let row = stamped(&mut theirs, 1, insert("x")).row;
@@ -173,8 +161,7 @@ fn an_unconfirmed_store_mints_no_dots() {
     let refused = store.stamp(key(3), write(own.vector(), Change::Remove), SafeRule);
     assert_eq!(refused, Err(Refused::Copy(WriteFailure::Epoch(unconfirmed))));
     assert_eq!((store.row(&key(1)), store.row(&key(2))), (None, Some(theirs.clone())));
-    let id = store.id();
-    store.committer.confirm(id, None, id).unwrap();
+    store.committer.confirm();
     store.apply(key(1), lost, SafeRule).unwrap();
     assert!(stamped(&mut store, 2, removal()).row.is_tombstone());
 }

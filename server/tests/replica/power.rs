@@ -56,8 +56,7 @@ fn lost(faults: Faults) -> (usize, usize) {
         let unsynced = store.disk.unsynced_bytes();
         store.disk.crash(unsynced * usize::try_from(round % 3).expect("a small number") / 4);
         store = store.restarted();
-        let id = store.id();
-        store.committer.confirm(id, None, id).expect("the commit succeeds");
+        store.committer.confirm();
     }
     let gone = acknowledged.iter().filter(|row| store.row(&key(**row)).is_none()).count();
     (gone, acknowledged.len())

@@ -1,9 +1,9 @@
 //! Duplicates and reorders frames of the internode protocol.
 //!
 //! A connection neither reorders nor duplicates data, so this module does so at frame boundaries.
-//! Each frame is forwarded, forwarded twice, or held until the next one has passed. The first frame
-//! in each direction is the handshake and is not touched. Every later message carries its request
-//! id, so the protocol must tolerate duplication and reordering.
+//! Each frame is forwarded, forwarded twice, or held until the next one has passed. The first three
+//! frames in each direction are the handshake and are not touched. Every later message carries its
+//! request id, so the protocol must tolerate duplication and reordering.
 //!
 //! ```text
 //! [length u32 big endian][length bytes]        in: 1 2 3 4        out: 1 3 2 4 3
@@ -14,6 +14,9 @@
 
 /// How many frames are held at most.
 const HELD_MAX: usize = 8;
+
+/// The number of frames that each side sends in a handshake.
+const HANDSHAKE_FRAMES: usize = 3;
 
 /// The action for one frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +35,7 @@ pub struct FrameShuffler {
     /// The bytes of an incomplete frame.
     partial: Vec<u8>,
     held: Vec<Vec<u8>>,
-    is_greeted: bool,
+    frames: usize,
 }
 
 impl FrameShuffler {
@@ -41,8 +44,9 @@ impl FrameShuffler {
         self.partial.extend_from_slice(bytes);
         let mut out = Vec::with_capacity(self.partial.len());
         while let Some(frame) = self.next_frame() {
-            let meddling = if self.is_greeted { choose() } else { FrameAction::Pass };
-            self.is_greeted = true;
+            let meddling =
+                if self.frames >= HANDSHAKE_FRAMES { choose() } else { FrameAction::Pass };
+            self.frames += 1;
             let is_full = self.held.len() >= HELD_MAX;
             let before = std::mem::take(&mut self.held);
             match meddling {
@@ -99,7 +103,7 @@ mod tests {
     /// Returns the output after the handshake when these actions apply to frames 1, 2, ….
     fn passed(meddlings: &[FrameAction]) -> Vec<u8> {
         let mut shuffler = FrameShuffler::default();
-        assert_eq!(shuffler.pass(&frames(&[0]), || Hold), frames(&[0]), "a greeting passes");
+        assert_eq!(shuffler.pass(&frames(&[0; 3]), || Hold), frames(&[0; 3]), "a greeting passes");
         let mut next = meddlings.iter().copied();
         let all: Vec<u8> = (1..).take(meddlings.len()).collect();
         shuffler.pass(&frames(&all), || next.next().unwrap())
@@ -124,7 +128,7 @@ mod tests {
     #[test]
     fn held_frames_are_forwarded_when_no_more_arrive() {
         let mut shuffler = FrameShuffler::default();
-        shuffler.pass(&frames(&[0]), || Pass);
+        shuffler.pass(&frames(&[0; 3]), || Pass);
         assert_eq!(shuffler.pass(&frames(&[1]), || Hold), [0; 0]);
         assert!(shuffler.is_holding());
         assert_eq!(shuffler.release(), frames(&[1]));

@@ -49,7 +49,7 @@ impl ScopedPosition {
 #[cfg(test)]
 mod tests {
     use repair::changes::Cursor;
-    use ring::StoreId;
+    use ring::{Place, RunId, StoreId};
     use schema::TableId;
 
     use super::*;
@@ -59,10 +59,15 @@ mod tests {
     fn the_format_of_change_positions_is_stable() {
         let after = Cursor::After { number: 300, delivered: vec![2, 5] };
         let cursors = [(StoreId(1), after), (StoreId(2), Cursor::Since(9))].into();
-        let scoped = ScopedPosition {
+        let mut scoped = ScopedPosition {
             log: LogId { table: TableId(3), since: 7 },
             tokens: Token::new(-2)..=Token::new(4),
-            position: ChangePosition { epoch: 8, cursors, guessed: [StoreId(2)].into() },
+            position: ChangePosition {
+                epoch: 8,
+                cursors,
+                guessed: [StoreId(2)].into(),
+                places: [].into(),
+            },
         };
         let secrets = Secrets { current: Secret { id: 2, key: [2; 32] }, previous: None };
         let sealed = scoped.seal(&secrets.current, 1_000_000);
@@ -72,6 +77,10 @@ mod tests {
             hex(&sealed),
             [head, scope, cursors, "2f1c5c5646ee1d4883a28be941af6908"].concat()
         );
+        assert_eq!(ScopedPosition::open(&secrets, &sealed).as_ref(), Ok(&scoped));
+        scoped.position.places.insert(StoreId(1), Place { run: RunId(6), sequence: 5 });
+        let sealed = scoped.seal(&secrets.current, 1_000_000);
+        assert!(hex(&sealed).starts_with(&[head, scope, cursors, "01010605"].concat()));
         assert_eq!(ScopedPosition::open(&secrets, &sealed), Ok(scoped));
         let later = seal(&secrets.current, Purpose::ChangePosition, &[], 0, &[FORMAT + 1]);
         assert_eq!(ScopedPosition::open(&secrets, &later), Err(ChangeStreamError::Format));

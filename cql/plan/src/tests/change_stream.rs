@@ -39,7 +39,7 @@ fn progress() -> ChangePosition {
     ChangePosition {
         epoch: 3,
         cursors: [(StoreId(1), Cursor::after(7))].into(),
-        guessed: [].into(),
+        ..ChangePosition::default()
     }
 }
 
@@ -106,6 +106,21 @@ fn a_change_position_is_refused_for_any_other_log() {
 }
 
 #[test]
+fn the_cdc_map_of_scylladb_turns_the_log_on_and_off() {
+    let mut fixture = Fixture::new();
+    let alter = |map: &str| format!("ALTER TABLE t WITH cdc = {{{map}}}");
+    for map in ["'enabled': true", "'enabled': 'true', 'preimage': 'false', 'ttl': '86400'"] {
+        define_logged(&mut fixture, &alter(map));
+        assert!(fixture.plan_with(FOLLOW, &[Sent::Null]).is_ok());
+        fixture.define(&alter("'enabled': false"));
+        assert!(refusal(fixture.plan_with(FOLLOW, &[Sent::Null])).contains("has no change log"));
+    }
+    for map in ["", "'enabled': true, 'preimage': true", "'enabled': true, 'ttl': 9", "'on': 1"] {
+        assert!(fixture.plan(&alter(map)).unwrap_err().to_string().contains("'enabled'"), "{map}");
+    }
+}
+
+#[test]
 fn a_page_of_changes_is_bounded_by_limit_page_size_and_width() {
     let fixture = logged();
     let wide = ["k"; 500].join(", ");
@@ -152,7 +167,7 @@ fn clauses_that_do_not_apply_to_changes_are_refused() {
     fixture.define("ALTER TABLE pairs WITH cdc = true");
     for (text, message) in [
         ("SELECT * FROM bags @", "no change log: run ALTER TABLE app.bags WITH cdc = true"),
-        ("SELECT * FROM pairs @", "from a restore or while a node ran an earlier release"),
+        ("SELECT * FROM pairs @", "while a node ran an earlier release"),
         ("SELECT * FROM t @ WHERE k = 1", "only bounds on token()"),
         ("SELECT * FROM t @ WHERE v = 'x' ALLOW FILTERING", "only bounds on token()"),
         ("SELECT * FROM t @ WHERE token(k) > 5 AND token(k) <= 5", "is empty"),

@@ -14,7 +14,7 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use repair::changes::{ChangePosition, Cursor, LogEntry, LogPage, cut};
-use ring::{HostId, StoreId};
+use ring::{HostId, Place, StoreId};
 use schema::{ChangeLog, LogRead, Member, RowKey, Snapshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -43,6 +43,10 @@ const SKIP_FOR: Duration = Duration::from_secs(5);
 /// for the usual replicas of one write.
 const LARGE_PAGES_MAX: usize = 3;
 
+/// A member's page of up to this many times the size of a large row is light: it is only copied. It
+/// avoids the connection and the threads for large rows, where it would wait behind aggregates.
+const LIGHT_PAGE_FACTOR: usize = 8;
+
 /// What a coordinator remembers between reads of change streams.
 #[derive(Debug, Default)]
 pub struct StreamHistory {
@@ -68,6 +72,7 @@ struct StreamRead<'a> {
 #[derive(Default)]
 struct Responses {
     pages: Vec<(StoreId, LogPage)>,
+    places: BTreeMap<StoreId, Place>,
     /// The members whose first entry did not fit, with its age and its size.
     blocked: Vec<(Reverse<u64>, HostId, usize)>,
     /// The limit with which all pages would be full, or 0 if they are.
@@ -111,10 +116,12 @@ impl Coordinator {
             allowance.raise(expected_bytes).await?;
         }
         let usual = allowance.coordinator().bytes_max().min(PAGES_BYTES_MAX) / members;
+        let is_light = expected_bytes / members <= self.light_page_bytes();
+        let usual = if is_light { usual.min(self.light_page_bytes()) } else { usual };
         let mut limits = PageLimits { usual, large: BTreeMap::new() };
         loop {
             let mut found = self.ask_logs(&mut stream, Some(&position), &limits).await?;
-            if may_grow && limits.grow(&mut found, members) {
+            if may_grow && limits.grow(&mut found, members, self.light_page_bytes()) {
                 let bytes = limits.usual * members + limits.large.values().sum::<usize>();
                 if bytes > allowance.coordinator().bytes_max() {
                     allowance.raise(bytes).await?;
@@ -123,6 +130,7 @@ impl Coordinator {
                 continue;
             }
             expected.store(2 * found.largest_bytes, Relaxed);
+            position.places.append(&mut found.places);
             let before = position.clone();
             let page = cut(&mut position, &found.pages, read.limit, |entry, holders| {
                 stream.lacks(entry, holders)
@@ -186,7 +194,8 @@ impl Coordinator {
         let cursors = unknown.chain(known).collect();
         let guessed =
             unread.iter().filter_map(|host| Some(snapshot.member(*host)?.store)).collect();
-        let position = ChangePosition { epoch: snapshot.epoch(), cursors, guessed };
+        let position =
+            ChangePosition { epoch: snapshot.epoch(), cursors, guessed, places: found.places };
         Ok(ChangesPage { events: Vec::new(), position, is_pending: false, unread })
     }
 
@@ -216,6 +225,7 @@ impl Coordinator {
                 entries_max,
                 bytes_max: limits.of(member.host),
                 now_us: self.now_us(),
+                place: position.and_then(|it| it.places.get(&member.store).copied()),
             };
             let answer = self.ask_log(snapshot, member, query, deadline);
             answer.inspect(move |answer| {
@@ -232,7 +242,8 @@ impl Coordinator {
                     return Err(ChangesError::TooOld { node: snapshot.node_name(member.host) });
                 }
                 Some(LogAnswer::RolledBack) => return Err(ChangesError::LogsLost),
-                Some(LogAnswer::Page { page, next_bytes }) => {
+                Some(LogAnswer::Page { page, next_bytes, place }) => {
+                    found.places.extend(place.map(|place| (member.store, place)));
                     if page.entries.is_empty() && next_bytes > 0 {
                         found.blocked.push((
                             Reverse(page.age_us(page.until)),
@@ -268,7 +279,7 @@ impl Coordinator {
             let answer = timeout_at(deadline, self.replica.read_log(query)).await;
             return Ok(answer.ok().and_then(Result::ok));
         }
-        let class = Class::of_rows(query.bytes_max > self.memory().large_bytes);
+        let class = Class::of_rows(query.bytes_max > self.light_page_bytes());
         let to = Target { address: member.internode, host: Some(member.host) };
         let body = postcard::to_stdvec(&query).expect("serializing to memory cannot fail");
         let (request, body) = (PeerRequest::ReadChanges, Body::from_iter([Bytes::from(body)]));
@@ -293,6 +304,10 @@ impl Coordinator {
         now >= since + 3 * self.timeouts.write
     }
 
+    fn light_page_bytes(&self) -> usize {
+        LIGHT_PAGE_FACTOR * self.memory().large_bytes
+    }
+
     fn now_us(&self) -> u64 {
         self.clock.wall_us().try_into().unwrap_or(0)
     }
@@ -304,8 +319,11 @@ impl PageLimits {
     }
 
     /// Raises the limits that have cut the pages short. Returns whether there were any.
-    fn grow(&mut self, found: &mut Responses, members: usize) -> bool {
-        let usual = self.usual.max(found.wanted_bytes.min(PAGES_BYTES_MAX / members));
+    ///
+    /// A short burst of writes must not make a poll heavy, so a light page first grows to `light`.
+    fn grow(&mut self, found: &mut Responses, members: usize, light: usize) -> bool {
+        let wanted = found.wanted_bytes.min(PAGES_BYTES_MAX / members);
+        let usual = self.usual.max(if self.usual < light { wanted.min(light) } else { wanted });
         found.blocked.sort_unstable();
         let oldest =
             found.blocked.iter().filter(|(.., bytes)| *bytes > usual).take(LARGE_PAGES_MAX);
@@ -338,4 +356,17 @@ fn replicates(snapshot: &Snapshot, read: &LogRead, host: HostId) -> bool {
     let read = ring.partition_of(*read.tokens.start())..=ring.partition_of(*read.tokens.end());
     let mut partitions = ring.partitions().iter().filter(|it| read.contains(it));
     keyspace.is_some_and(|entry| partitions.any(|it| entry.placement.replicas(it).contains(&host)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_page_becomes_heavy_only_after_a_light_one_was_full() {
+        let mut limits = PageLimits { usual: 10, ..PageLimits::default() };
+        let mut found = Responses { wanted_bytes: 9_000, ..Responses::default() };
+        let steps = [(); 3].map(|()| (limits.grow(&mut found, 3, 80), limits.usual));
+        assert_eq!(steps, [(true, 80), (true, 9_000), (false, 9_000)]);
+    }
 }

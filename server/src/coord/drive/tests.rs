@@ -442,8 +442,7 @@ async fn a_forwarded_write_is_refused_instead_of_forwarded_again() {
 #[tokio::test]
 async fn a_confirmed_replica_stamps_its_own_writes() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let store = restarted.commits.store_identity().store;
-    restarted.commits.confirm(store, None, StoreId(9)).await.unwrap();
+    restarted.commits.confirm().await.unwrap();
     assert_eq!(restarted.replaced().await, Ok(0));
     assert_eq!(restarted.forwarded(), [0, 0]);
 }
@@ -452,9 +451,8 @@ async fn a_confirmed_replica_stamps_its_own_writes() {
 async fn a_row_stamped_after_the_deadline_is_still_replicated() {
     let mut restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
     restarted.coordinator.parts_mut().timeouts.write = Duration::from_millis(100);
-    let store = restarted.commits.store_identity().store;
     let handle = restarted.commits.clone();
-    let confirming = handle.confirm(store, None, StoreId(9));
+    let confirming = handle.confirm();
     tokio::pin!(confirming);
     let outcome = tokio::select! {
         biased;

@@ -24,7 +24,7 @@ impl PeerHandler {
         query.bytes_max = query.bytes_max.min(self.peers.pool.row_bytes_max());
         let answer = timeout_at(deadline, self.replica.read_log(query)).await;
         let answer = answer.map_err(|_| Refusal::Overloaded)?.map_err(|_| Refusal::NotReady)?;
-        if let LogAnswer::Page { page, next_bytes } = &answer
+        if let LogAnswer::Page { page, next_bytes, .. } = &answer
             && is_cut
             && page.entries.is_empty()
             && *next_bytes > 0

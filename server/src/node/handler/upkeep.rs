@@ -38,8 +38,11 @@ impl PeerHandler {
 
     /// Reports whether this node holds hints in a ring partition, or holds rows there without being
     /// a replica. Such rows were streamed ahead of a move, or have not been cleaned up yet. An
-    /// old proposal of a conditional statement counts as a hint.
-    pub(super) fn has_hints(&self, table_epoch: TableEpoch, partition: u16) -> Outcome {
+    /// old proposal of a conditional statement counts as a hint. The response confirms a purge, so
+    /// this node must be able to recognize the copies of data directories that predate it.
+    pub(super) async fn has_hints(&self, table_epoch: TableEpoch, partition: u16) -> Outcome {
+        let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
+        self.witness.refresh(&self.peers, &snapshot).await.map_err(|_| Refusal::NotReady)?;
         let tokens = self.tokens_of(partition)?;
         let is_replica = self.table(table_epoch, &tokens, false).is_ok();
         let group = GroupId::new(table_epoch, partition);

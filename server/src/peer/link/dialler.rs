@@ -28,8 +28,8 @@ use crate::peer::codec::{CodecError, Frame, FrameDecoder};
 use crate::peer::counters::PeerCounters;
 use crate::peer::message::{Class, Head, Hello, PeerRequest};
 use crate::peer::pool::{Handshake, check_welcome};
-use crate::peer::release;
 use crate::peer::silence::{CountingReader, Keepalive};
+use crate::peer::{places, release};
 
 /// A write buffer that has grown beyond this size is freed instead of reused.
 const BUFFER_BYTES_MAX: usize = 1 << 20;
@@ -93,7 +93,7 @@ impl Dialler {
 
     async fn dial(&self) -> Result<Connection, SendFailure> {
         let limit = self.shared.options.connect_timeout;
-        let (connection, body) = timeout(limit, self.shake_hands())
+        let (mut connection, body) = timeout(limit, self.shake_hands())
             .await
             .map_err(|_| "timed out connecting to the peer")??;
         // Each of the two probes can take as long as the handshake.
@@ -103,7 +103,11 @@ impl Dialler {
             .ok()
             .flatten()
             .ok_or("could not check the peer's release")??;
-        self.local.met(&connection.peer);
+        let Connection { frames, writer, peer, .. } = &mut connection;
+        self.local.met(peer);
+        let exchange = places::exchange(self.local.as_ref(), (peer, &body), frames, writer);
+        let exchanged = timeout(limit, Box::pin(exchange)).await.ok().flatten();
+        exchanged.ok_or("the peer has not completed the handshake")?;
         Ok(connection)
     }
 
@@ -113,7 +117,9 @@ impl Dialler {
         let dialed = self.connect().await.map_err(|error| self.failure(error))?;
         let Dialed { connection: network::Connection { reader, mut writer, .. }, renewal } = dialed;
         let mine = self.local.hello(self.class);
-        release::write_hello(&mut writer, mine.clone()).await.map_err(broken)?;
+        release::write_hello(&mut writer, self.local.as_ref(), mine.clone())
+            .await
+            .map_err(broken)?;
         let heard = Arc::new(AtomicU64::new(0));
         let reader: Reader = Box::new(CountingReader { reader, heard: Arc::clone(&heard) });
         let mut frames = frames(reader, self.shared.options.frame_bytes_max);

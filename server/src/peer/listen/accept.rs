@@ -20,7 +20,7 @@ use crate::peer::counters::PeerCounters;
 use crate::peer::link::{frames, write_head};
 use crate::peer::message::{Class, Head, Hello};
 use crate::peer::pool::{Handshake, check_welcome};
-use crate::peer::release;
+use crate::peer::{places, release};
 
 /// How long a handshake may take.
 const HANDSHAKE_MAX: Duration = Duration::from_secs(5);
@@ -159,8 +159,9 @@ async fn welcome(
         // releases cannot decode this one.
         Ok(None) | Err(_) => mine.class = Class::LargeRows,
     }
-    release::write_hello(&mut writer, mine).await.ok()?;
+    release::write_hello(&mut writer, local, mine).await.ok()?;
     local.met(&theirs);
+    places::exchange(local, (&theirs, &body), &mut frames, &mut writer).await?;
     Some((theirs, frames, writer))
 }
 

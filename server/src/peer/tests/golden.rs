@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::coord::{AckCount, RowError, WriteError};
 use crate::peer::message::{Class, Head, Hello, PeerAnswer, PeerRequest, RangeRequest, Refusal};
-use crate::peer::{RelayRole, RelayedApply};
+use crate::peer::{RelayRole, RelayedApply, TurnRequest};
 use crate::replica::ReceiptError;
 
 const ID: Uuid = Uuid::from_bytes([0xaa; 16]);
@@ -121,7 +121,17 @@ fn requests_keep_their_bytes() {
         (R::ReadSlices { range, may_abridge: true }, "01 02 01 06 04 05 01 00 00 01"),
         (R::ApplyRelayed(Box::new(relayed)), "08 00 01 ID 01 00"),
         (R::RelayedRows { id: ID }, "ID"),
+        (R::Turn(TurnRequest::Backlog), "02"),
+        (R::DepositTicket { number: 7 }, "07"),
+        (R::RedeemTicket { number: 7 }, "07"),
+        (R::CheckPlace, ""),
     ]);
+}
+
+#[test]
+fn turns_keep_their_bytes() {
+    use TurnRequest as T;
+    assert_variants(&[T::Handoff, T::EndHandoff, T::Backlog, T::EndBacklog].map(|it| (it, "")));
 }
 
 #[test]
@@ -243,6 +253,8 @@ fn frame_heads_keep_their_bytes() {
         class: Class::Gossip,
     };
     let (id, epoch, wait_ms) = (1, 2, 3);
+    let place = ring::Place { run: ring::RunId(7), sequence: 8 };
+    let report = crate::store::runs::PlaceReport { place, generation: 1, time_us: 2 };
     assert_variants(&[
         (Head::Hello(hello), "06 01 61 01 ID ID 07 00 0a 00 00 01 09 05 08 02"),
         (Head::Unwelcome("a".to_owned()), "01 61"),
@@ -250,6 +262,8 @@ fn frame_heads_keep_their_bytes() {
         (Head::Answer { id, epoch, answer: PeerAnswer::Row }, "01 02 06"),
         (Head::Traced { id, epoch, wait_ms, request: PeerRequest::Gossip }, "01 02 03 05"),
         (Head::TracedAnswer { id, epoch, answer: PeerAnswer::Row, part_len: 4 }, "01 02 06 04"),
+        (Head::KnownPlace(Some(report)), "01 07 08 01 04"),
+        (Head::OwnPlace(report), "07 08 01 04"),
     ]);
     assert_variants(
         &[Class::Rows, Class::Control, Class::Gossip, Class::Upkeep, Class::LargeRows]

@@ -20,7 +20,7 @@ fn seeds() -> SeedList {
 /// Opens store 101. The store id is drawn when the directory is new.
 fn committer(disk: &MemoryDisk) -> Committer {
     let mut drawn = [1, 101].into_iter();
-    let opened = open_in_memory(disk, &mut || drawn.next().unwrap()).unwrap();
+    let opened = open_in_memory(disk, &mut || drawn.next().unwrap_or(7)).unwrap();
     Committer::new(opened, Faults::NONE).unwrap()
 }
 
@@ -144,7 +144,7 @@ fn a_possibly_rolled_back_store_makes_no_promise_until_confirmed() {
     let reform = Call::Reform { known: founded(1).version(), stores };
     let reform = RegisterRequest::Prepare(Prepare { ballot: ballot(5), call: reform });
     assert_eq!(refusal(&reform), None, "a reform does not rely on earlier promises");
-    store.confirm(STORES[0], None, StoreId(9)).unwrap();
+    store.confirm();
     let request = postcard::to_stdvec(&change).unwrap().into();
     assert!(store.run(Vote { request, seeds: seeds(), voter: None }).unwrap().is_ok());
 }

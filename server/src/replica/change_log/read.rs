@@ -8,8 +8,8 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::changes::{ChangeId, Cursor, LogEntry, LogPage};
-use ring::StoreId;
+use repair::changes::{ChangeId, Cursor, LogEntry, LogPage, appended};
+use ring::{Place, StoreId};
 use schema::{LogId, RowKey};
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +47,9 @@ pub struct LogQuery {
     pub bytes_max: usize,
     /// The sender's wall time, which relates [`Cursor::Since`] to the clock of this node.
     pub now_us: u64,
+    /// The place of the page that the cursor comes from.
+    #[serde(deserialize_with = "appended")]
+    pub place: Option<Place>,
 }
 
 /// The response to a [`LogQuery`].
@@ -58,10 +61,13 @@ pub enum LogAnswer {
         page: LogPage,
         /// The size of the next entry if [`LogQuery::bytes_max`] has kept it out, and otherwise 0.
         next_bytes: usize,
+        /// A place of the store that covers the page.
+        #[serde(deserialize_with = "appended")]
+        place: Option<Place>,
     },
     /// Retention has removed entries after the cursor.
     Trimmed,
-    /// The cursor is beyond the end of the log, so the store was rolled back.
+    /// The store lacks the cursor's place, or its log ends before the cursor.
     RolledBack,
 }
 
@@ -92,6 +98,10 @@ impl Replica {
             is_served.then_some(()).ok_or(LogUnavailable)
         };
         check()?;
+        let (runs, engine) = (self.commits.runs(), self.engine().as_ref());
+        if query.place.is_some_and(|place| !runs.has(engine, place, self.faults)) {
+            return Ok(LogAnswer::RolledBack);
+        }
         let answer = if query.cursor.is_some() {
             self.read(move |reader| reader.log_page(&query)).await.map_err(|_| LogUnavailable)?
         } else {
@@ -100,6 +110,7 @@ impl Replica {
             LogAnswer::Page {
                 page: LogPage { until: logs.last(), ..LogPage::default() },
                 next_bytes: 0,
+                place: Some(self.place_report().place),
             }
         };
         // A log that has ended meanwhile may have been removed.
@@ -146,7 +157,8 @@ impl Reader<'_> {
         if logs.head(id).trimmed > needed && !faults.on(Fault::TrimSilently) {
             return Ok(LogAnswer::Trimmed);
         }
-        Ok(LogAnswer::Page { page: page.page, next_bytes: page.next_bytes })
+        let place = Some(self.replica.place_report().place);
+        Ok(LogAnswer::Page { page: page.page, next_bytes: page.next_bytes, place })
     }
 }
 

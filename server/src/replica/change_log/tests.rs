@@ -8,9 +8,10 @@ use repair::changes::{Cursor, LogPage};
 use ring::Strategy;
 use schema::testing::{after, create_table, formed, keyspace, member};
 use schema::{CDC, KeyRange, MetadataChange, Order};
+use tokio::time::sleep;
 
 use super::*;
-use crate::clock::SystemClock;
+use crate::clock::{Clock, ManualClock, SystemClock};
 use crate::cluster::Cluster;
 use crate::config::CdcConfig;
 use crate::faults::Faults;
@@ -19,19 +20,24 @@ use crate::store::change_log::{LocalLogId, LogHead};
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::engine::Family;
 use crate::store::open_in_memory;
-use crate::store::simulated::MemoryDisk;
+use crate::store::simulated::{MemoryDisk, Room};
 use crate::upkeep::reclaim::change_logs::LogRetention;
 
 /// A store with one logged table. Its node is not a replica of that table.
 struct Lab {
     replica: Arc<Replica>,
     cluster: Arc<Cluster>,
+    clock: Arc<dyn Clock>,
     log: LogId,
 }
 
 impl Lab {
-    #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
     async fn open(disk: &MemoryDisk) -> Self {
+        Self::with_clock(disk, Arc::new(SystemClock)).await
+    }
+
+    #[expect(clippy::disallowed_methods, reason = "the commit loop of the test")]
+    async fn with_clock(disk: &MemoryDisk, clock: Arc<dyn Clock>) -> Self {
         let MetadataChange::CreateTable { mut spec, default_conflict, .. } = create_table(false)
         else {
             unreachable!()
@@ -49,10 +55,10 @@ impl Lab {
         tokio::spawn(commit_loop.run());
         let cluster = Arc::new(Cluster::new(commits.store_identity().host));
         cluster.install(Snapshot::new(value).unwrap());
-        commits.logs().follow(Arc::clone(&cluster), Arc::new(SystemClock));
-        commits.confirm(commits.store_identity().store, None, StoreId(0)).await.unwrap();
+        commits.logs().follow(Arc::clone(&cluster), Arc::clone(&clock));
+        commits.confirm().await.unwrap();
         let replica = Arc::new(Replica::new(engine, commits, StandInQuota::up_to(0)));
-        Self { replica, cluster, log }
+        Self { replica, cluster, clock, log }
     }
 
     async fn write(&self, tokens: impl IntoIterator<Item = i64>, cause: Cause) {
@@ -74,6 +80,7 @@ impl Lab {
             entries_max: 1_000,
             bytes_max: 1 << 20,
             now_us: 0,
+            place: None,
         }
     }
 
@@ -82,6 +89,22 @@ impl Lab {
             Ok(LogAnswer::Page { page, .. }) => page,
             other => panic!("{other:?}"),
         }
+    }
+
+    /// Runs the retention job until `test` has ended.
+    async fn retain(&self, retention: Duration, test: impl Future<Output = ()>) {
+        let job = LogRetention {
+            cluster: Arc::clone(&self.cluster),
+            replica: Arc::clone(&self.replica),
+            clock: Arc::clone(&self.clock),
+            limits: CdcConfig { retention, ..CdcConfig::default() },
+        };
+        futures::future::select(Box::pin(job.run()), Box::pin(test)).await;
+    }
+
+    async fn kept_after(&self, seconds: u64) -> Vec<i64> {
+        sleep(Duration::from_secs(seconds)).await;
+        tokens(&self.page(self.query(Cursor::after(self.head().1.trimmed))).await)
     }
 
     fn head(&self) -> (LocalLogId, LogHead) {
@@ -121,7 +144,7 @@ async fn a_page_obeys_its_tokens_and_limits() {
     assert_eq!((tokens(&first), first.has_more), (vec![3, 4, 5], true));
     assert_eq!((tokens(&second), second.has_more), (vec![6, 7], false));
     let small = LogQuery { bytes_max: 1, ..query(Cursor::START) };
-    let Ok(LogAnswer::Page { page, next_bytes }) = lab.replica.read_log(small).await else {
+    let Ok(LogAnswer::Page { page, next_bytes, .. }) = lab.replica.read_log(small).await else {
         panic!()
     };
     assert!(page.entries.is_empty() && page.has_more && page.until < first.entries[0].number);
@@ -184,13 +207,57 @@ async fn an_entry_stays_until_it_is_old_by_the_clock_of_another_member() {
     lab.write([1], Cause::Write).await;
     for (bound_us, is_kept) in [(1, true), (i64::MAX, false)] {
         lab.cluster.note_clock_bound(member(2).store, bound_us);
-        let job = LogRetention {
-            cluster: Arc::clone(&lab.cluster),
-            replica: Arc::clone(&lab.replica),
-            clock: Arc::new(SystemClock),
-            limits: CdcConfig { retention: Duration::ZERO, ..CdcConfig::default() },
-        };
-        tokio::time::timeout(Duration::from_secs(3), job.run()).await.unwrap_err();
+        lab.retain(Duration::ZERO, sleep(Duration::from_secs(3))).await;
         assert_eq!(lab.head().1.bytes() > 0, is_kept);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_expire_at_their_age_even_after_the_clock_was_a_year_ahead() {
+    const YEAR_US: i64 = 365 * 86_400_000_000;
+    for jump_us in [0, YEAR_US] {
+        let clock = Arc::new(ManualClock::following_tokio());
+        clock.set_wall_us(YEAR_US);
+        let lab = Lab::with_clock(&MemoryDisk::new(), clock.clone()).await;
+        lab.cluster.note_clock_bound(member(2).store, i64::MAX);
+        let test = async {
+            sleep(Duration::from_secs(200)).await;
+            lab.write([1], Cause::Write).await;
+            assert_eq!(lab.kept_after(30).await, [1]);
+            clock.set_wall_us(clock.wall_us() + jump_us);
+            lab.write([2], Cause::Write).await;
+            assert_eq!(lab.kept_after(10).await, [1, 2]);
+            clock.set_wall_us(clock.wall_us() - jump_us);
+            assert_eq!(lab.kept_after(55).await, [1, 2]);
+            lab.write([3], Cause::Write).await;
+            for (seconds, kept) in [(30, &[2, 3][..]), (30, &[3]), (35, &[3]), (20, &[])] {
+                assert_eq!(lab.kept_after(seconds).await, kept, "{jump_us}");
+            }
+        };
+        lab.retain(Duration::from_secs(100), test).await;
+        assert_eq!(lab.replica.read_log(lab.query(Cursor::START)).await, Ok(LogAnswer::Trimmed));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_disk_halves_the_log_in_steps_and_keeps_its_newest_entries() {
+    let disk = MemoryDisk::new();
+    let lab = Lab::open(&disk).await;
+    let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: 1, operation: 0 });
+    row.set(1, stamp, Expiry::Never, Some(vec![0; 1 << 20].into()));
+    let key = RowKey::new(TableEpoch { table: 0, epoch: 0 }, Token::new(1), b"k", b"");
+    for _ in 0..40 {
+        let rows = std::iter::once((key.clone().into(), Bytes::from(row.encode())));
+        lab.replica.apply(rows.collect(), Cause::Write, &[]).await.unwrap();
+    }
+    let test = async {
+        for (seconds, mib) in [(60, 40), (10, 20), (30, 10), (300, 10)] {
+            sleep(Duration::from_secs(seconds)).await;
+            assert_eq!(lab.head().1.bytes() >> 20, mib);
+            disk.set_room(Room::ReserveOnly);
+        }
+    };
+    lab.retain(Duration::from_hours(24), test).await;
+    assert_eq!(disk.content(Family::Changes).len(), 10);
+    assert_eq!(lab.replica.read_log(lab.query(Cursor::START)).await, Ok(LogAnswer::Trimmed));
 }

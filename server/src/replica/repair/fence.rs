@@ -10,7 +10,7 @@
 //! A store that was only offline needs no recovery, but only its peers can tell whether it was
 //! rolled back. The fence is therefore also up after a start, until the peers have been queried,
 //! even if none responds. `membership` queries them, and `upkeep/anti_entropy` lowers the
-//! fence.
+//! fence. A peer that reports a rollback later raises it again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -204,9 +204,7 @@ impl LaneLoop {
         let (done, reply) = match control {
             None => return Ok(ControlFlow::Continue(())),
             Some(Control::Stop) => return Ok(ControlFlow::Break(())),
-            Some(Control::Confirm { store, seen, fresh, reply }) => {
-                (self.committer.confirm(store, seen, fresh), reply)
-            }
+            Some(Control::Confirm { reply }) => (Ok(self.committer.confirm()), reply),
             Some(Control::Renew { fresh, reply }) => (self.committer.renew(fresh), reply),
         };
         self.store_identity.send_replace(self.committer.store_identity());

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use parking_lot::MutexGuard;
 use ring::StoreId;
 use tokio::sync::{oneshot, watch};
 
@@ -14,8 +15,11 @@ use crate::store::change_log::LocalLogs;
 use crate::store::hint_targets::HintTargets;
 use crate::store::identity::StoreIdentity;
 use crate::store::index::Indexes;
+use crate::store::journal::JournalRecords;
 use crate::store::marks::Marks;
-use crate::store::recent::RecentChanges;
+use crate::store::records::peer_places::PeerPlaces;
+use crate::store::runs::Runs;
+use crate::store::writer::Writer;
 
 /// Submits mutations to the commit loop. Clones share one queue, and the loop ends when all of them
 /// are dropped.
@@ -84,22 +88,13 @@ impl CommitHandle {
         }
     }
 
-    /// Checks `store` against `seen`, the highest of its actor epochs that a peer has seen. A store
-    /// that kept its id across a restart mints no dots before this. A single-node cluster confirms
-    /// itself with `None`.
-    ///
-    /// If the peer has seen an epoch that this store has not issued, `fresh` becomes the store id.
-    pub async fn confirm(
-        &self,
-        store: StoreId,
-        seen: Option<u64>,
-        fresh: StoreId,
-    ) -> Result<StoreIdentity, CommitError> {
-        self.control(|reply| Control::Confirm { store, seen, fresh, reply }).await
+    /// Records that a peer has had the chance to report a rollback, or that there is no peer. A
+    /// store that kept its id across a restart mints no dots before this.
+    pub async fn confirm(&self) -> Result<StoreIdentity, CommitError> {
+        self.control(|reply| Control::Confirm { reply }).await
     }
 
-    /// Replaces the store id with `fresh`. Used if no peer can confirm the store, or if its rows
-    /// are known to be damaged.
+    /// Replaces the store id with `fresh`, because the store was rolled back.
     pub async fn renew(&self, fresh: StoreId) -> Result<StoreIdentity, CommitError> {
         self.control(|reply| Control::Renew { fresh, reply }).await
     }
@@ -119,6 +114,21 @@ impl CommitHandle {
         self.store_identity.clone()
     }
 
+    /// Locks the source of the store's actors. Every commit group needs this lock.
+    pub fn writer(&self) -> MutexGuard<'_, Writer> {
+        self.shared.writer.lock()
+    }
+
+    /// The store's runs.
+    pub fn runs(&self) -> &Arc<Runs> {
+        &self.shared.runs
+    }
+
+    /// The latest places of the other members.
+    pub fn peer_places(&self) -> &Arc<PeerPlaces> {
+        &self.shared.peer_places
+    }
+
     /// The commit metrics.
     pub fn counters(&self) -> &CommitCounters {
         &self.shared.counters
@@ -134,9 +144,9 @@ impl CommitHandle {
         &self.shared.indexes
     }
 
-    /// The committed changes that anti-entropy has not taken yet.
-    pub fn recent(&self) -> &RecentChanges {
-        &self.shared.recent
+    /// The journal that the loop appends to.
+    pub fn journal(&self) -> &JournalRecords {
+        &self.shared.journal
     }
 
     /// The change logs that the loop appends to.

@@ -44,7 +44,7 @@ pub(super) enum Work {
 }
 
 pub(super) enum Control {
-    Confirm { store: StoreId, seen: Option<u64>, fresh: StoreId, reply: Reply },
+    Confirm { reply: Reply },
     Renew { fresh: StoreId, reply: Reply },
     Stop,
 }
@@ -85,7 +85,7 @@ impl Work {
         match self {
             Self::Run(job, _) => job.refuse(CommitError::Stopped),
             Self::Control(Control::Stop) => {}
-            Self::Control(Control::Confirm { reply, .. } | Control::Renew { reply, .. }) => {
+            Self::Control(Control::Confirm { reply } | Control::Renew { reply, .. }) => {
                 // The caller may have stopped waiting.
                 let _ = reply.send(Err(CommitError::Stopped));
             }

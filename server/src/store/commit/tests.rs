@@ -7,8 +7,7 @@ use proptest::prelude::*;
 use schema::KeyRange;
 
 use super::super::engine::Family;
-use super::super::identity::{EARLY_MAX, LEASE_BLOCK, Origin};
-use super::super::records::peer_epochs::peer_epoch;
+use super::super::identity::Origin;
 use super::super::rocks::RocksOptions;
 use super::super::simulated::{MemoryDisk, Room};
 use super::super::{open, open_in_memory};
@@ -27,10 +26,8 @@ enum Op {
     DeleteIf(&'static [u8], u64),
     /// Deletes the row.
     Forget(&'static [u8]),
-    /// Issues this many actor epochs. Returns the last, or 0 if none is available.
-    Mint(u64),
-    /// Records a peer's actor epoch.
-    Note(StoreId, u64),
+    /// Issues an actor epoch. Returns 0 if none is available.
+    Mint,
     /// Returns the group's sequence number.
     Sequence(&'static [u8]),
     Panic,
@@ -62,11 +59,7 @@ impl Mutation for Op {
                 view.delete(Family::Rows, key);
                 0
             }
-            Self::Mint(count) => (0..count).fold(0, |_, _| view.next_epoch().unwrap_or_default()),
-            Self::Note(store, epoch) => {
-                view.note_epoch(store, epoch);
-                0
-            }
+            Self::Mint => view.next_epoch().unwrap_or_default(),
             Self::Sequence(key) => {
                 view.put(Family::Derived, key, view.sequence().to_be_bytes().to_vec());
                 view.sequence()
@@ -156,8 +149,7 @@ fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Faults::NONE);
     let (tell, received) = mpsc::channel();
-    let with_callback =
-        Job::with_callback(Op::Mint(1), Witness(tell, Arc::clone(&committer.engine)));
+    let with_callback = Job::with_callback(Op::Mint, Witness(tell, Arc::clone(&committer.engine)));
     let (other, answer) = Job::new(Op::Add(K));
     let mut jobs = [with_callback, other].into_iter();
     let group = committer.make_group(Turn::Exclusive, |_| jobs.next()).unwrap();
@@ -171,7 +163,7 @@ fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
 }
 
 #[test]
-fn writes_are_sent_before_the_fsync_and_epochs_of_failed_ones_are_not_reused() {
+fn writes_are_sent_before_the_fsync_and_a_failed_one_ends_the_writer_id() {
     let disk = MemoryDisk::new();
     let mut committer = committer(&disk, Faults::NONE);
     let (tell, received) = mpsc::channel();
@@ -184,13 +176,14 @@ fn writes_are_sent_before_the_fsync_and_epochs_of_failed_ones_are_not_reused() {
             .map(|(with_callback, syncs)| (with_callback, syncs - before))
             .collect::<Vec<_>>()
     };
-    assert_eq!(run(&mut committer, Op::Mint(1)), [("made", 0), ("durable", 1)]);
-    assert_eq!(run(&mut committer, Op::Mint(1 + EARLY_MAX)), [("durable", 1)]);
-    assert!(committer.identity.lock().first_safe_epoch() <= 1);
+    assert_eq!(run(&mut committer, Op::Add(K)), [("made", 0), ("durable", 1)]);
+    let writer = committer.shared.writer.lock().id();
     disk.set_room(Room::None);
+    assert!(committer.run(Op::Forget(K)).is_err());
+    assert_eq!(committer.shared.writer.lock().id(), writer, "nothing was sent");
     assert_eq!(run(&mut committer, Op::DeleteIf(K, 0)), [("made", 0), ("durable", 0)]);
     assert_eq!(run(&mut committer, Op::Forget(K)), [("made", 0), ("refused", 0)]);
-    assert!(committer.identity.lock().first_safe_epoch() > 2 + EARLY_MAX);
+    assert_ne!(committer.shared.writer.lock().id(), writer);
 }
 
 #[test]
@@ -271,54 +264,6 @@ fn sequence_of_a_group_is_above_all_that_was_on_disk_before_it() {
     }
 }
 
-#[test]
-fn epoch_of_a_peer_is_on_disk_with_the_group_that_saw_it() {
-    let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Faults::NONE);
-    let (peer, own) = (StoreId(500), committer.store_identity().store);
-    let (group, _) = jobs([Op::Note(peer, 3), Op::Note(peer, 2), Op::Note(own, 9)]);
-    committer.run_group(group).unwrap();
-    let before = syncs(&committer);
-    committer.run(Op::Note(peer, 3)).unwrap();
-    assert_eq!(syncs(&committer), before, "known already");
-    disk.crash(0);
-    assert_eq!(peer_epoch(&disk.open(), peer), Ok(Some(3)));
-    assert_eq!(peer_epoch(&disk.open(), own), Ok(None));
-}
-
-#[test]
-fn issued_epoch_is_recorded_with_the_group_that_used_it() {
-    let disk = MemoryDisk::new();
-    let mut committer = committer(&disk, Faults::NONE);
-    let store = committer.store_identity().store;
-    assert_eq!(committer.run(Op::Mint(3)), Ok(3));
-    let (earlier, before) = (disk.copy(), syncs(&committer));
-    let (group, _) = jobs([Op::Add(K), Op::Mint(1), Op::Mint(EARLY_MAX)]);
-    committer.run_group(group).unwrap();
-    assert_eq!(syncs(&committer), before + 1);
-    disk.crash(0);
-    let store_on = |disk: &MemoryDisk| {
-        let restarted = self::committer(disk, Faults::NONE);
-        restarted.confirm(store, Some(4 + EARLY_MAX), StoreId(8)).unwrap().store
-    };
-    assert_eq!(store_on(&disk), store);
-    assert_eq!(store_on(&earlier), StoreId(8), "a peer saw an epoch that this copy never issued");
-}
-
-#[test]
-fn lease_is_renewed_early_and_no_write_waits_for_it() {
-    const STEP: u64 = LEASE_BLOCK / 3;
-    let mut committer = committer(&MemoryDisk::new(), Faults::NONE);
-    for round in 1..=9 {
-        assert_eq!(committer.run(Op::Mint(STEP)), Ok(round * STEP));
-    }
-    let counters = committer.counters();
-    assert!(counters.lease_renewals.load(Ordering::Relaxed) >= 3);
-    assert_eq!(counters.lease_waits.load(Ordering::Relaxed), 0);
-    assert_eq!(committer.run(Op::Mint(2 * LEASE_BLOCK)), Ok(0));
-    assert!(committer.counters().lease_waits.load(Ordering::Relaxed) > 0);
-}
-
 /// Writes four times, cuts the power, and returns the number of acknowledged writes that were lost.
 fn lost_writes(faults: Faults) -> u64 {
     let disk = MemoryDisk::new();
@@ -356,30 +301,6 @@ fn groups_are_bounded_by_count_and_by_bytes() {
         while commit_loop.step().unwrap() {}
         assert_eq!(handle.counters().groups.load(Ordering::Relaxed), 3);
     }
-}
-
-#[test]
-fn epochs_survive_a_crash_although_lanes_commit_out_of_order() {
-    let (disk, peer) = (MemoryDisk::new(), StoreId(500));
-    let first = committer(&disk, Faults::NONE);
-    let store = first.store_identity().store;
-    let mut lanes = [0, 1].map(|lane| first.for_lane(lane));
-    let batches = [(0, 3), (1, 3 * EARLY_MAX)].map(|(lane, epoch)| {
-        let mut group = jobs([Op::Mint(epoch), Op::Note(peer, epoch)]).0.into_iter();
-        let committer = &mut lanes[usize::from(lane)];
-        let mut batch = committer.make_group(Turn::Own, |_| group.next()).unwrap().batch;
-        committer.peers.stage(lane, &mut batch);
-        committer.identity.lock().stage(lane, &mut batch);
-        batch
-    });
-    for batch in batches.iter().rev() {
-        first.engine.commit(batch, Durability::Synced).unwrap();
-    }
-    disk.crash(0);
-    let restarted = committer(&disk, Faults::NONE);
-    assert_eq!(peer_epoch(restarted.engine.as_ref(), peer), Ok(Some(3 * EARLY_MAX)));
-    let confirmed = restarted.confirm(store, Some(3 + 3 * EARLY_MAX), StoreId(9));
-    assert_eq!(confirmed.unwrap().store, store);
 }
 
 #[test]
@@ -452,19 +373,21 @@ async fn loop_ends_when_the_last_handle_is_gone() {
 #[tokio::test]
 async fn store_that_was_kept_mints_once_it_is_confirmed() {
     let disk = MemoryDisk::new();
-    assert_eq!(committer(&disk, Faults::NONE).run(Op::Mint(1)), Ok(1));
+    assert_eq!(committer(&disk, Faults::NONE).run(Op::Mint), Ok(1));
     let (handle, commit_loop) = running(&disk, QueueLimits::default());
     let kept = handle.store_identity();
     assert_eq!((kept.origin, kept.is_confirmed), (Origin::Kept, false));
     let mut changes = handle.watch_store_identity();
     let calls = async {
-        assert_eq!(handle.submit(Op::Mint(1)).unwrap().await, Ok(0));
-        handle.confirm(kept.store, Some(1), StoreId(8)).await.unwrap();
+        assert_eq!(handle.submit(Op::Mint).unwrap().await, Ok(0));
+        handle.confirm().await.unwrap();
         assert!(changes.borrow_and_update().is_confirmed);
-        assert_eq!(handle.submit(Op::Mint(1)).unwrap().await, Ok(1 + LEASE_BLOCK));
-        let moved = handle.confirm(kept.store, Some(u64::MAX), StoreId(8)).await.unwrap();
+        assert!(handle.submit(Op::Mint).unwrap().await.unwrap() > 1);
+        let writer = handle.writer().id();
+        let moved = handle.renew(StoreId(8)).await.unwrap();
         assert_eq!((moved.store, moved), (StoreId(8), handle.store_identity()));
-        assert_eq!(handle.submit(Op::Mint(1)).unwrap().await, Ok(1));
+        assert!(handle.submit(Op::Mint).unwrap().await.unwrap() > 1);
+        assert_ne!(handle.writer().id(), writer);
         assert_eq!(handle.renew(StoreId(9)).await.unwrap().store, StoreId(9));
         handle.stop();
     };

@@ -18,6 +18,9 @@ pub trait Maintenance: Send + Sync {
     /// The engine's metrics since it was opened.
     fn stats(&self) -> EngineStats;
 
+    /// The highest [`Engine::sequence`](super::Engine::sequence) that no power cut can undo.
+    fn synced_sequence(&self) -> u64;
+
     /// The latencies of synced commits, or `None` if the engine has no real disk.
     fn sync_times(&self) -> Option<&Durations> {
         None
@@ -68,6 +71,14 @@ pub trait Maintenance: Send + Sync {
     /// Compacts the rows of a range, which frees the space of overwritten and deleted values and
     /// removes their keys from scans. This is slow.
     fn compact(&self, _range: &KeyRange) {}
+
+    /// Returns the ranges whose rows are in many small ingested files, which [`Self::compact`] joins.
+    ///
+    /// # Errors
+    /// A disk error.
+    fn fragmented_ranges(&self) -> Result<Vec<KeyRange>, EngineError> {
+        Ok(Vec::new())
+    }
 
     /// Frees the rest of the space of a range whose keys were all or mostly deleted, including that
     /// in the WAL. Does nothing if that gains too little. This is slow.

@@ -8,10 +8,9 @@
 //! at which the bound was written. The cost is that a clock that was set back by less than a lease
 //! is trusted, as another node's clock would be.
 //!
-//! The bound is also announced to other nodes, once it is on disk as "told-bound". If a store's
-//! record is below the bound that its peers remember, the store was rolled back, however few writes
-//! were lost. Startup does not change that record. If no peer responds during one start, the next
-//! start can still compare it.
+//! Release 0.1.4 knows no places, and detects a rollback by this bound. So the bound is still
+//! announced to other nodes, once it is on disk as "told-bound". If a store's record is below the
+//! bound that its peers remember, the store was rolled back. Startup does not change that record.
 //!
 //! ```text
 //! local: "clock-bound"          -> version 1 (u8), Unix time in microseconds i64, crc32 u32
@@ -71,6 +70,11 @@ pub fn boot(engine: &dyn Engine, wall_us: i64, lease_us: i64) -> Result<ClockSta
     Ok(ClockStart { floor_us, bound_us, announced_us })
 }
 
+/// Returns the bound that the previous run has left, if any.
+pub(in crate::store) fn own_bound(engine: &dyn Engine) -> Result<Option<i64>, EngineError> {
+    Ok(engine.get(Family::Local, KEY.as_bytes())?.and_then(|bytes| decode(&bytes)))
+}
+
 /// Returns the highest recorded bound of another node's store, if any.
 ///
 /// # Errors
@@ -113,7 +117,11 @@ impl Mutation for RaiseBound {
         if !view.is_confirmed() {
             return None;
         }
-        view.put(Family::Local, ANNOUNCED, encode(self.bound_us));
+        // Peers remember the highest bound, even if the clock has been set back since.
+        let before = view.get(Family::Local, ANNOUNCED.as_bytes()).ok().flatten();
+        if before.and_then(|it| decode(&it)) < Some(self.bound_us) {
+            view.put(Family::Local, ANNOUNCED, encode(self.bound_us));
+        }
         Some(view.store())
     }
 }
@@ -289,7 +297,7 @@ mod tests {
             );
         }
         let (_, mut committer) = start();
-        committer.confirm(StoreId(7), None, StoreId(8)).unwrap();
+        committer.confirm();
         assert_eq!(committer.run(raise(99_000_000)).unwrap(), Some(StoreId(7)));
         assert_eq!(start().0, 99_000_000);
     }

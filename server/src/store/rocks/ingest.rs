@@ -93,12 +93,14 @@ impl RocksEngine {
         let mut how = IngestExternalFileOptions::default();
         how.set_move_files(true);
         let (family, paths) = (self.family(file.family), file.path.iter().collect());
+        self.expect_unsynced();
         // The published snapshot makes RocksDB give the file a sequence number, which hides it from
         // all readers until the next snapshot.
         self.visibility.write(0, || {
             self.count_ingestion()?;
             self.db.ingest_external_file_cf_opts(family, &how, paths).map_err(read_error)
         })?;
+        self.note_synced(&self.log());
         // The watermark must cover the manifest's record of the file.
         self.log().watermark.raise(0)
     }
@@ -134,8 +136,24 @@ fn decode(bytes: &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use super::*;
+    use crate::store::rocks::RocksOptions;
+
+    #[test]
+    fn a_restart_reaches_the_synced_sequence_of_an_ingested_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let open = || RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (engine, mut rows) = (open(), [(&b"key"[..], &b"row"[..])].into_iter());
+        let file = engine.write_sorted(Family::Derived, KeyRange::all(), &mut rows).unwrap();
+        engine.ingest(&file).unwrap();
+        let synced = engine.maintenance().synced_sequence();
+        assert_eq!(synced, engine.sequence());
+        drop(engine);
+        assert_eq!(open().sequence(), synced);
+    }
+
     #[test]
     fn count_format_is_stable() {
-        assert_eq!(super::encode(0x102), [0, 0, 0, 0, 0, 0, 1, 2, 0x92, 0x37, 0x8f, 0x4]);
+        assert_eq!(encode(0x102), [0, 0, 0, 0, 0, 0, 1, 2, 0x92, 0x37, 0x8f, 0x4]);
     }
 }

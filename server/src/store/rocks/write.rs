@@ -6,6 +6,8 @@
 //! Invariant: while a synced commit runs, every batch that becomes visible is durable. The commit can
 //! therefore raise the watermark to the latest sequence number.
 
+use std::sync::atomic::Ordering;
+
 use parking_lot::{MutexGuard, RwLockWriteGuard};
 use rocksdb::{ColumnFamily, ErrorKind, WaitForCompactOptions, WriteBatch, WriteOptions};
 use schema::{KeyRange, Order};
@@ -52,6 +54,9 @@ impl RocksEngine {
         let record = self.write_batch(batch)?;
         self.pacing.wait(&self.db, record.size_in_bytes());
         self.log().padding.before_write(&self.path, record.size_in_bytes());
+        if !is_synced {
+            self.expect_unsynced();
+        }
         // A failure is recorded before any snapshot can include its sequence numbers.
         self.visibility.write(record.len(), || {
             self.db.write_opt(record, &how).map_err(|error| self.refused(&mut self.log(), &error))
@@ -70,6 +75,7 @@ impl RocksEngine {
         self.merges.note_unreadable(batch.unreadable());
         if is_synced {
             self.sync_times.note(stopwatch.elapsed());
+            self.note_synced(&log);
             log.synced_up_to(self.sequence())?;
         }
         Ok(())
@@ -81,7 +87,20 @@ impl RocksEngine {
         let mut log = self.log();
         log.check()?;
         self.db.flush_wal(true).map_err(|error| self.noted(log.fail(&error)))?;
+        self.note_synced(&log);
         log.synced_up_to(self.sequence())
+    }
+
+    /// Call this before a sequence number that may not be durable becomes visible.
+    pub(super) fn expect_unsynced(&self) {
+        self.unsynced_after.fetch_min(self.sequence(), Ordering::SeqCst);
+    }
+
+    /// Call this after a sync, while no unsynced write can run.
+    pub(super) fn note_synced(&self, log: &Log) {
+        if !log.is_refusing() && log.failure.is_none() {
+            self.unsynced_after.store(u64::MAX, Ordering::SeqCst);
+        }
     }
 
     /// Waits for the running commits, and holds up all others. Take this before [`Self::log`].
@@ -168,6 +187,7 @@ impl RocksEngine {
 
     /// Handles a failed write. Any cause other than a full disk makes all later writes fail too.
     pub(super) fn refused(&self, log: &mut Log, error: &rocksdb::Error) -> EngineError {
+        self.expect_unsynced();
         if is_out_of_room(error.as_ref()) {
             log.refusals += 1;
             let free_bytes = free_bytes(&self.path).unwrap_or(0);
@@ -237,7 +257,9 @@ mod tests {
         engine.sync().unwrap();
         engine.commit(&Batch::default(), Durability::Synced).unwrap();
         assert!(!covers_all());
+        assert!(engine.maintenance().synced_sequence() < engine.sequence());
         engine.commit(&batch, Durability::Synced).unwrap();
         assert!(covers_all());
+        assert_eq!(engine.maintenance().synced_sequence(), engine.sequence());
     }
 }

@@ -81,9 +81,10 @@ impl Moves {
                 entries_max: usize::MAX,
                 bytes_max: std::mem::replace(&mut bytes_max, usual_bytes),
                 now_us: 0,
+                place: None,
             };
             match self.replica.read_log(query).await.ok()? {
-                LogAnswer::Page { page, next_bytes }
+                LogAnswer::Page { page, next_bytes, .. }
                     if page.entries.is_empty() && page.has_more =>
                 {
                     bytes_max = next_bytes;

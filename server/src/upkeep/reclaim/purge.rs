@@ -158,6 +158,7 @@ impl PurgeTask<'_> {
     /// `gc.age` before `now`, so it is dead by that clock too. This protects a row with no other
     /// replica, or whose replicas run a release that does not consult its clock.
     pub(super) async fn check_members(&self, now: i64) -> Result<(), Blocked> {
+        self.parts.witness.refresh(&self.parts.peers, self.snapshot).await.map_err(Blocked::By)?;
         self.check_no_hints().await?;
         let time_us = now.saturating_sub(micros(self.parts.age / 2));
         let is_witnessed = self.parts.faults.on(Fault::PurgeByOneClock)

@@ -27,6 +27,7 @@ use super::visit::Place;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
+use crate::membership::witness::Witness;
 use crate::pacer::Pacer;
 use crate::peer::Peers;
 use crate::replica::{Replica, expiry_rules, occupied_partitions};
@@ -67,6 +68,8 @@ pub struct ReclaimerParts {
     pub clock: Arc<dyn Clock>,
     /// The source of jitter.
     pub random: Random,
+    /// Knows the places of the other members.
+    pub witness: Arc<Witness>,
     /// The minimum time between the two confirmations.
     pub age: Duration,
     /// Injected faults.

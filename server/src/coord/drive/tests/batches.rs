@@ -47,8 +47,7 @@ async fn a_replay_adds_no_sibling_and_resurrects_no_deleted_row() {
 #[tokio::test]
 async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resolves() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let store = restarted.commits.store_identity().store;
-    restarted.commits.confirm(store, None, StoreId(9)).await.unwrap();
+    restarted.commits.confirm().await.unwrap();
     let both = [restarted.stamped().await, restarted.stamped().await];
     for batch in &both {
         restarted.coordinator.write_rows_logged(&batch.writes[0]).await.unwrap();

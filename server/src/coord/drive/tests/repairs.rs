@@ -17,8 +17,7 @@ enum By {
 impl Restarted {
     async fn ahead(seed: u64) -> Self {
         let ahead = Self::with_peers([true, true], seed).await;
-        let store = ahead.commits.store_identity().store;
-        ahead.commits.confirm(store, None, StoreId(9)).await.unwrap();
+        ahead.commits.confirm().await.unwrap();
         let seen = VersionVector::from_iter([Dot::first_of(Actor { store: StoreId(2), epoch: 1 })]);
         let row = Siblings::from_parts(seen, Vec::new(), 0).unwrap().encode().into();
         ahead

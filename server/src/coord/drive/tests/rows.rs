@@ -6,8 +6,7 @@ impl Restarted {
     /// A replica that may mint dots, and two peers that are ready.
     async fn confirmed() -> Self {
         let confirmed = Self::with_peers([true, true], 1).await;
-        let store = confirmed.commits.store_identity().store;
-        confirmed.commits.confirm(store, None, StoreId(9)).await.unwrap();
+        confirmed.commits.confirm().await.unwrap();
         confirmed
     }
 

@@ -10,8 +10,10 @@ use schema::{Alteration, KeyRange, MetadataChange, Order, RowKey};
 
 use super::*;
 use crate::clock::ManualClock;
+use crate::membership::witness::WitnessState;
 use crate::network::TcpNetwork;
 use crate::peer::{Class, Handshake, Hello, Pool, PoolOptions};
+use crate::replica::Fence;
 use crate::replica::StandInQuota;
 use crate::store::commit::{QueueLimits, queue};
 use crate::store::open_in_memory;
@@ -58,7 +60,19 @@ async fn started() -> Arc<Reclaimer> {
         network: Arc::new(TcpNetwork::default()),
     };
     let pool = Arc::new(Pool::new(Arc::new(Alone), pool_options));
+    let witness = Arc::new(Witness {
+        cluster: Arc::clone(&cluster),
+        commits: handle.clone(),
+        engine: Arc::clone(&engine),
+        fence: Arc::new(Fence::load(engine.as_ref(), handle.clone()).unwrap()),
+        clock: Arc::clone(&clock),
+        random: Random::seeded(2),
+        gc_age: AGE,
+        faults: Faults::NONE,
+        state: WitnessState::default(),
+    });
     let reclaimer = Arc::new(Reclaimer::new(ReclaimerParts {
+        witness,
         peers: Peers { cluster: Arc::clone(&cluster), pool, clock: Arc::clone(&clock) },
         cluster,
         replica: Arc::new(Replica::new(engine, handle, StandInQuota::up_to(1 << 20))),

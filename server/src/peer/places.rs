@@ -1,0 +1,51 @@
+//! The second half of a handshake, in which each node lets the other check for a rollback.
+//!
+//! ```text
+//! both send   Hello, the latest place that they know of the peer, (check), their own place
+//! ```
+//!
+//! A node that fails its check closes the connection instead of sending its place.
+
+use futures::StreamExt;
+use ring::HostId;
+use tokio_util::codec::FramedRead;
+
+use super::codec::FrameDecoder;
+use super::link::write_head;
+use super::{Handshake, Head, Hello, release};
+use crate::network::{Reader, Writer};
+use crate::store::runs::PlaceReport;
+
+/// The local node's side of the exchange.
+#[async_trait::async_trait]
+pub trait PlaceExchange: Send + Sync {
+    /// The latest known place of a peer.
+    fn known(&self, host: HostId) -> Option<PlaceReport>;
+
+    /// Checks a place that a peer knows of this store, and returns the current one. Returns `None`
+    /// if this node must not serve the peer.
+    async fn check(&self, presented: Option<PlaceReport>) -> Option<PlaceReport>;
+
+    /// Called when a peer has checked `presented`, and has responded with `report`.
+    fn checked(&self, peer: &Hello, presented: Option<PlaceReport>, report: PlaceReport);
+}
+
+/// Exchanges places with a peer whose `Hello` had `body`, if both nodes have places. Returns `None`
+/// if the connection must be closed.
+pub(super) async fn exchange(
+    local: &dyn Handshake,
+    (peer, body): (&Hello, &[u8]),
+    frames: &mut FramedRead<Reader, FrameDecoder>,
+    writer: &mut Writer,
+) -> Option<()> {
+    let Some(places) = local.places().filter(|_| release::has_places(body)) else {
+        return Some(());
+    };
+    let known = places.known(peer.host);
+    write_head(writer, &Head::KnownPlace(known)).await.ok()?;
+    let Head::KnownPlace(presented) = frames.next().await?.ok()?.head else { return None };
+    write_head(writer, &Head::OwnPlace(places.check(presented).await?)).await.ok()?;
+    let Head::OwnPlace(report) = frames.next().await?.ok()?.head else { return None };
+    places.checked(peer, known, report);
+    Some(())
+}
