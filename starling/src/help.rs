@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Basic commands", &["playground", "shell", "serve"]),
     ("Client commands", &["lock", "changes", "bench"]),
     ("Monitoring commands", &["status", "ring", "hints", "view", "cancel"]),
-    ("Data commands", &["backup", "restore", "import", "repair"]),
+    ("Data commands", &["backup", "restore", "import", "repair", "rolled-back"]),
     ("Membership commands", &["leave", "remove", "stay", "seed"]),
     ("Security commands", &["secret", "secure", "sessions"]),
     ("Installation commands", &["completions", "man"]),
@@ -23,7 +23,7 @@ starling shell --keyspace shop --consistency ONE --execute 'SELECT * FROM carts'
 starling serve --data-dir data
 starling serve --config /etc/starling/starling.toml
 starling lock nightly-report --ttl 1m -- ./report.sh
-starling changes shop.carts --position-file carts.position --snapshot
+starling changes shop.carts --position-file carts.position --output carts.jsonl
 starling bench --workload read --consistency ONE --seconds 30
 starling status --host 10.0.0.1
 starling ring --json
@@ -34,6 +34,7 @@ starling backup --to s3://backups/shop --keep 7
 starling restore --from s3://backups/shop --table shop.carts --into shop.old_carts
 starling import --from 10.0.1.1 --keyspace shop --dry-run
 starling repair --table shop.carts --dry-run --wait
+starling rolled-back /var/lib/starling
 starling leave --host 10.0.0.4 --wait
 starling remove 10.0.0.4 --dry-run
 starling stay 10.0.0.4

@@ -6,6 +6,7 @@ mod generate;
 mod help;
 mod processor;
 mod restore;
+mod rolled_back;
 mod serve;
 
 use std::process::ExitCode;
@@ -19,6 +20,7 @@ use tools::{
 };
 
 use generate::{CompletionsArgs, ManArgs};
+use rolled_back::RolledBackArgs;
 use serve::ServeArgs;
 
 /// The version of the program and the commit that it is built from.
@@ -64,6 +66,8 @@ enum Command {
     Backup(BackupArgs),
     /// Restore a backup, or a part of it, into any cluster.
     Restore(RestoreArgs),
+    /// Mark a data directory that was restored from a disk snapshot, before its node starts.
+    RolledBack(RolledBackArgs),
     /// Decommission a node: it streams its data to the other nodes, leaves the cluster and exits.
     Leave(LeaveArgs),
     /// Remove a permanently lost node. The other nodes re-replicate its data.
@@ -106,6 +110,7 @@ fn main() -> ExitCode {
         Command::Repair(args) => tools::repair(&args),
         Command::Backup(args) => tools::backup(&args),
         Command::Restore(args) => restore::restore(&args),
+        Command::RolledBack(args) => rolled_back::rolled_back(&args),
         Command::Leave(args) => tools::leave(&args),
         Command::Remove(args) => tools::remove(&args),
         Command::Stay(args) => tools::stay(&args),
@@ -242,7 +247,9 @@ mod tests {
             "starling lock backup",
             "starling lock backup true",
             "starling lock backup --ttl 30 -- true",
-            "starling changes k.t",
+            "starling changes k.t --output f",
+            "starling changes k.t --exec cat",
+            "starling changes k.t --position-file p --exec cat --output f",
             "starling changes t --position-file p",
             "starling import --from a",
             "starling import --keyspace k",

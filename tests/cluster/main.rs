@@ -4,6 +4,7 @@
 //! They form one program, because each takes a minute to build. The runner starts a separate process
 //! for each test.
 
+mod backups;
 mod bad_input;
 mod batches;
 mod change_clients;
@@ -27,6 +28,8 @@ mod reference;
 mod relays;
 mod released;
 mod restarts;
+mod restores;
+mod rollbacks;
 mod running;
 mod schema_size;
 mod security;

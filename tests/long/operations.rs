@@ -138,7 +138,7 @@ impl Operator {
         run_documented("starling backup --delete")?;
         ensure!(!self.machines.files(4).join("starling/monday").exists(), "it is not deleted");
         self.refused(1, &fetch, "no node has a backup")?;
-        run_documented("starling restore monday.tar --table")?;
+        run("restore monday.tar --table app.carts --into app.carts_monday")?;
         self.expect_rows("app.carts_monday")?;
 
         run_documented("starling backup - ")?;
@@ -209,6 +209,8 @@ impl Operator {
         // A seed loses its disk, and keeps its host id.
         let old = self.field(2, "store_id")?;
         self.machines.stop(2, Signal::KILL)?;
+        self.run(2, "starling rolled-back /var/lib/starling --keep-old-rows")?;
+        self.run(2, "starling rolled-back /var/lib/starling")?;
         self.run(2, "rm -r /var/lib/starling/rows")?;
         self.serve(2, "")?;
         self.wait_members(5)?;

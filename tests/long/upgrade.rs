@@ -6,6 +6,7 @@
 mod full_stop;
 mod mixed;
 mod order;
+mod rollback;
 mod rolling;
 mod secure;
 

@@ -70,3 +70,26 @@ fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
     consumer.expect_refusal(&mut client, "change position has lost its logs")?;
     cluster.finish()
 }
+
+#[test]
+fn a_rollback_without_a_witness_ends_only_the_positions_from_the_lost_time() -> Result<()> {
+    let mut cluster = Cluster::builder("changes-rollback").nodes(1).start_app(&[&table("lww")])?;
+    let node = cluster.node(0);
+    let mut client = node.client()?;
+    let (mut earlier, mut later) = (follow(&mut client, "lww")?, follow(&mut client, "lww")?);
+    node.pause()?;
+    node.back_up()?;
+    node.resume()?;
+    client.run(&insert("lww", 1, "lost"))?;
+    later.expect(&mut client, &[upsert(1, "lost")])?;
+    node.kill()?;
+    node.go_back()?;
+    node.start()?;
+    cluster.wait_ready()?;
+    let mut client = cluster.node(0).client()?;
+    // The log now ends after both cursors again.
+    client.run(&insert("lww", 2, "new"))?;
+    later.expect_refusal(&mut client, "change position has lost its logs")?;
+    earlier.expect(&mut client, &[upsert(2, "new")])?;
+    cluster.finish()
+}

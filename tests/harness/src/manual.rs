@@ -19,6 +19,7 @@ pub const OPERATIONS: &[&str] = &[
     "docs/how-to/decommission-node.md",
     "docs/how-to/disk-failures.md",
     "docs/how-to/monitor.md",
+    "docs/how-to/disk-snapshot.md",
     "docs/how-to/remove-datacenter.md",
     "docs/how-to/remove-node.md",
     "docs/how-to/repair.md",

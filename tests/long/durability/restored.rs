@@ -10,10 +10,9 @@ use harness::{Client, Cluster, Consistency, admin, log, wait};
 const VICTIM: usize = 2;
 const ROWS: i32 = 20;
 
-/// Duration of the writes after the backup. Nodes report their progress to peers every 2 s.
-const WRITTEN_FOR: Duration = Duration::from_secs(6);
+/// Duration of the writes after the backup.
+const WRITTEN_FOR: Duration = Duration::from_secs(1);
 
-/// The writes after the backup are LWW writes without dots, so no actor epoch reveals them.
 #[test]
 fn a_rolled_back_directory_is_detected_through_peers_and_serves_no_stale_data() -> Result<()> {
     let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();

@@ -1,0 +1,58 @@
+//! `starling rolled-back`: declares that a stopped node's data directory is an older copy.
+
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use server::store::directory::DataDirectory;
+use server::store::identity::declare_rollback;
+use shell::Exit;
+
+/// The arguments of `starling rolled-back`.
+#[derive(Debug, Args)]
+pub(crate) struct RolledBackArgs {
+    /// The data directory. Its node must be stopped.
+    #[arg(value_name = "DIR")]
+    data_dir: PathBuf,
+    /// Let the node start even if the copy is older than half of gc.age. Deleted rows can return.
+    #[arg(long)]
+    keep_old_rows: bool,
+}
+
+/// Runs the command.
+pub(crate) fn rolled_back(args: &RolledBackArgs) -> Exit {
+    match declare(args) {
+        Ok(()) => Exit::Done,
+        Err(error) => {
+            eprintln!("starling: {error:#}");
+            Exit::Failed
+        }
+    }
+}
+
+#[expect(clippy::print_stdout, reason = "the output of the command")]
+fn declare(RolledBackArgs { data_dir, keep_old_rows }: &RolledBackArgs) -> Result<()> {
+    let (identity, shown) = (data_dir.join("identity"), data_dir.display());
+    // Locking would create a directory whose name is mistyped.
+    let owner = identity.metadata().with_context(|| {
+        format!("{shown} is not a usable data directory: cannot read its file `identity`")
+    })?;
+    let directory = DataDirectory::lock(data_dir)?;
+    let host = declare_rollback(&directory, *keep_old_rows)
+        .with_context(|| format!("cannot mark {shown}"))?;
+    // Root may run this command for the user of the service.
+    for file in [identity, data_dir.join("lock")] {
+        lchown(&file, Some(owner.uid()), None)
+            .with_context(|| format!("cannot restore the owner of {}", file.display()))?;
+    }
+    println!(
+        "Node {host} is marked as rolled back. At its next start it takes a new store id, and \
+         recovers from the other replicas.\n\
+         If it is a seed, `starling status` then shows how to give it its vote back."
+    );
+    if *keep_old_rows {
+        println!("It keeps its rows at any age, so rows that were deleted since can return.");
+    }
+    Ok(())
+}

@@ -1,0 +1,151 @@
+//! Nodes that start from an older copy of their data directories.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::cluster::{Builder, READY_LIMIT, settle};
+use harness::commands::{starling, succeed};
+use harness::{Cluster, Consistency, Node, admin, log};
+
+const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'";
+const GC_AGE: Duration = Duration::from_secs(10);
+
+fn builder(name: &str) -> Builder {
+    let listed = [log::PEER_LOSS, &[log::ROLLED_BACK, "not a member of the cluster yet"]].concat();
+    Cluster::builder(name).set("cluster.partitions=4").listed(&listed)
+}
+
+fn start(cluster: &mut Cluster) -> Result<()> {
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()
+}
+
+fn keys(node: &Node, level: Consistency) -> Result<Vec<String>> {
+    let mut keys = node.client()?.rows_at("SELECT k FROM app.t", level)?.shown()?;
+    keys.sort();
+    Ok(keys)
+}
+
+fn declare(node: &Node, options: &[&str]) -> Result<String> {
+    succeed(&[&["rolled-back", &node.data_dir().to_string_lossy()], options].concat())
+}
+
+fn expect_refusal(node: &mut Node) -> Result<()> {
+    node.start()?;
+    assert_eq!(node.wait_end(READY_LIMIT)?.code(), Some(1));
+    ensure!(log::tail(&node.log()?, 5).contains("--keep-old-rows"), "the log names no way out");
+    Ok(())
+}
+
+#[test]
+fn a_witness_that_returns_late_makes_a_serving_node_recover() -> Result<()> {
+    let builder = builder("rollback-late").keeping_replicas_stale();
+    let mut cluster = builder.start_app(&[TABLE])?;
+    let (victim, witness, absent) = (0, 1, 2);
+    let address = cluster.addresses()[victim];
+    let store = admin::status(address)?.store;
+    cluster.node(absent).stop()?;
+    cluster.node(victim).stop()?;
+    cluster.node(victim).back_up()?;
+    cluster.node(victim).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    let insert = "INSERT INTO app.t (k) VALUES (1)";
+    cluster.node(victim).client()?.run_at(insert, Consistency::Quorum)?;
+    cluster.node(witness).stop()?;
+    cluster.node(victim).kill()?;
+    cluster.node(victim).go_back()?;
+
+    [victim, absent].into_iter().try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_ready()?;
+    assert_eq!(admin::status(address)?.store, store, "no live node knows better");
+    cluster.node(witness).start()?;
+    settle("the node to recover under a new store id", || {
+        ensure!(admin::status(address)?.store != store && admin::is_ready(address));
+        Ok(())
+    })?;
+    cluster.node(witness).stop()?;
+    assert_eq!(keys(cluster.node(victim), Consistency::One)?, ["1"]);
+    assert_eq!(cluster.node(victim).log()?.matches(log::ROLLED_BACK).count(), 1);
+    cluster.finish()
+}
+
+#[test]
+fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<()> {
+    let builder = builder("rollback-purged").seeds(1).with_test_clock();
+    let mut cluster = builder.set(&format!("gc.age={GC_AGE:?}")).start_app(&[TABLE])?;
+    let mut client = cluster.node(0).client()?;
+    for key in [1, 2] {
+        client.run_at(&format!("INSERT INTO app.t (k) VALUES ({key})"), Consistency::All)?;
+    }
+    for node in [1, 2] {
+        cluster.node(node).stop()?;
+        cluster.node(node).back_up()?;
+    }
+    // An intact directory may be down for any time.
+    cluster.advance_clocks(GC_AGE * 100)?;
+    start(&mut cluster)?;
+    client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
+    cluster.skip_gc_ages(GC_AGE)?;
+    settle("the purge", || {
+        ensure!(cluster.total("starling_purged_rows_total")? >= 3);
+        Ok(())
+    })?;
+
+    let node = cluster.node(2);
+    node.kill()?;
+    node.go_back()?;
+    declare(node, &[])?;
+    expect_refusal(node)?;
+    cluster.kill_all()?;
+    // The directory remembers the refusal, so it needs no witness any more.
+    expect_refusal(cluster.node(2))?;
+    std::fs::remove_dir_all(cluster.node(2).data_dir().join("rows"))?;
+    cluster.node(1).go_back()?;
+    cluster.node(0).start()?;
+    settle("the witness to listen", || admin::readiness(cluster.addresses()[0]))?;
+    expect_refusal(cluster.node(1))?;
+    assert_eq!(settle("a read", || keys(&cluster.nodes()[0], Consistency::One))?, ["2"]);
+
+    declare(cluster.node(1), &["--keep-old-rows"])?;
+    start(&mut cluster)?;
+    assert_eq!(keys(cluster.node(0), Consistency::All)?, ["1", "2"]);
+    cluster.finish()
+}
+
+#[test]
+fn a_whole_cluster_starts_from_copies_of_different_times() -> Result<()> {
+    let builder = builder("rollback-all").listed(&["reform", "no majority"]);
+    let mut cluster = builder.start_app(&[TABLE])?;
+    let directory = cluster.node(0).data_dir();
+    for (path, why) in [(directory.join("typo"), "`identity`"), (directory, "is in use by")] {
+        let outcome = starling(&["rolled-back", &path.to_string_lossy()])?;
+        ensure!(outcome.status.code() == Some(1) && outcome.stderr.contains(why), "{outcome:?}");
+    }
+    let mut client = cluster.node(0).client()?;
+    for node in 0..3 {
+        client.run_at(&format!("INSERT INTO app.t (k) VALUES ({node})"), Consistency::All)?;
+        cluster.node(node).pause()?;
+        cluster.node(node).back_up()?;
+        cluster.node(node).resume()?;
+        cluster.wait_alive()?;
+    }
+    cluster.kill_all()?;
+    for node in cluster.nodes() {
+        node.go_back()?;
+        declare(node, &[])?;
+    }
+    cluster.start_all()?;
+    let stores: Vec<_> = settle("the new store ids", || {
+        cluster.addresses().into_iter().map(|node| Ok(admin::status(node)?.store)).collect()
+    })?;
+    cluster.command(0, &["seed", "reform", "--force", &stores[0]])?;
+    cluster.wait_ready()?;
+    cluster.command(0, &["seed", "reform", "--force", &stores[0], &stores[1], &stores[2]])?;
+    for node in cluster.nodes() {
+        assert_eq!(keys(node, Consistency::One)?, ["0", "1", "2"]);
+    }
+    cluster.define(&["CREATE TABLE app.later (k int PRIMARY KEY)"])?;
+    cluster.finish()
+}
