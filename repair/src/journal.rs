@@ -1,354 +1,255 @@
-//! The journal of recent changes, with which a replica verifies its peers without reading rows.
+//! The rules of the journal, with which a replica verifies its peers without reading rows.
 //!
-//! Merging is a join. A peer that had all rows of this replica, and has made the same changes since,
-//! still has all its rows. The replica therefore keeps the key and a hash of each change, and asks
-//! each peer which hashes it does not know. Only the rows of those changes are compared.
+//! Merging is a join. A peer that had all rows of this replica, and has made the same changes
+//! since, still has all its rows. The replica therefore stores the key and a hash of each change,
+//! and asks each peer which hashes it does not know. Only the rows of those changes are compared.
+//!
+//! Changes are numbered. The changes of one commit are a *record*, which has the number of its
+//! first.
 //!
 //! ```text
-//! segments   | 41 | 42 | 43 | 44 | 45 |      numbered; the oldest are dropped when memory is full
-//! peer B                         ^ cursor    trusted: all shared keys
-//! peer C          ^ cursor                   trusted: some spans; the others need a comparison
+//! numbers    first                            end
+//! peer B     ############################.....     # verified
+//! peer C     ##..................######.......     newest first; the older gap is its backlog
 //! ```
 //!
-//! Invariant: in its *trusted* spans, a peer has everything that this replica had before the segment
-//! at the peer's cursor. A span becomes trusted by a comparison of stored rows. It loses that trust
-//! if a change in it is dropped before the peer was asked about it.
-//!
-//! No clock decides whether a change is verified. Times only limit the memory, and are monotonic.
+//! Invariant: in its *trusted* spans, a peer has everything that this replica has, except for the
+//! changes in unverified records. A span becomes trusted by a comparison of stored rows. It loses
+//! that trust if an unverified change in it is dropped. No clock decides what is verified.
 
 mod changes;
+mod known_hashes;
+mod span_set;
 
-use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::ops::Range;
 
-use hashbrown::HashTable;
 use rangemap::RangeSet;
 use ring::{HostId, StoreId};
 use serde::{Deserialize, Serialize};
 
+use self::span_set::StoredSpans;
 use crate::compare::Span;
 
 pub use changes::{Changes, hash_of};
+pub use known_hashes::KnownHashes;
+pub use span_set::{SpanSet, TableSpans};
 
-/// The number of changes above which a batch takes no further segment.
-const BATCH_CHANGES: usize = 32_768;
+/// A batch has the records of at most this many numbers.
+const BATCH_CHANGES: u64 = 32_768;
 
-/// A verified segment is kept this long, so that a comparison which began before it can still end.
-const POSITION_LIFETIME: Duration = Duration::from_secs(10);
-
-/// A generation of hashes holds one hash for this many bytes of the journal.
-const BYTES_PER_HASH: usize = 96;
-
-/// A peer should be asked early once its unverified changes take one part in this many of the memory.
-const PRESSING_DIVISOR: usize = 4;
-
-/// A segment number. Every change in an earlier segment was committed before the number was read.
+/// A point in the journal of one run. Every earlier change was committed before it was read.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Position(u64);
 
-/// The recent changes of one replica, and what it has verified about each peer.
+/// What one replica has verified about each peer. The caller stores and reads the records.
 #[derive(Debug)]
 pub struct Journal {
-    bytes_max: usize,
-    /// The number of the first segment.
-    first: u64,
-    /// Each segment, and when it was added.
-    segments: VecDeque<(Arc<Changes>, Duration)>,
-    bytes: usize,
-    known: KnownHashes,
+    /// The numbers whose records are kept, and whose commits have all ended.
+    numbers: Range<u64>,
+    /// The difference between a position and its number.
+    offset: u64,
+    /// The peers that have trusted spans.
     peers: BTreeMap<HostId, Peer>,
+    revision: u64,
 }
 
 #[derive(Debug)]
 struct Peer {
     store: StoreId,
-    /// The first segment that is not verified.
-    cursor: u64,
-    /// The furthest that the batch in progress may advance the cursor.
+    verified: RangeSet<u64>,
+    /// The batch in progress verifies no number from this one on.
     limit: u64,
-    trusted: RangeSet<bytes::Bytes>,
+    /// No batch has been requested for the numbers from this one on.
+    asked: u64,
+    trusted: SpanSet,
 }
 
-/// Consecutive segments that a peer has not been asked about.
-#[derive(Debug)]
-pub struct Unverified {
-    /// The segments.
-    pub segments: Vec<Arc<Changes>>,
-    from: u64,
-}
-
-/// The part of a journal that outlasts a clean stop.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct SavedJournal {
-    segments: Vec<Changes>,
-    /// Each peer with its store, the index of its first unverified segment, and its trusted spans.
-    peers: Vec<(HostId, StoreId, usize, Vec<Span>)>,
-}
-
-/// The hashes of recent changes, in a current and a previous generation.
-#[derive(Debug)]
-struct KnownHashes {
-    generations: [HashTable<u64>; 2],
-    since: Duration,
-    lifetime: Duration,
-    count_max: usize,
-}
+/// The trust in all peers, as it is stored. It stays valid while no record is removed.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct StoredTrust(Vec<(HostId, StoreId, Vec<Range<u64>>, StoredSpans)>);
 
 impl Journal {
-    /// Creates a journal that trusts no peer. Its segments take at most `bytes_max` bytes, and it
-    /// recognizes a hash for at least `lifetime` unless that memory is too small.
-    ///
-    /// `random` selects the first segment number, so that positions of an earlier run are invalid.
-    pub fn new(bytes_max: usize, lifetime: Duration, random: u64) -> Self {
-        let (generations, count_max) = (Default::default(), bytes_max / BYTES_PER_HASH);
-        Self {
-            bytes_max,
-            first: random >> 1,
-            segments: VecDeque::new(),
-            bytes: 0,
-            known: KnownHashes { generations, since: Duration::ZERO, lifetime, count_max },
-            peers: BTreeMap::new(),
+    /// Creates a journal whose records have these `numbers`. `random` makes the positions of other
+    /// runs invalid.
+    pub fn new(numbers: Range<u64>, random: u64) -> Self {
+        Self { numbers, offset: random >> 1, peers: BTreeMap::new(), revision: 0 }
+    }
+
+    /// Continues with the trust of an earlier run. New records must have higher numbers than any
+    /// that this run had.
+    pub fn restore(&mut self, stored: StoredTrust) {
+        for (host, store, verified, spans) in stored.0 {
+            let mut peer = Peer::new(store, self.numbers.start);
+            peer.verified.extend(verified.into_iter().filter(|it| !it.is_empty()));
+            (peer.trusted, peer.asked) = (spans.into(), self.numbers.end);
+            self.peers.insert(host, peer);
         }
     }
 
-    /// Returns the position after the last segment.
+    /// Returns the trust to store. The records before [`Self::numbers`] may be removed with that.
+    pub fn stored(&self) -> StoredTrust {
+        let stored = |(host, peer): (&HostId, &Peer)| {
+            (*host, peer.store, peer.verified.iter().cloned().collect(), (&peer.trusted).into())
+        };
+        StoredTrust(self.peers.iter().map(stored).collect())
+    }
+
+    /// A number that grows whenever the trust should be stored again.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// The numbers whose records are kept.
+    pub fn numbers(&self) -> Range<u64> {
+        self.numbers.clone()
+    }
+
+    /// Records that all commits with numbers below `end` have ended.
+    pub fn extend_to(&mut self, end: u64) {
+        self.numbers.end = self.numbers.end.max(end);
+    }
+
+    /// Returns the position after the last record.
     pub fn end(&self) -> Position {
-        Position(self.first + self.segments.len() as u64)
+        Position(self.offset + self.numbers.end)
     }
 
-    /// The memory of the segments, in bytes.
-    pub fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    /// Adds committed changes as a segment. Call [`Self::trim`] afterwards.
-    pub fn push(&mut self, changes: Changes, now: Duration) {
-        changes.hashes().for_each(|hash| self.known.insert(hash, now));
-        self.bytes += changes.bytes();
-        self.segments.push_back((Arc::new(changes), now));
-    }
-
-    /// Drops the segments that no peer needs, and the oldest ones beyond the memory limit.
-    pub fn trim(&mut self, now: Duration) {
-        self.known.age(now);
-        let needed = self.peers.values().map(|peer| peer.cursor).min().unwrap_or(u64::MAX);
-        let is_old = |(_, at): &(_, Duration)| *at + POSITION_LIFETIME <= now;
-        while self.bytes > self.bytes_max
-            || (self.first < needed && self.segments.front().is_some_and(is_old))
-        {
-            self.drop_first();
-        }
-    }
-
-    /// Records that changes were lost before they reached the journal. No peer is trusted any more.
+    /// Drops all records and all trust.
     pub fn reset(&mut self) {
-        self.first = self.end().0 + 1;
-        (self.segments, self.bytes, self.peers) = Default::default();
+        // Not even a comparison that began at the current end may complete.
+        self.offset += 1;
+        self.numbers.start = self.numbers.end;
+        self.retain(|_, _, _| false);
     }
 
-    /// Whether this replica has recently made a change with this hash, or has sent such content.
-    pub fn knows(&self, hash: u64) -> bool {
-        self.known.generations.iter().any(|it| it.find(hash, |known| *known == hash).is_some())
-    }
-
-    /// Records the hash of stored content that is sent to a peer. The peer's own change then needs
-    /// no comparison with this replica.
-    pub fn note_sent(&mut self, hash: u64, now: Duration) {
-        self.known.insert(hash, now);
-    }
-
-    /// Forgets all hashes, because the rows of some have been removed.
-    pub fn forget_hashes(&mut self) {
-        self.known.generations = Default::default();
-    }
-
-    /// Starts to keep the changes for a peer, unless that is already so. A new store has no trust.
-    pub fn track(&mut self, host: HostId, store: StoreId) {
-        if self.peers.get(&host).is_none_or(|peer| peer.store != store) {
-            let (cursor, trusted) = (self.end().0, RangeSet::new());
-            self.peers.insert(host, Peer { store, cursor, limit: cursor, trusted });
-        }
-    }
-
-    /// Forgets a peer.
-    pub fn untrack(&mut self, host: HostId) {
-        self.peers.remove(&host);
-    }
-
-    /// Replaces each trusted span by the parts that `kept` returns for it. Forgets the peers whose
-    /// store `is_member` rejects.
-    pub fn retain(
-        &mut self,
-        is_member: impl Fn(HostId, StoreId) -> bool,
-        kept: impl Fn(HostId, &Span) -> Vec<Span>,
-    ) {
-        self.peers.retain(|host, peer| is_member(*host, peer.store));
-        for (host, peer) in &mut self.peers {
-            let parts = peer.trusted.iter().map(|span| (span.clone(), kept(*host, span)));
-            let changed: Vec<_> =
-                parts.filter(|(span, parts)| parts != std::slice::from_ref(span)).collect();
-            for (span, parts) in changed {
-                peer.trusted.remove(span);
-                peer.trusted.extend(parts);
-            }
-        }
+    /// Lets `keep` withdraw spans from each peer, and forgets the peers that it rejects.
+    pub fn retain(&mut self, mut keep: impl FnMut(HostId, StoreId, &mut SpanSet) -> bool) {
+        self.revision += u64::from(!self.peers.is_empty());
+        self.peers.retain(|host, peer| {
+            keep(*host, peer.store, &mut peer.trusted) && !peer.trusted.is_empty()
+        });
     }
 
     /// Records that a peer's store has everything in `spans` that this replica had at `since`.
     /// Returns `false`, and changes nothing, if the later changes are no longer known.
     pub fn trust(&mut self, host: HostId, store: StoreId, spans: &[Span], since: Position) -> bool {
-        let is_known = (Position(self.first)..=self.end()).contains(&since);
-        let peer = self.peers.get_mut(&host).filter(|peer| is_known && peer.store == store);
-        let Some(peer) = peer else { return false };
-        if spans.iter().any(|span| peer.trusted.gaps(span).next().is_some()) {
-            // Changes in these spans may have been skipped.
-            (peer.cursor, peer.limit) = (peer.cursor.min(since.0), peer.limit.min(since.0));
-            peer.trusted.extend(spans.iter().filter(|span| !span.is_empty()).cloned());
+        let since = since.0.wrapping_sub(self.offset);
+        if !(self.numbers.start..=self.numbers.end).contains(&since) {
+            return false;
         }
+        let known = self.peers.remove(&host).filter(|peer| peer.store == store);
+        let mut peer = known.unwrap_or_else(|| Peer::new(store, since));
+        if spans.iter().filter(|span| peer.trusted.insert(span)).count() > 0 {
+            // Changes in these spans may have been skipped.
+            peer.verified.remove(since..u64::MAX);
+            peer.limit = peer.limit.min(since);
+            self.revision += 1;
+        }
+        self.peers.extend((!peer.trusted.is_empty()).then_some((host, peer)));
         true
     }
 
     /// Withdraws the trust in a span from one peer, or from all.
     pub fn distrust(&mut self, host: Option<HostId>, span: &Span) {
-        let peers = self.peers.iter_mut().filter(|(it, _)| host.is_none_or(|host| host == **it));
-        for (_, peer) in peers.filter(|_| !span.is_empty()) {
-            peer.trusted.remove(span.clone());
-        }
+        self.retain(|peer, _, trusted| {
+            if host.is_none_or(|host| host == peer) {
+                trusted.remove(span);
+            }
+            true
+        });
     }
 
     /// Whether a key is in a peer's trusted spans.
-    pub fn trusts(&self, host: HostId, key: &bytes::Bytes) -> bool {
+    pub fn trusts(&self, host: HostId, key: &[u8]) -> bool {
         self.peers.get(&host).is_some_and(|peer| peer.trusted.contains(key))
     }
 
     /// Whether a peer has any trusted span.
     pub fn has_trust(&self, host: HostId) -> bool {
-        self.peers.get(&host).is_some_and(|peer| !peer.trusted.is_empty())
+        self.peers.contains_key(&host)
     }
 
     /// Returns the parts of `spans` in which a peer is not trusted.
     pub fn untrusted(&self, host: HostId, spans: &[Span]) -> Vec<Span> {
-        let Some(peer) = self.peers.get(&host) else { return spans.to_vec() };
-        spans.iter().flat_map(|span| peer.trusted.gaps(span)).collect()
+        self.peers.get(&host).map_or_else(|| spans.to_vec(), |peer| peer.trusted.gaps(spans))
     }
 
-    /// The number of changes that a peer has not been asked about.
-    pub fn count_unverified(&self, host: HostId) -> usize {
-        self.segments_of(host).map(|changes| changes.len()).sum()
+    /// The number of changes that are not verified with a peer.
+    pub fn count_unverified(&self, host: HostId) -> u64 {
+        let gaps = self.peers.get(&host).into_iter().flat_map(|it| it.verified.gaps(&self.numbers));
+        gaps.map(|gap| gap.end - gap.start).sum()
     }
 
-    /// Whether a peer's unverified changes take so much memory that it should be asked now.
-    pub fn is_pressing(&self, host: HostId) -> bool {
-        let bytes = self.segments_of(host).map(|changes| changes.bytes());
-        bytes.sum::<usize>() > self.bytes_max / PRESSING_DIVISOR
+    /// The number of changes that are newer than any batch that was requested for a peer.
+    pub fn count_new(&self, host: HostId) -> u64 {
+        self.peers.get(&host).map_or(0, |peer| self.numbers.end.saturating_sub(peer.asked))
     }
 
-    /// Returns the next segments before `until` that a peer has not been asked about. Only one batch
-    /// per peer may be in progress.
+    /// Returns the newest unverified numbers before `until`, whose hashes the peer is most likely
+    /// to know. Only one batch per peer may be in progress.
     ///
     /// The caller must verify each change whose key is trusted when it checks that. It may verify
     /// others too.
-    pub fn next_batch(&mut self, host: HostId, until: Position) -> Option<Unverified> {
-        let peer = self.peers.get_mut(&host).filter(|peer| peer.cursor < until.0)?;
-        let from = peer.cursor;
-        peer.limit = until.0;
-        let mut count = 0;
-        let segments = (from..until.0).zip(self.segments_of(host)).take_while(|(_, changes)| {
-            let has_room = count < BATCH_CHANGES;
-            count += changes.len();
-            has_room
-        });
-        let segments: Vec<_> = segments.map(|(_, changes)| Arc::clone(changes)).collect();
-        (!segments.is_empty()).then_some(Unverified { segments, from })
+    pub fn next_batch(&mut self, host: HostId, until: Position) -> Option<Range<u64>> {
+        let peer = self.peers.get_mut(&host)?;
+        let until = until.0.saturating_sub(self.offset).max(self.numbers.start);
+        (peer.limit, peer.asked) = (until, peer.asked.max(until));
+        let gap = peer.verified.gaps(&(self.numbers.start..until)).last()?;
+        Some(gap.start.max(gap.end.saturating_sub(BATCH_CHANGES))..gap.end)
     }
 
-    /// Records that a batch is verified.
-    pub fn advance(&mut self, host: HostId, batch: &Unverified) {
-        if let Some(peer) = self.peers.get_mut(&host).filter(|peer| peer.cursor >= batch.from) {
-            let end = batch.from + batch.segments.len() as u64;
-            peer.cursor = peer.cursor.max(end.min(peer.limit));
+    /// Records that the batch in progress, or a part of it, is verified.
+    pub fn advance(&mut self, host: HostId, numbers: Range<u64>) {
+        if let Some(peer) = self.peers.get_mut(&host) {
+            peer.verify(numbers.start..numbers.end.min(peer.limit));
+            self.revision += 1;
         }
     }
 
-    /// Returns the unverified changes, up to `bytes_max` bytes of the newest, and the trusted spans.
-    pub fn save(mut self, bytes_max: usize) -> SavedJournal {
-        self.peers.retain(|_, peer| !peer.trusted.is_empty());
-        let needed = self.peers.values().map(|peer| peer.cursor).min().unwrap_or(u64::MAX);
-        while !self.segments.is_empty() && (self.first < needed || self.bytes > bytes_max) {
-            self.drop_first();
-        }
-        let saved = |(host, peer): (&HostId, &Peer)| {
-            (*host, peer.store, self.index_of(peer), peer.trusted.iter().cloned().collect())
-        };
-        let peers = self.peers.iter().map(saved).collect();
-        let segments = self.segments.into_iter().map(|(changes, _)| Arc::unwrap_or_clone(changes));
-        SavedJournal { segments: segments.collect(), peers }
+    /// Drops the oldest records, as far as they are below `end` and no peer needs them.
+    pub fn drop_verified(&mut self, end: u64) {
+        let gaps = self.peers.values().filter_map(|peer| peer.verified.gaps(&self.numbers).next());
+        let end = gaps.map(|gap| gap.start).fold(end.min(self.numbers.end), u64::min);
+        self.numbers.start = self.numbers.start.max(end);
     }
 
-    /// Continues a saved journal in this new one. No row may have changed in between.
-    pub fn restore(&mut self, saved: SavedJournal) {
-        let count = saved.segments.len();
-        for (host, store, index, spans) in saved.peers.into_iter().filter(|it| it.2 <= count) {
-            let cursor = self.end().0 + index as u64;
-            let trusted = spans.into_iter().filter(|span| !span.is_empty()).collect();
-            self.peers.insert(host, Peer { store, cursor, limit: cursor, trusted });
-        }
-        saved.segments.into_iter().for_each(|changes| self.push(changes, Duration::ZERO));
+    /// Returns the oldest numbers, as far as each peer has verified all or none of them.
+    pub fn oldest(&self) -> Range<u64> {
+        let gaps = self.peers.values().filter_map(|peer| peer.verified.gaps(&self.numbers).next());
+        let bounds = gaps.flat_map(|gap| [gap.start, gap.end]);
+        let first = self.numbers.start;
+        first..bounds.filter(|it| *it > first).fold(self.numbers.end, u64::min)
     }
 
-    /// Fault injection: moves all cursors to the end, so that their changes are never verified.
-    pub fn skip_if_full(&mut self) {
-        let end = self.end().0;
-        if self.bytes > self.bytes_max {
-            self.peers.values_mut().for_each(|peer| peer.cursor = end);
-        }
-    }
-
-    fn index_of(&self, peer: &Peer) -> usize {
-        usize::try_from(peer.cursor - self.first).expect("a cursor is within the segments")
-    }
-
-    fn segments_of(&self, host: HostId) -> impl Iterator<Item = &Arc<Changes>> {
-        let index = self.peers.get(&host).map_or(self.segments.len(), |peer| self.index_of(peer));
-        self.segments.range(index..).map(|(changes, _)| changes)
-    }
-
-    /// Drops the first segment. The peers that were not asked about it lose the trust around its
-    /// changes.
-    fn drop_first(&mut self) {
-        let Some((changes, _)) = self.segments.pop_front() else { return };
-        (self.first, self.bytes) = (self.first + 1, self.bytes - changes.bytes());
-        let mut regions = None;
-        for peer in self.peers.values_mut().filter(|peer| peer.cursor < self.first) {
-            peer.cursor = self.first;
-            if !peer.trusted.is_empty() {
-                for region in regions.get_or_insert_with(|| changes.regions()).iter() {
-                    peer.trusted.remove(Span::clone(region));
-                }
+    /// Drops the records below `end`, whose changes are all in `regions`. The peers that have not
+    /// verified them lose the trust there.
+    pub fn drop_oldest(&mut self, end: u64, regions: &[Span]) {
+        let dropped = self.numbers.start..end.max(self.numbers.start);
+        self.peers.retain(|_, peer| {
+            if peer.verified.gaps(&dropped).next().is_some() {
+                regions.iter().for_each(|region| peer.trusted.remove(region));
+                peer.verify(0..end);
             }
-        }
+            !peer.trusted.is_empty()
+        });
+        self.numbers.start = dropped.end;
+        self.revision += 1;
     }
 }
 
-impl KnownHashes {
-    fn insert(&mut self, hash: u64, now: Duration) {
-        if self.generations[0].len() >= self.count_max {
-            self.rotate(now);
-        }
-        self.generations[0].entry(hash, |known| *known == hash, |known| *known).or_insert(hash);
+impl Peer {
+    fn new(store: StoreId, since: u64) -> Self {
+        let (verified, trusted) = Default::default();
+        let mut peer = Self { store, verified, limit: since, asked: since, trusted };
+        peer.verify(0..since);
+        peer
     }
 
-    fn age(&mut self, now: Duration) {
-        if now.saturating_sub(self.since) >= self.lifetime {
-            self.rotate(now);
+    fn verify(&mut self, numbers: Range<u64>) {
+        if !numbers.is_empty() {
+            self.verified.insert(numbers);
         }
-    }
-
-    fn rotate(&mut self, now: Duration) {
-        let next = HashTable::with_capacity(self.generations[0].len());
-        self.generations[1] = std::mem::replace(&mut self.generations[0], next);
-        self.since = now;
     }
 }
 

@@ -151,6 +151,42 @@ fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Res
 }
 
 #[test]
+fn missed_rows_arrive_without_a_scan_after_a_kill_of_all_nodes() -> Result<()> {
+    let builder = Cluster::builder("journal").set("repair.interval=1s").listed(log::PEER_LOSS);
+    let mut cluster =
+        builder.set("testing.forget_hints=true").listed(&["testing.forget_hints"]).start()?;
+    define(&cluster)?;
+    let wait_for = |cluster: &Cluster, metric: &str, least: u64| {
+        settle(metric, || {
+            let total = cluster.total(metric)?;
+            ensure!(total >= least, "only {total}");
+            Ok(())
+        })
+    };
+    // The nodes store their trust meanwhile.
+    let four_rounds = |cluster: &Cluster| {
+        let metric = "starling_repair_rounds_total";
+        wait_for(cluster, metric, cluster.total(metric)? + 3 * 4)
+    };
+    load(cluster.addresses()[0], 5_000)?;
+    four_rounds(&cluster)?;
+    cluster.node(2).kill()?;
+    load(cluster.addresses()[0], 500)?;
+    cluster.node(0).kill()?;
+    cluster.node(1).kill()?;
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    wait_for(&cluster, "starling_repair_rows_sent_total", 500)?;
+    four_rounds(&cluster)?;
+    let scanned = cluster.total("starling_store_rows_read_total")?;
+    ensure!(scanned < 1_000, "{scanned} rows were scanned");
+    let sent = cluster.total("starling_repair_rows_sent_total")?;
+    ensure!(sent <= 600, "{sent} rows were sent for 500 missed ones");
+    cluster.wait_equal()?;
+    cluster.finish()
+}
+
+#[test]
 fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
     let builder = Cluster::builder("scrub").set("repair.interval=1s").set(FORGETS);
     let cluster = builder.set("repair.scrub_interval=4s").listed(&["testing.forgets"]).start()?;

@@ -1,9 +1,14 @@
 //! A list of changes to rows: the key of each, and a hash of what was written.
+//!
+//! ```text
+//! record  version u8 = 1, rows u32, length of their entries u32, an entry per row, two per load
+//! entry   hash u64, key length u32, key                                            (big endian)
+//! ```
 
 use std::collections::BTreeSet;
 
 use bytes::{Buf, BufMut, Bytes};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use twox_hash::XxHash3_64;
 
 use crate::compare::Span;
@@ -12,12 +17,15 @@ use crate::compare::Span;
 const REGION_LEN: usize = 9;
 
 /// The length of those keys' table id, table epoch and token.
-const HEAD_LEN: usize = 16;
+pub(super) const HEAD_LEN: usize = 16;
 
-/// Changes in the order in which they were made.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+const VERSION: u8 = 1;
+const HEADER_LEN: usize = 9;
+
+/// Changes in the order in which they were made. Release 0.1.4 has saved these fields.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize)]
 pub struct Changes {
-    /// For each changed row: `hash u64, key length u32, key`, big endian.
+    /// An entry for each changed row.
     rows: Vec<u8>,
     count: usize,
     /// Spans that were filled at once, each with a hash of the content.
@@ -36,9 +44,7 @@ pub fn hash_of(key: &[u8], value: &[u8]) -> u64 {
 impl Changes {
     /// Adds the change of one row.
     pub fn push(&mut self, key: &[u8], hash: u64) {
-        self.rows.put_u64(hash);
-        self.rows.put_u32(u32::try_from(key.len()).expect("a key is far below 4 GiB"));
-        self.rows.put_slice(key);
+        put_entry(&mut self.rows, hash, key);
         self.count += 1;
     }
 
@@ -47,16 +53,38 @@ impl Changes {
         self.loads.push((hash, span));
     }
 
-    /// Moves all changes of `other` to the end of this list. `other` keeps its buffer.
-    pub fn append(&mut self, other: &mut Self) {
-        self.rows.append(&mut other.rows);
-        self.loads.append(&mut other.loads);
-        self.count += std::mem::take(&mut other.count);
+    /// Removes all changes, and keeps the buffer.
+    pub fn clear(&mut self) {
+        self.rows.clear();
+        self.loads.clear();
+        self.count = 0;
     }
 
-    /// Frees the unused memory of a finished list.
-    pub fn shrink(&mut self) {
-        self.rows.shrink_to_fit();
+    /// Encodes the changes as a record.
+    pub fn to_record(&self) -> Vec<u8> {
+        let mut record = Vec::with_capacity(HEADER_LEN + self.rows.len());
+        record.put_u8(VERSION);
+        put_len(&mut record, self.count);
+        put_len(&mut record, self.rows.len());
+        record.put_slice(&self.rows);
+        for (hash, span) in &self.loads {
+            put_entry(&mut record, *hash, &span.start);
+            put_entry(&mut record, *hash, &span.end);
+        }
+        record
+    }
+
+    /// Adds the changes of a record. Returns `None` if it is malformed.
+    pub fn extend_from_record(&mut self, mut record: &[u8]) -> Option<()> {
+        record.try_get_u8().ok().filter(|version| *version == VERSION)?;
+        let (count, len) = (record.try_get_u32().ok()?, record.try_get_u32().ok()?);
+        self.rows.put_slice(record.split_off(..len as usize)?);
+        self.count += count as usize;
+        while !record.is_empty() {
+            let ((hash, start), (_, end)) = (take_entry(&mut record)?, take_entry(&mut record)?);
+            self.push_load(Bytes::copy_from_slice(start)..Bytes::copy_from_slice(end), hash);
+        }
+        Some(())
     }
 
     /// The number of changes.
@@ -69,19 +97,10 @@ impl Changes {
         self.len() == 0
     }
 
-    /// The approximate memory, in bytes.
-    pub fn bytes(&self) -> usize {
-        let load = |(_, span): &(u64, Span)| size_of::<Span>() + span.start.len() + span.end.len();
-        size_of::<Self>() + self.rows.len() + self.loads.iter().map(load).sum::<usize>()
-    }
-
     /// Returns the hash and the key of each changed row.
     pub fn rows(&self) -> impl Iterator<Item = (u64, &[u8])> {
         let mut rest = self.rows.as_slice();
-        std::iter::from_fn(move || {
-            let (hash, len) = (rest.try_get_u64().ok()?, rest.try_get_u32().ok()?);
-            Some((hash, rest.split_off(..len as usize)?))
-        })
+        std::iter::from_fn(move || take_entry(&mut rest))
     }
 
     /// Returns the hash and the span of each load.
@@ -89,13 +108,14 @@ impl Changes {
         &self.loads
     }
 
-    pub(super) fn hashes(&self) -> impl Iterator<Item = u64> {
+    /// Returns the hashes of all changes.
+    pub fn hashes(&self) -> impl Iterator<Item = u64> {
         self.rows().map(|(hash, _)| hash).chain(self.loads.iter().map(|(hash, _)| *hash))
     }
 
     /// Returns spans that contain all changes. A row stands for a 256th of its table, which bounds
     /// the number of spans.
-    pub(super) fn regions(&self) -> Vec<Span> {
+    pub fn regions(&self) -> Vec<Span> {
         let numbers = self.rows().filter_map(|(_, key)| {
             let mut number = [0; HEAD_LEN];
             number[..REGION_LEN].copy_from_slice(key.get(..REGION_LEN)?);
@@ -107,4 +127,19 @@ impl Changes {
         let regions = regions.map(|start| key(start)..key(start.saturating_add(width)));
         regions.chain(self.loads.iter().map(|(_, span)| span.clone())).collect()
     }
+}
+
+fn put_len(out: &mut Vec<u8>, len: usize) {
+    out.put_u32(u32::try_from(len).expect("a commit is far below 4 GiB"));
+}
+
+fn put_entry(out: &mut Vec<u8>, hash: u64, key: &[u8]) {
+    out.put_u64(hash);
+    put_len(out, key.len());
+    out.put_slice(key);
+}
+
+fn take_entry<'a>(rest: &mut &'a [u8]) -> Option<(u64, &'a [u8])> {
+    let (hash, len) = (rest.try_get_u64().ok()?, rest.try_get_u32().ok()?);
+    Some((hash, rest.split_off(..len as usize)?))
 }

@@ -1,7 +1,7 @@
 //! Divides a machine's memory, and chooses the store's WAL limit and background jobs.
 //!
 //! ```text
-//! the cache        with the index of range deletes and the journal, which follow from it
+//! the cache        with the index of range deletes and anti-entropy, which follow from it
 //! the rest, in 16ths   3 requests   3 vectors   2 coordinator   2 peer queues   1 replica
 //!                      1 in flight   1 prepared statements   3 for everything that is not counted
 //! ```
@@ -116,7 +116,7 @@ impl Config {
     pub fn memory_sizes(&self, machine: Machine) -> MemorySizes {
         let machine = self.limit(machine);
         let memory_mib = machine.memory_bytes >> 20;
-        // The index of range deletes takes a quarter of the cache on top, and the journal 3/16.
+        // The index of range deletes takes a quarter of the cache on top, and anti-entropy 3/16.
         let store_mib = (self.store.sizes(machine).cache.bytes() >> 20) * 23 / 16;
         let part_mib = (memory_mib.saturating_sub(store_mib).max(memory_mib / 4) / 16).max(1);
         let busy_mib = part_mib.min(PART_MIB_PER_CORE * machine.cores.max(CORES_MIN) as u64);

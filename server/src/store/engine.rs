@@ -40,16 +40,25 @@ pub enum Family {
     Hints,
     /// The cluster metadata that this node has promised, accepted and learned.
     Register,
-    /// Node-local state: its identity, its leases and the actor epochs of its peers.
+    /// Node-local state: its identity, its receipts and the progress of its jobs.
     Local,
     /// The entries of the [change logs](super::change_log).
     Changes,
+    /// The records of the anti-entropy [journal](super::journal).
+    Journal,
 }
 
 impl Family {
     /// Every family, in the order of [`Family::index`].
-    pub const ALL: [Self; 6] =
-        [Self::Rows, Self::Derived, Self::Hints, Self::Register, Self::Local, Self::Changes];
+    pub const ALL: [Self; 7] = [
+        Self::Rows,
+        Self::Derived,
+        Self::Hints,
+        Self::Register,
+        Self::Local,
+        Self::Changes,
+        Self::Journal,
+    ];
 
     /// The name of the column family on disk.
     pub fn name(self) -> &'static str {
@@ -61,6 +70,7 @@ impl Family {
             Self::Local => "local",
             // Every RocksDB has this family. The first two releases fail on one that they lack.
             Self::Changes => "default",
+            Self::Journal => "journal",
         }
     }
 
@@ -122,7 +132,7 @@ pub enum EngineError {
     Io { kind: io::ErrorKind, reason: String },
     /// A file of a backup could not be fetched from its object store.
     #[error("{reason}")]
-    Unfetched { reason: String },
+    Unfetched { reason: String, is_damaged: bool },
     /// The WAL could not be written or synced. Its state on disk is unknown, even if a retry
     /// succeeds. The process must exit.
     #[error("the log could not be synced: {reason}")]
@@ -351,7 +361,7 @@ pub trait Engine: Send + Sync + 'static {
     fn sequence(&self) -> u64;
 
     /// Checks that there is disk space for ordinary writes. A reserve is kept for compaction and
-    /// for writes that must not fail (deletes, leases, the register).
+    /// for writes that must not fail (deletes, the register).
     ///
     /// # Errors
     /// [`EngineError::NoSpace`] if only the reserve is left.

@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! every interval    verify the recent changes with each live peer, by hashes   peers, recent, trust
-//! after a crash     compare stored rows with Merkle trees, in paced pieces     peers, pieces
+//! after an outage   the same, for the backlog in the journal on disk           recent, turns
+//! without trust     compare stored rows with Merkle trees, in paced pieces     peers, pieces
 //! daily pass        the same for all rows                                      pieces
 //! starling repair   the same, at once and without pauses                       round
 //! move              stream sorted files, then verify the changes since         moved, stream
@@ -33,9 +34,11 @@ mod round;
 mod session;
 mod shared_ranges;
 mod spans;
+mod stored_trust;
 mod stream;
 mod suspect_ranges;
 mod trust;
+mod turns;
 mod verified;
 
 use std::collections::BTreeMap;
@@ -57,6 +60,7 @@ use self::round::Rounds;
 use self::session::SessionOutcome;
 use self::shared_ranges::{SharedRanges, held, shares};
 use self::trust::Trust;
+use self::turns::Turns;
 use self::verified::VerifiedRounds;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
@@ -90,8 +94,10 @@ pub struct AntiEntropyOptions {
     pub settle: Duration,
     /// The maximum number of peers with which this node compares stored rows at a time.
     pub concurrency: usize,
-    /// The memory of the journal.
-    pub journal_bytes: usize,
+    /// The disk space of the journal. `None` follows the size of the store.
+    pub journal_bytes: Option<u64>,
+    /// The memory for the hashes of recent changes, and for the rows of a streamed file.
+    pub memory_bytes: usize,
     /// The rate limit for repaired rows, both directions combined.
     pub bytes_per_second: u64,
     /// The rate limit for streaming ring partitions to or from this node.
@@ -152,6 +158,7 @@ pub struct AntiEntropy {
     comparisons: Semaphore,
     trust: Trust,
     peer_locks: PeerLocks,
+    turns: Turns,
     trees: KeptTrees,
     lags: Lags,
     history: RepairHistory,
@@ -209,7 +216,7 @@ impl AntiEntropy {
             history,
             comparing: Pacer::one_in(peers::COMPARING_DIVISOR),
             comparisons: Semaphore::new(options.concurrency.max(1)),
-            trust: Trust::new(&options, random.next_u64()),
+            trust: Trust::new(&options, replica.commits().journal(), random.next_u64()),
             cluster,
             metadata_cache,
             peers,
@@ -225,6 +232,7 @@ impl AntiEntropy {
             moves_pacer: Pacer::new(options.moves_bytes_per_second, BURST),
             options,
             peer_locks: PeerLocks::default(),
+            turns: Turns::default(),
             trees: KeptTrees::default(),
             lags: Lags::default(),
             verified: VerifiedRounds::default(),
@@ -245,7 +253,7 @@ impl AntiEntropy {
 
     /// Returns the number of local rows that are known to be unreadable.
     pub fn unreadable(&self) -> u64 {
-        self.replica.unreadable_rows().len() as u64
+        self.replica.count_unreadable() as u64
     }
 
     /// Returns the repair status for each table and peer, without the time of each ring partition.
@@ -297,7 +305,13 @@ impl AntiEntropy {
     /// Runs until the task is dropped.
     pub async fn run(&self) {
         let (background, rounds) = (self.run_background(), self.run_rounds());
-        tokio::join!(self.keep_collecting(), self.keep_verifying(), background, rounds);
+        tokio::join!(
+            self.keep_collecting(),
+            self.keep_saving(),
+            self.keep_verifying(),
+            background,
+            rounds
+        );
     }
 
     /// Recovers a fenced store, and keeps the history.
@@ -319,6 +333,8 @@ impl AntiEntropy {
                 () = tokio::time::sleep_until(next_round) => {}
             }
             self.forget_ended();
+            // A write, a read repair or a deletion may have replaced some.
+            self.replica.unreadable_rows();
             if !self.fence.is_up() {
                 self.keep_times().await;
                 self.count_round(None);

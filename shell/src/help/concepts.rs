@@ -117,7 +117,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          Read repair: if the replicas that respond to a read disagree, the coordinator merges \
          their rows and sends the result to the stale ones.\n\
          Anti-entropy: every repair.interval, replicas exchange hashes of their recent writes, and \
-         repair the rows of those that one has missed. After a crash, and once a day, they compare \
+         repair the rows of those that one has missed. Once a day, they also compare \
          Merkle trees, which are trees of hashes over all their rows. The command \
          `starling repair` starts a comparison at once.",
     ),

@@ -3,7 +3,7 @@
 //! Invariant: a file never replaces a row. It is refused if its range has any row, stored or pending,
 //! and the caller then merges the rows one by one.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use ring::{StoreId, Token};
 use schema::{Order, TableEpoch};
 
 use super::{Mutation, View};
-use crate::store::engine::{Batch, EngineError, Family, SortedFile};
+use crate::store::engine::{Batch, Durability, EngineError, Family, SortedFile};
 use crate::store::index::LocalIndex;
 
 /// Adds rows of one table to a key range that has none.
@@ -25,8 +25,8 @@ pub struct IngestRows {
     pub table_epoch: TableEpoch,
     /// Their tokens.
     pub tokens: RangeInclusive<Token>,
-    /// The highest actor epoch of each store in their version vectors.
-    pub epochs: BTreeMap<StoreId, u64>,
+    /// The writer ids in their version vectors.
+    pub writers: BTreeSet<StoreId>,
     /// What the journal learns about them.
     pub changes: Changes,
 }
@@ -44,24 +44,26 @@ impl Mutation for IngestRows {
     }
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let Self { file, table_epoch, tokens, epochs, mut changes } = self;
+        let Self { file, table_epoch, tokens, writers, changes } = self;
         let has_rows = view.batch.keys(Family::Rows).any(|key| file.range.contains(key))
             || !view.engine.rows(Family::Rows, &file.range, Order::Forward, 1)?.is_empty();
         // Only a merge gives the rows their index entries, or a fresh actor epoch of this store.
         let needs_merge =
-            view.shared.indexes.has_table(table_epoch) || epochs.contains_key(&view.store());
-        let is_removing = view.batch.removed().next().is_some();
+            view.shared.indexes.has_table(table_epoch) || writers.contains(&view.writer_id());
+        let is_removing = view.batch.removed().any(|(family, _)| family == Family::Rows);
         if has_rows || needs_merge || is_removing || !view.is_open() {
             return Ok(false);
         }
-        view.engine.ingest(&file)?;
+        // The file is not part of any batch, so its record must be durable first.
+        let mut record = Batch::default();
+        let number = view.shared.journal.open(&changes, &mut record);
+        let recorded = view.engine.commit(&record, Durability::Synced);
+        let ingested = recorded.and_then(|()| view.engine.ingest(&file));
+        view.shared.journal.close(number, ingested.is_ok().then_some(&changes));
+        ingested?;
         view.sequence = view.engine.sequence() + 1;
         let slices = slices_of(&tokens).map(|slice| (table_epoch, slice));
         view.shared.marks.raise(&Batch::default(), slices, view.sequence);
-        view.shared.recent.publish(&mut changes);
-        for (store, epoch) in epochs {
-            view.note_epoch(store, epoch);
-        }
         Ok(true)
     }
 }

@@ -197,22 +197,26 @@ fn family_options(
     cache: &Cache,
     reading: ReplayMode,
 ) -> Options {
-    // A change log is only scanned, and is removed before strong compression would pay off.
-    let is_log = family == Family::Changes;
+    // A log is only scanned, and is removed before strong compression would pay off.
+    let is_log = matches!(family, Family::Changes | Family::Journal);
     // A damaged filter keeps its `SSTable` from opening, and salvages and restores only scan.
     let mut blocks = table_format::block_options(!is_log && reading == ReplayMode::Strict);
     blocks.set_block_cache(cache);
     let mut own = options_from(&format!("{REMOVED_RANGES_MAX};{REWRITE_DELAY}"));
     own.set_block_based_table_factory(&blocks);
-    own.set_compression_type(DBCompressionType::Lz4);
-    own.set_bottommost_compression_type(if is_log {
-        DBCompressionType::Lz4
-    } else {
-        DBCompressionType::Zstd
-    });
+    let (upper, lowest) = match family {
+        // Hashes and tokens do not compress.
+        Family::Journal => (DBCompressionType::None, DBCompressionType::None),
+        Family::Changes => (DBCompressionType::Lz4, DBCompressionType::Lz4),
+        _ => (DBCompressionType::Lz4, DBCompressionType::Zstd),
+    };
+    own.set_compression_type(upper);
+    own.set_bottommost_compression_type(lowest);
     own.set_write_buffer_size(match family {
         Family::Rows => rows_in_memory(options),
         Family::Changes => (options.memtable_bytes / 4).max(1 << 20),
+        // A larger one would fill more slowly than that of the rows, and keep their WAL files.
+        Family::Journal => (options.memtable_bytes / 16).max(1 << 20),
         _ => (options.memtable_bytes / 8).max(1 << 20),
     });
     if matches!(family, Family::Rows | Family::Derived | Family::Changes) {

@@ -10,8 +10,9 @@ use schema::{EpochState, Snapshot, TableEpoch, TableId};
 
 use super::AntiEntropy;
 use super::empty::Gap;
+use super::session::SessionFailure;
 use super::spans::parts_where;
-use crate::peer::{Refusal, RowList, decode};
+use crate::peer::{Refusal, RowList};
 use crate::replica::{Piece, PieceSize, WriteFailure};
 use crate::store::engine::EngineError;
 
@@ -44,7 +45,10 @@ impl AntiEntropy {
         body: &[u8],
     ) -> Result<(bool, Vec<u8>), Refusal> {
         self.check_request(created_us)?;
-        let (header, request): (Header, _) = decode(body)?;
+        let (header, request): (Header, _) = match self.decode_placed(from, body) {
+            Err(SessionFailure::Restarted) => return Err(Refusal::NotReady),
+            decoded => decoded.map_err(|_| Refusal::Damaged)?,
+        };
         let snapshot = self.follow().ok_or(Refusal::NotReady)?;
         if snapshot.member(from).is_none_or(|member| member.store != header.from)
             || self.replica.store_identity().store != header.to
@@ -62,7 +66,8 @@ impl AntiEntropy {
         let mut responder =
             Responder { service: self, snapshot: &snapshot, from, header, is_lacking };
         let reply = responder.reply(request).await?;
-        let reply = postcard::to_stdvec(&(position, reply)).expect("memory accepts any value");
+        let reply = postcard::to_stdvec(&(position, reply, self.replica.place_report()))
+            .expect("memory accepts any value");
         Ok((responder.is_lacking || self.fence.is_up(), reply))
     }
 

@@ -19,7 +19,8 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use repair::compare::{Mode, Request};
+use repair::compare::Mode;
+use repair::journal::Journal;
 use ring::{HostId, StoreId};
 use schema::{KeyRange, Snapshot, TableEpoch};
 
@@ -150,11 +151,8 @@ impl<'a> Recovery<'a> {
             return false;
         }
         // The journal may know hashes of rows that were lost or removed.
-        self.service.seal();
-        self.service.journal(|journal| {
-            journal.reset();
-            journal.forget_hashes();
-        });
+        self.service.forget_hashes();
+        self.service.journal(Journal::reset);
         let has_reported_loss = report_loss(&snapshot, store_identity);
         let is_lowered = self.lower_fence(store_identity.store).await;
         if is_lowered && !has_reported_loss {
@@ -166,7 +164,7 @@ impl<'a> Recovery<'a> {
     /// Asks a peer whether it is fenced. Returns `None` if the request fails.
     async fn is_fenced(&self, peer: HostId) -> Option<bool> {
         let mut session = self.service.session(peer, Mode::Pull).ok()?;
-        session.ask(Request::Digests(Vec::new())).await.ok()?;
+        session.probe().await.ok()?;
         Some(session.outcome.is_peer_lacking)
     }
 

@@ -42,7 +42,7 @@ struct Lag {
     bytes: u64,
     partitions: usize,
     /// The recent writes that the peer has not been asked about.
-    writes: usize,
+    writes: u64,
     failure: Option<String>,
     logged_at: Option<Instant>,
 }

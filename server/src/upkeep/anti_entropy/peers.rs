@@ -3,6 +3,7 @@
 //! ```text
 //! note the journal's position ─> let writes in flight arrive ─> verify the changes before it
 //!   every shared span is trusted ──> the peer is complete as of the start of the round
+//!   a backlog remains ──> the next round follows at once
 //!   otherwise ──> compare stored rows until the next round, with a fifth of a core
 //! ```
 
@@ -37,8 +38,10 @@ const HURRIED_DIVISOR: u32 = 8;
 enum NextRound {
     /// After the usual pause.
     Later,
-    /// The next round can be complete, or must empty the journal.
+    /// The next round can be complete, or must verify many new changes.
     Now,
+    /// The next round continues with the backlog.
+    Backlog,
 }
 
 impl AntiEntropy {
@@ -60,23 +63,25 @@ impl AntiEntropy {
         }
     }
 
-    /// Runs one round with a peer. Stored rows are compared only until `until`. Returns whether the
-    /// next round should follow at once.
+    /// Runs one round with a peer. The backlog and stored rows are compared only until `until`.
+    /// Returns whether the next round should follow at once.
     pub(super) async fn round_with(&self, peer: HostId, settle: Duration, until: Instant) -> bool {
-        let (begun, start, position) = (self.clock.now(), self.round_start(), self.seal());
+        let (begun, start, position) =
+            (self.clock.now(), self.round_start(), self.seal_all().await);
         let Ok(mut session) = self.session(peer, Mode::Repair) else { return false };
         let snapshot = session.snapshot.clone();
         let spans = spans_of(&snapshot, &shares_with(&snapshot, self.cluster.me(), peer));
         if spans.is_empty() && !self.journal(|journal| journal.has_trust(peer)) {
-            self.forget_peer(peer);
+            self.lags.forget(peer);
             self.count_round(Some(peer));
             return false;
         }
         let round = async {
             let compared = session.compare_untrusted(&spans, begun + settle).await;
             sleep_until(begun + settle).await;
-            let untrusted = session.verify_recent(position, &spans).await?;
+            let untrusted = session.verify_in_turns(position, &spans, until).await?;
             compared?;
+            let Some(untrusted) = untrusted else { return Ok(NextRound::Backlog) };
             if !untrusted.is_empty() {
                 return session.compare_untrusted(&spans, until).await;
             }
@@ -92,11 +97,13 @@ impl AntiEntropy {
             result = round => result,
             never = self.note_long_round(&snapshot, peer, begun, &spans) => match never {},
         };
-        let goes_on = matches!(result, Ok(NextRound::Now));
+        let has_backlog = matches!(result, Ok(NextRound::Backlog));
+        let goes_on = has_backlog || matches!(result, Ok(NextRound::Now));
         let outcome = session.end(result.map(drop));
         self.log(peer, &outcome);
         let open = self.to_compare(&snapshot, peer, &spans);
-        let behind = (outcome.failure.is_some() || !open.is_empty()).then_some((begun, &*open));
+        let is_behind = has_backlog || outcome.failure.is_some() || !open.is_empty();
+        let behind = is_behind.then_some((begun, &*open));
         self.note_lag(&snapshot, peer, behind, outcome.failure.as_ref().map(ToString::to_string));
         if !goes_on {
             self.count_round(Some(peer));
@@ -129,10 +136,10 @@ impl AntiEntropy {
     async fn keep_verifying_with(&self, peer: HostId) -> HostId {
         let mut next = self.clock.now() + self.pause();
         while self.cluster.snapshot().is_some_and(|it| it.member(peer).is_some()) {
-            let is_hurried = self.wait_for_round(peer, next).await;
+            let is_hurried = self.wait_for_round(peer, next).await || self.is_pressing(peer);
             next = self.clock.now() + self.pause();
             if self.fence.is_up() || !self.has_rounds_with(peer) {
-                self.forget_peer(peer);
+                self.lags.forget(peer);
                 continue;
             }
             let settle = self.options.settle / if is_hurried { HURRIED_DIVISOR } else { 1 };
@@ -140,12 +147,12 @@ impl AntiEntropy {
                 next = self.clock.now();
             }
         }
-        self.forget_peer(peer);
+        self.lags.forget(peer);
         peer
     }
 
-    /// Waits until `next`. Returns `true` earlier if the journal fills up, or if the peer returns and
-    /// has missed writes that have no hints.
+    /// Waits until `next`. Returns `true` earlier after many new changes, or if the peer returns
+    /// and has missed writes that have no hints.
     async fn wait_for_round(&self, peer: HostId, next: Instant) -> bool {
         let (mut liveness, mut grown) =
             (self.cluster.watch_liveness(), self.trust.grown.subscribe());
@@ -158,23 +165,13 @@ impl AntiEntropy {
                     self.has_rounds_with(peer) && missed.take(peer)
                 }
                 Ok(()) = grown.changed() => {
-                    self.has_rounds_with(peer) && self.journal(|journal| journal.is_pressing(peer))
+                    self.has_rounds_with(peer) && self.is_pressing(peer)
                 }
             };
             if is_hurried {
                 return true;
             }
         }
-    }
-
-    /// Drops what is kept only for the rounds with a peer.
-    fn forget_peer(&self, peer: HostId) {
-        self.lags.forget(peer);
-        self.journal(|journal| {
-            if !journal.has_trust(peer) {
-                journal.untrack(peer);
-            }
-        });
     }
 }
 
@@ -199,7 +196,7 @@ impl Session<'_> {
                 if is_taken || now >= until {
                     return Ok(NextRound::Later);
                 }
-                if service.journal(|journal| journal.is_pressing(peer)) {
+                if service.is_pressing(peer) {
                     return Ok(NextRound::Now);
                 }
                 let open = service.journal(|it| it.untrusted(peer, std::slice::from_ref(&span)));

@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use repair::compare::{ExchangeStats, Mode, Reply, Request, Span, has_far_more, span_of_key};
 use repair::journal::{Position, hash_of};
 use repair::merkle::Digest;
@@ -14,7 +16,7 @@ use ring::HostId;
 
 use super::AntiEntropy;
 use super::answer::take_turns;
-use super::session::{Session, SessionFailure};
+use super::session::{Session, SessionFailure, SessionOutcome};
 use crate::cluster::Feature;
 use crate::faults::Fault;
 use crate::peer::{Refusal, RowList};
@@ -23,6 +25,9 @@ use crate::row_list::chunked;
 
 /// The maximum number of rows that one request names. The peer reads each of them separately.
 const KEYS_TOGETHER: usize = 512;
+
+/// The number of such requests in flight, so that a distant peer catches up as fast as a near one.
+const CHUNKS_TOGETHER: usize = 8;
 
 /// How often the rows that were sent are compared again. A replica that finds lost writes of its
 /// own in a row adds an entry to that row.
@@ -100,11 +105,20 @@ impl Session<'_> {
 
     /// Compares the rows with these keys, which are ascending.
     pub(super) async fn compare_keys(&mut self, keys: Vec<Bytes>) -> Result<(), SessionFailure> {
-        for keys in self.chunks(keys) {
-            let differing = self.differing_keys(&keys).await?;
-            self.resolve(differing, true).await?;
+        let (mut chunks, mut running) = (self.chunks(keys).into_iter(), FuturesUnordered::new());
+        loop {
+            for keys in chunks.by_ref().take(CHUNKS_TOGETHER - running.len()) {
+                running.push(self.fork().compare_chunk(keys));
+            }
+            let Some(outcome) = running.next().await else { return Ok(()) };
+            self.outcome.add(outcome?);
         }
-        Ok(())
+    }
+
+    async fn compare_chunk(mut self, keys: Vec<Bytes>) -> Result<SessionOutcome, SessionFailure> {
+        let differing = self.differing_keys(&keys).await?;
+        self.resolve(differing, true).await?;
+        Ok(self.outcome)
     }
 
     /// Sends rows to the peer, each in as many parts as its size needs.

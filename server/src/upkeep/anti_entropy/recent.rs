@@ -1,19 +1,22 @@
 //! Verifies this node's recent changes with a peer. Only the rows of unknown changes are read.
 //!
+//! The newest changes go first. A batch with many unknown changes is part of the *backlog*, which a
+//! background round compares only in its [turn](super::turns).
+//!
 //! A node that joins gets its rows from one replica, the *relay*. Any other replica can then verify
 //! it without a comparison: the relay has all its rows, and the new node has all rows of the relay.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use repair::compare::{Mode, Reply, Request, Span, without};
-use repair::journal::{Position, Unverified};
+use repair::journal::{Changes, Position};
 use ring::{HostId, PartitionId, Placement, StoreId};
 use schema::{RowKey, Snapshot, TableEpoch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::AntiEntropy;
 use super::session::{Session, SessionFailure};
@@ -23,6 +26,9 @@ use crate::faults::Fault;
 /// The number of hashes in one request.
 const HASHES_TOGETHER: usize = 32_768;
 
+/// A batch in which more rows need a comparison is part of the backlog.
+const STRAY_ROWS_MAX: usize = 32;
+
 /// The shortest wait for a relay, and the speed of a comparison, which lengthens it.
 const PATIENCE_MIN: Duration = Duration::from_millis(400);
 const COMPARED_BYTES_PER_MS: u64 = 20_000;
@@ -30,6 +36,15 @@ const COMPARED_BYTES_PER_MS: u64 = 20_000;
 /// A lock for each peer, because the journal allows only one batch at a time.
 #[derive(Default)]
 pub(super) struct PeerLocks(Mutex<BTreeMap<HostId, Arc<tokio::sync::Mutex<()>>>>);
+
+/// The result of an attempt to verify one batch.
+enum Step {
+    Verified,
+    /// The batch has too many rows to compare, and stays unverified.
+    Backlog,
+    /// No batch is left. The peer is not trusted in these spans.
+    Done(Vec<Span>),
+}
 
 /// What a hash stands for.
 enum Change<'a> {
@@ -51,41 +66,87 @@ impl Session<'_> {
         until: Position,
         spans: &[Span],
     ) -> Result<Vec<Span>, SessionFailure> {
-        let (service, peer) = (self.service, self.peer);
-        let peer_lock = service.peer_locks.of(peer);
-        let _turn = peer_lock.lock().await;
+        self.probe().await?;
         loop {
-            service.follow();
-            let next = service.journal(|journal| {
-                journal.next_batch(peer, until).ok_or_else(|| journal.untrusted(peer, spans))
-            });
-            let batch = match next {
-                Ok(batch) => batch,
-                Err(untrusted) => return Ok(untrusted),
-            };
-            // The metadata must know every table of the batch.
-            self.snapshot = service.follow().ok_or(SessionFailure::Outdated)?;
-            if self.snapshot.member(peer).is_none_or(|member| member.store != self.store) {
-                return Err(SessionFailure::Outdated);
+            if let Step::Done(untrusted) = self.verify_next(until, spans, usize::MAX).await? {
+                return Ok(untrusted);
             }
-            if service.journal(|journal| journal.has_trust(peer)) {
-                self.verify_batch(&batch).await?;
-            }
-            service.journal(|journal| journal.advance(peer, &batch));
         }
     }
 
-    async fn verify_batch(&mut self, batch: &Unverified) -> Result<(), SessionFailure> {
-        let (service, peer, snapshot) = (self.service, self.peer, Arc::clone(&self.snapshot));
-        let (mut locator, mut changes) = (Locator { snapshot: &snapshot, last: None }, Vec::new());
-        for segment in &batch.segments {
-            let kept = segment.rows().filter(|(_, key)| {
-                locator.find(key).is_some_and(|(it, partition)| it.is_kept_by(partition, peer))
-            });
-            changes.extend(kept.map(|(hash, key)| (hash, Change::Row(key))));
-            changes.extend(segment.loads().iter().map(|(hash, span)| (*hash, Change::Load(span))));
+    /// Like [`Self::verify_recent`], for a background round. Returns `None` if a backlog remains
+    /// when the next round is `due`.
+    pub(super) async fn verify_in_turns(
+        &mut self,
+        until: Position,
+        spans: &[Span],
+        due: Instant,
+    ) -> Result<Option<Vec<Span>>, SessionFailure> {
+        let (service, peer) = (self.service, self.peer);
+        let mut is_due = false;
+        loop {
+            match self.verify_next(until, spans, STRAY_ROWS_MAX).await? {
+                Step::Done(untrusted) => return Ok(Some(untrusted)),
+                Step::Verified => {}
+                Step::Backlog if is_due => return Ok(None),
+                Step::Backlog => {
+                    let batch = self.verify_next(until, &[], usize::MAX);
+                    if service.in_turn(peer, due, batch).await.transpose()?.is_none() {
+                        return Ok(None);
+                    }
+                    is_due = service.clock.now() >= due || service.is_pressing(peer);
+                }
+            }
         }
-        let mut keys = BTreeSet::new();
+    }
+
+    /// Verifies the newest batch before `until`, unless it must compare more than `rows_max` rows.
+    async fn verify_next(
+        &mut self,
+        until: Position,
+        spans: &[Span],
+        rows_max: usize,
+    ) -> Result<Step, SessionFailure> {
+        let (service, peer) = (self.service, self.peer);
+        let peer_lock = service.peer_locks.of(peer);
+        let _locked = peer_lock.lock().await;
+        service.follow();
+        let next = service.journal(|journal| {
+            journal.next_batch(peer, until).ok_or_else(|| journal.untrusted(peer, spans))
+        });
+        let numbers = match next {
+            Ok(numbers) => numbers,
+            Err(untrusted) => return Ok(Step::Done(untrusted)),
+        };
+        // The metadata must know every table of the batch.
+        self.snapshot = service.follow().ok_or(SessionFailure::Outdated)?;
+        if self.snapshot.member(peer).is_none_or(|member| member.store != self.store) {
+            return Err(SessionFailure::Outdated);
+        }
+        let (changes, end) = service.read_records(&numbers, u64::MAX)?;
+        let keys = self.unknown_keys(&changes).await?;
+        if keys.len() > rows_max {
+            return Ok(Step::Backlog);
+        }
+        self.compare_changed(keys).await?;
+        service.journal(|journal| journal.advance(peer, numbers.start..end));
+        Ok(Step::Verified)
+    }
+
+    /// Returns the trusted keys of the changes that the peer does not know, ascending and each
+    /// once.
+    async fn unknown_keys<'k>(
+        &mut self,
+        batch: &'k Changes,
+    ) -> Result<Vec<&'k [u8]>, SessionFailure> {
+        let (service, peer, snapshot) = (self.service, self.peer, Arc::clone(&self.snapshot));
+        let mut locator = Locator { snapshot: &snapshot, last: None };
+        let kept = batch.rows().filter(|(_, key)| {
+            locator.find(key).is_some_and(|(it, partition)| it.is_kept_by(partition, peer))
+        });
+        let mut changes: Vec<_> = kept.map(|(hash, key)| (hash, Change::Row(key))).collect();
+        changes.extend(batch.loads().iter().map(|(hash, span)| (*hash, Change::Load(span))));
+        let mut keys = Vec::new();
         for changes in changes.chunks(HASHES_TOGETHER) {
             let hashes: Vec<_> = changes.iter().map(|(hash, _)| hash.to_be_bytes()).collect();
             let request = Request::Hashes(hashes.into_flattened().into());
@@ -94,14 +155,22 @@ impl Session<'_> {
             };
             for index in unknown {
                 match changes.get(index as usize).ok_or(SessionFailure::BadResponse)?.1 {
-                    Change::Row(key) => drop(keys.insert(Bytes::copy_from_slice(key))),
+                    Change::Row(key) => keys.push(key),
                     Change::Load(span) => service.journal(|it| it.distrust(Some(peer), span)),
                 }
             }
         }
+        keys.sort_unstable();
+        keys.dedup();
         service.journal(|journal| keys.retain(|key| journal.trusts(peer, key)));
-        let pair = [service.cluster.me(), peer];
-        let (shared, given) = keys.into_iter().partition(|key| {
+        Ok(keys)
+    }
+
+    /// Compares rows. Those of which only one node is a replica are only sent.
+    async fn compare_changed(&mut self, keys: Vec<&[u8]>) -> Result<(), SessionFailure> {
+        let mut locator = Locator { snapshot: &self.snapshot, last: None };
+        let pair = [self.service.cluster.me(), self.peer];
+        let (shared, given) = keys.into_iter().map(Bytes::copy_from_slice).partition(|key| {
             let replicas = locator.find(key).map(|(it, partition)| it.replicas(partition));
             replicas.is_some_and(|replicas| pair.iter().all(|host| replicas.contains(host)))
         });
@@ -140,7 +209,7 @@ impl AntiEntropy {
         if self.fence.is_up() {
             return Ok(spans);
         }
-        let (position, mut session) = (self.seal(), self.session(to.0, Mode::Give)?);
+        let (position, mut session) = (self.seal_all().await, self.session(to.0, Mode::Give)?);
         if session.store != to.1 {
             return Err(SessionFailure::Outdated);
         }
@@ -150,7 +219,14 @@ impl AntiEntropy {
         }
         let open = session.trust_where_empty(&open, position).await?;
         if let Some(via) = via.filter(|_| !open.is_empty()) {
+            let run = || self.replica.peer_places().get(to.0).map(|it| it.place.run);
+            let first_run = run();
             let relayed = timeout(self.patience(&open), self.relay(via, to, &open, position)).await;
+            // A later place of the same run covers the rows that the relay has passed on.
+            session.probe().await?;
+            if run() != first_run {
+                return Err(SessionFailure::Restarted);
+            }
             match relayed.unwrap_or(Err(SessionFailure::Late)) {
                 Ok(passed) => self.trust(to.0, to.1, &passed, position),
                 Err(failure) => tracing::debug!(%via, %failure, "could not verify through a relay"),

@@ -1,6 +1,9 @@
 //! A repair session: a sequence of requests to one peer, and what they have achieved.
 //!
 //! `pieces`, `stream` and `recent` add the operations of a session.
+//!
+//! Every request and response ends with the place of its sender's store, so no trust goes beyond
+//! the known place. Release 0.1.4 ignores these bytes, and sends none.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -9,11 +12,13 @@ use repair::compare::{ExchangeStats, Header, Mode, Reply, Request};
 use repair::journal::Position;
 use ring::{HostId, StoreId};
 use schema::{Snapshot, TableEpoch};
+use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::AntiEntropy;
 use super::shared_ranges::SharedRanges;
 use super::spans::spans_of;
+use crate::faults::Fault;
 use crate::peer::{Call, CallError, PeerAnswer, PeerReply, PeerRequest, Refusal, decode, encode};
 use crate::replica::WriteFailure;
 use crate::store::engine::EngineError;
@@ -48,6 +53,8 @@ pub(super) enum SessionFailure {
     /// The peer's rows arrived so late that they may have been purged meanwhile.
     #[error("the peer's rows arrived too late")]
     Late,
+    #[error("the peer has restarted")]
+    Restarted,
     #[error("the peer refused: {0}")]
     Refused(Refusal),
     #[error("the peer sent an unexpected answer")]
@@ -96,7 +103,7 @@ impl SessionFailure {
     /// intervention.
     pub(super) fn is_expected(&self) -> bool {
         match self {
-            Self::Outdated | Self::NoResponse(_) | Self::Late => true,
+            Self::Outdated | Self::NoResponse(_) | Self::Late | Self::Restarted => true,
             Self::Refused(refusal) => !matches!(refusal, Refusal::Damaged | Refusal::StoreFailed),
             Self::Merge(failure) => !matches!(failure, WriteFailure::Damaged | WriteFailure::Store),
             Self::BadResponse | Self::Read(_) => false,
@@ -105,7 +112,8 @@ impl SessionFailure {
 }
 
 impl Session<'_> {
-    /// Sends a request. Returns the response, and the peer's journal position from before its reads.
+    /// Sends a request. Returns the response, and the peer's journal position from before its
+    /// reads.
     pub(super) async fn ask(
         &mut self,
         request: Request,
@@ -116,7 +124,7 @@ impl Session<'_> {
             is_fenced: self.service.fence.is_up(),
             only_gives: self.mode == Mode::Give,
         };
-        let body = encode(&(header, request));
+        let body = encode(&(header, request, self.service.replica.place_report()));
         let sent = body.len() as u64;
         let request = PeerRequest::Compare { created_us: self.service.clock.wall_us() };
         let call = Call::new(request, body, PeerAnswer::Exchanged { is_fenced: false }, Some);
@@ -129,8 +137,14 @@ impl Session<'_> {
             return Err(SessionFailure::BadResponse);
         };
         self.outcome.is_peer_lacking |= is_fenced;
-        let (position, reply) = decode(&body).map_err(|_| SessionFailure::BadResponse)?;
+        let (position, reply) = self.service.decode_placed(self.peer, &body)?;
         Ok((reply, position))
+    }
+
+    /// Sends an empty request, which shows that the peer still has its store and all its known
+    /// past.
+    pub(super) async fn probe(&mut self) -> Result<(), SessionFailure> {
+        self.ask(Request::Digests(Vec::new())).await.map(drop)
     }
 
     /// Sends a request whose response has no content.
@@ -166,6 +180,11 @@ impl Session<'_> {
         {
             history.count(table_epoch, self.peer, found);
         }
+    }
+
+    /// Returns a session for requests that run beside others.
+    pub(super) fn fork(&self) -> Self {
+        Self { snapshot: self.snapshot.clone(), outcome: SessionOutcome::default(), ..*self }
     }
 
     /// Ends the session.
@@ -206,6 +225,22 @@ impl AntiEntropy {
             mode,
             outcome: SessionOutcome::default(),
         })
+    }
+
+    /// Decodes a peer's message, and records the place that follows it.
+    pub(super) fn decode_placed<T: DeserializeOwned>(
+        &self,
+        peer: HostId,
+        body: &[u8],
+    ) -> Result<T, SessionFailure> {
+        let (message, rest) =
+            postcard::take_from_bytes(body).map_err(|_| SessionFailure::BadResponse)?;
+        if rest.is_empty() || self.options.faults.on(Fault::TrustWithoutPlace) {
+            return Ok(message);
+        }
+        let place = decode(rest).map_err(|_| SessionFailure::BadResponse)?;
+        let is_known_run = self.replica.peer_places().note(peer, place);
+        if is_known_run { Ok(message) } else { Err(SessionFailure::Restarted) }
     }
 
     /// Compares all stored rows of `share`.

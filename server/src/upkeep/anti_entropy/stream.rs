@@ -41,7 +41,7 @@ impl Session<'_> {
     /// Merges the first rows of `span`, and returns the part that they cover.
     async fn stream_file(&mut self, span: &Span) -> Result<Span, SessionFailure> {
         let (service, begun) = (self.service, self.service.clock.now());
-        let file_bytes = (service.options.journal_bytes / 2).clamp(FILE_BYTES.0, FILE_BYTES.1);
+        let file_bytes = (service.options.memory_bytes / 2).clamp(FILE_BYTES.0, FILE_BYTES.1);
         let until = begun + FILL_MAX.min(service.options.age_max / 4);
         let (mut done, mut pages) = (span.start.clone()..span.start.clone(), Vec::new());
         let (mut bytes, mut first_position) = (0, None);
@@ -82,11 +82,6 @@ impl Session<'_> {
         self.acknowledge(done.clone(), theirs).await?;
         self.spend(bytes).await;
         Ok(done)
-    }
-
-    /// Returns a session for a request that runs beside others.
-    fn fork(&self) -> Self {
-        Self { snapshot: self.snapshot.clone(), outcome: SessionOutcome::default(), ..*self }
     }
 
     async fn scan(mut self, asked: Span) -> Result<Page, SessionFailure> {

@@ -42,7 +42,7 @@ use crate::store::simulated::MemoryDisk;
 /// A timeout that is long enough for every request here, even on a busy machine.
 const ANSWER_WAIT: Duration = Duration::from_mins(1);
 
-const JOURNAL_BYTES: usize = 256 << 10;
+const JOURNAL_BYTES: u64 = 256 << 10;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 
@@ -92,6 +92,10 @@ impl Handler for TestHandler {
             PeerRequest::Recall => {
                 let recalls = self.service.recall(from.host, received.body).await;
                 recalls.map(|it| (PeerAnswer::Recall, Body::from_iter([Bytes::from(it)])))
+            }
+            PeerRequest::Turn(request) => {
+                let is_granted = crate::peer::encode(&self.service.grant_turn(from.host, request));
+                Ok((PeerAnswer::Applied, Body::from_iter([is_granted])))
             }
             _ => Err(Refusal::Damaged),
         };
@@ -219,7 +223,8 @@ fn born(unborn: PendingNode, value: &ClusterMetadata) -> Node {
             interval: Duration::from_hours(1),
             settle: Duration::ZERO,
             concurrency: 2,
-            journal_bytes: JOURNAL_BYTES,
+            journal_bytes: Some(JOURNAL_BYTES),
+            memory_bytes: 256 << 10,
             bytes_per_second: 1 << 30,
             moves_bytes_per_second: 1 << 30,
             age_max: Duration::from_mins(1),

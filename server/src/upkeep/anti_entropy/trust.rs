@@ -1,11 +1,10 @@
-//! Keeps this node's [journal](repair::journal): collects the committed changes, and decides how long
-//! the trust in a peer lasts.
+//! Keeps this node's [journal](repair::journal): follows the commits, and decides how long the
+//! trust in a peer lasts.
 //!
 //! Invariant: a peer is trusted only for rows that it keeps. A node deletes the rows of a ring
 //! partition that has moved away, so the trust ends if the peer may have done that.
 //!
-//! A table that has no rows yet needs no comparison, so all its replicas are trusted. A clean stop
-//! saves the journal. After a crash, the stored rows of all other tables must be compared.
+//! A table that has no rows yet needs no comparison, so all its replicas are trusted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,41 +12,44 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use repair::compare::Span;
-use repair::journal::{Journal, Position};
+use repair::journal::{Journal, KnownHashes, Position};
 use ring::{HostId, PartitionId, Placement, StoreId};
 use schema::{EpochState, Snapshot, TableEpoch, TableId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::shared_ranges::{shares, shares_with, table_epoch_of};
+use super::shared_ranges::{shares, table_epoch_of};
 use super::spans::{parts_where, spans_of};
+use super::stored_trust::Saved;
 use super::{AntiEntropy, AntiEntropyOptions};
-use crate::faults::Fault;
 use crate::replica::occupied_tables;
-use crate::store::records::saved;
+use crate::store::journal::JournalRecords;
 
 /// A hash is recognized for at least this time, and for four intervals. A round that catches up
 /// after an outage takes minutes, and must then recognize the writes that have arrived meanwhile.
 const HASH_LIFETIME: Duration = Duration::from_mins(10);
 
-/// The changes of an idle node are collected this often.
+/// The hashes of an idle node are collected this often.
 const COLLECT_PAUSE: Duration = Duration::from_secs(5);
 
-/// The most that a stopping node writes.
-const SAVED_BYTES_MAX: usize = 32 << 20;
+/// A generation of hashes holds one hash for this many bytes of memory.
+const BYTES_PER_HASH: usize = 96;
 
-/// A future replica needs this many metadata epochs to lose its rows and become a replica after all.
+/// A future replica needs this many metadata epochs to lose its rows and become a replica after
+/// all.
 const EPOCHS_TO_RETURN: u64 = 4;
 
 /// The journal, and the metadata that its trust fits.
 pub(super) struct Trust {
     state: Mutex<State>,
-    /// Changes when a large segment is added.
+    pub(super) saved: Mutex<Saved>,
+    /// Changes when many changes have been added.
     pub(super) grown: watch::Sender<()>,
 }
 
 struct State {
     journal: Journal,
+    known: KnownHashes,
     followed: Option<Arc<Snapshot>>,
     /// The table epochs that may have had rows at a position. `None` if that is unknown.
     occupied: Option<(BTreeSet<TableEpoch>, Position)>,
@@ -56,13 +58,18 @@ struct State {
 }
 
 impl Trust {
-    pub(super) fn new(options: &AntiEntropyOptions, random: u64) -> Self {
+    pub(super) fn new(options: &AntiEntropyOptions, records: &JournalRecords, random: u64) -> Self {
         // A hash must be forgotten before its tombstone can be purged.
         let lifetime = HASH_LIFETIME.max(options.interval * 4).min(options.age_max / 2);
-        let journal = Journal::new(options.journal_bytes, lifetime, random);
-        let state =
-            State { journal, followed: None, occupied: None, acknowledged: BTreeMap::new() };
-        Self { state: Mutex::new(state), grown: watch::Sender::default() }
+        let state = Mutex::new(State {
+            journal: Journal::new(records.at_start.clone(), random),
+            known: KnownHashes::new(options.memory_bytes / BYTES_PER_HASH, lifetime),
+            followed: None,
+            occupied: None,
+            acknowledged: BTreeMap::new(),
+        });
+        let saved = Mutex::new(Saved { revision: 0, first: records.at_start.start });
+        Self { state, saved, grown: watch::Sender::default() }
     }
 }
 
@@ -80,46 +87,21 @@ impl State {
         }
         for share in shares(snapshot, me).into_iter().filter(|it| new.contains(&it.table_epoch)) {
             let Some(member) = snapshot.member(share.peer) else { continue };
-            self.journal.track(member.host, member.store);
             self.journal.trust(member.host, member.store, &spans_of(snapshot, &[share]), since);
         }
     }
 }
 
 impl AntiEntropy {
-    /// Continues the journal of the last run, if that stopped cleanly. Call it after the metadata on
-    /// disk has been loaded. `first_sequence` is that of [`OpenStore`](crate::store::OpenStore).
+    /// Continues the journal of the last run. Call it after the metadata on disk has been loaded.
+    /// `first_sequence` is that of [`OpenStore`](crate::store::OpenStore).
     pub fn resume(&self, first_sequence: u64) {
-        let (engine, me) = (self.replica.engine().as_ref(), self.cluster.me());
-        let saved = saved::journal(engine, self.replica.store_identity().store, first_sequence);
-        let has_crashed = saved.is_none();
-        if let Some(saved) = saved {
-            self.journal(|journal| journal.restore(saved));
+        if let Some(snapshot) = self.cluster.snapshot() {
+            self.restore_trust(&snapshot, first_sequence);
         }
-        if self.cluster.snapshot().is_none() {
-            self.journal(Journal::reset);
-        }
-        let position = self.seal();
+        let (position, engine) = (self.seal(), self.replica.engine().as_ref());
         self.trust.state.lock().occupied = occupied_tables(engine).ok().map(|it| (it, position));
-        let Some(snapshot) = self.follow() else { return };
-        if has_crashed && self.options.faults.on(Fault::TrustAfterCrash) {
-            for member in &snapshot.value.members {
-                let spans = spans_of(&snapshot, &shares_with(&snapshot, me, member.host));
-                self.trust(member.host, member.store, &spans, self.seal());
-            }
-        }
-    }
-
-    /// Saves the journal. Call it after the commit loop has ended.
-    pub fn save_journal(&self) {
         self.follow();
-        self.seal();
-        let empty = Journal::new(0, Duration::ZERO, 0);
-        let journal = self.journal(|journal| std::mem::replace(journal, empty));
-        let (engine, store) = (self.replica.engine().as_ref(), self.replica.store_identity().store);
-        if let Err(error) = saved::save_journal(engine, store, &journal.save(SAVED_BYTES_MAX)) {
-            tracing::info!(%error, "could not save the journal: the next start compares all rows");
-        }
     }
 
     /// Runs `work` with the journal locked.
@@ -127,23 +109,32 @@ impl AntiEntropy {
         work(&mut self.trust.state.lock().journal)
     }
 
-    /// Adds the committed changes to the journal, and returns the position after them.
+    /// Collects the new hashes, and returns a position before which all changes can be read.
+    /// Another lane may already have acknowledged a later change.
     pub(super) fn seal(&self) -> Position {
-        let uptime = self.uptime();
-        self.journal(|journal| {
-            let (segments, has_dropped) = self.replica.commits().recent().take();
-            if has_dropped {
-                journal.reset();
-            }
-            for changes in segments {
-                journal.push(changes, uptime);
-            }
-            if self.options.faults.on(Fault::DropOverflow) {
-                journal.skip_if_full();
-            }
-            journal.trim(uptime);
-            journal.end()
-        })
+        let (uptime, mut state) = (self.uptime(), self.trust.state.lock());
+        let (end, hashes) = self.replica.commits().journal().take();
+        state.known.extend(&hashes, uptime);
+        state.journal.extend_to(end);
+        state.journal.end()
+    }
+
+    /// Like [`Self::seal`], but the position also follows every change that can be read now.
+    pub(super) async fn seal_all(&self) -> Position {
+        self.replica.commits().journal().wait_for_open().await;
+        self.seal()
+    }
+
+    /// Forgets all hashes, because the rows of some have been removed.
+    pub(super) fn forget_hashes(&self) {
+        self.seal();
+        self.trust.state.lock().known.clear();
+    }
+
+    /// Whether a peer should be asked about the new changes now, before it forgets their hashes.
+    pub(super) fn is_pressing(&self, peer: HostId) -> bool {
+        let known = (self.options.memory_bytes / BYTES_PER_HASH) as u64;
+        self.journal(|journal| journal.count_new(peer)) > known / 2
     }
 
     /// Keeps the journal current, and drops abandoned trees. Runs until the task is dropped.
@@ -153,7 +144,7 @@ impl AntiEntropy {
             tokio::select! {
                 biased;
                 Ok(()) = epochs.changed() => {}
-                () = self.replica.commits().recent().filled() => {}
+                () = self.replica.commits().journal().filled() => {}
                 () = tokio::time::sleep(COLLECT_PAUSE) => {}
             }
             self.follow();
@@ -173,12 +164,14 @@ impl AntiEntropy {
         let before = state.followed.replace(Arc::clone(&now));
         if before.as_ref().is_none_or(|before| !Arc::ptr_eq(before, &now)) {
             let before = before.as_ref().unwrap_or(&now);
-            let is_member = |host, store| now.member(host).is_some_and(|it| it.store == store);
             let is_replanned = before.value.layouts != now.value.layouts;
-            state.journal.retain(is_member, |host, span| {
-                parts_where(&now, span, |placement, partition| {
-                    has_kept((before, &now), is_replanned, placement, partition, host)
-                })
+            withdraw(&mut state.journal, &now, |keyspace, placement, host| {
+                let old = before.keyspaces.get(keyspace).map(|it| &it.placement);
+                let is_lost = |partition: &PartitionId| {
+                    old.is_none_or(|old| old.is_kept_by(*partition, host))
+                        && !has_kept((before, &now), is_replanned, placement, *partition, host)
+                };
+                now.ring.partitions().iter().filter(is_lost).collect()
             });
             state.acknowledged.retain(|host, _| now.member(*host).is_some());
             since.inspect(|since| state.trust_new_tables(&now, self.cluster.me(), *since));
@@ -194,7 +187,6 @@ impl AntiEntropy {
         };
         if snapshot.member(peer).is_some_and(|member| member.store == store) {
             let kept = |span| parts_where(snapshot, span, |it, number| it.is_kept_by(number, peer));
-            journal.track(peer, store);
             journal.trust(peer, store, &spans.iter().flat_map(kept).collect::<Vec<_>>(), since);
         }
     }
@@ -218,20 +210,44 @@ impl AntiEntropy {
         self.trust.state.lock().acknowledged.get(&peer).copied()
     }
 
-    /// Returns the indexes of the hashes that the journal does not know.
+    /// Returns the indexes of the hashes that this node does not know.
     pub(super) fn unknown_of(&self, hashes: &[u8]) -> Vec<u32> {
         let hashes = (0..).zip(hashes.as_chunks().0);
-        self.journal(|journal| {
-            let unknown = hashes.filter(|(_, hash)| !journal.knows(u64::from_be_bytes(**hash)));
-            unknown.map(|(index, _)| index).collect()
-        })
+        let known = &self.trust.state.lock().known;
+        let unknown = hashes.filter(|(_, hash)| !known.contains(u64::from_be_bytes(**hash)));
+        unknown.map(|(index, _)| index).collect()
     }
 
-    /// Records the hashes of stored content that is sent to a peer.
+    /// Records the hashes of stored content that is sent to a peer. The peer's own change then
+    /// needs no comparison with this node.
     pub(in crate::upkeep) fn note_sent(&self, hashes: impl Iterator<Item = u64>) {
         let (uptime, hashes) = (self.uptime(), hashes.collect::<Vec<_>>());
-        self.journal(|journal| hashes.into_iter().for_each(|it| journal.note_sent(it, uptime)));
+        self.trust.state.lock().known.extend(&hashes, uptime);
     }
+}
+
+/// Ends the trust in the stores and table epochs that `snapshot` lacks, and in the ring partitions
+/// that `lost` returns for a keyspace and a peer. The other spans are not visited.
+pub(super) fn withdraw(
+    journal: &mut Journal,
+    snapshot: &Snapshot,
+    lost: impl Fn(&str, &Placement, HostId) -> Vec<PartitionId>,
+) {
+    journal.retain(|host, store, trusted| {
+        let mut by_keyspace = BTreeMap::new();
+        trusted.retain(|table, epoch, spans| {
+            let table = snapshot.table_by_id(TableId(table)).filter(|it| it.epoch == epoch);
+            let keyspace = table.and_then(|it| snapshot.keyspaces.get_key_value(&it.keyspace));
+            let Some((name, entry)) = keyspace else { return false };
+            let partitions =
+                by_keyspace.entry(name).or_insert_with(|| lost(name, &entry.placement, host));
+            for partition in partitions {
+                spans.remove(&snapshot.ring.partitions().tokens_of(*partition));
+            }
+            true
+        });
+        snapshot.member(host).is_some_and(|member| member.store == store)
+    });
 }
 
 /// Whether `host` has certainly kept its rows of a ring partition between two snapshots. This node

@@ -1,6 +1,10 @@
 //! Tests of the rounds that verify recent changes, and of what ends the trust in a peer.
 
+use repair::journal::hash_of;
+
 use super::*;
+use crate::peer::TurnRequest;
+use crate::store::journal::TrustRecord;
 
 /// Two nodes with the same 20 000 rows, which trust each other.
 async fn trusting() -> Vec<Node> {
@@ -61,26 +65,102 @@ async fn a_table_that_had_no_rows_at_the_start_is_never_compared() {
 #[tokio::test]
 async fn writes_that_overflow_the_journal_are_found_by_comparing_stored_rows() {
     let nodes = trusting().await;
-    nodes[0].write(0..(JOURNAL_BYTES / 20) as u64, 2).await;
+    nodes[0].write(0..JOURNAL_BYTES / 20, 2).await;
+    nodes[0].service.seal();
+    nodes[0].service.drop_excess().await.unwrap();
+    nodes[0].service.save_trust().await;
+    assert_eq!(nodes[0].commits.journal().bytes_from(nodes[0].engine.as_ref(), 0), Ok(0));
     assert!(rows_read_by_a_round(&nodes).await >= 40_000);
     assert_eq!(nodes[0].service.lag().partitions, 0);
 }
 
 #[tokio::test]
-async fn a_saved_journal_keeps_its_trust_and_its_changes_unless_a_later_run_has_committed() {
+async fn the_saved_journal_of_0_1_4_is_continued_unless_a_later_run_has_committed() {
     for has_run_since in [false, true] {
-        let nodes = trusting().await;
-        nodes[0].write([7], 2).await;
-        nodes[0].service.save_journal();
-        if has_run_since {
-            nodes[0].behind_its_back([8], Some(&cells(2, "later")));
+        let nodes = cluster(2, Conflict::Lww).await;
+        for node in &nodes {
+            node.behind_its_back(0..2_000, Some(&cells(1, "value")));
         }
-        nodes[0]
-            .service
-            .journal(|it| *it = repair::journal::Journal::new(JOURNAL_BYTES, ANSWER_WAIT, 9));
-        nodes[0].service.resume(nodes[0].engine.sequence());
-        assert_eq!(rows_read_by_a_round(&nodes).await > 20_000, has_run_since);
+        let (node, missed, row) = (&nodes[0], Bytes::from(key(7)), cells(2, "missed"));
+        node.behind_its_back([7], Some(&row));
+        let (hash, len) = (hash_of(&missed, &row), u32::try_from(missed.len()).unwrap());
+        let entry = [&hash.to_be_bytes()[..], &len.to_be_bytes(), &missed[..]].concat();
+        let [own, theirs] = [0, 1].map(|it| nodes[it].commits.store_identity().store);
+        let spans = vec![span_of(TABLE_EPOCH, &(Token::MIN..=Token::MAX))];
+        let journal = (vec![(entry, 1_u8, 0_u8)], vec![(nodes[1].host, theirs, 0_u8, spans)]);
+        let mut batch = Batch::default();
+        let saved = crate::peer::encode(&(own, node.engine.sequence(), journal));
+        batch.put(Family::Local, "journal/1", saved);
+        node.engine.commit(&batch, Durability::Synced).unwrap();
+        if has_run_since {
+            node.behind_its_back([8], Some(&cells(2, "later")));
+        }
+        node.service.resume(node.engine.sequence());
+        node.round().await;
+        assert_eq!(node.engine.maintenance().stats().rows_read >= 2_000, has_run_since);
+        assert!(node.rows() == nodes[1].rows());
+        assert_eq!(node.engine.get(Family::Local, b"journal/1"), Ok(None));
     }
+}
+
+#[tokio::test]
+async fn stored_trust_holds_only_for_the_store_that_has_written_it() {
+    for is_renewed in [false, true] {
+        let nodes = trusting().await;
+        let service = &nodes[0].service;
+        service.save_trust().await;
+        service.journal(|journal| journal.retain(|_, _, _| false));
+        if is_renewed {
+            nodes[0].commits.renew(StoreId(4_711)).await.unwrap();
+        }
+        service.resume(0);
+        assert_eq!(service.journal(|journal| journal.has_trust(nodes[1].host)), !is_renewed);
+    }
+}
+
+#[tokio::test]
+async fn both_nodes_know_a_place_that_covers_the_rows_of_a_comparison() {
+    let nodes = cluster(2, Conflict::Lww).await;
+    nodes[0].write(0..10, 1).await;
+    nodes[1].write(10..20, 1).await;
+    nodes[0].run_session(&nodes[1], Mode::Repair).await;
+    for (node, peer) in [(&nodes[0], &nodes[1]), (&nodes[1], &nodes[0])] {
+        let known = node.service.replica.peer_places().get(peer.host).unwrap();
+        assert_eq!(known.place, peer.service.replica.place_report().place);
+    }
+}
+
+#[tokio::test]
+async fn an_idle_node_removes_its_verified_records_and_then_writes_nothing() {
+    let nodes = trusting().await;
+    let (node, engine) = (&nodes[0], nodes[0].engine.as_ref());
+    let idle = async || {
+        node.round().await;
+        tokio::time::pause();
+        _ = tokio::time::timeout(Duration::from_secs(65), node.service.keep_saving()).await;
+        tokio::time::resume();
+        engine.sequence()
+    };
+    assert_eq!(idle().await, idle().await);
+    assert_eq!(node.commits.journal().bytes_from(engine, 0), Ok(0));
+    assert_eq!(TrustRecord::load(engine).unwrap().unwrap().numbers, 20_000..20_000);
+}
+
+#[tokio::test]
+async fn a_backlog_waits_for_a_handoff_and_then_sends_each_row_once() {
+    let nodes = trusting().await;
+    let (service, peer) = (&nodes[0].service, &nodes[1]);
+    service.cluster.note_features(peer.host, Feature::ALL.into_iter().collect());
+    for timestamp in [2, 3] {
+        nodes[0].write(0..2_000, timestamp).await;
+    }
+    let sent = || service.counters.rows_sent.load(Ordering::Relaxed);
+    peer.service.grant_turn(nodes[0].host, TurnRequest::Handoff);
+    assert!(service.round_with(peer.host, Duration::ZERO, service.clock.now()).await);
+    assert_eq!((sent(), service.journal(|it| it.count_unverified(peer.host))), (0, 4_000));
+    peer.service.grant_turn(nodes[0].host, TurnRequest::EndHandoff);
+    assert!(rows_read_by_a_round(&nodes).await < 20_000);
+    assert_eq!(sent(), 2_000);
 }
 
 #[tokio::test]

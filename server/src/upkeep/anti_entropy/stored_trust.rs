@@ -1,0 +1,194 @@
+//! Stores the trust in the peers, restores it at a start, and removes old journal records.
+//!
+//! Invariant: the stored trust is true at all times. It may be outdated, which after a crash only
+//! leaves more records unverified. Records are removed in one batch with the trust that allows it.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use repair::journal::{Changes, Journal, StoredTrust};
+use ring::PartitionId;
+use schema::Snapshot;
+
+use super::AntiEntropy;
+use super::trust::withdraw;
+use crate::faults::Fault;
+use crate::store::commit::SaveTrust;
+use crate::store::engine::{Batch, Durability, EngineError, Family};
+use crate::store::journal::{self, TrustRecord};
+use crate::store::records::saved::{self, SavedJournal};
+
+/// The bounds of the time between two saves, which is otherwise that between two rounds.
+const SAVE_PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(5));
+
+/// The bounds of the time between two removals of verified records, which is otherwise that of
+/// three rounds. A record stays for at least one such time, so that a comparison can end that began
+/// earlier.
+const REMOVAL_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_mins(1));
+
+/// The automatic limit is one part in this many of the store, and at least so many bytes.
+const STORE_DIVISOR: u64 = 20;
+const LIMIT_BYTES_MIN: u64 = 1 << 30;
+
+/// One read ends after this many bytes of records. A full disk leaves the journal as much.
+const READ_BYTES: u64 = 2 << 20;
+
+/// Once in this many removed changes, their files are deleted without a compaction.
+const FILE_CHANGES_MIN: u64 = 1 << 20;
+
+/// The state of the journal that is on disk.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Saved {
+    pub(super) revision: u64,
+    /// The records below this number are removed.
+    pub(super) first: u64,
+}
+
+impl AntiEntropy {
+    /// Stores the trust, and removes the records that the journal has dropped. Writes nothing if
+    /// neither has changed.
+    pub async fn save_trust(&self) {
+        // An epoch that is too old, or a store id that is replaced meanwhile, only ends more trust.
+        let epoch = self.follow().map_or(0, |snapshot| snapshot.epoch());
+        let (store, before) = (self.replica.store_identity().store, *self.trust.saved.lock());
+        let is_recovered = self.fence.is_exchanged();
+        let changed = self.journal(|journal| {
+            let numbers = journal.numbers();
+            let after = Saved { revision: journal.revision(), first: numbers.start };
+            (after != before).then(|| {
+                let trust = if is_recovered { journal.stored() } else { StoredTrust::default() };
+                (after, TrustRecord { store, epoch, numbers, trust })
+            })
+        });
+        let Some((after, record)) = changed else { return };
+        if let Err(error) =
+            self.replica.commits().commit(SaveTrust::new(&record, before.first)).await
+        {
+            return tracing::debug!(%error, "could not save the trust in the peers, will retry");
+        }
+        *self.trust.saved.lock() = after;
+        self.free_space(&(before.first..after.first));
+    }
+
+    /// Runs until the task is dropped.
+    pub(super) async fn keep_saving(&self) {
+        let interval = self.options.interval;
+        let removal_pause = (interval * 3).clamp(REMOVAL_PAUSE.0, REMOVAL_PAUSE.1);
+        let (mut old_end, mut removed_at) = (self.journal(|it| it.numbers().end), self.clock.now());
+        loop {
+            tokio::time::sleep(interval.clamp(SAVE_PAUSE.0, SAVE_PAUSE.1)).await;
+            self.seal();
+            self.follow();
+            if self.clock.now() >= removed_at + removal_pause {
+                self.journal(|journal| journal.drop_verified(old_end));
+                (old_end, removed_at) = (self.journal(|it| it.numbers().end), self.clock.now());
+            }
+            if let Err(error) = self.drop_excess().await {
+                tracing::warn!(%error, "could not shorten the journal, will retry");
+            }
+            self.save_trust().await;
+        }
+    }
+
+    /// Drops the oldest records beyond the limit. A full disk halves the journal with each call.
+    pub(super) async fn drop_excess(&self) -> Result<(), EngineError> {
+        let (engine, records) = (self.replica.engine().as_ref(), self.replica.commits().journal());
+        let mut oldest = self.journal(|journal| journal.oldest());
+        if oldest.is_empty() {
+            return Ok(());
+        }
+        let mut bytes = records.bytes_from(engine, oldest.start)?;
+        let mut limit = match self.options.journal_bytes {
+            Some(limit) => limit,
+            None => LIMIT_BYTES_MIN.max(engine.maintenance().space()?.used_bytes / STORE_DIVISOR),
+        };
+        if engine.room().is_err() {
+            limit = limit.min(READ_BYTES.max(bytes / 2));
+        }
+        // New commits must not keep this loop running.
+        let last = self.journal(|journal| journal.numbers().end);
+        while bytes > limit && oldest.start < last {
+            let (changes, end) = self.read_records(&oldest, bytes - limit)?;
+            let keeps_trust = self.options.faults.on(Fault::TrimKeepsTrust);
+            let regions = if keeps_trust { Vec::new() } else { changes.regions() };
+            self.journal(|journal| journal.drop_oldest(end, &regions));
+            tokio::task::yield_now().await;
+            oldest = self.journal(|journal| journal.oldest());
+            bytes = records.bytes_from(engine, oldest.start)?;
+        }
+        Ok(())
+    }
+
+    /// Like [`journal::read`], but with a bounded size. A damaged record ends all trust.
+    pub(super) fn read_records(
+        &self,
+        numbers: &Range<u64>,
+        bytes_max: u64,
+    ) -> Result<(Changes, u64), EngineError> {
+        let read =
+            journal::read(self.replica.engine().as_ref(), numbers, bytes_max.min(READ_BYTES));
+        if let Err(EngineError::Corrupt { .. }) = read {
+            self.journal(Journal::reset);
+        }
+        read
+    }
+
+    /// Restores the stored trust, as far as `snapshot` shows that the peers have kept their rows.
+    pub(super) fn restore_trust(&self, snapshot: &Snapshot, first_sequence: u64) {
+        let (engine, store) = (self.replica.engine().as_ref(), self.replica.store_identity().store);
+        let mut epoch = snapshot.epoch();
+        if let Some(saved) = saved::take_journal(engine, store, first_sequence) {
+            self.import(&saved);
+        } else if let Ok(Some(record)) = TrustRecord::load(engine)
+            && record.store == store
+        {
+            epoch = record.epoch;
+            self.journal(|journal| journal.restore(record.trust));
+        }
+        self.journal(|journal| {
+            withdraw(journal, snapshot, |_, placement, host| {
+                let is_lost = |it: &PartitionId| {
+                    if epoch == snapshot.epoch() {
+                        return !placement.is_kept_by(*it, host);
+                    }
+                    let has_changed = snapshot.value.partition_states[it.index()].since > epoch;
+                    has_changed || !placement.old(*it).contains(&host)
+                };
+                snapshot.ring.partitions().iter().filter(is_lost).collect()
+            });
+        });
+    }
+
+    /// Continues the journal of release 0.1.4. Each of its segments becomes a record.
+    fn import(&self, saved: &SavedJournal) {
+        let (records, mut batch) = (self.replica.commits().journal(), Batch::default());
+        let mut positions = vec![self.seal()];
+        for segment in &saved.segments {
+            // No round runs yet, so the number can be closed before the commit.
+            records.close(records.open(segment, &mut batch), None);
+            positions.push(self.seal());
+        }
+        if let Err(error) = self.replica.engine().commit(&batch, Durability::Synced) {
+            return tracing::info!(%error, "could not keep the saved journal: comparing all rows");
+        }
+        for (host, store, index, spans) in &saved.peers {
+            if let Some(since) = positions.get(*index) {
+                self.journal(|journal| journal.trust(*host, *store, spans, *since));
+            }
+        }
+    }
+
+    /// Frees the space of many removed records. Later records cause the compactions for the rest.
+    fn free_space(&self, removed: &Range<u64>) {
+        let (engine, range) = (self.replica.engine(), journal::range_of(&(0..removed.end)));
+        let is_full = !removed.is_empty() && engine.room().is_err();
+        if (is_full || removed.start / FILE_CHANGES_MIN < removed.end / FILE_CHANGES_MIN)
+            && let Err(error) = engine.maintenance().reclaim_range(Family::Journal, &range)
+        {
+            tracing::debug!(%error, "could not delete the files of the journal");
+        }
+        if is_full {
+            self.replica.garbage().add_emptied(Family::Journal, range);
+        }
+    }
+}
