@@ -17,6 +17,8 @@ pub struct Table {
     pub name: String,
     /// Distinguishes the table from a later one with the same name.
     pub id: Uuid,
+    /// How often it was truncated, or 0 if the server does not say.
+    pub truncations: u32,
     /// All columns in cqlsh's order: the partition key, the clustering key, the others by name.
     pub columns: Vec<Column>,
     /// `Lww` for a server without conflict modes.
@@ -101,6 +103,7 @@ pub enum TableError {
 const COLUMNS: &str = "SELECT column_name, kind, position, type FROM system_schema.columns \
                        WHERE keyspace_name = ? AND table_name = ?";
 const ID: &str = "SELECT id FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?";
+const TRUNCATIONS: &str = "SELECT truncated_at FROM system.local";
 
 impl Table {
     /// Fetches the table's schema from the server.
@@ -120,10 +123,12 @@ impl Table {
             Err(ExecuteError::Server(error)) if error.kind == ServerErrorKind::Invalid => None,
             mode => mode?,
         };
+        let truncations = if mode.is_some() { truncations(session, id, retries).await? } else { 0 };
         let mode = mode.unwrap_or(ConflictMode::Lww);
         let counters = found.iter().filter(|it| it.is_counter()).map(|it| it.name.clone());
         let counters = counters.collect();
-        let mut table = Self { keyspace, name, id, columns: Vec::new(), mode, counters };
+        let mut table =
+            Self { keyspace, name, id, truncations, columns: Vec::new(), mode, counters };
         table.columns = table.typed(session, found).await?;
         Ok(table)
     }
@@ -299,6 +304,17 @@ async fn ask(
     Ok(retries.of(|| all_pages(session, request.clone())).await?)
 }
 
+/// Asks a node of Starling how often a table was truncated.
+async fn truncations(session: &Session, id: Uuid, retries: Retries) -> Result<u32, TableError> {
+    let Some(Value::Map(tables)) = first(&ask(session, TRUNCATIONS, &[], retries).await?) else {
+        return Ok(0);
+    };
+    Ok(match tables.into_iter().find(|(table, _)| *table == Value::Uuid(id)) {
+        Some((_, Value::Blob(count))) => count.first_chunk().copied().map_or(0, u32::from_be_bytes),
+        _ => 0,
+    })
+}
+
 /// Reads all rows of a result. A table may have more columns than fit in one page.
 async fn all_pages(session: &Session, request: Request) -> Result<Vec<Row>, ExecuteError> {
     let (mut pages, mut rows) = (session.pages(request), Vec::new());
@@ -383,6 +399,7 @@ pub(crate) mod example {
             keyspace: "k".to_owned(),
             name: "t".to_owned(),
             id: Uuid::nil(),
+            truncations: 0,
             columns: vec![
                 column("a", CqlType::Int, Role::Partition),
                 column("b", CqlType::Text, Role::Clustering),

@@ -75,7 +75,7 @@ impl Dump {
         let (out, mark) = match &copy.file {
             None => (Out::Standard, begin),
             Some(path) => {
-                Self::open_file(path.clone(), copy.identity(table, &layout), copy, begin)?
+                Self::open_file(path.clone(), copy.identity(table, &layout), copy, table, begin)?
             }
         };
         let format = copy.options.format;
@@ -101,13 +101,14 @@ impl Dump {
         path: PathBuf,
         identity: String,
         copy: &CopyCommand,
+        table: &Table,
         begin: Checkpoint,
     ) -> Result<(Out, Checkpoint), CopyError> {
         let name = path.clone();
         let of_file = of_file(&name);
         // The target's own state file is that of an import, or of an export of an earlier release.
         let of_target = CopyState::beside(&path, identity.clone());
-        let state = CopyState::beside(&partial_of(&path), identity);
+        let state = CopyState::beside(&partial_of(&path), identity).of_data(table, &[]);
         let resumes = copy.options.resume == Some(true);
         let load = |state: &CopyState<Checkpoint>| if resumes { state.load() } else { Ok(None) };
         let (opened, state, mark) = if let Some(mark) = load(&state)? {

@@ -52,7 +52,8 @@ pub(super) async fn import_all(
         return import(session, &one, table, wall_us()).await?.summary(table);
     }
     let identity = format!("FROM {} ({}) of {} files", table.shown(), table.id, files.len());
-    let mut state = CopyState::<Checkpoint>::beside(&with_suffix(&files[0], ".list"), identity);
+    let mut state = CopyState::<Checkpoint>::beside(&with_suffix(&files[0], ".list"), identity)
+        .of_data(table, &files);
     let mut mark = match state.resume(copy.options.resume)? {
         None => Checkpoint { next_us: wall_us(), ..Checkpoint::default() },
         Some(mark)

@@ -106,7 +106,10 @@ impl Ledger {
     ) -> Result<Self, CopyError> {
         let options = &copy.options;
         let state = copy.file.as_ref().filter(|_| file_len.is_some());
-        let mut state = state.map(|file| CopyState::beside(file, copy.identity(table, &layout)));
+        let mut state = state.map(|file| {
+            CopyState::beside(file, copy.identity(table, &layout))
+                .of_data(table, copy.file.as_slice())
+        });
         let file_bytes = file_len.unwrap_or(0);
         let mark = earlier(state.as_mut(), options.resume, file_bytes)?;
         let path = failures::name(failures::wanted(options, table), copy.file.as_deref());

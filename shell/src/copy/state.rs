@@ -5,7 +5,8 @@
 //! removed when the COPY finishes.
 
 use std::io;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -16,6 +17,7 @@ use crate::common::file_name::with_suffix;
 use crate::common::output_file::PARTIAL_SUFFIX;
 use crate::common::screen::note;
 use crate::common::state_file::{LOCK_SUFFIX, StateError, StateFile};
+use crate::common::table::Table;
 
 /// The format version.
 const VERSION: u32 = 2;
@@ -37,6 +39,7 @@ pub(super) struct CopyState<M> {
     file: StateFile<Content<M>>,
     /// Everything that must be unchanged for the COPY to resume.
     copy: String,
+    data: DataVersions,
     /// Whether another import of the file has the lock. This one then saves and removes nothing.
     pub(super) is_in_use: bool,
 }
@@ -46,12 +49,35 @@ struct Content<M> {
     version: u32,
     copy: String,
     mark: M,
+    /// Earlier releases did not store it.
+    data: Option<DataVersions>,
+}
+
+/// The state of the data that a checkpoint counts as copied.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+struct DataVersions {
+    truncations: u32,
+    /// The sum of the modification times of the input files, in nanoseconds.
+    inputs: i64,
 }
 
 impl<M: Serialize + DeserializeOwned> CopyState<M> {
     /// Returns the state file for a COPY of `file`.
     pub(super) fn beside(file: &Path, copy: String) -> Self {
-        Self { file: StateFile::at(with_suffix(file, SUFFIX)), copy, is_in_use: false }
+        Self {
+            file: StateFile::at(with_suffix(file, SUFFIX)),
+            copy,
+            data: DataVersions::default(),
+            is_in_use: false,
+        }
+    }
+
+    /// Ties the checkpoints to the present content of the table and of the input files.
+    pub(super) fn of_data(self, table: &Table, inputs: &[PathBuf]) -> Self {
+        let files = inputs.iter().filter_map(|path| path.metadata().ok());
+        let times = files.flat_map(|it| [it.mtime().wrapping_mul(1_000_000_000), it.mtime_nsec()]);
+        let inputs = times.fold(0, i64::wrapping_add);
+        Self { data: DataVersions { truncations: table.truncations, inputs }, ..self }
     }
 
     /// Loads the checkpoint, if there is one.
@@ -62,6 +88,18 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
         }
         if state.copy != self.copy {
             return Err(self.other(format!("it was written by COPY {}", state.copy)));
+        }
+        let then = state.data.unwrap_or(self.data);
+        if then.truncations < self.data.truncations {
+            let why = "the table was truncated since. Use RESUME = false to start over";
+            return Err(self.other(why.to_owned()));
+        }
+        // A file that was only copied to another machine has a new time too.
+        if then.inputs != self.data.inputs {
+            note(
+                "warning: the input was modified after the interrupted COPY began. If the rows \
+                 that are skipped have changed, run it again WITH RESUME = false",
+            );
         }
         Ok(Some(state.mark))
     }
@@ -87,7 +125,8 @@ impl<M: Serialize + DeserializeOwned> CopyState<M> {
         if self.is_in_use {
             return Ok(());
         }
-        let state = Content { version: VERSION, copy: self.copy.clone(), mark };
+        let state =
+            Content { version: VERSION, copy: self.copy.clone(), mark, data: Some(self.data) };
         self.file.store(&state).map_err(|it| self.failed(it))
     }
 

@@ -57,6 +57,22 @@ fn an_import_that_is_killed_over_and_over_loses_and_doubles_nothing() -> Result<
 }
 
 #[test]
+fn an_import_does_not_silently_skip_rows_that_were_changed_or_truncated() -> Result<()> {
+    let place = Place::new("copy-stale", &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let copy = "COPY app.t FROM 'rows.csv' WITH MAXPARSEERRORS = 1 AND RESUME = true";
+    place.write("rows.csv", "1\n2\nw\nx\ny\nz\n")?;
+    let said = place.fail(copy)?;
+    ensure!(!said.contains("warning"), "{said}");
+    place.write("rows.csv", "3\n4\nw\nx\ny\nz\n")?;
+    let said = place.fail(copy)?;
+    ensure!(said.contains("warning: the input was modified"), "{said}");
+    place.cluster.define(&["TRUNCATE app.t"])?;
+    let said = place.fail(copy)?;
+    ensure!(said.contains("rows.csv.copystate") && said.contains("was truncated"), "{said}");
+    place.finish()
+}
+
+#[test]
 fn a_dump_that_is_killed_and_one_that_is_interrupted_end_as_one_file() -> Result<()> {
     let place = Place::new("copy-kill-dump", &[&create("t", "siblings")])?;
     place.write("source.csv", &siblings(20_000))?;

@@ -11,6 +11,7 @@ use schema::Member;
 use types::Value;
 use uuid::Uuid;
 
+use super::describe::id_of;
 use super::table::{
     NodeTable, Record, Rows, SystemTable, View, clustering, partition, regular, text,
 };
@@ -123,7 +124,7 @@ pub(super) const TABLES: &[SystemTable] = &[
 
 fn local(view: &View<'_>) -> Vec<Record> {
     let local = view.local;
-    vec![vec![
+    let mut record = vec![
         ("key", text("local")),
         ("bootstrapped", text("COMPLETED")),
         ("broadcast_address", Value::Inet(local.internode.ip())),
@@ -144,7 +145,20 @@ fn local(view: &View<'_>) -> Vec<Record> {
         ("schema_version", Value::Uuid(view.snapshot.schema_version)),
         ("starling_version", text(&local.version)),
         ("tokens", tokens(view, local.host)),
-    ]]
+    ];
+    record.extend(truncations(view).map(|it| ("truncated_at", it)));
+    vec![record]
+}
+
+/// Returns the table epoch of each truncated table. As in Cassandra, each TRUNCATE changes the blob.
+fn truncations(view: &View<'_>) -> Option<Value> {
+    let tables = view.snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
+    let truncated = tables.filter(|table| table.epoch > 0);
+    let epochs: BTreeMap<_, _> = truncated.map(|it| (id_of(view.snapshot, it), it.epoch)).collect();
+    let pair = |(id, epoch): (Uuid, u32)| {
+        (Value::Uuid(id), Value::Blob(epoch.to_be_bytes().to_vec().into()))
+    };
+    (!epochs.is_empty()).then(|| Value::Map(epochs.into_iter().map(pair).collect()))
 }
 
 fn peers(view: &View<'_>) -> Vec<Record> {

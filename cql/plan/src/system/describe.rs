@@ -119,8 +119,14 @@ pub(super) fn of_keyspace<'a>(
     described
 }
 
-fn of_table<'a>(snapshot: &Snapshot, table: &'a Table) -> Described<'a> {
+/// Returns the id by which clients know a table.
+pub(super) fn id_of(snapshot: &Snapshot, table: &Table) -> Uuid {
     let cluster = snapshot.value.cluster_id;
+    kept::id(&table.options)
+        .unwrap_or_else(|| uuid_of(&[cluster.as_bytes(), &table.id.0.to_be_bytes()]))
+}
+
+fn of_table<'a>(snapshot: &Snapshot, table: &'a Table) -> Described<'a> {
     let columns = table.columns.iter().map(|column| {
         let (kind, position, order) = match column.kind {
             ColumnKind::Partition(at) => ("partition_key", i32::from(at), "none"),
@@ -134,8 +140,7 @@ fn of_table<'a>(snapshot: &Snapshot, table: &'a Table) -> Described<'a> {
     Described {
         keyspace: &table.keyspace,
         name: &table.name,
-        id: kept::id(&table.options)
-            .unwrap_or_else(|| uuid_of(&[cluster.as_bytes(), &table.id.0.to_be_bytes()])),
+        id: id_of(snapshot, table),
         comment: &table.comment,
         speculative_retry: table.speculative_retry,
         default_ttl: table.default_ttl,
