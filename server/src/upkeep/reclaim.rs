@@ -7,4 +7,5 @@ pub mod dropped_rows;
 pub mod purge;
 pub mod receipts;
 pub mod schedule;
+pub mod small_tables;
 pub(super) mod visit;

@@ -27,6 +27,8 @@ pub(super) struct ReclaimState {
     log_bytes: AtomicU64,
     /// Whether a range was deleted since then.
     has_removed: AtomicBool,
+    /// One more than the number of sorted files written when no run of small ones was left.
+    pub(super) unfragmented_at: AtomicU64,
 }
 
 impl ReclaimState {
