@@ -105,6 +105,15 @@ groups:
         expr: min by (job, namespace) (starling_backup_age_seconds) > 36 * 3600
         annotations:
           summary: "the last complete backup is {{ $value | humanizeDuration }} old"
+      # A failed daily backup makes the rule above fire 12 hours later. So does a failed first one.
+      - alert: BackupOld
+        expr: >-
+          max by (job, namespace) (starling_backup_attempt_age_seconds) > 12 * 3600
+          unless min by (job, namespace) (starling_backup_age_seconds) >= 0
+        labels:
+          backups: none
+        annotations:
+          summary: "no backup has succeeded, although the first was attempted {{ $value | humanizeDuration }} ago"
       - alert: CertificateExpires
         expr: starling_certificate_expiry_seconds < starling_certificate_notice_seconds > 0
         for: 5m

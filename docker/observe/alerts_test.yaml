@@ -240,11 +240,22 @@ tests:
         values: 0+60x30
       - series: 'starling_backup_age_seconds{job="never", instance="a"}'
         values: _x28 NaN NaN NaN
+      - series: 'starling_backup_age_seconds{job="failing", instance="a"}'
+        values: _x28 NaN NaN NaN
+      - series: 'starling_backup_attempt_age_seconds{job="failing", instance="a"}'
+        values: 43000+60x30
+      - series: 'starling_backup_attempt_age_seconds{job="failing", instance="b"}'
+        values: _x28 NaN NaN NaN
+      - series: 'starling_backup_attempt_age_seconds{job="fresh", instance="a"}'
+        values: 400000+60x30
+      - series: 'starling_backup_attempt_age_seconds{job="first is running", instance="a"}'
+        values: 0+60x30
     promql_expr_test:
       - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="BackupOld", job="late"}', value: 1}
+          - {labels: '{alertname="BackupOld", job="failing"}', value: 1}
   - name: change logs that are cut early are reported, and those that expire are not
     interval: 1m
     input_series:

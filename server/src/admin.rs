@@ -38,6 +38,7 @@ mod outage;
 mod repair;
 mod repair_pairs;
 mod replicas;
+mod restore;
 mod restore_roles;
 mod secure;
 mod sessions;

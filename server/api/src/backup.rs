@@ -34,6 +34,13 @@ pub struct TakenBackup {
     pub warnings: Vec<String>,
 }
 
+/// A command's report that it could not take a backup.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BackupFailure {
+    /// Its message.
+    pub error: String,
+}
+
 /// Describes the finished copy of one node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Copied {

@@ -14,13 +14,13 @@ mod status;
 mod view;
 
 pub use backup::{
-    BackupRequest, Copied, Export, ExportedPart, FilesRequest, FoundPart, FoundParts, NodeName,
-    StoredPart, TakenBackup,
+    BackupFailure, BackupRequest, Copied, Export, ExportedPart, FilesRequest, FoundPart,
+    FoundParts, NodeName, StoredPart, TakenBackup,
 };
 pub use hints::{ClusterHints, HintTarget, Hints, HintsResponse};
 pub use members::{MemberPlan, MemberRequest, MembershipPlan, ReformSeeds, ReplaceSeed};
 pub use repair::{PeerRound, RepairStatus, Round, RoundRequest, RoundStarted};
-pub use restore::{RestoreTarget, RestoreTargets, RolesReport};
+pub use restore::{RestoreOutcome, RestoreTarget, RestoreTargets, RolesReport};
 pub use secure::{MemberSecurity, SecurityOverview};
 pub use sessions::{Cancelled, EndedSessions};
 pub use status::{MemberStatus, Ring, RingPartition, Status};

@@ -14,6 +14,9 @@ pub struct RestoreTargets {
     /// What the operator should know before the rows are sent.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// The ids of the target tables that may already have rows or tombstones.
+    #[serde(default)]
+    pub occupied: Option<Vec<u32>>,
 }
 
 /// A table in the backup, and the target table for its rows.
@@ -33,6 +36,27 @@ pub struct RestoreTarget {
     pub lives_on: bool,
     /// The column ids with which the sender must renumber the rows, if the target has other ids.
     pub columns: Option<BTreeMap<u32, u32>>,
+}
+
+impl RestoreTarget {
+    /// Names the targets of a restore in an event.
+    pub fn subject(targets: &[Self]) -> String {
+        match targets {
+            [only] => only.into.clone(),
+            _ => format!("{} tables", targets.len()),
+        }
+    }
+}
+
+/// A command's report on how its restore has ended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreOutcome {
+    /// See [`RestoreTarget::subject`].
+    pub subject: String,
+    /// The number of rows that were merged.
+    pub rows: u64,
+    /// The message, if it has failed.
+    pub error: Option<String>,
 }
 
 /// The result of restoring roles.

@@ -17,6 +17,7 @@
 
 mod activity;
 mod assets;
+mod backups;
 mod cache;
 mod keeper;
 mod overview;
@@ -71,6 +72,7 @@ impl Console {
             table_stats: SharedView::new(state, "cluster_table_stats"),
         };
         state.reports.register::<activity::Activity>(&console.activity);
+        state.reports.register::<backups::BackupOverview>(&console.activity);
         state.reports.register::<keeper::KeptSamples>(&console.keeper);
         state.reports.register::<table_usage::TablesReport>(&console.tables);
         state.reports.register::<slow_queries::SlowReport>(&console.slow_queries);

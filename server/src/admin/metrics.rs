@@ -43,6 +43,9 @@ pub(super) async fn render(state: &AdminState) -> String {
     let age = state.backups.last_age().map_or(f64::NAN, |age| age.as_secs_f64().floor());
     let help = "Age of the last complete backup of all nodes; NaN if this node knows of none";
     registry.register("backup_age_seconds", help, ConstGauge::new(age));
+    let age = state.backups.attempt_age().map_or(f64::NAN, |age| age.as_secs_f64().floor());
+    let help = "Age of the first attempt through this node since the last complete backup, or NaN";
+    registry.register("backup_attempt_age_seconds", help, ConstGauge::new(age));
     certificates::register(&mut registry, state.security.as_deref());
     let mut text = String::new();
     encode(&mut text, &registry).expect("writing to a string does not fail");
@@ -62,12 +65,7 @@ fn store(registry: &mut Registry, state: &AdminState) {
     counter(registry, "commit_overloads", "Changes refused: commit queue full", &commits.overloads);
     let full = &commits.refusals_for_space;
     counter(registry, "commit_refusals_for_space", "Changes refused: disk nearly full", full);
-    counter(
-        registry,
-        "lease_renewals",
-        "Renewals of the actor epoch lease",
-        &commits.lease_renewals,
-    );
+    total(registry, "lease_renewals", "Always 0; kept for existing dashboards", 0);
     let engine = state.replica.store_stats();
     total(registry, "store_reads", "Rows read by their key", engine.reads);
     total(registry, "store_rows_read", "Rows read by scans", engine.rows_read);

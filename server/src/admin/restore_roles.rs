@@ -9,7 +9,8 @@ use axum::{Extension, Json, Router};
 use schema::ClusterMetadata;
 
 use super::audited::Effect;
-use super::backup::{BODY_BYTES_MAX, refused};
+use super::backup::BODY_BYTES_MAX;
+use super::restore::refused;
 use super::status::AdminState;
 use crate::backup::Selection;
 

@@ -37,17 +37,20 @@ pub struct Views {
     pub handoff: Arc<HandOffProgress>,
     /// The anti-entropy service.
     pub anti_entropy: Arc<AntiEntropy>,
+    /// The runtime for scans, which must not block a request thread.
+    pub upkeep: tokio::runtime::Handle,
     /// The clock for handoff estimates.
     pub clock: Arc<dyn Clock>,
 }
 
 impl Views {
-    /// Makes these views the source of this node's reports on hints, Merkle roots and events.
+    /// Makes these views the source of this node's reports on its store and its events.
     pub fn register(self) -> Arc<Self> {
         let views = Arc::new(self);
         views.reports.register::<HintsReport>(&views);
         views.reports.register::<RootsReport>(&views);
         views.reports.register::<EventsReport>(&views);
+        views.reports.register::<super::restore::OccupiedTables>(&views);
         views
     }
 }

@@ -2,14 +2,16 @@
 //! operator has contacted. That node keeps no state: [`super::exports`] has each node's leases.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use api::{Export, ExportedPart, FilesRequest, FoundPart, FoundParts, StoredPart};
-use backup_store::UploadState;
+use backup_store::{EncryptionKey, UploadState};
 use bytes::Bytes;
 use futures::future::join_all;
 use ring::HostId;
+use schema::access::Stage;
 use schema::{Member, Snapshot};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -20,6 +22,7 @@ use super::error::BackupError;
 use super::part_writer::checked;
 use super::take::{Backups, NodeChoice, Storage};
 use super::uploads::UploadOrder;
+use crate::cluster::Feature;
 use crate::peer::{Call, PeerAnswer, PeerRequest, Refusal, decode, encode};
 
 /// The timeout for verifying, listing or deleting a part.
@@ -50,6 +53,8 @@ enum FileOrder {
     Progress { export: u128 },
     /// `()`.
     Succeeded { taken_us: i64 },
+    /// `()`. Needs [`Feature::EncryptedBackups`].
+    UploadEncrypted { export: u128, order: UploadOrder, key: EncryptionKey },
 }
 
 impl Backups {
@@ -98,7 +103,17 @@ impl Backups {
         hosts: &[HostId],
         order: UploadOrder,
     ) -> Result<Vec<()>, BackupError> {
-        self.ask_uploaders(hosts, FileOrder::Upload { export: export.as_u128(), order }).await
+        let export = export.as_u128();
+        let Some(key) = order.key.clone() else {
+            return self.ask_uploaders(hosts, FileOrder::Upload { export, order }).await;
+        };
+        let (snapshot, cluster) = (self.snapshot().await?, &self.parts.peers.cluster);
+        for host in hosts.iter().filter(|host| **host != cluster.me()) {
+            let node = snapshot.member(*host).ok_or(BackupError::Moved)?.internode;
+            let can_encrypt = cluster.supports(*host, Feature::EncryptedBackups);
+            check_key_recipient(node, snapshot.value.access.stage, can_encrypt)?;
+        }
+        self.ask_uploaders(hosts, FileOrder::UploadEncrypted { export, order, key }).await
     }
 
     /// Extends the leases of an export, and returns the state of each node's upload.
@@ -115,6 +130,7 @@ impl Backups {
 
     /// Tells the live members that a backup of all members is complete, for their metrics.
     pub async fn record_success(&self, taken_us: i64) {
+        self.note_event("backup completed".to_owned());
         let Some(snapshot) = self.parts.peers.cluster.snapshot() else { return };
         let (live, _) = self.members(&snapshot, false);
         let order =
@@ -298,10 +314,29 @@ impl Backups {
                 respond(checked(&folder).and_then(|folder| catalog::delete(&folder, host)))
             }
             FileOrder::Upload { export, order } => respond(exports.upload(export, me, order)),
+            FileOrder::UploadEncrypted { export, order, key } => {
+                respond(exports.upload(export, me, UploadOrder { key: Some(key), ..order }))
+            }
             FileOrder::Progress { export } => respond(exports.progress(export)),
             FileOrder::Succeeded { taken_us } => respond(last.record(taken_us).map_err(Into::into)),
         });
         executed.await.unwrap_or_else(|_| respond::<()>(Err(BackupError::Stopping)))
+    }
+}
+
+/// Checks that another node may be sent the key of a repository.
+fn check_key_recipient(
+    node: SocketAddr,
+    stage: Stage,
+    can_encrypt: Option<bool>,
+) -> Result<(), BackupError> {
+    if stage == Stage::Open && !node.ip().to_canonical().is_loopback() {
+        return Err(BackupError::KeyInPlainText { node });
+    }
+    match can_encrypt {
+        Some(true) => Ok(()),
+        Some(false) => Err(BackupError::CannotEncrypt { node }),
+        None => Err(BackupError::Unreachable { node, why: "its release is unknown".to_owned() }),
     }
 }
 
@@ -316,8 +351,25 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_key_is_sent_only_over_tls_or_loopback_and_to_nodes_that_use_it() {
+        for (node, stage, can_encrypt, is_sent) in [
+            ("127.0.0.2:7000", Stage::Open, Some(true), true),
+            ("10.0.0.2:7000", Stage::Open, Some(true), false),
+            ("10.0.0.2:7000", Stage::Nodes, Some(true), true),
+            ("10.0.0.2:7000", Stage::Clients, Some(false), false),
+            ("10.0.0.2:7000", Stage::Clients, None, false),
+        ] {
+            let checked = check_key_recipient(node.parse().unwrap(), stage, can_encrypt);
+            assert_eq!(checked.is_ok(), is_sent, "{node} {stage} {can_encrypt:?}");
+        }
+    }
+
+    #[test]
     fn orders_and_their_responses_keep_their_bytes() {
-        let order = UploadOrder { url: String::new(), rate: None, settings: None };
+        let order = UploadOrder { url: String::new(), rate: None, settings: None, key: None };
+        let key = decode(&[9; 32]).unwrap();
+        let encrypted = FileOrder::UploadEncrypted { export: 7, order: order.clone(), key };
+        assert_eq!(encode(&encrypted), [&[9, 7, 0, 0, 0][..], &[9; 32]].concat());
         let orders = [
             (FileOrder::Open { export: 7, folder: Some("/".into()) }, &b"\0\x07\x01\x01/"[..]),
             (FileOrder::Read { export: 7, file: 2, offset: 3 }, &[1, 7, 2, 3]),

@@ -112,12 +112,6 @@ impl Backups {
         Ok(taken)
     }
 
-    /// The age of the last complete backup of all members, if this node knows of one.
-    pub fn last_age(&self) -> Option<Duration> {
-        let age_us = self.parts.peers.clock.wall_us().saturating_sub(self.last.taken_us()?);
-        Some(Duration::from_micros(age_us.try_into().unwrap_or(0)))
-    }
-
     /// Executes a [`PeerRequest::BackupStep`] and returns the body for [`PeerAnswer::Copied`].
     pub async fn step_for(&self, step: &[u8]) -> Result<Bytes, Refusal> {
         let outcome = self.participant.execute(decode(step)?).await;

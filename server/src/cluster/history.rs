@@ -29,6 +29,8 @@ pub enum EventKind {
     Handoff,
     /// A node has salvaged or replaced its store.
     Store,
+    /// A backup or a restore has started or ended.
+    Backup,
 }
 
 /// An event as one node saw it. It is part of a report, so its encoding never changes.
@@ -69,13 +71,15 @@ pub(super) struct History {
 }
 
 impl EventKind {
-    fn name(self) -> &'static str {
+    /// The value of [`Event::kind`].
+    pub fn name(self) -> &'static str {
         match self {
             Self::Node => "node",
             Self::Membership => "membership",
             Self::Schema => "schema",
             Self::Handoff => "handoff",
             Self::Store => "store",
+            Self::Backup => "backup",
         }
     }
 }

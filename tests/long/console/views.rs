@@ -70,6 +70,10 @@ fn the_page_shows_the_cluster_and_what_is_wrong_with_it() -> Result<()> {
     page.wait_for("admin.hosts")?;
     visit(&mut page, "key?table=app.nosuch&key=1", &["✗", "nosuch"])?;
     visit(&mut page, "nodes/nosuch", &["The cluster has no such node."])?;
+    visit(&mut page, "", &["! No complete backup is known"])?;
+    let folder = cluster.node(0).data_dir().join("monday").display().to_string();
+    cluster.command(1, &["backup", &folder])?;
+    visit(&mut page, "", &["✓ Last backup ", "backup completed"])?;
 
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;

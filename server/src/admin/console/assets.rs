@@ -16,6 +16,7 @@ macro_rules! embedded {
 /// The path and the content of each file below `/console/`.
 const FILES: &[(&str, &str)] = embedded![
     "api.js",
+    "backups.js",
     "chart.js",
     "charts.css",
     "charts.js",

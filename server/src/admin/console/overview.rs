@@ -11,12 +11,13 @@ use api::{MissingNode, Status};
 use axum::Json;
 use axum::extract::{Query, State};
 use axum::response::{IntoResponse, Response};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use ring::HostId;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::activity::{Activity, NodeState};
+use super::backups::BackupOverview;
 use super::cache::Cached;
 use super::keeper::{KeptQuery, KeptSamples, age_ms};
 use super::sampler::{INTERVAL_MS, SAMPLES_MAX, Sample};
@@ -57,6 +58,7 @@ struct Overview {
     points: Vec<Point>,
     /// The points of each node, including nodes that have not reported.
     node_points: BTreeMap<HostId, Vec<Point>>,
+    backups: BackupOverview,
 }
 
 /// The samples of each node, with their ages in milliseconds.
@@ -80,6 +82,7 @@ struct Body<'a> {
     nodes: &'a [NodeOverview],
     missing: &'a [MissingNode],
     points: &'a [Point],
+    backups: &'a BackupOverview,
 }
 
 pub(super) async fn serve(
@@ -99,6 +102,7 @@ pub(super) async fn serve(
         nodes: &overview.nodes,
         missing: &overview.missing,
         points: &points[points.partition_point(|point| point.time_ms <= since_ms)..],
+        backups: &overview.backups,
     };
     Json(body).into_response()
 }
@@ -123,7 +127,9 @@ impl Overviews {
         let settled_ms = interval_start(now_ms - SETTLE_MS);
         // The margin keeps the oldest wanted interval complete if a member responds late.
         let age_max_ms = (samples + 2) * INTERVAL_MS;
-        let gathered = self.state.reports.gather::<Activity>(&age_max_ms).await;
+        let reports = &self.state.reports;
+        let (gathered, backups) =
+            join(reports.gather::<Activity>(&age_max_ms), BackupOverview::gather(reports)).await;
         let missing = gathered.missing.iter().map(MissingNode::from).collect();
         let own = gathered.reports.iter().map(|(_, it)| &it.samples[..]);
         let end_ms = common_end(own, now_ms, settled_ms);
@@ -145,8 +151,16 @@ impl Overviews {
         });
         let nodes = nodes.collect();
         let status = self.state.status_with_obstacles().await;
-        let overview =
-            Overview { end_ms, settled_ms, status, nodes, missing, points: all, node_points };
+        let overview = Overview {
+            end_ms,
+            settled_ms,
+            status,
+            nodes,
+            missing,
+            points: all,
+            node_points,
+            backups,
+        };
         (overview, Duration::from_millis(self.lifetime_ms(settled_ms)))
     }
 

@@ -8,7 +8,7 @@ const HUES = [228, 32, 168, 332, 88, 275, 196, 8, 52, 135];
 export const ipOf = (address) => address.slice(0, address.lastIndexOf(":"));
 
 /** Builds the model from a response of `/api/console/overview`. */
-export function clusterOf({ status, nodes: reports, missing, end_ms: endMs }, history) {
+export function clusterOf({ status, nodes: reports, missing, backups, end_ms: endMs }, history) {
   const { members } = status;
   const nodes = members.map((member, index) => {
     const isMember = (it) => it.host_id === member.host_id;
@@ -31,7 +31,7 @@ export function clusterOf({ status, nodes: reports, missing, end_ms: endMs }, hi
     };
   });
   const byHost = new Map(nodes.map((node) => [node.host_id, node]));
-  return { status, nodes, history, node: (host) => byHost.get(host) };
+  return { status, nodes, backups, history, node: (host) => byHost.get(host) };
 }
 
 /** Adds up a value over the nodes that know it. The total is undefined if none does. */

@@ -6,10 +6,11 @@ import { dateTime } from "../format.js";
 import { missingAlert, nodeLink } from "../health.js";
 import { createTable, numeric } from "../table.js";
 
-const KINDS = ["node", "membership", "schema", "handoff", "store"];
+const KINDS = ["node", "membership", "schema", "handoff", "store", "backup"];
 
-function description({ kind, description: text }) {
+export function description({ kind, description: text }) {
   if (text === "is down") return badge("bad", text);
+  if (/^(backup|restore) failed/.test(text)) return html("b", {}, marked("bad", text));
   return kind === "store" ? html("b", {}, marked("warning", text)) : text;
 }
 

@@ -1,5 +1,6 @@
 // The first view: the key figures, the charts, the nodes and the ring.
 
+import { createBackupCard } from "../backups.js";
 import { CHARTS, createCharts } from "../charts.js";
 import { coverage, totalOf } from "../cluster.js";
 import { card, html, muted, show } from "../dom.js";
@@ -38,6 +39,7 @@ export function overviewView() {
   const nodes = createNodeTable();
   const rings = html("div", { class: "rings" });
   const moves = html("div");
+  const backups = createBackupCard();
   const split = html(
     "div",
     { class: "split" },
@@ -45,11 +47,12 @@ export function overviewView() {
     card("Ring", rings, moves),
   );
   return {
-    elements: [figures, charts.element, split],
+    elements: [figures, charts.element, split, backups.element],
     async update(cluster) {
       show(figures, tiles(cluster));
       charts.update(cluster.history);
       nodes.update(cluster);
+      backups.update(cluster);
       show(moves, cluster.status.moves.map(muted));
       show(rings, ringPictures(cluster, await partitionsOf(cluster)));
     },
