@@ -1,23 +1,30 @@
 //! `starling restore`: connects the server's backup reader to the restore command.
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use schema::access::ADMIN;
 use schema::{ColumnIds, Table};
-use server::backup::BackupParts;
+use server::backup::{BackupParts, PartsError};
 use server::peer::RowList;
 use shell::Exit;
-use tools::{RestoreArgs, StoredPiece, StoredRows};
+use tools::{RestoreArgs, StoredPiece, StoredRows, UnreadableBackup};
 
 /// Adapts the parts of a backup to [`StoredRows`].
 struct Backup(BackupParts);
 
 /// Runs `starling restore`.
 pub(crate) fn restore(args: &RestoreArgs) -> Exit {
-    tools::restore(args, |folders: &[PathBuf], accepts_missing, fetch| {
-        let parts = BackupParts::open_with(folders, accepts_missing, fetch);
-        Ok(Box::new(Backup(parts.map_err(|error| error.to_string())?)))
+    tools::restore(args, |folders, left_out, accepts_missing, fetch| {
+        let parts = BackupParts::open_with(folders, left_out, accepts_missing, fetch);
+        Ok(Box::new(Backup(parts.map_err(|error| unreadable(&error))?)))
     })
+}
+
+fn unreadable(error: &PartsError) -> UnreadableBackup {
+    UnreadableBackup {
+        why: error.to_string(),
+        damaged_part: error.damaged_part().map(Path::to_owned),
+    }
 }
 
 impl Backup {
@@ -40,16 +47,16 @@ impl StoredRows for Backup {
         self.0.metadata().encode().into()
     }
 
-    fn metadata_with_passwords(&self) -> Result<Vec<u8>, String> {
-        Ok(self.0.metadata_with_passwords().map_err(|error| error.to_string())?.encode().into())
+    fn metadata_with_passwords(&self) -> Result<Vec<u8>, UnreadableBackup> {
+        Ok(self.0.metadata_with_passwords().map_err(|error| unreadable(&error))?.encode().into())
     }
 
     fn role_count(&self) -> usize {
         self.0.metadata().access.roles.keys().filter(|name| *name != ADMIN).count()
     }
 
-    fn has_keyspaces(&self) -> bool {
-        !self.0.metadata().schema.keyspaces.is_empty()
+    fn keyspaces(&self) -> Vec<String> {
+        self.0.metadata().schema.keyspaces.keys().cloned().collect()
     }
 
     fn tables(&self) -> Vec<(String, String)> {
@@ -64,12 +71,15 @@ impl StoredRows for Backup {
         from: Option<&[u8]>,
         new_ids: Option<&ColumnIds>,
         lives_on: bool,
-    ) -> Result<StoredPiece, String> {
+    ) -> Result<StoredPiece, UnreadableBackup> {
         let is_it = |table: &&Table| table.keyspace == *keyspace && table.name == *name;
         let table = self.tables().find(is_it);
-        let table = table.ok_or_else(|| format!("the backup has no table {keyspace}.{name}"))?;
+        let table = table.ok_or_else(|| UnreadableBackup {
+            why: format!("the backup has no table {keyspace}.{name}"),
+            damaged_part: None,
+        })?;
         let piece =
-            self.0.page(table, from, new_ids, lives_on).map_err(|error| error.to_string())?;
+            self.0.page(table, from, new_ids, lives_on).map_err(|error| unreadable(&error))?;
         let mut rows = RowList::default();
         piece.rows.iter().for_each(|(key, row)| rows.push(key, row));
         Ok(StoredPiece {

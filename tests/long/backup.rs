@@ -3,6 +3,7 @@
 
 mod archives;
 mod batches;
+mod model;
 mod objects;
 mod schema;
 

@@ -11,7 +11,9 @@ mod hints;
 mod http;
 mod members;
 mod names;
+mod outcome;
 mod repair;
+mod repository;
 mod restore;
 mod ring;
 mod rotation;
@@ -40,8 +42,8 @@ pub use hints::{HintsArgs, hints};
 pub use members::{LeaveArgs, RemoveArgs, StayArgs, leave, remove, stay};
 pub use repair::{RepairArgs, repair};
 pub use restore::{
-    FetchTable, OpenBackup, RestoreArgs, StoredPiece, StoredRows, remove_abandoned_restores,
-    restore,
+    FetchTable, OpenBackup, RestoreArgs, StoredPiece, StoredRows, UnreadableBackup,
+    remove_abandoned_restores, restore,
 };
 pub use ring::{RingArgs, ring};
 pub use secure::{SecureArgs, secure};

@@ -13,6 +13,7 @@
 //! Invariant: unreadable data is an error that names the part, never a missing row.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -48,6 +49,11 @@ const TABLE_BYTES: usize = 8;
 pub enum PartsError {
     #[error(transparent)]
     Part(#[from] PartError),
+    /// A file of a part is missing, or does not match the manifest.
+    #[error("{source}")]
+    File { part: PathBuf, source: PartError },
+    #[error("all parts of the backup are damaged: restore another backup")]
+    AllDamaged,
     #[error("{} contains no backup part", folder.display())]
     None { folder: PathBuf },
     #[error("{} and {} are from different clusters", one.display(), other.display())]
@@ -84,6 +90,32 @@ pub enum PartsError {
     Row { part: PathBuf, table: String },
 }
 
+impl PartsError {
+    /// Returns the part whose damage is the cause. The other parts may be intact.
+    pub fn damaged_part(&self) -> Option<&Path> {
+        use EngineError::{Corrupt, Unfetched};
+        match self {
+            Self::File { part, .. }
+            | Self::Row { part, .. }
+            | Self::Store { part, source: Corrupt { .. } | Unfetched { is_damaged: true, .. } } => {
+                Some(part)
+            }
+            _ => None,
+        }
+    }
+
+    fn of_part(part: &Path, source: PartError) -> Self {
+        let is_damage = match &source {
+            PartError::Damaged { .. } | PartError::Missing { .. } | PartError::Length { .. } => {
+                true
+            }
+            PartError::Io { source, .. } => source.kind() == ErrorKind::NotFound,
+            _ => false,
+        };
+        if is_damage { Self::File { part: part.to_owned(), source } } else { source.into() }
+    }
+}
+
 /// The parts of a backup.
 pub struct BackupParts {
     opened: Vec<Part>,
@@ -114,16 +146,18 @@ impl BackupParts {
     /// # Errors
     /// [`PartsError`] if a part is incomplete or the parts do not belong together.
     pub fn open(folders: &[PathBuf], accepts_missing: bool) -> Result<Self, PartsError> {
-        Self::open_with(folders, accepts_missing, None)
+        Self::open_with(folders, &[], accepts_missing, None)
     }
 
-    /// Like [`Self::open`]. With `fetch`, the parts have no `SSTables`, and reads fetch them. Each
-    /// is fetched once if the tables are read in the order of their ids.
+    /// Like [`Self::open`], without the parts in `left_out`. With `fetch`, the parts have no
+    /// `SSTables`, and reads fetch them. Each is fetched once if the tables are read in the order of
+    /// their ids.
     ///
     /// # Errors
     /// As for [`Self::open`].
     pub fn open_with(
         folders: &[PathBuf],
+        left_out: &[PathBuf],
         accepts_missing: bool,
         fetch: Option<&FetchTable>,
     ) -> Result<Self, PartsError> {
@@ -133,19 +167,23 @@ impl BackupParts {
             if parts.is_empty() {
                 return Err(PartsError::None { folder: folder.clone() });
             }
-            found.extend(parts);
+            found.extend(parts.into_iter().filter(|part| !left_out.contains(part)));
+        }
+        if found.is_empty() {
+            return Err(PartsError::AllDamaged);
         }
         let read = |folder: PathBuf| {
-            let (manifest, metadata) = Manifest::read_with(&folder, fetch.is_none())?;
+            let (manifest, metadata) = Manifest::read_with(&folder, fetch.is_none())
+                .map_err(|error| PartsError::of_part(&folder, error))?;
             Ok((folder, manifest, metadata))
         };
-        let read = found.into_iter().map(read).collect::<Result<Vec<_>, PartError>>()?;
+        let read = found.into_iter().map(read).collect::<Result<Vec<_>, PartsError>>()?;
         belong_together(read.iter().map(|(folder, manifest, _)| (folder.as_path(), manifest)))?;
         if !accepts_missing {
             refuse_missing(&read.iter().map(|(_, manifest, _)| manifest).collect::<Vec<_>>())?;
         }
         let newest = read.iter().map(|(_, _, metadata)| metadata).max_by_key(|it| it.epoch);
-        let metadata = newest.expect("each folder has a part").clone();
+        let metadata = newest.expect("there is a part").clone();
         if read.iter().any(|(_, manifest, _)| metadata.has_moved_since(manifest.epoch)) {
             return Err(PartsError::Moved);
         }

@@ -84,6 +84,7 @@ impl Selection {
         let lacking: Vec<_> = tables.iter().filter(lacks).collect();
         let mut planned = SchemaChanges { changes: Vec::new(), warnings: merged_tables(tables) };
         planned.warnings.extend(tables.iter().filter_map(|(_, into)| missing_indexes(into, now)));
+        planned.warnings.extend(tables.iter().filter_map(|(_, into)| missing_log(into, now)));
         let mut sources: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for keyspace in self.keyspaces(stored) {
             sources.entry(self.target_of(&keyspace.name).0).or_default().push(keyspace);
@@ -103,7 +104,10 @@ impl Selection {
             }
         }
         for (_, into) in lacking {
-            let change = MetadataChange::RestoreTable { table: into.clone() };
+            let mut change = MetadataChange::RestoreTable { table: into.clone() };
+            if into.has_cdc_option() {
+                change = MetadataChange::WithLog(Box::new(change));
+            }
             planned.changes.push((change, format!("table {}", into.full_name())));
         }
         Ok(planned)
@@ -220,6 +224,17 @@ fn missing_indexes(into: &Table, now: &Snapshot) -> Option<String> {
             "table {} lacks these indexes of the backup: {}. Use CREATE INDEX to add them",
             into.full_name(),
             names.join(", ")
+        )
+    })
+}
+
+/// Returns a warning if the target table exists and lacks the change log that the backup has.
+fn missing_log(into: &Table, now: &Snapshot) -> Option<String> {
+    let there = now.table(&into.keyspace, &into.name)?;
+    (into.has_cdc_option() && now.value.change_logs.of(there.id).is_none()).then(|| {
+        format!(
+            "table {} has no change log, unlike in the backup. Use ALTER TABLE to set cdc = true",
+            into.full_name()
         )
     })
 }

@@ -27,8 +27,8 @@ pub enum ChangeStreamError {
     #[error("{table} has no change log: run ALTER TABLE {table} WITH cdc = true")]
     NoLog { table: String },
     #[error(
-        "{table} has no change log, because it got cdc = true from a restore or while a node ran \
-         an earlier release: run ALTER TABLE {table} WITH cdc = true again"
+        "{table} has no change log, because it got cdc = true while a node ran an earlier \
+         release: run ALTER TABLE {table} WITH cdc = true again"
     )]
     NotStarted { table: String },
     /// This cluster did not seal the position with its current secret.
@@ -63,11 +63,16 @@ pub enum ChangeStreamError {
     /// The position's log began in a metadata epoch that this node has not seen.
     #[error("this node does not know the change log of the position yet: retry the request")]
     NodeBehind,
-    /// The result rows of a page are too large.
-    #[error("the page of changes has more than {max} bytes: use a smaller LIMIT, or select less")]
+    /// The result rows of a page are too large. The server reads a shorter page, if any entry fits.
+    #[error(
+        "the events of one write have more than {max} bytes: select less, or raise \
+         guardrails.statement_bytes_max"
+    )]
     TooLong {
         /// The limit, in bytes.
         max: usize,
+        /// The number of log entries whose rows are within the limit.
+        fitting: usize,
     },
     #[error("an entry in the change log of {table} is damaged: {cause}")]
     Damaged { table: String, cause: String },

@@ -2,10 +2,12 @@
 
 use std::path::Path;
 
-use api::RestoreTarget;
+use api::{RestoreTarget, Status};
 use serde::{Deserialize, Serialize};
 use shell::common::state_file::StateFile;
 
+use super::super::AdminArgs;
+use super::super::http::{AdminError, Answer};
 use super::StoredPiece;
 
 /// The contents of the progress file next to the backup.
@@ -25,6 +27,24 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn read(path: &Path) -> Option<Self> {
         StateFile::at(path).load().ok()?
+    }
+
+    /// Whether the contacted cluster is the one of this restore, and has neither dropped nor
+    /// truncated any of its tables. Changes nothing there.
+    pub(super) fn can_continue(&self, admin: &AdminArgs) -> Result<bool, AdminError> {
+        let (status, _): (Status, _) = Answer::get(admin, "/api/status")?.read_as()?;
+        if status.cluster_id != self.cluster {
+            return Ok(false);
+        }
+        for to in &self.tables {
+            // Every release refuses an empty chunk for a table epoch that has ended.
+            let query = [("table", to.table.to_string()), ("epoch", to.epoch.to_string())];
+            match Answer::post_bytes(admin, "/api/restore/rows", &query, &[], &[]) {
+                Err(AdminError::Refused { .. }) => return Ok(false),
+                answer => drop(answer?),
+            }
+        }
+        Ok(true)
     }
 
     /// Whether both describe the same cluster and target tables, with no TRUNCATE in between.

@@ -5,6 +5,7 @@ use shell::common::screen::note;
 
 use super::super::http::Answer;
 use super::super::warn;
+use super::selection::Selection;
 use super::{RestoreArgs, RestoreError, StoredRows};
 
 impl RestoreArgs {
@@ -18,7 +19,7 @@ impl RestoreArgs {
         if self.roles && count == 0 {
             warn(&["the backup has no roles to restore".to_owned()]);
         } else if self.roles {
-            let metadata = backup.metadata_with_passwords().map_err(RestoreError::Backup)?;
+            let metadata = backup.metadata_with_passwords()?;
             if !self.dry_run {
                 Answer::post_bytes(&self.admin, "/api/restore/roles/check", &[], &[], &[])?;
             }
@@ -31,9 +32,13 @@ impl RestoreArgs {
     }
 
     /// Has the node create the roles that the cluster lacks. Their tables must exist.
-    pub(super) fn send_roles(&self, metadata: Option<&[u8]>) -> Result<(), RestoreError> {
+    pub(super) fn send_roles(
+        &self,
+        metadata: Option<&[u8]>,
+        selection: &Selection,
+    ) -> Result<(), RestoreError> {
         let Some(metadata) = metadata else { return Ok(()) };
-        let query = self.selection();
+        let query = selection.query();
         let answer = Answer::post_bytes(&self.admin, "/api/restore/roles", &query, &[], metadata)?;
         let (RolesReport { roles, warnings }, _) = answer.read_as()?;
         warn(&warnings);

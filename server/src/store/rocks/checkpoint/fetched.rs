@@ -19,8 +19,9 @@ use super::super::read_error;
 use super::options;
 use crate::store::engine::{EngineError, Family};
 
-/// Writes the absent SSTable with this path, or says why it cannot.
-pub type FetchTable = Arc<dyn Fn(&Path) -> Result<(), String> + Send + Sync>;
+/// Writes the absent SSTable with this path. [`io::ErrorKind::InvalidData`] means that the stored
+/// file is damaged or missing.
+pub type FetchTable = Arc<dyn Fn(&Path) -> io::Result<()> + Send + Sync>;
 
 /// The `SSTables` of a checkpoint, and which of them are on disk.
 pub(super) struct FetchedTables {
@@ -60,7 +61,10 @@ impl FetchedTables {
         let fetched = (self.fetch)(&self.folder.join(&name));
         let files = if fetched.is_ok() { &mut self.present } else { &mut self.absent };
         files.insert(name, file);
-        fetched.map_err(|reason| EngineError::Unfetched { reason })
+        fetched.map_err(|error| EngineError::Unfetched {
+            reason: error.to_string(),
+            is_damaged: error.kind() == io::ErrorKind::InvalidData,
+        })
     }
 
     /// Prepares a scan of rows from `start`, and removes the files that it does not need.
@@ -172,7 +176,8 @@ mod tests {
                 fs::copy(whole.join(path.file_name().unwrap()), path).unwrap();
                 Ok(())
             };
-            let gone = CheckpointReader::fetching(&window, Arc::new(|_| Err("gone".to_owned())));
+            let gone =
+                CheckpointReader::fetching(&window, Arc::new(|_| Err(io::Error::other("gone"))));
             let page = gone.unwrap().page(Family::Rows, &KeyRange::all(), 1);
             assert_eq!(page.unwrap_err().to_string(), "gone");
 

@@ -1,0 +1,80 @@
+//! What a restore needs from the reader of a backup, which is a part of the server.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Writes the absent SSTable with this path. [`io::ErrorKind::InvalidData`] means that the stored
+/// file is damaged or missing.
+pub type FetchTable = Arc<dyn Fn(&Path) -> io::Result<()> + Send + Sync>;
+
+/// Opens the parts in `folders`, except those in `left_out`. With `fetch`, they have no SSTables.
+pub type OpenBackup = fn(
+    folders: &[PathBuf],
+    left_out: &[PathBuf],
+    accepts_missing: bool,
+    fetch: Option<&FetchTable>,
+) -> Result<Box<dyn StoredRows>, UnreadableBackup>;
+
+/// Why a backup cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("{why}")]
+pub struct UnreadableBackup {
+    /// The message.
+    pub why: String,
+    /// The directory of a part, if the cause is damage to that part alone.
+    pub damaged_part: Option<PathBuf>,
+}
+
+/// A reader for the contents of a backup.
+pub trait StoredRows {
+    /// A unique name for the backup.
+    fn name(&self) -> String;
+
+    /// When it was taken, in microseconds since the Unix epoch.
+    fn taken_us(&self) -> i64;
+
+    /// The serialized table metadata that the node needs.
+    fn metadata(&self) -> Vec<u8>;
+
+    /// Like [`Self::metadata`], with the password hashes of the roles.
+    ///
+    /// # Errors
+    /// [`UnreadableBackup`] if they cannot be read.
+    fn metadata_with_passwords(&self) -> Result<Vec<u8>, UnreadableBackup>;
+
+    /// The number of roles other than `admin`.
+    fn role_count(&self) -> usize;
+
+    /// The names of the keyspaces.
+    fn keyspaces(&self) -> Vec<String>;
+
+    /// Keyspace and name of each table, in the order in which they are stored.
+    fn tables(&self) -> Vec<(String, String)>;
+
+    /// Reads the next chunk of a table's rows. `from` is the `rest` of the previous chunk.
+    /// `new_ids` maps the column ids of the backup to those of the target table, if they differ.
+    /// `lives_on` tells whether the target is the table that was backed up, and was not truncated.
+    ///
+    /// # Errors
+    /// [`UnreadableBackup`] if the rows cannot be read.
+    fn piece(
+        &self,
+        table: &(String, String),
+        from: Option<&[u8]>,
+        new_ids: Option<&BTreeMap<u32, u32>>,
+        lives_on: bool,
+    ) -> Result<StoredPiece, UnreadableBackup>;
+}
+
+/// A chunk of a table's rows.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct StoredPiece {
+    /// The rows, encoded for sending.
+    pub rows: Vec<u8>,
+    /// The number of rows.
+    pub count: u64,
+    /// The start of the next chunk, or `None` if this is the last.
+    pub rest: Option<Vec<u8>>,
+}
