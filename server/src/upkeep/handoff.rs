@@ -83,6 +83,7 @@ impl HandOff {
             liveness.mark_unchanged();
             let (targets, now) = (self.targets().hosts(), self.clock.now());
             self.progress.retain(&targets);
+            deliveries.retain(|host| targets.contains(host) && self.cluster.alive().contains(host));
             deliveries.log.finish_except(&targets, now);
             // A fenced store may hold rows that the other replicas have already purged.
             if let Some(snapshot) = self.cluster.snapshot().filter(|_| !self.replica.is_fenced()) {

@@ -10,6 +10,7 @@
 //! All reads run on the disk pool. The rows travel on the connection for background work, so no
 //! client's request waits behind them.
 
+use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,7 +31,7 @@ use super::log::HandOffLog;
 use super::window::{BATCHES_MAX, Window};
 use crate::faults::Fault;
 use crate::pacer::Pacer;
-use crate::peer::{Call, PeerRequest};
+use crate::peer::{Call, PeerRequest, TurnRequest};
 use crate::replica::DeliveredHint;
 use crate::store::engine::{EngineError, Family};
 use crate::store::hint_targets::hints_of;
@@ -49,6 +50,9 @@ const UNCOMPACTED_MAX: usize = 1 << 20;
 const REST_PER_HINT: Duration = Duration::from_micros(100);
 const REST_MAX: Duration = Duration::from_mins(5);
 
+/// How often a first pass may fail and keep the turn. A node that has just started may refuse rows.
+const FIRST_ATTEMPTS_MAX: u8 = 3;
+
 /// What the deliveries to all targets share.
 pub(super) struct Deliveries {
     pub(super) log: HandOffLog,
@@ -58,6 +62,8 @@ pub(super) struct Deliveries {
     uncompacted: AtomicUsize,
     /// The number of running passes, which divide the batches among them.
     passes: AtomicUsize,
+    /// For each target, the attempts that its first pass has used. A complete pass uses all.
+    first_attempts: parking_lot::Mutex<BTreeMap<HostId, u8>>,
 }
 
 struct Delivery<'a> {
@@ -87,7 +93,13 @@ impl Deliveries {
     pub(super) fn new(log: HandOffLog) -> Self {
         let (batches, deletions) = (Semaphore::new(BATCHES_MAX), Semaphore::new(DELETIONS_MAX));
         // The last run may have stopped before its compaction.
-        Self { log, batches, deletions, uncompacted: COMPACTED_MIN.into(), passes: 0.into() }
+        let (uncompacted, first_attempts) = (COMPACTED_MIN.into(), parking_lot::Mutex::default());
+        Self { log, batches, deletions, uncompacted, passes: 0.into(), first_attempts }
+    }
+
+    /// Makes the next pass a first one, except for the targets that `is_kept` accepts.
+    pub(super) fn retain(&self, is_kept: impl Fn(&HostId) -> bool) {
+        self.first_attempts.lock().retain(|host, _| is_kept(host));
     }
 
     /// Runs one pass, and returns `host` when the next one may start.
@@ -101,7 +113,7 @@ impl Deliveries {
         let delivery = Delivery { service, shared: self, host, pacer, large: Mutex::default() };
         let mut passed = hints_of(host);
         self.passes.fetch_add(1, Ordering::Relaxed);
-        let outcome = delivery.run(&mut passed).await.unwrap_or_else(|error| {
+        let outcome = delivery.run_in_turn(&mut passed).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "could not deliver hints, will retry");
             Outcome::stuck()
         });
@@ -133,10 +145,33 @@ impl Deliveries {
 }
 
 impl Delivery<'_> {
+    /// Runs a pass. Only the first one delays anti-entropy, because new hints may never stop.
+    async fn run_in_turn(&self, passed: &mut KeyRange) -> Result<Outcome, EngineError> {
+        let (anti_entropy, attempts) = (&self.service.anti_entropy, &self.shared.first_attempts);
+        let used = *attempts.lock().entry(self.host).or_default();
+        let is_first = used < FIRST_ATTEMPTS_MAX;
+        let outcome = tokio::select! {
+            biased;
+            never = anti_entropy.keep_turn(self.host, TurnRequest::Handoff), if is_first => {
+                match never {}
+            }
+            outcome = self.run(passed, Window::new(self.service.rate, is_first)) => outcome,
+        };
+        if is_first {
+            let is_complete = outcome.as_ref().is_ok_and(|it| !it.is_stuck);
+            let used = if is_complete { FIRST_ATTEMPTS_MAX } else { used + 1 };
+            attempts.lock().entry(self.host).and_modify(|it| *it = used);
+            if used == FIRST_ATTEMPTS_MAX {
+                anti_entropy.ask_turn(self.host, TurnRequest::EndHandoff).await;
+            }
+        }
+        outcome
+    }
+
     /// Sets `passed` to the keys before the last chunk.
-    async fn run(&self, passed: &mut KeyRange) -> Result<Outcome, EngineError> {
+    async fn run(&self, passed: &mut KeyRange, mut window: Window) -> Result<Outcome, EngineError> {
         let mut chunks = pin!(try_unfold(Some(hints_of(self.host)), |rest| self.list(rest)));
-        let (mut running, mut window) = (FuturesUnordered::new(), Window::new(self.service.rate));
+        let mut running = FuturesUnordered::new();
         let (mut all, mut compacted, mut has_more) = (Outcome::default(), 0, true);
         loop {
             let share = BATCHES_MAX.div_ceil(self.shared.passes.load(Ordering::Relaxed));

@@ -1,6 +1,4 @@
 //! Decides how many batches are in flight to one target, like TCP's congestion window.
-//!
-//! A pass begins with one batch, so a target that refuses its rows costs few reads.
 
 use std::time::Duration;
 
@@ -15,6 +13,10 @@ const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
 /// A timely response widens the window by this many batches.
 const GROWTH: usize = 7;
 
+/// The first pass begins with this many batches. Later ones begin with one, so a target that refuses
+/// its rows costs few reads.
+const FIRST_SIZE: usize = 8;
+
 pub(super) struct Window {
     pub(super) size: usize,
     size_max: usize,
@@ -22,9 +24,10 @@ pub(super) struct Window {
 
 impl Window {
     /// A full window has at most half a second of `rate`, which is in bytes per second.
-    pub(super) fn new(rate: u64) -> Self {
+    pub(super) fn new(rate: u64, is_first_pass: bool) -> Self {
         let batches = usize::try_from(rate / 2).unwrap_or(usize::MAX) / BATCH_BYTES;
-        Self { size: 1, size_max: batches.clamp(1, BATCHES_MAX) }
+        let size_max = batches.clamp(1, BATCHES_MAX);
+        Self { size: if is_first_pass { FIRST_SIZE.min(size_max) } else { 1 }, size_max }
     }
 
     pub(super) fn adapt(&mut self, round_trip: Duration) {
@@ -40,7 +43,7 @@ mod tests {
     #[test]
     fn the_window_follows_the_round_trips_within_the_rate() {
         let sizes = |rate| {
-            let mut window = Window::new(rate);
+            let mut window = Window::new(rate, false);
             [0, 0, 0, 0, 0, 3, 3].map(|seconds| {
                 window.adapt(Duration::from_secs(seconds));
                 window.size
@@ -49,5 +52,6 @@ mod tests {
         assert_eq!(sizes(64 << 20), [8, 15, 22, 29, 32, 16, 8]);
         assert_eq!(sizes(1 << 20), [2, 2, 2, 2, 2, 1, 1]);
         assert_eq!(sizes(0), [1; 7]);
+        assert_eq!([64 << 20, 1 << 20].map(|rate| Window::new(rate, true).size), [8, 2]);
     }
 }
