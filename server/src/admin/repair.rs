@@ -11,6 +11,7 @@ use ring::Token;
 use schema::{Order, PartitionPrefix, TableEpoch};
 use serde::Deserialize;
 use serde_json::json;
+use tokio_util::task::AbortOnDropHandle;
 
 use super::status::AdminState;
 use crate::faults::Fault;
@@ -76,7 +77,11 @@ async fn show(State(state): State<AdminState>, Query(shown): Query<Shown>) -> Re
 }
 
 async fn digests(State(state): State<AdminState>) -> Response {
-    Json(json!({ "tables": state.anti_entropy.roots().await })).into_response()
+    let scan = state.upkeep.spawn(async move { state.anti_entropy.roots().await });
+    match AbortOnDropHandle::new(scan).await {
+        Ok(tables) => Json(json!({ "tables": tables })).into_response(),
+        Err(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
+    }
 }
 
 async fn ask(State(state): State<AdminState>, Json(request): Json<RoundRequest>) -> Response {

@@ -11,6 +11,7 @@ use plan::RepairPair;
 use ring::HostId;
 use schema::{Snapshot, Table, TableEpoch};
 use serde::{Deserialize, Serialize};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::views::Views;
 use crate::front::Coverage;
@@ -47,7 +48,9 @@ impl Reporter<RootsReport> for Views {
         let tables = tables.into_iter().take(TABLES_MAX);
         let tables: Vec<_> = tables.map(|(table, epoch)| TableEpoch { table, epoch }).collect();
         let deadline = self.clock.now() + SCAN_TIME;
-        Ok(RootsReport(self.anti_entropy.table_roots(&tables, deadline).await))
+        let service = Arc::clone(&self.anti_entropy);
+        let scan = self.upkeep.spawn(async move { service.table_roots(&tables, deadline).await });
+        AbortOnDropHandle::new(scan).await.map(RootsReport).map_err(|error| error.to_string())
     }
 }
 

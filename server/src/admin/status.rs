@@ -60,6 +60,8 @@ pub struct AdminState {
     pub moves: Arc<MoveProgress>,
     /// The anti-entropy service.
     pub anti_entropy: Arc<AntiEntropy>,
+    /// The runtime for scans, which must not block a request thread.
+    pub upkeep: tokio::runtime::Handle,
     /// The host names under which browsers may open the admin port.
     pub names: Arc<AllowedHosts>,
     /// Injected faults.

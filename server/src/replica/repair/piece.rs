@@ -224,13 +224,31 @@ impl Replica {
 
     /// Returns the keys of the rows that scans could not read, and that are still unreadable.
     pub fn unreadable_rows(&self) -> Vec<Bytes> {
-        let is_unreadable = |key: &Bytes| match self.engine.get_stored(Family::Rows, key) {
-            Ok(value) => value.is_some_and(|value| !is_sound(&value)),
-            Err(_) => true,
+        let keys = self.unreadable.0.lock().iter().cloned().collect();
+        self.recheck_unreadable(keys)
+    }
+
+    /// Returns how many rows were unreadable when they were last read. It reads nothing.
+    pub fn count_unreadable(&self) -> usize {
+        self.unreadable.0.lock().len()
+    }
+
+    /// Returns the keys of those `rows` whose local row was unreadable.
+    pub(super) fn unreadable_among(&self, rows: &[(Bytes, Bytes)]) -> Vec<Bytes> {
+        let known = self.unreadable.0.lock();
+        rows.iter().filter_map(|(key, _)| known.get(key).cloned()).collect()
+    }
+
+    /// Returns the keys whose rows are still unreadable, and forgets the others.
+    pub(super) fn recheck_unreadable(&self, mut keys: Vec<Bytes>) -> Vec<Bytes> {
+        let is_readable = |key: &mut Bytes| {
+            let stored = self.engine.get_stored(Family::Rows, key);
+            stored.is_ok_and(|value| value.is_none_or(|value| is_sound(&value)))
         };
-        let mut keys = self.unreadable.0.lock();
-        keys.retain(is_unreadable);
-        keys.iter().cloned().collect()
+        for key in keys.extract_if(.., is_readable) {
+            self.unreadable.0.lock().remove(&key);
+        }
+        keys
     }
 }
 

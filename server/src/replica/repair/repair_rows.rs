@@ -182,6 +182,7 @@ impl Replica {
         &self,
         rows: Vec<(Bytes, Bytes)>,
     ) -> Result<(), WriteFailure> {
+        let unreadable = self.unreadable_among(&rows);
         let rows = rows.into_iter().filter_map(|(key, value)| {
             yield_between_rows();
             IncomingRow::read(key, value).ok()
@@ -199,6 +200,7 @@ impl Replica {
             let apply = Apply { rows, cause, missed: Missed::new(), rule: SafeRule, counters };
             self.commits.commit(RepairRows { apply }).await??;
         }
+        self.recheck_unreadable(unreadable);
         Ok(())
     }
 }
