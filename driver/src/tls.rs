@@ -1,8 +1,8 @@
 //! TLS settings: which certificates a client trusts, which name it expects in them, and which
 //! certificate it presents.
 //!
-//! Invariant: every setting verifies the dates and a name. It verifies the chain too, unless the
-//! node's certificate is itself a trusted one.
+//! Invariant: every setting verifies the dates. It verifies the chain too, unless the node's
+//! certificate is itself a trusted one, and a name, unless [`Tls::accept_any_name`] is used.
 
 mod failure;
 mod probe;
@@ -14,7 +14,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::client::{
+    WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
+};
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -148,7 +150,25 @@ impl Tls {
     pub fn verify_name(mut self, name: &str) -> Result<Self, TlsError> {
         let invalid = |_| TlsError::Name { name: name.to_owned() };
         self.verifier.name = Some(ServerName::try_from(name).map_err(invalid)?.to_owned());
+        self.verifier.checks_name = true;
         Ok(self)
+    }
+
+    /// Verifies the chain and the dates of a certificate, but no name. Use this for certificates
+    /// that have only a common name (CN). Whoever has a certificate from a trusted CA can then pose
+    /// as a node, so trust only a CA of the cluster.
+    ///
+    /// ```no_run
+    /// use starling_driver::{Tls, TlsError};
+    ///
+    /// fn example() -> Result<Tls, TlsError> {
+    ///     Ok(Tls::ca_file("ca.pem")?.accept_any_name())
+    /// }
+    /// ```
+    #[must_use]
+    pub fn accept_any_name(mut self) -> Self {
+        self.verifier.checks_name = false;
+        self
     }
 
     /// Presents a client certificate. The session logs in as the role of the certificate's identity
@@ -239,10 +259,11 @@ impl Tls {
     }
 
     fn trust(roots: RootCertStore, trusted: Vec<CertificateDer<'static>>) -> Result<Self, String> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let standard = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider);
+        let (roots, provider) = (Arc::new(roots), Arc::new(aws_lc_rs::default_provider()));
+        let standard = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), provider);
         let standard = standard.build().map_err(|error| error.to_string())?;
-        let verifier = Verifier { standard, trusted: trusted.into(), name: None };
+        let verifier =
+            Verifier { standard, roots, trusted: trusted.into(), name: None, checks_name: true };
         Ok(Self { verifier, certificate: None })
     }
 }
@@ -285,9 +306,11 @@ fn malformed(number: usize) -> String {
 #[derive(Debug, Clone)]
 struct Verifier {
     standard: Arc<WebPkiServerVerifier>,
+    roots: Arc<RootCertStore>,
     trusted: Arc<[CertificateDer<'static>]>,
     /// The name to expect at all addresses.
     name: Option<ServerName<'static>>,
+    checks_name: bool,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -296,21 +319,28 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         address: &ServerName<'_>,
-        ocsp: &[u8],
+        _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        let name = self.name.as_ref().map_or(address, |name| name);
-        match self.standard.verify_server_cert(certificate, intermediates, name, ocsp, now) {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms.all;
+        match verify_server_cert_signed_by_trust_anchor(
+            &parsed,
+            &self.roots,
+            intermediates,
+            now,
+            algorithms,
+        ) {
             // `openssl req -x509` marks a certificate as a CA. Its dates were checked before that.
             Err(error)
                 if matches!(webpki_cause(&error), Some(webpki::Error::CaUsedAsEndEntity))
-                    && self.trusted.iter().any(|it| it[..] == certificate[..]) =>
-            {
-                verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
-                Ok(ServerCertVerified::assertion())
-            }
-            outcome => outcome,
+                    && self.trusted.iter().any(|it| it[..] == certificate[..]) => {}
+            outcome => outcome?,
         }
+        if self.checks_name {
+            verify_server_name(&parsed, self.name.as_ref().map_or(address, |name| name))?;
+        }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(

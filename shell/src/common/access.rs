@@ -64,6 +64,9 @@ pub struct AccessArgs {
     /// Use TLS, and expect this name in certificates instead of the node's address.
     #[arg(long, value_name = "NAME", help_heading = HEADING)]
     tls_name: Option<String>,
+    /// Only the source of an import has this option.
+    #[arg(skip)]
+    tls_any_name: bool,
     /// Use TLS, trust the nodes that have this cluster secret, and act as admin unless a role is
     /// given.
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
@@ -168,6 +171,8 @@ impl AccessArgs {
             let mut tls = ca.map_or_else(Tls::system_roots, Tls::ca_file)?;
             if let Some(name) = &self.tls_name {
                 tls = tls.verify_name(name)?;
+            } else if self.tls_any_name {
+                tls = tls.accept_any_name();
             }
             access.tls = Some(Arc::new(tls.clone().into_config()));
             if let Some(chain) = &self.cert {
@@ -247,6 +252,9 @@ impl Access {
             (TlsFailure::UnknownCa, None) => ". Give the CA with --ca FILE".to_owned(),
             (TlsFailure::WrongName { .. }, None) => {
                 format!(". Give the name with --tls-name; derived certificates have {NODE_NAME}")
+            }
+            (TlsFailure::Other { why }, None) if self.is_source && why.contains("common name") => {
+                ". To check only who has issued it, give --tls-any-name".to_owned()
             }
             _ => String::new(),
         }
@@ -329,7 +337,7 @@ fn variable(name: &str) -> Option<std::ffi::OsString> {
 
 /// Whether `host:port` is a loopback address or `localhost`. Any other name could resolve to
 /// something else the next time.
-fn is_loopback(node: &str) -> bool {
+pub fn is_loopback(node: &str) -> bool {
     node.parse::<SocketAddr>().is_ok_and(|address| address.ip().to_canonical().is_loopback())
         || node.rsplit_once(':').is_some_and(|(name, _)| name.eq_ignore_ascii_case("localhost"))
 }

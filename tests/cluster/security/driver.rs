@@ -94,6 +94,7 @@ fn the_driver_verifies_the_name_and_the_dates_of_an_own_certificate() -> Result<
     authority.issue(&pem, 2001)?;
     let failure = settle("the new certificate", || client.tls_failure(named.clone()))?;
     assert_eq!(failure, TlsFailure::Expired);
+    assert_eq!(client.tls_failure(named.accept_any_name())?, TlsFailure::Expired);
     cluster.finish()
 }
 

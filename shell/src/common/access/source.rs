@@ -31,6 +31,10 @@ pub struct SourceAccessArgs {
     /// Use TLS to the source, and expect this name in certificates instead of the node's address.
     #[arg(long, value_name = "NAME")]
     from_tls_name: Option<String>,
+    /// Accept every certificate that a CA of --from-ca has issued, whatever its name. Use this for
+    /// certificates that have only a common name (CN).
+    #[arg(long, requires = "from_ca", conflicts_with_all = ["from_tls_name", "from_secret_file"])]
+    from_tls_any_name: bool,
     /// Use TLS to a Starling source with this cluster secret, and act as admin unless a role is
     /// given.
     #[arg(long, value_name = "FILE")]
@@ -53,6 +57,7 @@ impl SourceAccessArgs {
         let transport = AccessArgs {
             tls: self.from_tls,
             tls_name: self.from_tls_name.clone(),
+            tls_any_name: self.from_tls_any_name,
             secret_file: self.from_secret_file.clone(),
             allow_plain_password: self.from_allow_plain_password,
             cert: self.from_cert.clone(),
