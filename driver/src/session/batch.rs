@@ -45,9 +45,10 @@ impl Session {
 
     /// Executes prepared writes as one unlogged batch, at the session's consistency level.
     ///
-    /// The batch is routed to a replica of its first write. It is retried on another node only if
-    /// all writes are [idempotent](Request::idempotent). Their other options are ignored. Statement
-    /// text and conditional statements are refused.
+    /// Unless the session has its own load-balancing policy, the batch is routed to a replica of
+    /// its first write. It is retried on another node only if all writes are
+    /// [idempotent](Request::idempotent). Their other options are ignored. Statement text and
+    /// conditional statements are refused.
     ///
     /// ```no_run
     /// use starling_driver::Session;
@@ -66,7 +67,9 @@ impl Session {
         batch.set_consistency(theirs(self.consistency()));
         batch.set_is_idempotent(writes.iter().all(|write| write.is_idempotent));
         batch.set_history_listener(Arc::<AttemptLog>::clone(&asked));
-        batch.set_load_balancing_policy(Some(Arc::new(DefaultPolicy::default())));
+        if self.home.is_some() {
+            batch.set_load_balancing_policy(Some(Arc::new(DefaultPolicy::default())));
+        }
         let mut values = Vec::with_capacity(writes.len());
         for write in writes {
             if write.is_conditional {
