@@ -1,7 +1,10 @@
 //! `starling import` on real processes, from Cassandra and from Starling.
 
+mod again;
 mod cassandra;
+mod connections;
 mod interrupted;
+mod mirror;
 mod modes;
 mod roles;
 mod schema;
@@ -20,6 +23,8 @@ use tempfile::TempDir;
 
 /// Timeout of a command, even for a million rows.
 const LIMIT: Duration = Duration::from_mins(30);
+
+const MODES: [&str; 3] = ["lww", "merge", "siblings"];
 
 /// The default state file.
 const STATE: &str = "starling-import.state";

@@ -2,51 +2,62 @@
 //!
 //! ```text
 //! schema    source's definitions -> plan -> keyspaces, types, tables, indexes, roles
-//! transfer  token ranges -> reader -> rows -> writer: look up in the target, edits, batches
-//! verify    token ranges -> reader on each side -> unmatched keys are read again -> report
+//! transfer  token ranges -> scan -> rows -> writer: look up in the target, edits, batches
+//! verify    token ranges -> scan of each side -> unmatched keys are read again -> report
+//! mirror    like verify, but unmatched keys are written or deleted until both sides agree
 //! ```
 //!
 //! Invariants:
 //!
 //! - Writing a row again changes nothing. The state file only saves work, so no result depends on
 //!   it.
-//! - In an LWW table, no imported cell wins over a write or a delete with a later timestamp.
+//! - In an LWW table, no imported cell wins over a write or a delete with a later timestamp,
+//!   except with `--mirror`.
 //! - Each worker has one page of each side in memory.
 
+mod connect;
 mod edits;
 mod error;
+mod key_forms;
 mod layout;
+mod mirror;
 mod reader;
 mod row;
+mod scan;
 mod schema;
 mod state;
 mod statements;
 mod throttle;
 mod transfer;
 mod verify;
+mod warnings;
 mod writer;
 
+use std::collections::BTreeSet;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::path::PathBuf;
 
-use driver::{ConflictMode, Session};
+use driver::Session;
 use shell::Exit;
 use shell::common::access::{AccessArgs, SourceAccessArgs};
-use shell::common::clock::now;
-use shell::common::host::{CQL_PORT, Host};
-use shell::common::print::{count_of_rows, harmless_lines};
-use shell::common::progress::Rate;
+use shell::common::clock::{now, wall_us};
+use shell::common::host::Host;
+use shell::common::print::harmless_lines;
+use shell::common::ranges::TokenRange;
 use shell::common::retry::Retries;
-use shell::common::screen::{data, note};
-use shell::common::table::{Scope, Table};
+use shell::common::screen::{data, note, warn};
+use shell::common::table::{Table, seeing};
 use tokio::runtime::Runtime;
 use types::Consistency;
 
+use self::connect::Connection;
+use self::edits::Stale;
 use self::error::ImportError;
-use self::layout::Layout;
+use self::layout::{Layout, Purpose};
+use self::mirror::Mirror;
 use self::reader::{Endpoint, Reader};
 use self::schema::{Plan, SchemaArgs, Selection, TableCopy, TableName, keyspace_name};
-use self::state::{ImportState, Tally};
+use self::state::{ImportState, Origin, Tally};
 use self::throttle::Throttle;
 use self::transfer::Transfer;
 use self::writer::{SETTLE_TIME, Writer};
@@ -59,6 +70,7 @@ const RETRIES: Retries = Retries::new(NonZeroU32::new(12).expect("it is not 0"))
 #[command(group(
     clap::ArgGroup::new("selection").args(["keyspace", "table", "roles"]).multiple(true).required(true)
 ))]
+#[expect(clippy::struct_excessive_bools, reason = "each is an option of the command")]
 pub struct ImportArgs {
     /// A contact point of the source; may be repeated. Without it, --table is copied within the
     /// target cluster.
@@ -88,6 +100,17 @@ pub struct ImportArgs {
     /// Compare the rows of both sides, list the keys that differ, and change nothing.
     #[arg(long, group = "step")]
     verify: bool,
+    /// Make the rows of an idle target equal to the source's. This deletes the rows and values that
+    /// the source lacks. With --verify, only list the keys that it would change.
+    #[arg(long, conflicts_with = "schema_only")]
+    mirror: bool,
+    /// Do not ask in a terminal before changing a table that already has rows.
+    #[arg(long)]
+    yes: bool,
+    /// Where the source reports no TTL, take the longest of the row's other columns, or else the
+    /// table's default. Without this option, such data never expires.
+    #[arg(long)]
+    guess_ttl: bool,
     /// Read at most this many rows per second from the source.
     #[arg(long, value_name = "ROWS")]
     rate: Option<NonZeroU64>,
@@ -134,17 +157,20 @@ struct Import<'a> {
 }
 
 async fn run(args: &ImportArgs) -> Result<(), ImportError> {
+    if args.mirror && seeing(args.from_level) != args.from_level {
+        return Err(ImportError::MirrorLevel { level: args.from_level });
+    }
     let (source, target) = connect(args).await?;
     let source = source.as_ref().unwrap_or(&target);
     let selection = match &args.table {
         Some(from) => Selection::Table { from: from.clone(), into: args.into.clone() },
         None => Selection::Keyspaces(args.keyspace.clone()),
     };
-    let plan = schema::plan(source, &target, &selection, &args.schema).await?;
+    let plan = schema::plan(&source.session, &target.session, &selection, &args.schema).await?;
     let import = Import {
         args,
-        source: Endpoint::source(source, args.from_level),
-        target: Endpoint::target(&target),
+        source: Endpoint::source(&source.session, args.from_level),
+        target: Endpoint::target(&target.session),
         throttle: Throttle::new(args.rate, args.parallel),
     };
     import.source.require_murmur3().await?;
@@ -153,64 +179,112 @@ async fn run(args: &ImportArgs) -> Result<(), ImportError> {
     } else if args.verify {
         import.verify(&plan).await?;
     } else {
-        import.copy(&plan).await?;
+        // The names and the conflict modes of the tables follow from their ids.
+        let keyspaces: BTreeSet<_> = args.keyspace.iter().collect();
+        let levels = [args.from_level, args.level].map(|level| level.to_string());
+        let datacenters = [&source.datacenter, &target.datacenter];
+        let options = serde_json::json!([keyspaces, levels, datacenters, args.guess_ttl]);
+        let origin = Origin { source: source.nodes(), target: target.nodes(), began_us: wall_us() };
+        let state = ImportState::open(&args.state_file, origin, options.to_string())?;
+        import.write(&plan, state).await?;
     }
     Ok(plan.check()?)
 }
 
 /// Connects to the source, unless it is the target, and to the target.
-async fn connect(args: &ImportArgs) -> Result<(Option<Session>, Session), ImportError> {
-    let contacts = |hosts: &[Host]| hosts.iter().map(|it| it.at(CQL_PORT)).collect::<Vec<_>>();
+async fn connect(args: &ImportArgs) -> Result<(Option<Connection>, Connection), ImportError> {
     let source_access = args.from_access.resolve().map_err(ImportError::SourceAccess)?;
     let target_access = args.access.resolve()?;
-    let mut source = None;
+    let (mut source, mut level) = (None, args.level);
     if !args.from.is_empty() {
-        let builder = Session::builder().without_tables();
-        let connected = source_access.connect(builder, &contacts(&args.from)).await;
-        let (session, access) = connected.map_err(ImportError::SourceAccess)?;
-        access.warn_if_anonymous(&session);
-        source = Some(session);
+        let (builder, side) = (Session::builder().without_tables(), (&*args.from, &source_access));
+        source = Some(
+            Connection::open(builder, side, args.from_level, ImportError::SourceAccess).await?,
+        );
+    } else if args.from_level.is_local() {
+        level = args.from_level;
     }
-    let builder = Session::builder().consistency(args.level);
-    let (target, access) = target_access.connect(builder, &contacts(&args.host)).await?;
-    access.warn_if_anonymous(&target);
-    Ok((source, target))
+    let (builder, side) =
+        (Session::builder().consistency(args.level), (&*args.host, &target_access));
+    Ok((source, Connection::open(builder, side, level, ImportError::TargetAccess).await?))
 }
 
 impl Import<'_> {
-    async fn copy(&self, plan: &Plan) -> Result<(), ImportError> {
-        let mut state = ImportState::open(&self.args.state_file)?;
-        // The last writes of a killed import may still be in flight.
-        let settled = now() + SETTLE_TIME;
-        plan.warnings().iter().for_each(|line| say(&format!("warning: {line}")));
+    /// Creates the schema, and copies or mirrors the rows.
+    async fn write(&self, plan: &Plan, mut state: ImportState) -> Result<(), ImportError> {
+        // Earlier writes of a killed import or of the application may still be in flight.
+        let (began_us, settled) = (wall_us(), now() + SETTLE_TIME);
+        plan.warnings().iter().for_each(|line| warn(line));
+        let tables = if self.args.schema_only { &[] } else { &plan.tables[..] };
+        let filled = self.confirm_filled(tables).await?;
         plan.apply(self.target.session).await?;
-        let mut refused = 0;
-        for table in plan.tables.iter().filter(|_| !self.args.schema_only) {
+        let (mut total, mut differences) = (Tally::default(), 0);
+        for table in tables {
+            let has_rows = filled.contains(&&table.target);
+            let stale = if has_rows { Stale::ClearBefore { began_us } } else { Stale::Keep };
             for layout in self.layouts(table).await? {
-                if table.exists && layout.needs_lookups() {
+                if has_rows || (table.exists && layout.needs_lookups()) {
                     tokio::time::sleep_until(settled.into()).await;
                 }
-                let copied = self.copy_rows(table, &layout, &mut state).await;
-                refused += copied.map_err(|error| error.interrupting(&layout))?;
+                let interrupted = |error: ImportError| error.interrupting(&layout);
+                if self.args.mirror {
+                    differences += self.mirror(&layout).await.map_err(interrupted)?;
+                    state.supersede(&layout.identity());
+                } else {
+                    let copied = self.copy(&layout, stale, &mut state).await;
+                    total = total.plus(copied.map_err(interrupted)?);
+                }
             }
         }
         state.finish()?;
-        if refused > 0 { Err(ImportError::Refused { rows: refused }) } else { Ok(()) }
+        total.check()?;
+        if differences > 0 { Err(ImportError::Differences { differences }) } else { Ok(()) }
     }
 
-    /// Copies the rows or the static columns of a table. Returns how many the target has refused.
-    async fn copy_rows(
+    /// Returns the tables of the target that already have rows. It warns about them, and asks
+    /// before anything is written.
+    async fn confirm_filled<'t>(
         &self,
-        table: &TableCopy,
+        tables: &'t [TableCopy],
+    ) -> Result<Vec<&'t TableName>, ImportError> {
+        let (mut filled, mut is_destructive) = (Vec::new(), false);
+        for table in tables.iter().filter(|table| table.exists) {
+            let passes = self.layouts(table).await?;
+            let target = Reader::new(self.target, &passes[0], 1).await?;
+            if !target.is_empty(TokenRange::RING, self.target.level).await? {
+                is_destructive |= warnings::warn_of_rows(&passes);
+                filled.push(&table.target);
+            }
+        }
+        if is_destructive && !self.args.yes {
+            warnings::confirm()?;
+        }
+        Ok(filled)
+    }
+
+    /// Copies the rows or the static columns of a table.
+    async fn copy(
+        &self,
         layout: &Layout,
+        stale: Stale,
         state: &mut ImportState,
-    ) -> Result<u64, ImportError> {
+    ) -> Result<Tally, ImportError> {
         let (source, target) = self.readers(layout).await?;
-        let writer = Writer::new(layout, (&source, &target), table.exists).await?;
+        let writer = Writer::new(layout, (&source, &target), stale).await?;
         let transfer = Transfer::resume(layout, (&source, &target), state).await?;
-        let (tally, rate) = transfer.run(&writer, &self.throttle).await?;
-        summarize(layout, &tally, rate);
-        Ok(tally.refused)
+        let tally = transfer.run(&writer, &self.throttle).await?;
+        warnings::warn_of_losses(layout, &tally);
+        Ok(tally)
+    }
+
+    /// Mirrors the rows or the static columns of a table. Returns how many differences remain.
+    async fn mirror(&self, layout: &Layout) -> Result<usize, ImportError> {
+        let (source, target) = self.readers(layout).await?;
+        let sides = (&source, &target);
+        let mirror = Mirror::new(sides, Writer::new(layout, sides, Stale::Remove).await?);
+        let compared = verify::compare(sides, Some(&mirror), &self.throttle).await;
+        mirror.summarize();
+        compared
     }
 
     async fn verify(&self, plan: &Plan) -> Result<(), ImportError> {
@@ -223,61 +297,30 @@ impl Import<'_> {
             }
             for layout in self.layouts(table).await? {
                 let (source, target) = self.readers(&layout).await?;
-                differences += verify::compare(&layout, (&source, &target), &self.throttle).await?;
+                differences += verify::compare((&source, &target), None, &self.throttle).await?;
             }
         }
         if differences > 0 { Err(ImportError::Differences { differences }) } else { Ok(()) }
     }
 
-    /// Describes a table on both sides.
+    /// Returns the passes over a table that exists in the target.
     async fn layouts(&self, table: &TableCopy) -> Result<Vec<Layout>, ImportError> {
-        let name = |it: &TableName| (it.keyspace.clone(), it.table.clone());
-        let source = Table::describe(self.source.session, name(&table.source), RETRIES).await?;
-        let target = Table::describe(self.target.session, name(&table.target), RETRIES).await?;
-        Ok(Layout::all(&source, &target))
+        let name = (table.target.keyspace.clone(), table.target.table.clone());
+        let target = Table::describe(self.target.session, name, RETRIES).await?;
+        let purpose = match self.args {
+            ImportArgs { mirror: true, .. } => Purpose::Mirror,
+            ImportArgs { verify: true, .. } => Purpose::Verify,
+            _ => Purpose::Copy,
+        };
+        Ok(Layout::all(table, &target, purpose, self.args.guess_ttl))
     }
 
     async fn readers<'a>(
         &'a self,
         layout: &'a Layout,
     ) -> Result<(Reader<'a>, Reader<'a>), ImportError> {
-        let page_rows_max = self.throttle.page_rows_max();
-        let source = Reader::new(self.source, layout, page_rows_max).await?;
-        if let Some(columns) = source.untimed_columns() {
-            let kept = if layout.is_lww() { "write times or TTLs" } else { "TTLs" };
-            say(&format!(
-                "warning: {}: the source reports no {kept} for {columns}; they are taken from the \
-                 other columns of each row",
-                layout.source.shown()
-            ));
-        }
-        Ok((source, Reader::new(self.target, layout, page_rows_max).await?))
-    }
-}
-
-/// Prints the outcome for the rows or the static columns of a table.
-fn summarize(layout: &Layout, tally: &Tally, rate: Rate) {
-    let name = layout.shown();
-    let earlier = match tally.rows - rate.rows {
-        0 => String::new(),
-        rows => format!(", and {} in earlier runs", count_of_rows(rows)),
-    };
-    say(&format!("{name}: imported {rate}{earlier}"));
-    for (rows, what) in [
-        (tally.replaced, "had other values in the target, which were replaced"),
-        (tally.had_siblings, "had siblings, of which only the newest was copied"),
-        (tally.extended, "had TTLs that a siblings table cannot keep apart; the longest was kept"),
-        (tally.only_keys, "had only a key, whose TTL cannot be read; the table's default applies"),
-    ] {
-        if rows > 0 {
-            say(&format!("warning: {name}: {} {what}", count_of_rows(rows)));
-        }
-    }
-    if layout.source.mode == ConflictMode::Merge
-        && layout.scope == Scope::Rows
-        && layout.fields.iter().any(|field| !field.is_counter)
-    {
-        let source = layout.source.shown();
-        say(&format!("note: hidden values are not copied; SHOW CONFLICTS {source} lists them"));
+        warnings::warn_of_untimed(layout);
+        let of = |side| Reader::new(side, layout, self.throttle.page_rows_max());
+        Ok((of(self.source).await?, of(self.target).await?))
     }
 }

@@ -11,9 +11,7 @@ use harness::python::{CQLSH, Python};
 use harness::{Client, Cluster, commands, wait};
 use tokio::runtime::Runtime;
 
-use super::{Importer, LIMIT, all_rows, ensure_same, ensure_says};
-
-const MODES: [&str; 3] = ["lww", "merge", "siblings"];
+use super::{Importer, LIMIT, MODES, all_rows, ensure_same, ensure_says};
 
 const SCHEMA: &str = "
     CREATE KEYSPACE kinds WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
@@ -121,7 +119,12 @@ impl Sides {
         // A second import finds every row in the target.
         let said = self.importer.succeed(&options)?;
         ensure!(!said.contains("replaced"), "{said}");
-        self.importer.succeed(&format!("{options} --verify"))?;
+        if mode == "siblings" {
+            let extended = ["kinds.t: k = 2 AND c = 'mixed': the TTL of home differs"];
+            assert_eq!(self.importer.differences(&options)?, extended);
+        } else {
+            self.importer.succeed(&format!("{options} --verify"))?;
+        }
         assert_eq!(self.ensure_same("SELECT * FROM kinds.t")?, 5);
         assert_eq!(self.ensure_same("SELECT * FROM kinds.hits")?, 2);
         self.ensure_same_ttls(TTLS)?;

@@ -39,13 +39,20 @@ fn one_partition_resumes_in_its_middle_unless_the_target_was_truncated() -> Resu
     let stored = importer.stored_rows();
     let said = importer.succeed(options)?;
     ensure_says(&said, &format!("imported {} rows in", ROWS as u64 - stored))?;
+    ensure_says(&said, "resuming the import of")?;
     ensure_copied(&cluster, "u")?;
     assert_eq!(fs::read_dir(importer.home.path())?.count(), 0);
 
     importer.kill_after(&limited, 500)?;
     client.run("TRUNCATE app.u")?;
-    ensure_says(&importer.succeed(options)?, "starting over")?;
+    ensure_says(&importer.succeed(options)?, "starting over, because the table was truncated")?;
     ensure_copied(&cluster, "u")?;
+
+    importer.kill_after(&format!("{limited} --from-level ONE"), 100)?;
+    let said = importer.succeed(options)?;
+    ensure_says(&said, "belongs to an import with other options")?;
+    ensure_says(&said, &format!("imported {ROWS} rows in"))?;
+    assert_eq!(fs::read_dir(importer.home.path())?.count(), 0);
     cluster.finish()
 }
 

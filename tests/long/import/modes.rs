@@ -1,10 +1,9 @@
-//! Imports from Starling: between conflict modes, beside an application's writes, and with TLS.
+//! Imports from Starling: between conflict modes, and beside an application's writes.
 
 use anyhow::Result;
-use harness::{Cluster, wait};
-use security::NODE_NAME;
+use harness::Cluster;
 
-use super::{Importer, LIMIT, ensure_same, ensure_says};
+use super::{Importer, MODES, ensure_same, ensure_says, load};
 
 #[test]
 fn siblings_are_kept_only_by_a_siblings_table() -> Result<()> {
@@ -26,12 +25,18 @@ fn siblings_are_kept_only_by_a_siblings_table() -> Result<()> {
     for mode in ["merge", "lww"] {
         let options = format!("--table app.t --into app.{mode} --conflict {mode}");
         ensure_says(&importer.succeed(&options)?, "1 row had siblings")?;
-        importer.succeed(&format!("{options} --verify"))?;
+        let plan = importer.exit_with(0, &format!("{options} --dry-run"))?.stdout;
+        ensure_says(&plan, "only the newest sibling of a row is copied")?;
+        let dropped = [" (static columns): k = 1", ": k = 1 AND c = 1"].map(|key| {
+            format!("app.{mode}{key}: 3 siblings in the source, of which the target keeps one")
+        });
+        assert_eq!(importer.differences(&options)?, dropped);
+        ensure_says(&importer.exit_with(1, &format!("{options} --mirror"))?.stdout, &dropped[1])?;
         let select = format!("SELECT v, s, (ttl(v) + 100) / 1000 FROM app.{mode}");
         assert_eq!(client.rows(&select)?.shown()?, ["newer | newer | 90"]);
     }
     client.run("UPDATE app.merge SET v = 'newer' WHERE k = 1 AND c = 1")?;
-    let differences = importer.differences("--table app.t --into app.merge")?;
+    let differences = importer.differences("--table app.lww --into app.merge")?;
     assert_eq!(differences, ["app.merge: k = 1 AND c = 1: the TTL of v differs"]);
     cluster.finish()
 }
@@ -86,24 +91,33 @@ fn newer_writes_and_deletes_win_in_an_lww_table() -> Result<()> {
 }
 
 #[test]
-fn each_side_has_its_own_login_and_tls() -> Result<()> {
-    let source = Cluster::builder("import-source").nodes(1).secured().start()?;
-    let target = Cluster::builder("import-target").nodes(1).secured().start()?;
-    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'lww'";
-    source.define_app(1, &[table, "INSERT INTO app.t (k, v) VALUES (1, 2)"])?;
-    let importer = Importer::new(target.addresses()[0])?;
-    let (from, secret) = (source.addresses()[0], target.secret_file());
-    let options = format!("--keyspace app --from {from} --secret-file {}", secret.display());
-    ensure_says(&importer.exit_with(1, &options)?.stderr, "give --from-user ROLE and --from-ca")?;
+fn a_map_with_many_ttls_fits_a_merge_table() -> Result<()> {
+    let cluster = Cluster::builder("import-map").nodes(1).start()?;
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, m map<int, text>) WITH conflict = 'lww'";
+    cluster.define_app(1, &[table])?;
+    let put = |n| format!("UPDATE app.t USING TTL 9{n:03}00 SET m[{n}] = '{n:380}' WHERE k = 1");
+    load(&mut cluster.nodes()[0].client()?, "UNLOGGED", 1_000, put)?;
+    let importer = Importer::new(cluster.addresses()[0])?;
+    importer.succeed("--table app.t --into app.u --conflict merge")?;
+    importer.succeed("--table app.t --into app.u --verify")?;
+    cluster.finish()
+}
 
-    let options = format!("{options} --from-user admin --from-ca {}", source.ca_file().display());
-    let with_password = |variable| -> Result<wait::Outcome> {
-        let mut command = importer.command(&format!("{options} --from-tls-name {NODE_NAME}"))?;
-        wait::run(command.env(variable, source.admin_password()), LIMIT)
-    };
-    ensure_says(&with_password("STARLING_PASSWORD")?.stderr, "set STARLING_FROM_PASSWORD")?;
-    ensure_says(&with_password("STARLING_FROM_PASSWORD")?.stderr, "app.t: imported 1 row")?;
-    assert_eq!(target.nodes()[0].client()?.rows("SELECT v FROM app.t")?.shown()?, ["2"]);
-    source.finish()?;
-    target.finish()
+#[test]
+fn a_row_without_a_known_ttl_expires_only_on_request() -> Result<()> {
+    let cluster = Cluster::builder("import-ttl").nodes(1).with_test_clock().start()?;
+    let table =
+        "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww' AND default_time_to_live = 5";
+    cluster.define_app(1, &[table, "INSERT INTO app.t (k) VALUES (1) USING TTL 0"])?;
+    let (importer, mut client) =
+        (Importer::new(cluster.addresses()[0])?, cluster.nodes()[0].client()?);
+    for mode in MODES {
+        for (more, rows) in [("", 1), ("--guess-ttl", 0)] {
+            let into = format!("app.{mode}{rows}");
+            importer.succeed(&format!("--table app.t --into {into} --conflict {mode} {more}"))?;
+            cluster.advance_clocks(std::time::Duration::from_secs(7))?;
+            assert_eq!(client.rows(&format!("SELECT k FROM {into}"))?.cells.len(), rows, "{into}");
+        }
+    }
+    cluster.finish()
 }

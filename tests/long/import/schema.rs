@@ -88,7 +88,7 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
     import(&cluster, &both, 1, &["the target has only east; use --rename-dc datacenter1=NAME"])?;
     let both = format!("{both} --rename-dc datacenter1=east");
     let left_out = [
-        "table legacy.compact is left out: its COMPACT STORAGE has hidden columns",
+        "COMPACT STORAGE of legacy.compact is left out",
         "table legacy.custom is left out: column v has the unsupported type",
         "materialized view legacy.by_v is left out",
         "function legacy.plus(int, int) is left out",
@@ -97,7 +97,7 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
         "the mask of column card of legacy.t is left out",
         "table shop.hits is a merge table, because it has counters",
         "gc_grace_seconds",
-        "these tables cannot be imported: legacy.compact, legacy.custom",
+        "these tables cannot be imported: legacy.custom",
     ];
     let planned = ["CREATE TYPE shop.\"Zip\" (code int, \"from\" text);", "shop.users (new table"];
     import(&cluster, &format!("{both} --dry-run"), 1, &[&left_out[..], &planned].concat())?;

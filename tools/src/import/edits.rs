@@ -4,19 +4,21 @@
 //!
 //! | target | rule |
 //! | --- | --- |
-//! | LWW | Cells keep their times. Elements are added, because an assignment would delete others. |
-//! | merge | The row is assigned. A counter is incremented by the difference. |
+//! | LWW | Cells keep their times. Elements are added, and [`Stale`] says which are removed. |
+//! | merge | The row is assigned. A counter is incremented by the difference, or deleted. |
 //! | siblings | Each version is inserted. The first replaces those that the target has. |
 //!
 //! The row marker has no time that CQL reports. It gets the stamp of the oldest cell, so a delete
 //! that covers any cell covers it too, and it does not outlive that cell.
+
+use std::collections::BTreeSet;
 
 use bytes::{BufMut as _, Bytes};
 use types::collection::elements;
 use types::{CqlType, ValueError};
 
 use super::layout::{Field, Layout};
-use super::row::{Cell, Row, Stamp, Version};
+use super::row::{Cell, Row, Stamp, Version, normal};
 
 /// By how much an earlier import may have raised the write time of a list.
 const RAISED_US_MAX: i64 = 1_000;
@@ -30,7 +32,25 @@ pub(super) enum Verb {
     Set,
     /// Adds to sets and maps, prepends to lists, and assigns fields of user-defined types.
     Add,
+    /// Removes elements from sets, and keys from maps.
+    Remove,
     Increment,
+    /// Deletes the counter with this index in the layout.
+    Reset(usize),
+    /// Deletes the row, or the static columns.
+    Delete,
+}
+
+/// What happens to the values and elements of an LWW table that the source's row lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stale {
+    /// They stay. The table was empty when the command began, so the application has written them.
+    Keep,
+    /// A collection is cleared below the time of its oldest element, like an assignment. Elements
+    /// from after the start of the command stay, because the source may not have them yet.
+    ClearBefore { began_us: i64 },
+    /// All are removed, just above their own write times.
+    Remove,
 }
 
 /// One statement for a row.
@@ -39,6 +59,13 @@ pub(super) struct Edit {
     pub(super) verb: Verb,
     pub(super) stamp: Stamp,
     pub(super) values: Vec<(Place, Option<Bytes>)>,
+}
+
+impl Edit {
+    /// Returns a statement without values.
+    pub(super) fn bare(verb: Verb, time_us: i64) -> Self {
+        Self { verb, stamp: at(time_us), values: Vec::new() }
+    }
 }
 
 /// The index of a field in the layout, and the index within a user-defined type or 0.
@@ -53,16 +80,17 @@ pub(super) fn edits(
     layout: &Layout,
     row: &Row,
     present: Option<&Row>,
+    stale: Stale,
     is_batched: bool,
 ) -> Result<Vec<Edit>, ValueError> {
     if layout.target.keeps_siblings() {
-        return Ok(row.versions.iter().rev().flat_map(of_sibling).collect());
+        return Ok(row.versions.iter().rev().flat_map(|it| of_sibling(it, row.marker)).collect());
     }
     let cells = || layout.fields.iter().zip(&row.versions[0]);
     let ordinary = || cells().filter(|(it, _)| !it.is_counter).filter_map(|(_, it)| it.as_ref());
-    let marker = Stamp::oldest(ordinary().map(|cell| cell.stamp));
+    let marker = Stamp::oldest(ordinary().map(|cell| cell.stamp)).unwrap_or(row.marker);
     let mut edits = Edits { is_batched, ..Edits::default() };
-    if ordinary().next().is_some() || (row.has_only_key() && layout.target.counters.is_empty()) {
+    if ordinary().next().is_some() || (row.has_only_key() && layout.has_inserts()) {
         edits.assigned.push(Edit { verb: Verb::Insert, stamp: marker, values: Vec::new() });
     }
     for (index, (field, cell)) in cells().enumerate() {
@@ -70,19 +98,38 @@ pub(super) fn edits(
         match cell {
             Some(cell) if field.is_counter => edits.increment(index, cell, old),
             Some(cell) if !field.has_elements() => edits.assign(index, cell),
-            Some(cell) if layout.is_lww() && field.is_list() => {
-                edits.complete_list((index, field), cell, old, row.read_us)?;
+            Some(cell) if layout.is_lww() && field.is_list() => match old {
+                Some(old) if stale == Stale::Remove => {
+                    if cell.difference(old, field, layout.purpose).is_some() {
+                        let newest_us = old.newest_us().max(cell.newest_us());
+                        edits.replace_list(index, split(field, cell)?, newest_us);
+                    }
+                }
+                _ => edits.complete_list((index, field), cell, old, row.read_us)?,
+            },
+            Some(cell) if layout.is_lww() => {
+                match (stale, old) {
+                    (Stale::ClearBefore { began_us }, _) => {
+                        edits.clear(index, at(cell.stamp.time_us.min(began_us).saturating_sub(1)));
+                    }
+                    (Stale::Remove, Some(old)) => edits.remove_others((index, field), cell, old)?,
+                    _ => {}
+                }
+                edits.add((index, field), cell)?;
             }
-            Some(cell) if layout.is_lww() => edits.add((index, field), cell)?,
             Some(cell) if cell.elements.is_empty() => edits.assign(index, cell),
             Some(cell) => {
                 edits.clear(index, marker);
                 edits.add((index, field), cell)?;
             }
-            None if old.is_some() && !layout.is_lww() && !field.is_counter => {
-                edits.clear(index, marker);
-            }
-            None => {}
+            None => match old {
+                Some(_) if field.is_counter => {
+                    edits.assigned.push(Edit::bare(Verb::Reset(index), 0))
+                }
+                Some(_) if !layout.is_lww() => edits.clear(index, marker),
+                Some(old) if stale == Stale::Remove => edits.clear(index, above(old)),
+                _ => {}
+            },
         }
     }
     edits.assigned.append(&mut edits.added);
@@ -90,8 +137,9 @@ pub(super) fn edits(
 }
 
 /// Inserts a whole version with its longest TTL, and then shortens the TTLs of some columns.
-fn of_sibling(version: &Version) -> Vec<Edit> {
-    let stamp = Stamp::spanning(version.iter().flatten().map(|cell| cell.stamp));
+fn of_sibling(version: &Version, marker: Stamp) -> Vec<Edit> {
+    let stamps = version.iter().flatten().map(|cell| cell.stamp);
+    let stamp = stamps.max_by_key(|stamp| stamp.expiry).unwrap_or(marker);
     let value = |(index, cell): (usize, &Option<Cell>)| {
         ((index, 0), cell.as_ref().map(|cell| cell.value.clone()))
     };
@@ -156,6 +204,41 @@ impl Edits {
         Ok(())
     }
 
+    /// Removes the elements or fields of `old` that `cell` lacks.
+    fn remove_others(
+        &mut self,
+        (index, field): (usize, &Field),
+        cell: &Cell,
+        old: &Cell,
+    ) -> Result<(), ValueError> {
+        if let CqlType::Set(key) | CqlType::Map(key, _) = &field.kind {
+            let kept: BTreeSet<_> =
+                split(field, cell)?.iter().map(|it| normal(key, it.1[0])).collect();
+            let others =
+                split(field, old)?.into_iter().map(|(stamp, parts)| (stamp, vec![parts[0]]));
+            let others: Vec<_> =
+                others.filter(|it| !kept.contains(&normal(key, it.1[0]))).collect();
+            if !others.is_empty() {
+                put(
+                    &mut self.added,
+                    0,
+                    (Verb::Remove, above(old)),
+                    (index, 0),
+                    Some(join(&others)),
+                );
+            }
+            return Ok(());
+        }
+        let [mut wanted, found] =
+            [cell, old].map(|it| types::tuple::fields(&field.kind, &it.value));
+        for (part, found) in found.enumerate() {
+            if wanted.next().transpose()?.is_none_or(|it| it.1.is_none()) && found?.1.is_some() {
+                put(&mut self.added, 0, (Verb::Add, above(old)), (index, part), None);
+            }
+        }
+        Ok(())
+    }
+
     /// Adds each run of elements with one stamp. The last run comes first, because lists are
     /// prepended to. That puts them before the elements that the application appends meanwhile.
     fn add_runs(&mut self, index: usize, elements: &[Element<'_>]) {
@@ -181,25 +264,39 @@ impl Edits {
             self.clear(index, Stamp { time_us, ..cell.stamp });
             return self.add((index, field), cell);
         };
-        let (mut wanted, found) = (split(field, cell)?, split(field, old)?);
+        let (wanted, found) = (split(field, cell)?, split(field, old)?);
         let missing = wanted.len().saturating_sub(found.len());
         if wanted[missing..].iter().map(|it| &it.1).eq(found.iter().map(|it| &it.1)) {
             self.add_runs(index, &wanted[..missing]);
             return Ok(());
         }
         // The list replaces the target's elements up to its own time, and keeps the later ones.
-        let newest = wanted.iter().map(|(stamp, _)| stamp.time_us).max();
-        let newest = newest.filter(|_| !cell.is_guessed).unwrap_or(read_us);
+        let newest = if cell.is_guessed { read_us } else { cell.newest_us() };
         let raised = newest..newest.saturating_add(RAISED_US_MAX);
         let times = found.iter().map(|(stamp, _)| stamp.time_us).filter(|it| raised.contains(it));
-        let time_us = times.max().unwrap_or(newest).saturating_add(1);
-        self.clear(index, Stamp { time_us, ..cell.stamp });
-        for (stamp, _) in &mut wanted {
-            stamp.time_us = time_us.saturating_add(gap);
-        }
-        self.add_runs(index, &wanted);
+        self.replace_list(index, wanted, times.max().unwrap_or(newest));
         Ok(())
     }
+
+    /// Replaces the elements of a list that were written up to `newest_us`.
+    fn replace_list(&mut self, index: usize, mut wanted: Vec<Element<'_>>, newest_us: i64) {
+        let time_us = newest_us.saturating_add(1);
+        self.clear(index, at(time_us));
+        for (stamp, _) in &mut wanted {
+            stamp.time_us = time_us.saturating_add(i64::from(!self.is_batched));
+        }
+        self.add_runs(index, &wanted);
+    }
+}
+
+/// Returns the stamp of a removal.
+fn at(time_us: i64) -> Stamp {
+    Stamp { time_us, ..Stamp::UNKNOWN }
+}
+
+/// Returns the stamp of a removal that wins over a cell. A tie would be decided at random.
+fn above(cell: &Cell) -> Stamp {
+    at(cell.newest_us().saturating_add(1))
 }
 
 /// Puts a value into the first statement from index `from` on that has this kind, or into a new

@@ -8,7 +8,7 @@ use shell::Exit;
 use shell::common::access::AccessError;
 use shell::common::print::count_of_rows;
 use shell::common::table::TableError;
-use types::ValueError;
+use types::{Consistency, ValueError};
 
 use super::layout::Layout;
 use super::schema::SchemaError;
@@ -39,8 +39,20 @@ pub(super) enum ImportError {
     Bind(#[from] BindError),
     #[error("{table}: {error}\nthe import is incomplete: run the same command again to resume it")]
     Interrupted { table: String, error: Box<ImportError> },
-    #[error("the import is incomplete: the target has refused {}", count_of_rows(*rows))]
-    Refused { rows: u64 },
+    #[error("the import is incomplete: {causes}; --verify lists what is missing")]
+    Incomplete { causes: String },
+    #[error("cancelled; nothing was changed")]
+    Cancelled,
+    #[error(
+        "--mirror cannot read the source at {level}, because it would delete the rows that a stale \
+         replica lacks; use a quorum or ALL"
+    )]
+    MirrorLevel { level: Consistency },
+    #[error(
+        "{level} needs contact points in one data center; replace {contacts} by the addresses of \
+         nodes in that data center"
+    )]
+    NoLocalDatacenter { level: Consistency, contacts: String },
     #[error("stopped, because the target has refused {}", count_of_rows(*rows))]
     TooManyRefused { rows: u64 },
     #[error("the source and the target differ; differences listed: {differences}")]
@@ -65,6 +77,7 @@ impl ImportError {
         match self {
             Self::SourceAccess(error) | Self::TargetAccess(error) => error.exit(),
             Self::Schema(error) if error.is_usage() => Exit::Usage,
+            Self::MirrorLevel { .. } | Self::NoLocalDatacenter { .. } => Exit::Usage,
             Self::Source(ExecuteError::NotConnected { .. })
             | Self::Target(ExecuteError::NotConnected { .. }) => Exit::Unreachable,
             Self::Interrupted { error, .. } => error.exit(),

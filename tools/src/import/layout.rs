@@ -5,6 +5,9 @@ use driver::ConflictMode;
 use shell::common::table::{Column, Role, Scope, Table};
 use types::{CqlType, Value};
 
+use super::key_forms;
+use super::schema::TableCopy;
+
 /// How many characters of a key's value are shown.
 const SHOWN_CHARS_MAX: usize = 200;
 
@@ -16,6 +19,21 @@ pub(super) struct Layout {
     pub(super) scope: Scope,
     /// The columns outside of the key, with the types of the target.
     pub(super) fields: Vec<Field>,
+    pub(super) planned: TableCopy,
+    pub(super) purpose: Purpose,
+    /// Whether data expires although the source reports no TTL for it.
+    pub(super) guesses_ttls: bool,
+}
+
+/// What a pass does, and so which differences between two rows count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Only what the target's conflict mode can keep counts.
+    Copy,
+    /// Every difference counts.
+    Verify,
+    /// The target may have later write times, and in a siblings table longer TTLs.
+    Mirror,
 }
 
 /// A column outside of the key.
@@ -24,22 +42,41 @@ pub(super) struct Field {
     pub(super) name: String,
     pub(super) kind: CqlType,
     pub(super) is_counter: bool,
+    /// Whether the source reports its write time and TTL.
+    pub(super) is_timed: bool,
 }
 
 impl Layout {
     /// Returns the passes over a table. The rows come first: static columns alone make a partition
     /// visible, and the writer could then not tell that a token range has no rows yet.
-    pub(super) fn all(source: &Table, target: &Table) -> Vec<Self> {
-        let of = |scope, role| {
-            let is_copied = |column: &&Column| {
-                column.role == role && source.columns.iter().any(|it| it.name == column.name)
-            };
-            let fields = target.columns.iter().filter(is_copied).map(|column| Field {
-                name: column.name.clone(),
-                kind: column.kind.clone(),
-                is_counter: target.is_counter(column),
-            });
-            Self { source: source.clone(), target: target.clone(), scope, fields: fields.collect() }
+    pub(super) fn all(
+        planned: &TableCopy,
+        target: &Table,
+        purpose: Purpose,
+        guesses_ttls: bool,
+    ) -> Vec<Self> {
+        let mut source = Table {
+            keyspace: planned.source.keyspace.clone(),
+            name: planned.source.table.clone(),
+            id: planned.source_id,
+            mode: planned.source_mode.unwrap_or(ConflictMode::Lww),
+            ..target.clone()
+        };
+        source.columns.retain(|column| planned.columns.contains(&column.name));
+        let field = |column: &Column| Field {
+            name: column.name.clone(),
+            kind: column.kind.clone(),
+            is_counter: target.is_counter(column),
+            is_timed: !target.is_counter(column) && !planned.untimed.contains(&column.name),
+        };
+        let of = |scope, role| Self {
+            source: source.clone(),
+            target: target.clone(),
+            scope,
+            fields: source.columns.iter().filter(|it| it.role == role).map(field).collect(),
+            planned: planned.clone(),
+            purpose,
+            guesses_ttls,
         };
         let statics = Some(of(Scope::Statics, Role::Static)).filter(|it| !it.fields.is_empty());
         [of(Scope::Rows, Role::Regular)].into_iter().chain(statics).collect()
@@ -47,6 +84,31 @@ impl Layout {
 
     pub(super) fn key(&self) -> &[Column] {
         self.target.key(self.scope.key())
+    }
+
+    /// Whether a key lacks its last clustering columns, as COMPACT STORAGE allows.
+    pub(super) fn is_partial(&self, key: &[Bytes]) -> bool {
+        key.len() < self.key().len()
+    }
+
+    /// Whether each row has the same token on both sides.
+    pub(super) fn has_same_tokens(&self) -> bool {
+        let mut partition = self.target.key(Role::Partition).iter();
+        self.planned.source_mode.is_some() || !partition.any(|it| key_forms::has_forms(&it.kind))
+    }
+
+    /// Returns the keys of the source that the target stores as `key`, if they can be listed.
+    pub(super) fn source_keys(&self, key: &[Bytes]) -> Option<Vec<Vec<Bytes>>> {
+        if self.has_same_tokens() {
+            Some(vec![key.to_vec()])
+        } else {
+            key_forms::of_key(self.key(), key)
+        }
+    }
+
+    /// Whether a row is written with INSERT. A table of counters refuses that.
+    pub(super) fn has_inserts(&self) -> bool {
+        self.target.counters.is_empty() || self.fields.iter().any(|field| !field.is_counter)
     }
 
     pub(super) fn is_lww(&self) -> bool {
@@ -79,7 +141,7 @@ impl Layout {
         self.key().iter().zip(key).map(relation).collect::<Vec<_>>().join(" AND ")
     }
 
-    /// Describes everything that must be unchanged for the pass to resume.
+    /// Names the pass in the state file, by its tables and columns.
     pub(super) fn identity(&self) -> String {
         let Self { source, target, .. } = self;
         let names: Vec<_> = self.fields.iter().map(|field| &field.name).collect();

@@ -1,6 +1,6 @@
 //! Reads the rows of one side, by token range or by key.
 //!
-//! A page grows to about [`PAGE_BYTES`], and shrinks after a timeout.
+//! A request grows to about [`PAGE_BYTES`], and shrinks after a failure.
 
 use std::cell::Cell as Shared;
 use std::num::NonZeroU16;
@@ -9,16 +9,19 @@ use bytes::Bytes;
 use driver::{ExecuteError, Prepared, Request, ServerErrorKind, Session};
 use shell::common::clock::wall_us;
 use shell::common::ranges::TokenRange;
-use shell::common::table::{Scope, Table, list, quoted, seeing};
+use shell::common::table::{Role, Scope, Table, list, quoted, seeing};
 use types::{Consistency, CqlType, Value};
 
 use super::RETRIES;
 use super::error::ImportError;
-use super::layout::{Field, Layout};
+use super::layout::{Layout, Purpose};
 use super::row::{Cell, Expiry, Losses, Row, Stamp, Version};
 
 /// The memory that the rows of a page should take.
-const PAGE_BYTES: usize = 4 << 20;
+pub(super) const PAGE_BYTES: usize = 4 << 20;
+/// The most rows that one request asks of another database. Cassandra does not limit a response by
+/// its bytes, and the rows that were read say nothing about the size of the next ones.
+const FOREIGN_REQUEST_ROWS_MAX: u16 = 128;
 /// The size of the first page, when the size of the rows is unknown.
 const FIRST_PAGE_ROWS: u16 = 16;
 /// The factor by which a page grows or shrinks in one step.
@@ -36,7 +39,7 @@ pub(super) struct Endpoint<'a> {
 /// Reads the columns of a layout from one side.
 pub(super) struct Reader<'a> {
     pub(super) endpoint: Endpoint<'a>,
-    layout: &'a Layout,
+    pub(super) layout: &'a Layout,
     by_range: Prepared,
     by_key: Prepared,
     /// For each field, whether its write time and TTL are selected.
@@ -45,11 +48,13 @@ pub(super) struct Reader<'a> {
     page_rows_max: u16,
 }
 
-/// Some rows of a token range.
-pub(super) struct Page {
+/// The response to one request for a token range.
+pub(super) struct RangeResponse {
     pub(super) rows: Vec<Row>,
-    /// The paging state of the next page, unless this is the last.
-    pub(super) next: Option<Vec<u8>>,
+    /// The paging state of the next request, unless this was the last.
+    pub(super) paging_state: Option<Vec<u8>>,
+    /// The token of the last result row.
+    pub(super) last_token: Option<i64>,
 }
 
 impl<'a> Endpoint<'a> {
@@ -77,28 +82,12 @@ impl<'a> Endpoint<'a> {
         RETRIES.of(|| self.session.prepare(text)).await.map_err(|error| self.failure(error))
     }
 
-    fn failure(self, error: ExecuteError) -> ImportError {
+    pub(super) fn failure(self, error: ExecuteError) -> ImportError {
         if self.is_source { ImportError::Source(error) } else { ImportError::Target(error) }
     }
 
     fn table(self, layout: &Layout) -> &Table {
         if self.is_source { &layout.source } else { &layout.target }
-    }
-
-    /// Whether `ttl()` accepts a column. Cassandra before version 5 and ScyllaDB refuse it and
-    /// `writetime()` for collections.
-    async fn reports_times(self, layout: &Layout, field: &Field) -> Result<bool, ImportError> {
-        let table = self.table(layout);
-        if table.counters.contains(&field.name) {
-            return Ok(false);
-        } else if !self.is_source || field.kind.native().is_some() {
-            return Ok(true);
-        }
-        let probe = format!("SELECT ttl({}) FROM {}", quoted(&field.name), table.path());
-        match self.prepare(&probe).await {
-            Err(ImportError::Source(error)) if is_invalid(&error) => Ok(false),
-            prepared => prepared.map(|_| true),
-        }
     }
 }
 
@@ -113,7 +102,7 @@ impl<'a> Reader<'a> {
         let mut selectors = vec![token.clone(), list(layout.key())];
         for field in &layout.fields {
             let name = quoted(&field.name);
-            let has_times = endpoint.reports_times(layout, field).await?;
+            let has_times = if endpoint.is_source { field.is_timed } else { !field.is_counter };
             selectors.push(name.clone());
             selectors.extend(has_times.then(|| format!("ttl({name})")));
             selectors.extend((has_times && layout.is_lww()).then(|| format!("writetime({name})")));
@@ -137,40 +126,44 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Lists the columns whose write times and TTLs this side cannot report, if there are any.
-    pub(super) fn untimed_columns(&self) -> Option<String> {
-        let fields = self.layout.fields.iter().zip(&self.is_timed);
-        let untimed = fields.filter(|(field, is_timed)| !**is_timed && !field.is_counter);
-        let names: Vec<_> = untimed.map(|(field, _)| field.name.as_str()).collect();
-        (!names.is_empty()).then(|| names.join(", "))
+    /// Returns how many rows the next request should ask for.
+    pub(super) fn request_rows(&self) -> u16 {
+        let is_foreign = self.endpoint.is_source && self.layout.planned.source_mode.is_none();
+        self.page_rows.get().min(if is_foreign { FOREIGN_REQUEST_ROWS_MAX } else { u16::MAX })
     }
 
-    /// Reads the page of a range that begins at a paging state, or its first page.
-    pub(super) async fn page(
+    /// Whether a page with these rows can take those of another request.
+    pub(super) fn has_room(&self, rows: &[Row]) -> bool {
+        rows.len() + usize::from(self.request_rows()) <= usize::from(self.page_rows_max)
+    }
+
+    /// Returns a smaller size after a request for `size` rows has failed.
+    pub(super) fn shrink(&self, size: u16) -> u16 {
+        self.page_rows.set(self.page_rows.get().min(size.div_ceil(PAGE_FACTOR)));
+        self.page_rows.get()
+    }
+
+    /// Requests `size` rows of a range, from a paging state or from its start. It does not retry.
+    pub(super) async fn fetch(
         &self,
         range: TokenRange,
         start: Option<&[u8]>,
-    ) -> Result<Page, ImportError> {
-        let request = self.range_request(range)?.at(self.endpoint.level);
-        let mut attempts = RETRIES.begin();
-        loop {
-            let size = NonZeroU16::new(self.page_rows.get()).unwrap_or(NonZeroU16::MIN);
-            let mut pages = self.endpoint.session.pages(request.clone().page_rows(size));
-            start.inspect(|state| pages.resume_at(state));
-            let read_us = wall_us();
-            match pages.next().await {
-                Ok(answer) => {
-                    let found = answer.map(|it| it.rows).unwrap_or_default();
-                    let rows = self.parse(&found, read_us)?;
-                    self.resize(&rows, found.len());
-                    return Ok(Page { rows, next: pages.paging_state().map(<[u8]>::to_vec) });
-                }
-                Err(error) if attempts.again(&error).await => {
-                    self.page_rows.set(self.page_rows.get().min(size.get().div_ceil(PAGE_FACTOR)));
-                }
-                Err(error) => return Err(self.endpoint.failure(error)),
-            }
-        }
+        size: u16,
+    ) -> Result<RangeResponse, ImportError> {
+        let size = NonZeroU16::new(size).unwrap_or(NonZeroU16::MIN);
+        let level = if range.width() == 1 { self.partition_level() } else { self.endpoint.level };
+        let request = self.range_request(range)?.at(level).page_rows(size);
+        let (mut pages, read_us) = (self.endpoint.session.pages(request), wall_us());
+        start.inspect(|state| pages.resume_at(state));
+        let answer = pages.next().await.map_err(|error| self.endpoint.failure(error))?;
+        let found = answer.map(|it| it.rows).unwrap_or_default();
+        let rows = self.parse(&found, read_us)?;
+        self.resize(&rows, found.len());
+        Ok(RangeResponse {
+            rows: rows.into_iter().map(|row| self.fitted(row)).collect(),
+            paging_state: pages.paging_state().map(<[u8]>::to_vec),
+            last_token: found.last().and_then(|row| number(row.raw(0)?)),
+        })
     }
 
     /// Whether this side has nothing in a token range.
@@ -187,13 +180,22 @@ impl<'a> Reader<'a> {
         RETRIES.of(first_page).await.map_err(|error| self.endpoint.failure(error))
     }
 
-    /// Reads one row.
+    /// Reads one row. If the source has several forms of its key, they count as siblings.
     pub(super) async fn row(&self, key: &[Bytes]) -> Result<Option<Row>, ImportError> {
-        match self.row_at(key, self.endpoint.level).await {
-            // Starling refuses a few keys that Cassandra accepts, and so has no such row.
-            Err(ImportError::Target(error)) if is_invalid(&error) => Ok(None),
-            found => found,
+        if !self.endpoint.is_source {
+            return match self.row_at(key, self.endpoint.level).await {
+                // Starling refuses a few keys that Cassandra accepts, and so has no such row.
+                Err(ImportError::Target(error)) if is_invalid(&error) => Ok(None),
+                found => found,
+            };
         }
+        let mut found = Vec::new();
+        for key in self.layout.source_keys(key).unwrap_or_else(|| vec![key.to_vec()]) {
+            found.extend(self.row_at(&key, self.partition_level()).await?);
+        }
+        let join =
+            |one: Row, other: Row| Row { versions: [one.versions, other.versions].concat(), ..one };
+        Ok(found.into_iter().rev().reduce(join).map(|row| self.fitted(row)))
     }
 
     /// Reads one row at another consistency level. An invalid key is an error.
@@ -204,12 +206,33 @@ impl<'a> Reader<'a> {
     ) -> Result<Option<Row>, ImportError> {
         let request = self.by_key.bind_raw(key.iter().cloned().map(Some).collect())?;
         let request = request.at(level).idempotent();
-        let read = || async {
+        let mut attempts = RETRIES.begin();
+        loop {
             let read_us = wall_us();
-            Ok((self.endpoint.session.execute(request.clone()).await?, read_us))
-        };
-        let (answer, read_us) = RETRIES.of(read).await.map_err(|it| self.endpoint.failure(it))?;
-        Ok(self.parse(&answer.rows, read_us)?.pop())
+            match self.endpoint.session.execute(request.clone()).await {
+                Ok(answer) => return Ok(self.parse(&answer.rows, read_us)?.pop()),
+                Err(error) if !has_too_many_tombstones(&error) && attempts.again(&error).await => {}
+                Err(error) => return Err(self.endpoint.failure(error)),
+            }
+        }
+    }
+
+    /// Returns the level for a read of one CQL partition. With `sloppy_reads`, stand-ins could
+    /// answer that a row does not exist, except at `ALL`.
+    fn partition_level(&self) -> Consistency {
+        let is_sloppy = self.endpoint.is_source && self.layout.planned.has_sloppy_reads;
+        if is_sloppy { Consistency::All } else { self.endpoint.level }
+    }
+
+    /// Drops from a row of the source what does not count for the [`Purpose`] of the pass.
+    fn fitted(&self, mut row: Row) -> Row {
+        let Layout { purpose, target, .. } = self.layout;
+        let is_lossy =
+            *purpose == Purpose::Copy || (*purpose == Purpose::Mirror && target.keeps_siblings());
+        if self.endpoint.is_source && is_lossy {
+            row.fit(self.layout);
+        }
+        row
     }
 
     fn range_request(&self, range: TokenRange) -> Result<Request, ImportError> {
@@ -234,10 +257,15 @@ impl<'a> Reader<'a> {
         };
         let key_len = self.layout.key().len();
         let mut rows: Vec<Row> = Vec::with_capacity(results.len());
+        let has_statics =
+            self.endpoint.table(self.layout).columns.iter().any(|it| it.role == Role::Static);
+        let marker = guessed_stamp(&[], self.layout.guesses_ttls);
         for result in results {
-            let key: Option<Vec<_>> = (1..=key_len).map(|at| result.raw(at).cloned()).collect();
+            let key: Vec<_> = (1..=key_len).map_while(|at| result.raw(at).cloned()).collect();
             // A partition with only static columns is returned without clustering columns.
-            let Some(key) = key else { continue };
+            if has_statics && key.len() < key_len {
+                continue;
+            }
             let (version, end) = self.version(result, 1 + key_len, read_us).map_err(malformed)?;
             // With `context()`, a row that does not exist is returned with no siblings.
             let is_absent = result.raw(end + 1).is_some_and(|count| count[..] == [0; 4]);
@@ -256,13 +284,9 @@ impl<'a> Reader<'a> {
                     versions: vec![version],
                     context: result.raw(end).cloned(),
                     read_us,
+                    marker,
                     losses: Losses::default(),
                 }),
-            }
-        }
-        if self.endpoint.is_source {
-            for row in &mut rows {
-                row.fit(self.layout);
             }
         }
         Ok(rows)
@@ -298,7 +322,10 @@ impl<'a> Reader<'a> {
             }
             version.push(Some(cell));
         }
-        guess_stamps(&mut version);
+        if version.iter().flatten().any(|cell| cell.is_guessed) {
+            let guess = guessed_stamp(&version, self.layout.guesses_ttls);
+            version.iter_mut().flatten().filter(|it| it.is_guessed).for_each(|it| it.stamp = guess);
+        }
         Ok((version, at))
     }
 }
@@ -306,6 +333,14 @@ impl<'a> Reader<'a> {
 /// Whether a node has refused a statement or its values.
 pub(super) fn is_invalid(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
+}
+
+/// Whether a read has failed for a reason that a retry does not remove. Protocol v4 has the reason
+/// only in the message.
+pub(super) fn has_too_many_tombstones(error: &ExecuteError) -> bool {
+    matches!(error, ExecuteError::Server(error)
+        if matches!(error.kind, ServerErrorKind::ReadFailure { .. })
+            && error.message.to_lowercase().contains("tombstones"))
 }
 
 /// The results of `writetime()` and `ttl()`.
@@ -367,14 +402,12 @@ fn number(bytes: &[u8]) -> Option<i64> {
     bytes.try_into().ok().map(i64::from_be_bytes)
 }
 
-/// Gives the cells without a reported stamp the oldest time and the latest expiry of the others.
-/// They then lose to every later write, and do not expire before the rest of the row.
-fn guess_stamps(version: &mut Version) {
-    if version.iter().flatten().any(|cell| cell.is_guessed) {
-        let known = version.iter().flatten().filter(|cell| !cell.is_guessed);
-        let guess = Stamp::spanning(known.map(|cell| cell.stamp));
-        version.iter_mut().flatten().filter(|it| it.is_guessed).for_each(|it| it.stamp = guess);
-    }
+/// Returns the stamp for the data of a row that has no reported one. It has the oldest time of the
+/// other cells, so it loses to every later write. It expires only if the user asks for that guess.
+fn guessed_stamp(cells: &[Option<Cell>], guesses_ttls: bool) -> Stamp {
+    let known = || cells.iter().flatten().filter(|cell| !cell.is_guessed).map(|cell| cell.stamp);
+    let longest = known().map(|stamp| stamp.expiry).max().unwrap_or(Expiry::TableDefault);
+    Stamp { expiry: if guesses_ttls { longest } else { Expiry::Never }, ..Stamp::spanning(known()) }
 }
 
 #[cfg(test)]
@@ -382,20 +415,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_unreported_stamp_is_the_oldest_time_and_the_latest_expiry_of_the_row() {
+    fn an_unreported_stamp_has_the_oldest_time_of_the_row_and_expires_only_on_request() {
         let cell = |time_us, expiry, is_guessed| {
             let stamp = Stamp { time_us, expiry };
             Some(Cell { value: Bytes::new(), stamp, elements: Vec::new(), is_guessed })
         };
-        let unreported = || cell(0, Expiry::TableDefault, true);
-        let guess = |mut version: Version| {
-            guess_stamps(&mut version);
-            version[0].as_ref().map(|cell| cell.stamp)
-        };
-        let known = [cell(5, Expiry::AtUs(10), false), None, cell(7, Expiry::AtUs(20), false)];
-        let wanted = Stamp { time_us: 5, expiry: Expiry::AtUs(20) };
-        assert_eq!(guess([&[unreported()], &known[..]].concat()), Some(wanted));
-        assert_eq!(guess(vec![unreported(), None]), Some(Stamp::UNKNOWN));
+        let row = [
+            cell(0, Expiry::Never, true),
+            None,
+            cell(5, Expiry::AtUs(10), false),
+            cell(7, Expiry::AtUs(20), false),
+        ];
+        assert_eq!(guessed_stamp(&row, false), Stamp { time_us: 5, expiry: Expiry::Never });
+        assert_eq!(guessed_stamp(&row, true), Stamp { time_us: 5, expiry: Expiry::AtUs(20) });
+        assert_eq!(guessed_stamp(&row[..2], false), Stamp { time_us: 0, expiry: Expiry::Never });
+        assert_eq!(guessed_stamp(&row[..2], true).expiry, Expiry::TableDefault);
     }
 
     #[test]

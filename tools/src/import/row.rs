@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use bytes::Bytes;
 use types::{CqlType, Value};
 
-use super::layout::{Field, Layout};
+use super::layout::{Field, Layout, Purpose};
 
 /// By how much two write times or two expiry times may differ and count as equal. A TTL is read and
 /// written at different moments, and an application that writes to both clusters may let each
@@ -28,6 +28,8 @@ pub(super) struct Row {
     pub(super) context: Option<Bytes>,
     /// The wall clock before the read.
     pub(super) read_us: i64,
+    /// The stamp of the row marker, if the row has no cell to take one from.
+    pub(super) marker: Stamp,
     pub(super) losses: Losses,
 }
 
@@ -49,7 +51,7 @@ pub(super) struct Cell {
     pub(super) stamp: Stamp,
     /// The stamp of each element or non-null field. It is empty if they are all equal.
     pub(super) elements: Vec<Stamp>,
-    /// Whether the source has reported no stamp, so that it was taken from the other cells.
+    /// Whether the source has reported no stamp.
     pub(super) is_guessed: bool,
 }
 
@@ -73,7 +75,7 @@ pub(super) enum Expiry {
 
 impl Stamp {
     /// The stamp of a row in which no cell has a known one. It loses to every later delete.
-    pub(super) const UNKNOWN: Self = Self { time_us: 0, expiry: Expiry::TableDefault };
+    pub(super) const UNKNOWN: Self = Self { time_us: 0, expiry: Expiry::Never };
 
     /// Combines the oldest write time with the latest expiry.
     pub(super) fn spanning(stamps: impl Iterator<Item = Self>) -> Self {
@@ -85,8 +87,8 @@ impl Stamp {
     }
 
     /// Returns the stamp with the oldest write time, and of several that which expires last.
-    pub(super) fn oldest(stamps: impl Iterator<Item = Self>) -> Self {
-        stamps.min_by_key(|it| (it.time_us, Reverse(it.expiry))).unwrap_or(Self::UNKNOWN)
+    pub(super) fn oldest(stamps: impl Iterator<Item = Self>) -> Option<Self> {
+        stamps.min_by_key(|it| (it.time_us, Reverse(it.expiry)))
     }
 }
 
@@ -97,18 +99,30 @@ impl Cell {
         self.elements.iter().copied().chain(repeated.into_iter().cycle())
     }
 
+    /// Returns the latest write time of the elements.
+    pub(super) fn newest_us(&self) -> i64 {
+        self.elements.iter().map(|stamp| stamp.time_us).max().unwrap_or(self.stamp.time_us)
+    }
+
     /// Returns what differs from the target's cell, if anything.
-    fn difference(&self, target: &Self, field: &Field) -> Option<&'static str> {
+    pub(super) fn difference(
+        &self,
+        target: &Self,
+        field: &Field,
+        purpose: Purpose,
+    ) -> Option<&'static str> {
         if !is_same_value(&field.kind, &self.value, &target.value) {
             return Some("value");
         }
         let count = self.elements.len().max(target.elements.len()).max(1);
         let mut pairs = self.stamps().zip(target.stamps()).take(count);
         let is_near = |one: i64, other| one.abs_diff(other) <= TOLERANCE_US;
+        let is_on_time =
+            |one, other| is_near(one, other) || (purpose == Purpose::Mirror && one < other);
         pairs.find_map(|(one, other)| match (one.expiry, other.expiry) {
             _ if self.is_guessed => None,
             // A list that the application has changed during the import may get a later time.
-            _ if !field.is_list() && !is_near(one.time_us, other.time_us) => Some("write time"),
+            _ if !field.is_list() && !is_on_time(one.time_us, other.time_us) => Some("write time"),
             (Expiry::AtUs(one), Expiry::AtUs(other)) if is_near(one, other) => None,
             (one, other) => (one != other).then_some("TTL"),
         })
@@ -138,7 +152,9 @@ impl Row {
     /// Says how the target's row differs from this one, if it does.
     pub(super) fn difference(&self, target: &Self, layout: &Layout) -> Option<String> {
         let (wanted, found) = (self.versions.len(), target.versions.len());
-        if wanted != found {
+        if wanted > found && !layout.target.keeps_siblings() {
+            return Some(format!("{wanted} siblings in the source, of which the target keeps one"));
+        } else if wanted != found {
             return Some(format!("versions: {wanted} in the source, {found} in the target"));
         }
         let mut unmatched: Vec<_> = target.versions.iter().collect();
@@ -151,6 +167,29 @@ impl Row {
             unmatched.swap_remove(equal);
         }
         None
+    }
+
+    /// Gives this write time to the cells that differ from the target's. Returns whether `--verify`
+    /// compares the time of one of them.
+    pub(super) fn raise(&mut self, target: Option<&Self>, time_us: i64, layout: &Layout) -> bool {
+        let mut is_compared = false;
+        self.marker.time_us = time_us;
+        for (index, (field, cell)) in layout.fields.iter().zip(&mut self.versions[0]).enumerate() {
+            let Some(cell) = cell else { continue };
+            let old = target.and_then(|row| row.versions[0][index].as_ref());
+            if old.is_none_or(|old| cell.difference(old, field, layout.purpose).is_some()) {
+                is_compared |= !cell.is_guessed && !field.is_list();
+                for stamp in cell.elements.iter_mut().chain([&mut cell.stamp]) {
+                    stamp.time_us = stamp.time_us.max(time_us);
+                }
+            }
+        }
+        is_compared
+    }
+
+    /// Returns the latest write time of the cells, or 0 if there is none.
+    pub(super) fn newest_us(&self) -> i64 {
+        self.cells().map(Cell::newest_us).max().unwrap_or(0)
     }
 
     /// Whether all columns outside of the key are null.
@@ -172,21 +211,41 @@ impl Row {
     }
 }
 
+/// Says how the two sides differ for one key, if they do.
+pub(super) fn difference(
+    source: Option<&Row>,
+    target: Option<&Row>,
+    layout: &Layout,
+) -> Option<String> {
+    match (source, target) {
+        (Some(source), Some(target)) => source.difference(target, layout),
+        (Some(_), None) => Some("missing in the target".to_owned()),
+        (None, Some(_)) => Some("only in the target".to_owned()),
+        (None, None) => None,
+    }
+}
+
 fn first_difference<'l>(
     source: &Version,
     target: &Version,
     layout: &'l Layout,
 ) -> Option<(&'static str, &'l Field)> {
     layout.fields.iter().zip(source.iter().zip(target)).find_map(|(field, cells)| match cells {
-        (Some(source), Some(target)) => Some((source.difference(target, field)?, field)),
+        (Some(source), Some(target)) => {
+            Some((source.difference(target, field, layout.purpose)?, field))
+        }
         (None, None) => None,
         _ => Some(("value", field)),
     })
 }
 
-/// Whether two values are equal. Their bytes differ if one omits trailing null fields, as it does
-/// after `ALTER TYPE … ADD`.
-pub(super) fn is_same_value(kind: &CqlType, one: &[u8], other: &[u8]) -> bool {
-    let normal = |bytes| Value::decode(kind, bytes).and_then(|value| value.encode(kind)).ok();
-    one == other || normal(one).is_some_and(|one| Some(one) == normal(other))
+fn is_same_value(kind: &CqlType, one: &[u8], other: &[u8]) -> bool {
+    one == other || normal(kind, one) == normal(kind, other)
+}
+
+/// Returns the same bytes for equal values. Their own bytes differ if one omits trailing null
+/// fields, as it does after `ALTER TYPE … ADD`.
+pub(super) fn normal(kind: &CqlType, bytes: &[u8]) -> Vec<u8> {
+    let encoded = Value::decode(kind, bytes).and_then(|value| value.encode(kind));
+    encoded.unwrap_or_else(|_| bytes.to_vec())
 }

@@ -26,12 +26,14 @@ use std::collections::BTreeSet;
 use clap::{Args, ValueEnum};
 use driver::{ConflictMode, Session};
 use shell::common::print::harmless_lines;
+use uuid::Uuid;
 
 pub(super) use self::error::SchemaError;
 pub(super) use self::name::{TableName, keyspace_name};
 use self::planner::Planner;
 use self::script::Script;
 pub(super) use self::size::Size;
+use self::table::Table;
 
 /// The options of `starling import` that concern the schema.
 #[derive(Debug, Clone, Args)]
@@ -63,6 +65,8 @@ pub(super) struct Plan {
     script: Script,
     /// The tables that cannot be imported, each with the reason.
     refused: Vec<(TableName, String)>,
+    /// What the rows can lose. Only the import itself finds out whether they do.
+    risks: Vec<String>,
 }
 
 /// A table whose rows are copied. The target has every column of the source, with the same type.
@@ -74,6 +78,13 @@ pub(super) struct TableCopy {
     pub(super) mode: ConflictMode,
     /// `None` if the source is not Starling.
     pub(super) source_mode: Option<ConflictMode>,
+    pub(super) source_id: Uuid,
+    /// The names of the source's columns.
+    pub(super) columns: Vec<String>,
+    /// The columns for which the source refuses `ttl()` and `writetime()`.
+    pub(super) untimed: Vec<String>,
+    /// Whether stand-ins can answer a read of the source.
+    pub(super) has_sloppy_reads: bool,
     /// Whether the target table existed when the import was planned.
     pub(super) exists: bool,
     pub(super) size: Option<Size>,
@@ -113,7 +124,7 @@ impl Plan {
         let sections = [
             ("Statements to run", self.script.statements()),
             ("Rows to copy", rows.chain(total).collect()),
-            ("Left out or changed", self.warnings()),
+            ("Left out or changed", [self.warnings(), self.risks.clone()].concat()),
         ];
         let section = |(title, mut lines): (&str, Vec<String>)| {
             if lines.is_empty() {
@@ -147,8 +158,33 @@ impl Plan {
 }
 
 impl TableCopy {
+    /// Returns a line for each kind of data that the copy of this table would lose.
+    fn risks(&self, table: &Table) -> Vec<String> {
+        use ConflictMode::{Merge, Siblings};
+        let (from, source) = (self.source_mode, &self.source);
+        let has_elements = table.composite_values().next().is_some();
+        let untimed = format!(
+            "the source reports no write times or TTLs for {}; they expire only with --guess-ttl",
+            self.untimed.join(", ")
+        );
+        let risks = [
+            (table.allows_partial_keys(), "rows that lack clustering columns cannot be imported"),
+            (
+                from == Some(Siblings) && self.mode != Siblings,
+                "only the newest sibling of a row is copied; SHOW CONFLICTS lists the siblings",
+            ),
+            (from == Some(Merge), "hidden values are not copied; SHOW CONFLICTS lists them"),
+            (
+                from != Some(Siblings) && self.mode == Siblings && has_elements,
+                "the elements of a collection get the longest of their TTLs",
+            ),
+            (!self.untimed.is_empty(), &untimed),
+        ];
+        risks.iter().filter(|it| it.0).map(|(_, risk)| format!("table {source}: {risk}")).collect()
+    }
+
     fn summary(&self) -> String {
-        let Self { source, target, mode, source_mode, exists, size } = self;
+        let Self { source, target, mode, source_mode, exists, size, .. } = self;
         let into = if source == target { String::new() } else { format!(" into {target}") };
         let before = source_mode.filter(|before| before != mode);
         let before = before.map_or(String::new(), |it| format!("{} to ", mode_name(it)));

@@ -1,16 +1,22 @@
 //! The state file, which records how far each table has been imported.
 //!
-//! Passes are named by the ids of both tables, so the entry of a dropped table is never used.
+//! Invariant: a checkpoint is used only for the same tables, columns, clusters and options, and the
+//! command says when it uses or ignores one. The ids of the tables do not identify the clusters,
+//! because a restored or cloned cluster has the same ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
+use chrono::DateTime;
 use serde::{Deserialize, Serialize};
+use shell::common::print::count_of_rows;
 use shell::common::ranges::TokenRange;
 use shell::common::state_file::{StateError, StateFile};
 
 use super::error::ImportError;
+use super::layout::Layout;
 use super::row::Row;
+use super::say;
 
 /// The version of the file's format.
 const FORMAT: u32 = 1;
@@ -21,11 +27,24 @@ pub(super) struct ImportState {
     content: Content,
     /// The passes of this command. The others belong to another import that was interrupted.
     own: BTreeSet<String>,
+    origin: Origin,
+    /// The options that affect which rows are read and what is written.
+    options: String,
+}
+
+/// The run that has begun a pass.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Origin {
+    /// The nodes of each side. Nodes can be replaced, so one common node identifies a cluster.
+    pub(super) source: BTreeSet<String>,
+    pub(super) target: BTreeSet<String>,
+    pub(super) began_us: i64,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Content {
     format: u32,
+    /// A key is the identity of a pass, followed by the options.
     passes: BTreeMap<String, Checkpoint>,
 }
 
@@ -37,6 +56,12 @@ pub(super) struct Checkpoint {
     /// The tokens that were not begun.
     pub(super) rest: TokenRange,
     pub(super) tally: Tally,
+    /// How often the target table had been truncated when the pass began.
+    #[serde(default)]
+    pub(super) truncations: u32,
+    /// Release 0.1.4 has not stored it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    origin: Option<Origin>,
 }
 
 /// A token range whose rows are written up to a paging state of the source.
@@ -48,6 +73,7 @@ pub(super) struct OpenRange {
 
 /// Counts of rows, for the summary.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Tally {
     pub(super) rows: u64,
     /// These are not counted in `rows`.
@@ -56,11 +82,15 @@ pub(super) struct Tally {
     pub(super) had_siblings: u64,
     pub(super) extended: u64,
     pub(super) only_keys: u64,
+    /// The rows that lack clustering columns. These are not counted in `rows`.
+    pub(super) partial_keys: u64,
+    /// The CQL partitions that the source cannot read.
+    pub(super) unreadable: u64,
 }
 
 impl ImportState {
     /// Locks the file, and reads it if it exists.
-    pub(super) fn open(path: &Path) -> Result<Self, ImportError> {
+    pub(super) fn open(path: &Path, origin: Origin, options: String) -> Result<Self, ImportError> {
         let mut file = StateFile::at(path);
         let stored = file.lock().and_then(|()| file.load()).map_err(|it| failed(path, it))?;
         let content = stored.unwrap_or(Content { format: FORMAT, passes: BTreeMap::new() });
@@ -68,22 +98,67 @@ impl ImportState {
             let why = format!("this release cannot read its format {}", content.format);
             return Err(failed(path, StateError::Damaged(why)));
         }
-        Ok(Self { file, content, own: BTreeSet::new() })
+        Ok(Self { file, content, own: BTreeSet::new(), origin, options })
     }
 
-    pub(super) fn checkpoint(&self, pass: &str) -> Option<&Checkpoint> {
-        self.content.passes.get(pass)
+    /// Returns the checkpoint of a pass that has not begun.
+    pub(super) fn start(&self, truncations: u32) -> Checkpoint {
+        let origin = Some(self.origin.clone());
+        Checkpoint {
+            open: Vec::new(),
+            rest: TokenRange::RING,
+            tally: Tally::default(),
+            truncations,
+            origin,
+        }
+    }
+
+    /// Returns the checkpoint that this command has left for a pass, or why a stored one is unfit.
+    pub(super) fn checkpoint(&self, pass: &str) -> Result<Option<&Checkpoint>, String> {
+        let stored = self.content.passes.get(&format!("{pass} {}", self.options));
+        let other = match stored.and_then(|it| it.origin.as_ref()) {
+            Some(it) if it.source.is_disjoint(&self.origin.source) => "from another source",
+            Some(it) if it.target.is_disjoint(&self.origin.target) => "into another target",
+            Some(_) => return Ok(stored),
+            None if self.content.passes.contains_key(pass) => "by an earlier release",
+            None if self.content.passes.keys().any(|it| it.starts_with(pass)) => {
+                "with other options"
+            }
+            None => return Ok(None),
+        };
+        Err(format!("{} belongs to an import {other}", self.file.path().display()))
+    }
+
+    /// Says that a pass continues at a checkpoint, which may be long abandoned.
+    pub(super) fn announce(&self, layout: &Layout, checkpoint: &Checkpoint) {
+        let began = checkpoint
+            .origin
+            .as_ref()
+            .and_then(|it| DateTime::from_timestamp(it.began_us / 1_000_000, 0));
+        say(&format!(
+            "warning: {}: resuming the import of {}, which skips later changes of the {} that it \
+             has copied; to copy all rows, delete {}",
+            layout.shown(),
+            began.unwrap_or_default(),
+            count_of_rows(checkpoint.tally.rows),
+            self.file.path().display()
+        ));
     }
 
     pub(super) fn store(&mut self, pass: &str, checkpoint: Checkpoint) -> Result<(), ImportError> {
-        self.own.insert(pass.to_owned());
-        self.content.passes.insert(pass.to_owned(), checkpoint);
+        self.supersede(pass);
+        self.content.passes.insert(format!("{pass} {}", self.options), checkpoint);
         self.write()
+    }
+
+    /// Has [`Self::finish`] forget the checkpoints of a pass, whatever their options.
+    pub(super) fn supersede(&mut self, pass: &str) {
+        self.own.insert(pass.to_owned());
     }
 
     /// Forgets the passes of this command, so that it copies all rows if it is run again.
     pub(super) fn finish(mut self) -> Result<(), ImportError> {
-        self.content.passes.retain(|pass, _| !self.own.contains(pass));
+        self.content.passes.retain(|pass, _| !self.own.iter().any(|own| pass.starts_with(own)));
         self.write()
     }
 
@@ -94,12 +169,13 @@ impl ImportState {
     }
 }
 
-impl Checkpoint {
-    /// The checkpoint of a pass that has not begun.
-    pub(super) fn start() -> Self {
-        Self { open: Vec::new(), rest: TokenRange::RING, tally: Tally::default() }
+impl From<TokenRange> for OpenRange {
+    fn from(tokens: TokenRange) -> Self {
+        Self { tokens, paging_state: None }
     }
+}
 
+impl Checkpoint {
     /// Returns how many tokens are finished.
     pub(super) fn tokens_done(&self) -> u64 {
         let ranges = self.open.iter().map(|it| it.tokens).chain([self.rest]);
@@ -128,6 +204,24 @@ impl Tally {
             had_siblings: self.had_siblings + other.had_siblings,
             extended: self.extended + other.extended,
             only_keys: self.only_keys + other.only_keys,
+            partial_keys: self.partial_keys + other.partial_keys,
+            unreadable: self.unreadable + other.unreadable,
+        }
+    }
+
+    /// Fails if rows were left out.
+    pub(super) fn check(self) -> Result<(), ImportError> {
+        let Self { refused, partial_keys, unreadable, .. } = self;
+        let causes = [
+            (refused, format!("the target has refused {}", count_of_rows(refused))),
+            (partial_keys, format!("{} lacked clustering columns", count_of_rows(partial_keys))),
+            (unreadable, format!("the source cannot read {unreadable} of its CQL partitions")),
+        ];
+        let causes: Vec<_> = causes.into_iter().filter(|it| it.0 > 0).map(|it| it.1).collect();
+        if causes.is_empty() {
+            Ok(())
+        } else {
+            Err(ImportError::Incomplete { causes: causes.join(", and ") })
         }
     }
 }
@@ -147,25 +241,58 @@ mod tests {
 
     use super::*;
 
-    const GOLDEN: &str = concat!(
+    /// The file of release 0.1.4.
+    const RELEASED: &str = concat!(
         r#"{"format":1,"passes":{"other":{"open":[{"tokens":{"after":1,"last":2},"#,
         r#""paging_state":[7]}],"rest":{"after":2,"last":9},"tally":{"rows":5,"refused":0,"#,
         r#""replaced":0,"had_siblings":0,"extended":0,"only_keys":0}}}}"#
     );
 
+    const GOLDEN: &str = concat!(
+        r#"{"format":1,"passes":{"other ONE":{"open":[{"tokens":{"after":1,"last":2},"#,
+        r#""paging_state":[7]}],"rest":{"after":2,"last":9},"tally":{"rows":5,"refused":0,"#,
+        r#""replaced":0,"had_siblings":0,"extended":0,"only_keys":0,"partial_keys":0,"#,
+        r#""unreadable":0},"truncations":0,"#,
+        r#""origin":{"source":["a","b"],"target":["t"],"began_us":3}}}}"#
+    );
+
+    fn open(path: &Path, [source, target, options]: [&str; 3]) -> Result<ImportState, ImportError> {
+        let [source, target] = [source, target].map(|node| BTreeSet::from([node.to_owned()]));
+        ImportState::open(path, Origin { source, target, began_us: 4 }, options.to_owned())
+    }
+
     #[test]
     fn an_import_locks_the_file_and_leaves_the_passes_of_others_in_it() {
         let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join("state");
+        let (path, run) = (directory.path().join("state"), ["b", "t", "ONE"]);
         fs::write(&path, GOLDEN).unwrap();
-        let mut state = ImportState::open(&path).unwrap();
-        assert!(matches!(ImportState::open(&path), Err(ImportError::StateInUse { .. })));
-        assert_eq!(state.checkpoint("other").unwrap().tokens_done(), u64::MAX - 8);
-        state.store("own", Checkpoint::start()).unwrap();
+        let mut state = open(&path, run).unwrap();
+        assert!(matches!(open(&path, run), Err(ImportError::StateInUse { .. })));
+        assert_eq!(state.checkpoint("other").unwrap().unwrap().tokens_done(), u64::MAX - 8);
+        state.store("own", state.start(0)).unwrap();
         state.finish().unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), GOLDEN);
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
         fs::write(&path, GOLDEN.replace(r#""format":1"#, r#""format":2"#)).unwrap();
-        assert!(matches!(ImportState::open(&path), Err(ImportError::StateDamaged { .. })));
+        assert!(matches!(open(&path, run), Err(ImportError::StateDamaged { .. })));
+    }
+
+    #[test]
+    fn the_checkpoint_of_another_import_is_not_used_and_ends_with_the_pass() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("state");
+        for (content, run, why) in [
+            (GOLDEN, ["c", "t", "ONE"], "from another source"),
+            (GOLDEN, ["a", "u", "ONE"], "into another target"),
+            (GOLDEN, ["a", "t", "ALL"], "with other options"),
+            (RELEASED, ["a", "t", "ONE"], "by an earlier release"),
+        ] {
+            fs::write(&path, content).unwrap();
+            let mut state = open(&path, run).unwrap();
+            assert!(state.checkpoint("other").unwrap_err().ends_with(why), "{why}");
+            state.store("other", state.start(0)).unwrap();
+            state.finish().unwrap();
+            assert!(!path.exists());
+        }
     }
 }

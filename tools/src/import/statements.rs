@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use driver::{BindError, Prepared, Request};
-use shell::common::table::{list, quoted};
+use shell::common::table::{Scope, list, quoted};
 use types::CqlType;
 
 use super::edits::{Edit, Verb};
@@ -39,7 +39,10 @@ impl Statements {
         layout: &Layout,
     ) -> Result<Self, ImportError> {
         let mut statements = Vec::new();
-        for verb in [Verb::Insert, Verb::Set, Verb::Add, Verb::Increment] {
+        let verbs =
+            [Verb::Insert, Verb::Set, Verb::Add, Verb::Remove, Verb::Increment, Verb::Delete];
+        let counters = (0..layout.fields.len()).filter(|at| layout.fields[*at].is_counter);
+        for verb in verbs.into_iter().chain(counters.map(Verb::Reset)) {
             statements.extend(Statement::prepare(target, layout, verb).await?);
         }
         Ok(Self(statements))
@@ -77,7 +80,9 @@ impl Statement {
         verb: Verb,
     ) -> Result<Option<Self>, ImportError> {
         let attributes: &[_] = match verb {
-            Verb::Increment => &[],
+            Verb::Delete if layout.is_lww() => &[Attribute::Timestamp],
+            Verb::Delete if layout.target.keeps_siblings() => &[Attribute::Context],
+            Verb::Increment | Verb::Reset(_) | Verb::Delete => &[],
             _ if layout.is_lww() => &[Attribute::Ttl, Attribute::Timestamp],
             _ if layout.target.keeps_siblings() => &[Attribute::Ttl, Attribute::Context],
             _ => &[Attribute::Ttl],
@@ -88,24 +93,27 @@ impl Statement {
             fields_at.push(first_at + clauses.len());
             clauses.extend(field_clauses(verb, field));
         }
-        if clauses.is_empty() && (verb != Verb::Insert || !layout.target.counters.is_empty()) {
-            return Ok(None);
-        }
         let (key_at, key) = (first_at + clauses.len(), layout.key());
         let using = attributes.iter().map(|it| format!("{it:?} ?")).collect::<Vec<_>>();
         let using = if using.is_empty() { "" } else { &format!("USING {}", using.join(" AND ")) };
-        let table = layout.target.path();
-        let (text, using_at) = if verb == Verb::Insert {
-            let markers = vec!["?"; key_at + key.len()].join(", ");
-            let columns = [clauses, vec![list(key)]].concat().join(", ");
-            (
-                format!("INSERT INTO {table} ({columns}) VALUES ({markers}) {using}"),
-                key_at + key.len(),
-            )
-        } else {
-            let (set, key) = (clauses.join(", "), layout.target.key_relations(layout.scope));
-            (format!("UPDATE {table} {using} SET {set} WHERE {key}"), 0)
+        let (table, row) = (layout.target.path(), layout.target.key_relations(layout.scope));
+        let delete = |fields: &[Field]| {
+            let names: Vec<_> = fields.iter().map(|field| quoted(&field.name)).collect();
+            format!("DELETE {} FROM {table} {using} WHERE {row}", names.join(", "))
         };
+        let text = match verb {
+            Verb::Insert if layout.has_inserts() => {
+                let markers = vec!["?"; key_at + key.len()].join(", ");
+                let columns = [clauses, vec![list(key)]].concat().join(", ");
+                format!("INSERT INTO {table} ({columns}) VALUES ({markers}) {using}")
+            }
+            Verb::Reset(index) => delete(&layout.fields[index..=index]),
+            Verb::Delete if layout.scope == Scope::Statics => delete(&layout.fields),
+            Verb::Delete => delete(&[]),
+            _ if clauses.is_empty() => return Ok(None),
+            _ => format!("UPDATE {table} {using} SET {} WHERE {row}", clauses.join(", ")),
+        };
+        let using_at = if verb == Verb::Insert { key_at + key.len() } else { 0 };
         let prepared = target.prepare(&text).await?;
         Ok(Some(Self { verb, prepared, fields_at, key_at, using_at, attributes }))
     }
@@ -127,7 +135,8 @@ fn field_clauses(verb: Verb, field: &Field) -> Vec<String> {
         (Verb::Add, CqlType::User(user)) => {
             user.names.iter().map(|part| format!("{name}.{} = ?", quoted(part))).collect()
         }
-        (Verb::Add, _) => Vec::new(),
+        (Verb::Remove, CqlType::Set(_) | CqlType::Map(..)) => vec![format!("{name} = {name} - ?")],
+        _ => Vec::new(),
     }
 }
 

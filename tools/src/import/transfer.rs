@@ -7,14 +7,15 @@ use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use shell::common::clock::now;
+use shell::common::print::count_of_rows;
 use shell::common::progress::{Progress, Rate};
 use shell::common::ranges::{TokenRange, TokenRanges};
-use shell::common::retry::is_transient;
 
 use super::error::ImportError;
 use super::layout::Layout;
 use super::reader::Reader;
 use super::say;
+use super::scan::{Page, Scan};
 use super::state::{Checkpoint, ImportState, OpenRange, Tally};
 use super::throttle::Throttle;
 use super::writer::Writer;
@@ -45,15 +46,24 @@ impl<'a> Transfer<'a> {
         (source, target): (&'a Reader<'a>, &Reader<'_>),
         state: &'a mut ImportState,
     ) -> Result<Self, ImportError> {
-        let (identity, mut checkpoint) = (layout.identity(), Checkpoint::start());
-        if let Some(stored) = state.checkpoint(&identity).filter(|it| it.tally.rows > 0) {
-            if has_first_rows(source, target).await? {
-                checkpoint = stored.clone();
-            } else {
-                let table = layout.shown();
-                say(&format!("{table}: starting over, because imported rows are missing"));
+        let (identity, truncations) = (layout.identity(), layout.target.truncations);
+        let start_over = |why: &str| {
+            say(&format!("{}: starting over, because {why}", layout.shown()));
+            state.start(truncations)
+        };
+        let checkpoint = match state.checkpoint(&identity) {
+            Ok(Some(stored)) if stored.tally.rows == 0 => state.start(truncations),
+            Ok(Some(stored)) if stored.truncations != truncations => {
+                start_over("the table was truncated")
             }
-        }
+            Ok(Some(stored)) if has_first_rows(source, target).await? => {
+                state.announce(layout, stored);
+                stored.clone()
+            }
+            Ok(Some(_)) => start_over("imported rows are missing"),
+            Ok(None) => state.start(truncations),
+            Err(why) => start_over(&why),
+        };
         Ok(Self {
             identity,
             source,
@@ -65,12 +75,12 @@ impl<'a> Transfer<'a> {
         })
     }
 
-    /// Copies the remaining rows. Returns the counts of all runs, and the rate of this one.
+    /// Copies the remaining rows, and prints their number. Returns the counts of all runs.
     pub(super) async fn run(
         self,
         writer: &Writer<'_>,
         throttle: &Throttle,
-    ) -> Result<(Tally, Rate), ImportError> {
+    ) -> Result<Tally, ImportError> {
         let ranges = RefCell::new(throttle.ranges(self.checkpoint.borrow().rest));
         let progress = Progress::new(Some(u64::MAX));
         let workers =
@@ -78,7 +88,14 @@ impl<'a> Transfer<'a> {
         let outcome = try_join_all(workers).await;
         outcome.and(self.store())?;
         let tally = self.checkpoint.borrow().tally;
-        Ok((tally, Rate { rows: tally.rows - self.earlier.rows, took: progress.took() }))
+        let rate = Rate { rows: tally.rows - self.earlier.rows, took: progress.took() };
+        drop(progress);
+        let earlier = match self.earlier.rows {
+            0 => String::new(),
+            rows => format!(", and {} in earlier runs", count_of_rows(rows)),
+        };
+        say(&format!("{}: imported {rate}{earlier}", self.source.layout.shown()));
+        Ok(tally)
     }
 
     async fn work(
@@ -88,27 +105,24 @@ impl<'a> Transfer<'a> {
         throttle: &Throttle,
         progress: &Progress,
     ) -> Result<(), ImportError> {
-        while let Some(OpenRange { tokens, mut paging_state }) = self.take(ranges) {
-            let (mut is_stored, mut rows) = (paging_state.is_some(), 0);
-            loop {
+        while let Some(range) = self.take(ranges) {
+            let (width, mut count) = (range.tokens.width(), 0);
+            let mut scan = Scan::new(self.source, range);
+            while !scan.is_finished() {
                 let began = now();
-                let page = match self.source.page(tokens, paging_state.as_deref()).await {
-                    // A stored paging state can expire, or be from another version of the source.
-                    Err(ImportError::Source(error)) if is_stored && !is_transient(&error) => {
-                        self.source.page(tokens, None).await?
-                    }
-                    page => page?,
+                let Page { mut rows, unreadable } = scan.next_page().await?;
+                let read = rows.len();
+                rows.retain(|row| !self.source.layout.is_partial(&row.key));
+                let tally = Tally {
+                    partial_keys: (read - rows.len()) as u64,
+                    unreadable: unreadable.inspect(|it| say(&it.message)).is_some().into(),
+                    ..writer.write(&rows).await?
                 };
-                let tally = writer.write(&page.rows).await?;
-                (is_stored, paging_state) = (false, page.next);
-                self.advance(tokens, paging_state.clone(), tally, progress)?;
-                rows += page.rows.len() as u64;
-                throttle.pay(page.rows.len(), began).await;
-                if paging_state.is_none() {
-                    break;
-                }
+                self.advance(&scan, tally, progress)?;
+                count += read as u64;
+                throttle.pay(read, began).await;
             }
-            ranges.borrow_mut().learn(tokens.width(), rows);
+            ranges.borrow_mut().learn(width, count);
         }
         Ok(())
     }
@@ -116,7 +130,7 @@ impl<'a> Transfer<'a> {
     /// Returns the next range for a worker.
     fn take(&self, ranges: &RefCell<TokenRanges>) -> Option<OpenRange> {
         self.unfinished.borrow_mut().pop().or_else(|| {
-            let range = OpenRange { tokens: ranges.borrow_mut().next()?, paging_state: None };
+            let range = OpenRange::from(ranges.borrow_mut().next()?);
             let mut checkpoint = self.checkpoint.borrow_mut();
             checkpoint.rest.after = range.tokens.last;
             checkpoint.open.push(range.clone());
@@ -124,18 +138,17 @@ impl<'a> Transfer<'a> {
         })
     }
 
-    /// Records a page that was written. Without a paging state, its range is finished.
+    /// Records a page that was written.
     fn advance(
         &self,
-        tokens: TokenRange,
-        paging_state: Option<Vec<u8>>,
+        scan: &Scan<'_>,
         page: Tally,
         progress: &Progress,
     ) -> Result<(), ImportError> {
         let mut checkpoint = self.checkpoint.borrow_mut();
-        checkpoint.open.retain(|range| range.tokens != tokens);
-        if paging_state.is_some() {
-            checkpoint.open.push(OpenRange { tokens, paging_state });
+        checkpoint.open.retain(|range| range.tokens.last != scan.rest.tokens.last);
+        if !scan.is_finished() {
+            checkpoint.open.push(scan.rest.clone());
         }
         checkpoint.tally = checkpoint.tally.plus(page);
         progress.at(checkpoint.tokens_done(), checkpoint.tally.rows - self.earlier.rows);
@@ -153,13 +166,14 @@ impl<'a> Transfer<'a> {
     }
 }
 
-/// Whether the target has most of the first rows of the ring, which are imported first. A table
-/// keeps its id when it is truncated, so only its rows show that a checkpoint no longer holds.
+/// Whether the target has most of the first rows of the ring, which are imported first. This
+/// detects a target that has lost its data, or that does not count its truncations.
 async fn has_first_rows(source: &Reader<'_>, target: &Reader<'_>) -> Result<bool, ImportError> {
-    let mut page = source.page(TokenRange::RING, None).await?;
-    while page.rows.is_empty() && page.next.is_some() {
-        page = source.page(TokenRange::RING, page.next.as_deref()).await?;
+    let (mut scan, mut rows) = (Scan::new(source, TokenRange::RING.into()), Vec::new());
+    while rows.is_empty() && !scan.is_finished() {
+        rows = scan.next_response().await?.rows;
+        rows.retain(|row| !source.layout.is_partial(&row.key));
     }
-    let found = try_join_all(page.rows.iter().map(|row| target.row(&row.key))).await?;
-    Ok(found.iter().flatten().count() * 2 > page.rows.len())
+    let found = try_join_all(rows.iter().map(|row| target.row(&row.key))).await?;
+    Ok(found.iter().flatten().count() * 2 > rows.len())
 }

@@ -9,14 +9,14 @@
 
 use std::time::Duration;
 
-use driver::{Request, Session};
+use driver::{ConflictMode, Request, Session};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use shell::common::clock::wall_us;
 use shell::common::ranges::TokenRange;
 use types::Consistency;
 
-use super::edits::{Edit, Verb, edits};
+use super::edits::{Edit, Stale, Verb, edits};
 use super::error::ImportError;
 use super::layout::Layout;
 use super::reader::{Reader, is_invalid};
@@ -31,6 +31,8 @@ pub(super) const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The rows and the estimated bytes of a batch, unless it has only one row.
 const BATCH_ROWS_MAX: usize = 64;
 const BATCH_BYTES_MAX: usize = 512 << 10;
+/// The bytes that one batch may rewrite in a merge table, where each statement rewrites its row.
+const REWRITTEN_BYTES_MAX: usize = 16 << 20;
 /// How many batches of one page are in flight.
 const BATCHES_AT_ONCE: usize = 4;
 
@@ -41,6 +43,7 @@ pub(super) struct Writer<'a> {
     target: &'a Reader<'a>,
     session: &'a Session,
     statements: Statements,
+    stale: Stale,
     /// The consistency level of the first lookup of a row.
     level: Consistency,
 }
@@ -54,16 +57,16 @@ struct Lookup {
 }
 
 impl<'a> Writer<'a> {
-    /// `has_existed` says whether an earlier import may have written to the table.
     pub(super) async fn new(
         layout: &'a Layout,
         (source, target): (&'a Reader<'a>, &'a Reader<'a>),
-        has_existed: bool,
+        stale: Stale,
     ) -> Result<Self, ImportError> {
         let endpoint = target.endpoint;
         let statements = Statements::prepare(endpoint, layout).await?;
-        let level = if has_existed { Consistency::All } else { endpoint.level };
-        Ok(Self { layout, source, target, session: endpoint.session, statements, level })
+        // An earlier import may have written a row to a single replica.
+        let level = if layout.planned.exists { Consistency::All } else { endpoint.level };
+        Ok(Self { layout, source, target, session: endpoint.session, statements, stale, level })
     }
 
     /// Writes rows that are in token order.
@@ -74,6 +77,7 @@ impl<'a> Writer<'a> {
         // The first partition may have begun on the previous page.
         let rest = TokenRange { after: first.token, last: last.token };
         let is_fresh = self.layout.needs_lookups()
+            && self.layout.has_same_tokens()
             && rest.after < rest.last
             && self.target.is_empty(rest, self.level).await?;
         let last_token = if is_fresh { first.token } else { i64::MAX };
@@ -129,14 +133,33 @@ impl<'a> Writer<'a> {
         let is_known = |row: &Row| self.layout.needs_lookups() && row.token <= lookup.last_token;
         let (known, fresh) = rows.split_at(rows.partition_point(is_known));
         let found = try_join_all(known.iter().map(|row| self.look_up(row, lookup.level))).await?;
-        let (mut batch, mut sequences, mut replaced) = (Vec::new(), Vec::new(), 0);
         let found = found.iter().flatten().map(|(row, present)| (row, present.as_ref()));
-        let now_us = wall_us();
-        for (row, present) in found.chain(fresh.iter().map(|row| (row, None))) {
-            let is_batched = rows.len() > 1 || row.bytes() <= BATCH_BYTES_MAX;
-            let edits = edits(self.layout, row, present, is_batched)?;
-            replaced += u64::from(present.is_some() && !self.layout.is_lww());
-            if !is_batched || (edits.len() > 1 && self.layout.target.keeps_siblings()) {
+        let replaced = found.clone().filter(|it| it.1.is_some() && !self.layout.is_lww()).count();
+        self.send_rows(found.chain(fresh.iter().map(|row| (row, None)))).await?;
+        Ok(replaced as u64)
+    }
+
+    /// Deletes a row of the target. Only an LWW table uses the time. It does not retry.
+    pub(super) async fn delete(&self, present: &Row, time_us: i64) -> Result<(), ImportError> {
+        self.send_each(present, vec![Edit::bare(Verb::Delete, time_us)], Some(present)).await
+    }
+
+    /// Writes rows, each over the row that the target has. It does not retry.
+    pub(super) async fn send_rows<'r>(
+        &self,
+        rows: impl IntoIterator<Item = (&'r Row, Option<&'r Row>)>,
+    ) -> Result<(), ImportError> {
+        let (mut batch, mut sequences, now_us) = (Vec::new(), Vec::new(), wall_us());
+        for (row, present) in rows {
+            let bytes = row.bytes().max(present.map_or(0, Row::bytes));
+            let is_batched = bytes <= BATCH_BYTES_MAX;
+            let edits = edits(self.layout, row, present, self.stale, is_batched)?;
+            let edits_max = match self.layout.target.mode {
+                ConflictMode::Lww => usize::MAX,
+                ConflictMode::Merge => REWRITTEN_BYTES_MAX / bytes,
+                _ => 1,
+            };
+            if !is_batched || edits.len() > edits_max {
                 sequences.push(self.send_each(row, edits, present));
                 continue;
             }
@@ -148,7 +171,7 @@ impl<'a> Writer<'a> {
         // No request is abandoned after an error, because a retry must come after all of them.
         let (batch, sequences) =
             futures::join!(self.send(batch), futures::future::join_all(sequences));
-        sequences.into_iter().chain([batch]).collect::<Result<(), _>>().map(|()| replaced)
+        sequences.into_iter().chain([batch]).collect()
     }
 
     /// Returns the row to write and the target's row, or `None` if nothing is to be written.

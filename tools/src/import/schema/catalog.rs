@@ -57,6 +57,7 @@ impl Catalog {
                 table.add(column);
             }
         }
+        catalog.tables.values_mut().for_each(Table::drop_hidden_columns);
         catalog.indexes =
             side.schema("indexes", name).await?.rows.iter().map(Index::read).collect();
         Ok(catalog)

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use driver::{ConflictMode, Session};
+use shell::common::table::quoted;
 use types::{CqlType, UserType};
 
 use super::catalog::Catalog;
@@ -243,15 +244,43 @@ impl<'a> Planner<'a> {
         for index in pair.from.indexes.iter().filter(|index| index.table == from.table) {
             index.plan((from, table), (into, &pair.into), &mut self.plan.script);
         }
-        self.plan.tables.push(TableCopy {
+        let copy = TableCopy {
             source: from.clone(),
             target: into.clone(),
             mode,
             source_mode: table.mode,
+            source_id: table.id,
+            columns: table.column_names(),
+            untimed: self.untimed_columns(table, from).await?,
+            has_sloppy_reads: table.options.get("sloppy_reads").is_some_and(|it| it != "false"),
             exists: existing.is_some(),
             size: Size::of(self.source, from).await,
-        });
+        };
+        self.plan.risks.extend(copy.risks(table));
+        self.plan.tables.push(copy);
         Ok(())
+    }
+
+    /// Returns the columns that `ttl()` refuses. Cassandra before version 5 and ScyllaDB refuse it
+    /// and `writetime()` for collections.
+    async fn untimed_columns(
+        &self,
+        table: &Table,
+        name: &TableName,
+    ) -> Result<Vec<String>, SchemaError> {
+        let mut untimed = Vec::new();
+        for column in table.composite_values() {
+            let probe = format!(
+                "SELECT ttl({}) FROM {}.{}",
+                quoted(column),
+                quoted(&name.keyspace),
+                quoted(&name.table)
+            );
+            if self.source.validate(&probe).await?.is_err() {
+                untimed.push(column.to_owned());
+            }
+        }
+        Ok(untimed)
     }
 
     /// Returns why a table cannot be imported, as far as the source alone shows it.
@@ -280,7 +309,8 @@ impl<'a> Planner<'a> {
     fn list_table_features(&mut self, pair: &Pair, table: &Table, name: &TableName) {
         let script = &mut self.plan.script;
         if table.is_compact() {
-            script.leave_out(&format!("COMPACT STORAGE of {name}"), "the copy is a regular table");
+            let why = "the copy is a regular table, with the columns that CQL shows";
+            script.leave_out(&format!("COMPACT STORAGE of {name}"), why);
         }
         for extension in &table.extensions {
             script.leave_out(&format!("extension {extension} of {name}"), "it has no effect");

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use driver::{ConflictMode, Row};
 use types::{CqlType, UserType};
+use uuid::Uuid;
 
 use super::catalog::Options;
 use super::mode_name;
@@ -24,6 +25,7 @@ const NOT_OPTIONS: [&str; 5] = ["extensions", "flags", "id", "keyspace_name", "t
 /// A table of the source or the target.
 #[derive(Debug, Default)]
 pub(super) struct Table {
+    pub(super) id: Uuid,
     /// The key columns in key order, and then the others.
     columns: Vec<Column>,
     /// `None` if the cluster is not Starling.
@@ -60,6 +62,7 @@ impl Table {
     pub(super) fn read(row: &Row) -> Self {
         let modes = [ConflictMode::Lww, ConflictMode::Merge, ConflictMode::Siblings];
         let mut table = Self {
+            id: text(row, "id").parse().unwrap_or_default(),
             mode: modes.into_iter().find(|mode| mode_name(*mode) == text(row, "conflict")),
             extensions: map(row, "extensions").into_keys().collect(),
             flags: set(row, "flags"),
@@ -82,6 +85,35 @@ impl Table {
         self.columns.insert(at, column);
     }
 
+    /// Reduces a table with COMPACT STORAGE to the columns that CQL shows.
+    pub(super) fn drop_hidden_columns(&mut self) {
+        if self.flags.contains("dense") {
+            self.columns.retain(|it| it.place != Place::Regular || it.declared != "empty");
+        } else if self.is_compact() && self.clustering_columns() > 0 {
+            // The declared columns are listed as static, beside a clustering column and a value.
+            self.columns.retain(|it| matches!(it.place, Place::Partition(_) | Place::Static));
+            for column in self.columns.iter_mut().filter(|it| it.place == Place::Static) {
+                column.place = Place::Regular;
+            }
+        }
+    }
+
+    /// Whether a row may lack its last clustering columns.
+    pub(super) fn allows_partial_keys(&self) -> bool {
+        self.is_compact() && self.clustering_columns() > 1
+    }
+
+    pub(super) fn column_names(&self) -> Vec<String> {
+        self.columns.iter().map(|column| column.name.clone()).collect()
+    }
+
+    /// Returns the names of the columns outside of the key whose types have parts.
+    pub(super) fn composite_values(&self) -> impl Iterator<Item = &str> {
+        let has_parts = |kind: &CqlType| kind.native().is_none() && !kind.is_counter();
+        let values = self.columns.iter().filter(|column| column.place >= Place::Static);
+        values.filter(move |it| it.kind.as_ref().is_some_and(has_parts)).map(|it| it.name.as_str())
+    }
+
     pub(super) fn has_column(&self, name: &str) -> bool {
         self.columns.iter().any(|column| column.name == name)
     }
@@ -100,11 +132,9 @@ impl Table {
 
     /// Returns why Starling cannot have these columns.
     pub(super) fn obstacle(&self) -> Option<String> {
-        // Cassandra lists the declared columns of such a table as static, beside hidden ones.
-        let has_static = self.columns.iter().any(|column| column.place == Place::Static);
-        if self.flags.contains("super") || (self.is_compact() && has_static) {
-            let why = "its COMPACT STORAGE has hidden columns; in the source, run ALTER TABLE with \
-                       DROP COMPACT STORAGE";
+        if self.flags.contains("super") {
+            let why =
+                "it has super columns; in the source, run ALTER TABLE with DROP COMPACT STORAGE";
             return Some(why.to_owned());
         }
         let Column { name, declared, .. } = self.columns.iter().find(|it| it.kind.is_none())?;
@@ -160,6 +190,10 @@ impl Table {
         let is_extra = |it: &&Column| it.place < Place::Static && !self.has_column(&it.name);
         let extra = existing.columns.iter().find(is_extra)?;
         Some(format!("its primary key also has the column {}", identifier(&extra.name)))
+    }
+
+    fn clustering_columns(&self) -> usize {
+        self.columns.iter().filter(|it| matches!(it.place, Place::Clustering(..))).count()
     }
 
     fn kinds(&self) -> impl Iterator<Item = &CqlType> {
@@ -249,14 +283,20 @@ mod tests {
     const CLUSTERING: (&str, Place, &str) = ("c", Place::Clustering(0, "ASC"), "text");
 
     #[test]
-    fn compact_storage_is_an_obstacle_only_with_hidden_columns() {
-        let dense = table(&["dense"], &[KEY, CLUSTERING, ("v", Place::Regular, "int")]);
-        assert!(dense.is_compact());
-        assert_eq!(dense.obstacle(), None);
-        let hidden = table(&[], &[KEY, CLUSTERING, ("v", Place::Static, "int")]);
-        assert!(hidden.obstacle().unwrap().contains("DROP COMPACT STORAGE"));
-        let empty = table(&["dense"], &[KEY, CLUSTERING, ("value", Place::Regular, "empty")]);
-        assert_eq!(empty.obstacle().unwrap(), "column value has the unsupported type empty");
+    fn compact_storage_keeps_the_columns_that_cql_shows() {
+        let value = |name, kind| (name, Place::Regular, kind);
+        let (declared, hidden) = (("v", Place::Static, "int"), value("value", "blob"));
+        for (flags, listed, shown) in [
+            (&["dense"][..], &[KEY, CLUSTERING, hidden][..], &[KEY, CLUSTERING, hidden][..]),
+            (&["dense"], &[KEY, CLUSTERING, value("value", "empty")], &[KEY, CLUSTERING]),
+            (&[], &[KEY, CLUSTERING, declared, hidden], &[KEY, value("v", "int")]),
+            (&[], &[KEY, hidden], &[KEY, hidden]),
+        ] {
+            let (mut found, wanted) = (table(flags, listed), table(flags, shown));
+            found.drop_hidden_columns();
+            assert_eq!(found.difference(&wanted).or(wanted.difference(&found)), None);
+        }
+        assert!(table(&["dense", "super"], &[KEY]).obstacle().unwrap().contains("super columns"));
     }
 
     #[test]

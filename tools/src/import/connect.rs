@@ -1,0 +1,59 @@
+//! Connects to one side of an import.
+//!
+//! A local consistency level means the data center of the coordinator. With such a level, only the
+//! nodes in the data center of the contact points coordinate requests.
+
+use std::collections::BTreeSet;
+use std::net::ToSocketAddrs as _;
+
+use driver::scylla::policies::load_balancing::DefaultPolicy;
+use driver::{Builder, Session};
+use shell::common::access::{Access, AccessError};
+use shell::common::host::{CQL_PORT, Host};
+use types::Consistency;
+
+use super::error::ImportError;
+
+/// A connected cluster.
+pub(super) struct Connection {
+    pub(super) session: Session,
+    /// The data center that requests stay in, if the cluster has others.
+    pub(super) datacenter: Option<String>,
+}
+
+impl Connection {
+    /// `failed` names the side in an error.
+    pub(super) async fn open(
+        builder: Builder,
+        (hosts, access): (&[Host], &Access),
+        level: Consistency,
+        failed: fn(AccessError) -> ImportError,
+    ) -> Result<Self, ImportError> {
+        let contacts: Vec<_> = hosts.iter().map(|host| host.at(CQL_PORT)).collect();
+        let (session, access) = access.connect(builder.clone(), &contacts).await.map_err(failed)?;
+        access.warn_if_anonymous(&session);
+        let state = session.scylla().get_cluster_state();
+        let nodes = state.get_nodes_info();
+        if !level.is_local() || nodes.iter().all(|node| node.datacenter == nodes[0].datacenter) {
+            return Ok(Self { session, datacenter: None });
+        }
+        let addresses = contacts.iter().filter_map(|it| it.to_socket_addrs().ok()).flatten();
+        let addresses: Vec<_> = addresses.map(|it| (it.ip(), it.port())).collect();
+        let contacted =
+            nodes.iter().filter(|it| addresses.contains(&(it.address.ip(), it.address.port())));
+        let mut names: BTreeSet<_> = contacted.filter_map(|it| it.datacenter.clone()).collect();
+        let Some(name) = names.pop_first().filter(|_| names.is_empty()) else {
+            return Err(ImportError::NoLocalDatacenter { level, contacts: contacts.join(", ") });
+        };
+        let policy = DefaultPolicy::builder().prefer_datacenter(name.clone());
+        let builder = builder.load_balancing(policy.permit_dc_failover(false).build());
+        let (session, _) = access.connect(builder, &contacts).await.map_err(failed)?;
+        Ok(Self { session, datacenter: Some(name) })
+    }
+
+    /// Identifies the nodes. A cluster that was cloned from disks differs only in its addresses.
+    pub(super) fn nodes(&self) -> BTreeSet<String> {
+        let state = self.session.scylla().get_cluster_state();
+        state.get_nodes_info().iter().map(|it| format!("{} {}", it.host_id, it.address)).collect()
+    }
+}
