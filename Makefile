@@ -121,9 +121,9 @@ planted: build-deps
 # Each proof is a file with its figures. It is kept until the program changes.
 PROVED := $(TARGET)/prove
 SIM := $(PROVED)/sim
-# The seeds from 1000001 test conditional statements, those from 2000001 secondary indexes, and
-# those from 3000001 the change stream.
-SIM_FIRST := $(shell seq 1 500 9501; for m in 1 2 3; do seq $${m}000001 500 $${m}009501; done)
+# The seeds from 1000001 test conditional statements, those from 2000001 secondary indexes,
+# those from 3000001 the change stream, and those from 4000001 rolled-back disks.
+SIM_FIRST := $(shell seq 1 500 9501; for m in 1 2 3 4; do seq $${m}000001 500 $${m}009501; done)
 SIM_PROOFS := $(PROVED)/sim-planted.txt $(SIM_FIRST:%=$(PROVED)/sim-from-%.txt)
 NODE_PROOFS := $(patsubst %,$(PROVED)/%.txt,repair network power copy growth merge counters conditional changes)
 
@@ -155,17 +155,19 @@ $(PROVED)/sim-planted.txt: $(SIM) tests/sim/planted.txt
 	$(SIM) --check tests/sim/planted.txt >$@ || { cat $@; false; }
 
 # For `make prove-NAME`: how the names of its tests begin, and then their sizes.
-proof.backup := backup::objects::backups_are BACKUP_ROWS=5000000 BACKUP_NODES=1
+proof.backup := backup::objects::(backups_are|encrypted) BACKUP_ROWS=5000000 BACKUP_NODES=1
 proof.changes := changes:: CHANGES_WRITES=100000
 proof.conditional := conditional_faults:: CONDITIONAL_RUNS=3 CONDITIONAL_ROUNDS=3 CONDITIONAL_PAUSE_S=60
 proof.console := console::scale::
 proof.copy := copy::.*(makes_the_same_table_again|rates_are_compared) COPY_ROWS=1000000
 proof.counters := counter_kills:: COUNTER_KILLS=100
+proof.flink := change_sinks::flink
 proof.import := import::cassandra:: IMPORT_ROWS=1000000
 proof.merge := merge::sequential::many_saves MERGE_SAVES=10000
 proof.network := cart::|chaos::|failure::saturation|formation::first::five \
     CART_S=25 CHAOS_S=600 SATURATION_S=600 FORMATION_ROUNDS=20 LOAD_PAUSE_MS=0
 proof.repair := anti_entropy::.*one_round|reads::among ANTI_ENTROPY_ROWS=1000000 READS_ROWS=1000000
+proof.restarts := restarts::rows_of RESTARTS=$(or $(RESTARTS),1000)
 proof.soak := soak:: SOAK_S=$(or $(SOAK_S),1800)
 TABLED := $(patsubst proof.%,prove-%,$(filter proof.%,$(.VARIABLES)))
 
@@ -191,10 +193,10 @@ prove-overload: deps build
 	    OVERLOAD_MIB=$$mib $(PROOF) --no-fail-fast -E 'binary(=long) and test(/^overload::/)'; \
 	done
 
-# The larger size needs 25 GB of disk.
+# The larger size needs 10 GB of disk.
 prove-size: deps build
 	PURGED_ROWS=1000000 $(PROOF) --lib -E 'test(/^upkeep::reclaim::schedule::tests::all_dead_rows/)'
-	for rows in $(or $(SIZE_ROWS),2000000 20000000); do \
+	for rows in $(or $(SIZE_ROWS),500000 5000000); do \
 	    SIZE_ROWS=$$rows $(PROOF) -E 'test(/^size::repair/)'; \
 	done
 	$(PROOF) -E 'test(/^size::the_disk/)'

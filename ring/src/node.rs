@@ -75,6 +75,18 @@ pub struct Place {
     pub sequence: u64,
 }
 
+/// A place that a store tells its peers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct PlaceReport {
+    /// The place.
+    pub place: Place,
+    /// Orders the store ids of one node. A store has already made up for the lost places of lower
+    /// generations, by taking its id.
+    pub generation: u64,
+    /// The store's time in microseconds: its wall clock without the steps backward.
+    pub time_us: i64,
+}
+
 /// The text is not a valid store id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("a store id is 32 hexadecimal digits, not {text:?}")]

@@ -85,7 +85,11 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
         load.wait_progress()
     })?;
     let actors = load.check(&cluster)?;
-    ensure!(actors.iter().any(|row| row.len() > 3), "no row has moved: {actors:?}");
+    let joined = format!("({},", cluster.nodes()[3].address());
+    ensure!(
+        actors.iter().flatten().any(|it| it.starts_with(&joined)),
+        "no row has moved: {actors:?}"
+    );
     load.run_with_kills(&mut cluster, kills - kills / 2, &mut random)?;
 
     let repeated = load.repeated.load(Relaxed);
@@ -119,7 +123,8 @@ impl Load {
         ensure!(lost == 0, "the outcome of {lost} increments with keys is unknown");
         let (actors, after) =
             (of_replicas(cluster, actors)?, of_replicas(cluster, self.check(cluster)?)?);
-        ensure!(after == actors, "the kills changed the actors from {actors:?} to {after:?}");
+        let is_bounded = after.iter().zip(&actors).all(|(now, was)| now.len() <= was.len() + kills);
+        ensure!(is_bounded, "{kills} kills changed the actors from {actors:?} to {after:?}");
         Ok(())
     }
 

@@ -4,6 +4,7 @@
 mod anti_entropy;
 mod backup;
 mod cart;
+mod change_sinks;
 mod changes;
 mod chaos;
 mod conditional_faults;
@@ -36,6 +37,7 @@ mod power_disk;
 mod python_install;
 mod readme;
 mod reads;
+mod restarts;
 mod scans;
 mod security_manual;
 mod size;

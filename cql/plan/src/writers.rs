@@ -1,6 +1,6 @@
 //! Names the node that wrote a version, and formats dots and version vectors for people.
 //!
-//! A version's dot holds the store id of the replica or stand-in that stamped it. The
+//! A version's dot holds a writer id of the replica or stand-in that stamped it. The
 //! conditional writes of a table share one actor, which is named `serial`.
 
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ impl Writers {
         Self(snapshot.value.members.iter().map(|member| (member.store, member.internode)).collect())
     }
 
-    /// Returns the internode address of the member with this store id, or the id itself if no
+    /// Returns the internode address of the member with this writer id, or the id itself if no
     /// current member has it.
     pub(super) fn name(&self, store: StoreId) -> String {
         if store == Actor::LEGACY_SERIAL.store {
@@ -43,10 +43,10 @@ impl Writers {
         format!("({node},{}):{}", dot.actor.epoch, dot.counter)
     }
 
-    /// Formats the entries of a version vector, sorted by node.
+    /// Formats the entries of a version vector, sorted by node and epoch.
     pub(super) fn dots(&self, vector: &VersionVector) -> Vec<String> {
         let mut dots: Vec<Dot> = vector.dots().collect();
-        dots.sort_by_cached_key(|dot| self.address(dot.actor.store));
+        dots.sort_by_cached_key(|dot| (self.address(dot.actor.store), dot.actor.epoch));
         dots.into_iter().map(|dot| self.dot(dot)).collect()
     }
 
@@ -56,7 +56,7 @@ impl Writers {
     }
 
     fn address(&self, store: StoreId) -> Option<SocketAddr> {
-        let is_writer = |it: &&(StoreId, _)| it.0 == store || store.is_of_batches_of(it.0);
+        let is_writer = |it: &&(StoreId, _)| it.0 == store || store.is_writer_of(it.0);
         self.0.iter().find(is_writer).map(|(_, address)| *address)
     }
 }

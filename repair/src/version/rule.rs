@@ -8,8 +8,9 @@
 //! * The local row has no vector entry for this store.
 //! * A client context or another replica has an entry for this store that the local row lacks, or
 //!   has with a lower counter.
-//! * The row is stamped for the first time after a crash ([`EpochSource::first_safe_epoch`]). Rows
-//!   are replicated during their fsync, so a crash can lose dots that other replicas have.
+//!
+//! Here a store is named by its *writer id*. It takes a new one whenever its rows may have gone back
+//! to an earlier state, for example after a crash.
 //!
 //! [`ActorRule`] is a trait so that tests can show that weaker rules lose writes.
 //! [`stamp`](super::stamp()) and [`apply`](super::apply()) use the rule.
@@ -18,23 +19,17 @@ use ring::StoreId;
 
 use super::{Actor, CounterOverflow, Dot, Siblings, VersionVector};
 
-/// Allocates the actor epochs of one store, from a range that is durably reserved.
+/// Allocates the actor epochs of one store.
 pub trait EpochSource {
     /// Returns an epoch that this store has never used. [`stamp`](super::stamp()) and
     /// [`apply`](super::apply()) take at most one per call.
     fn next_epoch(&mut self) -> u64;
-
-    /// The first epoch whose counters the store may continue. In earlier epochs, a crash may have
-    /// lost dots that were already replicated.
-    fn first_safe_epoch(&self) -> u64 {
-        0
-    }
 }
 
 /// The version vectors that a store has when it stamps or merges a row.
 #[derive(Debug, Clone, Copy)]
 pub struct MintContext<'a> {
-    /// The store.
+    /// The store's writer id.
     pub store: StoreId,
     /// The vector of the local row, or `None` if the store has no such row.
     pub local: Option<&'a VersionVector>,
@@ -102,8 +97,7 @@ impl ActorRule for SafeRule {
         seen: MintContext<'_>,
         epochs: &mut dyn EpochSource,
     ) -> Result<Dot, CounterOverflow> {
-        let counts_on = |own: &Dot| own.actor.epoch >= epochs.first_safe_epoch();
-        let actor = match seen.newest_own().filter(counts_on) {
+        let actor = match seen.newest_own() {
             Some(own) if !seen.is_local_behind() => own.actor,
             _ => seen.fresh_actor(epochs),
         };
@@ -136,7 +130,7 @@ impl<R: ActorRule + ?Sized> ActorRule for &R {
 /// Mints dots for one store.
 #[derive(Debug)]
 pub struct Minter<E, R = SafeRule> {
-    /// The store.
+    /// The store's writer id.
     pub store: StoreId,
     /// The source of fresh actor epochs.
     pub epochs: E,
@@ -189,26 +183,6 @@ mod tests {
     fn a_missing_row_or_a_row_without_own_entry_takes_a_fresh_epoch() {
         assert_eq!(mint(None, &[]), dot(1, 101, 1));
         assert_eq!(mint(Some(&[dot(2, 5, 5)]), &[dot(2, 5, 5)]), dot(1, 101, 1));
-    }
-
-    #[test]
-    fn an_epoch_that_a_crash_may_have_truncated_is_not_continued() {
-        struct Crashed(Epochs);
-        impl EpochSource for Crashed {
-            fn next_epoch(&mut self) -> u64 {
-                self.0.next_epoch()
-            }
-            fn first_safe_epoch(&self) -> u64 {
-                7
-            }
-        }
-        let mint = |own: Dot| {
-            let seen = VersionVector::from_iter([own]);
-            let epochs = Crashed(Epochs(100));
-            Minter { store: store(1), epochs, rule: SafeRule }.mint(Some(&seen), &seen).unwrap()
-        };
-        assert_eq!(mint(dot(1, 6, 2)), dot(1, 101, 1));
-        assert_eq!(mint(dot(1, 7, 2)), dot(1, 7, 3));
     }
 
     #[test]

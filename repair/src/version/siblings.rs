@@ -14,7 +14,7 @@
 //! both (the union of that dot's versions) and reports the duplicate.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use smallvec::SmallVec;
 
@@ -216,7 +216,7 @@ impl Siblings {
     pub(crate) fn cut(&self, bytes_max: usize) -> Vec<Self> {
         let first = Self { removed_at: self.removed_at, ..Self::default() };
         let (mut parts, mut bytes) = (vec![first], 0);
-        let mut last = Self { versions: Vec::new(), ..self.clone() };
+        let mut rest: BTreeMap<_, _> = self.vector.dots().map(|dot| (dot.actor, dot)).collect();
         let actors = self.versions.chunk_by(|one, next| one.dot.actor == next.dot.actor);
         let (with_resets, others): (Vec<_>, Vec<_>) =
             actors.partition(|versions| versions.iter().any(Version::is_reset));
@@ -229,13 +229,11 @@ impl Siblings {
             }
             bytes += len;
             let part = parts.last_mut().expect("`parts` is never empty");
-            let is_theirs = |dot: &Dot| dot.actor == versions[0].dot.actor;
-            part.vector.join(&self.vector.dots().filter(is_theirs).collect());
+            part.vector.join(&rest.remove(&versions[0].dot.actor).into_iter().collect());
             part.versions.extend_from_slice(versions);
-            last.vector = last.vector.dots().filter(|dot| !is_theirs(dot)).collect();
         }
         parts[0].versions.sort();
-        parts.push(last);
+        parts.push(Self { vector: rest.into_values().collect(), versions: Vec::new(), ..*self });
         parts.retain(|part| *part != Self::default());
         parts
     }

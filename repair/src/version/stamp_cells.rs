@@ -478,7 +478,9 @@ fn check_range(column: u32, before: i128, delta: i128) -> Result<(), StampError>
 
 /// Refuses a write that grows the row beyond its limits. Replicas send whole rows.
 ///
-/// Expired values are about to be dropped, so a row may have as many of them again.
+/// Expired values are about to be dropped, so a row may have as many of them again. The stored
+/// shards and resets of counters count only as bytes, because restarts add them and no client can
+/// remove them.
 fn check_size(
     before: &Siblings,
     kept: &[&Version],
@@ -490,7 +492,8 @@ fn check_size(
     let expired = || kept.iter().filter(|version| version.cell().is_some_and(is_expired));
     let cells = kept.len() + new.len();
     if cells > CELLS_MAX && cells > before.versions().len() {
-        let cells = cells - expired().count().min(CELLS_MAX);
+        let of_counters = kept.iter().filter(|it| it.cell().is_some_and(|it| it.place().is_none()));
+        let cells = cells - of_counters.count() - expired().count().min(CELLS_MAX);
         if cells > CELLS_MAX {
             return Err(StampError::TooManyCells { cells });
         }

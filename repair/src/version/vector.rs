@@ -49,7 +49,8 @@ impl VersionVector {
 
     /// The newest dots of the actors of `store`, ascending by epoch.
     pub fn dots_of(&self, store: StoreId) -> impl DoubleEndedIterator<Item = Dot> + '_ {
-        self.newest.iter().copied().filter(move |dot| dot.actor.store == store)
+        let rest = &self.newest[self.newest.partition_point(|dot| dot.actor.store < store)..];
+        rest[..rest.partition_point(|dot| dot.actor.store == store)].iter().copied()
     }
 
     /// How many writes of `actor` were seen.

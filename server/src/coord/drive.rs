@@ -58,8 +58,6 @@ pub struct Coordinator {
     pub(super) writes: Arc<SharedWriteState>,
     pub(super) batches: Arc<BatchActors>,
     pub(super) runtime: Handle,
-    /// When this node started.
-    pub(super) started: Instant,
     /// The trace of the current request; see [`Coordinator::tracing`].
     pub(super) trace: Trace,
     /// See [`Coordinator::for_request`].
@@ -125,7 +123,6 @@ impl Coordinator {
     /// runtime.
     pub fn new(parts: CoordinatorParts) -> Self {
         Self {
-            started: parts.clock.now(),
             parts: Arc::new(parts),
             writes: Arc::default(),
             batches: Arc::default(),

@@ -30,8 +30,8 @@ pub enum WriteError {
     /// The disk of the stamping node, or of every replica, is nearly full. Nothing was written.
     #[error("disk nearly full on a replica that the write needs")]
     NoSpace,
-    /// The stamping node's store cannot issue an actor epoch: no peer has confirmed the store yet,
-    /// or its lease is used up. Nothing was written, and another replica may stamp the write.
+    /// The stamping node's store cannot issue an actor epoch: no peer has confirmed the store yet.
+    /// Nothing was written, and another replica may stamp the write.
     #[error("no replica can accept writes yet: all are still starting")]
     NotReady,
     /// The stamping node cannot read its copy of the row. Nothing was written.

@@ -8,14 +8,13 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use repair::changes::Cause;
-use ring::{HostId, StoreId};
+use ring::{HostId, PlaceReport, StoreId};
 use schema::Snapshot;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use types::Consistency;
 use uuid::Uuid;
 
-use crate::store::runs::PlaceReport;
 use crate::trace::Trace;
 
 /// The version of the internode protocol.

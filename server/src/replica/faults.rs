@@ -24,12 +24,7 @@ impl ActorRule for Rule {
         epochs: &mut dyn EpochSource,
     ) -> Result<Dot, CounterOverflow> {
         if self.0.on(Fault::ReuseDot) {
-            // Take an epoch and leave it unused. Otherwise the next start would notice that a peer
-            // has seen an epoch that was never issued, and hide the bug behind a new store id.
-            epochs.next_epoch();
             seen.next_dot(Actor { store: seen.store, epoch: 1 })
-        } else if self.0.on(Fault::CountOnAfterCrash) {
-            SafeRule.mint(seen, &mut IgnoringCrashes(epochs))
         } else {
             SafeRule.mint(seen, epochs)
         }
@@ -99,15 +94,6 @@ fn with_versions(row: &Siblings, versions: impl Iterator<Item = Version>) -> Sib
     versions.dedup();
     let parts = Siblings::from_parts(row.vector().clone(), versions, row.removed_at());
     parts.expect("the row's vector covers the versions")
-}
-
-/// An epoch source that treats all epochs as safe to count in, even after a crash.
-struct IgnoringCrashes<'a>(&'a mut dyn EpochSource);
-
-impl EpochSource for IgnoringCrashes<'_> {
-    fn next_epoch(&mut self) -> u64 {
-        self.0.next_epoch()
-    }
 }
 
 /// Keeps only one of each set of versions with equal columns. The version vector is unchanged.

@@ -145,10 +145,11 @@ fn an_unconfirmed_store_mints_no_dots() {
     let mut store = Store::new(1);
     let lost = stamped(&mut store, 1, insert("x")).row;
     let theirs = stamped(&mut Store::new(2), 2, insert("y")).row;
-    store.plant(&key(1), None);
     let own = stamped(&mut store, 3, insert("own")).row;
     let mut store = store.restarted();
     store.apply(key(2), theirs.clone(), SafeRule).unwrap();
+    // Replacing a damaged row takes a fresh epoch.
+    store.plant(&key(1), Some(damaged(&lost)));
     let refused = store.apply(key(1), lost.clone(), SafeRule);
     let unconfirmed = EpochError::Unconfirmed;
     assert_eq!(refused, Err(Refused::Copy(WriteFailure::Epoch(unconfirmed))));
@@ -157,10 +158,9 @@ fn an_unconfirmed_store_mints_no_dots() {
         let refused = store.stamp(key(2), write, SafeRule);
         assert_eq!(refused, Err(Refused::Copy(WriteFailure::Epoch(unconfirmed))));
     }
-    // The store's own entry in a version vector may be older than dots that it has lost.
     let refused = store.stamp(key(3), write(own.vector(), Change::Remove), SafeRule);
     assert_eq!(refused, Err(Refused::Copy(WriteFailure::Epoch(unconfirmed))));
-    assert_eq!((store.row(&key(1)), store.row(&key(2))), (None, Some(theirs.clone())));
+    assert_eq!(store.row(&key(2)), Some(theirs.clone()));
     store.committer.confirm();
     store.apply(key(1), lost, SafeRule).unwrap();
     assert!(stamped(&mut store, 2, removal()).row.is_tombstone());

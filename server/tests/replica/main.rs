@@ -7,6 +7,7 @@ mod losses;
 mod power;
 mod removals;
 mod repair_rows;
+mod restarts;
 mod store;
 
 // The simulated networks from the tests of `repair`, run here over real stores.

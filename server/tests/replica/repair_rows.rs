@@ -35,7 +35,9 @@ fn an_unreadable_siblings_row_is_repaired_with_a_fresh_actor_epoch() {
     mine.apply(key(1), row.clone(), SafeRule).unwrap();
     let found = mine.row(&key(1)).unwrap();
     assert_eq!(found.versions(), row.versions());
-    let own = |row: &Siblings| row.vector().actors().filter(|it| it.store == mine.id()).count();
+    let own = |row: &Siblings| {
+        row.vector().actors().filter(|it| it.store.is_writer_of(mine.id())).count()
+    };
     assert_eq!((own(&row), own(&found)), (1, 2), "the repair takes a fresh actor epoch");
     assert_eq!(repaired_count(&mine), 1);
     mine.apply(key(1), row, SafeRule).unwrap();

@@ -52,14 +52,13 @@ fn a_node_that_replaces_a_lost_disk_keeps_the_increments_of_that_disk() -> Resul
     cluster.finish()
 }
 
-/// The peers restart too and forget the node's recent progress, so they cannot detect the rollback.
-/// Only the read before the increment finds the lost dots. It waits for a tenth of
-/// `timeouts.write`, and the increment is lost if no peer responds in that time. This test does not
-/// cover that case.
+/// The peers crash too, so they may have forgotten the node's recent progress. The sum is right
+/// whether or not they notice the rollback.
 #[test]
 fn a_node_that_was_rolled_back_by_a_moment_loses_no_increment() -> Result<()> {
     let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();
-    let builder = Cluster::builder("counter-rollback").without_anti_entropy().listed(&listed);
+    let builder = Cluster::builder("counter-rollback").shipped_timeouts();
+    let builder = builder.without_anti_entropy().listed(&listed);
     let (mut cluster, [mut client, ..]) = start::<3>(builder, &[TABLE])?;
     client.run_at(&increment(1, 1), Consistency::All)?;
     cluster.node(0).pause()?;

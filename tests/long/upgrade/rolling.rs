@@ -4,8 +4,9 @@ use anyhow::{Result, ensure};
 use harness::cluster::READY_LIMIT;
 use harness::{Cluster, admin, log, place, wait};
 
-use super::{PREVIOUS, THIRD, WAY_OUT, released, restart_with};
+use super::{PREVIOUS, THIRD, WAY_OUT, cluster_of, released, restart_with};
 use crate::growth::application::{Application, DEFINITIONS};
+use crate::restarts::{TABLES, write_rows};
 
 /// The join streams rows from the previous release to this one, and the leave streams them back.
 #[test]
@@ -54,6 +55,33 @@ fn an_older_cluster_is_refused_and_then_upgraded_through_the_previous_release() 
         (0..3).try_for_each(|node| restart_with(cluster, node, &previous))?;
         (0..3).try_for_each(|node| restart_with(cluster, node, &current))
     })
+}
+
+/// Node 1 is upgraded first, so that node 0 has a notary when it goes back.
+#[test]
+fn a_node_goes_back_and_forth_and_keeps_its_store_its_rows_and_its_receipts() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let current = place::binary()?;
+    let mut cluster = cluster_of(&previous).nodes(3).start()?;
+    cluster.define_app(3, TABLES)?;
+    let mut client = cluster.node(0).client()?;
+    write_rows(&mut client, 1)?;
+    client.run("CREATE TABLE app.keyed (k int PRIMARY KEY, n counter)")?;
+    let key = client.idempotency_key("app.keyed", 0)?;
+    let increment =
+        format!("UPDATE app.keyed USING IDEMPOTENCY KEY {key} SET n = n + 1 WHERE k = 0");
+    client.run(&increment)?;
+    for (count, (node, program)) in
+        (2..).zip([(1, &current), (0, &current), (0, &previous), (0, &current)])
+    {
+        restart_with(&mut cluster, node, program)?;
+        let mut client = cluster.node(node).client()?;
+        write_rows(&mut client, count)?;
+        client.run(&increment)?;
+        assert_eq!(client.rows("SELECT n FROM app.keyed")?.shown()?, ["1"]);
+    }
+    cluster.wait_equal()?;
+    cluster.finish()
 }
 
 fn under_load(

@@ -6,8 +6,9 @@ use std::rc::Rc;
 use bytes::Bytes;
 use harness::checkers::WriteOutcome;
 use harness::checkers::replicas::{Copy, Difference, differences};
-use ring::HostId;
+use ring::{HostId, StoreId};
 use schema::{ClusterMetadata, Conflict, RowCopy, RowKey, Snapshot, TableEpoch, TableId};
+use server::store::directory::Directory as _;
 use server::store::engine::Family;
 use server::store::simulated::MemoryDisk;
 
@@ -20,6 +21,15 @@ const CHOSEN: &[u8] = b"chosen";
 
 /// Key prefix of logged batches in the node-local column family.
 const BATCH_LOG: &[u8] = b"batch-log/";
+
+/// The file with the host id and the store id.
+pub(crate) const IDENTITY: &str = "identity";
+
+/// Returns the store id of a disk. It follows the magic bytes, the format and the host id.
+pub(crate) fn store(disk: &MemoryDisk) -> Option<StoreId> {
+    let file = disk.read(IDENTITY).ok()??;
+    Some(StoreId(u128::from_be_bytes(*file.get(8 + 4 + 16..)?.first_chunk()?)))
+}
 
 /// Returns the newest metadata on any node, or `None` before the cluster has formed.
 pub(crate) fn metadata(hosts: &[Rc<Host>]) -> Option<Snapshot> {
@@ -128,8 +138,8 @@ pub(crate) fn excesses(hosts: &[Rc<Host>]) -> Vec<String> {
     (long > 0).then(|| format!("{long} rows have oversized version vectors")).into_iter().collect()
 }
 
-/// Checks that no store has several actors in a row of the strict counter table. This holds through
-/// any number of crashes, but not once a replica has dropped or lost the row.
+/// Checks that no writer id has several actors in a row of the strict counter table. This holds
+/// until a replica drops or loses the row.
 pub(crate) fn check_counter_actors(hosts: &[Rc<Host>], ledger: &Ledger) {
     let Some(metadata) = metadata(hosts) else { return };
     let stored: BTreeMap<_, _> = hosts.iter().flat_map(|host| rows(host)).collect();
@@ -139,7 +149,7 @@ pub(crate) fn check_counter_actors(hosts: &[Rc<Host>], ledger: &Ledger) {
             && let Ok(RowCopy::Siblings(copy)) = RowCopy::decode(Conflict::Siblings, &bytes)
             && copy.vector().actors().any(|actor| copy.vector().dots_of(actor.store).count() > 1)
         {
-            ledger.wrong(row, format_args!("a store has several actors: {:?}", copy.vector()));
+            ledger.wrong(row, format_args!("a writer has several actors: {:?}", copy.vector()));
         }
     }
 }

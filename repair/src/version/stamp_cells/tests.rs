@@ -283,3 +283,18 @@ fn a_store_that_finds_its_own_later_increments_continues_under_a_new_actor() {
     let row = stamp(Some(&rolled_back), &write, &mut minter).unwrap().row;
     assert_eq!((count(&joined(later, &row)), row.vector().len()), (Some(111), 2));
 }
+
+/// Each crash of a replica adds an actor, with a shard of every counter that it increments.
+#[test]
+fn the_shards_of_many_actors_do_not_use_up_the_cells_of_a_row() {
+    let add_to_all = || update((HITS..HITS + 10).map(|column| (column, CellEdit::Add(1))));
+    let rows: Vec<_> = (1..=10_000).map(|store| first(store, 1, add_to_all())).collect();
+    let vector = rows.iter().flat_map(|row| row.vector().dots()).collect();
+    let versions = rows.iter().flat_map(Siblings::versions).cloned().collect();
+    let row = after(&Siblings::from_parts(vector, versions, 0).unwrap(), 10_001, 2, add_to_all());
+    assert!(row.versions().len() > CELLS_MAX);
+    let hits = |row: &Siblings| row.fold().cell(HITS, 0).unwrap().value.clone().unwrap();
+    assert_eq!(hits(&row)[..], 10_001_i64.to_be_bytes());
+    let deleted = after(&row, 10_002, 3, cells(RowEdit::Delete, []));
+    assert_eq!(hits(&after(&deleted, 10_003, 4, add_to_all()))[..], 1_i64.to_be_bytes());
+}

@@ -24,7 +24,7 @@ pub(super) enum Shortcut {
     NoReadFirst,
     VectorWithoutCells,
     SendBeforeFsync,
-    NewActorPerCrash,
+    KeepWriterAfterCrash,
     StampAgain,
     KeyAtAnyReplica,
     ReceiptInMemory,
@@ -39,10 +39,10 @@ struct RowCopy {
 #[derive(Debug, Default)]
 struct Epochs {
     last: u64,
-    first_safe: u64,
 }
 
 struct Node {
+    store: StoreId,
     minter: Minter<Epochs>,
     skew: i64,
     disk: RowCopy,
@@ -75,7 +75,6 @@ pub(super) struct Run {
     random: Random,
     setting: Setting,
     shortcut: Option<Shortcut>,
-    has_only_crashes: bool,
     nodes: Vec<Node>,
     stores: u128,
     now: i64,
@@ -98,10 +97,6 @@ impl EpochSource for Epochs {
         self.last += 1;
         self.last
     }
-
-    fn first_safe_epoch(&self) -> u64 {
-        self.first_safe
-    }
 }
 
 impl RowCopy {
@@ -115,6 +110,7 @@ impl Node {
     fn new(store: u128, skew: i64) -> Self {
         let minter = Minter { store: StoreId(store), epochs: Epochs::default(), rule: SafeRule };
         Self {
+            store: StoreId(store),
             minter,
             skew,
             disk: RowCopy::default(),
@@ -139,7 +135,6 @@ impl Run {
         let mut skew = || i64::try_from(random.below(600)).expect("a small number") - 300;
         let nodes = (0..3).map(|store| Node::new(store, skew())).collect();
         Self {
-            has_only_crashes: random.in_100(30),
             random,
             setting,
             shortcut,
@@ -172,7 +167,6 @@ impl Run {
                 890..945 => self.exchange(node, other)?,
                 945..965 => self.crash(node),
                 965..975 => self.back_up_or_restore(),
-                _ if self.has_only_crashes => {}
                 975..990 => self.purge()?,
                 fault => self.empty(node, fault < 996)?,
             }
@@ -194,9 +188,7 @@ impl Run {
     }
 
     fn sends_early(&self) -> bool {
-        !self.setting.has_counter
-            || self.takes(Shortcut::SendBeforeFsync)
-            || self.takes(Shortcut::NewActorPerCrash)
+        !self.setting.has_counter || self.takes(Shortcut::SendBeforeFsync)
     }
 
     fn has_key(&self, known: Known, key: usize) -> bool {
@@ -208,13 +200,13 @@ impl Run {
         let at_any = self.takes(Shortcut::KeyAtAnyReplica);
         if statement.delta != 0 && self.random.in_100(50) {
             if self.keys.is_empty() || self.random.in_100(50) {
-                self.keys.push((at, self.nodes[at].minter.store, statement.delta));
+                self.keys.push((at, self.nodes[at].store, statement.delta));
             }
             let key = self.keys.len() - 1 - self.random.below(self.keys.len().min(3));
             let (named, store, delta) = self.keys[key];
             (statement.key, statement.delta) = (Some(key), delta);
             at = if at_any { at } else { named };
-            if !at_any && self.nodes[at].minter.store != store {
+            if !at_any && self.nodes[at].store != store {
                 return;
             }
         }
@@ -357,9 +349,6 @@ impl Run {
         let RowCopy { row, known } = &self.nodes[at].disk;
         let (statements, authors) = (&self.statements[..], &self.authors);
         self.hidden += Check { row, known: *known, statements, authors }.run()?;
-        if self.setting.has_counter && self.has_only_crashes && row.vector().len() > 3 {
-            return Err("the row grows with crashes");
-        }
         // Each actor has at most one cell in each of four places, one shard, and three resets.
         if row.versions().len() > row.vector().len() * (5 + row.vector().len()) {
             return Err("the row has too many cells");
@@ -378,13 +367,14 @@ impl Run {
     }
 
     fn crash(&mut self, at: usize) {
-        let renews = self.sends_early() && !self.takes(Shortcut::SendBeforeFsync);
+        let renews = !self.takes(Shortcut::KeepWriterAfterCrash);
         let forgets = self.takes(Shortcut::ReceiptInMemory);
         let node = &mut self.nodes[at];
         (node.pending, node.after_fsync) = (node.disk.clone(), Vec::new());
         node.receipts = if forgets { BTreeSet::new() } else { node.receipts_on_disk.clone() };
         if renews {
-            node.minter.epochs.first_safe = node.minter.epochs.last + 1;
+            node.minter.store = StoreId(self.stores);
+            self.stores += 1;
         }
         self.time_out(|node| node == at);
     }

@@ -4,7 +4,7 @@
 //! replaced in the meantime would reappear. The coordinator therefore mints the dots before it logs
 //! the batch, and the log contains the stamped rows. The dots belong to dedicated actors, whose
 //! counters no replica advances. Each actor belongs to one node and one row, and is
-//! used until that node crashes (`saved`).
+//! used until that node's writer id ends (`saved`).
 //!
 //! Invariant: a dot implies all earlier dots of its actor, so an actor is reused only if the row
 //! that was read covers the actor's last dot. There are two ways to know that:

@@ -144,7 +144,7 @@ fn nothing_is_written_if_missing_history_cannot_be_fetched() {
 
 #[test]
 fn nothing_is_written_or_sent_if_the_store_may_not_mint() {
-    for error in [EpochError::Unconfirmed, EpochError::LeaseUsedUp] {
+    for error in [EpochError::Unconfirmed, EpochError::Fenced] {
         let mut op = op(Consistency::Quorum);
         let refused = [WriteStep::Answer(Err(WriteError::NotReady))];
         assert_eq!(op.on_stamp_failed(&WriteFailure::Epoch(error))[..], refused);

@@ -254,7 +254,7 @@ fn frame_heads_keep_their_bytes() {
     };
     let (id, epoch, wait_ms) = (1, 2, 3);
     let place = ring::Place { run: ring::RunId(7), sequence: 8 };
-    let report = crate::store::runs::PlaceReport { place, generation: 1, time_us: 2 };
+    let report = ring::PlaceReport { place, generation: 1, time_us: 2 };
     assert_variants(&[
         (Head::Hello(hello), "06 01 61 01 ID ID 07 00 0a 00 00 01 09 05 08 02"),
         (Head::Unwelcome("a".to_owned()), "01 61"),

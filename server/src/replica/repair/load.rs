@@ -3,7 +3,7 @@
 //! The rows are written as a sorted file, outside the commit loop, which then ingests the file. If
 //! the loop refuses it, they are merged like any repaired rows. The result is the same either way.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -86,7 +86,7 @@ fn prepare(
     pages: &[Bytes],
     skipped: usize,
 ) -> Option<(IngestRows, Vec<WrittenGarbage>)> {
-    let (mut epochs, mut garbage, mut changes) = (BTreeMap::new(), Vec::new(), Changes::default());
+    let (mut writers, mut garbage, mut changes) = (BTreeSet::new(), Vec::new(), Changes::default());
     let (mut first, mut last) = (None, Bytes::new());
     for page in pages.iter().filter(|page| !page.is_empty()) {
         let rows = RowList::read(page.clone())?;
@@ -101,10 +101,7 @@ fn prepare(
             let (len, row) = (value.len(), IncomingRow::read(key.clone(), value).ok()?);
             garbage.extend(WrittenGarbage::new(&key, len, row.garbage()));
             if let IncomingRow::Siblings { row, .. } = row {
-                for dot in row.vector().dots() {
-                    let epoch = epochs.entry(dot.actor.store).or_default();
-                    *epoch = dot.actor.epoch.max(*epoch);
-                }
+                writers.extend(row.vector().actors().map(|actor| actor.store));
             }
             last = key;
             yield_between_rows();
@@ -118,5 +115,5 @@ fn prepare(
     let file =
         engine.write_sorted(Family::Rows, range, &mut rows.inspect(|_| yield_between_rows()));
     let file = file.inspect_err(|error| tracing::debug!(%error, "could not write a file")).ok()?;
-    Some((IngestRows { file, table_epoch, tokens, epochs, changes }, garbage))
+    Some((IngestRows { file, table_epoch, tokens, writers, changes }, garbage))
 }

@@ -165,7 +165,7 @@ fn merge<R: ActorRule>(
     rule: &R,
     counters: &ReplicaCounters,
 ) -> Result<Option<Siblings>, WriteFailure> {
-    let store = view.store();
+    let store = view.writer_id();
     let mut minter = Minter { store, epochs: Epochs::of(view), rule };
     let applied = apply(local.row.as_ref(), incoming, local.is_damaged, &mut minter);
     if let Some(error) = minter.epochs.failure {

@@ -5,6 +5,7 @@
 //! ```
 
 use bytes::Bytes;
+use ring::StoreId;
 
 use crate::replica::Replica;
 use crate::store::commit::{CommitError, Mutation, View};
@@ -37,6 +38,11 @@ impl Mutation for Swap {
 }
 
 impl Replica {
+    /// The store's writer id as of its latest commit. Saved actors are valid only under that id.
+    pub fn writer_id(&self) -> StoreId {
+        self.commits.writer().id()
+    }
+
     /// Replaces or deletes the saved actors, and returns the previous ones after the fsync.
     ///
     /// # Errors

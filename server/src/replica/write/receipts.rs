@@ -2,7 +2,8 @@
 //!
 //! ```text
 //! local: "receipt/" issued u64 (sign flipped), nonce u64, hash of the row key 16 bytes
-//!            -> version 1 (u8), crc32 of the amounts u32, actor epoch u64, counter u64
+//!            -> version 1 (u8), crc32 of the amounts u32, actor epoch u64, counter u64,
+//!               writer id 16 bytes (0.1.4 omits and ignores it: its writer id is the store id)
 //!        "receipts-from" -> version 1 (u8), time i64
 //! ```
 //!
@@ -15,7 +16,8 @@
 use std::ops::ControlFlow;
 
 use bytes::{Buf, BufMut, Bytes};
-use repair::version::{CellWrite, Dot, IdempotencyKey, Siblings};
+use repair::version::{Actor, CellWrite, Dot, IdempotencyKey, Siblings};
+use ring::StoreId;
 use schema::{KeyRange, Order, RowKey};
 use serde::{Deserialize, Serialize};
 
@@ -76,7 +78,7 @@ impl Receipt {
         stored.put_u64(key.nonce);
         stored.extend_from_slice(&blake3::hash(row.as_bytes()).as_bytes()[..16]);
         if view.faults.on(Fault::ReceiptInMemory) {
-            stored.put_u64(view.first_safe_epoch());
+            stored.put_u128(view.writer_id().0);
         }
         let mut amounts = crc32fast::Hasher::new();
         for (column, delta) in cells.increments() {
@@ -101,13 +103,12 @@ impl Receipt {
             let from = receipts_from(view).ok_or(WriteFailure::Damaged)?;
             return if self.issued_us < from { refused(ReceiptError::Expired) } else { Ok(false) };
         };
-        let (amounts, epoch, counter) = decode(&stored).ok_or(WriteFailure::Damaged)?;
+        let (amounts, dot) = decode(&stored, view.store()).ok_or(WriteFailure::Damaged)?;
         if amounts != self.amounts {
             return refused(ReceiptError::Reused);
         }
         // The row may have moved away and back, without an increment that only this store had.
-        let mut own = row.into_iter().flat_map(|row| row.vector().dots_of(view.store()));
-        if own.any(|dot| dot.actor.epoch == epoch && dot.counter.get() >= counter) {
+        if row.is_some_and(|row| row.vector().covers(dot)) {
             Ok(true)
         } else {
             refused(ReceiptError::StoreGone)
@@ -120,6 +121,7 @@ impl Receipt {
         value.put_u32(self.amounts);
         value.put_u64(dot.actor.epoch);
         value.put_u64(dot.counter.get());
+        value.put_u128(dot.actor.store.0);
         view.put(Family::Local, self.key, value);
     }
 }
@@ -237,10 +239,13 @@ fn issued_of(key: &[u8]) -> Option<i64> {
     Some((key.strip_prefix(PREFIX)?.try_get_u64().ok()? ^ SIGN).cast_signed())
 }
 
-/// Decodes the checksum of the amounts, and the actor epoch and the counter of the dot.
-fn decode(value: &[u8]) -> Option<(u32, u64, u64)> {
+/// Decodes the checksum of the amounts and the dot of a receipt in `store`.
+fn decode(value: &[u8], store: StoreId) -> Option<(u32, Dot)> {
     let mut rest = value.strip_prefix(&[VERSION])?;
-    Some((rest.try_get_u32().ok()?, rest.try_get_u64().ok()?, rest.try_get_u64().ok()?))
+    let (amounts, epoch) = (rest.try_get_u32().ok()?, rest.try_get_u64().ok()?);
+    let counter = rest.try_get_u64().ok()?.try_into().ok()?;
+    let store = if rest.is_empty() { store } else { StoreId(rest.try_get_u128().ok()?) };
+    Some((amounts, Dot { actor: Actor { store, epoch }, counter }))
 }
 
 #[cfg(test)]

@@ -284,10 +284,8 @@ impl Stamping {
             self.stamped.push(Stamped::unchanged(known.row.clone().unwrap_or_default()));
             return Ok(());
         }
-        let (store, faults) = (view.store(), view.faults);
-        let survives_crashes = write.change.as_cells().is_some_and(|cells| cells.has_counters);
-        let epochs = Epochs { survives_crashes, ..Epochs::of(view) };
-        let mut minter = Minter { store, epochs, rule };
+        let (store, faults) = (view.writer_id(), view.faults);
+        let mut minter = Minter { store, epochs: Epochs::of(view), rule };
         let stamped = stamp_after(known.row.as_ref(), write, &known.own, &mut minter);
         if let Some(error) = minter.epochs.failure {
             return Err(WriteFailure::Epoch(error));
@@ -352,6 +350,7 @@ impl Replica {
         bytes_max: usize,
         listener: impl StampListener,
     ) {
+        // An increment that is sent early could outlive its receipt.
         let has_counters = |it: &ReplicaMutation| it.cell_write().is_some_and(|it| it.has_counters);
         let sends_early =
             !changes.iter().any(has_counters) || self.faults.on(Fault::SendBeforeFsync);
@@ -439,7 +438,7 @@ fn encode(row: &Siblings, skipped: Option<&Skipped>) -> Bytes {
     skipped.map_or_else(|| row.encode(), |skipped| skipped.encode(row)).into()
 }
 
-/// Stores a row, records the actor epochs in its version vector, and returns its encoding.
+/// Stores a row, and returns its encoding.
 pub(super) fn put_row(
     view: &mut View<'_>,
     key: &RowKey,
@@ -447,9 +446,6 @@ pub(super) fn put_row(
     skipped: Option<&Skipped>,
     counters: &ReplicaCounters,
 ) -> Bytes {
-    for dot in row.vector().dots() {
-        view.note_epoch(dot.actor.store, dot.actor.epoch);
-    }
     if row.vector().is_long() {
         ReplicaCounters::count(&counters.long_vectors, 1);
     }
@@ -464,13 +460,11 @@ pub(super) fn put_row(
 pub(super) struct Epochs<'a, 'v> {
     view: &'a mut View<'v>,
     pub(super) failure: Option<EpochError>,
-    /// Whether the row's actors stay valid after a crash, because it is never sent before its fsync.
-    survives_crashes: bool,
 }
 
 impl<'a, 'v> Epochs<'a, 'v> {
     pub(in crate::replica) fn of(view: &'a mut View<'v>) -> Self {
-        Self { view, failure: None, survives_crashes: false }
+        Self { view, failure: None }
     }
 }
 
@@ -484,9 +478,5 @@ impl EpochSource for Epochs<'_, '_> {
                 0
             }
         }
-    }
-
-    fn first_safe_epoch(&self) -> u64 {
-        if self.survives_crashes { 0 } else { self.view.first_safe_epoch() }
     }
 }

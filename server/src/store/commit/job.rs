@@ -16,8 +16,7 @@ use super::{CommitError, Mutation, View};
 /// or panic.
 pub trait Listener<A>: Send + 'static {
     /// Called when the change is in the pending batch, before the commit. The listener may send the
-    /// change to other nodes, but must not acknowledge it. Not called if that would make a crash
-    /// indistinguishable from a rollback of the store.
+    /// change to other nodes, but must not acknowledge it.
     ///
     /// Returns whether the change was sent. If so, any write of the group may survive a failed
     /// commit, because the sent rows may build on it.
@@ -91,9 +90,7 @@ impl<M: Mutation, T: Listener<M::Answer>> ErasedJob for TypedJob<M, T> {
     fn run(&mut self, view: &mut View<'_>) -> bool {
         self.answer = self.mutation.take().map(|mutation| mutation.run(view));
         match (&mut self.listener, &self.answer) {
-            (Some(listener), Some(answer)) if view.stamping.may_send_early => {
-                listener.on_made(answer)
-            }
+            (Some(listener), Some(answer)) => listener.on_made(answer),
             _ => false,
         }
     }

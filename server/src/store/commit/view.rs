@@ -9,13 +9,13 @@ use repair::journal::{Changes, hash_of};
 use ring::{HostId, StoreId};
 use schema::{Snapshot, TableEpoch};
 
-use super::{Shared, SharedIdentity, count};
+use super::{Shared, SharedIdentity};
 use crate::faults::{Fault, Faults};
 use crate::store::backlog::WrittenGarbage;
 use crate::store::change_log::Heads;
 use crate::store::engine::{Batch, Engine, EngineError, Family, StoreOp};
 use crate::store::identity::{EpochError, Identity, StoreIdentity};
-use crate::store::records::peer_epochs::PeerEpochs;
+use crate::store::writer::Writer;
 
 /// A write of more rows than this is charged for each, as if it had that many bytes.
 const BULK_ROWS: usize = 16;
@@ -32,7 +32,6 @@ pub struct View<'a> {
     pub(super) shared: &'a Shared,
     pub(super) identity: &'a SharedIdentity,
     pub(super) stamping: StampingState,
-    pub(super) peers: &'a mut PeerEpochs,
     /// The metadata, if the group is exclusive and any table has a change log.
     pub(super) snapshot: Option<Arc<Snapshot>>,
     pub(super) effects: &'a mut Effects,
@@ -44,9 +43,7 @@ pub struct View<'a> {
 pub(super) struct StampingState {
     current: StoreIdentity,
     is_closed: bool,
-    first_safe_epoch: u64,
-    /// See [`Identity::may_send_early`].
-    pub(super) may_send_early: bool,
+    writer_id: StoreId,
 }
 
 /// What background work learns about the pending group once that is committed.
@@ -63,13 +60,9 @@ pub(super) struct Effects {
 }
 
 impl StampingState {
-    pub(super) fn of(identity: &Identity) -> Self {
-        Self {
-            current: identity.store_identity(),
-            is_closed: identity.is_closed,
-            first_safe_epoch: identity.first_safe_epoch(),
-            may_send_early: identity.may_send_early(),
-        }
+    pub(super) fn of(identity: &Identity, writer: &mut Writer) -> Self {
+        let current = identity.store_identity();
+        Self { current, is_closed: identity.is_closed, writer_id: writer.id_for(current) }
     }
 }
 
@@ -180,7 +173,7 @@ impl View<'_> {
         self.stamping.current.host
     }
 
-    /// The store id under which dots are minted.
+    /// The store id.
     pub fn store(&self) -> StoreId {
         self.stamping.current.store
     }
@@ -201,27 +194,17 @@ impl View<'_> {
         self.stamping.is_closed = !is_open;
     }
 
-    /// Issues a new actor epoch of [`View::store`].
+    /// The id under which dots are minted.
+    pub fn writer_id(&self) -> StoreId {
+        self.stamping.writer_id
+    }
+
+    /// Issues a new actor epoch of [`View::writer_id`].
     pub fn next_epoch(&mut self) -> Result<u64, EpochError> {
-        let mut identity = self.identity.lock();
-        let epoch = identity.next_epoch();
-        self.stamping.may_send_early = identity.may_send_early();
-        if epoch == Err(EpochError::LeaseUsedUp) {
-            count(&self.shared.counters.lease_waits, 1);
+        if !self.is_confirmed() {
+            return Err(EpochError::Unconfirmed);
         }
-        epoch
-    }
-
-    /// Records on disk that a dot with this store id and actor epoch was seen.
-    pub fn note_epoch(&mut self, store: StoreId, epoch: u64) {
-        if store != self.store() {
-            self.peers.note(store, epoch);
-        }
-    }
-
-    /// The first actor epoch of this store under which a row's counter may still be incremented.
-    pub fn first_safe_epoch(&self) -> u64 {
-        self.stamping.first_safe_epoch
+        Ok(self.shared.writer.lock().next_epoch())
     }
 
     /// The sequence number of this group's writes. It is greater than that of every earlier group

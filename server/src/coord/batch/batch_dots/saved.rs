@@ -1,10 +1,11 @@
 //! Carries the actors of logged batches over a clean restart, so that it adds none to any row.
 //!
 //! Invariant: a saved state is used by at most one process, and no actor is used after it has been
-//! saved. After a crash there is no saved state, and the node starts with new actors.
+//! saved. The state is valid only under the store's writer id, which no second start from the same
+//! disk can keep.
 //!
 //! ```text
-//! state = version 1 (u8), then in postcard: the node's store id, the actors' store id, sequence,
+//! state = version 1 (u8), then in postcard: the store's writer id, the actors' own id, sequence,
 //!         retired up to, weak up to, metadata epoch, (actor epoch, counter)* of unsettled dots
 //! ```
 
@@ -17,7 +18,7 @@ const VERSION: u8 = 1;
 
 #[derive(Serialize, Deserialize)]
 struct Saved {
-    node_store: StoreId,
+    writer: StoreId,
     store: StoreId,
     sequence: u64,
     retired_up_to: u64,
@@ -27,13 +28,13 @@ struct Saved {
 }
 
 impl BatchDots {
-    /// Starts to reuse actors: those in `saved` if the store `node_store` saved them, and otherwise
+    /// Starts to reuse actors: those in `saved` if they were saved under `writer`, and otherwise
     /// new ones with the store id `name`. Call this once.
-    pub(in crate::coord) fn open(&self, saved: Option<&[u8]>, node_store: StoreId, name: StoreId) {
+    pub(in crate::coord) fn open(&self, saved: Option<&[u8]>, writer: StoreId, name: StoreId) {
         let saved =
             saved.and_then(|it| postcard::from_bytes::<Saved>(it.strip_prefix(&[VERSION])?).ok());
         let mut state = self.state.lock();
-        let Some(saved) = saved.filter(|saved| saved.node_store == node_store) else {
+        let Some(saved) = saved.filter(|saved| saved.writer == writer) else {
             state.store = Some(name);
             return;
         };
@@ -47,12 +48,12 @@ impl BatchDots {
     }
 
     /// Stops reusing actors, and returns the state to save. Returns `None` if they were not open.
-    pub(in crate::coord) fn close(&self, node_store: StoreId) -> Option<Vec<u8>> {
+    pub(in crate::coord) fn close(&self, writer: StoreId) -> Option<Vec<u8>> {
         let mut state = self.state.lock();
         let unsettled = state.last.iter().filter(|(_, last)| !last.is_settled);
         let unsettled = unsettled.map(|(epoch, last)| (*epoch, last.counter)).collect();
         let saved = Saved {
-            node_store,
+            writer,
             store: state.store.take()?,
             sequence: state.sequence,
             retired_up_to: state.retired_up_to,

@@ -193,18 +193,21 @@ impl Coordinator {
     }
 
     fn new_batch_store(&self) -> StoreId {
-        self.replica.store_identity().store.of_batches(self.random.next_u64())
+        self.replica.store_identity().store.writer_id(self.random.next_u64())
     }
 
     /// Takes over the actors that the last run has saved, unless that has happened already. If it
     /// fails, the batch gets actors for a single use.
     async fn open_batch_actors(&self, deadline: Instant) {
         let open = self.batches.is_open.get_or_try_init(async || {
-            // Until a peer confirms the store, it may be an old copy with an outdated record.
-            let identity = Some(self.replica.store_identity()).filter(|it| it.is_confirmed);
-            let store = identity.ok_or(())?.store;
+            // The first commit after the confirmation decides whether the writer id is kept.
+            self.replica.store_identity().is_confirmed.then_some(()).ok_or(())?;
             let saved = self.replica.swap_batch_actors(None).await.map_err(drop)?;
-            self.batches.dots.open(saved.as_deref(), store, self.new_batch_store());
+            self.batches.dots.open(
+                saved.as_deref(),
+                self.replica.writer_id(),
+                self.new_batch_store(),
+            );
             Ok::<(), ()>(())
         });
         let _ = timeout_at(deadline, open).await;
@@ -212,7 +215,7 @@ impl Coordinator {
 
     /// Saves the actors of logged batches for the next run. Call this when the node stops.
     pub async fn save_batch_actors(&self) {
-        let Some(saved) = self.batches.dots.close(self.replica.store_identity().store) else {
+        let Some(saved) = self.batches.dots.close(self.replica.writer_id()) else {
             return;
         };
         if let Err(error) = self.replica.swap_batch_actors(Some(saved)).await {

@@ -81,8 +81,7 @@ impl WriteInFlight {
         mut request: WriteRequest,
     ) {
         coordinator.inject_into_write(&mut request.write);
-        let reads_first = request.write.changes.iter().any(|it| it.reads_first)
-            || (request.write.has_counters() && coordinator.distrusts_own_shards());
+        let reads_first = request.write.changes.iter().any(|it| it.reads_first);
         let (me, targets) = (coordinator.cluster.me(), coordinator.write_targets(&plan));
         let (op, steps) = WriteOp::start(me, &targets, reads_first);
         Self::new(coordinator, plan, op, request.deadline, Some(request)).event(|_| steps);

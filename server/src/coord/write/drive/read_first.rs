@@ -31,9 +31,6 @@ use crate::faults::Fault;
 /// A read below the quorum levels waits for one part in this many of `timeouts.write`.
 const PATIENCE_DIVISOR: u32 = 10;
 
-/// How long after a restart increments read first. Anti-entropy repairs the rows meanwhile.
-const RESTART_CAUTION: Duration = Duration::from_mins(5);
-
 /// What the reads before a write have found of one row.
 #[derive(Debug, Default)]
 pub(in crate::coord) struct FirstRead {
@@ -49,17 +46,6 @@ impl From<Siblings> for FirstRead {
 }
 
 impl Coordinator {
-    /// Whether increments read the row from all live replicas first.
-    ///
-    /// A table with counters keeps its actors across restarts. If the store was rolled back by less
-    /// than its peers can detect, it would mint dots that they have already seen. The read finds
-    /// those dots, and the stamp then takes a new actor.
-    pub(super) fn distrusts_own_shards(&self) -> bool {
-        self.clock.now() < self.started + RESTART_CAUTION
-            && self.replica.store_identity().is_kept()
-            && !self.faults.on(Fault::SendBeforeFsync)
-    }
-
     /// Reads a row before it is written at the level of `read`.
     pub(in crate::coord) async fn read_first(
         &self,

@@ -41,11 +41,10 @@ const READS_ON_ORDINARY_THREADS: usize = 16;
 impl WriteInFlight {
     /// Reads the rows whose changes replace what a read finds.
     pub(super) fn start_read(self: &Arc<Self>, purpose: ReadPurpose) {
-        let checks_shards = self.coordinator.distrusts_own_shards();
         let reads = self.with_request(|request| {
             // The reads may need a permit themselves.
             request.permit = None;
-            first_reads(&request.write, purpose, checks_shards)
+            first_reads(&request.write, purpose)
         });
         let Some(reads) = reads else { return };
         let this = Arc::clone(self);
@@ -338,7 +337,7 @@ impl Coordinator {
 
 /// Returns the reads that precede the stamp. A batch may change one row many times, and the row is
 /// read once.
-fn first_reads(write: &PartitionWrite, purpose: ReadPurpose, checks_shards: bool) -> Vec<RowRead> {
+fn first_reads(write: &PartitionWrite, purpose: ReadPurpose) -> Vec<RowRead> {
     // The rows of a range delete have an origin, and are read only if one of them is contested.
     let may_be_contested = |change: &ReplicaMutation| {
         purpose != ReadPurpose::Stamp && change.cell_write().is_some_and(|it| it.origin.is_some())
@@ -347,16 +346,10 @@ fn first_reads(write: &PartitionWrite, purpose: ReadPurpose, checks_shards: bool
         ReplicaMutation::Versioned { key, .. } if *reads_first || may_be_contested(change) => {
             Some(row_read(table, key, write.level, None))
         }
-        ReplicaMutation::Versioned { key, .. }
-            if checks_shards && table.conflict.has_counters() =>
-        {
-            Some(row_read(table, key, Consistency::One, None))
-        }
         _ => None,
     };
     let mut reads: Vec<_> = write.changes.iter().filter_map(read).collect();
-    // A read at the write's level takes precedence.
-    reads.sort_by_key(|read| (read.key.clone(), read.level != write.level));
+    reads.sort_by(|one, other| one.key.cmp(&other.key));
     reads.dedup_by(|one, other| one.key == other.key);
     reads
 }

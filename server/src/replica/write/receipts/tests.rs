@@ -118,7 +118,10 @@ async fn the_stored_form_is_stable() {
     assert_eq!(stored[..], [&start[..], &hash.as_bytes()[..16]].concat());
     let amounts = crc32fast::hash(&[&HITS.to_be_bytes()[..], &1_i128.to_be_bytes()].concat());
     let (epoch, counter) = (1_u64.to_be_bytes(), 1_u64.to_be_bytes());
-    let value = [&[1][..], &amounts.to_be_bytes(), &epoch, &counter].concat();
+    let earlier = [&[1][..], &amounts.to_be_bytes(), &epoch, &counter].concat();
+    let value = [&earlier[..], &replica.writer_id().0.to_be_bytes()].concat();
+    let writer = |value: &[u8]| decode(value, StoreId(5)).unwrap().1.actor.store;
+    assert_eq!([writer(&earlier), writer(&value)], [StoreId(5), replica.writer_id()]);
     assert_eq!(replica.engine.get(Family::Local, stored), Ok(Some(value.into())));
     replica.delete_receipts(i64::MIN, 4).await.unwrap();
     let from = replica.engine.get(Family::Local, b"receipts-from");
