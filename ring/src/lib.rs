@@ -21,7 +21,7 @@ mod tally;
 mod token;
 
 pub use claim::{ClaimError, claim, claim_by_weight};
-pub use node::{HostId, Node, Place, RunId, StoreId, StoreIdError};
+pub use node::{HostId, Node, Place, PlaceReport, RunId, StoreId, StoreIdError};
 pub use partition::{PartitionId, Partitions};
 pub use preference::{ActiveLists, Placement, ReplicaLists, StandIn, stand_ins};
 pub use ring::{Ring, RingError};

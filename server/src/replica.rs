@@ -70,6 +70,7 @@ pub use write::stamp::{PlacementCheck, Stamp, StampListener, StampedRows};
 pub use write::stand_in_quota::StandInQuota;
 pub use write::throttle::GarbageThrottle;
 
+use ring::PlaceReport;
 use tokio::sync::{Semaphore, watch};
 
 use self::read::partition_cache::PartitionCache;
@@ -86,7 +87,6 @@ use crate::store::commit::CommitHandle;
 use crate::store::engine::{Engine, EngineStats};
 use crate::store::identity::StoreIdentity;
 use crate::store::records::peer_places::PeerPlaces;
-use crate::store::runs::PlaceReport;
 
 /// The rows that this node stores, and the operations on them.
 pub struct Replica {

@@ -37,7 +37,7 @@ use futures::StreamExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use ring::register::{ChangeId, Generation, Version};
-use ring::{HostId, Place, RunId, StoreId};
+use ring::{HostId, Place, PlaceReport, RunId, StoreId};
 use schema::PeerMetadata;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
@@ -48,7 +48,6 @@ use super::witness::Witness;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, Feature, Features, Phase, RefusalKind};
 use crate::peer::{Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Target};
-use crate::store::runs::PlaceReport;
 
 /// The gossip key for a node's metadata version.
 const VERSION_KEY: &str = "version";

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use parking_lot::Mutex;
-use ring::{HostId, StoreId};
+use ring::{HostId, PlaceReport, StoreId};
 use schema::{Member, Snapshot};
 use tokio::sync::Notify;
 
@@ -30,7 +30,7 @@ use crate::store::commit::{CommitError, CommitHandle, Mutation, View};
 use crate::store::engine::Engine;
 use crate::store::identity::IdentityError;
 use crate::store::records::peer_places::PeerPlaces;
-use crate::store::runs::{PlaceReport, Runs};
+use crate::store::runs::Runs;
 
 /// The shortest and the longest pause between two saves of the places and of the store's time.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(5));

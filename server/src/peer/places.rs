@@ -7,14 +7,13 @@
 //! A node that fails its check closes the connection instead of sending its place.
 
 use futures::StreamExt;
-use ring::HostId;
+use ring::{HostId, PlaceReport};
 use tokio_util::codec::FramedRead;
 
 use super::codec::FrameDecoder;
 use super::link::write_head;
 use super::{Handshake, Head, Hello, release};
 use crate::network::{Reader, Writer};
-use crate::store::runs::PlaceReport;
 
 /// The local node's side of the exchange.
 #[async_trait::async_trait]

@@ -16,7 +16,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ring::{Place, RunId, StoreId};
+use ring::{Place, PlaceReport, RunId, StoreId};
 use serde::{Deserialize, Serialize};
 
 use super::commit::View;
@@ -29,18 +29,6 @@ const EARLIER: &str = "runs/1";
 
 /// The number of earlier runs that a store lists. Older places are checked only by their numbers.
 const RUNS_MAX: usize = 1_024;
-
-/// A place that a store tells its peers.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct PlaceReport {
-    /// The place.
-    pub place: Place,
-    /// Orders the store ids of one node. A store has already made up for the lost places of lower
-    /// generations, by taking its id.
-    pub generation: u64,
-    /// The store's time in microseconds: its wall clock without the steps backward.
-    pub time_us: i64,
-}
 
 /// The runs of an open store.
 #[derive(Debug)]

@@ -10,11 +10,10 @@
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
-use ring::HostId;
+use ring::{HostId, PlaceReport};
 
 use crate::store::commit::View;
 use crate::store::engine::{Engine, EngineError, Family};
-use crate::store::runs::PlaceReport;
 
 const KEY: &str = "peer-places/1";
 
