@@ -38,7 +38,7 @@ pub(super) struct CopyOrder {
 pub(super) struct PartWriter {
     header: ManifestHeader,
     resume: bool,
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     /// The part's final directory.
     part: PathBuf,
     /// The part's directory until it is finished.

@@ -7,9 +7,12 @@
 //! Finish   end the pause, add the batches and the manifest, and rename the part
 //! ```
 //!
-//! Invariant: a node takes part in one backup at a time. The retention ends when a step fails, when
-//! another backup begins, or after [`SESSION_MAX`].
+//! Each backup has its own session, so backups that overlap do not disturb each other. A session ends
+//! when a step fails, when another backup resumes in its directory, or after [`SESSION_MAX`].
+//!
+//! Invariant: a node writes one part at a time, and only for a session that has not ended.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,8 +20,8 @@ use std::time::Duration;
 use api::Copied;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
+use tokio::sync::{Notify, OwnedMutexGuard};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::error::BackupError;
 use super::exports::Exports;
@@ -30,6 +33,9 @@ use crate::replica::{Replica, Retention};
 
 /// How long a node waits for the last step. It exceeds the sum of the coordinator's timeouts.
 pub(super) const SESSION_MAX: Duration = Duration::from_mins(3);
+
+/// The maximum number of sessions. Each can hold [`RETAINED_BYTES_MAX`].
+const SESSIONS_MAX: usize = 4;
 
 /// The longest pause after a cut. It is below the timeout for storing a batch, and far below the
 /// delay of a replay.
@@ -73,14 +79,17 @@ pub(super) struct Participant {
     exports: Arc<Exports>,
     /// Held while this node writes into a part.
     writing: Arc<tokio::sync::Mutex<()>>,
-    session: Mutex<Option<Session>>,
+    /// By the id of the backup.
+    sessions: Mutex<BTreeMap<u128, Session>>,
     /// Notified when a session begins.
     begun: Notify,
 }
 
+/// The right to write into a part.
+type Turn = OwnedMutexGuard<()>;
+
 /// The state of a backup between its steps.
 struct Session {
-    backup: u128,
     begun: Instant,
     retention: Retention,
     part: Option<PartWriter>,
@@ -94,8 +103,8 @@ impl Participant {
         gc_age: Duration,
         exports: Arc<Exports>,
     ) -> Self {
-        let (writing, session, begun) = (Arc::default(), Mutex::default(), Notify::new());
-        Self { cluster, replica, clock, gc_age, exports, writing, session, begun }
+        let (writing, sessions, begun) = (Arc::default(), Mutex::default(), Notify::new());
+        Self { cluster, replica, clock, gc_age, exports, writing, sessions, begun }
     }
 
     /// Executes one step.
@@ -114,7 +123,7 @@ impl Participant {
             Step::Finish(backup) => (backup, self.finish(backup).await.map(Some)),
         };
         if outcome.is_err() {
-            self.session.lock().take_if(|session| session.backup == backup);
+            self.sessions.lock().remove(&backup);
         }
         outcome
     }
@@ -122,31 +131,34 @@ impl Participant {
     /// Writes a whole part without a cut, for a coordinator of 0.1.4 without this node's gossip.
     pub(super) async fn copy_at_once(&self, order: CopyOrder) -> Result<Copied, BackupError> {
         let folder = checked(&order.folder)?;
-        let part = self.checkpoint(order, folder).await?;
+        let turn = Arc::clone(&self.writing).try_lock_owned().map_err(|_| BackupError::Busy)?;
+        let (part, turn) = self.checkpoint(turn, order, folder).await?;
         let cluster = Arc::clone(&self.cluster);
-        self.write(move || part.finish(&cluster, None)).await
+        Ok(write(turn, move || part.finish(&cluster, None)).await?.0)
     }
 
     /// Ends the sessions that their coordinators have abandoned. Never returns.
     pub(super) async fn expire_sessions(&self) {
-        let deadline = || self.session.lock().as_ref().map(|session| session.begun + SESSION_MAX);
+        let deadline = || self.sessions.lock().values().map(|it| it.begun + SESSION_MAX).min();
         loop {
             self.begun.notified().await;
             while let Some(deadline) = deadline() {
                 sleep_until(deadline).await;
-                if self.session.lock().take_if(|it| it.begun + SESSION_MAX <= deadline).is_some() {
+                let mut sessions = self.sessions.lock();
+                for _ in sessions.extract_if(.., |_, it| it.begun + SESSION_MAX <= deadline) {
                     tracing::info!("gave up a backup that its coordinator did not finish");
                 }
             }
         }
     }
 
-    /// Replaces any earlier session, so that an interrupted backup can be resumed at once.
     fn begin(&self, backup: u128) -> Result<(), BackupError> {
-        let _turn = self.writing.try_lock().map_err(|_| BackupError::Busy)?;
-        let mut session = self.session.lock();
+        let mut sessions = self.sessions.lock();
+        if sessions.len() >= SESSIONS_MAX {
+            return Err(BackupError::Busy);
+        }
         let retention = self.replica.batch_log().retain(RETAINED_BYTES_MAX);
-        *session = Some(Session { backup, begun: self.clock.now(), retention, part: None });
+        sessions.insert(backup, Session { begun: self.clock.now(), retention, part: None });
         self.begun.notify_one();
         Ok(())
     }
@@ -156,13 +168,13 @@ impl Participant {
         order: CopyOrder,
         folder: Result<PathBuf, BackupError>,
     ) -> Result<(), BackupError> {
-        let backup = order.backup;
+        let (backup, turn) = (order.backup, self.turn().await?);
         // The rows of retained batches are as old as the session, like those of an earlier copy.
         let begun = self.with_session(backup, |session| session.begun)?;
         if self.clock.now() > begun + self.gc_age / 2 {
             return Err(BackupError::Apart);
         }
-        let part = self.checkpoint(order, folder?).await?;
+        let (part, _turn) = self.checkpoint(turn, order, folder?).await?;
         self.with_session(backup, |session| session.part = Some(part))
     }
 
@@ -171,52 +183,48 @@ impl Participant {
     }
 
     async fn finish(&self, backup: u128) -> Result<(Copied, Coverage), BackupError> {
-        let session = self.session.lock().take_if(|session| session.backup == backup);
+        self.with_session(backup, |session| session.retention.resume())?;
+        let turn = self.turn().await?;
+        let session = self.sessions.lock().remove(&backup);
         let Some(Session { retention, part: Some(part), .. }) = session else {
             return Err(BackupError::Interrupted);
         };
-        retention.resume();
         let cluster = Arc::clone(&self.cluster);
-        self.write(move || {
+        let finished = write(turn, move || {
             if part.is_from_earlier_attempt() {
                 return Ok((part.finish(&cluster, None)?, Coverage::EarlierAttempt));
             }
             let cut = retention.into_records()?;
             let coverage = if cut.has_gaps { Coverage::Gaps } else { Coverage::Complete };
             Ok((part.finish(&cluster, Some(&encode_cut(&cut.records)))?, coverage))
-        })
-        .await
+        });
+        Ok(finished.await?.0)
     }
 
     async fn checkpoint(
         &self,
+        turn: Turn,
         order: CopyOrder,
         folder: PathBuf,
-    ) -> Result<PartWriter, BackupError> {
+    ) -> Result<(PartWriter, Turn), BackupError> {
         if self.replica.is_fenced() {
             return Err(BackupError::Recovering);
+        }
+        if order.resume {
+            // The unfinished part of an earlier attempt is about to be replaced.
+            let is_elsewhere = |part: &PartWriter| part.folder != folder;
+            self.sessions.lock().retain(|_, it| it.part.as_ref().is_none_or(is_elsewhere));
         }
         let mut part =
             PartWriter::new(order, folder, &self.cluster, self.clock.wall_us(), self.gc_age)?;
         let replica = Arc::clone(&self.replica);
-        self.write(move || part.checkpoint(&replica).map(|()| part)).await
+        write(turn, move || part.checkpoint(&replica).map(|()| part)).await
     }
 
-    /// Runs `work` on a thread that may block. It runs to completion and holds the lock even if
-    /// this future is dropped.
-    async fn write<T: Send + 'static>(
-        &self,
-        work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
-    ) -> Result<T, BackupError> {
-        let turn = Arc::clone(&self.writing).try_lock_owned().map_err(|_| BackupError::Busy)?;
-        let written = tokio::task::spawn_blocking(move || {
-            let written = work();
-            drop(turn);
-            written
-        });
-        let written = written.await.map_err(|_| BackupError::Stopping)?;
-        // Logged at info level, because the requester receives the error and handles it.
-        written.inspect_err(|error| tracing::info!(%error, "could not copy the store for a backup"))
+    /// Waits until no other backup writes.
+    async fn turn(&self) -> Result<Turn, BackupError> {
+        let turn = Arc::clone(&self.writing).lock_owned();
+        timeout(SESSION_MAX, turn).await.map_err(|_| BackupError::Busy)
     }
 
     fn with_session<T>(
@@ -224,16 +232,24 @@ impl Participant {
         backup: u128,
         work: impl FnOnce(&mut Session) -> T,
     ) -> Result<T, BackupError> {
-        let mut session = self.session.lock();
-        let session = session.as_mut().filter(|session| session.backup == backup);
-        session.map(work).ok_or(BackupError::Interrupted)
+        self.sessions.lock().get_mut(&backup).map(work).ok_or(BackupError::Interrupted)
     }
+}
+
+/// Runs `work` on a thread that may block. It runs to completion and keeps the turn even if this
+/// future is dropped.
+async fn write<T: Send + 'static>(
+    turn: Turn,
+    work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
+) -> Result<(T, Turn), BackupError> {
+    let written = tokio::task::spawn_blocking(move || work().map(|written| (written, turn)));
+    let written = written.await.map_err(|_| BackupError::Stopping)?;
+    // Logged at info level, because the requester receives the error and handles it.
+    written.inspect_err(|error| tracing::info!(%error, "could not copy the store for a backup"))
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::timeout;
-
     use api::NodeName;
 
     use super::*;
@@ -246,7 +262,7 @@ mod tests {
     use crate::store::simulated::MemoryDisk;
 
     #[tokio::test(start_paused = true)]
-    async fn a_session_ends_when_another_begins_or_its_time_is_over() {
+    async fn sessions_are_independent_limited_and_end_when_their_time_is_over() {
         let opened = open_in_memory(&MemoryDisk::new(), &mut || 1).unwrap();
         let (engine, host) = (Arc::clone(&opened.engine), opened.identity.store_identity().host);
         let (commits, _commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
@@ -258,12 +274,15 @@ mod tests {
         let mut job = std::pin::pin!(node.expire_sessions());
         assert!(is_accepted(Step::Begin(1)).await);
         timeout(SESSION_MAX / 3 * 2, &mut job).await.unwrap_err();
-        assert!(is_accepted(Step::Begin(2)).await);
-        assert!(!is_accepted(Step::Cut(1)).await);
+        for backup in 2..=5 {
+            assert_eq!(is_accepted(Step::Begin(backup)).await, backup <= 4);
+        }
+        assert!(is_accepted(Step::Cut(1)).await);
         timeout(SESSION_MAX / 3 * 2, &mut job).await.unwrap_err();
+        assert!(!is_accepted(Step::Cut(1)).await);
         assert!(is_accepted(Step::Cut(2)).await, "the first session's deadline does not apply");
         timeout(SESSION_MAX / 3 * 2, &mut job).await.unwrap_err();
-        assert!(node.session.lock().is_none());
+        assert!(node.sessions.lock().is_empty());
     }
 
     #[test]

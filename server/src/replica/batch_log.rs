@@ -78,8 +78,8 @@ struct BatchIndex {
     round: u64,
     /// Whether loading from disk failed, so that the index may be incomplete.
     is_unread: bool,
-    /// Has a strong reference while a backup is taken.
-    retained: Weak<retention::Retained>,
+    /// Each has a strong reference while its backup is taken.
+    retained: Vec<Weak<retention::Retained>>,
 }
 
 /// A batch that waits to be completed by its coordinator, or to be replayed.

@@ -9,7 +9,7 @@
 //! until the pause after the cut ends.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -65,7 +65,7 @@ struct FinishedBatches {
 }
 
 impl BatchLog {
-    /// Starts to retain up to `bytes_max` of finished batches. An earlier retention ends.
+    /// Starts to retain up to `bytes_max` of finished batches. Retentions are independent.
     pub fn retain(&self, bytes_max: usize) -> Retention {
         let finished =
             FinishedBatches { records: BTreeMap::new(), bytes_left: bytes_max, has_gaps: false };
@@ -73,36 +73,48 @@ impl BatchLog {
             finished: Mutex::new(finished),
             paused_until: watch::Sender::new(None),
         });
-        self.state.kept.lock().retained = Arc::downgrade(&retained);
+        let all = &mut self.state.kept.lock().retained;
+        all.retain(|it| it.strong_count() > 0);
+        all.push(Arc::downgrade(&retained));
         let (log, engine) = (Arc::clone(&self.state), Arc::clone(&self.engine));
         Retention { retained, log, engine, cut: BTreeSet::new() }
     }
 
-    /// Copies the record of a finished batch into the retention, if there is one. Call this before
-    /// the record is deleted.
+    /// Copies the record of a finished batch into each retention. Call this before the record is
+    /// deleted.
     pub(super) fn retain_finished(&self, id: BatchId) {
-        let Some(retained) = self.state.kept.lock().retained.upgrade() else { return };
-        let stored = self.engine.get(Family::Local, &key(id));
-        let mut finished = retained.finished.lock();
-        match stored {
-            Ok(None) => {}
-            Ok(Some(_)) if finished.records.contains_key(&id) => {}
-            Ok(Some(record)) if record.len() <= finished.bytes_left => {
-                finished.bytes_left -= record.len();
-                finished.records.insert(id, record);
+        let mut stored = None;
+        for retained in self.retentions() {
+            let stored = stored.get_or_insert_with(|| self.engine.get(Family::Local, &key(id)));
+            let mut finished = retained.finished.lock();
+            match stored {
+                Ok(None) => {}
+                Ok(Some(_)) if finished.records.contains_key(&id) => {}
+                Ok(Some(record)) if record.len() <= finished.bytes_left => {
+                    finished.bytes_left -= record.len();
+                    finished.records.insert(id, record.clone());
+                }
+                Ok(Some(_)) | Err(_) => finished.has_gaps = true,
             }
-            Ok(Some(_)) | Err(_) => finished.has_gaps = true,
         }
     }
 
-    /// Waits until the pause after a cut is over. Call this between storing a batch and
-    /// acknowledging it.
+    /// Waits until the pauses after the cuts are over. Call this between storing a batch and
+    /// acknowledging it. A later cut has the batch, so its pause does not apply.
     pub(super) async fn wait_for_cut(&self) {
-        let retained = self.state.kept.lock().retained.upgrade();
-        let Some(mut pause) = retained.map(|it| it.paused_until.subscribe()) else { return };
-        let Some(until) = *pause.borrow() else { return };
-        // The pause also ends at its deadline, and when the retention is dropped.
-        let _ = timeout_at(until, pause.wait_for(Option::is_none)).await;
+        let pause_of = |it: &Arc<Retained>| {
+            let until = (*it.paused_until.borrow())?;
+            Some((until, it.paused_until.subscribe()))
+        };
+        let pauses: Vec<_> = self.retentions().iter().filter_map(pause_of).collect();
+        for (until, mut pause) in pauses {
+            // The pause also ends at its deadline, and when the retention is dropped.
+            let _ = timeout_at(until, pause.wait_for(Option::is_none)).await;
+        }
+    }
+
+    fn retentions(&self) -> Vec<Arc<Retained>> {
+        self.state.kept.lock().retained.iter().filter_map(Weak::upgrade).collect()
     }
 }
 

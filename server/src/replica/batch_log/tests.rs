@@ -126,7 +126,25 @@ async fn a_cut_has_the_pending_and_the_retained_batches_and_no_withdrawn_one() {
     finish(8).await;
     let cut = retention.into_records().unwrap();
     assert_eq!((ids_in(&cut), cut.has_gaps), ([2, 3, 5, 7].map(id).to_vec(), false));
-    assert_eq!(log.state.kept.lock().retained.strong_count(), 0, "the memory is freed");
+    assert_eq!(log.state.kept.lock().retained[0].strong_count(), 0, "the memory is freed");
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_of_two_retentions_has_its_batches_and_its_pause() {
+    const SECOND: Duration = Duration::from_secs(1);
+    let log = log(&MemoryDisk::new());
+    let mut retentions = [(); 2].map(|()| log.retain(1 << 20));
+    log.keep(host(1), id(1), batch(&[1])).await.unwrap();
+    log.forget(id(1), false).await.unwrap();
+    for retention in &mut retentions {
+        retention.cut(now() + 9 * SECOND);
+    }
+    let mut keep = std::pin::pin!(log.keep(host(1), id(2), batch(&[1])));
+    for retention in retentions {
+        assert!(timeout(SECOND, &mut keep).await.is_err());
+        assert_eq!(ids_in(&retention.into_records().unwrap()), [id(1)]);
+    }
+    timeout(SECOND, keep).await.unwrap().unwrap();
 }
 
 #[tokio::test(start_paused = true)]
