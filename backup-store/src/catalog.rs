@@ -1,7 +1,7 @@
 //! The records of complete backups, and the indexes of their parts.
 //!
 //! ```text
-//! record   a line of JSON, then the BLAKE3 hash of that line in hexadecimal
+//! record   a document with the fields of the backup, or with their sealed JSON
 //! index    JSON; its name has its hash, and the record's format version covers it
 //! ```
 
@@ -14,21 +14,20 @@ use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
+use crate::document::{DOCUMENT_BYTES_MAX, Document};
 use crate::error::RepositoryError;
 use crate::lock::BackupLock;
 use crate::objects::{BACKUPS, Object, Repository};
 
-/// The format version of a record.
-const FORMAT: u32 = 1;
-
-/// The maximum size of a record or an index. An index has 150 bytes per file.
-const DOCUMENT_BYTES_MAX: u64 = 256 << 20;
+/// The format versions of a record.
+const PLAIN: u32 = 1;
+const SEALED: u32 = 2;
 
 /// The number of records that are read at a time.
 const RECORDS_AT_ONCE: usize = 16;
 
 /// The record of a complete backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Backup {
     /// Its name in the repository.
     pub name: String,
@@ -84,12 +83,10 @@ pub struct Listing {
     pub unreadable: Vec<(String, RepositoryError)>,
 }
 
-/// A record as it is stored. With `()`, it has only the version, which other formats have too.
+/// The record of an encrypted backup.
 #[derive(Serialize, Deserialize)]
-struct Versioned<T> {
-    format: u32,
-    #[serde(flatten)]
-    content: T,
+struct SealedRecord {
+    sealed: String,
 }
 
 impl Backup {
@@ -108,25 +105,6 @@ impl Backup {
         }
         by_host
     }
-
-    pub(crate) fn encode(&self) -> String {
-        let line = serde_json::to_string(&Versioned { format: FORMAT, content: self });
-        let line = line.expect("encoding to memory cannot fail");
-        format!("{line}\n{}\n", blake3::hash(line.as_bytes()))
-    }
-
-    pub(crate) fn decode(stored: &[u8], url: &str) -> Result<Self, RepositoryError> {
-        let damaged = || RepositoryError::Damaged(url.to_owned());
-        let text = str::from_utf8(stored).map_err(|_| damaged())?;
-        let (line, hash) = text.split_once('\n').ok_or_else(damaged)?;
-        if hash != format!("{}\n", blake3::hash(line.as_bytes())) {
-            return Err(damaged());
-        }
-        if serde_json::from_str::<Versioned<()>>(line).map_err(|_| damaged())?.format != FORMAT {
-            return Err(RepositoryError::Newer(url.to_owned()));
-        }
-        serde_json::from_str(line).map_err(|_| damaged())
-    }
 }
 
 impl Repository {
@@ -144,7 +122,7 @@ impl Repository {
                     Ok(backup) => listing.backups.push(backup),
                     // It was deleted meanwhile.
                     Err(RepositoryError::Missing(_)) => {}
-                    Err(error @ RepositoryError::Store { .. }) => return Err(error),
+                    Err(error) if error.is_failed_request() => return Err(error),
                     Err(error) => listing.unreadable.push((name, error)),
                 }
             }
@@ -209,37 +187,56 @@ impl Repository {
     /// # Errors
     /// [`RepositoryError`].
     pub fn checked_index(&self, part: &Part) -> Result<Index, RepositoryError> {
-        let (index, stored) =
-            (self.index(part)?, self.runtime.block_on(self.objects_of(part.host))?);
-        for StoredFile { object, .. } in &index.files {
+        self.index_and_marked(part).map(|(index, _)| index)
+    }
+
+    /// Like [`Self::checked_index`], and also returns the objects that are marked as damaged.
+    pub(crate) fn index_and_marked(
+        &self,
+        part: &Part,
+    ) -> Result<(Index, Vec<Object>), RepositoryError> {
+        let (index, mut marked) = (self.index(part)?, Vec::new());
+        let stored = self.runtime.block_on(self.objects_of(part.host))?;
+        for object in index.files.iter().map(|file| &file.object).chain([&part.index]) {
             let url = || self.url_of(&object.path(part.host));
-            match stored.get(&object.name) {
+            match stored.0.get(&object.name) {
                 None => return Err(RepositoryError::Missing(url())),
-                Some(bytes) if *bytes != object.bytes => {
+                Some(found) if found.size != self.stored_bytes(object.bytes) => {
                     return Err(RepositoryError::Damaged(url()));
                 }
-                Some(_) => {}
+                Some(_) => marked.extend(stored.is_marked(&object.name).then(|| object.clone())),
             }
         }
-        Ok(index)
+        Ok((index, marked))
     }
 
     /// Makes a backup complete, if all its objects are there. `lock` must be as old as its uploads.
     ///
     /// # Errors
     /// [`RepositoryError`].
-    pub fn complete(&self, backup: &Backup, lock: BackupLock<'_>) -> Result<(), RepositoryError> {
+    pub fn complete(&self, backup: &Backup, lock: BackupLock) -> Result<(), RepositoryError> {
         for part in &backup.parts {
-            self.checked_index(part).map_err(|error| {
+            let (_, marked) = self.index_and_marked(part).map_err(|error| {
                 if !error.is_damage() {
                     return error;
                 }
                 RepositoryError::NotShared { node: part.node.clone(), source: error.into() }
             })?;
+            marked.iter().try_for_each(|object| self.unmark(part, object))?;
         }
+        self.confirm_key()?;
         lock.0.confirm()?;
         let path = record_path(&backup.name);
-        let written = self.runtime.block_on(self.store.put(&path, backup.encode().into()));
+        let record = match &self.key {
+            None => Document::encode(PLAIN, backup),
+            Some(key) => {
+                let json = serde_json::to_vec(backup).expect("encoding to memory cannot fail");
+                Document::encode(SEALED, &SealedRecord { sealed: key.seal_text(&path, json) })
+            }
+        };
+        self.location.create_private(BACKUPS);
+        let written = self.runtime.block_on(self.store.put(&path, record.into()));
+        self.location.make_private(&path);
         drop(lock);
         written.map(drop).map_err(self.failed("write", &path))
     }
@@ -253,13 +250,18 @@ impl Repository {
 
     async fn record(&self, name: &str) -> Result<Backup, RepositoryError> {
         let path = record_path(name);
-        let (failed, url) = (self.failed("read", &path), self.url_of(&path));
-        let response = self.store.get(&path).await.map_err(&failed)?;
-        if response.meta.size > DOCUMENT_BYTES_MAX {
-            return Err(RepositoryError::Damaged(url));
-        }
-        let backup = Backup::decode(&response.bytes().await.map_err(&failed)?, &url)?;
-        // A record that was copied or renamed goes by its new name.
+        let document = self.document(&path).await?;
+        let backup: Backup = match (document.format, &self.key) {
+            (PLAIN, None) => document.content()?,
+            (SEALED, Some(key)) => key
+                .open_text(&path, &document.content::<SealedRecord>()?.sealed)
+                .and_then(|json| serde_json::from_slice(&json).ok())
+                .ok_or(RepositoryError::Damaged(document.url))?,
+            (PLAIN, Some(_)) => return Err(RepositoryError::Plain(document.url)),
+            (SEALED, None) => return Err(RepositoryError::Encrypted(document.url)),
+            _ => return Err(RepositoryError::Newer(document.url)),
+        };
+        // A plain record that was copied or renamed goes by its new name.
         Ok(Backup { name: name.to_owned(), ..backup })
     }
 }

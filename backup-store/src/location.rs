@@ -1,9 +1,9 @@
 //! The URL of a repository, and the client for its store.
 
 use std::fmt;
-use std::fs::DirBuilder;
+use std::fs::{self, DirBuilder, Permissions};
 use std::io::ErrorKind;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -15,10 +15,12 @@ use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
-use object_store::{BackoffConfig, ObjectStore, RetryConfig};
+use object_store::{BackoffConfig, ClientOptions, ObjectStore, RetryConfig};
 use url::Url;
 
 use crate::error::{RepositoryError, failed};
+use crate::http::Connector;
+use crate::objects::NODES;
 use crate::settings::Settings;
 
 /// The longest pause between two attempts of a request.
@@ -85,6 +87,33 @@ impl Location {
         }
     }
 
+    /// Whether other users can reach the files of a `file://` URL, because its file system has
+    /// refused or ignored the change of their modes.
+    pub fn is_exposed(&self) -> bool {
+        let Service::Directory(root) = &self.service else { return false };
+        let is_open = |path| fs::metadata(path).is_ok_and(|it| it.permissions().mode() & 1 != 0);
+        is_open(root.clone()) && is_open(root.join(NODES))
+    }
+
+    /// Creates a subdirectory of a `file://` URL if it is missing, and makes it private. A failure
+    /// shows in the next write.
+    pub(crate) fn create_private(&self, prefix: &str) {
+        let Service::Directory(root) = &self.service else { return };
+        if DirBuilder::new().mode(0o700).create(root.join(prefix)).is_ok() {
+            let _ = fs::File::open(root).and_then(|root| root.sync_all());
+        }
+        self.make_private(&prefix.into());
+    }
+
+    /// Lets only its owner access a file or directory of a `file://` URL, if the file system has
+    /// modes. `object_store` creates both with the modes that the umask allows.
+    pub(crate) fn make_private(&self, path: &Path) {
+        let Service::Directory(root) = &self.service else { return };
+        let path = root.join(path.to_string());
+        let mode = if path.is_dir() { 0o700 } else { 0o600 };
+        let _ = fs::set_permissions(path, Permissions::from_mode(mode));
+    }
+
     /// Returns a client that retries a failed or throttled request for `patience`.
     pub(crate) fn client(
         &self,
@@ -94,11 +123,18 @@ impl Location {
         let backoff = BackoffConfig { max_backoff: BACKOFF_MAX, ..BackoffConfig::default() };
         let retry = RetryConfig { backoff, max_retries: usize::MAX, retry_timeout: patience };
         let prefix = Path::from_url_path(self.url.path())?;
+        // The library's own default for Google allows an endpoint without TLS.
+        let options = ClientOptions::new().with_allow_http(self.service == Service::Google);
+        let options = options.with_timeout_disabled();
         macro_rules! client {
             ($builder:ty) => {{
-                let builder = <$builder>::new().with_url(self.url.as_str()).with_retry(retry);
-                let known =
-                    settings.options().filter_map(|(key, it)| Some((key.parse().ok()?, it)));
+                let builder = <$builder>::new()
+                    .with_url(self.url.as_str())
+                    .with_retry(retry)
+                    .with_http_connector(Connector)
+                    .with_client_options(options);
+                let all = settings.options().into_iter();
+                let known = all.filter_map(|(key, it)| Some((key.parse().ok()?, it)));
                 let builder = known.fold(builder, |it, (key, value)| it.with_config(key, value));
                 Arc::new(PrefixStore::new(builder.build()?, prefix))
             }};

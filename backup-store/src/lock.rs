@@ -1,14 +1,17 @@
-//! The locks that keep a prune from deleting the objects that a running backup relies on.
+//! The locks that keep a prune from deleting what a running backup or restore relies on.
 //!
-//! A command first writes its lock object, and then lists those of the other kind. So of a backup
-//! and a prune that overlap, at least one sees the other. The backup then waits, and the prune
-//! deletes no file. This needs a store whose listings show every finished write, and no
-//! conditional write.
+//! A command first writes its lock object, and then lists the others. So of two commands that
+//! overlap, at least one sees the other. A backup or a restore then waits, and a prune spares what
+//! they need. This needs a store whose listings show every finished write, and no conditional write.
 //!
 //! All times are modification times in the store, so the clocks of the commands do not matter.
 //! The holder rewrites its lock regularly. It gives up after a gap of [`GAP_MAX`], and others
 //! ignore the lock only after [`EXPIRY`]. The difference exceeds the retries of one request.
+//!
+//! If the store refuses to replace or delete objects, the holder adds objects instead: `LOCK.1`,
+//! `LOCK.2` and so on renew the lock, and `LOCK.ended` releases it.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,13 +23,13 @@ use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use crate::error::RepositoryError;
-use crate::objects::{LOCKS, Repository};
+use crate::objects::{LOCKS, Repository, is_refusal};
 
 const RENEW_EVERY: Duration = Duration::from_secs(15);
 const GAP_MAX: Duration = Duration::from_mins(2);
 pub(crate) const EXPIRY: Duration = Duration::from_mins(5);
 
-/// How often a backup looks whether a prune has ended.
+/// How often a command looks whether a prune has ended.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// How long the removal of a lock may take. Otherwise the lock expires.
@@ -35,21 +38,30 @@ const RELEASE_MAX: Duration = Duration::from_secs(5);
 /// The names of locks begin with their kind.
 pub(crate) const BACKUP: &str = "backup-";
 pub(crate) const PRUNE: &str = "prune-";
+const RESTORE: &str = "restore-";
+
+/// The suffix of the object that releases a lock which cannot be deleted.
+const ENDED: &str = ".ended";
 
 /// While this exists, no object is deleted.
-pub struct BackupLock<'a>(pub(crate) Lock<'a>);
+pub struct BackupLock(pub(crate) Lock);
 
 /// A lock, which is renewed in the background and removed on drop.
-pub(crate) struct Lock<'a> {
-    repository: &'a Repository,
-    path: Path,
+pub struct Lock {
+    repository: Repository,
+    name: String,
     lease: Arc<Mutex<Lease>>,
     renewals: JoinHandle<()>,
 }
 
+/// The names of the locks that are held.
+pub(crate) struct HeldLocks(BTreeSet<String>);
+
 struct Lease {
     store: Arc<dyn ObjectStore>,
-    path: Path,
+    name: String,
+    /// The number of objects that were added, because the store has refused to replace the first.
+    added: u64,
     /// The time of the last write, in seconds.
     written_at: Option<i64>,
     is_lost: bool,
@@ -60,24 +72,41 @@ impl Repository {
     ///
     /// # Errors
     /// [`RepositoryError`].
-    pub fn lock_for_backup(
+    pub fn lock_for_backup(&self, waiting: impl FnOnce()) -> Result<BackupLock, RepositoryError> {
+        self.lock_after_prunes(BACKUP, waiting).map(BackupLock)
+    }
+
+    /// Keeps a backup from being deleted. `waiting` is called once if a prune must end first.
+    ///
+    /// # Errors
+    /// [`RepositoryError`], also if the backup has been deleted already.
+    pub fn lock_for_restore(
         &self,
+        backup: &str,
         waiting: impl FnOnce(),
-    ) -> Result<BackupLock<'_>, RepositoryError> {
-        let (lock, mut waiting) = (self.lock(BACKUP)?, Some(waiting));
-        while lock.sees(PRUNE)? {
+    ) -> Result<Lock, RepositoryError> {
+        let lock = self.lock_after_prunes(&restore_of(backup), waiting)?;
+        self.backup(Some(backup)).map(|_| lock)
+    }
+
+    fn lock_after_prunes(
+        &self,
+        kind: &str,
+        waiting: impl FnOnce(),
+    ) -> Result<Lock, RepositoryError> {
+        let (lock, mut waiting) = (self.lock(kind)?, Some(waiting));
+        while lock.list_held()?.has(PRUNE) {
             if let Some(waiting) = waiting.take() {
                 waiting();
             }
             std::thread::sleep(POLL_EVERY);
         }
-        Ok(BackupLock(lock))
+        Ok(lock)
     }
 
-    pub(crate) fn lock(&self, kind: &str) -> Result<Lock<'_>, RepositoryError> {
-        let path = Path::from_iter([LOCKS, &format!("{kind}{}", Uuid::new_v4())]);
-        let store = Arc::clone(&self.store);
-        let lease = Lease { store, path: path.clone(), written_at: None, is_lost: false };
+    pub(crate) fn lock(&self, kind: &str) -> Result<Lock, RepositoryError> {
+        let (name, store) = (format!("{kind}{}", Uuid::new_v4()), Arc::clone(&self.store));
+        let lease = Lease { store, name: name.clone(), added: 0, written_at: None, is_lost: false };
         let lease = Arc::new(Mutex::new(lease));
         let renewed = Arc::clone(&lease);
         let renewals = self.runtime.spawn(async move {
@@ -87,67 +116,102 @@ impl Repository {
                 let _ = renewed.lock().await.renew().await;
             }
         });
-        let lock = Lock { repository: self, path, lease, renewals };
+        let lock = Lock { repository: self.clone(), name, lease, renewals };
         lock.confirm()?;
         Ok(lock)
     }
 }
 
-impl Lock<'_> {
+impl Lock {
     /// Renews the lock, and checks that it has been held without a gap.
     pub(crate) fn confirm(&self) -> Result<(), RepositoryError> {
-        let Self { repository, path, lease, .. } = self;
+        let Self { repository, name, lease, .. } = self;
         repository.runtime.block_on(async {
             let mut lease = lease.lock().await;
-            lease.renew().await.map_err(repository.failed("write", path))?;
-            if lease.is_lost {
-                Err(RepositoryError::LockLost(repository.url_of(path)))
-            } else {
-                Ok(())
-            }
+            lease.renew().await.map_err(repository.failed("write", &path_of(name)))?;
+            if lease.is_lost { Err(self.lost()) } else { Ok(()) }
         })
     }
 
-    /// Whether a lock of this kind is held. Expired locks of any kind are removed.
-    pub(crate) fn sees(&self, kind: &str) -> Result<bool, RepositoryError> {
-        let Self { repository, path, .. } = self;
-        let locks = repository.runtime.block_on(repository.list(&LOCKS.into()))?;
-        let own = locks.values().find(|lock| lock.location == *path);
-        let now = seconds(own.ok_or_else(|| RepositoryError::LockLost(repository.url_of(path)))?);
-        let is_lock = |name: &str| [BACKUP, PRUNE].iter().any(|kind| name.starts_with(kind));
-        let (expired, held): (Vec<_>, Vec<_>) = locks
-            .into_iter()
-            .filter(|(name, _)| is_lock(name))
-            .partition(|(_, lock)| is_longer(now - seconds(lock), EXPIRY));
-        let expired = expired.into_iter().map(|(_, lock)| lock.location).collect();
-        // An expired lock that stays does no harm.
+    /// Lists the locks that are held, and removes the expired ones.
+    pub(crate) fn list_held(&self) -> Result<HeldLocks, RepositoryError> {
+        let repository = &self.repository;
+        let mut locks = repository.runtime.block_on(repository.list(&LOCKS.into()))?;
+        locks.retain(|name, _| [BACKUP, PRUNE, RESTORE].iter().any(|kind| name.starts_with(kind)));
+        let own = locks.iter().filter(|(name, _)| name.starts_with(&self.name));
+        let now = own.map(|(_, lock)| seconds(lock)).max().ok_or_else(|| self.lost())?;
+        let expired = locks.extract_if(.., |_, lock| is_longer(now - seconds(lock), EXPIRY));
+        let mut expired: Vec<_> = expired.map(|(_, lock)| lock).collect();
+        // The deletion ends at the first lock that a retention policy protects, which does no harm.
+        expired.sort_by_key(seconds);
+        let expired = expired.into_iter().map(|lock| lock.location).collect();
         let _ = repository.runtime.block_on(repository.delete(expired));
-        Ok(held.iter().any(|(name, _)| name.starts_with(kind)))
+        let names = locks.keys().filter_map(|name| name.split('.').next());
+        let held = names.filter(|name| !locks.contains_key(&format!("{name}{ENDED}")));
+        Ok(HeldLocks(held.map(str::to_owned).collect()))
+    }
+
+    fn lost(&self) -> RepositoryError {
+        RepositoryError::LockLost(self.repository.url_of(&path_of(&self.name)))
     }
 }
 
-impl Drop for Lock<'_> {
+impl Drop for Lock {
     fn drop(&mut self) {
-        let Self { repository, path, lease, renewals } = self;
+        let Self { repository, name, lease, renewals } = self;
         let release = async {
             // A renewal that is in flight would write the lock again.
-            let _idle = lease.lock().await;
+            let lease = lease.lock().await;
             renewals.abort();
-            repository.store.delete(path).await
+            if lease.added > 0 || lease.store.delete(&path_of(name)).await.is_err() {
+                let ended = path_of(&format!("{name}{ENDED}"));
+                let _ = lease.store.put(&ended, "ended\n".into()).await;
+            }
         };
         let _ = repository.runtime.block_on(async { timeout(RELEASE_MAX, release).await });
         renewals.abort();
     }
 }
 
+impl HeldLocks {
+    pub(crate) fn has(&self, kind: &str) -> bool {
+        self.0.iter().any(|name| name.starts_with(kind))
+    }
+
+    pub(crate) fn has_restore_of(&self, backup: &str) -> bool {
+        self.has(&restore_of(backup))
+    }
+}
+
 impl Lease {
     async fn renew(&mut self) -> object_store::Result<()> {
-        self.store.put(&self.path, "running\n".into()).await?;
-        let now = seconds(&self.store.head(&self.path).await?);
+        let now = match self.write(&self.name).await {
+            Err(error) if is_refusal(&error) => {
+                self.added += 1;
+                self.write(&format!("{}.{}", self.name, self.added)).await?
+            }
+            written => written?,
+        };
         let before = self.written_at.replace(now);
         self.is_lost |= before.is_some_and(|before| is_longer(now - before, GAP_MAX));
         Ok(())
     }
+
+    /// Returns the time of the write.
+    async fn write(&self, name: &str) -> object_store::Result<i64> {
+        let path = path_of(name);
+        self.store.put(&path, "running\n".into()).await?;
+        Ok(seconds(&self.store.head(&path).await?))
+    }
+}
+
+/// The kind of lock that protects one backup, whose name may have any characters.
+fn restore_of(backup: &str) -> String {
+    format!("{RESTORE}{}-", &blake3::hash(backup.as_bytes()).to_hex()[..16])
+}
+
+fn path_of(name: &str) -> Path {
+    Path::from_iter([LOCKS, name])
 }
 
 fn seconds(object: &ObjectMeta) -> i64 {
@@ -179,6 +243,6 @@ mod tests {
         let (_home, repository) = repository();
         let mut prune = Some(repository.lock(PRUNE).unwrap());
         let backup = repository.lock_for_backup(|| prune = None).unwrap();
-        assert!(prune.is_none() && !backup.0.sees(PRUNE).unwrap());
+        assert!(prune.is_none() && !backup.0.list_held().unwrap().has(PRUNE));
     }
 }

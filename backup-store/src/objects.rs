@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::{Builder, Runtime};
 use uuid::Uuid;
 
+use crate::cipher::{EncryptionKey, SEAL_BYTES};
 use crate::error::RepositoryError;
 use crate::location::Location;
 use crate::settings::Settings;
@@ -26,6 +27,12 @@ pub(crate) const NODES: &str = "nodes";
 pub(crate) const BACKUPS: &str = "backups";
 pub(crate) const LOCKS: &str = "locks";
 
+/// The object with the wrapped key.
+pub(crate) const KEY: &str = "key";
+
+/// The name of a [marker](crate::damage) is that of the damaged object with this suffix.
+pub(crate) const MARKER: &str = ".damaged";
+
 /// The size of one request that transfers a piece of a file. S3 accepts 10 000 pieces per object.
 pub(crate) const PIECE_BYTES: u64 = 8 << 20;
 
@@ -37,12 +44,14 @@ pub(crate) const ID_DIGITS: usize = 32;
 const HASH_DIGITS: usize = 64;
 
 /// A connection to a repository.
+#[derive(Clone)]
 pub struct Repository {
     pub(crate) store: Arc<dyn ObjectStore>,
     pub(crate) location: Location,
     settings: Settings,
+    pub(crate) key: Option<EncryptionKey>,
     /// Its one thread serves the connections and renews the locks.
-    pub(crate) runtime: Runtime,
+    pub(crate) runtime: Arc<Runtime>,
 }
 
 /// An immutable object of one node.
@@ -54,9 +63,22 @@ pub struct Object {
     pub bytes: u64,
 }
 
+/// The objects of one node and their markers, by name.
+pub(crate) struct NodeObjects(pub(crate) BTreeMap<String, ObjectMeta>);
+
+impl NodeObjects {
+    pub(crate) fn is_marked(&self, name: &str) -> bool {
+        self.0.contains_key(&format!("{name}{MARKER}"))
+    }
+}
+
 impl Object {
     pub(crate) fn path(&self, host: Uuid) -> Path {
         Path::from_iter([NODES, &host.to_string(), &self.name])
+    }
+
+    pub(crate) fn marker(&self, host: Uuid) -> Path {
+        Path::from_iter([NODES, &host.to_string(), &format!("{}{MARKER}", self.name)])
     }
 
     pub(crate) fn has_hash(&self, hash: blake3::Hash) -> bool {
@@ -73,13 +95,12 @@ impl Repository {
         Self::with_patience(location, settings, PATIENCE)
     }
 
-    /// Like [`Self::new`] with the settings in the environment, and checks that the store accepts
-    /// them and has the bucket.
+    /// Like [`Self::new`], and checks that the store accepts the settings and has the bucket. Call
+    /// [`Self::unlock`] next.
     ///
     /// # Errors
     /// [`RepositoryError::Store`].
-    pub fn connect(location: Location) -> Result<Self, RepositoryError> {
-        let settings = Settings::from_environment(&location);
+    pub fn connect(location: Location, settings: Settings) -> Result<Self, RepositoryError> {
         let first = Self::with_patience(location.clone(), settings.clone(), FIRST_PATIENCE)?;
         first.runtime.block_on(first.list(&LOCKS.into()))?;
         Self::new(location, settings)
@@ -99,7 +120,29 @@ impl Repository {
         let mut builder = Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).thread_name("repository").enable_all().build();
         let runtime = runtime.map_err(|error| failed(&error))?;
-        Ok(Self { store, location, settings, runtime })
+        Ok(Self { store, location, settings, key: None, runtime: Arc::new(runtime) })
+    }
+
+    /// Sets the repository's own key, which a command has unwrapped.
+    #[must_use]
+    pub fn with_key(self, key: Option<EncryptionKey>) -> Self {
+        Self { key, ..self }
+    }
+
+    /// The repository's own key, which a command passes to the nodes.
+    pub fn key(&self) -> Option<&EncryptionKey> {
+        self.key.as_ref()
+    }
+
+    /// The hash for names. It is keyed in an encrypted repository, so a name confirms no guess.
+    pub(crate) fn hasher(&self) -> blake3::Hasher {
+        self.key.as_ref().map_or_else(blake3::Hasher::new, EncryptionKey::hasher)
+    }
+
+    /// The length in the store of a content of this length. An empty content has one piece.
+    pub(crate) fn stored_bytes(&self, bytes: u64) -> u64 {
+        let seals = if self.key.is_some() { bytes.div_ceil(PIECE_BYTES).max(1) } else { 0 };
+        bytes.saturating_add(seals * SEAL_BYTES as u64)
     }
 
     /// The URL of the repository.
@@ -128,8 +171,12 @@ impl Repository {
                 RepositoryError::Missing(self.url_of(path))
             }
             error => {
-                let why = self.settings.describe(&error);
-                RepositoryError::Store { doing, object: self.url_of(path), why }
+                let (object, why) = (self.url_of(path), self.settings.describe(&error));
+                if is_refusal(&error) {
+                    RepositoryError::Refused { doing, object, why }
+                } else {
+                    RepositoryError::Store { doing, object, why }
+                }
             }
         }
     }
@@ -144,13 +191,11 @@ impl Repository {
         Ok(objects.filter_map(|it| Some((it.location.filename()?.to_owned(), it))).collect())
     }
 
-    /// Returns the length of each object of a node, by name. Other files are ignored.
-    pub(crate) async fn objects_of(
-        &self,
-        host: Uuid,
-    ) -> Result<BTreeMap<String, u64>, RepositoryError> {
-        let listed = self.list(&Path::from_iter([NODES, &host.to_string()])).await?.into_iter();
-        Ok(listed.filter(|(name, _)| is_object(name)).map(|(name, it)| (name, it.size)).collect())
+    /// Lists the objects of a node. Other files are ignored.
+    pub(crate) async fn objects_of(&self, host: Uuid) -> Result<NodeObjects, RepositoryError> {
+        let mut listed = self.list(&Path::from_iter([NODES, &host.to_string()])).await?;
+        listed.retain(|name, _| is_object(name.strip_suffix(MARKER).unwrap_or(name)));
+        Ok(NodeObjects(listed))
     }
 
     /// Deletes objects, and ignores those that do not exist.
@@ -163,6 +208,12 @@ impl Repository {
         });
         deleted.try_collect::<()>().await.map_err(self.failed("delete", &first))
     }
+}
+
+/// Under a retention policy, Google responds with the status 403, and Azure with 409.
+pub(crate) fn is_refusal(error: &object_store::Error) -> bool {
+    use object_store::Error::{AlreadyExists, PermissionDenied};
+    matches!(error, PermissionDenied { .. } | AlreadyExists { .. })
 }
 
 fn is_object(name: &str) -> bool {

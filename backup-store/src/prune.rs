@@ -4,17 +4,18 @@
 //! prune deletes them, like those of an interrupted backup. Memory holds the names of one node's
 //! objects at a time.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+use object_store::ObjectMeta;
 use serde::Serialize;
 use uuid::Uuid;
 
 use crate::catalog::{Backup, Listing, Part, record_path};
 use crate::error::RepositoryError;
 use crate::lock::{BACKUP, Lock, PRUNE};
-use crate::objects::{BACKUPS, NODES, Object, Repository};
+use crate::objects::{BACKUPS, MARKER, NODES, Repository};
 
 /// The number of objects that are deleted after each check of the lock. S3 deletes them with one
 /// request.
@@ -39,6 +40,17 @@ pub struct Pruned {
     pub bytes: u64,
     /// Whether unused objects were left for a later prune, because a backup is running.
     pub is_postponed: bool,
+    /// Why backups or objects were not deleted.
+    pub warnings: Vec<String>,
+}
+
+/// The backups that a prune is to delete.
+#[derive(Debug, Clone)]
+pub enum Surplus {
+    /// One that the user has named. It must exist, and must not be in use.
+    Named(String),
+    /// Those that a [`Keep`] does not keep. One that is in use stays.
+    Outdated(Vec<String>),
 }
 
 impl Keep {
@@ -71,57 +83,120 @@ fn unreadable_backup(name: &str, error: RepositoryError) -> RepositoryError {
 }
 
 impl Repository {
-    /// Deletes the backups with these names, and then all objects that no backup needs.
+    /// Takes the newest whole backup without known damage of each cluster out of `surplus`, and
+    /// returns a warning for each. `backups` are sorted oldest first.
     ///
     /// # Errors
-    /// [`RepositoryError`]. If a name is unknown, nothing is deleted.
-    pub fn prune(&self, names: Vec<String>) -> Result<Pruned, RepositoryError> {
-        let stored = self.runtime.block_on(self.list(&BACKUPS.into()))?;
-        if let Some(name) = names.iter().find(|name| !stored.contains_key(*name)) {
-            return Err(self.no_backup(name));
+    /// [`RepositoryError::Store`] if the store fails.
+    pub fn spare_intact(
+        &self,
+        backups: &[Backup],
+        surplus: &mut Vec<String>,
+    ) -> Result<Vec<String>, RepositoryError> {
+        let (mut clusters, mut warnings) = (BTreeSet::new(), Vec::new());
+        for backup in backups.iter().rev().filter(|backup| backup.is_whole()) {
+            if !clusters.contains(&backup.cluster_id) && !self.has_known_damage(backup)? {
+                clusters.insert(backup.cluster_id);
+                let spared = surplus.extract_if(.., |name| *name == backup.name);
+                let warning = |name| format!("backup {name} is kept: the newer ones are damaged");
+                warnings.extend(spared.map(warning));
+            }
         }
-        let lock = self.lock(PRUNE)?;
-        self.runtime.block_on(self.delete(names.iter().map(|it| record_path(it)).collect()))?;
-        let is_postponed = lock.sees(BACKUP)?;
-        let bytes = if is_postponed { 0 } else { self.sweep(&lock)? };
-        Ok(Pruned { backups: names, bytes, is_postponed })
+        Ok(warnings)
     }
 
-    fn sweep(&self, lock: &Lock<'_>) -> Result<u64, RepositoryError> {
+    /// Returns the backups that [`Self::prune`] would delete now.
+    ///
+    /// # Errors
+    /// As for [`Self::prune`].
+    pub fn plan_prune(&self, surplus: Surplus) -> Result<Pruned, RepositoryError> {
+        self.plan(surplus, &self.lock(PRUNE)?)
+    }
+
+    /// Deletes backups, and then all objects that no backup needs.
+    ///
+    /// # Errors
+    /// [`RepositoryError`]. If a named backup is unknown or in use, nothing is deleted.
+    pub fn prune(&self, surplus: Surplus) -> Result<Pruned, RepositoryError> {
+        let lock = self.lock(PRUNE)?;
+        let mut pruned = self.plan(surplus, &lock)?;
+        let records = pruned.backups.iter().map(|name| record_path(name)).collect();
+        lock.confirm()?;
+        self.runtime.block_on(self.delete(records))?;
+        if !pruned.is_postponed {
+            self.sweep(&lock, &mut pruned)?;
+        }
+        Ok(pruned)
+    }
+
+    fn plan(&self, surplus: Surplus, lock: &Lock) -> Result<Pruned, RepositoryError> {
+        let held = lock.list_held()?;
+        let (in_use, backups) = match surplus {
+            Surplus::Named(name) if !self.has_record(&name)? => return Err(self.no_backup(&name)),
+            Surplus::Named(name) if held.has_restore_of(&name) => {
+                return Err(RepositoryError::BeingRestored(name));
+            }
+            Surplus::Named(name) => (Vec::new(), vec![name]),
+            Surplus::Outdated(names) => names.into_iter().partition(|it| held.has_restore_of(it)),
+        };
+        let warning = |name| format!("{}, so it is kept", RepositoryError::BeingRestored(name));
+        let warnings = in_use.into_iter().map(warning).collect();
+        Ok(Pruned { backups, bytes: 0, is_postponed: held.has(BACKUP), warnings })
+    }
+
+    fn has_record(&self, name: &str) -> Result<bool, RepositoryError> {
+        Ok(self.runtime.block_on(self.list(&BACKUPS.into()))?.contains_key(name))
+    }
+
+    fn sweep(&self, lock: &Lock, pruned: &mut Pruned) -> Result<(), RepositoryError> {
         let Listing { backups, unreadable } = self.backups()?;
         if let Some((name, error)) = unreadable.into_iter().next() {
             return Err(unreadable_backup(&name, error));
         }
-        let (by_host, nodes, mut bytes) = (Backup::parts_by_host(&backups), NODES.into(), 0);
+        let (by_host, nodes) = (Backup::parts_by_host(&backups), NODES.into());
         let listed = self.runtime.block_on(self.store.list_with_delimiter(Some(&nodes)));
         let folders = listed.map_err(self.failed("list", &nodes))?.common_prefixes;
         for host in folders.iter().filter_map(|it| Uuid::try_parse(it.filename()?).ok()) {
             let parts = by_host.get(&host).map(Vec::as_slice).unwrap_or_default();
-            let unused = self.unused(host, parts)?.into_iter();
-            let unused: Vec<_> = unused.map(|(name, bytes)| Object { name, bytes }).collect();
-            for objects in unused.chunks(DELETED_AT_ONCE) {
+            for objects in self.unused(host, parts)?.chunks(DELETED_AT_ONCE) {
                 lock.confirm()?;
-                let paths = objects.iter().map(|object| object.path(host)).collect();
-                self.runtime.block_on(self.delete(paths))?;
-                bytes += objects.iter().map(|object| object.bytes).sum::<u64>();
+                let paths = objects.iter().map(|object| object.location.clone()).collect();
+                match self.runtime.block_on(self.delete(paths)) {
+                    // A retention policy protects the younger objects too.
+                    Err(error @ RepositoryError::Refused { .. }) => {
+                        pruned.warnings.push(format!("some unused files stay: {error}"));
+                        break;
+                    }
+                    deleted => deleted?,
+                }
+                pruned.bytes += objects.iter().map(|object| object.size).sum::<u64>();
             }
         }
-        Ok(bytes)
+        Ok(())
     }
 
-    /// Returns the objects of a node that none of its `parts` needs.
+    /// Returns the objects of a node that none of its `parts` needs, oldest first. A marker is
+    /// unused only once its object is gone, so an interrupted sweep leaves no damage unmarked.
     fn unused(
         &self,
         host: Uuid,
         parts: &[(&str, &Part)],
-    ) -> Result<BTreeMap<String, u64>, RepositoryError> {
-        let mut objects = self.runtime.block_on(self.objects_of(host))?;
+    ) -> Result<Vec<ObjectMeta>, RepositoryError> {
+        let stored = self.runtime.block_on(self.objects_of(host))?.0;
+        let mut unused: BTreeSet<_> = stored.keys().collect();
+        unused.retain(|name| name.strip_suffix(MARKER).is_none_or(|it| !stored.contains_key(it)));
         for (name, part) in parts {
-            let index = self.index(part).map_err(|error| unreadable_backup(name, error))?;
+            let index = match self.index(part) {
+                // Another prune has deleted the backup.
+                Err(RepositoryError::Missing(_)) if !self.has_record(name)? => continue,
+                index => index.map_err(|error| unreadable_backup(name, error))?,
+            };
             for object in index.files.iter().map(|file| &file.object).chain([&part.index]) {
-                objects.remove(&object.name);
+                unused.remove(&object.name);
             }
         }
-        Ok(objects)
+        let mut unused: Vec<_> = unused.into_iter().map(|name| stored[name].clone()).collect();
+        unused.sort_by_key(|object| object.last_modified);
+        Ok(unused)
     }
 }

@@ -35,6 +35,7 @@ const PASSED_WITH_KEYS: &[&str] = &[
     "PROXY_CA_CERTIFICATE",
     "PROXY_EXCLUDES",
     "PROXY_URL",
+    "READ_TIMEOUT",
     "REGION",
     "REQUEST_PAYER",
     "S3_EXPRESS",
@@ -53,6 +54,13 @@ const PASSED_WITH_KEYS: &[&str] = &[
     "USE_DUALSTACK_ENDPOINT",
     "VIRTUAL_HOSTED_STYLE_REQUEST",
 ];
+
+/// The variables that refer to the files of the AWS command line.
+const UNREAD: &[&str] =
+    &["AWS_CONFIG_FILE", "AWS_DEFAULT_PROFILE", "AWS_PROFILE", "AWS_SHARED_CREDENTIALS_FILE"];
+
+/// The option for the checksum of an upload to S3.
+const CHECKSUM: &str = "aws_checksum_algorithm";
 
 /// The value of a variable is hidden in errors if its name contains one of these.
 const SECRET_WORDS: &[&str] = &["CREDENTIALS", "KEY", "SECRET", "SERVICE_ACCOUNT", "TOKEN"];
@@ -106,8 +114,24 @@ impl Settings {
     }
 
     /// The names and values as `object_store` spells its options.
-    pub(crate) fn options(&self) -> impl Iterator<Item = (String, &str)> {
-        self.0.iter().map(|(name, value)| (name.to_ascii_lowercase(), value.as_str()))
+    pub(crate) fn options(&self) -> BTreeMap<String, &str> {
+        // A bucket with Object Lock needs a checksum. The signature uses the same hash.
+        let mut options = BTreeMap::from([(CHECKSUM.to_owned(), "sha256")]);
+        options.extend(self.0.iter().map(|(name, it)| (name.to_ascii_lowercase(), it.as_str())));
+        options.retain(|name, value| name != CHECKSUM || *value != "none");
+        options
+    }
+
+    /// Returns a warning for each variable that selects credentials in other programs only.
+    pub fn warnings(&self) -> Vec<String> {
+        let unread = self.0.iter().filter(|(name, _)| UNREAD.contains(&name.as_str()));
+        let warning = |(name, _): &(String, String)| {
+            format!(
+                "{name} is not read. Set AWS_REGION, and the variables that `aws configure \
+                 export-credentials --format env` prints"
+            )
+        };
+        unread.map(warning).collect()
     }
 
     /// Describes an error of the store, without credentials.
@@ -118,7 +142,8 @@ impl Settings {
         if let Some(cause) = cause.map(ToString::to_string).filter(|it| !text.contains(it)) {
             text = format!("{text}: {cause}");
         }
-        shorten(&self.redact(&text))
+        let advice = "its issuer is unknown. Name the CA or the certificate in SSL_CERT_FILE";
+        shorten(&self.redact(&text)).replace("UnknownIssuer", advice)
     }
 
     fn redact(&self, text: &str) -> String {

@@ -1,5 +1,8 @@
 //! Tests whole repositories in a directory. `tests/long/backup/` has those with an S3 server.
 
+mod encrypted;
+mod write_once;
+
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -30,9 +33,9 @@ fn upload(repository: &Repository, files: &[(&str, &[u8])]) -> Part {
         fs::write(part.path().join(name), content).unwrap();
     }
     let names: Vec<_> = files.iter().map(|(name, _)| (*name).to_owned()).collect();
-    let index = repository.upload(HOST, part.path(), &names, &upload).unwrap();
+    let index = repository.upload(HOST, part.path(), &names, &upload, |_| Ok(())).unwrap();
     let UploadProgress { done_bytes: bytes, sent_bytes } = upload.progress();
-    let uploaded_bytes = sent_bytes - index.bytes;
+    let uploaded_bytes = sent_bytes.saturating_sub(repository.stored_bytes(index.bytes));
     Part { host: HOST, node: "a:7000".to_owned(), index, bytes, uploaded_bytes }
 }
 
@@ -53,6 +56,14 @@ fn content(repository: &Repository, name: Option<&str>) -> Result<Vec<Vec<u8>>, 
         downloaded.map(|()| fs::read(path).unwrap())
     };
     repository.index(&backup.parts[0])?.files.into_iter().map(read).collect()
+}
+
+fn outdated(names: &[&str]) -> Surplus {
+    Surplus::Outdated(names.iter().map(|&name| name.to_owned()).collect())
+}
+
+fn verify(repository: &Repository) -> Vec<Damage> {
+    repository.verify(&mut repository.backups().unwrap().backups, |_| {}).unwrap()
 }
 
 fn files_in(folder: &Path) -> Vec<PathBuf> {
@@ -87,18 +98,18 @@ fn a_prune_deletes_only_what_no_backup_needs() {
     let (old, foreign) =
         (object_with(&home, b"old"), home.path().join(format!("nodes/{HOST}/notes")));
     fs::write(&foreign, "mine").unwrap();
-    let refused = repository.prune(vec!["1".into(), "7".into()]).unwrap_err().to_string();
+    let refused = repository.prune(Surplus::Named("7".into())).unwrap_err().to_string();
     assert!(refused.contains("has no backup 7"), "{refused}");
 
     // A running backup relies on a file that only the deleted backup had.
     let lock = repository.lock_for_backup(|| {}).unwrap();
     let part = upload(&repository, &[("2.sst", b"old")]);
-    assert!(repository.prune(vec!["1".into()]).unwrap().is_postponed);
+    assert!(repository.prune(outdated(&["1"])).unwrap().is_postponed);
     repository.complete(&record("3", vec![part]), lock).unwrap();
-    repository.prune(Vec::new()).unwrap();
+    repository.prune(outdated(&[])).unwrap();
     assert_eq!(content(&repository, Some("3")).unwrap(), [b"old"]);
 
-    assert!(repository.prune(vec!["3".into()]).unwrap().bytes > 3);
+    assert!(repository.prune(outdated(&["3"])).unwrap().bytes > 3);
     assert_eq!([old.exists(), foreign.exists()], [false, true]);
     assert_eq!(content(&repository, None).unwrap(), [&b"shared"[..], b"new"]);
 }
@@ -109,18 +120,18 @@ fn a_killed_backup_is_not_listed_and_its_files_go_when_its_lock_has_expired() {
     std::mem::forget(repository.lock_for_backup(|| {}).unwrap());
     upload(&repository, &[("1.sst", b"rows")]);
     assert!(matches!(repository.backup(None), Err(RepositoryError::NoBackup { .. })));
-    assert!(repository.prune(Vec::new()).unwrap().is_postponed);
+    assert!(repository.prune(outdated(&[])).unwrap().is_postponed);
     let lock = File::open(&files_in(&home.path().join("locks"))[0]).unwrap();
     let written = lock.metadata().unwrap().modified().unwrap();
     lock.set_modified(written - EXPIRY - Duration::from_secs(2)).unwrap();
-    assert!(!repository.prune(Vec::new()).unwrap().is_postponed);
+    assert!(!repository.prune(outdated(&[])).unwrap().is_postponed);
     for folder in ["locks".to_owned(), format!("nodes/{HOST}")] {
         assert_eq!(files_in(&home.path().join(folder)), [] as [PathBuf; 0]);
     }
 }
 
 #[test]
-fn damage_is_named_and_a_later_backup_replaces_a_missing_or_short_object() {
+fn damage_is_named_and_a_later_backup_replaces_the_objects() {
     let (home, repository) = repository();
     let files = [("1.sst", &b"one"[..]), ("2.sst", b"two"), ("3.sst", b"six")];
     take(&repository, "1", &files);
@@ -129,15 +140,57 @@ fn damage_is_named_and_a_later_backup_replaces_a_missing_or_short_object() {
     fs::remove_file(missing).unwrap();
     fs::write(short, "tw").unwrap();
     fs::write(&flipped, "siX").unwrap();
-    let verify = || repository.verify(&repository.backups().unwrap().backups, |_| {}).unwrap();
-    let mut affected: Vec<_> = verify().into_iter().map(|it| it.backups.concat()).collect();
+    let mut affected: Vec<_> =
+        verify(&repository).into_iter().map(|it| it.backups.concat()).collect();
     affected.sort();
     assert_eq!(affected, ["1", "1", "12"]);
     let refused = content(&repository, Some("2")).unwrap_err().to_string();
     assert_eq!(refused, format!("file://{} is damaged", flipped.display()));
-    fs::remove_file(flipped).unwrap();
-    assert_eq!(take(&repository, "3", &files), 9);
-    assert!(verify().is_empty());
+
+    // A node of an earlier release ignores the marker.
+    let reused = record("3", repository.backup(Some("2")).unwrap().parts);
+    let completed = repository.complete(&reused, repository.lock_for_backup(|| {}).unwrap());
+    assert!(matches!(completed, Err(RepositoryError::NotReplaced { .. })));
+    let files = [files[2], files[1], files[0]];
+    assert_eq!([take(&repository, "3", &files), take(&repository, "4", &files)], [9, 0]);
+    assert!(verify(&repository).is_empty());
+}
+
+#[test]
+fn damage_that_a_restore_finds_saves_an_older_backup_and_is_replaced() {
+    let (home, repository) = repository();
+    for name in ["1", "2", "3"] {
+        take(&repository, name, &[("1.sst", name.as_bytes())]);
+    }
+    fs::write(object_with(&home, b"3"), "x").unwrap();
+    assert!(content(&repository, None).unwrap_err().is_damage());
+    let (backups, mut surplus) =
+        (repository.backups().unwrap().backups, vec!["1".into(), "2".into()]);
+    assert_eq!(repository.spare_intact(&backups, &mut surplus).unwrap().len(), 1);
+    assert_eq!(surplus, ["1"]);
+    take(&repository, "4", &[("1.sst", b"3")]);
+    assert_eq!(content(&repository, Some("3")).unwrap(), [b"3"]);
+}
+
+#[test]
+fn a_backup_is_not_deleted_while_it_is_restored() {
+    let (_home, repository) = repository();
+    for name in ["1", "2", "3"] {
+        take(&repository, name, &[("1.sst", name.as_bytes())]);
+    }
+    let mut listed = repository.backups().unwrap().backups;
+    let restore = repository.lock_for_restore("1", || {}).unwrap();
+    let named = repository.prune(Surplus::Named("1".into()));
+    assert!(matches!(named, Err(RepositoryError::BeingRestored(_))));
+    let pruned = repository.prune(outdated(&["1", "2"])).unwrap();
+    assert!(pruned.backups == ["2"] && pruned.warnings.len() == 1 && pruned.bytes > 0);
+    assert_eq!(content(&repository, Some("1")).unwrap(), [b"1"]);
+    drop(restore);
+    assert_eq!(repository.prune(outdated(&["1"])).unwrap().backups, ["1"]);
+    let late = repository.lock_for_restore("1", || {});
+    assert!(matches!(late, Err(RepositoryError::NoBackup { .. })));
+    // A verification that overlaps a prune reports no damage.
+    assert!(repository.verify(&mut listed, |_| {}).unwrap().is_empty() && listed.len() == 1);
 }
 
 #[test]
@@ -148,9 +201,9 @@ fn a_damaged_record_is_never_replaced_by_an_older_backup_and_keeps_all_files() {
     let record = home.path().join("backups/2");
     fs::write(&record, fs::read_to_string(&record).unwrap().replace("a:7000", "b:7000")).unwrap();
     assert!(matches!(repository.backup(None), Err(RepositoryError::Ambiguous { .. })));
-    assert!(matches!(repository.prune(Vec::new()), Err(RepositoryError::Unreadable { .. })));
+    assert!(matches!(repository.prune(outdated(&[])), Err(RepositoryError::Unreadable { .. })));
     let two = object_with(&home, b"two");
-    repository.prune(vec!["2".into()]).unwrap();
+    repository.prune(outdated(&["2"])).unwrap();
     assert!(!two.exists() && content(&repository, None).unwrap() == [b"one"]);
 }
 
@@ -176,7 +229,7 @@ fn the_newest_backups_of_each_cluster_are_kept() {
 
 #[test]
 fn the_stored_formats_are_stable() {
-    let (_home, repository) = repository();
+    let (home, repository) = repository();
     let part = upload(&repository, &[("1.sst", b"")]);
     let empty = "af1349b9f5f9a1a6a0404dea36dcc9499bcb25c9adc112b7cc9a93cae41f3262";
     assert_eq!(
@@ -194,8 +247,12 @@ fn the_stored_formats_are_stable() {
         r#""index":{"name":"i","bytes":2},"bytes":0,"uploaded_bytes":0}]}"#
     );
     let stored = |line: &str| format!("{line}\n{}\n", blake3::hash(line.as_bytes()));
-    assert_eq!(backup.encode(), stored(line));
-    assert_eq!(Backup::decode(stored(line).as_bytes(), "").unwrap(), backup);
-    let later = Backup::decode(stored(r#"{"format":2}"#).as_bytes(), "");
+    assert_eq!(document::Document::encode(1, &backup), stored(line));
+    fs::create_dir(home.path().join("backups")).unwrap();
+    let [same, later] = [line, r#"{"format":3}"#].map(|line| {
+        fs::write(home.path().join("backups/7"), stored(line)).unwrap();
+        repository.backup(Some("7"))
+    });
+    assert_eq!(same.unwrap(), backup);
     assert!(matches!(later, Err(RepositoryError::Newer(_))));
 }

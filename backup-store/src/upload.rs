@@ -4,7 +4,6 @@
 //! random id of the RocksDB session that wrote it and its number in that session. So a backup reads
 //! only the end of an SSTable that is stored, and a reused file number does no harm.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
@@ -19,11 +18,20 @@ use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
 
 use crate::catalog::{Index, StoredFile};
+use crate::cipher::{Position, SEAL_BYTES, random};
 use crate::error::{RepositoryError, failed};
-use crate::objects::{ID_DIGITS, Object, PIECE_BYTES, PIECES_AT_ONCE, Repository};
+use crate::objects::{
+    ID_DIGITS, MARKER, NODES, NodeObjects, Object, PIECE_BYTES, PIECES_AT_ONCE, Repository,
+};
 
 /// The length of the end of an SSTable that identifies it. Its properties take about 2 KiB.
 const TAIL_BYTES: u64 = 64 << 10;
+
+/// This many digits of an id identify a file. The others differ between copies of that file.
+const FILE_DIGITS: usize = 24;
+
+/// The file in the part's directory that holds the index until it is uploaded.
+const INDEX: &str = "index";
 
 /// How long the abort of a multipart upload may take. A node that stops waits for it.
 const ABORT_MAX: Duration = Duration::from_secs(2);
@@ -54,6 +62,15 @@ pub struct UploadState {
     pub progress: UploadProgress,
     /// The object that lists the files, once all of them are stored.
     pub index: Option<Object>,
+}
+
+/// Uploads the files of one part.
+struct Uploader<'a> {
+    repository: &'a Repository,
+    host: Uuid,
+    stored: NodeObjects,
+    upload: &'a Upload,
+    check_table: fn(&Path) -> Result<(), String>,
 }
 
 /// A local file and its length.
@@ -102,6 +119,7 @@ impl Upload {
 impl Repository {
     /// Stores the `files` in the directory `part` for `host`, and returns the object with their
     /// index. Each file is then removed, so that it no longer keeps an obsolete SSTable on disk.
+    /// `check_table` verifies each SSTable that the repository lacks.
     ///
     /// # Errors
     /// [`RepositoryError`]. The files that were stored stay, and a later upload skips them.
@@ -111,68 +129,91 @@ impl Repository {
         part: &Path,
         files: &[String],
         upload: &Upload,
+        check_table: fn(&Path) -> Result<(), String>,
     ) -> Result<Object, RepositoryError> {
+        self.location.create_private(NODES);
         self.runtime.block_on(async {
             let stored = upload.unless_cancelled(self.objects_of(host)).await?;
+            let uploader = Uploader { repository: self, host, stored, upload, check_table };
             let mut index = Index { files: Vec::new() };
             for name in files {
                 let path = part.join(name);
-                let object = self.store_file(host, &Source::open(&path)?, &stored, upload).await?;
+                let object = uploader.store(&Source::open(&path)?).await?;
                 fs::remove_file(&path).map_err(failed("remove", &path))?;
                 upload.done_bytes.fetch_add(object.bytes, Ordering::Relaxed);
                 index.files.push(StoredFile { path: name.clone(), object });
             }
             let content = serde_json::to_vec(&index).expect("encoding to memory cannot fail");
-            let hash = blake3::hash(&content);
-            let object = Object { name: name_of(hash, hash), bytes: content.len() as u64 };
-            upload.unless_cancelled(self.put(&object.path(host), content, upload)).await?;
-            Ok(object)
+            let path = part.join(INDEX);
+            fs::write(&path, content).map_err(failed("write", &path))?;
+            uploader.store(&Source::open(&path)?).await
         })
     }
+}
 
-    async fn store_file(
-        &self,
-        host: Uuid,
-        source: &Source<'_>,
-        stored: &BTreeMap<String, u64>,
-        upload: &Upload,
-    ) -> Result<Object, RepositoryError> {
-        let bytes = source.bytes;
-        let id = blake3::hash(&source.read(bytes.saturating_sub(TAIL_BYTES))?);
+impl Uploader<'_> {
+    async fn store(&self, source: &Source<'_>) -> Result<Object, RepositoryError> {
+        let (repository, bytes) = (self.repository, source.bytes);
+        let tail = source.read(bytes.saturating_sub(TAIL_BYTES))?;
+        let id = repository.hasher().update(&tail).finalize().to_hex();
+        let file = &id[..FILE_DIGITS];
         if source.path.extension().is_some_and(|it| it == "sst") {
-            let id = &id.to_hex()[..ID_DIGITS];
-            let mut same = stored.range(id.to_owned()..).take_while(|it| it.0.starts_with(id));
-            if let Some((name, _)) = same.find(|(_, stored)| **stored == bytes) {
-                return Ok(Object { name: name.clone(), bytes });
+            if let Some(copy) = self.copies(file, bytes).next() {
+                return Ok(copy);
             }
+            (self.check_table)(source.path).map_err(RepositoryError::BadTable)?;
         }
-        let hash = upload.unless_cancelled(source.hash()).await?;
-        let object = Object { name: name_of(id, hash), bytes };
-        if stored.get(&object.name) != Some(&bytes) {
-            let path = object.path(host);
-            // The client does not retry everything, such as a completion whose response was lost.
-            match self.send(source, &path, upload).await {
-                Err(RepositoryError::Store { .. }) => self.send(source, &path, upload).await?,
-                sent => sent?,
+        let hash = self.upload.unless_cancelled(source.hash(repository.hasher())).await?;
+        if let Some(copy) = self.copies(file, bytes).find(|copy| copy.has_hash(hash)) {
+            return Ok(copy);
+        }
+        // Replacing a damaged object repairs the older backups too.
+        let mut object = Object { name: format!("{}-{hash}", &id[..ID_DIGITS]), bytes };
+        match self.send(source, &object).await {
+            // Not every request can be repeated, such as a completion whose response was lost.
+            Err(error) if error.is_failed_request() => {
+                // The store may refuse to replace an object. Not every client reports that as such.
+                let is_refused = matches!(error, RepositoryError::Refused { .. });
+                if is_refused || self.stored.0.contains_key(&object.name) {
+                    let copy = hex::encode(random::<{ (ID_DIGITS - FILE_DIGITS) / 2 }>());
+                    object.name = format!("{file}{copy}-{hash}");
+                }
+                self.send(source, &object).await?;
             }
+            sent => sent?,
         }
+        repository.location.make_private(&object.path(self.host));
         Ok(object)
     }
 
-    async fn send(
-        &self,
-        source: &Source<'_>,
-        path: &object_store::path::Path,
-        upload: &Upload,
-    ) -> Result<(), RepositoryError> {
+    /// Returns the stored objects with this id and length that are not known to be damaged.
+    fn copies(&self, file: &str, bytes: u64) -> impl Iterator<Item = Object> {
+        let stored_bytes = self.repository.stored_bytes(bytes);
+        (self.stored.0.range(file.to_owned()..))
+            .take_while(move |(name, _)| name.starts_with(file))
+            .filter(move |(_, found)| found.size == stored_bytes)
+            .filter(|(name, _)| !name.ends_with(MARKER) && !self.stored.is_marked(name))
+            .map(move |(name, _)| Object { name: name.clone(), bytes })
+    }
+
+    async fn send(&self, source: &Source<'_>, object: &Object) -> Result<(), RepositoryError> {
+        let (Repository { store, key, .. }, upload) = (self.repository, self.upload);
+        let path = &object.path(self.host);
+        let failed = self.repository.failed("write", path);
+        let piece_at = |offset: u64| -> Result<Vec<u8>, RepositoryError> {
+            let Some(key) = key else { return source.read(offset) };
+            let (piece, total_bytes) = (offset / PIECE_BYTES, source.bytes);
+            Ok(key.seal(Position { path, piece, total_bytes }, source.read(offset)?))
+        };
         if source.bytes <= PIECE_BYTES {
-            return upload.unless_cancelled(self.put(path, source.read(0)?, upload)).await;
+            let content = piece_at(0)?;
+            let put = async { store.put(path, upload.admit(content).await).await.map_err(&failed) };
+            return upload.unless_cancelled(put).await.map(drop);
         }
-        let failed = self.failed("write", path);
-        let begun = async { self.store.put_multipart(path).await.map_err(&failed) };
+        let begun = async { store.put_multipart(path).await.map_err(&failed) };
         let mut multipart = upload.unless_cancelled(begun).await?;
         let sent = upload.unless_cancelled(async {
-            let pieces = stream::iter(source.offsets().map(|offset| source.read(offset)));
+            let pieces = stream::iter(source.offsets().map(piece_at));
             let pieces = pieces.and_then(async |piece| Ok(upload.admit(piece).await));
             let requests = pieces.map_ok(|piece| {
                 let (request, failed) = (multipart.put_part(piece), &failed);
@@ -188,16 +229,6 @@ impl Repository {
         }
         sent
     }
-
-    async fn put(
-        &self,
-        path: &object_store::path::Path,
-        content: Vec<u8>,
-        upload: &Upload,
-    ) -> Result<(), RepositoryError> {
-        let sent = self.store.put(path, upload.admit(content).await).await;
-        sent.map(drop).map_err(self.failed("write", path))
-    }
 }
 
 impl<'a> Source<'a> {
@@ -211,16 +242,17 @@ impl<'a> Source<'a> {
         (0..self.bytes.div_ceil(PIECE_BYTES)).map(|piece| piece * PIECE_BYTES)
     }
 
-    /// Reads the piece that begins at `offset`.
+    /// Reads the piece that begins at `offset`, and leaves room for its seal.
     fn read(&self, offset: u64) -> Result<Vec<u8>, RepositoryError> {
         let bytes = usize::try_from((self.bytes - offset).min(PIECE_BYTES));
-        let mut piece = vec![0; bytes.expect("a piece fits in memory")];
+        let bytes = bytes.expect("a piece fits in memory");
+        let mut piece = vec![0; bytes + SEAL_BYTES];
+        piece.truncate(bytes);
         self.file.read_exact_at(&mut piece, offset).map_err(failed("read", self.path))?;
         Ok(piece)
     }
 
-    async fn hash(&self) -> Result<blake3::Hash, RepositoryError> {
-        let mut hasher = blake3::Hasher::new();
+    async fn hash(&self, mut hasher: blake3::Hasher) -> Result<blake3::Hash, RepositoryError> {
         for offset in self.offsets() {
             hasher.update(&self.read(offset)?);
             // A cancellation takes effect here.
@@ -228,8 +260,4 @@ impl<'a> Source<'a> {
         }
         Ok(hasher.finalize())
     }
-}
-
-fn name_of(id: blake3::Hash, hash: blake3::Hash) -> String {
-    format!("{}-{hash}", &id.to_hex()[..ID_DIGITS])
 }

@@ -34,10 +34,10 @@ pub enum BackupError {
     /// The node is fenced: it may hold rows that were deleted, and lack others.
     #[error("the node is recovering rows from the other replicas: wait until it is ready")]
     Recovering,
-    #[error("another backup is in progress")]
+    #[error("other backups are taking their snapshots: try again in three minutes")]
     Busy,
     /// The node has lost the state of this backup between two steps.
-    #[error("the node restarted, timed out or began another backup meanwhile")]
+    #[error("the node restarted, timed out or resumed another backup in this folder meanwhile")]
     Interrupted,
     #[error("the node has not joined a cluster yet")]
     NoCluster,
@@ -91,6 +91,10 @@ pub enum BackupError {
     /// A command has passed settings that would be used with the node's own credentials.
     #[error("the settings for the object store contain no key")]
     NoKey,
+    #[error("{node} runs a release that cannot encrypt backups: upgrade it first")]
+    CannotEncrypt { node: SocketAddr },
+    #[error("the key would reach {node} without TLS: run `starling secure` first")]
+    KeyInPlainText { node: SocketAddr },
     /// A node did not respond to a request for its files.
     #[error("{node}: {why}")]
     Unreachable { node: SocketAddr, why: String },

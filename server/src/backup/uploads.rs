@@ -2,10 +2,10 @@
 //!
 //! Invariant: an upload belongs to the lease of its export, and is cancelled when that ends.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use backup_store::{Location, Object, Repository, Settings, Upload, UploadState};
+use backup_store::{EncryptionKey, Location, Object, Repository, Settings, Upload, UploadState};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -22,6 +22,9 @@ pub struct UploadOrder {
     pub rate: Option<u64>,
     /// The command's key for the store. Without one, the node uses its own environment.
     pub settings: Option<Settings>,
+    /// The key of an encrypted repository. It is sent beside the order, whose format is fixed.
+    #[serde(skip)]
+    pub key: Option<EncryptionKey>,
 }
 
 /// An upload that is cancelled on drop.
@@ -63,8 +66,8 @@ impl Drop for RunningUpload {
 
 fn run(
     host: Uuid,
-    part: &std::path::Path,
-    UploadOrder { url, settings, .. }: UploadOrder,
+    part: &Path,
+    UploadOrder { url, settings, key, .. }: UploadOrder,
     upload: &Upload,
 ) -> Result<Object, BackupError> {
     let location: Location = url.parse()?;
@@ -77,7 +80,18 @@ fn run(
     let mut files: Vec<_> = files.map(|(name, _)| name).collect();
     let unread = CheckpointReader::unread_tables(&part.join(ROWS))?;
     files.retain(|name| name.rsplit('/').next().is_none_or(|name| !unread.contains(name)));
-    Ok(Repository::new(location, settings)?.upload(host, part, &files, upload)?)
+    let repository = Repository::new(location, settings)?.with_key(key);
+    Ok(repository.upload(host, part, &files, upload, check_table)?)
+}
+
+fn check_table(table: &Path) -> Result<(), String> {
+    CheckpointReader::check_table(table).map_err(|error| {
+        let name = table.file_name().unwrap_or_default().display();
+        format!(
+            "the node cannot read its SSTable {name}: {error}. After `starling repair`, a node \
+             replaces its damaged files"
+        )
+    })
 }
 
 #[cfg(test)]
@@ -90,7 +104,7 @@ mod tests {
     #[test]
     fn an_order_and_a_state_keep_their_bytes() {
         let settings = serde_json::from_str(r#"[["K", "v"]]"#).unwrap();
-        let order = UploadOrder { url: "u".into(), rate: Some(2), settings };
+        let order = UploadOrder { url: "u".into(), rate: Some(2), settings, key: None };
         assert_eq!(encode(&order), b"\x01u\x01\x02\x01\x01\x01K\x01v"[..]);
         let progress = UploadProgress { done_bytes: 1, sent_bytes: 2 };
         let state = UploadState { progress, index: Some(Object { name: "i".into(), bytes: 3 }) };

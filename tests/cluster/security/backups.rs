@@ -77,7 +77,8 @@ fn the_backup_permission_allows_backups_and_nothing_else() -> Result<()> {
     admin.run("GRANT BACKUP ON ALL KEYSPACES TO readers")?;
     user.run(&run_as("ann", archive))?;
     ensure!(user.run("starling restore all.tar --dry-run")?.contains("app.t"));
-    let url = format!("file://{}/store", user.home.path().display());
+    user.run("head -c 32 /dev/urandom > key")?;
+    let url = format!("file://{}/store --key-file key", user.home.path().display());
     user.run(&run_as("ann", &format!("backup --to {url}")))?;
     user.run(&format!("starling restore --from {url} --dry-run --roles"))?;
     let folder = cluster.nodes()[0].data_dir().join("monday").display().to_string();

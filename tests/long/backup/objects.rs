@@ -1,5 +1,6 @@
 //! Backups in a real S3 server. `BACKUP_ROWS` and `BACKUP_NODES` set the size of the source.
 
+mod encrypted;
 mod faults;
 
 use std::collections::BTreeSet;

@@ -64,6 +64,13 @@ fn either_release_takes_and_reads_a_backup() -> Result<()> {
             ensure!(read.stdout.trim_end().ends_with(" 30"), "{}: {read:?}", program.display());
         }
         cluster.command(coordinator, &["backup", "--to", &format!("file://{folder}-store")])?;
+        // The previous release must not upload in plain text what was to be encrypted.
+        let (key, url) = (format!("{folder}.key"), format!("file://{folder}-secret"));
+        std::fs::write(&key, [7; 32])?;
+        let words = ["backup", "--to", &url, "--key-file", &key];
+        let refused = harness::commands::run_on(cluster.addresses()[coordinator], &words)?;
+        ensure!(refused.stderr.contains("cannot encrypt backups"), "{refused:?}");
+        ensure!(!Path::new(&format!("{folder}-secret/nodes")).exists());
     }
     cluster.finish()
 }

@@ -3,18 +3,20 @@
 
 mod export;
 mod remote;
+mod retention;
 mod stored;
 mod upload;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use api::{BackupRequest, Copied, FilesRequest, TakenBackup};
-use backup_store::Keep;
 use shell::Exit;
 use shell::common::print::Table;
 use shell::common::screen::note;
 
 use super::http::Answer;
+use super::repository::KeyArgs;
 use super::{AdminArgs, ended, warn};
 
 /// The request timeout. The nodes time out earlier.
@@ -36,10 +38,18 @@ pub struct BackupArgs {
     #[arg(long, value_name = "URL", conflicts_with_all = ["fetch", "this_node"])]
     to: Option<String>,
     /// With --to, delete the cluster's older backups afterwards, and keep this many (7) or those of
-    /// this age (30d). With --delete, no backup is taken first.
-    #[arg(long, value_name = "N|AGE", requires = "to", value_parser = remote::keep)]
-    #[arg(conflicts_with_all = ["list", "verify"])]
-    keep: Option<Keep>,
+    /// this age (12h, 30d, 6months). With --delete, no backup is taken first.
+    #[arg(long, value_name = "N|AGE", requires = "to")]
+    #[arg(conflicts_with_all = ["list", "verify", "new_key_file"])]
+    keep: Option<retention::KeepOption>,
+    /// With --to, only show which backups --keep or --delete would delete. No backup is taken.
+    #[arg(long, requires = "to", conflicts_with_all = ["list", "verify", "new_key_file"])]
+    dry_run: bool,
+    #[command(flatten)]
+    key: KeyArgs,
+    /// With --to and --key-file, make this file the key of all backups at the URL instead.
+    #[arg(long, value_name = "FILE", group = "action", requires_all = ["to", "key_file"])]
+    new_key_file: Option<PathBuf>,
     #[command(flatten)]
     upload: upload::UploadArgs,
     /// Use only the contacted node. With --delete, the snapshots of other nodes stay.
@@ -59,6 +69,7 @@ pub struct BackupArgs {
     #[arg(long, group = "action")]
     list: bool,
     /// With --to, read all files of the named backup, or of all backups, and check their hashes.
+    /// The next backup uploads the damaged ones again.
     #[arg(long, group = "action", requires = "to")]
     verify: bool,
     /// Delete the backup in DIR on all nodes, or the named backup at the URL.
@@ -70,6 +81,15 @@ pub struct BackupArgs {
 pub fn backup(args: &BackupArgs) -> Exit {
     if let Some(url) = &args.to {
         return remote::run(args, url);
+    }
+    if args.folder.as_ref().is_some_and(|it| !it.starts_with('/') && it.contains("://")) {
+        note("a URL needs the option --to: starling backup --to URL");
+        return Exit::Usage;
+    }
+    // Clap does not require --to if another option conflicts with it.
+    if args.key.key_file.is_some() || args.dry_run || args.keep.is_some() {
+        note("--key-file, --keep and --dry-run need --to URL");
+        return Exit::Usage;
     }
     let BackupArgs { this_node, accept_missing, resume, .. } = *args;
     let (admin, folder) = (&args.admin, args.folder.as_deref());

@@ -4,6 +4,7 @@
 //! whatever the size of the store, and uses no space until the store rewrites those rows. Memtables
 //! are flushed first. Block checksums are verified when the checkpoint is read, as in any store.
 
+mod checksums;
 mod fetched;
 
 use std::collections::BTreeSet;
@@ -94,14 +95,14 @@ impl CheckpointReader {
     }
 
     /// Returns the file names of a checkpoint's `SSTables` that a restore does not read: those of
-    /// hints, index entries and change logs.
+    /// hints, index entries, change logs and the anti-entropy journal.
     ///
     /// # Errors
     /// [`EngineError::Corrupt`] if the checkpoint cannot be opened.
     pub fn unread_tables(folder: &Path) -> Result<BTreeSet<String>, EngineError> {
-        let unread = [Family::Hints, Family::Derived, Family::Changes].map(Family::name);
+        let read = [Family::Rows, Family::Register, Family::Local].map(Family::name);
         let mut tables = tables_of(&open_incomplete(folder)?)?;
-        tables.retain(|_, file| unread.contains(&file.column_family_name.as_str()));
+        tables.retain(|_, file| !read.contains(&file.column_family_name.as_str()));
         Ok(tables.into_keys().collect())
     }
 

@@ -17,7 +17,7 @@ const AGE: &str = "starling_backup_age_seconds";
 const ROWS: u32 = 90_000;
 
 /// Runs a command that must fail with all these phrases.
-fn refused(command: &mut Command, phrases: &[&str]) -> Result<()> {
+pub(super) fn refused(command: &mut Command, phrases: &[&str]) -> Result<()> {
     let outcome = finish(command)?;
     eprintln!("{}", outcome.stderr);
     let has_all = phrases.iter().all(|phrase| outcome.stderr.contains(phrase));
@@ -104,6 +104,8 @@ fn wrong_settings(operator: Operator<'_>) -> Result<()> {
         let command = |url: &str| operator.command(&format!("{line} {url}"));
         refused(&mut command("s3://nosuch/shop")?, &["s3://nosuch/shop", "NoSuchBucket"])?;
         refused(command(URL)?.env("AWS_SECRET_ACCESS_KEY", "wrong"), &["SignatureDoesNotMatch"])?;
+        let mut with_profile = command("s3://nosuch/shop")?;
+        refused(with_profile.env("AWS_PROFILE", "work"), &["AWS_PROFILE is not read"])?;
         refused(&mut command("file:///nosuch/shop")?, &["/nosuch/shop", "No such file"])?;
         let outcome = finish(&mut command(&format!("s3://{KEY_ID}:{SECRET}@backups"))?)?;
         ensure!(outcome.status.code() == Some(2), "{outcome:?}");
@@ -143,13 +145,22 @@ fn damaged_objects(operator: Operator<'_>, store: &S3Server, first: &str) -> Res
 /// Runs the commands of the page, also those of its service and its `CronJob`.
 fn manual(operator: Operator<'_>) -> Result<()> {
     let page = Manual::read("docs/how-to/back-up-to-object-storage.md")?;
-    let after = |language, start| {
-        let line = page.block(language)?.lines().find_map(|it| it.trim().strip_prefix(start));
-        line.with_context(|| format!("the {language} block lacks {start}"))
-    };
-    let service = after("ini", "ExecStart=/usr/bin/")?.to_owned();
-    let job = format!("starling {}", after("yaml", "args: ")?.replace(['[', ']', ','], ""));
-    for line in page.commands().chain([service, job]) {
+    let (unit, manifest) = (page.block("ini")?, page.block("yaml")?);
+    ensure!(unit.contains("Restart=on-failure") && unit.contains("--verify"), "{unit}");
+    // The `restricted` Pod Security Standard requires these fields.
+    for field in [
+        "runAsNonRoot: true",
+        "seccompProfile: {type: RuntimeDefault}",
+        "allowPrivilegeEscalation: false",
+        "capabilities: {drop: [ALL]}",
+    ] {
+        ensure!(manifest.contains(field), "the CronJob lacks {field}");
+    }
+    let service = unit.lines().filter_map(|it| it.trim().strip_prefix("ExecStart=/usr/bin/"));
+    let job =
+        manifest.lines().find_map(|it| it.trim().strip_prefix("args: ")).context("no args")?;
+    let job = format!("starling {}", job.replace(['[', ']', ','], ""));
+    for line in page.commands().chain(service.map(str::to_owned)).chain([job]) {
         let (words, _) = line.split_once(" --host").unwrap_or((&line, ""));
         operator.done(words.strip_prefix("starling ").context("not a command of Starling")?)?;
     }

@@ -5,10 +5,11 @@
 //!
 //! Invariant: the archive gets its end marker only if it is complete.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, BufWriter, Cursor, IsTerminal as _, Read, Write};
 use std::mem::ManuallyDrop;
 use std::os::fd::AsFd as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -23,6 +24,7 @@ use shell::common::screen::note;
 use tar::{Builder, EntryType, Header};
 
 use super::super::http::{AdminError, Answer, Connection, retry};
+use super::super::outcome::report_failure;
 use super::super::{AdminArgs, ended, warn};
 use super::LIMIT;
 
@@ -77,6 +79,9 @@ pub(super) fn export(admin: &AdminArgs, request: &FilesRequest) -> Exit {
         return Exit::Done;
     };
     note(&format!("the archive is incomplete: {error}"));
+    if request.folder.is_none() && !request.this_node {
+        report_failure(admin, &error);
+    }
     error.downcast::<AdminError>().map_or(Exit::Failed, |error| error.exit())
 }
 
@@ -158,6 +163,12 @@ fn write_to_stdout(export: &Arc<Export>, admin: &AdminArgs) -> io::Result<()> {
 }
 
 fn write_synced(export: &Export, admin: &AdminArgs, output: WatchedOutput) -> io::Result<()> {
+    if output.file.metadata()?.is_file()
+        && let Err(error) = output.file.set_permissions(Permissions::from_mode(0o600))
+        && output.file.metadata()?.permissions().mode() & 0o004 != 0
+    {
+        warn(&[format!("cannot make the archive private: {error}")]);
+    }
     let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, output);
     write_archive(export, &Connection::new(admin).map_err(io::Error::other)?, &mut buffered)?;
     buffered.flush()?;

@@ -1,17 +1,20 @@
 //! `starling backup --to URL`: takes, lists, verifies and deletes the backups in an object store.
 //! Only taking one needs a cluster.
 
-use api::FilesRequest;
-use backup_store::{Backup, Keep, Listing, Location, Pruned, Repository, RepositoryError};
+use api::{FilesRequest, Status};
+use backup_store::{Backup, Listing, Location, Repository, RepositoryError, Surplus};
 use serde_json::json;
 use shell::Exit;
-use shell::common::clock;
 use shell::common::print::Table;
 use shell::common::screen::{data, note};
 
-use super::super::http::AdminError;
+use super::super::http::{AdminError, Answer};
+use super::super::outcome::report_failure;
+use super::super::repository::read_key;
 use super::super::throttle::Throttle;
+use super::super::warn;
 use super::BackupArgs;
+use super::retention::{Scope, delete};
 use super::stored::time_text;
 use super::upload::upload;
 
@@ -33,14 +36,7 @@ pub(super) enum RemoteError {
     #[error("{0}")]
     Usage(&'static str),
     #[error("{0}")]
-    Damaged(&'static str),
-}
-
-/// Parses the value of `--keep`.
-pub(super) fn keep(text: &str) -> Result<Keep, &'static str> {
-    let age = || humantime::parse_duration(text).ok().filter(|age| !age.is_zero()).map(Keep::Age);
-    let keep = text.parse().ok().map(Keep::Count).or_else(age);
-    keep.ok_or("expected a number of backups, such as 7, or an age, such as 30d")
+    Failed(&'static str),
 }
 
 /// Runs `starling backup --to URL`.
@@ -65,47 +61,59 @@ impl BackupArgs {
             return Err(RemoteError::Usage("with --to, only --verify and --delete take a name"));
         }
         if self.list {
-            self.list(&Repository::connect(location)?)
+            self.list(&self.key.connect(location)?)
         } else if self.verify {
-            self.verify(&Repository::connect(location)?, name)
-        } else if self.delete {
-            let repository = Repository::connect(location)?;
-            let names = match name {
-                Some(name) => vec![name.to_owned()],
-                None => self.surplus(&repository, |_| true)?,
-            };
-            let pruned = prune(&repository, names)?;
-            if self.admin.json {
-                data(&format!("{}\n", json!(pruned)))?;
-            }
+            self.verify(&self.key.connect(location)?, name)
+        } else if self.delete || self.dry_run {
+            self.prune(&self.key.connect(location)?, name)
+        } else if let Some(file) = &self.new_key_file {
+            self.key.connect(location)?.rewrap_key(&read_key(file)?)?;
+            note(&format!("the key of all backups is now {}", file.display()));
             Ok(())
         } else {
-            location.create_directory()?;
-            self.take(&Repository::connect(location)?)
+            self.take(location)
         }
     }
 
-    fn take(&self, repository: &Repository) -> Result<(), RemoteError> {
-        let accept_missing = self.accept_missing;
+    fn take(&self, location: Location) -> Result<(), RemoteError> {
+        let (admin, accept_missing) = (&self.admin, self.accept_missing);
         let request = FilesRequest { folder: None, this_node: false, accept_missing };
-        let backup = upload(&self.admin, &self.upload, &request, repository)?;
+        let repository = self.key.create(location).inspect_err(|it| report_failure(admin, it))?;
+        let backup = upload(admin, &self.upload, &request, &repository).inspect_err(|error| {
+            // A node records its own refusal.
+            if !matches!(error, RemoteError::Node(_)) {
+                report_failure(admin, error);
+            }
+        })?;
         self.show(std::slice::from_ref(&backup))?;
-        if self.keep.is_some() {
-            let surplus = self.surplus(repository, |it| it.cluster_id == backup.cluster_id);
-            surplus.and_then(|names| prune(repository, names)).map_err(RemoteError::NotPruned)?;
+        if repository.location().is_exposed() && repository.key().is_none() {
+            warn(&["other users can read the backup: restrict its directory".to_owned()]);
+        }
+        if let Some(keep) = &self.keep {
+            let pruned = keep.apply(&repository, Scope::Cluster(backup.cluster_id), false);
+            pruned.map_err(RemoteError::NotPruned)?;
         }
         Ok(())
     }
 
-    /// Returns the names of the chosen backups that `--keep` does not keep.
-    fn surplus(
-        &self,
-        repository: &Repository,
-        is_chosen: impl Fn(&Backup) -> bool,
-    ) -> Result<Vec<String>, RepositoryError> {
-        let mut backups = repository.backups()?.backups;
-        backups.retain(is_chosen);
-        Ok(self.keep.map(|keep| keep.surplus(&backups, clock::wall_us())).unwrap_or_default())
+    /// Executes `--delete` and `--dry-run`.
+    fn prune(&self, repository: &Repository, name: Option<&str>) -> Result<(), RemoteError> {
+        let scope = if self.delete {
+            Scope::All
+        } else {
+            let (status, _): (Status, _) = Answer::get(&self.admin, "/api/status")?.read_as()?;
+            let id = status.cluster_id.and_then(|id| id.parse().ok());
+            Scope::Planned(id.ok_or(RemoteError::Failed("the node has not joined a cluster yet"))?)
+        };
+        let pruned = match (&self.keep, name) {
+            (Some(keep), _) => keep.apply(repository, scope, self.dry_run),
+            (None, Some(name)) => delete(repository, Surplus::Named(name.into()), self.dry_run),
+            (None, None) => delete(repository, Surplus::Outdated(Vec::new()), self.dry_run),
+        }?;
+        if self.admin.json {
+            data(&format!("{}\n", json!(pruned)))?;
+        }
+        Ok(())
     }
 
     fn list(&self, repository: &Repository) -> Result<(), RemoteError> {
@@ -119,24 +127,27 @@ impl BackupArgs {
             None => repository.backups()?,
             name => Listing { backups: vec![repository.backup(name)?], unreadable: Vec::new() },
         };
-        if backups.is_empty() && unreadable.is_empty() {
-            return Err(RemoteError::Damaged("there is no complete backup to verify"));
-        }
         let (mut pace, mut read) = (Throttle::new(), 0);
-        let damage = repository.verify(&backups, |bytes| {
+        let damage = repository.verify(&mut backups, |bytes| {
             read += bytes;
             pace.tell(|| format!("{} MiB verified", read >> 20));
         })?;
+        if backups.is_empty() && unreadable.is_empty() {
+            return Err(RemoteError::Failed("there is no complete backup to verify"));
+        }
         backups.retain(|backup| damage.iter().all(|it| !it.backups.contains(&backup.name)));
         self.show(&backups)?;
         for damage in &damage {
             note(&format!("{}; it is a part of {}", damage.error, damage.backups.join(", ")));
+            if let Some(why) = &damage.unmarked {
+                warn(&[format!("delete that object, or new backups keep using it: {why}")]);
+            }
         }
         report_unreadable(&unreadable)?;
         if !damage.is_empty() {
-            return Err(RemoteError::Damaged(
-                "some backups are damaged. Delete the damaged objects from the store, and take a \
-                 backup: it uploads the files again that the nodes still have",
+            return Err(RemoteError::Failed(
+                "some backups are damaged. Take a backup: it uploads the files again that the \
+                 nodes still have",
             ));
         }
         note(&format!("{} backup(s) and their {read} bytes are intact", backups.len()));
@@ -166,21 +177,6 @@ impl BackupArgs {
     }
 }
 
-fn prune(repository: &Repository, names: Vec<String>) -> Result<Pruned, RepositoryError> {
-    let pruned = repository.prune(names)?;
-    for name in &pruned.backups {
-        note(&format!("deleted backup {name}"));
-    }
-    note(&if pruned.is_postponed {
-        "another backup is running, or was interrupted in the last five minutes: the next --keep \
-         or --delete removes the unused files"
-            .to_owned()
-    } else {
-        format!("deleted {} bytes of unused files", pruned.bytes)
-    });
-    Ok(pruned)
-}
-
 fn report_unreadable(unreadable: &[(String, RepositoryError)]) -> Result<(), RemoteError> {
     for (_, error) in unreadable {
         note(&format!("not included: {error}"));
@@ -188,20 +184,6 @@ fn report_unreadable(unreadable: &[(String, RepositoryError)]) -> Result<(), Rem
     if unreadable.is_empty() {
         Ok(())
     } else {
-        Err(RemoteError::Damaged("some backups cannot be read"))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use super::*;
-
-    #[test]
-    fn keep_is_a_positive_count_or_age() {
-        assert_eq!(keep("7"), Ok(Keep::Count(7.try_into().unwrap())));
-        assert_eq!(keep("30d"), Ok(Keep::Age(Duration::from_hours(720))));
-        assert!(["0", "0d", "-1", "week", ""].iter().all(|text| keep(text).is_err()));
+        Err(RemoteError::Failed("some backups cannot be read"))
     }
 }

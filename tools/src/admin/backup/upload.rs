@@ -14,10 +14,12 @@ use api::{Export, ExportedPart, FilesRequest};
 use backup_store::{Backup, Part, Repository, UploadState};
 use chrono::DateTime;
 use serde_json::json;
-use shell::common::screen::note;
+use shell::common::access::is_loopback;
+use shell::common::host::ADMIN_PORT;
 use uuid::Uuid;
 
 use super::super::http::{AdminError, Answer, retry};
+use super::super::repository::note_waiting;
 use super::super::throttle::Throttle;
 use super::super::{AdminArgs, warn};
 use super::LIMIT;
@@ -50,10 +52,18 @@ pub(super) fn upload(
     request: &FilesRequest,
     repository: &Repository,
 ) -> Result<Backup, RemoteError> {
-    let lock = repository.lock_for_backup(|| note("waiting for the deletion of other backups"))?;
+    let lock = repository.lock_for_backup(note_waiting)?;
     let answer = Answer::post_within(admin, "/api/backup/export", request, LIMIT)?;
     let (export, _): (Export, _) = answer.read_as()?;
     warn(&export.warnings);
+    // The first request has settled whether the command uses TLS.
+    let is_safe = admin.access()?.tls().is_some() || is_loopback(&admin.host.at(ADMIN_PORT));
+    if repository.key().is_some() && !is_safe {
+        release(&export, admin);
+        return Err(RemoteError::Failed(
+            "the key is sent only over TLS or loopback: secure the cluster, and pass --ca",
+        ));
+    }
     let parts = start(admin, args, &export, repository).and_then(|()| wait(admin, &export));
     release(&export, admin);
     let taken = DateTime::from_timestamp_micros(taken_us(&export)).unwrap_or_default();
@@ -83,9 +93,19 @@ fn start(
         ("url", repository.location().to_string()),
     ];
     query.extend(args.rate.map(|mib| ("rate", (u64::from(mib) << 20).to_string())));
-    let body = json!(repository.settings_for_nodes().filter(|_| !args.node_credentials));
+    let mut body = json!(repository.settings_for_nodes().filter(|_| !args.node_credentials));
+    if let Some(key) = repository.key() {
+        query.push(("encrypted", true.to_string()));
+        body = json!([body, key]);
+    }
     let (path, body) = ("/api/backup/export/upload", body.to_string());
-    retry(PATIENCE, || Answer::post_bytes(admin, path, &query, &[], body.as_bytes())).map(drop)
+    match retry(PATIENCE, || Answer::post_bytes(admin, path, &query, &[], body.as_bytes())) {
+        Err(AdminError::Refused { node, message }) if message.contains("field `encrypted`") => {
+            let message = "its release cannot encrypt backups: upgrade it first".to_owned();
+            Err(AdminError::Refused { node, message })
+        }
+        started => started.map(drop),
+    }
 }
 
 /// Waits until all nodes have uploaded their parts. A node that has finished may then restart.

@@ -1,0 +1,91 @@
+//! Taking backups into directories: the options, the modes of the files, and overlapping commands.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+use std::thread;
+
+use anyhow::{Result, ensure};
+use harness::commands::{command_on, run_on, succeed_on};
+use harness::{Cluster, damage, place};
+
+const TABLE: &[&str] =
+    &["CREATE TABLE app.t (k int PRIMARY KEY, v text)", "INSERT INTO app.t (k, v) VALUES (1, 'a')"];
+
+fn url_of(folder: &Path) -> String {
+    format!("file://{}", folder.display())
+}
+
+#[test]
+fn backups_that_start_together_all_complete() -> Result<()> {
+    let cluster = Cluster::builder("backups-together").start_app(TABLE)?;
+    let (home, nodes) = (place::scratch("backups-together")?, cluster.addresses());
+    let urls = ["a", "b", "b"].map(|name| url_of(&home.path().join(name)));
+    for _ in 0..3 {
+        thread::scope(|scope| {
+            let commands = [0, 1, 2].map(|at| {
+                let (node, url) = (nodes[at], &urls[at]);
+                scope.spawn(move || succeed_on(node, &["backup", "--to", url, "--keep", "2"]))
+            });
+            commands.into_iter().try_for_each(|it| it.join().expect("no panic").map(drop))
+        })?;
+    }
+    for url in &urls[..2] {
+        let verified = succeed_on(nodes[0], &["backup", "--to", url, "--verify"])?;
+        ensure!(verified.stderr.contains("2 backup(s)"), "{verified:?}");
+        ensure!(cluster.command(0, &["restore", "--from", url, "--dry-run"])?.contains("app.t"));
+    }
+    cluster.finish()
+}
+
+#[test]
+fn a_backup_is_private_and_deletes_only_what_was_asked() -> Result<()> {
+    let cluster = Cluster::builder("backups-options").nodes(1).start_app(TABLE)?;
+    let (home, node) = (place::scratch("backups-options")?, cluster.addresses()[0]);
+    fs::set_permissions(home.path(), fs::Permissions::from_mode(0o755))?;
+    let url = &url_of(home.path());
+    for words in [
+        &["backup", url][..],
+        &["backup", "-", "--key-file", "key"],
+        &["backup", "/monday", "--delete", "--this-node", "--dry-run"],
+    ] {
+        let refused = run_on(node, words)?;
+        ensure!(refused.status.code() == Some(2) && refused.stderr.contains("--to"), "{refused:?}");
+    }
+    for (options, phrase, times, left) in [
+        ("--keep 6min", "warning", 0, 1),
+        ("--keep 6m", "write 6min or 6months", 1, 2),
+        ("--keep 1 --dry-run", "would delete backup", 2, 2),
+        ("--keep 1 --dry-run --delete", "would delete backup", 1, 2),
+        ("--keep 1", "deleted backup", 2, 1),
+    ] {
+        let words: Vec<_> = ["backup", "--to", url].into_iter().chain(options.split(' ')).collect();
+        let notes = succeed_on(node, &words)?.stderr;
+        let stored = fs::read_dir(home.path().join("backups"))?.count();
+        assert_eq!((notes.matches(phrase).count(), stored), (times, left), "{options}: {notes}");
+    }
+    let archive = fs::File::create(home.path().join("all.tar"))?;
+    ensure!(command_on(node, &["backup", "-"])?.stdout(archive).status()?.success());
+    let mut find = Command::new("find");
+    let open = find.arg(home.path()).args(["-type", "f", "-perm", "/077"]).output()?;
+    ensure!(open.status.success() && open.stdout.is_empty(), "{open:?}");
+    assert_eq!(fs::metadata(home.path().join("nodes"))?.permissions().mode() & 0o777, 0o700);
+    cluster.finish()
+}
+
+#[test]
+fn a_damaged_sstable_fails_the_backup() -> Result<()> {
+    let builder = Cluster::builder("backups-damaged").nodes(1).without_anti_entropy();
+    let mut cluster = builder.start_app(TABLE)?;
+    let (home, node) = (place::scratch("backups-damaged")?, &cluster.nodes()[0]);
+    let numbers: Vec<_> = (0..50_000).map(|it: u32| it.to_string()).collect();
+    node.client()?.run(&format!("INSERT INTO app.t (k, v) VALUES (2, '{}')", numbers.concat()))?;
+    let [first, second] = ["first", "second"].map(|name| url_of(&home.path().join(name)));
+    cluster.command(0, &["backup", "--to", &first])?;
+    damage::flip_in_largest_table(&node.data_dir())?;
+    let failed = run_on(node.address(), &["backup", "--to", &second])?;
+    ensure!(failed.status.code() == Some(1) && failed.stderr.contains("checksum"), "{failed:?}");
+    ensure!(!home.path().join("second/backups").exists());
+    cluster.kill_all()
+}
