@@ -3,6 +3,7 @@
 //! Each removal is one range deletion, which makes the next compaction rewrite the newer files of
 //! that log. So a log is trimmed in large steps: an eighth of the size, or a 24th of the age.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::CdcConfig;
 use crate::replica::{Replica, TrimPoint};
-use crate::store::change_log::{LocalLogId, LogHead};
+use crate::store::change_log::{LocalLogId, LocalLogs, LogHead};
 use crate::store::engine::EngineError;
 use crate::upkeep::steady_time::SteadyTime;
 
@@ -46,6 +47,31 @@ pub struct LogRetention {
     pub limits: CdcConfig,
 }
 
+/// Tells the age of entries whose numbers are ahead of the wall clock.
+///
+/// Numbers never decrease, so they stay in the future after a clock that had jumped is corrected.
+#[derive(Default)]
+struct FutureNumbers {
+    /// The store's last number at some instants, oldest first.
+    marks: VecDeque<(Instant, u64)>,
+    expired: u64,
+}
+
+impl FutureNumbers {
+    /// Notes the last number if it is ahead, and returns the last one that is `retention` old.
+    fn advance(&mut self, logs: &LocalLogs, now: Instant, retention: Duration) -> u64 {
+        let last = logs.last();
+        if last > logs.now_us() {
+            self.marks.push_back((now, last));
+        }
+        while let Some(&(_, number)) = self.marks.front().filter(|(at, _)| now - *at >= retention) {
+            self.expired = number;
+            self.marks.pop_front();
+        }
+        self.expired
+    }
+}
+
 impl LogRetention {
     /// Runs until the task is dropped.
     pub async fn run(self) {
@@ -54,12 +80,16 @@ impl LogRetention {
         let mut time = SteadyTime::new(clock.as_ref());
         let mut expires_at = clock.now() + retention.min(GRACE);
         let mut halves_at = clock.now();
+        let mut future = FutureNumbers::default();
         loop {
             tokio::time::sleep(PAUSE).await;
             let now_us = self.cluster.witnessed_us(time.advance(clock.as_ref()));
             let now_us = now_us.and_then(|it| u64::try_from(it).ok()).unwrap_or(0);
             let is_due = clock.now() >= expires_at;
-            let expired_us = is_due.then(|| now_us.saturating_sub(retention_us));
+            let expired_us = is_due.then(|| {
+                let ahead = future.advance(self.replica.commits().logs(), clock.now(), retention);
+                now_us.saturating_sub(retention_us).max(ahead)
+            });
             match self.round(expired_us, &mut halves_at).await {
                 Ok(()) if is_due => expires_at = clock.now() + (retention / 24).min(GRACE),
                 Ok(()) => {}
