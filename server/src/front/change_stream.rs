@@ -7,7 +7,7 @@
 //!
 //! Invariant: no position is issued while a member may acknowledge writes without logging them.
 
-use plan::ChangeStreamPlan;
+use plan::{ChangeStreamError, ChangeStreamPlan, PlanError};
 use schema::MetadataChange;
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
@@ -20,19 +20,28 @@ impl Front {
     /// Reads a page of events, which ends with the next position.
     pub(super) async fn read_changes(
         &self,
-        plan: ChangeStreamPlan,
+        mut plan: ChangeStreamPlan,
         request: &InFlightRequest,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
-        let page = coordinator.read_changes(&plan.read).await;
-        let ChangesPage { events, position, is_pending, unread } =
-            page.map_err(|error| reply_of(&error))?;
+        let (rows, unread) =
+            loop {
+                let page = coordinator.read_changes(&plan.read).await;
+                let ChangesPage { events, position, is_pending, unread } =
+                    page.map_err(|error| reply_of(&error))?;
+                request.set_rows_read(events.len() as u64);
+                match plan.answer(&events, &position, is_pending) {
+                    // The position has passed all these events, so a shorter page needs a new read.
+                    Err(PlanError::ChangeStream(ChangeStreamError::TooLong {
+                        fitting, ..
+                    })) if fitting > 0 => plan.read.limit = fitting,
+                    rows => break (rows?, unread),
+                }
+            };
         if plan.read.position.is_none() {
             // The position is valid without this. After a failure, the next one tries again.
             self.confirm_log(&plan.read.table.keyspace, &plan.read.table.name).await;
         }
-        request.set_rows_read(events.len() as u64);
-        let rows = plan.answer(&events, &position, is_pending)?;
         let bytes = rows.rows.iter().flatten().flatten().map(bytes::Bytes::len).sum();
         let mut warnings = Vec::new();
         if !unread.is_empty() {

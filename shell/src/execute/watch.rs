@@ -49,8 +49,10 @@ fn compact(events: &[Event], received_ms: i64) -> Page {
     let before = [("time (UTC)", CqlType::Text), ("change", CqlType::Text)];
     page(events, &before, &[("remarks", CqlType::Text)], |event, number, count| {
         let sibling = (count > 1).then(|| format!("sibling {number} of {count}"));
-        let remarks =
-            [sibling.as_deref(), event.is_repair.then_some("repair"), event.details.as_deref()];
+        // The line has a time already.
+        let is_only_time = |it: &str| it.starts_with(r#"{"timestamp""#) && !it.contains(',');
+        let details = event.details.as_deref().filter(|it| !is_only_time(it));
+        let remarks = [sibling.as_deref(), event.is_repair.then_some("repair"), details];
         let remarks: Vec<_> = remarks.into_iter().flatten().collect();
         vec![text(&time), text(event.kind.name()), text(&remarks.join(", "))]
     })

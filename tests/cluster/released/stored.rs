@@ -177,8 +177,23 @@ fn check_changes(cluster: &Cluster, archive: &TempDir) -> Result<()> {
         fs::write(&file, text(&entry, "position_file")?)?;
         let words = ["changes", text(&entry, "table")?, "--position-file", &file, "--until-idle"];
         let printed = cluster.command(0, &words)?;
-        let expected: BTreeSet<_> = lines(&entry, "lines")?.into_iter().filter(is_write).collect();
-        assert_eq!(printed.lines().filter(is_write).collect::<BTreeSet<_>>(), expected);
+        let parse = |lines: Vec<&str>| -> serde_json::Result<Vec<Value>> {
+            lines.into_iter().filter(is_write).map(serde_json::from_str).collect()
+        };
+        let (expected, mut found) =
+            (parse(lines(&entry, "lines")?)?, parse(printed.lines().collect())?);
+        // In 0.1.4, only the events of LWW tables had these members.
+        if expected.iter().all(|line| line["details"]["timestamp"].is_null()) {
+            for line in &mut found {
+                let details = line["details"].as_object_mut().context("an event has no time")?;
+                details.retain(|name, _| name != "timestamp" && name != "ttl");
+                if details.is_empty() {
+                    line["details"] = Value::Null;
+                }
+            }
+        }
+        let texts = |lines: &[Value]| lines.iter().map(Value::to_string).collect::<BTreeSet<_>>();
+        assert_eq!(texts(&found), texts(&expected));
     }
     Ok(())
 }

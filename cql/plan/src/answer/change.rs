@@ -20,6 +20,7 @@ use std::sync::Arc;
 
 use repair::cells::{self, Expiry, Kind, Ranges, kind_of};
 use repair::changes::LogEntry;
+use repair::version::Siblings;
 use schema::{Conflict, RowCopy, RowKey, Table, TableEpoch};
 use wire::CellWriter;
 
@@ -57,6 +58,8 @@ struct EventRows<'a> {
     out: CellBuffer,
     /// The budget for all rows.
     size: Budget,
+    /// The number of entries whose rows are complete.
+    entries: usize,
 }
 
 impl ChangeFormat {
@@ -83,9 +86,13 @@ impl ChangeFormat {
             shows_details: projection.shows(&|of| *of == ValueSource::Change(ChangeField::Details)),
             out: CellBuffer::default(),
             size: inputs.result_budget(),
+            entries: 0,
             format: ResultFormat::of_inputs(&projection, terms, inputs, (0, writers)),
         };
-        entries.iter().try_for_each(|entry| rows.entry(entry))?;
+        for entry in entries {
+            rows.entry(entry)?;
+            rows.entries += 1;
+        }
         rows.position(position, is_pending)?;
         let (width, mut cells) = (projection.items.len(), rows.out.cells.into_iter());
         let rows = (0..cells.len() / width).map(|_| cells.by_ref().take(width).collect()).collect();
@@ -115,17 +122,20 @@ impl EventRows<'_> {
         if let RowCopy::Cells(row) = &row {
             return self.cells(entry, &mut shared, row);
         }
-        let details = Details::Row { is_static: key.is_static() };
         let now_us = self.format.execution.now_us;
+        // A DELETE that has found no row leaves no write time.
+        let written = row.as_siblings().map(Siblings::latest_time).filter(|time| *time != 0);
+        let timestamp = written.or(entry.number.try_into().ok());
+        let details = |view| Details::Row { is_static: key.is_static(), timestamp, view, now_us };
         let mut versions = if key.is_static() {
             View::living_static(&row, dropped, now_us).peekable()
         } else {
             View::living(&row, dropped, now_us).peekable()
         };
         if versions.peek().is_none() {
-            return self.event(entry, &mut shared, (DELETE, View::Nothing), details);
+            return self.event(entry, &mut shared, (DELETE, View::Nothing), details(View::Nothing));
         }
-        versions.try_for_each(|it| self.event(entry, &mut shared, (UPSERT, it), details))
+        versions.try_for_each(|it| self.event(entry, &mut shared, (UPSERT, it), details(it)))
     }
 
     /// Appends the events of a write to a row of an LWW table.
@@ -173,7 +183,7 @@ impl EventRows<'_> {
         let entry = Some((entry.id.0, entry.is_repair));
         shared.change = Some(Box::new(ChangeCells { kind, entry, position: None, details }));
         self.format.write_line(&mut self.out, &self.format.line(shared, version), &size)?;
-        let too_long = ChangeStreamError::TooLong { max: self.size.max() };
+        let too_long = ChangeStreamError::TooLong { max: self.size.max(), fitting: self.entries };
         Ok(self.out.count(&self.size).map_err(|_| too_long)?)
     }
 

@@ -122,11 +122,10 @@ fn default_ttl(property: &Property) -> Result<u32, DefinitionError> {
 fn kept_value(property: &Property) -> Result<String, DefinitionError> {
     Ok(match property.name.text.as_str() {
         "additional_write_policy" => quoted(write_policy(property)?),
-        "allow_auto_snapshot" | "cdc" | "incremental_backups" => {
-            property::boolean(property)?.to_string()
-        }
+        "allow_auto_snapshot" | "incremental_backups" => property::boolean(property)?.to_string(),
         "bloom_filter_fp_chance" => bloom_filter_chance(property)?,
         "caching" => storage::caching(property)?,
+        "cdc" => cdc(property)?.to_string(),
         "compaction" => storage::compaction(property)?,
         "compression" => storage::compression(property)?,
         "crc_check_chance" | "dclocal_read_repair_chance" | "read_repair_chance" => {
@@ -140,6 +139,25 @@ fn kept_value(property: &Property) -> Result<String, DefinitionError> {
         "read_repair" => quoted(read_repair(property)?),
         _ => return Err(property::unknown(property)),
     })
+}
+
+/// Accepts a boolean, or ScyllaDB's map if it asks for nothing beyond its defaults.
+fn cdc(property: &Property) -> Result<bool, DefinitionError> {
+    const EXPECTED: &str = "true, false or a map with 'enabled'; events have no 'preimage' or \
+                            'postimage', and the setting cdc.retention replaces 'ttl'";
+    if !matches!(property.value, PropertyValue::Map(_)) {
+        return property::boolean(property);
+    }
+    let mut is_enabled = None;
+    for (key, value) in property::map(property)? {
+        match (key.as_str(), value.to_ascii_lowercase().as_str()) {
+            ("enabled", "true" | "1") => is_enabled = Some(true),
+            ("enabled", "false" | "0") => is_enabled = Some(false),
+            ("preimage" | "postimage", "false" | "0") | ("delta", "full") | ("ttl", "86400") => {}
+            _ => return Err(property::wrong(property, EXPECTED)),
+        }
+    }
+    is_enabled.ok_or_else(|| property::wrong(property, EXPECTED))
 }
 
 fn quoted(text: String) -> String {

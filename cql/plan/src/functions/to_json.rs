@@ -46,11 +46,17 @@ pub(super) fn row(
 pub(crate) struct JsonWriter<'a> {
     out: Vec<u8>,
     budget: &'a Budget,
+    is_lossless: bool,
 }
 
 impl<'a> JsonWriter<'a> {
     pub(crate) fn new(budget: &'a Budget) -> Self {
-        Self { out: Vec::new(), budget }
+        Self { out: Vec::new(), budget, is_lossless: false }
+    }
+
+    /// Creates a writer that spells NaN and the infinities as strings.
+    pub(crate) fn lossless(budget: &'a Budget) -> Self {
+        Self { is_lossless: true, ..Self::new(budget) }
     }
 
     pub(crate) fn finish(self) -> Vec<u8> {
@@ -96,8 +102,8 @@ impl<'a> JsonWriter<'a> {
 
     fn scalar(&mut self, value: &Value) -> Result<(), PlanError> {
         match value {
-            Value::Float(number) if !number.is_finite() => self.put(b"null"),
-            Value::Double(number) if !number.is_finite() => self.put(b"null"),
+            Value::Float(number) if !number.is_finite() => self.non_finite(value),
+            Value::Double(number) if !number.is_finite() => self.non_finite(value),
             Value::Boolean(_)
             | Value::Tinyint(_)
             | Value::Smallint(_)
@@ -110,6 +116,10 @@ impl<'a> JsonWriter<'a> {
             Value::Timestamp(ms) => self.quoted(timestamp(*ms).as_bytes()),
             other => self.quoted(text(other).as_bytes()),
         }
+    }
+
+    fn non_finite(&mut self, value: &Value) -> Result<(), PlanError> {
+        if self.is_lossless { self.quoted(text(value).as_bytes()) } else { self.put(b"null") }
     }
 
     fn list<'v>(

@@ -8,7 +8,7 @@ use schema::{Column, Table};
 use types::CqlType;
 
 use super::bounds::{RangeBound, bounds};
-use crate::answer::evaluate::seconds_left;
+use crate::answer::evaluate::{View, seconds_left};
 use crate::budget::Budget;
 use crate::error::PlanError;
 use crate::functions::JsonWriter;
@@ -16,8 +16,8 @@ use crate::functions::JsonWriter;
 /// The source of an event's details.
 #[derive(Clone, Copy)]
 pub(super) enum Details<'a> {
-    /// A whole row of a siblings table or a merge table.
-    Row { is_static: bool },
+    /// A whole row of a siblings table or a merge table, as it is at `now_us`.
+    Row { is_static: bool, timestamp: Option<i64>, view: View<'a>, now_us: i64 },
     /// A row tombstone of an LWW table.
     Deletion { is_static: bool, timestamp: i64 },
     /// The cells of an LWW table, as they are at `now_us`.
@@ -37,9 +37,22 @@ struct Object<'a> {
 impl Details<'_> {
     /// Returns the JSON text, or `None` if it would have no member.
     pub(super) fn json(self, table: &Table, budget: &Budget) -> Result<Option<Vec<u8>>, PlanError> {
-        let mut object = Object { json: JsonWriter::new(budget), is_empty: true };
+        let mut object = Object { json: JsonWriter::lossless(budget), is_empty: true };
         match self {
-            Self::Row { is_static } => object.flag("static", is_static)?,
+            Self::Row { is_static, timestamp, view, now_us } => {
+                object.flag("static", is_static)?;
+                object.number("timestamp", timestamp)?;
+                match view {
+                    View::Version(version) => {
+                        let columns = version.columns.iter().filter(|it| {
+                            it.expiry != Expiry::Never && non_key(table).any(|of| of.id.0 == it.id)
+                        });
+                        object.ttl(columns.map(|it| it.expiry).chain(version.marker), now_us)?;
+                    }
+                    View::Cells(row) => object.ttl(expiries(table, row), now_us)?,
+                    View::Nothing => {}
+                }
+            }
             Self::Deletion { is_static, timestamp } => {
                 object.flag("static", is_static)?;
                 object.number("timestamp", Some(timestamp))?;
@@ -81,8 +94,7 @@ pub(super) fn expiries(table: &Table, row: &Row) -> impl Iterator<Item = Expiry>
 impl<'a> Object<'a> {
     fn cells(&mut self, table: &Table, row: &Row, now_us: i64) -> Result<(), PlanError> {
         self.number("timestamp", timestamp(table, row))?;
-        let first_expiry = expiries(table, row).filter(|expiry| !expiry.is_over(now_us)).min();
-        self.number("ttl", first_expiry.and_then(|it| seconds_left(it, now_us)).map(i64::from))?;
+        self.ttl(expiries(table, row), now_us)?;
         self.flag("insert", row.marked().is_some_and(|(_, expiry)| !expiry.is_over(now_us)))?;
         let (mut written, mut nulls, mut replaced) = (Vec::new(), Vec::new(), Vec::new());
         let (mut removed, mut list_keys) = (Vec::new(), Vec::new());
@@ -110,6 +122,16 @@ impl<'a> Object<'a> {
         self.names("replaced", &replaced)?;
         self.paths("removed", &removed)?;
         self.paths("list_keys", &list_keys)
+    }
+
+    /// Writes the seconds until the next expiry.
+    fn ttl(
+        &mut self,
+        expiries: impl Iterator<Item = Expiry>,
+        now_us: i64,
+    ) -> Result<(), PlanError> {
+        let next = expiries.filter(|expiry| !expiry.is_over(now_us)).min();
+        self.number("ttl", next.and_then(|it| seconds_left(it, now_us)).map(i64::from))
     }
 
     /// Writes the name of a member, and returns the writer for its value.

@@ -11,7 +11,7 @@ use schema::{ReplicaMutation, RowChange};
 
 use super::{define_logged, progress, stream};
 use crate::fixture::{Fixture, NOW_US, changes_of, hex, shown};
-use crate::{LocalRows, PlanError};
+use crate::{ChangeStreamError, LocalRows, PlanError};
 
 const HOUR_US: u64 = 3_600_000_000;
 
@@ -98,9 +98,9 @@ fn a_change_of_a_siblings_table_has_one_row_for_each_sibling() {
     let mut replica = Replica::new("siblings", "k int PRIMARY KEY, v text");
     replica.write("INSERT INTO x (k, v) VALUES (1, 'a')");
     let both = replica.write("INSERT INTO x (k, v) VALUES (1, 'b')");
-    let mut rows = replica.show("k, v, sibling_count(), change_details()", &both);
+    let mut rows = replica.show("k, v, sibling_count()", &both);
     rows.sort();
-    assert_eq!(rows, ["upsert | 1 | a | 2 | null", "upsert | 1 | b | 2 | null"]);
+    assert_eq!(rows, ["upsert | 1 | a | 2", "upsert | 1 | b | 2"]);
     let same = format!("upsert | 0x{} | false | null", hex(&both[0].id.0));
     let selections = "change_id(), change_is_repair(), change_position()";
     assert_eq!(replica.show(selections, &both), [same.clone(), same]);
@@ -262,7 +262,13 @@ fn damaged_entries_and_oversized_pages_of_changes_are_errors() {
         }
         replica.fixture.limits.statement_bytes_max = 4_096;
         assert!(replica.answer("v", &vec![good.clone(); 10]).is_ok());
-        let error = replica.answer("v", &vec![good; 100]).unwrap_err().to_string();
-        assert!(error.ends_with("use a smaller LIMIT, or select less"), "{error}");
+        let entries = vec![good; 100];
+        let Err(PlanError::ChangeStream(ChangeStreamError::TooLong { fitting, .. })) =
+            replica.answer("v", &entries)
+        else {
+            panic!("the page is too long")
+        };
+        assert!(replica.answer("v", &entries[..fitting]).is_ok());
+        assert!(replica.answer("v", &entries[..=fitting]).is_err());
     }
 }
