@@ -88,7 +88,7 @@ def _read_events(
     for kind, _, _, *parts in events:
         if all(part is not None for part in parts):
             keys[repr(parts)] = dict(zip(schema.key, parts, strict=True))
-        elif kind != "upsert":
+        elif kind == "range_delete":
             partition = dict(zip(schema.partition_key, parts, strict=False))
             partitions[repr(partition)] = partition
     for partition in partitions.values():

@@ -90,12 +90,24 @@ impl<'s> ChangesRef<'s> {
     ///
     /// The reads are at `QUORUM`, unless [`TableRef::at`] has set another level.
     pub fn latest<T: TypedRow>(self) -> RowStream<'s, Change<Latest<T>>> {
-        open(async move { Ok(latest::follow(Reader::typed::<T>(self).await?, typed::<T>)) })
+        open(async move {
+            Ok(latest::follow(Reader::typed::<T>(self).await?, typed::<T>, |state, _| state))
+        })
     }
 
     /// Like [`Self::latest`], for columns that are known only at run time.
     pub fn dynamic_latest(self) -> RowStream<'s, Change<Latest<Row>>> {
-        open(async move { Ok(latest::follow(Reader::untyped(self).await?, untyped)) })
+        open(
+            async move { Ok(latest::follow(Reader::untyped(self).await?, untyped, |state, _| state)) },
+        )
+    }
+
+    /// Like [`Self::dynamic_latest`], with the event after which each state was read.
+    pub fn dynamic_latest_with_events(self) -> RowStream<'s, Change<(Latest<Row>, Event)>> {
+        open(async move {
+            let reader = Reader::untyped(self).await?;
+            Ok(latest::follow(reader, untyped, |state, event| (state, event.clone())))
+        })
     }
 
     /// Reads the existing rows, with the level and the retries of [`Self::latest`]. To miss no

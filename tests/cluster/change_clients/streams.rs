@@ -85,6 +85,13 @@ async fn divide_by_token(session: &Session) -> Result<()> {
         seen.insert(int(&next(&mut changes).await?.key, 0)?);
     }
     assert_eq!(seen, expected);
+
+    // The stream's statement names the partition key.
+    session.execute("ALTER TABLE notes RENAME k TO id").await?;
+    session
+        .execute(format!("DELETE FROM notes WHERE id = {}", seen.first().context("no key")?))
+        .await?;
+    while next(&mut changes).await?.key.find("id").is_err() {}
     Ok(())
 }
 

@@ -8,22 +8,27 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::sync::Arc;
 
+use futures::TryFutureExt as _;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 
 use super::reader::{ChangePage, Decode, Query, Reader};
-use super::{Change, EventKind, Items, Latest};
+use super::{Change, Event, EventKind, Items, Latest};
 use crate::{Column, Row, TableError};
 
 /// The maximum number of concurrent reads of single rows.
 const READS_MAX: usize = 64;
 
+/// Makes a stream's item of a state, and of the last event of its page that has caused the read.
+pub(super) type Combine<T, I> = fn(Latest<T>, &Event) -> I;
+
 /// Follows the events, and reads what they have changed.
-pub(super) fn follow<'s, T: Send + 's>(
+pub(super) fn follow<'s, T: Send + 's, I: Send + 's>(
     reader: Arc<Reader<'s>>,
     decode: Decode<T>,
-) -> Items<'s, Change<Latest<T>>> {
+    combine: Combine<T, I>,
+) -> Items<'s, Change<I>> {
     let pages = Arc::clone(&reader).pages();
-    pages.map_ok(move |page| read_page(&reader, page, decode)).try_flatten().boxed()
+    pages.map_ok(move |page| read_page(&reader, page, decode, combine)).try_flatten().boxed()
 }
 
 /// Reads all rows.
@@ -35,32 +40,40 @@ pub(super) fn snapshot<'s, T: Send + 's>(
     read_rows(reader, query, decode)
 }
 
-fn read_page<'s, T: Send + 's>(
+fn read_page<'s, T: Send + 's, I: Send + 's>(
     reader: &Arc<Reader<'s>>,
     page: ChangePage,
     decode: Decode<T>,
-) -> Items<'s, Change<Latest<T>>> {
-    let (mut rows, mut partitions) = (BTreeMap::new(), BTreeMap::new());
+    combine: Combine<T, I>,
+) -> Items<'s, Change<I>> {
+    let (mut rows, mut partitions) = (BTreeMap::new(), BTreeMap::<Vec<_>, _>::new());
     let has_clustering = reader.key_len() > reader.partition_len();
     for event in page.events {
         if has_clustering && (event.kind == EventKind::RangeDelete || event.key.has_null()) {
             let key = event.key.prefix(&event.key.columns()[..reader.partition_len()].into());
-            let (_, has_deletes) = partitions.entry(key.cells().to_vec()).or_insert((key, false));
-            *has_deletes |= event.kind != EventKind::Upsert;
+            // A delete of the static columns removes no row.
+            let has_deletes = event.kind == EventKind::RangeDelete
+                || matches!(partitions.get(key.cells()), Some((_, true, _)));
+            partitions.insert(key.cells().to_vec(), (key, has_deletes, event));
         } else {
-            rows.insert(event.key.cells().to_vec(), event.key);
+            rows.insert(event.key.cells().to_vec(), event);
         }
     }
     let (of_rows, of_partitions) = (Arc::clone(reader), Arc::clone(reader));
     let rows = stream::iter(rows.into_values())
-        .map(move |key| read_row(Arc::clone(&of_rows), key, decode))
+        .map(move |event| {
+            let row = read_row(Arc::clone(&of_rows), event.key.clone(), decode);
+            row.map_ok(move |state| combine(state, &event))
+        })
         .buffer_unordered(READS_MAX);
     // A CQL partition may be large, so these are streamed, one after the other.
-    let partitions = stream::iter(partitions.into_values()).flat_map(move |(key, has_deletes)| {
-        let rows = read_rows(Arc::clone(&of_partitions), of_partitions.select(&key), decode);
-        let rows = rows.filter(|item| ready(!matches!(item, Ok(Latest::Statics { .. }))));
-        stream::iter(has_deletes.then_some(Ok(Latest::Partition { key }))).chain(rows)
-    });
+    let partitions =
+        stream::iter(partitions.into_values()).flat_map(move |(key, has_deletes, event)| {
+            let rows = read_rows(Arc::clone(&of_partitions), of_partitions.select(&key), decode);
+            let rows = rows.filter(|item| ready(!matches!(item, Ok(Latest::Statics { .. }))));
+            let cleared = stream::iter(has_deletes.then_some(Ok(Latest::Partition { key })));
+            cleared.chain(rows).map_ok(move |state| combine(state, &event))
+        });
     let position = stream::iter([Ok(Change::Position(page.position))]);
     rows.chain(partitions).map_ok(Change::Event).chain(position).boxed()
 }

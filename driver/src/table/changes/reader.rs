@@ -17,11 +17,11 @@ use crate::kind::counters_as_bigints;
 use crate::pace::Backoff;
 use crate::stream::decode_cells;
 use crate::table::cells::Cells;
-use crate::table::place::statements_of;
+use crate::table::place::{full_name, statements_of};
 use crate::table::shape::Shape;
 use crate::table::statements::Statements;
 use crate::table::stored::Unreadable;
-use crate::table::{Statement, TableError, TypedRow, quote};
+use crate::table::{TableError, TypedRow, quote};
 use crate::{Answer, Column, ExecuteError, Pages, Row, ServerErrorKind};
 
 /// The pause after a page without events.
@@ -45,6 +45,8 @@ pub(super) type Decode<T> = fn(&Reader<'_>, &QueryResult, Vec<Row>) -> Result<Ve
 pub(super) struct Reader<'s> {
     options: ChangesRef<'s>,
     statements: Arc<Statements>,
+    /// The quoted names of the key columns, which ALTER TABLE can change.
+    key_names: Mutex<Vec<String>>,
     /// The last warning, which is not reported again.
     warned: Mutex<String>,
 }
@@ -60,17 +62,32 @@ pub(super) struct ChangePage {
 
 /// A statement with its values, and how far its result has been read.
 pub(super) struct Query<'s> {
-    statement: Arc<Statement>,
+    kind: QueryKind,
+    text: String,
     values: Cells,
     pages: Option<Pages<'s>>,
 }
 
+#[derive(Clone, Copy)]
+enum QueryKind {
+    Poll,
+    Scan,
+    /// A read by this many columns of the primary key.
+    Select(usize),
+}
+
 impl<'s> Reader<'s> {
+    fn new(options: ChangesRef<'s>, statements: Arc<Statements>) -> Arc<Self> {
+        let key_names =
+            Mutex::new(statements.shape.key.iter().map(|it| quote(it.name())).collect());
+        Arc::new(Self { options, statements, key_names, warned: Mutex::default() })
+    }
+
     pub(super) async fn typed<T: TypedRow>(
         options: ChangesRef<'s>,
     ) -> Result<Arc<Self>, TableError> {
         let statements = statements_of::<T>(&options.table, Shape::of::<T>).await?;
-        Ok(Arc::new(Self { options, statements, warned: Mutex::default() }))
+        Ok(Self::new(options, statements))
     }
 
     pub(super) async fn untyped(options: ChangesRef<'s>) -> Result<Arc<Self>, TableError> {
@@ -78,7 +95,7 @@ impl<'s> Reader<'s> {
             Ok(Shape::of_key(keyspace, name, table))
         });
         let statements = statements.await?;
-        Ok(Arc::new(Self { options, statements, warned: Mutex::default() }))
+        Ok(Self::new(options, statements))
     }
 
     /// Returns the number of columns of the partition key.
@@ -112,27 +129,25 @@ impl<'s> Reader<'s> {
         &self,
         after: Option<ChangePosition>,
     ) -> Result<ChangePage, TableError> {
-        let (relations, bounds) = self.token_bounds();
-        let clauses = format!(" USING CHANGES AFTER ?{relations} LIMIT {PAGE_ENTRIES}");
-        let values = [after.map(|position| position.0)].into_iter().chain(bounds).collect();
-        let (result, answer) = self.fetch(&mut self.query(&clauses, values)).await?;
+        let values = [after.map(|position| position.0)].into_iter().chain(self.token_bounds());
+        let (result, answer) =
+            self.fetch(&mut self.query(QueryKind::Poll, values.collect())).await?;
         self.warn(&answer.warnings.join("; "));
         let malformed = || self.failed(ExecuteError::malformed("invalid page of changes"));
         let (events, position) = split_page(&answer, self.key_len()).ok_or_else(malformed)?;
+        self.set_key_names(answer.columns.iter().map(|column| &column.name));
         let details = answer.rows.last().and_then(|row| row.raw(answer.columns.len() - 1));
         Ok(ChangePage { events, position, result, is_pending: details.is_some() })
     }
 
     /// Returns the query for all rows within the token bounds.
     pub(super) fn scan(&self) -> Query<'s> {
-        let (relations, bounds) = self.token_bounds();
-        self.query(&relations, bounds)
+        self.query(QueryKind::Scan, self.token_bounds().collect())
     }
 
     /// Returns the query for the rows with this primary key or partition key.
     pub(super) fn select(&self, key: &Row) -> Query<'s> {
-        let names = self.key_names(key.columns().len());
-        self.query(&format!(" WHERE {} = ?", names.join(" = ? AND ")), key.cells().to_vec())
+        self.query(QueryKind::Select(key.columns().len()), key.cells().to_vec())
     }
 
     /// Fetches the next page of a query, and retries transient errors.
@@ -151,7 +166,11 @@ impl<'s> Reader<'s> {
                     }
                     backoff.pause().await;
                 }
-                Err(error) => return Err(self.failed(error)),
+                Err(error) => {
+                    if attempts >= ATTEMPTS_MAX || !self.follow_rename(query).await {
+                        return Err(self.failed(error));
+                    }
+                }
             }
         }
     }
@@ -173,7 +192,8 @@ impl<'s> Reader<'s> {
         let pages = if let Some(pages) = &mut query.pages {
             pages
         } else {
-            let prepared = query.statement.prepared(table.session).await?;
+            let statement = self.statements.range(query.text.clone());
+            let prepared = statement.prepared(table.session).await?;
             let request = prepared.request(query.values.clone().into()).idempotent();
             let level = table.level.unwrap_or(Consistency::Quorum);
             query.pages.insert(table.session.pages(request.at(level)))
@@ -182,21 +202,44 @@ impl<'s> Reader<'s> {
         Ok((result.clone(), Answer::read(result)?))
     }
 
-    fn query(&self, clauses: &str, values: Cells) -> Query<'s> {
+    /// Begins a query again if a column that it names was renamed. Returns whether that was so.
+    async fn follow_rename(&self, query: &mut Query<'s>) -> bool {
+        let (session, name) = (self.options.table.session, &self.statements.quoted_table);
+        if let Ok((keyspace, name)) = full_name(name, None)
+            && session.refresh().await.is_ok()
+        {
+            session.with_table(&keyspace, &name, |table| {
+                self.set_key_names(table.partition_key.iter().chain(&table.clustering_key));
+            });
+        }
+        let renamed = self.query(query.kind, query.values.clone());
+        std::mem::replace(query, renamed).text != query.text
+    }
+
+    fn set_key_names<'n>(&self, names: impl Iterator<Item = &'n String>) {
+        let mut known = self.key_names.lock().unwrap_or_else(PoisonError::into_inner);
+        known.iter_mut().zip(names).for_each(|(known, name)| *known = quote(name));
+    }
+
+    fn query(&self, kind: QueryKind, values: Cells) -> Query<'s> {
+        let names = self.key_names.lock().unwrap_or_else(PoisonError::into_inner);
+        let tokens = self.options.tokens.map_or_else(String::new, |_| {
+            let key = names[..self.partition_len()].join(", ");
+            format!(" WHERE token({key}) > ? AND token({key}) <= ?")
+        });
+        let clauses = match kind {
+            QueryKind::Poll => format!(" USING CHANGES AFTER ?{tokens} LIMIT {PAGE_ENTRIES}"),
+            QueryKind::Scan => tokens,
+            QueryKind::Select(len) => format!(" WHERE {} = ?", names[..len].join(" = ? AND ")),
+        };
         let text = format!("SELECT * FROM {}{clauses}", self.statements.quoted_table);
-        Query { statement: self.statements.range(text), values, pages: None }
+        Query { kind, text, values, pages: None }
     }
 
-    /// Returns the WHERE clause for the token bounds, and its values.
-    fn token_bounds(&self) -> (String, Cells) {
-        let Some(bounds) = self.options.tokens else { return Default::default() };
-        let key = self.key_names(self.partition_len()).join(", ");
-        let values = bounds.map(|token| Some(Bytes::copy_from_slice(&token.to_be_bytes())));
-        (format!(" WHERE token({key}) > ? AND token({key}) <= ?"), values.into())
-    }
-
-    fn key_names(&self, len: usize) -> Vec<String> {
-        self.statements.shape.key.iter().take(len).map(|column| quote(column.name())).collect()
+    /// Returns the values of the token bounds, if there are any.
+    fn token_bounds(&self) -> impl Iterator<Item = Option<Bytes>> {
+        let bounds = self.options.tokens.into_iter().flatten();
+        bounds.map(|token| Some(Bytes::copy_from_slice(&token.to_be_bytes())))
     }
 
     /// Reports a warning, unless it is empty or equals the last one.
