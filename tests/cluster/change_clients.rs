@@ -1,4 +1,5 @@
 //! The clients of the change stream: the Rust driver, WATCH and `starling changes`.
 
 mod command;
+mod lines;
 mod streams;

@@ -1,17 +1,19 @@
-//! `starling changes`: writes the change stream of a table to standard output, as JSON Lines.
+//! `starling changes`: writes the change stream of a table as JSON Lines.
 //!
-//! Invariant: a position is stored only after all lines before it were written, and fsynced if the
-//! output is a file. So a kill repeats events and loses none.
+//! Invariant: a position is stored only after the output has committed all lines before it. So a
+//! kill repeats events and loses none. A pipe cannot commit, and gets a warning.
 
+mod destination;
 mod format;
 mod output;
 mod position_file;
+mod signals;
 
-use std::io;
-use std::path::PathBuf;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use driver::{Change, ChangePosition, ExecuteError, RowStream, Session, TableError};
+use driver::{Change, ChangePosition, ChangesRef, ExecuteError, RowStream, Session, TableError};
 use shell::Exit;
 use shell::common::access::{AccessArgs, AccessError};
 use shell::common::clock::now;
@@ -20,19 +22,16 @@ use shell::common::print::harmless_lines;
 use shell::common::screen::{note, warn};
 use sql::Statement;
 use tokio::runtime::Runtime;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::oneshot;
 
-use self::format::LineFormat;
-use self::output::LineOutput;
-use self::position_file::{PositionFile, PositionFileError, Snapshot};
+use self::destination::{Destination, Target, resolve};
+use self::format::{DebeziumFormat, LineFormat};
+use self::output::{CommandOutput, FileOutput, Output, RunningGroup, StandardOutput};
+use self::position_file::{PositionFile, PositionFileError, Progress, Snapshot};
+use self::signals::stop_signal;
 
 /// The shortest time between two stored positions, if lines were written between them and if not.
 const STORE_EVERY: Duration = Duration::from_secs(1);
 const STORE_IDLE_EVERY: Duration = Duration::from_secs(10);
-
-/// How long a blocked output may delay the exit after a signal.
-const STOP_LIMIT: Duration = Duration::from_secs(5);
 
 /// The exit status if the position file is damaged.
 const DAMAGED: u8 = 65;
@@ -40,23 +39,40 @@ const DAMAGED: u8 = 65;
 const IN_USE: u8 = 75;
 /// The exit status if the cluster refuses the position.
 const REFUSED: u8 = 76;
+/// The exit status if the position file belongs to another output.
+const OTHER_OUTPUT: u8 = 78;
 
 /// `starling changes`.
 #[derive(Debug, Clone, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct ChangesArgs {
     /// The table. It needs the option `cdc = true`.
     #[arg(value_name = "KEYSPACE.TABLE", value_parser = TableName::parse)]
     table: TableName,
-    /// The file that stores how far the changes were written. If it does not exist, the command
-    /// begins with the next change.
+    /// The file that stores how far the changes were written. Without a stored position, the
+    /// command begins with the next change.
     #[arg(long, value_name = "FILE")]
-    position_file: PathBuf,
+    position_file: Option<PathBuf>,
+    /// Append the lines to this file, and fsync it before the position is stored.
+    #[arg(long, value_name = "FILE", requires = "position_file")]
+    output: Option<PathBuf>,
+    /// Run this shell command with each batch of lines as its input, and store the position only
+    /// after it has succeeded.
+    #[arg(long, value_name = "COMMAND", requires = "position_file", conflicts_with = "output")]
+    #[arg(value_parser = parse_command)]
+    exec: Option<String>,
+    /// Continue although the position file belongs to another output, command or format.
+    #[arg(long, requires = "position_file")]
+    new_output: bool,
     /// Begin with the existing rows, unless the position file records that they were written.
     #[arg(long)]
     snapshot: bool,
     /// Write the current state of each changed row, in Debezium's envelope.
     #[arg(long)]
     debezium: bool,
+    /// Begin each line with its primary key and a tab, for Kafka.
+    #[arg(long)]
+    keyed: bool,
     /// Exit when no more changes are waiting.
     #[arg(long)]
     until_idle: bool,
@@ -84,7 +100,14 @@ enum ChangesError {
     Table(#[from] TableError),
     #[error(transparent)]
     PositionFile(#[from] PositionFileError),
-    #[error("cannot write to standard output: {0}; the next run continues at the stored position")]
+    #[error(
+        "the position file belongs to {stored}, and not to {given}: give each output a position \
+         file of its own, or add --new-output if this one replaces the other"
+    )]
+    OtherOutput { stored: Destination, given: Destination },
+    #[error("--output and --position-file name the same file")]
+    SameFile,
+    #[error("cannot write the lines: {0}")]
     Output(io::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
@@ -92,9 +115,11 @@ enum ChangesError {
 
 /// Writes lines and stores positions, in the order that the invariant requires.
 struct Writer {
-    output: LineOutput,
-    file: PositionFile,
-    snapshot: Snapshot,
+    output: Box<dyn Output>,
+    file: Option<PositionFile>,
+    progress: Progress,
+    /// Whether lines were written since the last stored position.
+    has_lines: bool,
     /// The latest position, if it is not stored yet. All lines before it are flushed.
     unstored: Option<ChangePosition>,
     stored_at: Instant,
@@ -105,26 +130,43 @@ pub fn changes(args: &ChangesArgs) -> Exit {
     // The driver's tasks and the signals run on other threads, because a write may block this one.
     let outcome = Runtime::new().map_err(ChangesError::from).and_then(|it| it.block_on(run(args)));
     let Err(error) = outcome else { return Exit::Done };
-    note(&harmless_lines(&error.to_string()));
+    let message = match &error {
+        ChangesError::Output(cause) if args.position_file.is_some() => format!(
+            "cannot write to {}: {cause}; the next run continues at the stored position",
+            args.output_name()
+        ),
+        // A reader such as `head` has seen enough.
+        ChangesError::Output(cause) if cause.kind() == ErrorKind::BrokenPipe => return Exit::Done,
+        other => other.to_string(),
+    };
+    note(&harmless_lines(&message));
     let exit = error.exit();
-    if [DAMAGED, REFUSED].contains(&exit.code()) {
-        note("to start again, delete the position file and run the command with --snapshot");
+    if args.position_file.is_some() && [DAMAGED, REFUSED].contains(&exit.code()) {
+        note("to start again, run the command with a new position file and --snapshot");
     }
     exit
 }
 
 async fn run(args: &ChangesArgs) -> Result<(), ChangesError> {
-    let (file, stored) = PositionFile::open(&args.position_file)?;
+    let (file, stored) = args.position_file.as_deref().map(PositionFile::open).transpose()?.unzip();
+    let (position, progress) = stored.flatten().unzip();
     let hosts: Vec<_> = args.host.iter().map(|host| host.at(CQL_PORT)).collect();
     let (session, access) = args.access.resolve()?.connect(Session::builder(), &hosts).await?;
     access.warn_if_anonymous(&session);
-    let (position, snapshot) = stored.unzip();
-    let snapshot = snapshot.unwrap_or(Snapshot::None);
-    let output = LineOutput::open().map_err(ChangesError::Output)?;
-    let mut writer = Writer { output, file, snapshot, unstored: None, stored_at: now() };
+    // A position that the cluster refuses must leave the position file and the output unchanged.
+    let position = if let Some(position) = position {
+        args.changes(&session, Some(position.clone())).dynamic_events().try_next().await?;
+        position
+    } else {
+        args.changes(&session, None).take_position().await?
+    };
+    let (progress, running) = (args.resume(progress)?, RunningGroup::default());
+    let output = args.open_output(&progress, &running).map_err(ChangesError::Output)?;
+    let mut writer =
+        Writer { output, file, progress, has_lines: false, unstored: None, stored_at: now() };
     let outcome = tokio::select! {
         biased;
-        _ = stop_signal()? => Ok(()),
+        _ = stop_signal(running)? => Ok(()),
         outcome = writer.write_all(&session, args, position) => outcome,
     };
     if matches!(outcome, Err(ChangesError::Output(_))) {
@@ -133,22 +175,74 @@ async fn run(args: &ChangesArgs) -> Result<(), ChangesError> {
     outcome.and(writer.store())
 }
 
-/// Returns a receiver for SIGINT and SIGTERM. The process exits [`STOP_LIMIT`] after the signal.
-fn stop_signal() -> io::Result<oneshot::Receiver<()>> {
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut terminate = signal(SignalKind::terminate())?;
-    let (stop, stopped) = oneshot::channel();
-    tokio::runtime::Handle::current().spawn(async move {
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
+/// Refuses an empty command, which would acknowledge every batch. An unset variable gives one.
+fn parse_command(text: &str) -> Result<String, &'static str> {
+    if text.trim().is_empty() { Err("the command is empty") } else { Ok(text.to_owned()) }
+}
+
+impl ChangesArgs {
+    fn changes<'s>(&self, session: &'s Session, after: Option<ChangePosition>) -> ChangesRef<'s> {
+        session.table(&self.table.typed).changes(after).on_warning(warn)
+    }
+
+    /// Returns the progress with which this run begins, if it may use the position file.
+    fn resume(&self, stored: Option<Progress>) -> Result<Progress, ChangesError> {
+        let Some(path) = &self.position_file else { return Ok(Progress::default()) };
+        let given = self.destination(path)?;
+        let Some(mut progress) = stored else {
+            return Ok(Progress { output: Some(given), ..Progress::default() });
+        };
+        let stored = progress.output.replace(given.clone());
+        if stored.as_ref().is_none_or(|stored| stored.target != given.target) {
+            progress.output_bytes = None;
         }
-        let _ = stop.send(()); // The command may have ended already.
-        tokio::time::sleep(STOP_LIMIT).await;
-        note("standard output is blocked; the next run continues at the stored position");
-        std::process::exit(Exit::Failed.code().into());
-    });
-    Ok(stopped)
+        let earlier = match stored {
+            Some(stored) if stored == given => return Ok(progress),
+            None if given.is_stdout() => return Ok(progress),
+            None => "standard output".to_owned(),
+            // Scripts may redirect each run into another file.
+            Some(stored) if self.new_output || (stored.is_stdout() && given.is_stdout()) => {
+                stored.to_string()
+            }
+            Some(stored) => return Err(ChangesError::OtherOutput { stored, given }),
+        };
+        warn(&format!("the earlier changes went to {earlier}, and are not repeated for {given}"));
+        Ok(progress)
+    }
+
+    fn destination(&self, position_file: &Path) -> Result<Destination, ChangesError> {
+        let target = match (&self.output, &self.exec) {
+            (Some(path), _) if resolve(path) == resolve(position_file) => {
+                return Err(ChangesError::SameFile);
+            }
+            (Some(path), _) => Target::file(path, position_file),
+            (_, Some(command)) => Target::command(command),
+            _ => Target::stdout(position_file),
+        };
+        Ok(Destination { target, debezium: self.debezium, keyed: self.keyed })
+    }
+
+    fn open_output(
+        &self,
+        progress: &Progress,
+        running: &RunningGroup,
+    ) -> io::Result<Box<dyn Output>> {
+        Ok(match (&self.output, &self.exec, &self.position_file) {
+            (Some(path), ..) => Box::new(FileOutput::open(path, progress.output_bytes)?),
+            (_, Some(command), Some(file)) => {
+                Box::new(CommandOutput::open(command, &resolve(file), running.clone())?)
+            }
+            (.., file) => Box::new(StandardOutput::open(file.is_some())?),
+        })
+    }
+
+    fn output_name(&self) -> String {
+        match (&self.output, &self.exec) {
+            (Some(path), _) => path.display().to_string(),
+            (_, Some(_)) => "the command of --exec".to_owned(),
+            _ => "standard output".to_owned(),
+        }
+    }
 }
 
 impl Writer {
@@ -156,39 +250,39 @@ impl Writer {
         &mut self,
         session: &Session,
         args: &ChangesArgs,
-        stored: Option<ChangePosition>,
+        position: ChangePosition,
     ) -> Result<(), ChangesError> {
-        let format = LineFormat::new(&args.table, &session.cluster_name());
-        let changes = |after| session.table(&args.table.typed).changes(after).on_warning(warn);
-        let position = match stored {
-            Some(position) => position,
-            None => changes(None).take_position().await?,
-        };
-        if args.snapshot && self.snapshot == Snapshot::None {
-            self.snapshot = Snapshot::Begun;
+        let TableName { keyspace, name, .. } = &args.table;
+        let format = LineFormat::new(keyspace, name, args.keyed);
+        let mut debezium =
+            DebeziumFormat::new([&session.cluster_name(), keyspace, name], args.keyed);
+        if args.snapshot && self.progress.snapshot == Snapshot::None {
+            self.progress.snapshot = Snapshot::Begun;
         }
         // A repeated snapshot keeps the first position. A new one would miss the deletes of rows
         // that were written already.
         self.unstored = Some(position.clone());
         self.store()?;
-        if self.snapshot == Snapshot::Begun {
-            // A position that has expired since an interrupted scan must fail before the next one.
-            changes(Some(position.clone())).dynamic_events().try_next().await?;
-            let mut rows = changes(None).dynamic_snapshot();
+        if self.progress.snapshot == Snapshot::Begun {
+            let mut rows = args.changes(session, None).dynamic_snapshot();
             while let Some(row) = rows.try_next().await? {
                 self.write(&if args.debezium {
-                    format.debezium(&row, true)
+                    debezium.line(&row, None)
                 } else {
                     format.snapshot(&row)
                 })?;
             }
-            (self.snapshot, self.unstored) = (Snapshot::Done, Some(position.clone()));
+            (self.progress.snapshot, self.unstored) = (Snapshot::Done, Some(position.clone()));
             self.store()?;
         }
-        let changes = changes(Some(position));
+        if self.file.is_none() && !args.until_idle {
+            note("waiting for changes");
+        }
+        let changes = args.changes(session, Some(position));
         let changes = if args.until_idle { changes.until_idle() } else { changes };
         if args.debezium {
-            self.follow(changes.dynamic_latest(), |row| format.debezium(row, false)).await
+            let states = changes.dynamic_latest_with_events();
+            self.follow(states, |(state, event)| debezium.line(state, Some(event))).await
         } else {
             self.follow(changes.dynamic_events(), |event| format.event(event)).await
         }
@@ -197,7 +291,7 @@ impl Writer {
     async fn follow<E: Send + 'static>(
         &mut self,
         mut changes: RowStream<'_, Change<E>>,
-        lines: impl Fn(&E) -> String,
+        mut lines: impl FnMut(&E) -> String,
     ) -> Result<(), ChangesError> {
         while let Some(change) = changes.try_next().await? {
             match change {
@@ -205,8 +299,7 @@ impl Writer {
                 Change::Position(position) => {
                     self.output.flush().map_err(ChangesError::Output)?;
                     self.unstored = Some(position);
-                    let every =
-                        if self.output.is_synced() { STORE_IDLE_EVERY } else { STORE_EVERY };
+                    let every = if self.has_lines { STORE_EVERY } else { STORE_IDLE_EVERY };
                     if self.stored_at.elapsed() >= every {
                         self.store()?;
                     }
@@ -218,15 +311,19 @@ impl Writer {
     }
 
     fn write(&mut self, lines: &str) -> Result<(), ChangesError> {
+        self.has_lines = true;
         self.output.write(lines).map_err(ChangesError::Output)
     }
 
     /// Makes the output durable, and then stores the latest position.
     fn store(&mut self) -> Result<(), ChangesError> {
         let Some(position) = self.unstored.take() else { return Ok(()) };
-        self.output.sync().map_err(ChangesError::Output)?;
-        self.file.store(&position, self.snapshot)?;
-        self.stored_at = now();
+        self.output.commit().map_err(ChangesError::Output)?;
+        self.progress.output_bytes = self.output.size_bytes();
+        if let Some(file) = &self.file {
+            file.store(&position, self.progress.clone())?;
+        }
+        (self.stored_at, self.has_lines) = (now(), false);
         Ok(())
     }
 }
@@ -246,7 +343,8 @@ impl ChangesError {
     fn exit(&self) -> Exit {
         match self {
             Self::Connect(error) => error.exit(),
-            Self::Table(TableError::Name { .. }) => Exit::Usage,
+            Self::Table(TableError::Name { .. }) | Self::SameFile => Exit::Usage,
+            Self::OtherOutput { .. } => Exit::Status(OTHER_OUTPUT),
             Self::Table(TableError::Position { .. }) => Exit::Status(REFUSED),
             Self::Table(TableError::Read { source: ExecuteError::NotConnected { .. }, .. }) => {
                 Exit::Unreachable

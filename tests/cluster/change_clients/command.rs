@@ -32,6 +32,8 @@ fn the_command_and_watch_print_every_change() -> Result<()> {
     let (host, client) = (cluster.addresses()[0].to_string(), cluster.nodes()[0].client()?);
     let mut user = User { host, client, home: place::scratch("change-user")? };
     user.follow_the_manual().context("the manual")?;
+    user.change_outputs().context("other outputs")?;
+    user.outlive_a_kill().context("a command that outlives a kill")?;
     user.kill_the_command().context("kills")?;
     user.read_debezium().context("Debezium")?;
     user.watch().context("WATCH")?;
@@ -64,14 +66,66 @@ impl User {
         self.sh("printf '{\"cut' >> carts.jsonl")?;
         commands.iter().try_for_each(|line| self.sh(line).map(drop))?;
 
-        let plain = parse(&self.sh("grep -vx '{\"cut' carts.jsonl")?)?;
+        let plain = parse(&self.sh("cat carts.jsonl")?)?;
         assert_eq!(field(&plain, "kind"), ["snapshot", "delete"]);
         assert_eq!(plain[0]["row"], json!({"who": "alice", "items": ["tea"]}));
         assert_eq!(plain[1]["key"], json!({"who": "alice"}));
-        let debezium = parse(&self.sh("gzip -d < sink.jsonl.gz")?)?;
+        let debezium = parse(&self.sh("cat sink.jsonl")?)?;
+        assert_eq!(parse(&self.sh("gzip -cd carts-*.jsonl.gz")?)?, plain);
         assert_eq!(field(&debezium, "op"), ["r", "d"]);
         assert_eq!(field(&debezium, "after"), [plain[0]["row"].clone(), Value::Null]);
         assert_eq!(field(&debezium, "before"), [Value::Null, json!({"who": "alice"})]);
+        Ok(())
+    }
+
+    fn change_outputs(&mut self) -> Result<()> {
+        self.client.run("INSERT INTO shop.carts (who, items) VALUES ('carol', {'tea'})")?;
+        let other = Cluster::builder("change-command-other").nodes(1).start()?;
+        other.define(&prompt::SHOP)?;
+        other.define(&["ALTER TABLE shop.carts WITH cdc = true"])?;
+        let check = |words: &str, status: u8, message: &str| -> Result<()> {
+            let host = if words.contains("--host") { "" } else { "--host 127.0.0.1" };
+            let said = self.sh(&format!(
+                "(starling changes --position-file carts.position --snapshot --until-idle {host} \
+                 {words}) 2>&1 | cat; echo \"status $?\""
+            ))?;
+            let has_status = said.ends_with(&format!("status {status}\n"));
+            ensure!(has_status && said.contains(message), "{words}: {said}");
+            Ok(())
+        };
+        let files = || self.sh("ls; cat carts.position carts.jsonl");
+        let before = files()?;
+        for output in ["", "--output other", "--exec cat", "--output carts.jsonl --debezium"] {
+            check(&format!("shop.carts {output}"), 78, "belongs to --output carts.jsonl")?;
+        }
+        check("shop.carts --output carts.position", 2, "the same file")?;
+        check("shop.carts --exec ''", 2, "the command is empty")?;
+        check("shop.t --output other --new-output", 76, "another table")?;
+        let foreign = format!("shop.carts --output carts.jsonl --host {}", other.addresses()[0]);
+        check(&foreign, 76, "another cluster")?;
+        assert_eq!(files()?, before);
+
+        check("shop.carts --exec 'exit 9' --new-output", 1, "exit status: 9")?;
+        check("shop.carts --exec cat", 78, "belongs to --exec")?;
+        check("shop.carts --exec cat --new-output", 0, "carol")?;
+        check("shop.carts --output carts.jsonl --new-output", 0, "are not repeated")?;
+        self.sh("rm carts.jsonl")?;
+        check("shop.carts --output ./carts.jsonl", 0, "no longer has")?;
+        check("shop.carts --new-output", 0, "a pipe cannot acknowledge")?;
+        self.sh("printf cut > other")?;
+        check("shop.carts >> other", 0, "not repeated for standard output into other")?;
+        assert_eq!(self.sh("cat other")?, "cut\n");
+        other.finish()
+    }
+
+    /// The first batch kills its parent, and runs until the next run says that it waits.
+    fn outlive_a_kill(&self) -> Result<()> {
+        let run = "(starling changes shop.carts --host 127.0.0.1 --position-file slow.position \
+                   --snapshot --until-idle --exec 'mkdir once && kill -9 $PPID && \
+                   while [ -d once ] && ! grep -q waiting said; do sleep 0.05; done; \
+                   cat >> slow') 2> said";
+        let lines = parse(&self.sh(&format!("{run}; {run} && cat slow"))?)?;
+        assert_eq!(field(&lines, "key"), vec![json!({"who": "carol"}); 2]);
         Ok(())
     }
 
@@ -115,6 +169,11 @@ impl User {
         self.client.run("ALTER TABLE shop.t DROP w")?;
         self.client.run("UPDATE shop.t SET v = 'last' WHERE p = 1 AND c = 0")?;
         assert_eq!(command.next()?["after"], json!({"p": 1, "c": 0, "v": "last"}));
+        for (old, new) in [("c", "d"), ("d", "c")] {
+            self.client.run(&format!("ALTER TABLE shop.t RENAME {old} TO {new}"))?;
+            self.client.run(&format!("UPDATE shop.t SET v = 'x' WHERE p = 1 AND {new} = 0"))?;
+            assert_eq!(command.next()?["before"], json!({"p": 1, new: 0}));
+        }
 
         self.expect_failure("shop.t", 75, "another command uses")?;
         kill_process(Pid::from_child(&command.process), Signal::TERM)?;

@@ -9,6 +9,8 @@ use driver::ChangePosition;
 use serde::{Deserialize, Serialize};
 use shell::common::state_file::{StateError, StateFile};
 
+use super::destination::Destination;
+
 /// The version of the file's format.
 const FORMAT: u32 = 1;
 
@@ -16,10 +18,21 @@ const FORMAT: u32 = 1;
 #[derive(Debug)]
 pub(super) struct PositionFile(StateFile<Content>);
 
+/// What the file records beside the position.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Progress {
+    pub(super) snapshot: Snapshot,
+    /// Release 0.1.4 ignores this field and the next, and does not write them.
+    pub(super) output: Option<Destination>,
+    /// The size of the file of `--output`.
+    pub(super) output_bytes: Option<u64>,
+}
+
 /// How far the existing rows were written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Snapshot {
+    #[default]
     None,
     Begun,
     Done,
@@ -38,12 +51,13 @@ pub(super) enum PositionFileError {
 #[derive(Debug, Serialize, Deserialize)]
 struct Content {
     format: u32,
-    snapshot: Snapshot,
+    #[serde(flatten)]
+    progress: Progress,
     /// In Base64.
     position: String,
 }
 
-type Stored = (ChangePosition, Snapshot);
+type Stored = (ChangePosition, Progress);
 
 impl PositionFile {
     /// Locks the file, and returns its content if it exists.
@@ -58,10 +72,10 @@ impl PositionFile {
     pub(super) fn store(
         &self,
         position: &ChangePosition,
-        snapshot: Snapshot,
+        progress: Progress,
     ) -> Result<(), PositionFileError> {
         let position = STANDARD.encode(position.as_bytes());
-        let stored = self.0.store(&Content { format: FORMAT, snapshot, position });
+        let stored = self.0.store(&Content { format: FORMAT, progress, position });
         stored.map_err(|it| failed(self.0.path(), it))
     }
 }
@@ -81,22 +95,33 @@ fn decode(content: Content) -> Result<Stored, String> {
     }
     let position = STANDARD.decode(content.position).ok().filter(|bytes| !bytes.is_empty());
     let position = position.ok_or("its position is empty or not Base64")?;
-    Ok((ChangePosition::from_bytes(position), content.snapshot))
+    Ok((ChangePosition::from_bytes(position), content.progress))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::changes::destination::Target;
 
     #[test]
     fn the_format_stays_readable() {
-        const GOLDEN: &str = "{\"format\":1,\"snapshot\":\"begun\",\"position\":\"AQID\"}\n";
+        const WITHOUT_OUTPUT: &str = r#"{"format":1,"snapshot":"begun","position":"AQID"}"#;
+        const GOLDEN: &str = concat!(
+            r#"{"format":1,"snapshot":"begun","output":{"target":{"file":"a"},"debezium":true,"#,
+            r#""keyed":false},"output_bytes":7,"position":"AQID"}"#,
+            "\n"
+        );
+        let output = Destination { target: Target::File("a".into()), debezium: true, keyed: false };
+        let begun = Progress { snapshot: Snapshot::Begun, ..Progress::default() };
+        let progress = Progress { output: Some(output), output_bytes: Some(7), ..begun };
         let position = ChangePosition::from_bytes(vec![1, 2, 3]);
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("position");
-        PositionFile::open(&path).unwrap().0.store(&position, Snapshot::Begun).unwrap();
+        PositionFile::open(&path).unwrap().0.store(&position, progress.clone()).unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), GOLDEN);
-        assert_eq!(PositionFile::open(&path).unwrap().1, Some((position, Snapshot::Begun)));
+        assert_eq!(PositionFile::open(&path).unwrap().1, Some((position.clone(), progress)));
+        std::fs::write(&path, WITHOUT_OUTPUT).unwrap();
+        assert_eq!(PositionFile::open(&path).unwrap().1, Some((position, begun)));
         for (from, to) in [(":1", ":2"), ("AQID", ""), ("AQID", "?"), ("}", "")] {
             std::fs::write(&path, GOLDEN.replace(from, to)).unwrap();
             assert!(matches!(PositionFile::open(&path), Err(PositionFileError::Damaged { .. })));
