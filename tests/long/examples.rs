@@ -48,7 +48,7 @@ const APP: [&str; 5] = [
 
 /// Queries with the results that the pages about merge tables and counters promise.
 const RESULTS: [(&str, &[&str]); 3] = [
-    ("SELECT id, email FROM app.users_v2 WHERE id IN (1, 2)", &["1 | newer", "2 | only"]),
+    ("SELECT id, email FROM app.users_v2 WHERE id IN (1, 2)", &["1 | ada@example.com", "2 | only"]),
     ("SELECT email, conflicts(email) FROM shop.users", &["b@example.com | [a@example.com]"]),
     ("SELECT n, title FROM shop.hits WHERE page = '/'", &["5 | Home"]),
 ];

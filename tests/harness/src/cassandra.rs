@@ -46,6 +46,8 @@ impl Cassandra {
     pub const USER: &str = "cassandra";
     /// Its password.
     pub const PASSWORD: &str = "cassandra";
+    /// The most tombstones that a read may pass. The default of 100 000 would make tests slow.
+    pub const TOMBSTONES_MAX: usize = 3_000;
 
     /// Starts a node that needs no login.
     pub fn start() -> Result<Self> {
@@ -84,7 +86,9 @@ impl Cassandra {
         let tier = if is_measured() { 4 } else { 1 };
         let options = format!(
             "-Dcassandra.skip_wait_for_gossip_to_settle=0 -Dcassandra.unsafesystem=true \
-             -Dcassandra.config.allow_system_properties=true -XX:TieredStopAtLevel={tier} {}",
+             -Dcassandra.config.allow_system_properties=true -XX:TieredStopAtLevel={tier} \
+             -Dcassandra.settings.tombstone_failure_threshold={} {}",
+            Self::TOMBSTONES_MAX,
             features.join(" ")
         );
         let script = std::env::var_os("CASSANDRA_START");
