@@ -1,9 +1,11 @@
 //! Background work follows the changes, not the size of the data. `make prove-size` runs these
 //! tests.
 //!
-//! `SIZE_ROWS` sets the rows per node. Costs and rates are printed, never asserted.
+//! `SIZE_ROWS` sets the rows per node, and `SIZE_MISSED` those that a node misses. Counts of rows
+//! are asserted. CPU times and rates are only printed.
 
 pub(crate) mod clients;
+mod outage;
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -26,10 +28,14 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 const WRITES_PER_SECOND: u32 = 2_000;
 
+/// More writes a second than any cluster accepts, so the clients never pause.
+const FULL_SPEED: u32 = 10_000_000;
+
 #[test]
 #[ignore = "loads millions of rows: make prove-size"]
 fn repair_streaming_and_index_builds_keep_up() -> Result<()> {
-    let rows = u32::try_from(wait::count_of("SIZE_ROWS", 2_000_000)?)?;
+    let rows = u32::try_from(wait::count_of("SIZE_ROWS", 500_000)?)?;
+    let missed = u32::try_from(wait::count_of("SIZE_MISSED", 1_000_000)?)?;
     let builder = Cluster::builder("size").shipped_timeouts().nodes(4);
     let builder = builder.set_on(0, "testing.forget_hints=true").listed(log::PEER_LOSS);
     let mut cluster = builder.listed(&["testing.forget_hints"]).start_first(3)?;
@@ -38,18 +44,17 @@ fn repair_streaming_and_index_builds_keep_up() -> Result<()> {
     let begun = wait::now();
     clients.fill(rows)?;
     eprintln!("{rows} rows a node were written in {:.0?}", begun.elapsed());
+    catches_up(&cluster, "the load")?;
     clients.overwriting(rows, WRITES_PER_SECOND, || {
         stays_complete(&cluster)?;
         a_lone_write_spreads(&mut cluster)?;
-        cluster.node(1).kill()?;
-        cluster.node(1).start()?;
-        cluster.wait_ready()?;
-        catches_up(&cluster, "SIGKILL")?;
-        cluster.node(2).pause()?;
-        sleep(Duration::from_mins(1));
-        cluster.node(2).resume()?;
-        catches_up(&cluster, "an outage of a minute")
+        cluster.node(0).set("testing.forget_hints=false");
+        outage::crashes(&mut cluster, &clients)
     })?;
+    // Up to half of the missed writes change a row, and the others add one.
+    let first = rows.saturating_sub(missed / 2);
+    let rows = first + missed;
+    outage::misses(&mut cluster, &clients, first..rows, FULL_SPEED)?;
     builds_an_index(&cluster, rows)?;
     restores(&cluster, rows)?;
     grows(&mut cluster, rows)?;
@@ -121,7 +126,7 @@ fn rests(cluster: &Cluster) -> Result<()> {
 fn stays_complete(cluster: &Cluster) -> Result<()> {
     let counters = ["store_reads", "store_rows_read"].map(|it| format!("starling_{it}_total"));
     let read = || counters.iter().map(|name| cluster.total(name)).sum::<Result<u64>>();
-    let (before, mut oldest, seconds) = (read()?, Duration::ZERO, 60);
+    let (before, mut oldest, seconds) = (read()?, Duration::ZERO, 30);
     for _ in 0..seconds {
         oldest = oldest.max(unverified(cluster)?);
         sleep(Duration::from_secs(1));
@@ -152,9 +157,8 @@ fn a_lone_write_spreads(cluster: &mut Cluster) -> Result<()> {
 }
 
 fn catches_up(cluster: &Cluster, event: &str) -> Result<()> {
-    let (begun, mut left, mut problem) = (wait::now(), Vec::new(), None);
+    let (begun, mut problem) = (wait::now(), None);
     let took = until("complete pairs", ALL_ROWS_WITHIN, || {
-        left.push(cluster.total("starling_repair_uncompared_bytes")? >> 20);
         for node in cluster.running() {
             let problems = admin::api(node.address(), "status")?["problems"].to_string();
             problem = problems.contains("anti-entropy").then_some(problems).or(problem.take());
@@ -162,8 +166,7 @@ fn catches_up(cluster: &Cluster, event: &str) -> Result<()> {
         let since = begun.elapsed();
         Ok(unverified(cluster)? < since)
     })?;
-    left.dedup();
-    eprintln!("complete {took:.0?} after {event}; MiB to compare: {left:?}");
+    eprintln!("complete {took:.0?} after {event}");
     eprintln!("the last problem in a status: {}", problem.as_deref().unwrap_or("none"));
     ensure!(took < COMPLETE_WITHIN || problem.is_some(), "the status has not shown the delay");
     Ok(())

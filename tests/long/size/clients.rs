@@ -2,6 +2,7 @@
 
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::{IpAddr, SocketAddr};
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -12,7 +13,6 @@ use harness::TestRng;
 use harness::place::CQL_PORT;
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
-use scylla::statement::Consistency;
 use scylla::statement::batch::{Batch, BatchType};
 use scylla::statement::prepared::PreparedStatement;
 use tokio::runtime::{Builder, Runtime};
@@ -35,6 +35,7 @@ pub(crate) struct Clients {
     session: Session,
     insert: PreparedStatement,
     runtime: Runtime,
+    written: AtomicU32,
 }
 
 impl Clients {
@@ -43,17 +44,31 @@ impl Clients {
         let builder = SessionBuilder::new().known_node_addr(SocketAddr::new(node, CQL_PORT));
         let session = runtime.block_on(builder.build())?;
         let insert = session.prepare("INSERT INTO app.t (p, n, c, v) VALUES (?, ?, ?, ?)");
-        Ok(Self { insert: runtime.block_on(insert)?, session, runtime })
+        Ok(Self { insert: runtime.block_on(insert)?, session, runtime, written: 0.into() })
+    }
+
+    /// Returns the number of rows that loads have written.
+    pub(crate) fn written(&self) -> u32 {
+        self.written.load(Ordering::Relaxed)
     }
 
     /// Writes the first `rows` rows.
     pub(crate) fn fill(&self, rows: u32) -> Result<()> {
+        self.write_all(0..rows, 0)
+    }
+
+    /// Writes a version of `rows`, which must be whole CQL partitions.
+    pub(crate) fn write_all(&self, rows: Range<u32>, version: u32) -> Result<()> {
         let statements = vec![self.insert.clone().into(); PARTITION_ROWS as usize];
-        let batch = &Batch::new_with_statements(BatchType::Unlogged, statements);
-        let firsts = stream::iter((0..rows).step_by(PARTITION_ROWS as usize)).map(Ok);
+        let mut batch = Batch::new_with_statements(BatchType::Unlogged, statements);
+        // The driver then retries a batch that it has sent to a killed node.
+        batch.set_is_idempotent(true);
+        let batch = &batch;
+        let firsts = stream::iter(rows.step_by(PARTITION_ROWS as usize)).map(Ok);
         self.runtime.block_on(firsts.try_for_each_concurrent(32, |first| async move {
-            let values = (first..first + PARTITION_ROWS).map(|number| row(number, 0));
+            let values = (first..first + PARTITION_ROWS).map(|number| row(number, version));
             self.session.batch(batch, values.collect::<Vec<_>>()).await?;
+            self.written.fetch_add(PARTITION_ROWS, Ordering::Relaxed);
             Ok(())
         }))
     }
@@ -79,7 +94,7 @@ impl Clients {
         })
     }
 
-    /// Runs `happens` while random ones of the first `rows` rows are written at `ONE`.
+    /// Runs `happens` while random ones of the first `rows` rows are written.
     pub(crate) fn overwriting(
         &self,
         rows: u32,
@@ -87,7 +102,7 @@ impl Clients {
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
         let chosen = |count: u32| count.wrapping_mul(SCATTER) % rows;
-        self.writing(Consistency::One, per_second, chosen, happens).map(drop)
+        self.writing(per_second, chosen, happens).map(drop)
     }
 
     /// Runs `happens` while new CQL partitions of one row are written. Returns their number.
@@ -96,27 +111,20 @@ impl Clients {
         per_second: u32,
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<u32> {
-        self.writing(Consistency::Quorum, per_second, |it| it * PARTITION_ROWS, happens)
+        self.writing(per_second, |it| it * PARTITION_ROWS, happens)
     }
 
     /// Returns the number of acknowledged writes. Others fail because their node is down.
     fn writing(
         &self,
-        level: Consistency,
         per_second: u32,
         chosen: impl Fn(u32) -> u32 + Sync,
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<u32> {
-        let (stop, written, mut insert) =
-            (AtomicBool::new(false), AtomicU32::new(0), self.insert.clone());
-        insert.set_consistency(level);
-        if level == Consistency::One {
-            // Otherwise all requests would soon wait for a paused node.
-            insert.set_request_timeout(Some(Duration::from_millis(250)));
-        }
+        let (stop, before, insert) = (AtomicBool::new(false), self.written(), &self.insert);
         let write = async |count: u32| {
-            let result = self.session.execute_unpaged(&insert, row(chosen(count), count)).await;
-            written.fetch_add(result.is_ok().into(), Ordering::Relaxed);
+            let result = self.session.execute_unpaged(insert, row(chosen(count), count)).await;
+            self.written.fetch_add(result.is_ok().into(), Ordering::Relaxed);
         };
         let requests = async {
             let ticks = tokio::time::interval(Duration::from_secs(1) / per_second);
@@ -133,7 +141,7 @@ impl Clients {
             stop.store(true, Ordering::Relaxed);
             happened
         })?;
-        Ok(written.into_inner())
+        Ok(self.written() - before)
     }
 }
 
