@@ -164,7 +164,13 @@ async fn serve(
         ended = departure.begin_when(leave) => Ok(ended),
         failure = committing.failed() => return Err(failure.into()),
         reason = damaged(parts.engine.as_ref()) => bail!("the store is damaged: {reason}"),
-        refusal = parts.witness.refused() => return Err(refusal.into()),
+        refusal = parts.witness.refused() => {
+            // Draining would serve more of the old rows.
+            drop(jobs);
+            parts.commits.stop();
+            _ = timeout(STORE_STOP_MAX, committing.ended()).await;
+            return Err(refusal.into());
+        }
         ended = jobs.ended() => Err(ended),
     };
     match &outcome {
