@@ -224,7 +224,7 @@ fn family_options(
         // limit that.
         own.set_level_zero_file_num_compaction_trigger(NEW_TABLES);
         own.set_max_bytes_for_level_base(level_bytes(options));
-        own.set_target_file_size_base((rows_in_memory(options) as u64).min(TABLE_BYTES));
+        own.set_target_file_size_base(lowest_table_bytes(options, 0));
         own.set_target_file_size_multiplier(2);
     }
     own
@@ -255,6 +255,13 @@ const TABLE_BYTES: u64 = 16 << 20;
 /// The memtable size of the rows family, and thus the size of a level 0 `SSTable`.
 pub(super) fn rows_in_memory(options: &RocksOptions) -> usize {
     (options.memtable_bytes / 2).max(1 << 20)
+}
+
+/// The size of the `SSTables` that compactions write into a lowest level of this size. Each level is
+/// ten times as large as the one above, and the first two have the same file size.
+pub(super) fn lowest_table_bytes(options: &RocksOptions, stored_bytes: u64) -> u64 {
+    let doublings = (stored_bytes / level_bytes(options)).checked_ilog10().unwrap_or(0);
+    (rows_in_memory(options) as u64).min(TABLE_BYTES) << doublings
 }
 
 /// The size of level 1, which equals that of the level 0 `SSTables` compacted into it.

@@ -10,14 +10,15 @@ use rocksdb::LiveFile;
 use schema::KeyRange;
 
 use super::leave_out::is_ingested;
+use super::open::lowest_table_bytes;
 use super::{RocksEngine, read_error};
 use crate::store::engine::{EngineError, Family, Maintenance as _};
 
-/// Larger files stay as they are.
-const SMALL_BYTES_MAX: usize = 32 << 20;
+/// Larger files stay as they are. So do those that a compaction would hardly enlarge.
+const SMALL_BYTES_MAX: u64 = 32 << 20;
 
 /// Fewer files are not worth a compaction.
-const RUN_FILES_MIN: usize = 8;
+const RUN_FILES_MIN: usize = 4;
 
 /// Bounds the duration and the space of a compaction.
 const RUN_BYTES_MAX: usize = 512 << 20;
@@ -32,8 +33,10 @@ impl RocksEngine {
         let mut tables = self.db.live_files().map_err(read_error)?;
         tables.retain(|table| table.column_family_name == Family::Rows.name() && table.level > 0);
         tables.sort_by_cached_key(|table| (table.level, table.start_key.clone()));
+        let stored_bytes = tables.iter().map(|table| table.size as u64).sum();
+        let small_bytes = lowest_table_bytes(&self.options, stored_bytes) / 3 * 2;
         let stays = |table: &LiveFile| {
-            table.size > SMALL_BYTES_MAX
+            table.size as u64 > small_bytes.min(SMALL_BYTES_MAX)
                 || is_ingested(&self.path.join(table.name.trim_start_matches('/'))) != Ok(true)
         };
         let levels = tables.chunk_by(|one, next| one.level == next.level);
@@ -76,7 +79,7 @@ mod tests {
             let mut rows = [(&key[..], &key[..])].into_iter();
             let file = engine.write_sorted(Family::Rows, KeyRange::prefix(key.to_vec()), &mut rows);
             engine.ingest(&file.unwrap()).unwrap();
-            assert_eq!(engine.fragmented_ranges().unwrap().len(), usize::from(number >= 8));
+            assert_eq!(engine.fragmented_ranges().unwrap().len(), usize::from(number >= 4));
         }
         drop(engine);
         let engine = open();
