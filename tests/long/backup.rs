@@ -162,6 +162,9 @@ fn check_refusals(node: &Node, folder: &Path) -> Result<()> {
     let tables = fs::read_dir(part.join("rows"))?.map(|entry| Ok(entry?.path()));
     let tables = tables.collect::<Result<Vec<_>>>()?;
     let tables = tables.iter().filter(|path| path.extension().is_some_and(|it| it == "sst"));
+    // The property `rocksdb.column.family.name` tells rows from the journal, which is not restored.
+    let has_rows = |content: Vec<u8>| content.windows(8).any(|it| it == b"namerows");
+    let tables = tables.filter(|path| fs::read(path).is_ok_and(has_rows));
     let table = tables.max_by_key(|path| fs::metadata(path).map_or(0, |it| it.len()));
     let table = table.context("a table file")?;
     let (content, kept) = (fs::read(table)?, folder.with_extension("sst"));

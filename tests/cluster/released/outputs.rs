@@ -24,7 +24,8 @@ const PINNED: &str = include_str!("../../data/outputs.txt");
 /// The routes whose response is not JSON.
 const NOT_JSON: &str = "/ /live /ready /metrics /console/{*path} /api/backup/export/read \
                         /api/backup/export/renew /api/backup/export/release \
-                        /api/backup/export/succeeded /api/restore/roles/check";
+                        /api/backup/export/succeeded /api/backup/export/failed \
+                        /api/restore/roles/check /api/restore/ended";
 
 /// The routes whose response this test gets from the command that prints it.
 const PRINTED_BY_COMMANDS: &str = "/api/members/leave /api/members/remove /api/members/stay \
