@@ -10,6 +10,7 @@
 //! seed mod 9 = 5         The logs begin during the faults, and a table may be truncated.
 //! seed mod 9 = 6, 7, 8   The scenario in which the two logs that have some writes end.
 //! seed mod 4 = 0         Each table has two consumers, with token bounds.
+//! seed mod 7 = 2         Long pages exceed the size limit of a result, and end early.
 //! ```
 //!
 //! `history` checks the events, and `losses` counts the logs that justify an error.

@@ -268,7 +268,7 @@ impl World {
                 self.ledger.damage(row);
             }
         }
-        self.host(node).disk().lose_since(earlier);
+        self.host(node).lose_since(earlier);
         Disruption::Down(node)
     }
 

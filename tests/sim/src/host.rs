@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
+use ring::StoreId;
 use schema::{MetadataChange, WEIGHT};
 
 use server::auth::Credentials;
@@ -14,11 +15,14 @@ use server::clock::{Clock, Random};
 use server::config::{ByteSize, Config, Machine};
 use server::faults::Fault;
 use server::node::{Environment, Pace, Threads, run_on};
+use server::store::directory::Directory as _;
+use server::store::engine::EngineError;
 use server::store::open_in_memory;
 use server::store::simulated::{MemoryDisk, Room};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::copies;
 use crate::fabric::Fabric;
 use crate::plan::Plan;
 use crate::scenarios::Scenario;
@@ -67,6 +71,9 @@ const RECEIPT_AGE: Duration = Duration::from_secs(1);
 /// The error message of a node whose disk is full.
 const FULL: &str = "the disk is full";
 
+/// A part of the error message of a node whose disk may predate a purge.
+const TOO_OLD: &str = "--keep-old-rows";
+
 /// The supervisor's delay before it restarts a node.
 const RESTART: Duration = Duration::from_millis(500);
 
@@ -92,6 +99,8 @@ pub(crate) struct Host {
     fabric: Fabric,
     disk: MemoryDisk,
     starts: Cell<u64>,
+    refusals: Cell<u32>,
+    is_restart_due: Cell<bool>,
     clock: Arc<HostClock>,
     /// Extra commit latency, much more than [`SYNC_MAX`] while the disk is slow.
     slowness: watch::Sender<Duration>,
@@ -105,6 +114,10 @@ pub(crate) struct Host {
     is_power_cut_due: Cell<bool>,
     /// The snapshot to which a scenario wants the disk rolled back, until that has happened.
     rollback: Cell<Option<MemoryDisk>>,
+    /// The copy that replaces the disk at the next start.
+    next_disk: Cell<Option<MemoryDisk>>,
+    /// The store id of the first start, as long as the disk has lost nothing that was synced.
+    intact_store: Cell<Option<StoreId>>,
     /// Whether the node has exited on its own since its last start.
     has_ended: Cell<bool>,
     /// Number of disk replacements.
@@ -133,6 +146,8 @@ impl Host {
             fabric,
             disk: MemoryDisk::new(),
             starts: Cell::new(0),
+            refusals: Cell::new(0),
+            is_restart_due: Cell::new(false),
             clock: Arc::new(HostClock { skew_us: AtomicI64::new(skew_us) }),
             slowness: watch::Sender::new(Duration::ZERO),
             stop: watch::Sender::new(false),
@@ -141,6 +156,8 @@ impl Host {
             removal: Cell::new(None),
             is_power_cut_due: Cell::new(false),
             rollback: Cell::new(None),
+            next_disk: Cell::new(None),
+            intact_store: Cell::new(None),
             has_ended: Cell::new(false),
             new_disks: Cell::new(0),
             tls: is_secured.then(|| SimulatedTls::new(&[0])),
@@ -148,11 +165,19 @@ impl Host {
     }
 
     /// Runs the node until it is stopped; called for each start. A start that fails on a full disk
-    /// is retried, as a supervisor would do.
+    /// is retried, as a supervisor would do. The operator empties a copy that is too old to run.
     pub(crate) async fn run(self: Rc<Self>) -> turmoil::Result {
         loop {
             match self.start().await {
                 Err(error) if error.to_string().contains(FULL) => tokio::time::sleep(RESTART).await,
+                Err(error)
+                    if error.to_string().contains(TOO_OLD) && self.intact_store.get().is_none() =>
+                {
+                    self.refusals.update(|count| count + 1);
+                    self.start_from(self.identity_only()?);
+                    self.is_restart_due.set(true);
+                    return Ok(());
+                }
                 ended => {
                     self.has_ended.set(true);
                     return ended;
@@ -167,14 +192,37 @@ impl Host {
         let mut stop = self.stop.subscribe();
         stop.mark_unchanged();
         let random = self.random();
+        if let Some(copy) = self.next_disk.take() {
+            self.disk.replace_with(&copy);
+            self.intact_store.set(None);
+        }
         self.disk.set_slow(Plan::of(self.seed).has_slow_reads(self.seed));
         let opened = open_in_memory(&self.disk, &mut || random.next_u128())?;
+        if self.starts.get() == 1 {
+            self.intact_store.set(copies::store(&self.disk));
+        }
         let environment = self.environment(random);
         let stopped = async move {
             // The sender lives as long as the host.
             let _ = stop.changed().await;
         };
         Ok(run_on(self.config(), "simulated", opened, environment, stopped).await?)
+    }
+
+    fn identity_only(&self) -> Result<MemoryDisk, EngineError> {
+        let disk = MemoryDisk::new();
+        disk.replace(copies::IDENTITY, &self.disk.read(copies::IDENTITY)?.unwrap_or_default())?;
+        Ok(disk)
+    }
+
+    /// Returns and clears the request for a start after a refusal.
+    pub(crate) fn take_restart(&self) -> bool {
+        self.is_restart_due.take()
+    }
+
+    /// Returns how often the node has refused to run, because its disk may predate a purge.
+    pub(crate) fn refusals(&self) -> u32 {
+        self.refusals.get()
     }
 
     /// Requests a graceful shutdown.
@@ -210,6 +258,22 @@ impl Host {
     /// Returns and clears the snapshot of the requested rollback.
     pub(crate) fn take_rollback(&self) -> Option<MemoryDisk> {
         self.rollback.take()
+    }
+
+    /// Makes the next start use a copy of the disk, which shows no sign of damage.
+    pub(crate) fn start_from(&self, copy: MemoryDisk) {
+        self.next_disk.set(Some(copy));
+    }
+
+    /// Truncates the WAL of a stopped host to a snapshot.
+    pub(crate) fn lose_since(&self, earlier: &MemoryDisk) {
+        self.disk.lose_since(earlier);
+        self.intact_store.set(None);
+    }
+
+    /// Whether the node has taken its intact disk for a rolled-back one.
+    pub(crate) fn has_renewed_needlessly(&self) -> bool {
+        self.intact_store.get().is_some_and(|store| copies::store(&self.disk) != Some(store))
     }
 
     /// Returns how often the node has started.
@@ -252,6 +316,7 @@ impl Host {
     /// Replaces the disk with an empty one.
     pub(crate) fn empty(&self) {
         self.disk.wipe();
+        self.intact_store.set(None);
         self.new_disks.set(self.new_disks.get() + 1);
     }
 
@@ -332,6 +397,10 @@ impl Host {
         }
         if let Plan::Changes(focus) = plan {
             config.cdc = focus.config();
+            if self.seed % 7 == 2 {
+                // A page of changes then ends after about 30 rows.
+                config.guardrails.statement_bytes_max = ByteSize::kib(16);
+            }
         }
         if self.seed.is_multiple_of(2) && !Plan::deletes_ranges(self.seed) {
             // The row cache would hide a row that vanishes from the disk. This also turns off the

@@ -63,6 +63,7 @@
 //! The seeds from 1 000 001 test conditional statements instead; see [`crate::conditional`].
 //! Those from 2 000 001 test secondary indexes; see [`crate::indexed`].
 //! Those from 3 000 001 test the change stream; see [`crate::changes`].
+//! Those from 4 000 001 roll disks back; see [`RollbackFocus`].
 
 use std::time::Duration;
 
@@ -72,7 +73,9 @@ use crate::changes::ChangeFocus;
 use crate::conditional::Focus;
 use crate::host::NODES;
 use crate::indexed::IndexFocus;
-use crate::scenarios::{ConditionalScenario, PURGE_AGE, Scenario};
+use crate::scenarios::{
+    ConditionalScenario, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus, Scenario,
+};
 use crate::tables::Table;
 
 /// The focus of a run.
@@ -102,6 +105,8 @@ pub(crate) enum Plan {
     Indexed(IndexFocus),
     /// Consumers of the change stream.
     Changes(ChangeFocus),
+    /// Nodes that start from copies of their disks.
+    Rollbacks(RollbackFocus),
 }
 
 /// The cause of a ring partition move.
@@ -120,6 +125,9 @@ pub(crate) enum MoveCause {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
+        if let Some(focus) = RollbackFocus::of(seed) {
+            return Self::Rollbacks(focus);
+        }
         if let Some(focus) = ChangeFocus::of(seed) {
             return Self::Changes(focus);
         }
@@ -203,6 +211,7 @@ impl Plan {
             ),
             Self::Conditional(_) | Self::Indexed(_) => self.is_scenario() || seed % 5 < 2,
             Self::Changes(_) => seed % 5 < 2,
+            Self::Rollbacks(_) => !seed.is_multiple_of(3),
             _ => matches!(self, Self::Unhinted | Self::Moves),
         }
     }
@@ -245,6 +254,7 @@ impl Plan {
             Self::Scenario(_)
                 | Self::Conditional(Focus::Scenario(_))
                 | Self::Changes(ChangeFocus::Scenario(_))
+                | Self::Rollbacks(_)
         )
     }
 
@@ -256,6 +266,7 @@ impl Plan {
             | Self::StandIns
             | Self::Indexed(IndexFocus::Stable | IndexFocus::Purges)
             | Self::Changes(ChangeFocus::Stable)
+            | Self::Rollbacks(_)
             | Self::Scenario(
                 Scenario::SpareRepair
                 | Scenario::DeadCells
@@ -328,6 +339,7 @@ impl Plan {
             )
             | Self::Indexed(IndexFocus::Purges)
             | Self::Conditional(Focus::Purges) => Some(PURGE_AGE),
+            Self::Rollbacks(RollbackFocus::BeforePurge) => Some(ROLLBACK_PURGE_AGE),
             _ => None,
         }
     }
@@ -338,6 +350,7 @@ impl Plan {
         Duration::from_secs(match self {
             Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => 3,
             Self::Scenario(_) => 20,
+            Self::Rollbacks(RollbackFocus::CrashedWitnesses) => 1,
             Self::Moves | Self::Conditional(Focus::Scenario(_)) => 12,
             _ => 3,
         })
@@ -356,7 +369,9 @@ impl Plan {
     /// the loss is detected soon.
     pub(crate) fn scrub_interval(self) -> Duration {
         match self {
-            Self::Unhinted | Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => {
+            Self::Unhinted
+            | Self::Rollbacks(_)
+            | Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => {
                 Duration::from_hours(1)
             }
             _ => self.repair_interval().max(Duration::from_secs(5)),

@@ -121,6 +121,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         }
         Plan::Indexed(_) => sim.client(writer::ADDRESS, indexed::lead(seed, testbed)),
         Plan::Changes(focus) => sim.client(writer::ADDRESS, changes::lead(seed, focus, testbed)),
+        Plan::Rollbacks(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
         _ => {
             sim.client(
                 writer::ADDRESS,
@@ -134,6 +135,9 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
     let mut settling: Option<Settling> = None;
     loop {
         fabric.pass_time(sim.elapsed());
+        for (node, _) in (0..).zip(&hosts).filter(|(_, host)| host.take_restart()) {
+            sim.bounce(address(node));
+        }
         if ledger.stage.get() == Stage::Working {
             match &mut settling {
                 None if ledger.done.get() < WRITERS || chaos.count < faults_min => {
@@ -159,6 +163,9 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
     copies::check_metadata(&hosts, &ledger);
     if Plan::of(seed).moves(seed) == 0 && Plan::of(seed).purge_age().is_none() {
         copies::check_counter_actors(&hosts, &ledger);
+    }
+    for (node, _) in hosts.iter().enumerate().filter(|(_, host)| host.has_renewed_needlessly()) {
+        ledger.is_wrong(format!("node {node} has a new store id, although its disk is intact"));
     }
     for excess in copies::excesses(&hosts) {
         ledger.is_wrong(excess);

@@ -33,6 +33,7 @@ mod partial_reads;
 mod purged;
 mod reused_counter;
 mod roles;
+mod rollbacks;
 mod securing;
 mod shared_address;
 mod shown_once;
@@ -97,6 +98,7 @@ const FIRST_KEY: usize = 100;
 pub(crate) use self::conditional::ConditionalScenario;
 pub(crate) use self::ended_logs::EndedLogs;
 pub(crate) use self::purged::PURGE_AGE;
+pub(crate) use self::rollbacks::{ROLLBACK_PURGE_AGE, RollbackFocus};
 
 /// A scripted fault sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -92,6 +92,11 @@ impl Session {
         Some(node)
     }
 
+    /// Closes all connections.
+    pub(crate) fn disconnect(&mut self) {
+        self.connections = Default::default();
+    }
+
     /// Executes a statement on a connected node. Returns `None` if no response arrives.
     pub(crate) async fn query(
         &mut self,

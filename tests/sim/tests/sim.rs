@@ -24,6 +24,7 @@ const PLAIN: Seeds = Seeds { first: 1, quick: 40, all: 300 };
 const CONDITIONAL: Seeds = Seeds { first: 1_000_001, quick: 12, all: 72 };
 const INDEXED: Seeds = Seeds { first: 2_000_001, quick: 12, all: 60 };
 const CHANGES: Seeds = Seeds { first: 3_000_001, quick: 9, all: 54 };
+const ROLLBACKS: Seeds = Seeds { first: 4_000_001, quick: 8, all: 48 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;
@@ -68,6 +69,11 @@ fn consumers_get_every_change_under_all_faults() -> Result<()> {
 }
 
 #[test]
+fn rolled_back_disks_lose_no_write() -> Result<()> {
+    ROLLBACKS.check_first()
+}
+
+#[test]
 fn two_runs_of_a_seed_leave_one_trace_with_logs_and_without() -> Result<()> {
     repeated_trace(3).map(drop)
 }
@@ -106,6 +112,11 @@ mod long {
     #[test]
     fn consumers_get_every_change_under_all_faults() -> Result<()> {
         CHANGES.check_rest()
+    }
+
+    #[test]
+    fn rolled_back_disks_lose_no_write() -> Result<()> {
+        ROLLBACKS.check_rest()
     }
 
     #[test]

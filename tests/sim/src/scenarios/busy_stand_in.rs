@@ -3,6 +3,7 @@
 //! ```text
 //! 1. A is the only replica. S is cut off, and takes A's writes on a slow disk.
 //! 2. S reaches A and delivers the rows. It must keep those that were written meanwhile.
+//! 3. S has dropped the rows, and is cut off again. Its next writes must not repeat its dots.
 //! ```
 
 use std::time::Duration;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 
 use super::roles::lists;
-use super::{ALL, DOWN_AFTER, Testbed};
+use super::{ALL, DOWN_AFTER, STEP_MAX, Testbed, write};
 use crate::faults::SLOW_DISK;
 use crate::host::NODES;
 use crate::tables::Table;
@@ -38,5 +39,11 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     };
     join(join_all(writes), heal).await;
     testbed.slow_down(&[stand_in], Duration::ZERO);
+    let metadata = testbed.metadata()?;
+    testbed.until_at_most(STEP_MAX, || testbed.count_at(&metadata, stand_in, &rows) == 0).await?;
+    testbed.part(&[stand_in], &ALL);
+    testbed.pause(DOWN_AFTER).await;
+    write(clients, &rows).await;
+    testbed.join(&[stand_in], &ALL);
     Some(())
 }
