@@ -47,8 +47,6 @@ planted_bugs! {
     KeepWriterAfterCrash = "keep_writer_after_crash",
     /// A start keeps the writer id in its stop record without asking the notary.
     KeepWriterUnasked = "keep_writer_unasked",
-    /// A notary approves the same ticket again.
-    GrantTwice = "grant_twice",
     /// A store takes every place for its own whose sequence number it has reached in any run.
     NumberWithoutRun = "number_without_run",
     /// A store takes every place of a listed run for its own, however early its copy was made.
@@ -283,6 +281,8 @@ planted_bugs! {
     TrimSilently = "trim_silently",
     /// A position stays valid however many logs were lost.
     LossesNotCounted = "losses_not_counted",
+    /// A page of changes that ends early keeps the position of the whole page.
+    SkipCutEvents = "skip_cut_events",
     /// The descent in a piece's Merkle tree skips the last child that differs.
     SkipSubtree = "skip_subtree",
     /// A replica counts as having a write that its relay has not delivered.

@@ -16,7 +16,6 @@ use ring::HostId;
 
 use crate::clock::Random;
 use crate::cluster::{Cluster, Feature};
-use crate::faults::{Fault, Faults};
 use crate::peer::{Call, Class, PeerAnswer, PeerRequest, Peers};
 use crate::store::commit::CommitHandle;
 use crate::store::writer::Ticket;
@@ -42,10 +41,10 @@ impl Notary {
     }
 
     /// Removes a ticket. Returns whether it was there.
-    pub fn approve(&self, host: HostId, number: u64, faults: Faults) -> bool {
+    pub fn approve(&self, host: HostId, number: u64) -> bool {
         let mut tickets = self.0.lock();
         let is_known = tickets.get(&host) == Some(&number);
-        if is_known && !faults.on(Fault::GrantTwice) {
+        if is_known {
             tickets.remove(&host);
         }
         is_known
@@ -105,7 +104,7 @@ mod tests {
         cluster.install(Snapshot::new(formed()).unwrap());
         let accept = |(node, number)| notary.accept(&cluster, member(node).host, number);
         assert_eq!([(2, 7), (2, 8), (99, 8)].map(accept), [true, true, false]);
-        let approve = |(node, number)| notary.approve(member(node).host, number, Faults::NONE);
+        let approve = |(node, number)| notary.approve(member(node).host, number);
         assert_eq!([(2, 7), (3, 8), (2, 8), (2, 8)].map(approve), [false, false, true, false]);
     }
 }

@@ -204,7 +204,7 @@ impl PeerHandler {
                 Ok(verdict(self.notary.accept(&self.cluster, from.host, number)))
             }
             PeerRequest::RedeemTicket { number } => {
-                Ok(verdict(self.notary.approve(from.host, number, self.faults)))
+                Ok(verdict(self.notary.approve(from.host, number)))
             }
             PeerRequest::Write { level, as_stand_in } => {
                 self.write(received.body, level, as_stand_in, wait, received.trace).await

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! 1. A B C are the replicas. A stamps increments with idempotency keys.
-//! 2. A's disk hangs, and A stamps more, one with a key. A is cut off, and a read goes to B and C.
+//! 2. A's disk hangs, and A stamps more of them. A is cut off, and a read goes to B and C.
 //! 3. A loses power and restarts. The increments with keys are repeated, and must count once.
 //! 4. A stamps new increments. No peer may have their dots already.
 //! ```
 
-use futures::future::{join_all, join3};
+use futures::future::{join, join_all};
 
 use super::{HANGS, RESTARTED_AFTER, SENT_AFTER, Testbed, read, write};
 use crate::tables::Table;
@@ -29,8 +29,9 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         read(readers, &rows).await;
         testbed.cut_power(&[stamper]).await
     };
-    let (keyed, plain) = writers.split_first_mut()?;
-    join3(keyed.increment_with_key(rows[0]), write(plain, &rows[1..]), cut_power).await.2?;
+    // The other clients keep their first keys, whose receipts must outlast the crash.
+    let hanging = writers.iter_mut().zip(&rows).step_by(2);
+    join(join_all(hanging.map(|(it, row)| it.increment_with_key(*row))), cut_power).await.1?;
     testbed.pause(RESTARTED_AFTER).await;
     writers.iter_mut().for_each(Writer::speak_to_all);
     if join_all(writers.iter_mut().map(Writer::repeat_increment)).await.contains(&false) {
