@@ -59,6 +59,19 @@ impl Importer {
         Ok(self.exit_with(0, options)?.stderr)
     }
 
+    /// Runs an import that must succeed, and returns the peak of its resident memory.
+    fn peak_memory_kib(&self, options: &str) -> Result<u64> {
+        let (mut child, mut peak) = (self.command(options)?.stdin(Stdio::null()).spawn()?, None);
+        let status = wait::until("the import", LIMIT, || {
+            let status = fs::read_to_string(format!("/proc/{}/status", child.id()))?;
+            let kib = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);
+            peak = peak.max(kib.map(str::parse::<u64>).transpose()?);
+            Ok(child.try_wait()?)
+        })?;
+        ensure!(status.success(), "{options}: {status}");
+        peak.context("the import has ended before its memory was read")
+    }
+
     /// Returns the sorted differences that `--verify` lists.
     fn differences(&self, options: &str) -> Result<Vec<String>> {
         let listed = self.exit_with(1, &format!("{options} --verify"))?.stdout;

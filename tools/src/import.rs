@@ -31,6 +31,7 @@ mod throttle;
 mod transfer;
 mod verify;
 mod warnings;
+mod wide_partitions;
 mod writer;
 
 use std::collections::BTreeSet;
@@ -251,7 +252,12 @@ impl Import<'_> {
         for table in tables.iter().filter(|table| table.exists) {
             let passes = self.layouts(table).await?;
             let target = Reader::new(self.target, &passes[0], 1).await?;
-            if !target.is_empty(TokenRange::RING, self.target.level).await? {
+            warnings::warn_of_dual_writes(&passes);
+            // Blind writes below a quorum must not need all replicas.
+            let is_blind = !self.args.mirror && !passes.iter().any(Layout::needs_lookups);
+            let is_weak = is_blind && self.target.level != self.args.level;
+            let level = if is_weak { Consistency::One } else { self.target.level };
+            if !target.is_empty(TokenRange::RING, level).await? {
                 is_destructive |= warnings::warn_of_rows(&passes);
                 filled.push(&table.target);
             }

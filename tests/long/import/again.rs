@@ -56,3 +56,15 @@ fn a_terminal_is_asked_before_counters_are_replaced() -> Result<()> {
     }
     cluster.finish()
 }
+
+#[test]
+fn only_a_table_that_can_receive_dual_writes_gets_a_warning_for_its_lists() -> Result<()> {
+    let cluster = Cluster::builder("import-lists").nodes(1).start()?;
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, steps list<int>) WITH conflict = 'lww'";
+    cluster.define_app(1, &[table])?;
+    let (importer, options) =
+        (Importer::new(cluster.addresses()[0])?, "--table app.t --into app.u");
+    ensure!(!importer.succeed(options)?.contains("warning"));
+    ensure_says(&importer.succeed(options)?, "adds to steps on both sides")?;
+    cluster.finish()
+}

@@ -11,7 +11,7 @@ use harness::python::{CQLSH, Python};
 use harness::{Client, Cluster, commands, wait};
 use tokio::runtime::Runtime;
 
-use super::{Importer, LIMIT, MODES, all_rows, ensure_same, ensure_says};
+use super::{Importer, LIMIT, MODES, all_rows, ensure_same, ensure_says, load};
 
 const SCHEMA: &str = "
     CREATE KEYSPACE kinds WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
@@ -83,6 +83,7 @@ fn every_type_and_a_large_table_arrive_from_cassandra() -> Result<()> {
         sides.compare_with_csv(rows)?;
     }
     sides.import_refused_row()?;
+    sides.import_large_rows()?;
     cluster.finish()
 }
 
@@ -194,6 +195,31 @@ impl Sides {
                 (exported + copied).div_duration_f64(imported)
             );
         }
+        Ok(())
+    }
+
+    /// Many small rows let the pages grow. The CQL partition 3, at the end of the ring, has 125 MiB.
+    fn import_large_rows(&mut self) -> Result<()> {
+        self.source.run("CREATE TABLE shop.mail (k int, n int, body blob, PRIMARY KEY (k, n))")?;
+        let insert = "INSERT INTO shop.mail (k, n, body) VALUES";
+        load(&mut self.source, "UNLOGGED", 4_000, |n| format!("{insert} ({}, {n}, 0x)", n / 100))?;
+        let options = format!("--from {} --table shop.mail --parallel 1", self.cassandra.address());
+        let small_kib = self.importer.peak_memory_kib(&options)?;
+        Runtime::new()?.block_on(async {
+            let session = self.cassandra.session().await?;
+            let insert = session.prepare(&format!("{insert} (3, ?, ?)")).await?;
+            let deadline = wait::now() + LIMIT;
+            for n in 4_000..6_000_i32 {
+                let request = insert.bind_values((n, vec![0_u8; 64 << 10]))?;
+                while let Err(error) = session.execute(request.clone()).await {
+                    ensure!(error.is_passing() && wait::now() < deadline, error);
+                }
+            }
+            Ok(())
+        })?;
+        let large_kib = self.importer.peak_memory_kib(&options)?;
+        ensure!(large_kib < small_kib + (90 << 10), "{small_kib} KiB, and then {large_kib} KiB");
+        assert_eq!(self.ensure_same("SELECT k, n FROM shop.mail")?, 6_000);
         Ok(())
     }
 

@@ -80,7 +80,23 @@ fn a_local_level_stays_in_the_data_center_of_the_contact_point() -> Result<()> {
     ensure_says(&importer.succeed(&options)?, "imported 100 rows")?;
     let coordinates = |node| anyhow::Ok(admin::metrics(node)?.contains("level=\"LOCAL_QUORUM\""));
     assert_eq!([coordinates(near)?, coordinates(far)?], [true, false]);
-    let both = importer.exit_with(2, &format!("{options} --from {far}"))?;
-    ensure_says(&both.stderr, "LOCAL_QUORUM needs contact points in one data center")?;
+    let both = importer.succeed(&format!("{options} --from {far}"))?;
+    ensure_says(&both, "LOCAL_QUORUM uses datacenter1, the first of")?;
+    assert!(!coordinates(far)?);
+    cluster.finish()
+}
+
+#[test]
+fn blind_writes_and_a_sloppy_source_need_no_more_replicas_than_their_levels() -> Result<()> {
+    let mut cluster = Cluster::builder("import-down").start_app(&[
+        "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH sloppy_reads = true",
+        "CREATE TABLE app.u (k int PRIMARY KEY, v int) WITH conflict = 'lww'",
+    ])?;
+    cluster.nodes()[0].client()?.run("INSERT INTO app.t (k, v) VALUES (1, 2)")?;
+    cluster.node(2).kill()?;
+    let (importer, options) =
+        (Importer::new(cluster.addresses()[0])?, "--table app.t --into app.u");
+    assert_eq!(importer.differences(options)?, ["app.u: k = 1: missing in the target"]);
+    ensure_says(&importer.succeed(&format!("{options} --level ONE"))?, "imported 1 row")?;
     cluster.finish()
 }

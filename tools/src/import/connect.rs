@@ -1,15 +1,16 @@
 //! Connects to one side of an import.
 //!
 //! A local consistency level means the data center of the coordinator. With such a level, only the
-//! nodes in the data center of the contact points coordinate requests.
+//! nodes in the data center of the first contact point coordinate requests.
 
 use std::collections::BTreeSet;
-use std::net::ToSocketAddrs as _;
+use std::net::{SocketAddr, ToSocketAddrs as _};
 
 use driver::scylla::policies::load_balancing::DefaultPolicy;
 use driver::{Builder, Session};
 use shell::common::access::{Access, AccessError};
 use shell::common::host::{CQL_PORT, Host};
+use shell::common::screen::warn;
 use types::Consistency;
 
 use super::error::ImportError;
@@ -38,13 +39,20 @@ impl Connection {
             return Ok(Self { session, datacenter: None });
         }
         let addresses = contacts.iter().filter_map(|it| it.to_socket_addrs().ok()).flatten();
-        let addresses: Vec<_> = addresses.map(|it| (it.ip(), it.port())).collect();
-        let contacted =
-            nodes.iter().filter(|it| addresses.contains(&(it.address.ip(), it.address.port())));
-        let mut names: BTreeSet<_> = contacted.filter_map(|it| it.datacenter.clone()).collect();
-        let Some(name) = names.pop_first().filter(|_| names.is_empty()) else {
-            return Err(ImportError::NoLocalDatacenter { level, contacts: contacts.join(", ") });
+        let node_at = |address: SocketAddr| {
+            nodes.iter().find(|it| SocketAddr::new(it.address.ip(), it.address.port()) == address)
         };
+        let names: Vec<_> = addresses.filter_map(|it| node_at(it)?.datacenter.clone()).collect();
+        let shown = contacts.join(", ");
+        let Some(name) = names.first().cloned() else {
+            warn(&format!(
+                "{level} uses any data center, because no node advertises the address {shown}"
+            ));
+            return Ok(Self { session, datacenter: None });
+        };
+        if names.iter().any(|other| *other != name) {
+            warn(&format!("{level} uses {name}, the first of the data centers of {shown}"));
+        }
         let policy = DefaultPolicy::builder().prefer_datacenter(name.clone());
         let builder = builder.load_balancing(policy.permit_dc_failover(false).build());
         let (session, _) = access.connect(builder, &contacts).await.map_err(failed)?;

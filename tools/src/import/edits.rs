@@ -124,7 +124,7 @@ pub(super) fn edits(
             }
             None => match old {
                 Some(_) if field.is_counter => {
-                    edits.assigned.push(Edit::bare(Verb::Reset(index), 0))
+                    edits.assigned.push(Edit::bare(Verb::Reset(index), 0));
                 }
                 Some(_) if !layout.is_lww() => edits.clear(index, marker),
                 Some(old) if stale == Stale::Remove => edits.clear(index, above(old)),

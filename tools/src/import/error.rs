@@ -48,11 +48,6 @@ pub(super) enum ImportError {
          replica lacks; use a quorum or ALL"
     )]
     MirrorLevel { level: Consistency },
-    #[error(
-        "{level} needs contact points in one data center; replace {contacts} by the addresses of \
-         nodes in that data center"
-    )]
-    NoLocalDatacenter { level: Consistency, contacts: String },
     #[error("stopped, because the target has refused {}", count_of_rows(*rows))]
     TooManyRefused { rows: u64 },
     #[error("the source and the target differ; differences listed: {differences}")]
@@ -77,7 +72,7 @@ impl ImportError {
         match self {
             Self::SourceAccess(error) | Self::TargetAccess(error) => error.exit(),
             Self::Schema(error) if error.is_usage() => Exit::Usage,
-            Self::MirrorLevel { .. } | Self::NoLocalDatacenter { .. } => Exit::Usage,
+            Self::MirrorLevel { .. } => Exit::Usage,
             Self::Source(ExecuteError::NotConnected { .. })
             | Self::Target(ExecuteError::NotConnected { .. }) => Exit::Unreachable,
             Self::Interrupted { error, .. } => error.exit(),

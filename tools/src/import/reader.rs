@@ -16,12 +16,10 @@ use super::RETRIES;
 use super::error::ImportError;
 use super::layout::{Layout, Purpose};
 use super::row::{Cell, Expiry, Losses, Row, Stamp, Version};
+use super::wide_partitions::{PARTITION_ROWS_MAX, are_wide, first_incomplete};
 
 /// The memory that the rows of a page should take.
 pub(super) const PAGE_BYTES: usize = 4 << 20;
-/// The most rows that one request asks of another database. Cassandra does not limit a response by
-/// its bytes, and the rows that were read say nothing about the size of the next ones.
-const FOREIGN_REQUEST_ROWS_MAX: u16 = 128;
 /// The size of the first page, when the size of the rows is unknown.
 const FIRST_PAGE_ROWS: u16 = 16;
 /// The factor by which a page grows or shrinks in one step.
@@ -41,6 +39,12 @@ pub(super) struct Reader<'a> {
     pub(super) endpoint: Endpoint<'a>,
     pub(super) layout: &'a Layout,
     by_range: Prepared,
+    /// Like `by_range` with a limit for each CQL partition, if this side needs and accepts that.
+    by_partitions: Option<Prepared>,
+    /// Whether the recent CQL partitions were too wide for that limit.
+    is_wide: Shared<bool>,
+    /// The most rows that `by_range` may ask for.
+    range_rows_max: u16,
     by_key: Prepared,
     /// For each field, whether its write time and TTL are selected.
     is_timed: Vec<bool>,
@@ -53,8 +57,10 @@ pub(super) struct RangeResponse {
     pub(super) rows: Vec<Row>,
     /// The paging state of the next request, unless this was the last.
     pub(super) paging_state: Option<Vec<u8>>,
-    /// The token of the last result row.
-    pub(super) last_token: Option<i64>,
+    /// The token of each result row.
+    pub(super) tokens: Vec<i64>,
+    /// Without a paging state, the range is complete up to this token.
+    pub(super) end: i64,
 }
 
 impl<'a> Endpoint<'a> {
@@ -115,10 +121,17 @@ impl<'a> Reader<'a> {
             format!("{} {} FROM {}", layout.scope.select(), selectors.join(", "), table.path());
         let by_range = format!("{select} WHERE {token} > ? AND {token} <= ?");
         let by_key = format!("{select} WHERE {}", table.key_relations(layout.scope));
+        let is_foreign = endpoint.is_source && layout.planned.source_mode.is_none();
+        let needs_limit = is_foreign && layout.key().iter().any(|it| it.role == Role::Clustering);
+        // Cassandra accepts this since version 3.6.
+        let limited = format!("{by_range} PER PARTITION LIMIT {PARTITION_ROWS_MAX}");
         Ok(Self {
             endpoint,
             layout,
             by_range: endpoint.prepare(&by_range).await?,
+            by_partitions: if needs_limit { endpoint.prepare(&limited).await.ok() } else { None },
+            is_wide: Shared::new(false),
+            range_rows_max: if needs_limit { PARTITION_ROWS_MAX } else { u16::MAX },
             by_key: endpoint.prepare(&by_key).await?,
             is_timed,
             page_rows: Shared::new(FIRST_PAGE_ROWS.min(page_rows_max)),
@@ -128,8 +141,8 @@ impl<'a> Reader<'a> {
 
     /// Returns how many rows the next request should ask for.
     pub(super) fn request_rows(&self) -> u16 {
-        let is_foreign = self.endpoint.is_source && self.layout.planned.source_mode.is_none();
-        self.page_rows.get().min(if is_foreign { FOREIGN_REQUEST_ROWS_MAX } else { u16::MAX })
+        let is_long = self.by_partitions.is_some() && !self.is_wide.get();
+        self.page_rows.get().min(if is_long { u16::MAX } else { self.range_rows_max })
     }
 
     /// Whether a page with these rows can take those of another request.
@@ -150,19 +163,43 @@ impl<'a> Reader<'a> {
         start: Option<&[u8]>,
         size: u16,
     ) -> Result<RangeResponse, ImportError> {
+        let is_long = start.is_none() && size > self.range_rows_max;
+        if let Some(select) = self.by_partitions.as_ref().filter(|_| is_long) {
+            let mut found = self.fetch_with(select, range, None, size).await?;
+            let has_more = found.paging_state.take().is_some();
+            let Some(token) = first_incomplete(&found.tokens, has_more) else { return Ok(found) };
+            if found.tokens.first().is_some_and(|first| *first < token) {
+                found.rows.retain(|row| row.token < token);
+                return Ok(RangeResponse { end: token - 1, ..found });
+            }
+        }
+        self.fetch_with(&self.by_range, range, start, size.min(self.range_rows_max)).await
+    }
+
+    async fn fetch_with(
+        &self,
+        select: &Prepared,
+        range: TokenRange,
+        start: Option<&[u8]>,
+        size: u16,
+    ) -> Result<RangeResponse, ImportError> {
         let size = NonZeroU16::new(size).unwrap_or(NonZeroU16::MIN);
-        let level = if range.width() == 1 { self.partition_level() } else { self.endpoint.level };
-        let request = self.range_request(range)?.at(level).page_rows(size);
+        let is_sloppy = range.width() == 1 && self.is_sloppy();
+        let level = if is_sloppy { Consistency::All } else { self.endpoint.level };
+        let request = range_request(select, range)?.at(level).page_rows(size);
         let (mut pages, read_us) = (self.endpoint.session.pages(request), wall_us());
         start.inspect(|state| pages.resume_at(state));
         let answer = pages.next().await.map_err(|error| self.endpoint.failure(error))?;
         let found = answer.map(|it| it.rows).unwrap_or_default();
         let rows = self.parse(&found, read_us)?;
         self.resize(&rows, found.len());
+        let tokens: Vec<_> = found.iter().filter_map(|row| number(row.raw(0)?)).collect();
+        self.is_wide.set(are_wide(&tokens).unwrap_or(self.is_wide.get()));
         Ok(RangeResponse {
             rows: rows.into_iter().map(|row| self.fitted(row)).collect(),
             paging_state: pages.paging_state().map(<[u8]>::to_vec),
-            last_token: found.last().and_then(|row| number(row.raw(0)?)),
+            tokens,
+            end: range.last,
         })
     }
 
@@ -172,7 +209,7 @@ impl<'a> Reader<'a> {
         range: TokenRange,
         level: Consistency,
     ) -> Result<bool, ImportError> {
-        let request = self.range_request(range)?.at(level).page_rows(NonZeroU16::MIN);
+        let request = range_request(&self.by_range, range)?.at(level).page_rows(NonZeroU16::MIN);
         let first_page = || async {
             let mut pages = self.endpoint.session.pages(request.clone());
             Ok(pages.next().await?.is_none_or(|it| it.rows.is_empty()) && !pages.has_more())
@@ -191,7 +228,7 @@ impl<'a> Reader<'a> {
         }
         let mut found = Vec::new();
         for key in self.layout.source_keys(key).unwrap_or_else(|| vec![key.to_vec()]) {
-            found.extend(self.row_at(&key, self.partition_level()).await?);
+            found.extend(self.row_at(&key, self.endpoint.level).await?);
         }
         let join =
             |one: Row, other: Row| Row { versions: [one.versions, other.versions].concat(), ..one };
@@ -205,11 +242,14 @@ impl<'a> Reader<'a> {
         level: Consistency,
     ) -> Result<Option<Row>, ImportError> {
         let request = self.by_key.bind_raw(key.iter().cloned().map(Some).collect())?;
-        let request = request.at(level).idempotent();
-        let mut attempts = RETRIES.begin();
+        let mut request = request.at(level).idempotent();
+        let (mut attempts, mut is_sloppy) = (RETRIES.begin(), self.is_sloppy());
         loop {
             let read_us = wall_us();
             match self.endpoint.session.execute(request.clone()).await {
+                Ok(answer) if is_sloppy && !answer.warnings.is_empty() => {
+                    (request, is_sloppy) = (request.at(Consistency::All), false);
+                }
                 Ok(answer) => return Ok(self.parse(&answer.rows, read_us)?.pop()),
                 Err(error) if !has_too_many_tombstones(&error) && attempts.again(&error).await => {}
                 Err(error) => return Err(self.endpoint.failure(error)),
@@ -217,11 +257,10 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Returns the level for a read of one CQL partition. With `sloppy_reads`, stand-ins could
-    /// answer that a row does not exist, except at `ALL`.
-    fn partition_level(&self) -> Consistency {
-        let is_sloppy = self.endpoint.is_source && self.layout.planned.has_sloppy_reads;
-        if is_sloppy { Consistency::All } else { self.endpoint.level }
+    /// Whether stand-ins can answer that a row does not exist. Such a response has a warning, and
+    /// cannot occur at `ALL`.
+    fn is_sloppy(&self) -> bool {
+        self.endpoint.is_source && self.layout.planned.has_sloppy_reads
     }
 
     /// Drops from a row of the source what does not count for the [`Purpose`] of the pass.
@@ -233,11 +272,6 @@ impl<'a> Reader<'a> {
             row.fit(self.layout);
         }
         row
-    }
-
-    fn range_request(&self, range: TokenRange) -> Result<Request, ImportError> {
-        let bounds = [range.after, range.last].map(|token| Some(Value::Bigint(token)));
-        Ok(self.by_range.bind(&bounds)?.idempotent())
     }
 
     /// Adjusts the page size after a page of `count` result rows.
@@ -341,6 +375,11 @@ pub(super) fn has_too_many_tombstones(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error)
         if matches!(error.kind, ServerErrorKind::ReadFailure { .. })
             && error.message.to_lowercase().contains("tombstones"))
+}
+
+fn range_request(select: &Prepared, range: TokenRange) -> Result<Request, ImportError> {
+    let bounds = [range.after, range.last].map(|token| Some(Value::Bigint(token)));
+    Ok(select.bind(&bounds)?.idempotent())
 }
 
 /// The results of `writetime()` and `ttl()`.

@@ -76,7 +76,8 @@ impl<'a> Scan<'a> {
             let error = match self.reader.fetch(part, self.rest.paging_state.as_deref(), size).await
             {
                 Ok(response) => {
-                    self.advance(last, response.paging_state, response.last_token);
+                    let token = response.tokens.last().copied();
+                    self.advance(response.end, response.paging_state, token);
                     return Ok(Page { rows: response.rows, unreadable: None });
                 }
                 Err(ImportError::Source(error) | ImportError::Target(error)) => error,

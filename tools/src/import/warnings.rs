@@ -33,6 +33,19 @@ pub(super) fn warn_of_rows(passes: &[Layout]) -> bool {
     layout.purpose == Purpose::Mirror || !layout.is_lww() || has_untimed_lists
 }
 
+/// Warns about the lists and counters of an existing table, which may receive dual writes.
+pub(super) fn warn_of_dual_writes(passes: &[Layout]) {
+    let fields = passes.iter().flat_map(|it| &it.fields).filter(|it| it.is_list() || it.is_counter);
+    let names = fields.map(|field| field.name.as_str()).collect::<Vec<_>>().join(", ");
+    if !names.is_empty() && passes[0].purpose == Purpose::Copy {
+        warn(&format!(
+            "{}: if the application adds to {names} on both sides during the import, the target \
+             can apply that twice; --verify lists such rows",
+            passes[0].target.shown()
+        ));
+    }
+}
+
 /// Asks whether to continue, if the command runs in a terminal.
 pub(super) fn confirm() -> Result<(), ImportError> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
