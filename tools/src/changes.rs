@@ -4,6 +4,7 @@
 //! kill repeats events and loses none. A pipe cannot commit, and gets a warning.
 
 mod destination;
+mod expiry;
 mod format;
 mod output;
 mod position_file;
@@ -264,10 +265,13 @@ impl Writer {
         self.unstored = Some(position.clone());
         self.store()?;
         if self.progress.snapshot == Snapshot::Begun {
+            if args.debezium {
+                expiry::warn_of_ttls(session, &args.table).await;
+            }
             let mut rows = args.changes(session, None).dynamic_snapshot();
             while let Some(row) = rows.try_next().await? {
                 self.write(&if args.debezium {
-                    debezium.line(&row, None)
+                    debezium.line(&row, &[])
                 } else {
                     format.snapshot(&row)
                 })?;
@@ -282,7 +286,7 @@ impl Writer {
         let changes = if args.until_idle { changes.until_idle() } else { changes };
         if args.debezium {
             let states = changes.dynamic_latest_with_events();
-            self.follow(states, |(state, event)| debezium.line(state, Some(event))).await
+            self.follow(states, |(state, events)| debezium.line(state, events)).await
         } else {
             self.follow(changes.dynamic_events(), |event| format.event(event)).await
         }

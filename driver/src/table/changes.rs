@@ -102,11 +102,12 @@ impl<'s> ChangesRef<'s> {
         )
     }
 
-    /// Like [`Self::dynamic_latest`], with the event after which each state was read.
-    pub fn dynamic_latest_with_events(self) -> RowStream<'s, Change<(Latest<Row>, Event)>> {
+    /// Like [`Self::dynamic_latest`], with the events after which each state was read.
+    #[allow(clippy::type_complexity, reason = "an alias would hide the pair")]
+    pub fn dynamic_latest_with_events(self) -> RowStream<'s, Change<(Latest<Row>, Arc<[Event]>)>> {
         open(async move {
             let reader = Reader::untyped(self).await?;
-            Ok(latest::follow(reader, untyped, |state, event| (state, event.clone())))
+            Ok(latest::follow(reader, untyped, |state, events| (state, Arc::clone(events))))
         })
     }
 

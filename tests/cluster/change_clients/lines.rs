@@ -18,6 +18,7 @@ fn the_lines_have_all_that_a_consumer_needs() -> Result<()> {
     check_long_page(&cluster)?;
     for mode in MODES {
         check_times(&cluster, mode).context(mode)?;
+        check_expiry_warnings(&cluster, mode).context(mode)?;
         check_debezium(&cluster, mode).context(mode)?;
     }
     cluster.finish()
@@ -90,8 +91,23 @@ fn check_times(cluster: &Cluster, mode: &str) -> Result<()> {
     ensure!(times.is_sorted_by(|a, b| a < b), "{times:?}");
     let ttls: Vec<_> = lines.iter().map(|line| line["details"]["ttl"].as_i64()).collect();
     ensure!(matches!(ttls[..], [Some(880..=900), None, None, ..]), "{ttls:?}");
-    let (_, warnings) = lines_of(cluster, &["--debezium"], &writes[..1])?;
+    Ok(())
+}
+
+fn check_expiry_warnings(cluster: &Cluster, mode: &str) -> Result<()> {
+    create(cluster, mode, "p int PRIMARY KEY, v int, s set<int>")?;
+    let words = ["changes", "app.t", "--debezium", "--snapshot", "--until-idle"];
+    let of_snapshot = || succeed_on(cluster.addresses()[0], &words).map(|it| it.stderr);
+    cluster.nodes()[0].client()?.run("INSERT INTO app.t (p, v, s) VALUES (1, 1, {1})")?;
+    assert_eq!(of_snapshot()?, "");
+    // One line covers both writes.
+    let writes = [
+        "INSERT INTO app.t (p, s) VALUES (2, {2}) USING TTL 900",
+        "INSERT INTO app.t (p, v) VALUES (2, 2)",
+    ];
+    let (_, warnings) = lines_of(cluster, &["--debezium"], &writes)?;
     ensure!(warnings.contains("the sink keeps expired values"), "{warnings}");
+    ensure!(of_snapshot()?.contains("rows of the snapshot have TTLs"));
     Ok(())
 }
 

@@ -18,8 +18,8 @@ use crate::{Column, Row, TableError};
 /// The maximum number of concurrent reads of single rows.
 const READS_MAX: usize = 64;
 
-/// Makes a stream's item of a state, and of the last event of its page that has caused the read.
-pub(super) type Combine<T, I> = fn(Latest<T>, &Event) -> I;
+/// Makes a stream's item of a state, and of the events of its page that have caused the read.
+pub(super) type Combine<T, I> = fn(Latest<T>, &Arc<[Event]>) -> I;
 
 /// Follows the events, and reads what they have changed.
 pub(super) fn follow<'s, T: Send + 's, I: Send + 's>(
@@ -46,34 +46,35 @@ fn read_page<'s, T: Send + 's, I: Send + 's>(
     decode: Decode<T>,
     combine: Combine<T, I>,
 ) -> Items<'s, Change<I>> {
-    let (mut rows, mut partitions) = (BTreeMap::new(), BTreeMap::<Vec<_>, _>::new());
+    let (mut rows, mut partitions) = (BTreeMap::new(), BTreeMap::new());
     let has_clustering = reader.key_len() > reader.partition_len();
     for event in page.events {
-        if has_clustering && (event.kind == EventKind::RangeDelete || event.key.has_null()) {
-            let key = event.key.prefix(&event.key.columns()[..reader.partition_len()].into());
-            // A delete of the static columns removes no row.
-            let has_deletes = event.kind == EventKind::RangeDelete
-                || matches!(partitions.get(key.cells()), Some((_, true, _)));
-            partitions.insert(key.cells().to_vec(), (key, has_deletes, event));
+        let is_partial = event.kind == EventKind::RangeDelete || event.key.has_null();
+        let (reads, key) = if has_clustering && is_partial {
+            let columns = event.key.columns()[..reader.partition_len()].into();
+            (&mut partitions, event.key.prefix(&columns))
         } else {
-            rows.insert(event.key.cells().to_vec(), event);
-        }
+            (&mut rows, event.key.clone())
+        };
+        reads.entry(key.cells().to_vec()).or_insert_with(|| (key, Vec::new())).1.push(event);
     }
     let (of_rows, of_partitions) = (Arc::clone(reader), Arc::clone(reader));
     let rows = stream::iter(rows.into_values())
-        .map(move |event| {
-            let row = read_row(Arc::clone(&of_rows), event.key.clone(), decode);
-            row.map_ok(move |state| combine(state, &event))
+        .map(move |(key, events)| {
+            let row = read_row(Arc::clone(&of_rows), key, decode);
+            row.map_ok(move |state| combine(state, &events.into()))
         })
         .buffer_unordered(READS_MAX);
     // A CQL partition may be large, so these are streamed, one after the other.
-    let partitions =
-        stream::iter(partitions.into_values()).flat_map(move |(key, has_deletes, event)| {
-            let rows = read_rows(Arc::clone(&of_partitions), of_partitions.select(&key), decode);
-            let rows = rows.filter(|item| ready(!matches!(item, Ok(Latest::Statics { .. }))));
-            let cleared = stream::iter(has_deletes.then_some(Ok(Latest::Partition { key })));
-            cleared.chain(rows).map_ok(move |state| combine(state, &event))
-        });
+    let partitions = stream::iter(partitions.into_values()).flat_map(move |(key, events)| {
+        let events: Arc<[Event]> = events.into();
+        // A delete of the static columns removes no row.
+        let has_deletes = events.iter().any(|event| event.kind == EventKind::RangeDelete);
+        let rows = read_rows(Arc::clone(&of_partitions), of_partitions.select(&key), decode);
+        let rows = rows.filter(|item| ready(!matches!(item, Ok(Latest::Statics { .. }))));
+        let cleared = stream::iter(has_deletes.then_some(Ok(Latest::Partition { key })));
+        cleared.chain(rows).map_ok(move |state| combine(state, &events))
+    });
     let position = stream::iter([Ok(Change::Position(page.position))]);
     rows.chain(partitions).map_ok(Change::Event).chain(position).boxed()
 }

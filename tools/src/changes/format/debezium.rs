@@ -1,7 +1,5 @@
 //! Debezium's envelope and its encodings of values, which `docs/reference/changes.md` lists.
 
-use std::mem;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use driver::{Event, Latest, Row};
@@ -26,7 +24,7 @@ pub(in crate::changes) struct DebeziumFormat {
 }
 
 /// The members of an event's details that concern time.
-#[derive(Default, Deserialize)]
+#[derive(Deserialize)]
 struct EventTimes {
     timestamp: Option<i64>,
     ttl: Option<i64>,
@@ -42,12 +40,8 @@ impl DebeziumFormat {
         Self { source, is_keyed, range_deletes: 0, has_seen_ttl: false }
     }
 
-    /// Formats the state after an event, or in the snapshot. Of siblings it takes the newest.
-    pub(in crate::changes) fn line(
-        &mut self,
-        state: &Latest<Row>,
-        event: Option<&Event>,
-    ) -> String {
+    /// Formats the state after events, or in the snapshot. Of siblings it takes the newest.
+    pub(in crate::changes) fn line(&mut self, state: &Latest<Row>, events: &[Event]) -> String {
         let (key, versions) = match state {
             Latest::Row { key, versions } => (object(key), &versions[..]),
             Latest::Partition { key } => {
@@ -56,12 +50,15 @@ impl DebeziumFormat {
             }
             _ => return String::new(),
         };
-        let times = event.and_then(|it| serde_json::from_str(it.details.as_ref()?).ok());
-        let EventTimes { timestamp, ttl } = times.unwrap_or_default();
-        if ttl.is_some() && !mem::replace(&mut self.has_seen_ttl, true) {
+        let times = |event: &Event| -> Option<EventTimes> {
+            serde_json::from_str(event.details.as_ref()?).ok()
+        };
+        let timestamp = events.last().and_then(times).and_then(|it| it.timestamp);
+        if !self.has_seen_ttl && events.iter().filter_map(times).any(|it| it.ttl.is_some()) {
+            self.has_seen_ttl = true;
             warn("a write has a TTL, and expiry produces no line: the sink keeps expired values");
         }
-        let is_snapshot = event.is_none();
+        let is_snapshot = events.is_empty();
         let (op, before, after) = match versions.first() {
             Some(row) if is_snapshot => ('r', "null", object(row)),
             Some(row) => ('u', key.as_str(), object(row)),
