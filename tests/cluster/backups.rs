@@ -75,6 +75,26 @@ fn a_backup_is_private_and_deletes_only_what_was_asked() -> Result<()> {
 }
 
 #[test]
+fn a_backup_after_the_clock_went_back_warns_and_deletes_nothing() -> Result<()> {
+    let home = place::scratch("backups-clock")?;
+    let skipped_ms = home.path().join("clock");
+    fs::write(&skipped_ms, "3600000")?;
+    let setting = format!("testing.clock_file={}", skipped_ms.display());
+    let mut cluster = Cluster::builder("backups-clock").nodes(1).set(&setting).start()?;
+    let (url, node) = (url_of(home.path()), cluster.addresses()[0]);
+    let take = ["backup", "--to", &url, "--keep", "1"];
+    succeed_on(node, &take)?;
+    cluster.kill_all()?;
+    fs::write(skipped_ms, "0")?;
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    let notes = succeed_on(node, &take)?.stderr;
+    ensure!(notes.contains("has a later time"), "{notes}");
+    assert_eq!(fs::read_dir(home.path().join("backups"))?.count(), 2);
+    cluster.kill_all()
+}
+
+#[test]
 fn a_damaged_sstable_fails_the_backup() -> Result<()> {
     let builder = Cluster::builder("backups-damaged").nodes(1).without_anti_entropy();
     let mut cluster = builder.start_app(TABLE)?;

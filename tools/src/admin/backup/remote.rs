@@ -79,6 +79,7 @@ impl BackupArgs {
         let (admin, accept_missing) = (&self.admin, self.accept_missing);
         let request = FilesRequest { folder: None, this_node: false, accept_missing };
         let repository = self.key.create(location).inspect_err(|it| report_failure(admin, it))?;
+        let earlier = repository.backups().inspect_err(|it| report_failure(admin, it))?.backups;
         let backup = upload(admin, &self.upload, &request, &repository).inspect_err(|error| {
             // A node records its own refusal.
             if !matches!(error, RemoteError::Node(_)) {
@@ -89,8 +90,14 @@ impl BackupArgs {
         if repository.location().is_exposed() && repository.key().is_none() {
             warn(&["other users can read the backup: restrict its directory".to_owned()]);
         }
-        if let Some(keep) = &self.keep {
-            let pruned = keep.apply(&repository, Scope::Cluster(backup.cluster_id), false);
+        let newest = earlier.iter().rfind(|it| it.cluster_id == backup.cluster_id);
+        if let Some(Backup { name, .. }) = newest.filter(|it| it.taken_us > backup.taken_us) {
+            warn(&[format!(
+                "the earlier backup {name} has a later time, so it counts as the newest, and \
+                 --keep deletes nothing. Correct the clocks of the nodes, or delete that backup"
+            )]);
+        } else if let Some(keep) = &self.keep {
+            let pruned = keep.apply(&repository, Scope::Taken(&backup), false);
             pruned.map_err(RemoteError::NotPruned)?;
         }
         Ok(())

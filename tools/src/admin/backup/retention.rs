@@ -19,11 +19,11 @@ pub(super) struct KeepOption {
 
 /// The backups that `--keep` applies to.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Scope {
+pub(super) enum Scope<'a> {
     /// Those of each cluster.
     All,
-    /// Those of the cluster that has just been backed up.
-    Cluster(Uuid),
+    /// Those of the cluster of this new backup, which always stays.
+    Taken(&'a Backup),
     /// The same, as if that backup had been taken.
     Planned(Uuid),
 }
@@ -49,17 +49,24 @@ impl KeepOption {
     pub(super) fn apply(
         &self,
         repository: &Repository,
-        scope: Scope,
+        scope: Scope<'_>,
         is_dry_run: bool,
     ) -> Result<Pruned, RepositoryError> {
-        let (mut backups, now_us) = (repository.backups()?.backups, clock::wall_us());
-        if let Scope::Cluster(cluster_id) | Scope::Planned(cluster_id) = scope {
-            backups.retain(|backup| backup.cluster_id == cluster_id);
-        }
-        if let Scope::Planned(cluster_id) = scope {
-            backups.push(Backup { cluster_id, taken_us: now_us, ..Backup::default() });
+        let (mut backups, mut now_us) = (repository.backups()?.backups, clock::wall_us());
+        match scope {
+            Scope::All => {}
+            Scope::Taken(new) => {
+                backups.retain(|backup| backup.cluster_id == new.cluster_id);
+                // The clocks of the nodes have dated the backups, and may be behind this one.
+                now_us = now_us.min(new.taken_us);
+            }
+            Scope::Planned(cluster_id) => {
+                backups.retain(|backup| backup.cluster_id == cluster_id);
+                backups.push(Backup { cluster_id, taken_us: now_us, ..Backup::default() });
+            }
         }
         let mut names = self.keep.surplus(&backups, now_us);
+        names.retain(|name| !matches!(scope, Scope::Taken(new) if new.name == *name));
         let mut warnings = repository.spare_intact(&backups, &mut names)?;
         warnings.extend(self.warning.clone());
         warn(&warnings);
