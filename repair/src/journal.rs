@@ -228,7 +228,9 @@ impl Journal {
         let dropped = self.numbers.start..end.max(self.numbers.start);
         self.peers.retain(|_, peer| {
             if peer.verified.gaps(&dropped).next().is_some() {
-                regions.iter().for_each(|region| peer.trusted.remove(region));
+                for region in regions {
+                    peer.trusted.remove(region);
+                }
                 peer.verify(0..end);
             }
             !peer.trusted.is_empty()

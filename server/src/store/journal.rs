@@ -32,10 +32,10 @@ pub const TRUST: &[u8] = b"trust/1";
 /// The size of a record's key.
 const KEY_BYTES: usize = 16;
 
-/// The consumer is woken when this many hashes wait for it.
-const HASHES_ENOUGH: usize = 8_192;
+/// The consumer is woken after this many bytes of records.
+const WAKE_BYTES: u64 = 512 << 10;
 
-/// Further hashes are dropped, which only costs comparisons of their rows.
+/// Waiting hashes beyond this number are dropped, which only costs comparisons of their rows.
 const HASHES_MAX: usize = 1 << 20;
 
 /// The numbers of a store's records, and the hashes that anti-entropy has not taken yet.
@@ -67,6 +67,9 @@ struct State {
     /// The number and the offset of the next record.
     next: u64,
     offset: u64,
+    /// The offsets at the start of this run, and at the consumer's last visit.
+    first_offset: u64,
+    taken_offset: u64,
     /// The open numbers, ascending.
     open: Vec<u64>,
     hashes: Vec<u64>,
@@ -85,6 +88,7 @@ impl JournalRecords {
             state.advance(changes.len().max(1), &value);
         }
         state.next = state.next.max(numbers.end);
+        state.first_offset = state.offset;
         let (at_start, state) = (numbers.start..state.next, Mutex::new(state));
         Ok(Self { at_start, state, filled: Notify::new(), closed: Notify::new(), faults })
     }
@@ -111,7 +115,7 @@ impl JournalRecords {
         if let Some(changes) = stored.filter(|_| state.hashes.len() < HASHES_MAX) {
             state.hashes.extend(changes.hashes());
         }
-        let is_filled = state.hashes.len() >= HASHES_ENOUGH;
+        let is_filled = state.offset >= state.taken_offset + WAKE_BYTES;
         drop(state);
         if is_filled {
             self.filled.notify_one();
@@ -122,10 +126,17 @@ impl JournalRecords {
     /// Returns the number below which none is open, and removes the published hashes.
     pub fn take(&self) -> (u64, Vec<u64>) {
         let mut state = self.state.lock();
+        state.taken_offset = state.offset;
         (self.readable_end(&state), std::mem::take(&mut state.hashes))
     }
 
-    /// Waits until many hashes are published.
+    /// The mean size of a change in this run's records.
+    pub fn bytes_per_change(&self) -> u64 {
+        let state = self.state.lock();
+        (state.offset - state.first_offset) / (state.next - self.at_start.end).max(1)
+    }
+
+    /// Waits until many changes are committed.
     pub async fn filled(&self) {
         self.filled.notified().await;
     }

@@ -153,8 +153,12 @@ pub fn damage(data: &Path, kind: Kind, chance: &mut TestRng) -> Result<Option<Ap
 }
 
 /// Flips a bit in the middle of the largest `SSTable`, which corrupts one of its data blocks.
+/// Those of the journal do not count, because no query reads them.
 pub fn flip_in_largest_table(data: &Path) -> Result<()> {
     let mut tables = Kind::Table.files(data)?;
+    // This is the end of the property `rocksdb.column.family.name`, and its value.
+    let is_journal = |content: Vec<u8>| content.windows(11).any(|it| it == b"namejournal");
+    tables.retain(|path| !fs::read(path).is_ok_and(is_journal));
     tables.sort_by_key(|path| fs::metadata(path).map_or(0, |metadata| metadata.len()));
     let table = tables.pop().context("there is no table")?;
     let content = fs::read(&table)?;

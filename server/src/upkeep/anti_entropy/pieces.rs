@@ -39,6 +39,16 @@ type Differing = BTreeMap<Bytes, Option<Digest>>;
 /// The rows that differ, and the key at which the peer stopped if it has too many rows.
 type DifferingPage = (Differing, Option<Bytes>);
 
+/// How rows were found to differ.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FoundBy {
+    Piece,
+    Recheck,
+    /// The peer's row is usually just older, and its own journal covers what it has added. It is
+    /// therefore fetched only if there is no readable local row.
+    Journal,
+}
+
 /// The result of comparing one piece.
 struct Compared {
     /// The keys before this one are compared.
@@ -117,7 +127,7 @@ impl Session<'_> {
 
     async fn compare_chunk(mut self, keys: Vec<Bytes>) -> Result<SessionOutcome, SessionFailure> {
         let differing = self.differing_keys(&keys).await?;
-        self.resolve(differing, true).await?;
+        self.resolve(differing, FoundBy::Journal).await?;
         Ok(self.outcome)
     }
 
@@ -215,10 +225,11 @@ impl Session<'_> {
         while !differing.is_empty() {
             let later = differing.keys().nth(KEYS_TOGETHER).cloned();
             let later = later.map(|key| differing.split_off(&key)).unwrap_or_default();
-            let mut sent = self.resolve(std::mem::replace(&mut differing, later), true).await?;
+            let mut sent =
+                self.resolve(std::mem::replace(&mut differing, later), FoundBy::Piece).await?;
             for _ in 0..if self.mode == Mode::Repair { RECHECKS_MAX } else { 0 } {
                 let differing = self.differing_keys(&sent).await?;
-                sent = self.resolve(differing, false).await?;
+                sent = self.resolve(differing, FoundBy::Recheck).await?;
             }
         }
         Ok(())
@@ -260,9 +271,10 @@ impl Session<'_> {
     async fn resolve(
         &mut self,
         differing: Differing,
-        are_new: bool,
+        found_by: FoundBy,
     ) -> Result<Vec<Bytes>, SessionFailure> {
-        let mut open = Differing::new();
+        let (mut open, mut wanted) = (Differing::new(), Vec::new());
+        let are_new = found_by != FoundBy::Recheck;
         for (number, (key, theirs)) in (1..).zip(differing) {
             take_turns(number).await;
             // A write that was in flight may have arrived.
@@ -273,12 +285,14 @@ impl Session<'_> {
                     &key,
                     ExchangeStats { differences: are_new.into(), ..Default::default() },
                 );
+                if theirs.is_some() && (mine.is_none() || found_by != FoundBy::Journal) {
+                    wanted.push(key.clone());
+                }
                 open.insert(key, theirs);
             }
         }
         if matches!(self.mode, Mode::Repair | Mode::Pull) {
-            let wanted = open.iter().filter(|(_, theirs)| theirs.is_some());
-            for keys in self.chunks(wanted.map(|(key, _)| key.clone()).collect()) {
+            for keys in self.chunks(wanted) {
                 self.fetch(keys, &mut open).await?;
             }
         }

@@ -6,16 +6,17 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use repair::compare::span_of_key;
 use repair::journal::{Changes, Journal, StoredTrust};
 use ring::PartitionId;
-use schema::Snapshot;
+use schema::{KeyRange, Snapshot};
 
 use super::AntiEntropy;
 use super::trust::withdraw;
 use crate::faults::Fault;
 use crate::store::commit::SaveTrust;
 use crate::store::engine::{Batch, Durability, EngineError, Family};
-use crate::store::journal::{self, TrustRecord};
+use crate::store::journal::{self, TRUST, TrustRecord};
 use crate::store::records::saved::{self, SavedJournal};
 
 /// The bounds of the time between two saves, which is otherwise that between two rounds.
@@ -28,13 +29,13 @@ const REMOVAL_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::
 
 /// The automatic limit is one part in this many of the store, and at least so many bytes.
 const STORE_DIVISOR: u64 = 20;
-const LIMIT_BYTES_MIN: u64 = 1 << 30;
+pub(super) const LIMIT_BYTES_MIN: u64 = 1 << 30;
 
 /// One read ends after this many bytes of records. A full disk leaves the journal as much.
 const READ_BYTES: u64 = 2 << 20;
 
-/// Once in this many removed changes, their files are deleted without a compaction.
-const FILE_CHANGES_MIN: u64 = 1 << 20;
+/// The files of this many bytes of removed records are deleted without waiting for a compaction.
+const FILE_BYTES_MIN: u64 = 16 << 20;
 
 /// The state of the journal that is on disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -64,10 +65,15 @@ impl AntiEntropy {
         if let Err(error) =
             self.replica.commits().commit(SaveTrust::new(&record, before.first)).await
         {
+            if error.is_disk_full() && before.first < after.first {
+                self.remove_without_trust(after.first);
+            }
             return tracing::debug!(%error, "could not save the trust in the peers, will retry");
         }
         *self.trust.saved.lock() = after;
-        self.free_space(&(before.first..after.first));
+        if before.first < after.first {
+            self.free_space(after.first);
+        }
     }
 
     /// Runs until the task is dropped.
@@ -178,11 +184,27 @@ impl AntiEntropy {
         }
     }
 
-    /// Frees the space of many removed records. Later records cause the compactions for the rest.
-    fn free_space(&self, removed: &Range<u64>) {
-        let (engine, range) = (self.replica.engine(), journal::range_of(&(0..removed.end)));
-        let is_full = !removed.is_empty() && engine.room().is_err();
-        if (is_full || removed.start / FILE_CHANGES_MIN < removed.end / FILE_CHANGES_MIN)
+    /// Removes the records below `first` from a disk that accepts only range deletions, if that
+    /// frees much. The stored trust goes with them, until the next save succeeds.
+    fn remove_without_trust(&self, first: u64) {
+        let (engine, range) = (self.replica.engine(), journal::range_of(&(0..first)));
+        if engine.maintenance().bytes_of(Family::Journal, &range) < FILE_BYTES_MIN {
+            return;
+        }
+        let (mut batch, trust) = (Batch::default(), span_of_key(TRUST));
+        batch.remove_range(Family::Local, KeyRange::between(trust.start, trust.end));
+        batch.remove_range(Family::Journal, range);
+        if engine.commit(&batch, Durability::Synced).is_ok() {
+            *self.trust.saved.lock() = Saved { revision: u64::MAX, first };
+            self.free_space(first);
+        }
+    }
+
+    /// Frees the space of the records below `first`. Later ones cause the compactions for the rest.
+    fn free_space(&self, first: u64) {
+        let (engine, range) = (self.replica.engine(), journal::range_of(&(0..first)));
+        let is_full = engine.room().is_err();
+        if (is_full || engine.maintenance().bytes_of(Family::Journal, &range) >= FILE_BYTES_MIN)
             && let Err(error) = engine.maintenance().reclaim_range(Family::Journal, &range)
         {
             tracing::debug!(%error, "could not delete the files of the journal");

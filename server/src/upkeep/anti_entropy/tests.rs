@@ -245,7 +245,7 @@ async fn fenced(count: u128, conflict: Conflict) -> Vec<Node> {
     for number in 1..=count {
         let node = unborn(number).await;
         // A new node is never fenced, so give it a second store id.
-        node.commits.renew(StoreId(number << 32)).await.unwrap();
+        node.commits.renew(StoreId(number << 96)).await.unwrap();
         nodes.push(node);
     }
     nodes.sort_by_key(|node| node.commits.store_identity().host);

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::shared_ranges::{shares, table_epoch_of};
 use super::spans::{parts_where, spans_of};
-use super::stored_trust::Saved;
+use super::stored_trust::{LIMIT_BYTES_MIN, Saved};
 use super::{AntiEntropy, AntiEntropyOptions};
 use crate::replica::occupied_tables;
 use crate::store::journal::JournalRecords;
@@ -31,9 +31,6 @@ const HASH_LIFETIME: Duration = Duration::from_mins(10);
 
 /// The hashes of an idle node are collected this often.
 const COLLECT_PAUSE: Duration = Duration::from_secs(5);
-
-/// A generation of hashes holds one hash for this many bytes of memory.
-const BYTES_PER_HASH: usize = 96;
 
 /// A future replica needs this many metadata epochs to lose its rows and become a replica after
 /// all.
@@ -63,7 +60,7 @@ impl Trust {
         let lifetime = HASH_LIFETIME.max(options.interval * 4).min(options.age_max / 2);
         let state = Mutex::new(State {
             journal: Journal::new(records.at_start.clone(), random),
-            known: KnownHashes::new(options.memory_bytes / BYTES_PER_HASH, lifetime),
+            known: KnownHashes::new(hashes_in(options.memory_bytes), lifetime),
             followed: None,
             occupied: None,
             acknowledged: BTreeMap::new(),
@@ -131,10 +128,13 @@ impl AntiEntropy {
         self.trust.state.lock().known.clear();
     }
 
-    /// Whether a peer should be asked about the new changes now, before it forgets their hashes.
+    /// Whether a peer should be asked about the new changes now, before it forgets their hashes or
+    /// they overflow the journal.
     pub(super) fn is_pressing(&self, peer: HostId) -> bool {
-        let known = (self.options.memory_bytes / BYTES_PER_HASH) as u64;
-        self.journal(|journal| journal.count_new(peer)) > known / 2
+        let known = hashes_in(self.options.memory_bytes) as u64;
+        let count = self.journal(|journal| journal.count_new(peer));
+        let bytes = count * self.replica.commits().journal().bytes_per_change();
+        count > known / 8 || bytes > self.options.journal_bytes.unwrap_or(LIMIT_BYTES_MIN) / 4
     }
 
     /// Keeps the journal current, and drops abandoned trees. Runs until the task is dropped.
@@ -248,6 +248,12 @@ pub(super) fn withdraw(
         });
         snapshot.member(host).is_some_and(|member| member.store == store)
     });
+}
+
+/// Returns the size of a generation of hashes. Each of the two has a table whose length is a power
+/// of two, with nine bytes per entry, and fills seven eighths of it.
+fn hashes_in(memory_bytes: usize) -> usize {
+    (1 << (memory_bytes / 16).max(8).ilog2()) / 8 * 7
 }
 
 /// Whether `host` has certainly kept its rows of a ring partition between two snapshots. This node

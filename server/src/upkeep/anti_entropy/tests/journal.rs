@@ -160,7 +160,21 @@ async fn a_backlog_waits_for_a_handoff_and_then_sends_each_row_once() {
     assert_eq!((sent(), service.journal(|it| it.count_unverified(peer.host))), (0, 4_000));
     peer.service.grant_turn(nodes[0].host, TurnRequest::EndHandoff);
     assert!(rows_read_by_a_round(&nodes).await < 20_000);
-    assert_eq!(sent(), 2_000);
+    assert_eq!((sent(), service.counters.rows_received.load(Ordering::Relaxed)), (2_000, 0));
+}
+
+#[tokio::test]
+async fn a_few_long_keys_hurry_a_round_before_they_overflow_the_journal() {
+    let nodes = cluster(2, Conflict::Lww).await;
+    let service = &nodes[0].service;
+    service.resume(0);
+    for (number, is_pressing) in [(1, false), (2, true)] {
+        let key = RowKey::new(TABLE_EPOCH, Token::MIN, &vec![number; 40_000], &[]);
+        let rows = [(key.into(), cells(1, "value"))].into_iter().collect();
+        service.replica.apply(rows, Cause::Write, &Missed::new()).await.unwrap();
+        service.seal();
+        assert_eq!(service.is_pressing(nodes[1].host), is_pressing);
+    }
 }
 
 #[tokio::test]
