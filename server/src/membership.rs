@@ -35,6 +35,7 @@ pub use self::remarks::MembershipWarnings;
 use self::witness::Witness;
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, Phase};
+use crate::faults::Fault;
 use crate::peer::{Call, Class, PeerAnswer, PeerReply, PeerRequest, Peers, Target};
 use crate::register::{MetadataCache, Proposals, ProposeFailure};
 use crate::replica::Fence;
@@ -423,11 +424,15 @@ impl Membership {
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let me = self.cluster.me();
         let others = snapshot.value.members.iter().filter(|member| member.host != me);
-        let asked = others.map(|peer| self.knows_higher_bound(peer, store_identity.store));
+        let asked = others.map(|peer| self.lost_time(peer, store_identity.store));
         let answers = join_all(asked).await;
-        let confirmed = if answers.contains(&Some(true)) {
-            self.witness.renew().await
-        } else if answers.contains(&Some(false)) || answers.is_empty() {
+        let lost = answers.iter().copied().flatten().max();
+        let faults = self.witness.faults;
+        // The bound would hide these bugs.
+        let is_planted = faults.on(Fault::NumberWithoutRun) || faults.on(Fault::RunWithoutNumber);
+        let confirmed = if let Some(lost) = lost.filter(|it| !it.is_zero() && !is_planted) {
+            self.witness.recover_by_bound(lost).await
+        } else if lost.is_some() || answers.is_empty() {
             self.commits.confirm().await.map(drop)
         } else {
             return false;
@@ -438,9 +443,9 @@ impl Membership {
         confirmed.is_ok()
     }
 
-    /// Asks whether a peer has seen a write time bound that `store` has lost. This reveals a
+    /// Asks a peer how far its write time bound of `store` is ahead of this disk. This reveals a
     /// rollback where there are no places, because one of the two nodes has run release 0.1.4.
-    async fn knows_higher_bound(&self, peer: &Member, store: StoreId) -> Option<bool> {
+    async fn lost_time(&self, peer: &Member, store: StoreId) -> Option<Duration> {
         for address in self.cluster.addresses_of(peer) {
             let target = Target { address, host: Some(peer.host) };
             let reply = self.ask(target, PeerRequest::HighestEpoch { store }).await;
@@ -451,9 +456,8 @@ impl Membership {
             }
             let answer = reply.map(|reply| reply.answer);
             if let Some(PeerAnswer::HighestEpoch { bound_us, .. }) = answer {
-                let has_places =
-                    self.witness.has_met(peer.host) && !self.commits.runs().follows_unlisted();
-                return Some(!has_places && bound_us > Some(self.announced_bound_us));
+                let lost_us = bound_us.map_or(0, |it| it.saturating_sub(self.announced_bound_us));
+                return Some(Duration::from_micros(lost_us.try_into().unwrap_or(0)));
             }
         }
         None

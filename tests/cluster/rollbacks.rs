@@ -93,6 +93,21 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
         Ok(())
     })?;
 
+    // A trial start in isolation, before the original's last run, makes the copy no younger.
+    cluster.kill_all()?;
+    let node = cluster.node(2);
+    let original = node.data_dir().with_extension("original");
+    std::fs::rename(node.data_dir(), &original)?;
+    std::fs::create_dir(node.data_dir())?;
+    node.go_back()?;
+    node.start()?;
+    settle("the copy to listen", || admin::readiness(node.address()))?;
+    node.stop()?;
+    node.back_up()?;
+    node.empty()?;
+    std::fs::rename(original, node.data_dir())?;
+    start(&mut cluster)?;
+
     let node = cluster.node(2);
     node.kill()?;
     node.go_back()?;

@@ -187,8 +187,22 @@ impl Witness {
         outcome
     }
 
+    /// Acts on a rollback by `lost` that a write time bound has revealed.
+    pub(super) async fn recover_by_bound(&self, lost: Duration) -> Result<(), CommitError> {
+        if self.refuse_if_old(lost) { Ok(()) } else { self.renew().await }
+    }
+
+    fn refuse_if_old(&self, lost: Duration) -> bool {
+        let is_old = lost > self.gc_age / 2;
+        if is_old {
+            self.commits.runs().refuse();
+            self.state.refusal.notify_one();
+        }
+        is_old
+    }
+
     /// Takes a new store id after a rollback, unless this process has generated the current one.
-    pub(super) async fn renew(&self) -> Result<(), CommitError> {
+    async fn renew(&self) -> Result<(), CommitError> {
         let _only_one = self.state.renewing.lock().await;
         let old = self.commits.store_identity();
         if old.is_kept() {
@@ -221,10 +235,8 @@ impl Witness {
         // After a recovery, the other replicas have the same rows, so a refusal would protect none.
         let is_exempt =
             is_renewed && (self.fence.is_exchanged() || self.faults.on(Fault::RenewalSkipsAge));
-        if !is_exempt && runs.gap_before(lost) > self.gc_age / 2 {
-            runs.refuse();
-            self.state.refusal.notify_one();
-        } else if !is_superseded {
+        let is_refused = !is_exempt && self.refuse_if_old(runs.gap_before(lost));
+        if !is_refused && !is_superseded {
             self.renew().await?;
             runs.supersede(lost.generation);
             self.save().await?;
@@ -257,9 +269,14 @@ impl Witness {
         host != self.cluster.me() && self.commits.peer_places().replace(host, checked, report)
     }
 
-    /// A store without metadata has no rows, so its run gets no time.
+    /// A run gets a time only once it takes part in its cluster. A trial start of a copy in
+    /// isolation must not make its rows look younger.
     fn advance(&self) {
-        if self.cluster.snapshot().is_some() {
+        let Some(snapshot) = self.cluster.snapshot() else { return };
+        let (me, alive) = (self.cluster.me(), self.cluster.alive());
+        let is_reached = |host| host != me && (alive.contains(&host) || self.has_met(host));
+        let members = &snapshot.value.members;
+        if members.len() == 1 || members.iter().any(|member| is_reached(member.host)) {
             self.commits.runs().advance(self.clock.wall_us());
         }
     }

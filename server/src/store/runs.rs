@@ -54,7 +54,7 @@ pub(super) struct RunStart {
 struct Run {
     id: RunId,
     generation: u64,
-    /// The store's first and last time in this run. `None` while the node is in no cluster.
+    /// The store's first and last time in this run. `None` until it has reached its cluster.
     times_us: Option<(i64, i64)>,
 }
 
@@ -211,7 +211,12 @@ impl EarlierRuns {
     fn push(&mut self, run: Run, last_sequence: u64) {
         self.listed.push_back((run, last_sequence));
         if self.listed.len() > RUNS_MAX {
-            let last = self.listed.pop_front().filter(|(old, _)| old.generation == run.generation);
+            // The last run with a time tells the age of the rows, however many starts fail.
+            let is_kept = self.listed.iter().rposition(|(it, _)| it.times_us.is_some()) == Some(0);
+            let last = self
+                .listed
+                .remove(is_kept.into())
+                .filter(|(old, _)| old.generation == run.generation);
             self.forgotten = self.forgotten.max(last.map(|(_, last)| last));
         }
     }

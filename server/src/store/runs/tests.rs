@@ -83,6 +83,15 @@ fn the_age_of_a_copy_outlasts_later_starts_and_clocks_that_go_back() {
 }
 
 #[test]
+fn failed_starts_never_evict_the_last_run_with_a_time() {
+    let (mut earlier, timed) =
+        (EarlierRuns::default(), Run { times_us: Some((1, 2)), ..Run::default() });
+    earlier.push(timed, 5);
+    (0..2 * RUNS_MAX).for_each(|_| earlier.push(Run::default(), 9));
+    assert_eq!((earlier.listed[0], earlier.listed.len()), ((timed, 5), RUNS_MAX));
+}
+
+#[test]
 fn a_store_that_began_empty_has_no_age_even_with_a_slow_clock() {
     let lost = Started::on(&MemoryDisk::new(), 1).save_at(1_000);
     let disk = MemoryDisk::new();
