@@ -268,7 +268,8 @@ impl World {
                 self.ledger.damage(row);
             }
         }
-        self.host(node).lose_since(earlier);
+        self.host(node).disk().lose_since(earlier);
+        self.host(node).note_damage();
         Disruption::Down(node)
     }
 

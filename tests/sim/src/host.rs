@@ -265,9 +265,8 @@ impl Host {
         self.next_disk.set(Some(copy));
     }
 
-    /// Truncates the WAL of a stopped host to a snapshot.
-    pub(crate) fn lose_since(&self, earlier: &MemoryDisk) {
-        self.disk.lose_since(earlier);
+    /// Records damage to the disk, which justifies a new store id.
+    pub(crate) fn note_damage(&self) {
         self.intact_store.set(None);
     }
 

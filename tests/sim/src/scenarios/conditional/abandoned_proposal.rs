@@ -44,6 +44,7 @@ pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Option<()> {
     for key in disk.content(Family::Local).keys().filter(|key| key.starts_with(b"serial/")) {
         disk.overwrite(Family::Local, key, &damage);
     }
+    testbed.host(c).note_damage();
     testbed.host(c).request_power_cut();
     rejoin_after_restart(script).await?;
     let is_replaced = || disk.content(Family::Local).values().all(|value| *value != damage);
