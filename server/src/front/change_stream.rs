@@ -7,7 +7,8 @@
 //!
 //! Invariant: no position is issued while a member may acknowledge writes without logging them.
 
-use plan::{ChangeStreamError, ChangeStreamPlan, PlanError};
+use plan::ChangeStreamError::TooLong;
+use plan::{ChangeStreamPlan, PlanError};
 use schema::MetadataChange;
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
@@ -15,6 +16,7 @@ use wire::{ErrorKind, ErrorReply};
 use super::request::{Done, InFlightRequest, Outcome};
 use super::{Front, errors};
 use crate::coord::{ChangesError, ChangesPage, Coordinator};
+use crate::faults::Fault;
 
 impl Front {
     /// Reads a page of events, which ends with the next position.
@@ -24,20 +26,21 @@ impl Front {
         request: &InFlightRequest,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
-        let (rows, unread) =
-            loop {
-                let page = coordinator.read_changes(&plan.read).await;
-                let ChangesPage { events, position, is_pending, unread } =
-                    page.map_err(|error| reply_of(&error))?;
-                request.set_rows_read(events.len() as u64);
-                match plan.answer(&events, &position, is_pending) {
-                    // The position has passed all these events, so a shorter page needs a new read.
-                    Err(PlanError::ChangeStream(ChangeStreamError::TooLong {
-                        fitting, ..
-                    })) if fitting > 0 => plan.read.limit = fitting,
-                    rows => break (rows?, unread),
-                }
+        let (rows, unread) = loop {
+            let page = coordinator.read_changes(&plan.read).await;
+            let ChangesPage { events, position, is_pending, unread } =
+                page.map_err(|error| reply_of(&error))?;
+            request.set_rows_read(events.len() as u64);
+            let rows = plan.answer(&events, &position, is_pending);
+            let Err(PlanError::ChangeStream(TooLong { fitting: fitting @ 1.., .. })) = rows else {
+                break (rows?, unread);
             };
+            if self.parts.config.faults().on(Fault::SkipCutEvents) {
+                break (plan.answer(&events[..fitting], &position, is_pending)?, unread);
+            }
+            // The position has passed all these events, so a shorter page needs a new read.
+            plan.read.limit = fitting;
+        };
         if plan.read.position.is_none() {
             // The position is valid without this. After a failure, the next one tries again.
             self.confirm_log(&plan.read.table.keyspace, &plan.read.table.name).await;
