@@ -634,7 +634,7 @@ pub struct RepairConfig {
     /// Every row is read from disk and compared this often.
     #[serde(with = "units::duration")]
     pub scrub_interval: Duration,
-    /// The memory for the keys of recent writes. `None` means an eighth of the store's cache.
+    /// The disk space for the keys of unverified writes. `None` follows the size of the store.
     #[serde(with = "units::size_or_auto")]
     pub journal_bytes: Option<ByteSize>,
 }

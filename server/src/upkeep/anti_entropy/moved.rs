@@ -10,7 +10,6 @@ use std::sync::Arc;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use repair::compare::{Mode, Span};
-use repair::journal::Journal;
 use ring::{HostId, PartitionId, StoreId};
 use schema::{Snapshot, Table};
 
@@ -63,8 +62,7 @@ impl Streaming {
     pub async fn copy(&self, keyspace: &str, peer: HostId, partitions: &[u16]) -> CopyOutcome {
         let Some(snapshot) = self.service.cluster.snapshot() else { return CopyOutcome::default() };
         if std::mem::take(&mut self.state.lock().has_removed) {
-            self.service.seal();
-            self.service.journal(Journal::forget_hashes);
+            self.service.forget_hashes();
         }
         let (store, mut all) =
             (self.service.replica.store_identity().store, SessionOutcome::default());
@@ -187,7 +185,7 @@ impl Streaming {
     async fn give_shares(&self, peer: HostId, shares: &[SharedRanges]) -> bool {
         let given = async {
             let (position, mut session) =
-                (self.service.seal(), self.service.session(peer, Mode::Give)?);
+                (self.service.seal_all().await, self.service.session(peer, Mode::Give)?);
             let spans = spans_of(&session.snapshot, shares);
             let untrusted = session.verify_recent(position, &spans).await?;
             session.compare_spans(untrusted).await
