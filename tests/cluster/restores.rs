@@ -53,7 +53,9 @@ fn sorted(cluster: &Cluster, select: &str) -> Result<Vec<String>> {
 
 #[test]
 fn the_manual_undoes_a_delete_an_update_and_a_truncate_in_every_mode() -> Result<()> {
-    let (cluster, operator) = (Cluster::builder("undo").start_app(&[])?, Operator::new()?);
+    // On a busy machine, a TRUNCATE can interrupt every round for a while.
+    let builder = Cluster::builder("undo").listed(&["anti-entropy is behind"]);
+    let (cluster, operator) = (builder.start_app(&[])?, Operator::new()?);
     let page = examples::code("docs/how-to/undo.md", "sh")?;
     let [some_rows, whole_table, restore] =
         [&page[..4], &page[4..6], &page[6..]].map(<[_]>::concat);

@@ -245,10 +245,7 @@ impl PeerHandler {
             PeerRequest::Compare { created_us } => {
                 self.anti_entropy.answer(from.host, created_us, &received.body).await.map(exchanged)
             }
-            PeerRequest::Turn(request) => {
-                let is_granted = self.anti_entropy.grant_turn(from.host, request);
-                Ok(with_body(PeerAnswer::Applied, encode(&is_granted)))
-            }
+            PeerRequest::Turn(turn) => Ok(verdict(self.anti_entropy.grant_turn(from.host, turn))),
             PeerRequest::LoadRows { created_us } => self.load_rows(received.body, created_us).await,
             PeerRequest::HoldingRows => self.holding_rows(received.body).await,
             PeerRequest::CoveredRows => self.covered_rows(&received.body),
