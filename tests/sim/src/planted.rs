@@ -88,6 +88,7 @@ impl Trials {
             Fault::IgnoreLateAcks | Fault::IgnoreSilentReplicas => {
                 (&["--staleness", "1500"], "reads were stale")
             }
+            Fault::ReuseDot => (&[], "same dot with different contents"),
             _ => (&[], "promises broken"),
         };
         run_in_process(seed, &[options, &["--planted", name]].concat()).contains(violation)
