@@ -14,8 +14,11 @@
 //! In the server, `upkeep/reclaim/visit` applies this rule.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use smallvec::SmallVec;
 
 use crate::cells::{Kind, Row, kind_of};
+use crate::plain::{ABSENT, PlainRow};
 use crate::version::{CellContent, Expiry, Siblings, Version};
 
 /// A row is rewritten only if that frees this many bytes. An expired collection element always
@@ -23,7 +26,7 @@ use crate::version::{CellContent, Expiry, Siblings, Version};
 const WORTH_BYTES: usize = 64;
 
 /// What the rules need to know about a table.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ExpiryRules {
     /// The ids of its dropped columns.
     pub dropped: Vec<u32>,
@@ -31,40 +34,84 @@ pub struct ExpiryRules {
     pub is_indexed: bool,
 }
 
-/// Returns the time from which [`drop_expired`] is worthwhile for a stored value, in microseconds
-/// since the Unix epoch. Returns `None` if it never is, or if the value is unreadable.
-pub fn worth_dropping_at(value: &Bytes, rules: &ExpiryRules) -> Option<i64> {
-    let mut expiring: Vec<(i64, usize)> = match kind_of(value)? {
-        Kind::Row => {
-            let weigh = |(at, value, is_element): (i64, &Bytes, bool)| {
-                (at, if is_element { WORTH_BYTES } else { value.len() })
+/// The garbage in a stored row. Times are in microseconds since the Unix epoch.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct RowGarbage {
+    /// The time from which [`drop_expired`] is worthwhile, if it ever is.
+    pub drop_at: Option<i64>,
+    /// The time from which the row has no live data, if all its data expires.
+    pub removed_from: Option<i64>,
+    /// Whether the row has no live data now.
+    pub is_removed: bool,
+    /// The null cells that can be purged from an LWW row, encoded as a row.
+    pub null_cells: Option<Bytes>,
+}
+
+impl RowGarbage {
+    /// Examines a stored row at `now`. An unreadable one has no garbage.
+    pub fn of(value: &Bytes, rules: &ExpiryRules, now: i64) -> Self {
+        let found = match kind_of(value) {
+            Some(Kind::Row) => Self::of_plain(value, rules, now)
+                .or_else(|| Some(Self::of_row(&Row::decode(value).ok()?, rules, now))),
+            Some(Kind::Siblings) => {
+                Siblings::decode(value).ok().map(|row| Self::of_siblings(&row, rules, now))
+            }
+            Some(Kind::Ranges | Kind::Poisoned) | None => None,
+        };
+        found.unwrap_or_default()
+    }
+
+    /// A shortcut for [`Self::of_row`] that does not decode the row.
+    fn of_plain(value: &[u8], rules: &ExpiryRules, now: i64) -> Option<Self> {
+        let mut row = PlainRow::default();
+        row.read_lww(value)?;
+        let values = || row.columns.iter().filter(|it| it.expiry != ABSENT);
+        if values().any(|it| rules.dropped.contains(&it.id)) {
+            return None;
+        }
+        let expiring = values().filter_map(|it| Some((last_of([it.expiry])?, it.value.len())));
+        Some(Self {
+            drop_at: worth_at(expiring.collect(), rules),
+            removed_from: last_of(values().map(|it| it.expiry).chain(row.marker)),
+            is_removed: row.expiry(&[]).is_over(now),
+            null_cells: None,
+        })
+    }
+
+    fn of_row(row: &Row, rules: &ExpiryRules, now: i64) -> Self {
+        let weigh = |(at, value, is_element): (i64, &Bytes, bool)| {
+            (at, if is_element { WORTH_BYTES } else { value.len() })
+        };
+        let drop_at = if row.has_value_in(&rules.dropped) {
+            Some(i64::MIN)
+        } else {
+            worth_at(row.expiring().map(weigh).collect(), rules)
+        };
+        let null_cells = row.has_null_element().then(|| row.null_cells()).flatten();
+        Self {
+            drop_at,
+            removed_from: last_of(row.expiries()),
+            is_removed: !row.is_living(now),
+            null_cells: null_cells.map(|cells| cells.encode().into()),
+        }
+    }
+
+    fn of_siblings(row: &Siblings, rules: &ExpiryRules, now: i64) -> Self {
+        let drop_at = if row.cells().any(|(_, cell)| rules.dropped.contains(&cell.column)) {
+            Some(i64::MIN)
+        } else if row.has_cells() {
+            let cells = row.expiring_cells().into_iter();
+            worth_at(cells.map(|(at, it)| (at, weight_of_cell(it))).collect(), rules)
+        } else {
+            let weigh = |it: &Version| {
+                let expiries = it.columns.iter().map(|column| column.expiry).chain(it.marker);
+                Some((last_of(expiries)?, it.columns.as_bytes().len()))
             };
-            let row = Row::decode(value).ok()?;
-            if row.has_value_in(&rules.dropped) {
-                return Some(i64::MIN);
-            }
-            row.expiring().map(weigh).collect()
-        }
-        Kind::Siblings => {
-            let row = Siblings::decode(value).ok()?;
-            if row.cells().any(|(_, cell)| rules.dropped.contains(&cell.column)) {
-                return Some(i64::MIN);
-            }
-            if row.has_cells() {
-                row.expiring_cells().into_iter().map(|(at, it)| (at, weight_of_cell(it))).collect()
-            } else {
-                let weigh = |it: &Version| Some((end_of(it)?, it.columns.as_bytes().len()));
-                row.versions().iter().filter_map(weigh).collect()
-            }
-        }
-        Kind::Ranges | Kind::Poisoned => return None,
-    };
-    expiring.sort_unstable();
-    let mut bytes = 0;
-    expiring.into_iter().find_map(|(at, len)| {
-        bytes += len;
-        (rules.is_indexed || bytes >= WORTH_BYTES).then_some(at)
-    })
+            worth_at(row.versions().iter().filter_map(weigh).collect(), rules)
+        };
+        let is_removed = !row.is_unwritten() && row.living(now).next().is_none();
+        Self { drop_at, removed_from: last_of(row.expiries()), is_removed, null_cells: None }
+    }
 }
 
 /// Returns a stored value without the data that has expired at `now`, and without the cells of the
@@ -90,9 +137,19 @@ fn weight_of_cell(version: &Version) -> usize {
     }
 }
 
-/// Returns when the last part of a version expires, or `None` if some part never does.
-fn end_of(version: &Version) -> Option<i64> {
-    match version.columns.iter().map(|column| column.expiry).chain(version.marker).max()? {
+/// Returns the time at which enough of these values, each with its size, have expired.
+fn worth_at(mut expiring: SmallVec<[(i64, usize); 8]>, rules: &ExpiryRules) -> Option<i64> {
+    expiring.sort_unstable();
+    let mut bytes = 0;
+    expiring.into_iter().find_map(|(at, len)| {
+        bytes += len;
+        (rules.is_indexed || bytes >= WORTH_BYTES).then_some(at)
+    })
+}
+
+/// Returns the last expiry time, or `None` if something never expires.
+fn last_of(expiries: impl IntoIterator<Item = Expiry>) -> Option<i64> {
+    match expiries.into_iter().max()? {
         Expiry::At(at) => Some(at),
         Expiry::Never => None,
     }
@@ -107,7 +164,7 @@ mod tests {
     use crate::version::samples as version_samples;
 
     fn worth_dropping_at(value: &Bytes) -> Option<i64> {
-        super::worth_dropping_at(value, &ExpiryRules::default())
+        RowGarbage::of(value, &ExpiryRules::default(), 0).drop_at
     }
 
     fn dropped(value: &Bytes, now: i64) -> Bytes {
@@ -124,11 +181,11 @@ mod tests {
     fn small_values_are_dropped_if_they_are_indexed_or_their_column_is_gone() {
         let rules = |dropped, is_indexed| ExpiryRules { dropped, is_indexed };
         let small = cell(5, Expiry::At(100), 1);
-        assert_eq!(super::worth_dropping_at(&small, &rules(vec![2], true)), Some(100));
-        assert_eq!(super::worth_dropping_at(&small, &rules(vec![1], false)), Some(i64::MIN));
+        assert_eq!(RowGarbage::of(&small, &rules(vec![2], true), 0).drop_at, Some(100));
+        assert_eq!(RowGarbage::of(&small, &rules(vec![1], false), 0).drop_at, Some(i64::MIN));
         let marker = drop_expired(&small, 0, &[1]).unwrap();
         assert_eq!(merge_encoded(Some(&marker), [&small[..]]), marker);
-        assert_eq!(super::worth_dropping_at(&marker.into(), &rules(vec![1], true)), None);
+        assert_eq!(RowGarbage::of(&marker.into(), &rules(vec![1], true), 0).drop_at, None);
     }
 
     #[test]
@@ -148,6 +205,17 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_row_has_the_same_garbage_whether_or_not_it_is_decoded(
+            row in cell_samples::row(),
+            dropped in prop::collection::vec(0..8_u32, 0..2),
+            now in -5..20_i64,
+        ) {
+            let rules = ExpiryRules { dropped, is_indexed: now % 2 == 0 };
+            let found = RowGarbage::of(&row.encode().into(), &rules, now);
+            prop_assert_eq!(found, RowGarbage::of_row(&row, &rules, now));
+        }
+
         #[test]
         fn lww_replicas_agree_whenever_they_drop(
             row in cell_samples::row(),

@@ -6,6 +6,8 @@
 //!
 //! All times are in microseconds since the Unix epoch.
 
+use serde::{Deserialize, Serialize};
+
 use crate::cells::Row;
 use crate::version::{Expiry, Siblings};
 
@@ -65,7 +67,7 @@ pub fn weight_of(len: usize) -> u64 {
 }
 
 /// The expected garbage of one table in one ring partition. Amounts are sums of [`weight_of`].
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Forecast {
     /// The rows at the last scan.
     pub rows: u64,
@@ -95,6 +97,13 @@ impl Forecast {
             let (_, weight) = self.due.remove(index);
             self.due[index].1 += weight;
         }
+    }
+
+    /// Records that some garbage may not have been counted. That alone makes a scan due only after
+    /// a time that grows with the rows.
+    pub fn add_uncounted(&mut self, now: i64) {
+        self.rows = self.rows.max(self.dead(i64::MAX, true));
+        (self.deleted, self.scanned_us) = (self.deleted.max(1), now);
     }
 
     /// Removes the garbage, at the start of a scan.

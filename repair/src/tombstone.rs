@@ -3,14 +3,14 @@
 //! A tombstone prevents a delayed copy of the deleted data from resurrecting it. It may be purged
 //! only when no such copy can still arrive.
 //!
-//! Invariant: a row is purged only after two confirmations at least `gc.age` apart. Each must find
-//! that all replicas hold exactly the same bytes, and that no member holds a hint or a stand-in's
-//! row in that ring partition. In addition, no node accepts a row state that was read or created
-//! more than half of `gc.age` ago. Anything in flight at the first confirmation is therefore
-//! rejected by the time of the second.
+//! Invariant: a row is purged only after two confirmations that are at least its table's *wait*
+//! apart. Each must find that all replicas hold exactly the same bytes, and that no member holds a
+//! hint or a stand-in's row in that ring partition. In addition, no node accepts a row state that
+//! was read or created more than half of the wait ago. Anything in flight at the first confirmation
+//! is therefore rejected by the time of the second.
 //!
 //! ```text
-//! all hold T ──── gc.age ────> all still hold T: purged     a replica that missed the purge
+//! all hold T ─── the wait ───> all still hold T: purged     a replica that missed the purge
 //! first confirmation           (unchanged in between)       resends T, and the cycle restarts
 //! ```
 //!
@@ -24,14 +24,14 @@
 //!
 //! In the server, `upkeep/reclaim/visit` applies these rules.
 
+mod stretch;
+
 use bytes::Bytes;
 
 use crate::cells::{self, Kind, Ranges, kind_of};
-use crate::merkle::{DIGEST_LEN, Digest};
-use crate::version::{Expiry, Siblings};
+use crate::version::Siblings;
 
-/// The first byte of a stored confirmation of a row.
-const FORMAT: u8 = 1;
+pub use stretch::{DeadRows, PurgeConfirmation, STRETCH_BYTES_MAX, STRETCH_ROWS_MAX, Stretch};
 
 /// The first byte of a stored confirmation of cells. Earlier releases discard such a record.
 const CELLS_FORMAT: u8 = 2;
@@ -45,19 +45,6 @@ pub fn is_removed(value: &Bytes, now: i64) -> bool {
         Some(Kind::Row) => cells::Row::decode(value).is_ok_and(|row| !row.is_living(now)),
         Some(Kind::Ranges) => Ranges::decode(value).is_ok(),
         Some(Kind::Poisoned) | None => false,
-    }
-}
-
-/// Returns the time from which a stored row has no live data, if all its data expires.
-pub fn removed_from(value: &Bytes) -> Option<i64> {
-    let last = match kind_of(value)? {
-        Kind::Siblings => Siblings::decode(value).ok()?.expiries().max(),
-        Kind::Row => cells::Row::decode(value).ok()?.expiries().max(),
-        Kind::Ranges | Kind::Poisoned => None,
-    };
-    match last? {
-        Expiry::At(at) => Some(at),
-        Expiry::Never => None,
     }
 }
 
@@ -104,14 +91,6 @@ impl ConfirmedPart {
             }
         }
     }
-}
-
-/// Returns the null cells that can be purged from a stored LWW row, encoded as a row.
-pub fn null_cells(value: &Bytes) -> Option<Bytes> {
-    if kind_of(value)? != Kind::Row {
-        return None;
-    }
-    Some(cells::Row::decode(value).ok()?.null_cells()?.encode().into())
 }
 
 /// Returns the time of the latest write to a stored row, in microseconds since the Unix epoch.
@@ -164,71 +143,6 @@ pub fn was_purged(recalls: &[Recall], others: usize) -> bool {
     recalls.len() == others && recalls.contains(&Recall::Purged) && !recalls.contains(&Recall::Held)
 }
 
-/// A record that all replicas held the same deleted row, and when that was first confirmed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct PurgeConfirmation {
-    /// The digest of the row that they held.
-    pub digest: Digest,
-    /// The time of the first confirmation, in microseconds since the Unix epoch.
-    pub since: i64,
-}
-
-/// The action to take after a confirmation.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Verdict {
-    /// This is the first confirmation of this row state. Record it.
-    Note,
-    /// The first confirmation is too recent.
-    Wait,
-    /// The row may be purged.
-    Purge,
-}
-
-/// A stored confirmation cannot be decoded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("cannot decode a purge confirmation of {len} bytes")]
-pub struct PurgeConfirmationError {
-    /// The length of the input.
-    pub len: usize,
-}
-
-impl PurgeConfirmation {
-    /// Decides what to do when all replicas hold `digest` at `now`. `known` is the recorded
-    /// confirmation, if any. `age` is in microseconds.
-    pub fn verdict(known: Option<Self>, digest: Digest, now: i64, age: i64) -> Verdict {
-        match known {
-            Some(known) if known.digest == digest => {
-                if now.saturating_sub(known.since) >= age {
-                    Verdict::Purge
-                } else {
-                    Verdict::Wait
-                }
-            }
-            _ => Verdict::Note,
-        }
-    }
-
-    /// Encodes the record as format byte, digest and time.
-    pub fn encode(&self) -> Vec<u8> {
-        [&[FORMAT][..], self.digest.as_bytes(), &self.since.to_be_bytes()].concat()
-    }
-
-    /// Decodes a stored record.
-    ///
-    /// # Errors
-    /// [`PurgeConfirmationError`] if `bytes` is not an output of [`Self::encode`].
-    pub fn decode(bytes: &[u8]) -> Result<Self, PurgeConfirmationError> {
-        let read = || {
-            let (format, rest) = bytes.split_first()?;
-            let (digest, since) = rest.split_first_chunk::<DIGEST_LEN>()?;
-            let since = i64::from_be_bytes(since.try_into().ok()?);
-            let confirmed = Self { digest: Digest::from_bytes(*digest), since };
-            (*format == FORMAT).then_some(confirmed)
-        };
-        read().ok_or(PurgeConfirmationError { len: bytes.len() })
-    }
-}
-
 /// The first confirmation of some null cells of a live row, or of some range tombstones.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CellConfirmation {
@@ -262,10 +176,6 @@ mod tests {
     use super::*;
     use crate::cells::{Expiry, Row, WriteStamp};
     use crate::version::{Actor, Columns, Dot, Version};
-
-    fn digest(row: &[u8]) -> Digest {
-        Digest::of_row(b"key", row)
-    }
 
     #[test]
     fn a_row_counts_as_purged_if_one_replica_purged_it_and_none_holds_it() {
@@ -301,33 +211,6 @@ mod tests {
     }
 
     #[test]
-    fn only_the_second_confirmation_of_the_same_bytes_purges_and_not_before_the_age() {
-        let known = PurgeConfirmation { digest: digest(b"t"), since: 1_000 };
-        let verdict = |known, row, now| PurgeConfirmation::verdict(known, digest(row), now, 500);
-        assert_eq!(verdict(None, b"t", 9_999), Verdict::Note);
-        assert_eq!(verdict(Some(known), b"t", 1_499), Verdict::Wait);
-        assert_eq!(verdict(Some(known), b"t", 1_500), Verdict::Purge);
-        assert_eq!(verdict(Some(known), b"u", 9_999), Verdict::Note, "it has changed since");
-        assert_eq!(verdict(Some(known), b"t", 0), Verdict::Wait, "the clock went back");
-        assert_eq!(verdict(Some(known), b"t", i64::MIN), Verdict::Wait);
-    }
-
-    #[test]
-    fn the_confirmation_encoding_is_stable() {
-        let confirmed = PurgeConfirmation { digest: Digest::from_bytes([7; 16]), since: 0x0102 };
-        let golden = [&[1][..], &[7; 16], &[0, 0, 0, 0, 0, 0, 1, 2]].concat();
-        assert_eq!(confirmed.encode(), golden);
-        assert_eq!(PurgeConfirmation::decode(&golden), Ok(confirmed));
-        for len in [0, 1, 24, 26] {
-            assert_eq!(
-                PurgeConfirmation::decode(&vec![1; len]),
-                Err(PurgeConfirmationError { len })
-            );
-        }
-        assert!(PurgeConfirmation::decode(&[2; 25]).is_err());
-    }
-
-    #[test]
     fn the_encoding_of_a_cell_confirmation_is_stable() {
         let cells = Bytes::from(Row::default().encode());
         let golden = Bytes::from([&[2, 0, 0, 0, 0, 0, 0, 1, 2][..], &cells].concat());
@@ -335,7 +218,7 @@ mod tests {
         assert_eq!(confirmed.encode(), golden);
         assert_eq!(CellConfirmation::decode(&golden), Some(confirmed));
         assert_eq!(CellConfirmation::decode(&golden.slice(..golden.len() - 1)), None);
-        assert!(PurgeConfirmation::decode(&golden).is_err());
+        assert_eq!(PurgeConfirmation::decode(&Bytes::new(), &golden), None);
     }
 
     #[test]

@@ -67,7 +67,7 @@ planted_bugs! {
     OverlookLateHints = "overlook_late_hints",
     /// A row that exceeds the memory limit of its read counts as absent.
     LargeMeansAbsent = "large_means_absent",
-    /// A merge into a large row loses the versions that it has left encoded.
+    /// A merge loses the versions that it has left encoded.
     DropSkipped = "drop_skipped",
     /// A write does not update the cached pages of its CQL partition.
     KeepStalePage = "keep_stale_page",
@@ -79,8 +79,16 @@ planted_bugs! {
     TrustOneReplica = "trust_one_replica",
     /// A tombstone is purged although some replica may not have it.
     PurgeEarly = "purge_early",
+    /// Dead rows are purged after their wait, without any confirmation.
+    PurgeByTime = "purge_by_time",
+    /// The span of a stretch is deleted although it has changed since its second confirmation.
+    PurgeUnhashed = "purge_unhashed",
     /// Replicas purge the rows that are dead by one node's clock.
     PurgeByOneClock = "purge_by_one_clock",
+    /// A replica judges old rows by `gc.age`, although their table has a shorter wait.
+    RowsIgnoreWait = "rows_ignore_wait",
+    /// A rolled-back store is judged by `gc.age`, although a table has a shorter wait.
+    CopyIgnoresWait = "copy_ignores_wait",
     /// A seed whose store has lost its promises still votes on the metadata.
     LetBlankSeedVote = "let_blank_seed_vote",
     /// Writes do not update the row cache.
@@ -135,6 +143,8 @@ planted_bugs! {
     RangeTakesStatic = "range_takes_static",
     /// Reads keep seeking past a span of deleted rows after a newer row was written into it.
     KeepShadowedSpan = "keep_shadowed_span",
+    /// A read skips dead rows without comparing them, so it does not repair a missing delete.
+    SkipWithoutHash = "skip_without_hash",
     /// A row's context also covers static-row siblings that the client never saw.
     CoverStatic = "cover_static",
     /// A leaving node drops its hints whether or not they were delivered.
@@ -185,6 +195,8 @@ planted_bugs! {
     IgnoreSilentReplicas = "ignore_silent_replicas",
     /// A write to a merge table does not read the row first.
     SkipReadFirst = "skip_read_first",
+    /// The read before a write omits a row if the coordinator knows all its actors.
+    CompareActorsOnly = "compare_actors_only",
     /// The writes of one client to a merge table take effect in their order of arrival.
     OrderByArrival = "order_by_arrival",
     /// A range delete in a merge table misses the earlier writes of its client that are in flight.
@@ -199,6 +211,8 @@ planted_bugs! {
     OneClockPerAddress = "one_clock_per_address",
     /// The static row and the slices of a CQL partition are read in separate rounds.
     ReadInParts = "read_in_parts",
+    /// A read of several CQL partitions ignores the digests of all but the first.
+    CompareFirstKey = "compare_first_key",
     /// The context of a partial read also covers the siblings that were not returned.
     WholeVector = "whole_vector",
     /// A DELETE in a siblings table reads only as many replicas as its level requires.
@@ -267,6 +281,14 @@ planted_bugs! {
     SearchHalfBuilt = "search_half_built",
     /// A vector search ignores the vectors that are in memory but not in the graph.
     SkipUnlinked = "skip_unlinked",
+    /// A round of a view query keeps the rows whose keys have left its range.
+    KeepOutsideRound = "keep_outside_round",
+    /// A view query leaves out the segments that lack live replicas.
+    SkipUnavailableSegment = "skip_unavailable_segment",
+    /// A round of a view query keeps its frontier although it has not read all candidates.
+    ShortReadKeepsFrontier = "short_read_keeps_frontier",
+    /// A view shows all siblings of a row under the key of each.
+    AllSiblingsAtKey = "all_siblings_at_key",
     /// Only the replica that stamps a write logs it for the change stream.
     OnlyStamperLogs = "only_stamper_logs",
     /// A replicated write is not logged if a later one has overtaken it.

@@ -48,6 +48,7 @@ pub use read::fetch::FetchFailure;
 pub use read::page::{EncodedPage, ReplicaPage};
 pub use read::partition_cache::PageQuery;
 pub use read::reader::{OverLimit, Reader};
+pub use read::seek::dead::DeadRun;
 pub use reclaim::cleanup::UnownedRows;
 pub use reclaim::expiry::expiry_rules;
 pub use reclaim::garbage::{Garbage, GarbageRegion};
@@ -125,6 +126,8 @@ pub struct ReplicaCounters {
     pub repaired_rows: AtomicU64,
     /// Tombstones that were purged.
     pub purged_rows: AtomicU64,
+    /// Stretches of them that were purged together.
+    pub purged_stretches: AtomicU64,
     /// Null cells that were purged from live rows.
     pub purged_cells: AtomicU64,
     /// Bytes of expired values that were dropped.

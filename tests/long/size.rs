@@ -70,9 +70,32 @@ fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
         .listed(&["purging is behind", "anti-entropy is behind"]);
     let cluster = builder.set("gc.age=30s").start()?;
     cluster.define_app(3, &[&format!("{TABLE} AND default_time_to_live = 10")])?;
+    levels_off(&cluster, |clients, watch| clients.inserting(10_000, watch))?;
+    cluster.finish()
+}
+
+#[test]
+#[ignore = "runs for five minutes: make prove-size"]
+fn the_disk_usage_of_a_time_series_levels_off_without_throttling() -> Result<()> {
+    // With small memtables, the WAL reaches its full size early in the run.
+    let builder = Cluster::builder("series").shipped_timeouts().set("store.memtable_bytes=16MiB");
+    let cluster = builder.set("gc.age_min=30s").start()?;
+    let options = "default_time_to_live = 10 AND gc_grace_seconds = 30";
+    cluster.define_app(3, &[&format!("{TABLE} AND {options}")])?;
+    levels_off(&cluster, |clients, watch| clients.appending(4_000, watch))?;
+    ensure!(cluster.total("starling_purge_throttled_writes_total")? == 0, "writes were throttled");
+    ensure!(cluster.total("starling_expired_bytes_total")? == 0, "dead rows were rewritten");
+    cluster.finish()
+}
+
+/// Watches the disk of a node for five minutes of a `load`, which returns the rows it has written.
+fn levels_off(
+    cluster: &Cluster,
+    load: impl FnOnce(&Clients, &mut dyn FnMut() -> Result<()>) -> Result<u32>,
+) -> Result<()> {
     let (clients, node) = (Clients::connect(cluster.addresses()[0])?, cluster.addresses()[0]);
     let (mut stored, begun) = (Vec::new(), wait::now());
-    let written = clients.inserting(10_000, || {
+    let written = load(&clients, &mut || {
         for _ in 0..30 {
             sleep(Duration::from_secs(10));
             stored.push(admin::api(node, "status")?["disk_used_bytes"].as_u64().map(|it| it >> 20));
@@ -84,8 +107,7 @@ fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
     eprintln!("{rate:.0} inserts a second, {written} in all, {purged} purged");
     eprintln!("MiB every 10 s: {:?}", stored.iter().flatten().collect::<Vec<_>>());
     ensure!(purged > u64::from(written) * 2 / 3, "purging has fallen behind");
-    ensure_flat(&stored, Tolerance { percent: 20, slack: 8 })?;
-    cluster.finish()
+    ensure_flat(&stored, Tolerance { percent: 20, slack: 8 })
 }
 
 /// The largest value of a metric on any running node.

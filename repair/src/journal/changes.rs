@@ -28,7 +28,7 @@ pub struct Changes {
     /// An entry for each changed row.
     rows: Vec<u8>,
     count: usize,
-    /// Spans that were filled at once, each with a hash of the content.
+    /// Spans that were filled or purged at once, each with a hash of the content.
     loads: Vec<(u64, Span)>,
 }
 
@@ -48,7 +48,7 @@ impl Changes {
         self.count += 1;
     }
 
-    /// Adds a span that was filled with content of this hash.
+    /// Adds a span that was filled or purged, with a hash of the content.
     pub fn push_load(&mut self, span: Span, hash: u64) {
         self.loads.push((hash, span));
     }

@@ -168,6 +168,8 @@ fn coordination(registry: &mut Registry, state: &AdminState) {
     counter(registry, "index_searches_declined", declined, &replica.index_searches_declined);
     let expired = &state.replica.counters().expired_bytes;
     counter(registry, "expired_bytes", "Bytes of expired values dropped", expired);
+    let stretches = "Stretches of at least 16 dead rows that were purged together";
+    counter(registry, "purged_stretches", stretches, &replica.purged_stretches);
     let purged = state.reclaimer.counters();
     counter(registry, "purge_rounds", "Rounds of tombstone purging", &purged.rounds);
     let waiting = purged.waiting.load(Ordering::Relaxed);

@@ -47,7 +47,7 @@ pub enum Feature {
     SparedDots,
     /// Origins with the estimate of the client's clock.
     ClientClocks,
-    /// Reading the static row and several slices of a CQL partition in one request.
+    /// Reading the static rows and slices of several CQL partitions in one request.
     Slices,
     /// Descending in the Merkle tree of a piece.
     PieceTrees,
@@ -59,6 +59,16 @@ pub enum Feature {
     Turns,
     /// Uploads of backups that the node encrypts.
     EncryptedBackups,
+    /// Confirming and purging stretches of dead rows as a whole.
+    Stretches,
+    /// Reading all rows of a write in one request, and only those that are newer.
+    NewerRows,
+    /// Metadata format 11: materialized views, their searches, and compact tables.
+    Views,
+    /// Purging an LWW table after its `gc_grace_seconds`.
+    TableWaits,
+    /// Skipping a run of dead rows by its digest.
+    DeadRuns,
 }
 
 /// The features of one node.
@@ -67,7 +77,7 @@ pub struct Features(u64);
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 13] = [
         Self::SparedDots,
         Self::ClientClocks,
         Self::Slices,
@@ -76,6 +86,11 @@ impl Feature {
         Self::Runs,
         Self::Turns,
         Self::EncryptedBackups,
+        Self::Stretches,
+        Self::NewerRows,
+        Self::Views,
+        Self::TableWaits,
+        Self::DeadRuns,
     ];
 
     /// The gossip entries that this release announces.
@@ -94,6 +109,11 @@ impl Feature {
             Self::Runs => ("runs", "1"),
             Self::Turns => ("turns", "1"),
             Self::EncryptedBackups => ("encrypted_backups", "1"),
+            Self::Stretches => ("stretches", "1"),
+            Self::NewerRows => ("newer_rows", "1"),
+            Self::Views => ("views", "1"),
+            Self::TableWaits => ("waits", "1"),
+            Self::DeadRuns => ("dead_runs", "1"),
         }
     }
 }

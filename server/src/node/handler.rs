@@ -66,7 +66,7 @@ pub(crate) struct PeerHandler {
     pub(crate) witness: Arc<Witness>,
     pub(crate) heartbeats: mpsc::Sender<Heartbeat>,
     pub(crate) limits: SiblingLimits,
-    /// Rows that were read or created longer ago than this are rejected.
+    /// Half of `gc.age`. Older rows are rejected in every table.
     pub(crate) age_max: Duration,
     /// This node's advertised internode address.
     pub(crate) internode: SocketAddr,
@@ -210,13 +210,15 @@ impl PeerHandler {
                 self.write(received.body, level, as_stand_in, wait, received.trace).await
             }
             PeerRequest::ReadRow { .. }
+            | PeerRequest::ReadNewer { .. }
             | PeerRequest::ReadRange(_)
             | PeerRequest::SeekRange { .. }
-            | PeerRequest::ReadSlices { .. }
+            | PeerRequest::SkipDead { .. }
+            | PeerRequest::ReadSlices(_)
             | PeerRequest::EvaluateRange { .. }
             | PeerRequest::ReadSelected(_) => self.read_small(&received).await,
-            PeerRequest::ReadLarge { bytes_max, ref known, ref read } => {
-                self.read_large(&received, bytes_max, known, read).await
+            PeerRequest::ReadLarge { bytes_max, ref read, .. } => {
+                self.read_large(&received, bytes_max, read).await
             }
             PeerRequest::Apply { created_us, missed, as_stand_in } => {
                 let (body, cause) = (received.body, Cause::Write);
@@ -248,6 +250,10 @@ impl PeerHandler {
             PeerRequest::Turn(turn) => Ok(verdict(self.anti_entropy.grant_turn(from.host, turn))),
             PeerRequest::LoadRows { created_us } => self.load_rows(received.body, created_us).await,
             PeerRequest::HoldingRows => self.holding_rows(received.body).await,
+            PeerRequest::HoldingStretches => self.holding_stretches(&received.body).await,
+            PeerRequest::PurgeStretches { created_us } => {
+                self.purge_stretches(&received.body, created_us).await
+            }
             PeerRequest::CoveredRows => self.covered_rows(&received.body),
             PeerRequest::HasHints { table, table_epoch, partition } => {
                 self.has_hints(TableEpoch { table, epoch: table_epoch }, partition).await
@@ -316,9 +322,11 @@ fn needs_membership(request: &PeerRequest) -> bool {
         PeerRequest::Write { .. }
         | PeerRequest::Apply { .. }
         | PeerRequest::ReadRow { .. }
+        | PeerRequest::ReadNewer { .. }
         | PeerRequest::ReadRange(_)
         | PeerRequest::SeekRange { .. }
-        | PeerRequest::ReadSlices { .. }
+        | PeerRequest::SkipDead { .. }
+        | PeerRequest::ReadSlices(_)
         | PeerRequest::EvaluateRange { .. }
         | PeerRequest::Search
         | PeerRequest::ReadSelected(_)
@@ -335,6 +343,8 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::ReadChanges
         | PeerRequest::InheritChanges
         | PeerRequest::HoldingRows
+        | PeerRequest::HoldingStretches
+        | PeerRequest::PurgeStretches { .. }
         | PeerRequest::CoveredRows
         | PeerRequest::RepairRows { .. }
         | PeerRequest::HasHints { .. }
@@ -384,13 +394,15 @@ fn work(received: &ReceivedRequest) -> String {
         PeerRequest::ApplyRelayed(_) => format!("rows to merge and to relay, {bytes} bytes"),
         PeerRequest::ReadRow { digest: true, .. } => "a digest of a row".to_owned(),
         PeerRequest::ReadRow { .. } => "a row".to_owned(),
+        PeerRequest::SkipDead { .. } => "a digest of dead rows".to_owned(),
+        PeerRequest::ReadNewer { rows, .. } => format!("the newer of {rows} rows"),
         PeerRequest::ReadRange(range)
         | PeerRequest::SeekRange { range, .. }
-        | PeerRequest::ReadSlices { range, .. }
         | PeerRequest::EvaluateRange { range, .. } => {
             let digest = if range.digest { "a digest of " } else { "" };
             format!("{digest}up to {} rows of a range", range.rows_max)
         }
+        PeerRequest::ReadSlices(_) => "slices of partitions".to_owned(),
         PeerRequest::Search => "a search of an index".to_owned(),
         PeerRequest::ReadSelected(_) => "the rows that an index has found".to_owned(),
         PeerRequest::ReadLarge { bytes_max, .. } => format!("up to {bytes_max} bytes of rows"),
@@ -409,6 +421,7 @@ fn done(answer: &PeerAnswer, body: &Body) -> String {
         PeerAnswer::Written => "Executed the forwarded write".to_owned(),
         PeerAnswer::Row if bytes == 0 => "There is no such row here".to_owned(),
         PeerAnswer::Row => format!("Read the row here: {bytes} bytes"),
+        PeerAnswer::NewerRows => format!("Read the newer rows here: {bytes} bytes"),
         PeerAnswer::Digest(_) => "Read a digest here".to_owned(),
         PeerAnswer::Rows { .. }
         | PeerAnswer::AbridgedRows { .. }

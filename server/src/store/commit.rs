@@ -22,6 +22,7 @@
 //! and ends with a [`CommitFailure`], and the process must exit. [`Committer`] is the synchronous
 //! core of the loop, which tests run without a queue or thread.
 
+mod backlog;
 mod change_log;
 mod commit_loop;
 mod handle;
@@ -34,6 +35,7 @@ mod queue;
 mod removal;
 mod request;
 mod schedule;
+mod stretch;
 mod view;
 
 use std::sync::Arc;
@@ -42,6 +44,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard};
 use ring::StoreId;
 
+pub use backlog::SaveBacklog;
 pub use change_log::TrimLog;
 pub use commit_loop::{CommitLoop, queue};
 pub use handle::CommitHandle;
@@ -52,6 +55,7 @@ pub use journal::SaveTrust;
 pub use queue::QueueLimits;
 pub use removal::Removal;
 pub use request::Route;
+pub use stretch::{PurgeStretches, has_stretch};
 pub use view::View;
 
 use super::OpenStore;
@@ -226,7 +230,7 @@ impl Committer {
             indexes: Indexes::load(engine.as_ref())?,
             journal: JournalRecords::load(engine.as_ref(), faults)?,
             logs: Arc::new(LocalLogs::load(engine.as_ref())?),
-            backlog: Backlog::default(),
+            backlog: Backlog::load(engine.as_ref())?,
             hints: HintTargets::load(engine.as_ref())?,
             runs: Arc::clone(identity.runs()),
             peer_places: Arc::new(PeerPlaces::load(engine.as_ref())?),
@@ -409,6 +413,7 @@ impl Committer {
         }
         indexes.stage(batch, self.faults);
         self.effects.log_heads.stage(batch);
+        backlog.stage(&self.effects.garbage, batch);
         if batch.is_empty() {
             return Ok(());
         }

@@ -398,6 +398,10 @@ impl Maintenance for RocksEngine {
         self.reclaim()
     }
 
+    fn admits_range_deletion(&self, rows: usize) -> bool {
+        self.admit_range_deletion(rows)
+    }
+
     fn compact(&self, range: &KeyRange) {
         self.compact_range(Family::Rows, range);
     }

@@ -376,6 +376,15 @@ impl RowSnapshot for MemorySnapshot<'_> {
         self.state.log.sequence
     }
 
+    fn scan_derived(
+        &self,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        self.state.scan_in(self.tier, Family::Derived, range, order, visit)
+    }
+
     fn seek_keys(
         &self,
         family: Family,
@@ -476,11 +485,11 @@ impl State {
 /// Returns an equivalent batch in which each range deletion is expanded into deletes of the keys in
 /// `rows`.
 fn by_keys<'a>(batch: &'a Batch, rows: &Rows) -> Cow<'a, Batch> {
-    if batch.removed().next().is_none() {
+    if batch.removed().chain(batch.emptied()).next().is_none() {
         return Cow::Borrowed(batch);
     }
     let mut by_keys = Batch::default();
-    for (family, range) in batch.removed() {
+    for (family, range) in batch.removed().chain(batch.emptied()) {
         for key in rows[family.index()].keys().filter(|key| range.contains(key)) {
             by_keys.delete(family, key.clone());
         }

@@ -2,6 +2,7 @@
 
 pub mod change_logs;
 pub mod compaction;
+mod counts;
 pub mod disk_room;
 pub mod dropped_rows;
 pub mod purge;

@@ -76,6 +76,29 @@ fn deleted_rows_are_purged_from_every_replica_and_live_rows_stay() -> Result<()>
 }
 
 #[test]
+fn a_time_series_is_purged_in_stretches_around_its_live_row() -> Result<()> {
+    let cluster = start("purge-series")?;
+    let mut client = cluster.nodes()[0].client()?;
+    let insert = |day| {
+        let ttl = i32::from(day != 40);
+        format!("INSERT INTO app.days (k, day, v) VALUES (1, {day}, '{day:080}') USING TTL {ttl};")
+    };
+    let inserts: String = (0..100).map(insert).collect();
+    client.run_at(&format!("BEGIN UNLOGGED BATCH {inserts} APPLY BATCH"), Consistency::All)?;
+    cluster.skip_gc_ages(GC_AGE)?;
+    settle("every replica to purge both stretches", || {
+        let (rows, stretches) =
+            (purged(&cluster)?, cluster.total("starling_purged_stretches_total")?);
+        ensure!(rows.iter().all(|it| *it >= 99) && stretches >= 6, "{rows:?} in {stretches}");
+        Ok(())
+    })?;
+    cluster.wait_equal()?;
+    let left = client.rows_at("SELECT v FROM app.days WHERE k = 1", Consistency::All)?;
+    ensure!(left.texts("v")? == [format!("{:080}", 40)], "{left:?}");
+    cluster.finish()
+}
+
+#[test]
 fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> Result<()> {
     let mut cluster = start("purge-blocked")?;
     let mut client = cluster.node(0).client()?;

@@ -101,7 +101,7 @@ impl Clients {
         per_second: u32,
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        let chosen = |count: u32| count.wrapping_mul(SCATTER) % rows;
+        let chosen = |count: u32| row(count.wrapping_mul(SCATTER) % rows, count);
         self.writing(per_second, chosen, happens).map(drop)
     }
 
@@ -111,19 +111,33 @@ impl Clients {
         per_second: u32,
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<u32> {
-        self.writing(per_second, |it| it * PARTITION_ROWS, happens)
+        self.writing(per_second, |it| row(it * PARTITION_ROWS, it), happens)
+    }
+
+    /// Runs `happens` while rows are appended to the time series of 100 sensors. Returns their
+    /// number.
+    pub(crate) fn appending(
+        &self,
+        per_second: u32,
+        happens: impl FnOnce() -> Result<()>,
+    ) -> Result<u32> {
+        let reading = |count: u32| {
+            let (_, _, c, value) = row(count, 0);
+            (i64::from(count % 100), count.cast_signed(), c, value)
+        };
+        self.writing(per_second, reading, happens)
     }
 
     /// Returns the number of acknowledged writes. Others fail because their node is down.
     fn writing(
         &self,
         per_second: u32,
-        chosen: impl Fn(u32) -> u32 + Sync,
+        chosen: impl Fn(u32) -> (i64, i32, i32, Vec<u8>) + Sync,
         happens: impl FnOnce() -> Result<()>,
     ) -> Result<u32> {
         let (stop, before, insert) = (AtomicBool::new(false), self.written(), &self.insert);
         let write = async |count: u32| {
-            let result = self.session.execute_unpaged(insert, row(chosen(count), count)).await;
+            let result = self.session.execute_unpaged(insert, chosen(count)).await;
             self.written.fetch_add(result.is_ok().into(), Ordering::Relaxed);
         };
         let requests = async {

@@ -3,7 +3,7 @@
 use super::super::samples::minter;
 use super::super::{Change, SiblingLimits, VersionVector, stamp, stamp_after};
 use super::*;
-use crate::expiry::{ExpiryRules, drop_expired, worth_dropping_at};
+use crate::expiry::{ExpiryRules, RowGarbage, drop_expired};
 use crate::pieces::pieces;
 use crate::tombstone::is_removed;
 
@@ -214,7 +214,7 @@ fn expiry_keeps_nulls_resets_and_winners_that_hide_a_live_value() {
         joined(after(&row, 1, 30, until(100, set(&long))), &first(2, 5, until(200, set("b"))));
     assert_eq!(text(&row.fold(), NAME, 150), "", "the expired winner hides the other value");
     let stored = Bytes::from(row.encode());
-    assert_eq!(worth_dropping_at(&stored, &ExpiryRules::default()), Some(100));
+    assert_eq!(RowGarbage::of(&stored, &ExpiryRules::default(), 0).drop_at, Some(100));
     let columns = |now| {
         let row = Siblings::decode(&drop_expired(&stored, now, &[])?.into()).unwrap();
         Some(row.cells().map(|(_, cell)| cell.column).collect::<Vec<_>>())
@@ -268,7 +268,7 @@ fn the_cells_of_a_dropped_column_go_like_expired_ones() {
     let (stored, dropped) = (Bytes::from(row.encode()), vec![HITS]);
     let rest = Siblings::decode(&drop_expired(&stored, 0, &dropped).unwrap().into()).unwrap();
     let rules = ExpiryRules { dropped, is_indexed: false };
-    assert_eq!(worth_dropping_at(&stored, &rules), Some(i64::MIN));
+    assert_eq!(RowGarbage::of(&stored, &rules, 0).drop_at, Some(i64::MIN));
     assert_eq!(rest.cells().map(|(_, cell)| cell.column).collect::<Vec<_>>(), [NAME]);
     assert_eq!(joined(row, &rest), rest);
 }

@@ -6,8 +6,9 @@ use std::ops::RangeInclusive;
 use bytes::Bytes;
 use repair::compare::Span;
 use repair::merkle::Digest;
+use repair::tombstone::{STRETCH_BYTES_MAX, STRETCH_ROWS_MAX, Stretch};
 use ring::{HostId, Token};
-use schema::{RowKey, TableEpoch};
+use schema::{RowKey, TableEpoch, TableId};
 
 use super::rows::still_current;
 use super::{Outcome, PeerHandler, refusal, with_body};
@@ -28,7 +29,7 @@ impl PeerHandler {
 
     /// Merges sorted rows of a restore.
     pub(super) async fn load_rows(&self, body: Bytes, created_us: i64) -> Outcome {
-        self.refuse_old(created_us)?;
+        self.refuse_old(created_us, RowList::keys(&body))?;
         let span = RowList::span(&body).ok_or(Refusal::Damaged)?;
         let table_epoch = self.check_replica(&span)?;
         self.replica.load(&span, vec![body]).await.map_err(|failure| refusal(&failure))?;
@@ -42,7 +43,9 @@ impl PeerHandler {
     /// this node must be able to recognize the copies of data directories that predate it.
     pub(super) async fn has_hints(&self, table_epoch: TableEpoch, partition: u16) -> Outcome {
         let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
-        self.witness.refresh(&self.peers, &snapshot).await.map_err(|_| Refusal::NotReady)?;
+        // The sender may not know yet that the wait was raised.
+        let wait = snapshot.value.waits.of(TableId(table_epoch.table)).shortest(self.age_max * 2);
+        self.witness.refresh(&self.peers, &snapshot, wait).await.map_err(|_| Refusal::NotReady)?;
         let tokens = self.tokens_of(partition)?;
         let is_replica = self.table(table_epoch, &tokens, false).is_ok();
         let group = GroupId::new(table_epoch, partition);
@@ -66,6 +69,17 @@ impl PeerHandler {
         Ok(with_body(PeerAnswer::Holding, digests_body(&held)))
     }
 
+    /// Like [`Self::holding_rows`], for stretches.
+    pub(super) async fn holding_stretches(&self, body: &[u8]) -> Outcome {
+        if self.replica.is_fenced() {
+            return Err(Refusal::Fenced);
+        }
+        let held =
+            self.replica.holding_stretches(&self.stretches(body)?, self.clock.wall_us()).await;
+        let held = held.map_err(|_| Refusal::StoreFailed)?;
+        Ok(with_body(PeerAnswer::Holding, digests_body(&held)))
+    }
+
     /// Reports the first rows with data that the requested deletions cover.
     pub(super) fn covered_rows(&self, body: &[u8]) -> Outcome {
         if self.replica.is_fenced() {
@@ -79,8 +93,16 @@ impl PeerHandler {
 
     /// Purges rows that all replicas have confirmed, if the local digests still match.
     pub(super) async fn purge(&self, body: Bytes, created_us: i64) -> Outcome {
-        self.refuse_old(created_us)?;
+        self.refuse_old(created_us, RowList::keys(&body))?;
         self.replica.purge(self.digested_rows(body)?).await.map_err(|_| Refusal::StoreFailed)?;
+        Ok((PeerAnswer::Applied, Body::new()))
+    }
+
+    /// Like [`Self::purge`], for stretches.
+    pub(super) async fn purge_stretches(&self, body: &[u8], created_us: i64) -> Outcome {
+        let stretches = self.stretches(body)?;
+        self.refuse_old(created_us, stretches.iter().map(|it| &it.span.start[..]))?;
+        self.replica.purge_stretches(stretches).await.map_err(|_| Refusal::StoreFailed)?;
         Ok((PeerAnswer::Applied, Body::new()))
     }
 
@@ -102,11 +124,23 @@ impl PeerHandler {
 
     /// Purges null cells and range tombstones that all replicas have confirmed.
     pub(super) async fn purge_cells(&self, body: Bytes, created_us: i64) -> Outcome {
-        self.refuse_old(created_us)?;
+        self.refuse_old(created_us, RowList::keys(&body))?;
         let rows = read_parts(body).ok_or(Refusal::Damaged)?;
         rows.iter().try_for_each(|(key, _)| self.row(key.clone(), false).map(drop))?;
         self.replica.purge_cells(rows).await.map_err(|_| Refusal::StoreFailed)?;
         Ok((PeerAnswer::Applied, Body::new()))
+    }
+
+    /// Decodes stretches of this replica's rows.
+    fn stretches(&self, body: &[u8]) -> Result<Vec<Stretch>, Refusal> {
+        let stretches: Vec<Stretch> = decode(body)?;
+        for Stretch { span, rows, bytes, .. } in &stretches {
+            self.check_replica(span)?;
+            if !(1..=STRETCH_ROWS_MAX).contains(rows) || *bytes > STRETCH_BYTES_MAX {
+                return Err(Refusal::Damaged);
+            }
+        }
+        Ok(stretches)
     }
 
     /// Decodes keys of this replica's rows, each with a digest.

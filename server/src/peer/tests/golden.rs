@@ -16,8 +16,19 @@ use uuid::Uuid;
 
 use crate::coord::{AckCount, RowError, WriteError};
 use crate::peer::message::{Class, Head, Hello, PeerAnswer, PeerRequest, RangeRequest, Refusal};
-use crate::peer::{RelayRole, RelayedApply, TurnRequest};
+use crate::peer::{RelayRole, RelayedApply, SlicesRequest, TurnRequest};
 use crate::replica::ReceiptError;
+
+const SLICES: SlicesRequest = SlicesRequest {
+    table: 1,
+    table_epoch: 2,
+    rows_max: 3,
+    total_rows_max: 4,
+    bytes_max: 5,
+    needs_first: true,
+    is_reverse: false,
+    metadata_epoch: 9,
+};
 
 const ID: Uuid = Uuid::from_bytes([0xaa; 16]);
 
@@ -118,13 +129,17 @@ fn requests_keep_their_bytes() {
             R::EvaluateRange { range, seeks: true, pushdown_len: 7, metadata_epoch: 9 },
             "01 02 01 06 04 05 01 00 00 01 07 09",
         ),
-        (R::ReadSlices { range, may_abridge: true }, "01 02 01 06 04 05 01 00 00 01"),
+        (R::ReadSlices(SLICES), "01 02 03 04 05 01 00 09"),
         (R::ApplyRelayed(Box::new(relayed)), "08 00 01 ID 01 00"),
         (R::RelayedRows { id: ID }, "ID"),
         (R::Turn(TurnRequest::Backlog), "02"),
         (R::DepositTicket { number: 7 }, "07"),
         (R::RedeemTicket { number: 7 }, "07"),
         (R::CheckPlace, ""),
+        (R::ReadNewer { rows: 3, as_stand_in: true }, "03 01"),
+        (R::HoldingStretches, ""),
+        (R::PurgeStretches { created_us }, "08"),
+        (R::SkipDead { range, now_us: 3 }, "01 02 01 06 04 05 01 00 00 06"),
     ]);
 }
 
@@ -165,6 +180,9 @@ fn responses_keep_their_bytes() {
         (A::Changes, ""),
         (A::EvaluatedRows { digest: [1; 16], page_bytes: 1 }, &"01 ".repeat(17)),
         (A::NotRelayed, ""),
+        (A::NewerRows, ""),
+        (A::Slices { is_full: true }, "01"),
+        (A::DeadRun, ""),
     ]);
     assert_variants(&[
         (Refusal::NotReplica { epoch: 5 }, "05"),
@@ -262,7 +280,10 @@ fn frame_heads_keep_their_bytes() {
         (Head::Answer { id, epoch, answer: PeerAnswer::Row }, "01 02 06"),
         (Head::Traced { id, epoch, wait_ms, request: PeerRequest::Gossip }, "01 02 03 05"),
         (Head::TracedAnswer { id, epoch, answer: PeerAnswer::Row, part_len: 4 }, "01 02 06 04"),
-        (Head::KnownPlace(Some(report)), "01 07 08 01 04"),
+        (
+            Head::KnownPlace(Some(report), schema::Wait::FULL),
+            "01 07 08 01 04 ff ff ff ff 0f ff ff ff ff 0f 00",
+        ),
         (Head::OwnPlace(report), "07 08 01 04"),
     ]);
     assert_variants(
@@ -302,6 +323,16 @@ fn results_of_forwarded_writes_keep_their_bytes() {
     let receipts = [ReceiptError::Expired, ReceiptError::StoreGone, ReceiptError::Reused];
     assert_variants(&receipts.map(|it| (it, "")));
     assert_eq!(postcard::to_stdvec(&AckCount { replicas: 2, stand_ins: 1 }), Ok(vec![2, 1]));
+}
+
+#[test]
+fn a_stretch_keeps_its_bytes() {
+    let (span, digest) = ("a".into().."b".into(), repair::merkle::Digest::from_bytes([7; 16]));
+    let stretch = repair::tombstone::Stretch { span, rows: 2, bytes: 9, digest };
+    assert_eq!(
+        postcard::to_stdvec(&stretch),
+        Ok([&[1, b'a', 1, b'b', 2, 9][..], &[7; 16]].concat())
+    );
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use repair::tombstone::Stretch;
 use schema::KeyRange;
 use tokio::sync::Notify;
 
@@ -39,6 +40,8 @@ pub struct GarbageRegion {
     pub deleted_keys: u64,
     /// The estimated gain of a compaction in bytes. New garbage resets it to `None`.
     pub gain: Option<u64>,
+    /// The garbage that was known when the region was last scanned, and the gain that was found.
+    pub scanned: Option<(u64, u64)>,
 }
 
 impl GarbageRegion {
@@ -61,17 +64,33 @@ impl GarbageRegion {
         }
         self.bytes += other.bytes;
         self.deleted_keys += other.deleted_keys;
-        self.gain = None;
+        (self.gain, self.scanned) = (None, self.scanned.or(other.scanned));
     }
 }
 
 impl Garbage {
     /// Records that the row at `key` has lost this many bytes.
     pub fn add(&self, key: &[u8], bytes: usize, is_deleted: bool) {
-        // The key may be a slice of a large message, which the region must not keep alive.
-        let (first, deleted_keys) = (Bytes::copy_from_slice(key), is_deleted.into());
-        let (last, bytes) = (first.clone(), bytes as u64);
-        self.put_back(GarbageRegion { first, last, bytes, deleted_keys, gain: None });
+        self.add_between([key; 2], bytes, is_deleted.into());
+    }
+
+    /// Records a purged stretch. A range deletion counts as one deleted key.
+    pub fn add_stretch(&self, stretch: &Stretch, is_range: bool) {
+        let deleted_keys = if is_range { 1 } else { stretch.rows as u64 };
+        self.add_between([&stretch.span.start, &stretch.span.end], stretch.bytes, deleted_keys);
+    }
+
+    fn add_between(&self, keys: [&[u8]; 2], bytes: usize, deleted_keys: u64) {
+        // A key may be a slice of a large message, which the region must not keep alive.
+        let ([first, last], bytes) = (keys.map(Bytes::copy_from_slice), bytes as u64);
+        self.put_back(GarbageRegion {
+            first,
+            last,
+            bytes,
+            deleted_keys,
+            gain: None,
+            scanned: None,
+        });
         self.added.notify_one();
     }
 

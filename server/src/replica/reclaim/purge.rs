@@ -9,24 +9,32 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use repair::PlainRow;
 use repair::cells::Row;
 use repair::compare::Span;
 use repair::hint::Hint;
 use repair::merkle::Digest;
-use repair::tombstone::is_removed;
+use repair::tombstone::{STRETCH_BYTES_MAX, STRETCH_ROWS_MAX, Stretch, is_removed};
 use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 use serde::{Deserialize, Serialize};
 
-use super::rewrite::Shrunk;
+use super::rewrite::{REST, Shrunk};
 use crate::faults::Fault;
 use crate::replica::{Replica, ReplicaCounters};
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::row_list::chunked;
+use crate::store::commit::{CommitError, Mutation, PurgeStretches, View, has_stretch};
 use crate::store::engine::{EngineError, Family};
 
 /// The number of rows read between two yields, and the maximum number of confirmations or
 /// unthrottled deletions in one commit.
 pub(in crate::replica) const PIECE: usize = 1_000;
+
+/// A shorter stretch is not worth a seek, so its rows are read, sent and deleted one by one.
+const LONG_STRETCH_ROWS: usize = 16;
+
+/// The same in the simulation, which has few rows.
+const LONG_STRETCH_ROWS_SIMULATED: usize = 2;
 
 /// The key of a row with data that a range tombstone covers, and the timestamp of that deletion.
 pub type CoveredRow = (Bytes, i64);
@@ -65,6 +73,59 @@ impl Mutation for StoreConfirmations {
 }
 
 impl Replica {
+    /// The number of rows from which a stretch is skipped, sent and deleted as a whole.
+    pub fn long_stretch_rows(&self) -> usize {
+        self.piece_rows.map_or(LONG_STRETCH_ROWS, |_| LONG_STRETCH_ROWS_SIMULATED)
+    }
+
+    /// Returns the digests of those stretches that are stored, and have no live data at `now`.
+    ///
+    /// # Errors
+    /// The rows cannot be read.
+    pub async fn holding_stretches(
+        &self,
+        wanted: &[Stretch],
+        now: i64,
+    ) -> Result<BTreeSet<Digest>, EngineError> {
+        let mut found = BTreeSet::new();
+        for stretch in wanted {
+            let mut is_dead = true;
+            let check = |_: &[u8], value: &[u8]| {
+                let mut plain = PlainRow::default();
+                is_dead &= match plain.read_lww(value) {
+                    Some(()) => plain.expiry(&[]).is_over(now),
+                    None => is_removed(&Bytes::copy_from_slice(value), now),
+                };
+            };
+            let is_stored = has_stretch(self.engine.as_ref(), stretch, check)?;
+            if is_stored && (is_dead || self.faults.on(Fault::PurgeByOneClock)) {
+                found.insert(stretch.digest);
+            }
+            tokio::task::yield_now().await;
+        }
+        Ok(found)
+    }
+
+    /// Deletes the stretches that have not changed. A commit takes as much as the longest stretch.
+    ///
+    /// # Errors
+    /// The store failed. Some stretches may have been deleted anyway.
+    pub async fn purge_stretches(&self, stretches: Vec<Stretch>) -> Result<(), CommitError> {
+        let cost = |it: &Stretch| it.bytes.max(it.rows * STRETCH_BYTES_MAX / STRETCH_ROWS_MAX);
+        let commits = chunked(stretches, (PIECE, STRETCH_BYTES_MAX), cost);
+        for (number, stretches) in commits.into_iter().enumerate() {
+            if number > 0 {
+                tokio::time::sleep(REST).await;
+            }
+            for (stretch, is_range) in self.commits.commit(PurgeStretches(stretches)).await? {
+                self.garbage.add_stretch(&stretch, is_range);
+                ReplicaCounters::count(&self.counters.purged_rows, stretch.rows);
+                ReplicaCounters::count(&self.counters.purged_stretches, 1);
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the digests of those of the ascending rows that are stored with these digests, and
     /// have no live data at `now`.
     ///

@@ -18,7 +18,7 @@ use crate::store::engine::Family;
 
 /// The pause between two commits, which leaves the commit loop to clients. It lasts until the next
 /// timer tick, about a millisecond.
-const REST: Duration = Duration::from_micros(1);
+pub(super) const REST: Duration = Duration::from_micros(1);
 
 /// A thousand rows take at most this many commits. Each waits for a group of client writes, which
 /// can leave hundreds of dead rows.

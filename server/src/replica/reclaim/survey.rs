@@ -1,24 +1,27 @@
 //! Classifies the stored rows of a ring partition by the work that they need, one piece at a time.
 //!
 //! Each piece is joined with the confirmations that are stored for its keys. What needs no work yet
-//! goes into a [`Forecast`], which decides when the ring partition is read again.
+//! goes into a [`Forecast`], which decides when the ring partition is read again. Long
+//! stretches are not read while they wait.
 
+use std::collections::VecDeque;
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use repair::cells::{Kind, Ranges, Row, kind_of};
 use repair::compare::Span;
-use repair::expiry::{ExpiryRules, drop_expired, worth_dropping_at};
+use repair::expiry::{ExpiryRules, RowGarbage, drop_expired};
 use repair::forecast::{Forecast, Garbage, weight_of};
 use repair::merkle::Digest;
-use repair::tombstone::{
-    CellConfirmation, PurgeConfirmation, Verdict, is_removed, null_cells, removed_from,
-};
-use schema::{KeyRange, Order};
+use repair::tombstone::{CellConfirmation, DeadRows, PurgeConfirmation};
+use schema::{KeyRange, Order, PartitionPrefix};
 
 use crate::replica::bulk::without_yields;
-use crate::replica::{Piece, Replica};
+use crate::replica::{Piece, PieceSize, Replica};
 use crate::store::engine::{EngineError, Family};
+
+/// A larger row always loses its expired values, because that costs little compared to its write.
+const KEPT_ROW_BYTES_MAX: usize = 4 << 10;
 
 /// The state of one scan. Times are in microseconds since the Unix epoch.
 #[derive(Debug, Default)]
@@ -35,7 +38,20 @@ pub struct Survey {
     pub forecast: Forecast,
     /// The number of confirmations that are not old enough yet.
     pub waiting: u64,
+    /// Whether long stretches are left out while they wait.
+    pub skips_waiting: bool,
+    /// Whether small dead rows keep their expired values, because they are purged soon.
+    pub keeps_dead_values: bool,
+    /// The number of dead rows that have kept their values.
+    pub kept: u64,
     head: Option<Head>,
+    /// The stored confirmations that the scan has not reached, up to the key `notes_end`.
+    notes: VecDeque<(Bytes, Bytes)>,
+    notes_end: Bytes,
+    /// The confirmation whose span the scan is in, and whether it is ripe.
+    entered: Option<(PurgeConfirmation, bool)>,
+    /// The list whose last stretch ends with the previous row.
+    previous: Option<List>,
 }
 
 /// The work for one piece. Each list is in key order.
@@ -44,10 +60,12 @@ pub struct Findings {
     /// The keys of the rows whose expired values are worth dropping. The other lists describe these
     /// rows as they will be afterwards.
     pub expired: Vec<Bytes>,
-    /// Keys and digests of deleted rows that have no confirmation yet.
-    pub new: Vec<(Bytes, Digest)>,
+    /// Stretches that have no confirmation yet.
+    pub new: Vec<DeadRows>,
     /// Like `new`, but with a first confirmation that is old enough. A second one allows the purge.
-    pub ripe: Vec<(Bytes, Digest)>,
+    pub ripe: Vec<DeadRows>,
+    /// The keys of the stored confirmations that are old enough.
+    pub spent: Vec<Bytes>,
     /// Keys with null cells or range tombstones that have no confirmation yet.
     pub new_parts: Vec<(Bytes, Bytes)>,
     /// Like `new_parts`, but with the part of a first confirmation that is old enough.
@@ -56,6 +74,13 @@ pub struct Findings {
     pub covered: Vec<(Bytes, i64)>,
     /// Keys whose confirmation is obsolete, because the row is gone or has changed.
     pub stale: Vec<Bytes>,
+}
+
+/// A list of stretches in [`Findings`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum List {
+    New,
+    Ripe,
 }
 
 /// The range tombstones of the CQL partition that is being scanned.
@@ -71,16 +96,12 @@ impl Findings {
     /// The number of tombstones that need the other replicas.
     pub fn tombstones(&self) -> usize {
         let parts = self.new_parts.len() + self.ripe_parts.len();
-        self.new.len() + self.ripe.len() + parts + self.covered.len()
+        let rows: usize = self.new.iter().chain(&self.ripe).map(|it| it.rows().len()).sum();
+        rows + parts + self.covered.len()
     }
 }
 
 impl Survey {
-    /// Starts a scan. The caller sets the times and the rules before each piece.
-    pub fn new(age: i64) -> Self {
-        Self { age, ..Self::default() }
-    }
-
     /// Records that `count` confirmations wait since this time.
     pub fn wait(&mut self, since: i64, count: usize) {
         if count > 0 {
@@ -91,34 +112,103 @@ impl Survey {
         }
     }
 
+    /// Returns the next confirmation of at least `rows_min` rows that the scan can skip.
+    fn next_skipped(&self, rows_min: usize) -> Option<(Bytes, PurgeConfirmation)> {
+        self.notes.iter().take_while(|_| self.skips_waiting).find_map(|(key, note)| {
+            let known = PurgeConfirmation::decode(key, note)?;
+            let is_skipped = known.rows() >= rows_min && !known.is_ripe(self.now, self.age);
+            is_skipped.then(|| (key.clone(), known))
+        })
+    }
+
+    fn skip(&mut self, known: &PurgeConfirmation) {
+        self.wait(known.since, known.rows());
+        self.forecast.rows += known.rows() as u64;
+        while self.next_note(|noted| *noted <= known.last).is_some() {}
+    }
+
+    fn next_note(&mut self, is_wanted: impl Fn(&Bytes) -> bool) -> Option<(Bytes, Bytes)> {
+        if is_wanted(&self.notes.front()?.0) { self.notes.pop_front() } else { None }
+    }
+
+    fn take_piece(&mut self, piece: &Piece, found: &mut Findings) {
+        self.previous = None;
+        for (key, value) in piece.rows() {
+            self.take_notes_before(&key, found);
+            let note = self.next_note(|noted| *noted == key).map(|(_, note)| note);
+            let note = note.filter(|note| !self.enter(&key, note, Some(&value), found));
+            self.take(key, value, note.as_ref(), found);
+        }
+        self.take_notes_before(&piece.span.end, found);
+    }
+
+    /// Takes the confirmations before `end`, under whose keys there is no row.
+    fn take_notes_before(&mut self, end: &Bytes, found: &mut Findings) {
+        while let Some((key, note)) = self.next_note(|noted| noted < end) {
+            if !self.enter(&key, &note, None, found) {
+                found.stale.push(key);
+            }
+        }
+    }
+
+    /// Enters the span of a confirmed stretch. Returns `false` if `note` is something else, or
+    /// confirms a single row that has another `value` now.
+    fn enter(
+        &mut self,
+        key: &Bytes,
+        note: &Bytes,
+        value: Option<&Bytes>,
+        found: &mut Findings,
+    ) -> bool {
+        let Some(known) = PurgeConfirmation::decode(key, note) else { return false };
+        if known.rows() == 1 && !value.is_some_and(|it| known.contains(Digest::of_row(key, it))) {
+            return false;
+        }
+        let is_ripe = known.is_ripe(self.now, self.age);
+        if is_ripe {
+            found.spent.push(key.clone());
+        } else {
+            self.wait(known.since, known.rows());
+            self.previous = None;
+        }
+        self.entered = Some((known, is_ripe));
+        true
+    }
+
     fn take(&mut self, key: Bytes, mut value: Bytes, note: Option<&Bytes>, found: &mut Findings) {
+        let previous = self.previous.take();
         self.head.take_if(|head| !key.starts_with(&head.prefix));
         if kind_of(&value) == Some(Kind::Ranges) {
             return self.take_ranges(key, value, note, found);
         }
-        let mut drop_at = worth_dropping_at(&value, &self.rules);
-        if drop_at.is_some_and(|at| at <= self.expired_us)
+        let mut garbage = RowGarbage::of(&value, &self.rules, self.now);
+        if garbage.is_removed && self.keeps_dead_values && value.len() <= KEPT_ROW_BYTES_MAX {
+            self.kept += u64::from(garbage.drop_at.take().is_some());
+        }
+        if garbage.drop_at.is_some_and(|at| at <= self.expired_us)
             && let Some(rest) = drop_expired(&value, self.expired_us, &self.rules.dropped)
         {
             value = rest.into();
-            drop_at = worth_dropping_at(&value, &self.rules);
+            garbage = RowGarbage::of(&value, &self.rules, self.now);
             found.expired.push(key.clone());
         }
+        let RowGarbage { drop_at, removed_from, is_removed, null_cells } = garbage;
         let weight = weight_of(value.len());
         self.forecast.rows += weight;
         let is_used = if self.take_covered(&key, &value, found) {
             false
-        } else if drop_at.is_none() && is_removed(&value, self.now) {
-            self.take_removed(&key, &value, note, found)
+        } else if drop_at.is_none() && is_removed {
+            self.take_removed(&key, &value, previous, found);
+            false
         } else {
-            let next = drop_at.into_iter().chain(removed_from(&value));
+            let next = drop_at.into_iter().chain(removed_from);
             // Values that cannot be dropped although they are due must not cause a scan after each scan.
             if let Some(at) = next.filter(|at| *at > self.expired_us).min() {
                 self.forecast.add(Garbage::At(at), weight);
             }
             let known = note.and_then(CellConfirmation::decode);
             let is_used = known.is_some();
-            self.take_part(&key, known, || null_cells(&value), found);
+            self.take_part(&key, known, null_cells, found);
             is_used
         };
         if note.is_some() && !is_used {
@@ -146,7 +236,7 @@ impl Survey {
         }
         let waiting = known.as_ref().filter(|known| !known.is_ripe(self.now, self.age));
         let waiting = waiting.and_then(|known| Ranges::decode(&known.cells).ok());
-        self.take_part(&key, known, || Some(value), found);
+        self.take_part(&key, known, Some(value), found);
         self.head = Some(Head { prefix: key, ranges, waiting });
     }
 
@@ -167,25 +257,33 @@ impl Survey {
         true
     }
 
-    /// Classifies a tombstone as new, waiting or ripe. Returns whether its confirmation still applies.
+    /// Adds a dead row to a new or a ripe stretch. All rows in the span of a waiting confirmation
+    /// are left for later, so that confirmations do not overlap.
     fn take_removed(
         &mut self,
         key: &Bytes,
         value: &Bytes,
-        note: Option<&Bytes>,
+        previous: Option<List>,
         found: &mut Findings,
-    ) -> bool {
-        let known = note.and_then(|note| PurgeConfirmation::decode(note).ok());
-        let digest = Digest::of_row(key, value);
-        match (PurgeConfirmation::verdict(known, digest, self.now, self.age), known) {
-            (Verdict::Wait, Some(known)) => self.wait(known.since, 1),
-            (Verdict::Purge, _) => found.ripe.push((key.clone(), digest)),
-            _ => {
-                found.new.push((key.clone(), digest));
-                return false;
-            }
+    ) {
+        self.entered.take_if(|(known, _)| known.last < *key);
+        if matches!(self.entered, Some((_, false))) {
+            return;
         }
-        true
+        let (digest, bytes) = (Digest::of_row(key, value), key.len() + value.len());
+        let (list, stretches) = match &self.entered {
+            // The age may have grown since the piece in which the span began.
+            Some((known, _)) if known.is_ripe(self.now, self.age) && known.contains(digest) => {
+                (List::Ripe, &mut found.ripe)
+            }
+            _ => (List::New, &mut found.new),
+        };
+        let open = stretches.last_mut().filter(|_| previous == Some(list));
+        let open = open.zip(PartitionPrefix::of_key(key));
+        if !open.is_some_and(|(open, prefix)| open.push(prefix, key, digest, bytes)) {
+            stretches.push(DeadRows::new(key.clone(), digest, bytes));
+        }
+        self.previous = Some(list);
     }
 
     /// Classifies null cells or range tombstones. Those that are written while a confirmation is
@@ -194,7 +292,7 @@ impl Survey {
         &mut self,
         key: &Bytes,
         known: Option<CellConfirmation>,
-        current: impl FnOnce() -> Option<Bytes>,
+        current: Option<Bytes>,
         found: &mut Findings,
     ) {
         match known {
@@ -203,14 +301,14 @@ impl Survey {
                 self.forecast.add(Garbage::Deleted, 1);
             }
             Some(known) => self.wait(known.since, 1),
-            None => found.new_parts.extend(current().map(|part| (key.clone(), part))),
+            None => found.new_parts.extend(current.map(|part| (key.clone(), part))),
         }
     }
 }
 
 impl Replica {
     /// Reads the first piece of `span`, and classifies its rows. The piece's `rest` is the remainder
-    /// of the span.
+    /// of the span. If stretches were skipped, the piece has only the rows of the last gap.
     ///
     /// # Errors
     /// The span cannot be read.
@@ -219,39 +317,48 @@ impl Replica {
         span: &Span,
         survey: &mut Survey,
     ) -> Result<(Piece, Findings), EngineError> {
-        let (size, range) =
-            (self.piece_size(), KeyRange::between(span.start.clone(), span.end.clone()));
-        let (mut notes, mut bytes, mut end) = (Vec::new(), 0, span.end.clone());
-        let mut piece = without_yields(|| self.read_piece(span, size))?;
-        self.engine.scan_once(
-            Family::Derived,
-            &range.before(&piece.span.end),
-            Order::Forward,
-            &mut |key, note| {
-                if notes.len() >= size.rows || bytes >= size.bytes {
-                    end = Bytes::copy_from_slice(key);
-                    return ControlFlow::Break(());
+        if survey.notes_end <= span.start {
+            self.read_notes(span, survey)?;
+        }
+        let (mut start, mut size) = (span.start.clone(), self.piece_size());
+        let (mut found, seek_rows) = (Findings::default(), self.long_stretch_rows());
+        let mut piece = loop {
+            let skipped = survey.next_skipped(seek_rows);
+            let gap = start..skipped.as_ref().map_or(&survey.notes_end, |(key, _)| key).clone();
+            let piece = without_yields(|| self.read_piece(&gap, size))?;
+            survey.take_piece(&piece, &mut found);
+            start = piece.span.end.clone();
+            let Some((_, known)) = skipped.filter(|_| piece.rest.is_none()) else { break piece };
+            survey.skip(&known);
+            start = known.end();
+            match size.without(&piece) {
+                Some(left) if left.rows > seek_rows && start < survey.notes_end => {
+                    size = PieceSize { rows: left.rows - seek_rows, ..left };
                 }
-                bytes += key.len() + note.len();
-                notes.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(note)));
-                ControlFlow::Continue(())
-            },
-        )?;
-        if end < piece.span.end {
-            piece = self.read_piece(&(span.start.clone()..end), size)?;
-            piece.rest = Some(piece.span.end.clone()..span.end.clone());
-            notes.retain(|(key, _)| piece.span.contains(key));
-        }
-        let (mut notes, mut found) = (notes.into_iter().peekable(), Findings::default());
-        for (key, value) in piece.rows() {
-            while let Some((gone, _)) = notes.next_if(|(noted, _)| *noted < key) {
-                found.stale.push(gone);
+                _ => break piece,
             }
-            let note = notes.next_if(|(noted, _)| *noted == key).map(|(_, note)| note);
-            survey.take(key, value, note.as_ref(), &mut found);
+        };
+        piece.rest = (start < span.end).then(|| start..span.end.clone());
+        if found.ripe.is_empty() {
+            found.stale.append(&mut found.spent);
         }
-        found.stale.extend(notes.map(|(gone, _)| gone));
         Ok((piece, found))
+    }
+
+    /// Reads the first confirmations in `span`.
+    fn read_notes(&self, span: &Span, survey: &mut Survey) -> Result<(), EngineError> {
+        let (size, mut bytes) = (self.piece_size(), 0);
+        let range = KeyRange::between(span.start.clone(), span.end.clone());
+        survey.notes_end = span.end.clone();
+        self.engine.scan_once(Family::Derived, &range, Order::Forward, &mut |key, note| {
+            if survey.notes.len() >= size.rows || bytes >= size.bytes {
+                survey.notes_end = Bytes::copy_from_slice(key);
+                return ControlFlow::Break(());
+            }
+            bytes += key.len() + note.len();
+            survey.notes.push_back((Bytes::copy_from_slice(key), Bytes::copy_from_slice(note)));
+            ControlFlow::Continue(())
+        })
     }
 }
 

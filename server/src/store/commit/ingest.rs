@@ -45,12 +45,16 @@ impl Mutation for IngestRows {
 
     fn run(self, view: &mut View<'_>) -> Self::Answer {
         let Self { file, table_epoch, tokens, writers, changes } = self;
-        let has_rows = view.batch.keys(Family::Rows).any(|key| file.range.contains(key))
+        let has_rows = view.batch.has_key_in(Family::Rows, &file.range)
             || !view.engine.rows(Family::Rows, &file.range, Order::Forward, 1)?.is_empty();
         // Only a merge gives the rows their index entries, or a fresh actor epoch of this store.
         let needs_merge =
             view.shared.indexes.has_table(table_epoch) || writers.contains(&view.writer_id());
-        let is_removing = view.batch.removed().any(|(family, _)| family == Family::Rows);
+        let is_removing = view
+            .batch
+            .removed()
+            .chain(view.batch.emptied())
+            .any(|(family, _)| family == Family::Rows);
         if has_rows || needs_merge || is_removing || !view.is_open() {
             return Ok(false);
         }

@@ -41,7 +41,7 @@ impl Mutation for Removal {
         let Self { table_epoch, tokens, mark } = self;
         let range = table_epoch.range_of_tokens(&tokens);
         // The writes of the pending group have not raised their marks yet.
-        let is_being_written = view.batch.keys(Family::Rows).any(|key| range.contains(key));
+        let is_being_written = view.batch.has_key_in(Family::Rows, &range);
         if is_being_written || view.shared.marks.total(table_epoch, &tokens) != mark {
             return false;
         }

@@ -4,6 +4,7 @@
 //! achieves this by applying the range deletions first, and then the single change to each key.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use bytes::Bytes;
 use schema::KeyRange;
@@ -47,6 +48,7 @@ impl StoreOp {
 pub struct Batch {
     families: [BTreeMap<Bytes, StoreOp>; Family::ALL.len()],
     removed: Vec<(Family, KeyRange)>,
+    emptied: Vec<KeyRange>,
     bytes: usize,
     unreadable: usize,
 }
@@ -60,6 +62,13 @@ impl Batch {
     /// Merges `operand` into the value of `key`.
     pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
         let (key, operand) = (key.into(), operand.into());
+        if self.removed.is_empty()
+            && let Entry::Vacant(entry) = self.families[family.index()].entry(key.clone())
+        {
+            self.bytes += key.len() + operand.len();
+            entry.insert(StoreOp::Merge(operand));
+            return;
+        }
         let change = match self.get(family, &key) {
             None => StoreOp::Merge(operand),
             Some(StoreOp::Merge(first)) => StoreOp::Merge(self.fold(&[&first.clone(), &operand])),
@@ -85,6 +94,23 @@ impl Batch {
         });
         self.bytes += range.start().len() + range.end().map_or(0, Bytes::len);
         self.removed.push((family, range));
+    }
+
+    /// Declares that the batch deletes every stored row in `range` by its key. An engine writes
+    /// one range deletion instead, while caches and indexes see the keys.
+    pub fn note_emptied(&mut self, range: KeyRange) {
+        self.emptied.push(range);
+    }
+
+    /// The ranges of [`Self::note_emptied`]. They are applied before the single-key changes.
+    pub fn emptied(&self) -> impl Iterator<Item = (Family, &KeyRange)> {
+        self.emptied.iter().map(|range| (Family::Rows, range))
+    }
+
+    /// Whether the batch changes a single key in `range`.
+    pub fn has_key_in(&self, family: Family, range: &KeyRange) -> bool {
+        let mut later = self.families[family.index()].range::<Bytes, _>(range.start()..);
+        later.next().is_some_and(|(key, _)| range.contains(key))
     }
 
     /// What the batch does to `key`, if anything.

@@ -50,6 +50,12 @@ pub trait Maintenance: Send + Sync {
         false
     }
 
+    /// Whether one range deletion is cheaper than deleting so many adjacent `rows` by key. If
+    /// so, the engine expects that deletion.
+    fn admits_range_deletion(&self, _rows: usize) -> bool {
+        true
+    }
+
     /// Frees as much of the disk space of a deleted range as can be freed quickly. Also makes the
     /// deletion durable.
     ///

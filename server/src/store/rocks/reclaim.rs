@@ -12,6 +12,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use parking_lot::Mutex;
 use rocksdb::{BottommostLevelCompaction, CompactOptions, LiveFile, properties};
 use schema::KeyRange;
 
@@ -29,6 +30,8 @@ pub(super) struct ReclaimState {
     has_removed: AtomicBool,
     /// One more than the number of sorted files written when no run of small ones was left.
     pub(super) unfragmented_at: AtomicU64,
+    /// The range deletions that were admitted to the memtable of the rows, and its entries then.
+    admitted: Mutex<(u8, u64)>,
 }
 
 impl ReclaimState {
@@ -47,7 +50,23 @@ const WORTH_BYTES: u64 = 1 << 20;
 /// An emptied range with less than this in `SSTables` is left to RocksDB's own compactions.
 const EMPTIED_BYTES_MIN: u64 = 32 << 10;
 
+/// A memtable is flushed at its 256th range deletion. Each must therefore cover this many rows more
+/// than the one before, so that purges force at most one flush for 130 000 rows.
+const RANGE_ROWS_STEP: usize = 4;
+
 impl RocksEngine {
+    /// See [`Maintenance::admits_range_deletion`].
+    pub(super) fn admit_range_deletion(&self, rows: usize) -> bool {
+        let (family, name) = (self.family(Family::Rows), properties::NUM_ENTRIES_ACTIVE_MEM_TABLE);
+        let entries = self.db.property_int_value_cf(family, name).ok().flatten().unwrap_or(0);
+        let mut admitted = self.reclaimed.admitted.lock();
+        // Fewer entries than before mean a new memtable.
+        let count = if entries < admitted.1 { 0 } else { admitted.0 };
+        let is_admitted = rows >= usize::from(count) * RANGE_ROWS_STEP;
+        *admitted = (count.wrapping_add(is_admitted.into()), entries);
+        is_admitted
+    }
+
     /// The most that the next compactions of rows, index entries and logs may write before they delete
     /// their input: all of level 0 and level 1. Compactions of lower levels involve fewer `SSTables`.
     pub(super) fn compaction_bytes(&self) -> u64 {
@@ -177,6 +196,38 @@ fn just_before(end: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::store::engine::{Batch, Durability};
+    use crate::store::rocks::RocksOptions;
+
+    #[test]
+    fn a_memtable_admits_only_a_few_short_range_deletions() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let admitted = |rows| (0..1_000).filter(|_| engine.admit_range_deletion(rows)).count();
+        let mut batch = Batch::default();
+        batch.put(Family::Rows, "key", "row");
+        engine.commit(&batch, Durability::Unsynced).unwrap();
+        assert_eq!([16, 400, 16].map(admitted), [5, 96, 0]);
+        engine.flush().unwrap();
+        assert_eq!([16, 1_024].map(admitted), [5, 1_000]);
+    }
+
+    #[test]
+    fn an_emptied_range_takes_one_entry_and_spares_the_later_writes_of_its_batch() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let (mut written, mut purged) = (Batch::default(), Batch::default());
+        (0..=99_u8).for_each(|key| written.put(Family::Rows, vec![key], "old"));
+        (1..99_u8).for_each(|key| purged.delete(Family::Rows, vec![key]));
+        purged.note_emptied(KeyRange::between(vec![1_u8], vec![99_u8]));
+        purged.put(Family::Rows, vec![7_u8], "new");
+        engine.commit(&written, Durability::Unsynced).unwrap();
+        let before = engine.sequence();
+        engine.commit(&purged, Durability::Unsynced).unwrap();
+        let rows = engine.rows(Family::Rows, &KeyRange::all(), schema::Order::Forward, 99).unwrap();
+        let keys: Vec<_> = rows.iter().map(|(key, _)| key[0]).collect();
+        assert_eq!((keys, engine.sequence() - before), (vec![0, 7, 99], 2));
+    }
 
     #[test]
     fn a_key_just_before_another_one_is_less() {

@@ -25,6 +25,9 @@ use crate::store::watermark::Watermark;
 /// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
 const REMOVAL_DIVISOR: u64 = 8;
 
+/// A smaller batch saves less by an insertion hint than RocksDB needs to allocate one.
+const HINTED_KEYS_MIN: usize = 16;
+
 /// What the engine knows about its WAL.
 pub(super) struct Log {
     pub(super) watermark: Watermark,
@@ -50,6 +53,8 @@ impl RocksEngine {
         self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
         let mut how = WriteOptions::default();
         how.set_sync(is_synced);
+        // The keys are sorted, so the search for each one in the memtable can start at the last.
+        how.set_memtable_insert_hint_per_batch(batch.len() >= HINTED_KEYS_MIN);
         let stopwatch = Stopwatch::start();
         let record = self.write_batch(batch)?;
         self.pacing.wait(&self.db, record.size_in_bytes());
@@ -134,7 +139,7 @@ impl RocksEngine {
 
     fn write_batch(&self, batch: &Batch) -> Result<WriteBatch, EngineError> {
         let mut out = WriteBatch::with_capacity_bytes(batch.bytes() + 16 * batch.len());
-        for (family, range) in batch.removed() {
+        for (family, range) in batch.removed().chain(batch.emptied()) {
             let end =
                 range.end().map_or_else(|| self.behind_all(family), |end| Ok(end.to_vec()))?;
             if *range.start() < end {
@@ -158,6 +163,8 @@ impl RocksEngine {
                         }
                     }
                     StoreOp::Merge(operand) => out.merge_cf(family, key, operand),
+                    StoreOp::Delete
+                        if batch.emptied().any(|it| it.0 == of && it.1.contains(key)) => {}
                     StoreOp::Delete => out.delete_cf(family, key),
                 }
             }

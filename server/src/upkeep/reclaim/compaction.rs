@@ -86,7 +86,7 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
     {
         let own = region.gain.unwrap_or_else(|| {
             scanned += engine.maintenance().bytes_of(Family::Rows, &region.range());
-            gain_of(engine, &region)
+            gain_of(engine, &mut region)
         });
         region.gain = Some(own);
         if own == 0 {
@@ -121,17 +121,22 @@ fn compact_first(engine: &dyn Engine, regions: &mut Vec<GarbageRegion>) -> Vec<G
 }
 
 /// Estimates the bytes that compacting a region frees. Returns 0 if that is too small a part of it.
-fn gain_of(engine: &dyn Engine, region: &GarbageRegion) -> u64 {
+fn gain_of(engine: &dyn Engine, region: &mut GarbageRegion) -> u64 {
     let (range, known) = (region.range(), region.bytes + region.deleted_keys * KEY_BYTES);
     let stored = engine.maintenance().bytes_of(Family::Rows, &range);
     // A purged tombstone can hide a large value that no compaction has removed yet. Only the size
-    // of the remaining rows reveals that.
-    let mut live = 0;
-    let scan = engine.scan_once(Family::Rows, &range, Order::Forward, &mut |key, value| {
-        live += (key.len() + value.len()) as u64;
-        if live < stored { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
-    });
-    let gain = known.max(scan.map_or(0, |()| stored.saturating_sub(live)));
+    // of the remaining rows reveals that. They are read again when the known garbage has doubled.
+    if known < stored && region.scanned.is_none_or(|(before, _)| known >= 2 * before) {
+        let mut live = 0;
+        let scan = engine.scan_once(Family::Rows, &range, Order::Forward, &mut |key, value| {
+            live += (key.len() + value.len()) as u64;
+            if live < stored { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        });
+        region.scanned = Some((known, scan.map_or(0, |()| stored.saturating_sub(live))));
+    }
+    let found =
+        region.scanned.and_then(|(before, gain)| gain.saturating_mul(known).checked_div(before));
+    let gain = known.max(found.unwrap_or(0).min(stored));
     if gain * GARBAGE_DIVISOR >= stored || region.deleted_keys >= DELETED_KEYS_MAX {
         gain
     } else {

@@ -3,13 +3,16 @@
 //! ```text
 //! on the first replica, for the tombstones of each piece
 //!   does any member keep hints or unowned rows in the ring partition? ──── yes ──> wait
-//!   is this clock more than half of `gc.age` ahead of all others? ──────── yes ──> wait
+//!   is this clock more than half of the wait ahead of all others? ──────── yes ──> wait
 //!   do all replicas hold identical bytes, dead by their own clocks? ────── no ───> wait
-//!   first confirmation ── after `gc.age`, the same checks again ──> purge on every replica
+//!   first confirmation ── after the wait, the same checks again ──> purge on every replica
 //! ```
 //!
-//! Rows that are only waiting for `gc.age` cause no requests. Every member must respond: a member
+//! Rows that are only waiting cause no requests. Every member must respond: a member
 //! that is down blocks purging, because it may hold data that a tombstone still has to cover.
+//!
+//! A long stretch of dead rows is compared and purged as a whole. If a replica differs in its span,
+//! or does not know stretches, its rows are compared and purged one by one.
 //!
 //! Null cells and range tombstones are *parts* of values that may change constantly, so replicas
 //! rarely hold the same bytes. Their confirmation writes the part to all replicas instead. For range
@@ -32,16 +35,17 @@ use repair::compare::Span;
 use repair::forecast::Garbage;
 use repair::merkle::{DIGEST_LEN, Digest};
 use repair::pieces::pieces;
-use repair::tombstone::{CellConfirmation, ConfirmedPart, PurgeConfirmation};
+use repair::tombstone::{CellConfirmation, ConfirmedPart, DeadRows, PurgeConfirmation, Stretch};
 use ring::{HostId, PartitionId};
-use schema::{KeyRange, Snapshot, TableEpoch};
+use schema::{KeyRange, Snapshot, TableEpoch, TableId};
 
 use super::schedule::{ReclaimerParts, micros};
-use super::visit::Place;
+use crate::cluster::Feature;
 use crate::faults::Fault;
-use crate::peer::{Call, PeerAnswer, PeerRequest, RowList};
+use crate::peer::{Call, PeerAnswer, PeerRequest, RowList, encode};
 use crate::replica::{CoveredRow, CoveredRows, Findings, GroupId, Survey};
 use crate::row_list::chunked;
+use crate::store::backlog::Place;
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
 
@@ -58,6 +62,13 @@ pub(super) struct PurgeTask<'a> {
     pub(super) place: Place,
     /// The other replicas.
     pub(super) others: &'a [HostId],
+}
+
+/// Dead rows that all replicas hold.
+struct Held<'a> {
+    rows: &'a [(Bytes, Digest)],
+    /// Their stretch, if no replica has another row in its span.
+    stretch: Option<Stretch>,
 }
 
 /// Why garbage stays until a later visit.
@@ -107,10 +118,11 @@ impl PurgeTask<'_> {
         found: Findings,
         survey: &mut Survey,
     ) -> Result<(), Blocked> {
-        let Findings { new, ripe, new_parts, ripe_parts, mut covered, .. } = found;
+        let Findings { new, ripe, spent, new_parts, ripe_parts, mut covered, .. } = found;
         let faults = self.parts.faults;
         if faults.on(Fault::PurgeEarly) {
-            return self.purge(new).await;
+            let held = new.iter().map(|it| Held { rows: it.rows(), stretch: None }).collect();
+            return self.purge(held).await;
         }
         if faults.on(Fault::PurgeCellsEarly) {
             return self.purge_parts(&new_parts).await;
@@ -121,32 +133,30 @@ impl PurgeTask<'_> {
         self.check_members(survey.now).await?;
         self.write_to_all(in_pieces(new_parts.iter().chain(&ripe_parts))).await?;
         // The second confirmation comes before any folding, which would hide the rows that fail it.
-        let spent: Vec<_> = ripe_parts.iter().map(|(key, _)| (key.clone(), None)).collect();
-        self.parts.replica.note_confirmed(spent).await?;
+        let notes: Vec<_> = ripe_parts.iter().map(|(key, _)| (key.clone(), None)).collect();
+        self.parts.replica.note_confirmed(notes).await?;
         let late = self.fold_everywhere(&ripe_parts, survey).await?;
         let confirmed = ripe_parts.into_iter().filter(|(key, _)| !late.contains(key));
         self.purge_parts(&confirmed.collect::<Vec<_>>()).await?;
         self.fold(covered, survey).await?;
         self.fold_everywhere(&new_parts, survey).await?;
 
-        let mut rows = [new.as_slice(), &ripe].concat();
-        rows.sort_unstable();
-        let held = self.held_by_all(&rows).await?;
-        let is_held = |(_, digest): &(Bytes, Digest)| held.contains(digest);
-        survey.forecast.add(Garbage::Deleted, (rows.len() - held.len()) as u64);
-        // These confirmations are spent, whether the row is purged now or a replica differs.
-        let mut notes: Vec<_> = ripe.iter().map(|(key, _)| (key.clone(), None)).collect();
-        let ripe: Vec<_> = ripe.into_iter().filter(is_held).collect();
-        survey.forecast.rows = survey.forecast.rows.saturating_sub(ripe.len() as u64);
+        let dead: usize = new.iter().chain(&ripe).map(|it| it.rows().len()).sum();
+        let (new, ripe) = self.held_by_all(&new, &ripe).await?;
+        let [confirmed, purged] =
+            [&new, &ripe].map(|held| held.iter().map(|it| it.rows.len()).sum::<usize>());
+        survey.forecast.add(Garbage::Deleted, (dead - confirmed - purged) as u64);
+        survey.forecast.rows = survey.forecast.rows.saturating_sub(purged as u64);
         self.purge(ripe).await?;
 
-        let (since, spent) = (self.parts.clock.wall_us().max(survey.now), notes.len());
-        let of_row =
-            |(key, digest)| (key, Some(PurgeConfirmation { digest, since }.encode().into()));
+        // These confirmations are spent, whether their rows are purged now or a replica differs.
+        let mut notes: Vec<_> = spent.into_iter().map(|key| (key, None)).collect();
+        let since = self.parts.clock.wall_us().max(survey.now);
+        let waiting = confirmed + new_parts.len();
+        let of_rows = new.iter().filter_map(|held| PurgeConfirmation::encode(held.rows, since));
         let of_part = |(key, cells)| (key, Some(CellConfirmation { cells, since }.encode().into()));
-        notes.extend(new.into_iter().filter(is_held).map(of_row));
+        notes.extend(of_rows.map(|(key, note)| (key, Some(note))));
         notes.extend(new_parts.into_iter().map(of_part));
-        let waiting = notes.len() - spent;
         self.parts.replica.note_confirmed(notes).await?;
         survey.wait(since, waiting);
         Ok(())
@@ -154,13 +164,18 @@ impl PurgeTask<'_> {
 
     /// Checks that the members allow a confirmation at `now` by this node's clock.
     ///
-    /// Another clock must have reached half of `gc.age` before `now`. A ripe row was dead a whole
-    /// `gc.age` before `now`, so it is dead by that clock too. This protects a row with no other
+    /// Another clock must have reached half of the wait before `now`. A ripe row was dead a whole
+    /// wait before `now`, so it is dead by that clock too. This protects a row with no other
     /// replica, or whose replicas run a release that does not consult its clock.
     pub(super) async fn check_members(&self, now: i64) -> Result<(), Blocked> {
-        self.parts.witness.refresh(&self.parts.peers, self.snapshot).await.map_err(Blocked::By)?;
+        if self.parts.faults.on(Fault::PurgeByTime) {
+            return Ok(());
+        }
+        let wait = self.snapshot.wait_of(TableId(self.place.0.table), self.parts.age);
+        let refreshed = self.parts.witness.refresh(&self.parts.peers, self.snapshot, wait);
+        refreshed.await.map_err(Blocked::By)?;
         self.check_no_hints().await?;
-        let time_us = now.saturating_sub(micros(self.parts.age / 2));
+        let time_us = now.saturating_sub(micros(wait / 2));
         let is_witnessed = self.parts.faults.on(Fault::PurgeByOneClock)
             || self.parts.has_witness(self.snapshot, time_us).await;
         if is_witnessed { Ok(()) } else { Err(Blocked::Unwitnessed) }
@@ -188,18 +203,57 @@ impl PurgeTask<'_> {
         try_join_all(asked).await.map(drop)
     }
 
-    /// Returns the digests of those of the ascending `rows` that are tombstones on all replicas.
-    async fn held_by_all(&self, rows: &[(Bytes, Digest)]) -> Result<BTreeSet<Digest>, Blocked> {
-        let mut all = BTreeSet::new();
-        for rows in chunked(rows.to_vec(), REQUEST_MAX, |(key, _)| key.len()) {
-            let body = digested_body(&rows);
-            let call = Call::new(PeerRequest::HoldingRows, body, PeerAnswer::Holding, read_digests);
-            let asked = self.others.iter().map(|host| self.call(*host, &call));
-            let theirs = try_join_all(asked).await?;
-            let digests = rows.into_iter().map(|(_, digest)| digest);
-            all.extend(digests.filter(|digest| theirs.iter().all(|it| it.contains(digest))));
+    /// Returns the parts of the `new` and of the `ripe` stretches that are dead on all replicas.
+    async fn held_by_all<'r>(
+        &self,
+        new: &'r [DeadRows],
+        ripe: &'r [DeadRows],
+    ) -> Result<(Vec<Held<'r>>, Vec<Held<'r>>), Blocked> {
+        let ReclaimerParts { cluster, replica, .. } = self.parts;
+        let are_known =
+            self.others.iter().all(|it| cluster.supports(*it, Feature::Stretches) == Some(true));
+        let mut all = Vec::new();
+        for dead in new.iter().chain(ripe) {
+            let is_long = are_known && dead.rows().len() >= replica.long_stretch_rows();
+            all.push(Held { rows: dead.rows(), stretch: is_long.then(|| dead.stretch()) });
         }
-        Ok(all)
+        let mut missing = BTreeSet::new();
+        for stretches in stretches_of(&all) {
+            let (body, digests) =
+                (encode(&stretches), stretches.iter().map(|it| it.digest).collect());
+            missing.extend(self.missing(PeerRequest::HoldingStretches, body, digests).await?);
+        }
+        for held in &mut all {
+            held.stretch.take_if(|stretch| missing.contains(&stretch.digest));
+        }
+        for rows in single_rows_of(&all) {
+            let (body, digests) = (digested_body(&rows), rows.iter().map(|it| it.1).collect());
+            missing.extend(self.missing(PeerRequest::HoldingRows, body, digests).await?);
+        }
+        let mut lists = (Vec::new(), Vec::new());
+        for (index, Held { rows, mut stretch }) in all.into_iter().enumerate() {
+            let list = if index < new.len() { &mut lists.0 } else { &mut lists.1 };
+            let parts = rows.split(|(_, digest)| missing.contains(digest));
+            list.extend(parts.map(|rows| Held { rows, stretch: stretch.take() }));
+        }
+        Ok(lists)
+    }
+
+    /// Sends a request to the other replicas, and returns those `digests` that one does not hold.
+    async fn missing(
+        &self,
+        request: PeerRequest,
+        body: Bytes,
+        mut digests: Vec<Digest>,
+    ) -> Result<Vec<Digest>, Blocked> {
+        if self.parts.faults.on(Fault::PurgeByTime) {
+            return Ok(Vec::new());
+        }
+        let call = Call::new(request, body, PeerAnswer::Holding, read_digests);
+        let asked = self.others.iter().map(|host| self.call(*host, &call));
+        let theirs = try_join_all(asked).await?;
+        digests.retain(|digest| theirs.iter().any(|it| !it.contains(digest)));
+        Ok(digests)
     }
 
     /// Folds the range tombstones among `parts` into the rows that they cover on any replica. Returns
@@ -285,9 +339,15 @@ impl PurgeTask<'_> {
 
     /// Purges rows on all replicas. If a replica misses the request, anti-entropy restores its
     /// tombstones to the others and the process starts over.
-    async fn purge(&self, rows: Vec<(Bytes, Digest)>) -> Result<(), Blocked> {
-        let request = PeerRequest::Purge { created_us: self.parts.clock.wall_us() };
-        for rows in chunked(rows, REQUEST_MAX, |(key, _)| key.len()) {
+    async fn purge(&self, held: Vec<Held<'_>>) -> Result<(), Blocked> {
+        let created_us = self.parts.clock.wall_us();
+        for stretches in stretches_of(&held) {
+            let (request, body) = (PeerRequest::PurgeStretches { created_us }, encode(&stretches));
+            let here = self.parts.replica.purge_stretches(stretches);
+            join(self.tell_others(&request, &body), here).await.1?;
+        }
+        let request = PeerRequest::Purge { created_us };
+        for rows in single_rows_of(&held) {
             let body = digested_body(&rows);
             join(self.tell_others(&request, &body), self.parts.replica.purge(rows)).await.1?;
         }
@@ -328,6 +388,20 @@ impl ReclaimerParts {
         }
         members.len() == 1
     }
+}
+
+/// Returns the stretches that are sent as a whole, with one list for each request.
+fn stretches_of(held: &[Held<'_>]) -> Vec<Vec<Stretch>> {
+    let stretches = held.iter().filter_map(|it| it.stretch.clone());
+    chunked(stretches, REQUEST_MAX, |it| it.span.start.len() + it.span.end.len())
+}
+
+/// Returns the other rows in key order, with one list for each request.
+fn single_rows_of(held: &[Held<'_>]) -> Vec<Vec<(Bytes, Digest)>> {
+    let single = held.iter().filter(|it| it.stretch.is_none());
+    let mut rows: Vec<_> = single.flat_map(|it| it.rows).cloned().collect();
+    rows.sort();
+    chunked(rows, REQUEST_MAX, |(key, _)| key.len())
 }
 
 /// Returns the spans of keys that a part deletes, each with its timestamp. Null cells have none.

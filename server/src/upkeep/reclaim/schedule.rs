@@ -3,7 +3,7 @@
 //! ```text
 //! every few seconds   where an eighth of the rows has expired, or has a ripe confirmation
 //! every round         where tombstones count towards that eighth too
-//! once                after a start, a move or a change of the table, to learn what is there
+//! once                after a move or a change of the table, to learn what is there (`counts`)
 //! ```
 //!
 //! A table without deletes and TTLs is otherwise read only by the daily pass. The visits take a tenth
@@ -18,20 +18,18 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use repair::expiry::ExpiryRules;
-use ring::PartitionId;
-use schema::{EpochState, Snapshot, TableEpoch, TableId};
+use schema::{Snapshot, TableId};
 use tokio::time::sleep_until;
 
-use super::visit::Place;
+use super::counts::Counts;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
 use crate::faults::{Fault, Faults};
 use crate::membership::witness::Witness;
 use crate::pacer::Pacer;
 use crate::peer::Peers;
-use crate::replica::{Replica, expiry_rules, occupied_partitions};
-use crate::store::engine::Family;
+use crate::replica::Replica;
+use crate::store::backlog::Place;
 use crate::upkeep::steady_time::SteadyTime;
 
 /// A value is dropped this long after its expiry at the earliest, to allow for clock skew.
@@ -70,7 +68,7 @@ pub struct ReclaimerParts {
     pub random: Random,
     /// Knows the places of the other members.
     pub witness: Arc<Witness>,
-    /// The minimum time between the two confirmations.
+    /// `gc.age`, the longest wait of any table.
     pub age: Duration,
     /// Injected faults.
     pub faults: Faults,
@@ -99,13 +97,6 @@ pub struct PurgeCounters {
     pub backlog: AtomicU64,
     /// The longest time for which a ring partition has been due, in seconds.
     pub overdue_s: AtomicU64,
-}
-
-/// The rules of each table, and the ring partitions whose first replica is this node.
-#[derive(Default)]
-struct Followed {
-    epoch: Option<u64>,
-    tables: BTreeMap<TableEpoch, (ExpiryRules, Vec<PartitionId>)>,
 }
 
 impl Reclaimer {
@@ -146,9 +137,10 @@ impl Reclaimer {
     pub async fn run(&self) {
         let ReclaimerParts { clock, random, replica, faults, .. } = &self.parts;
         let jittered = |pause: Duration| clock.now() + pause / 2 + random.up_to(pause);
-        let (pacer, tick) = (Pacer::one_in(VISITING_DIVISOR), self.interval().min(TICK_MAX));
-        let (mut visits, mut followed, mut due) =
-            (FuturesUnordered::new(), Followed::default(), Vec::new());
+        let (pacer, mut tick) =
+            (Pacer::one_in(VISITING_DIVISOR), self.round_interval().min(TICK_MAX));
+        let (mut visits, mut counts, mut due) =
+            (FuturesUnordered::new(), Counts::resume(&self.parts), Vec::new());
         let (mut next_tick, mut next_round) = (jittered(tick), jittered(self.interval()));
         let (mut aged_at, mut busy_since) = (clock.now(), None);
         loop {
@@ -171,23 +163,34 @@ impl Reclaimer {
                 replica.age_recent_purges();
             }
             self.times();
-            let Some(snapshot) = self.follow(&mut followed).await else { continue };
+            let Some(snapshot) = counts.follow().await else { continue };
+            counts.save().await;
+            let interval = self.round_interval();
+            // A table may have got a shorter wait.
+            (tick, next_round) =
+                (interval.min(TICK_MAX), next_round.min(clock.now() + interval * 3 / 2));
             let is_round = clock.now() >= next_round;
             let urgent;
             (due, urgent) = self.due(&snapshot, is_round);
             let busy_for = busy_since.replace(clock.now()).map(|since| clock.now() - since);
             self.throttle(urgent, busy_for);
             if is_round {
-                next_round = jittered(self.interval());
+                next_round = jittered(interval);
                 self.counters.rounds.fetch_add(1, Ordering::Relaxed);
                 self.problem().inspect(|problem| tracing::warn!(problem, "purging is behind"));
             }
         }
     }
 
-    /// The mean time between rounds: a tenth of the age, and at most an hour.
-    pub(super) fn interval(&self) -> Duration {
-        (self.parts.age / 10).clamp(Duration::from_millis(100), Duration::from_hours(1))
+    /// The mean time between rounds.
+    pub(super) fn round_interval(&self) -> Duration {
+        let ReclaimerParts { cluster, age, .. } = &self.parts;
+        interval_of(cluster.snapshot().map_or(*age, |it| it.shortest_wait(*age)))
+    }
+
+    /// The mean time between rounds if no table has a shorter wait than `gc.age`.
+    fn interval(&self) -> Duration {
+        interval_of(self.parts.age)
     }
 
     /// Returns the wall clock time, and the time at which values count as expired.
@@ -195,52 +198,6 @@ impl Reclaimer {
         let steady_us = self.time.lock().advance(self.parts.clock.as_ref());
         let wall_us = self.parts.clock.wall_us();
         (wall_us, steady_us.min(wall_us) - GRACE_US)
-    }
-
-    /// Schedules a visit of the ring partitions whose garbage the commit loop has not counted.
-    async fn follow(&self, followed: &mut Followed) -> Option<Arc<Snapshot>> {
-        let ReclaimerParts { cluster, replica, clock, .. } = &self.parts;
-        let (backlog, ring) = (replica.commits().backlog(), cluster.snapshot()?.ring.partitions());
-        backlog.start(ring);
-        let snapshot = cluster.snapshot()?;
-        if followed.epoch == Some(snapshot.epoch()) {
-            return Some(snapshot);
-        }
-        let (is_first, mut before) =
-            (followed.epoch.is_none(), std::mem::take(&mut followed.tables));
-        for entry in snapshot.keyspaces.values() {
-            let is_led = |it: &PartitionId| entry.placement.old(*it).first() == Some(&cluster.me());
-            let led: Vec<_> = ring.iter().filter(is_led).collect();
-            for table in entry.tables.values() {
-                let table_epoch = TableEpoch { table: table.id.0, epoch: table.epoch };
-                let (rules, mut unknown) = (expiry_rules(table), led.clone());
-                let mut delay =
-                    if table.default_ttl > 0 { Duration::ZERO } else { self.interval() };
-                match before.remove(&table_epoch) {
-                    Some((known, _)) if known != rules => delay = Duration::ZERO,
-                    Some((_, known)) => unknown.retain(|it| known.binary_search(it).is_err()),
-                    None if is_first => {}
-                    None if rules.dropped.is_empty() => unknown.clear(),
-                    None => delay = Duration::ZERO,
-                }
-                let engine = replica.engine().as_ref();
-                let at_us = clock.wall_us().saturating_add(micros(delay));
-                for partition in
-                    occupied_partitions(engine, Family::Rows, table_epoch, ring, &unknown)
-                {
-                    let mut outlooks = backlog.outlooks();
-                    let outlook = outlooks.entry((table_epoch, partition)).or_default();
-                    (outlook.scan_at_us, outlook.is_blocked) = (Some(at_us), false);
-                }
-                followed.tables.insert(table_epoch, (rules, led.clone()));
-                tokio::task::yield_now().await;
-            }
-        }
-        backlog.outlooks().retain(|(table_epoch, _), _| {
-            snapshot.epoch_state(TableId(table_epoch.table), table_epoch.epoch) != EpochState::Ended
-        });
-        followed.epoch = Some(snapshot.epoch());
-        Some(snapshot)
     }
 
     /// Limits the garbage of the `urgent` tables to what the visits have handled, if they have been
@@ -298,6 +255,11 @@ impl Reclaimer {
         tables.retain(|_, (rows, dead)| 2 * *dead >= THROTTLED_ROWS_MIN.max(*rows));
         (due.into_iter().map(|(_, place)| place).collect(), tables.into_keys().collect())
     }
+}
+
+/// A tenth of a wait, and at most an hour.
+pub(super) fn interval_of(wait: Duration) -> Duration {
+    (wait / 10).clamp(Duration::from_millis(100), Duration::from_hours(1))
 }
 
 pub(super) fn micros(duration: Duration) -> i64 {

@@ -18,21 +18,22 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use repair::forecast::Garbage;
-use ring::{HostId, PartitionId};
-use schema::{Snapshot, TableEpoch, TableId};
+use ring::HostId;
+use schema::{Snapshot, TableId};
 
 use super::purge::{ANSWER_MAX, Blocked, PurgeTask, row_lists};
 use super::schedule::{GRACE_US, Reclaimer, ReclaimerParts, micros};
 use crate::pacer::Pacer;
 use crate::peer::{Call, PeerRequest};
 use crate::replica::{Findings, Survey, expiry_rules};
+use crate::store::backlog::Place;
 use crate::upkeep::anti_entropy::{AntiEntropy, span_of};
 
 /// A visit that has failed is repeated after a round, and after this time at the latest.
 const RETRY_MAX: Duration = Duration::from_mins(1);
 
-/// The rows of one table in one ring partition.
-pub(in crate::upkeep) type Place = (TableEpoch, PartitionId);
+/// With a shorter wait, small dead rows keep their values until they are purged.
+const KEPT_WAIT_MAX: Duration = Duration::from_hours(24);
 
 impl Reclaimer {
     /// Visits a place, if it is this node's turn. With `compared_by`, each piece is compared with the
@@ -64,12 +65,14 @@ impl Reclaimer {
                 let snapshot = self.parts.cluster.snapshot().ok_or(Blocked::Moved)?;
                 self.purge_task(&snapshot, place)?.check_members(clock.wall_us()).await?;
             }
-            self.scan(place, (!is_urgent).then_some(pacer), compared_by).await
+            let blocked_since_us = before.due_since_us.filter(|_| before.is_blocked);
+            self.scan(place, blocked_since_us, (!is_urgent).then_some(pacer), compared_by).await
         };
         let scanned = scanned.await;
         let mut outlooks = backlog.outlooks();
         let Some(outlook) = outlooks.get_mut(&place) else { return true };
         outlook.is_visited = false;
+        backlog.note_changed(place);
         match scanned {
             Ok((mut survey, blocked)) => {
                 survey.forecast.scanned_us = clock.wall_us() - GRACE_US;
@@ -88,7 +91,8 @@ impl Reclaimer {
                 outlook.forecast.absorb(before.forecast);
                 if !(before.is_blocked && only_purges) {
                     outlook.scan_at_us = outlook.scan_at_us.or(before.scan_at_us);
-                    outlook.retry_at_us = clock.wall_us() + micros(self.interval().min(RETRY_MAX));
+                    outlook.retry_at_us =
+                        clock.wall_us() + micros(self.round_interval().min(RETRY_MAX));
                 }
             }
         }
@@ -115,12 +119,13 @@ impl Reclaimer {
     async fn scan(
         &self,
         place: Place,
+        blocked_since_us: Option<i64>,
         pacer: Option<&Pacer>,
         compared_by: Option<&AntiEntropy>,
     ) -> Result<(Survey, Option<Blocked>), Blocked> {
         let ReclaimerParts { cluster, clock, replica, age, .. } = &self.parts;
         let tokens = cluster.snapshot().ok_or(Blocked::Moved)?.ring.partitions().tokens_of(place.1);
-        let mut survey = Survey::new(micros(*age));
+        let mut survey = Survey::default();
         let (mut rest, mut blocked) = (Some(span_of(place.0, &tokens)), None);
         while let Some(span) = rest {
             match pacer {
@@ -134,6 +139,12 @@ impl Reclaimer {
             let table = snapshot.table_by_id(TableId(place.0.table)).ok_or(Blocked::Moved)?;
             survey.rules = expiry_rules(table);
             (survey.now, survey.expired_us) = self.times();
+            survey.age = micros(snapshot.wait_of(table.id, *age));
+            survey.skips_waiting = compared_by.is_none();
+            // Index entries go with the values, and searches would step over them.
+            survey.keeps_dead_values = survey.age < micros(KEPT_WAIT_MAX)
+                && !survey.rules.is_indexed
+                && blocked_since_us.is_none_or(|since| survey.now - since < survey.age);
             let (begun, cpu) = (clock.now(), clock.thread_cpu_time());
             let (piece, mut found) = replica.survey(&span, &mut survey)?;
             pacer.inspect(|it| it.charge_time(clock.thread_cpu_time().saturating_sub(cpu), begun));
@@ -149,6 +160,11 @@ impl Reclaimer {
                 blocked = Some(why);
             }
             self.purge_piece(&snapshot, place, found, &mut survey, &mut blocked).await?;
+        }
+        if blocked.is_some() && survey.kept > 0 {
+            // If purging stays blocked for a whole wait, another visit drops the values.
+            let since_us = blocked_since_us.unwrap_or(survey.now);
+            survey.forecast.add(Garbage::At(since_us + survey.age), survey.kept);
         }
         Ok((survey, blocked))
     }

@@ -75,7 +75,8 @@ impl Replica {
 
     /// Surveys all rows. Returns the findings of all pieces, and the number of waiting confirmations.
     fn found_at(&self, now: i64) -> (Findings, u64) {
-        let mut survey = Survey { now, expired_us: now, ..Survey::new(AGE) };
+        let mut survey =
+            Survey { now, expired_us: now, age: AGE, skips_waiting: true, ..Survey::default() };
         let (mut all, mut rest) = (Findings::default(), Some(span_of(TABLE_EPOCH, &ALL)));
         while let Some(span) = rest {
             let (piece, found) = self.survey(&span, &mut survey).unwrap();
@@ -89,36 +90,72 @@ impl Replica {
         (all, survey.waiting)
     }
 
-    /// Stores confirmations that all replicas hold these rows.
-    async fn confirm(&self, rows: &[(Bytes, Digest)], since: i64) {
-        let note = |(key, digest): &(Bytes, Digest)| {
-            (key.clone(), Some(PurgeConfirmation { digest: *digest, since }.encode().into()))
-        };
-        self.note_confirmed(rows.iter().map(note).collect()).await.unwrap();
+    /// Stores confirmations at time 0 of all new dead rows, with up to `rows_max` rows in each.
+    async fn confirm(&self, rows_max: usize) {
+        let new = self.found_at(0).0.new;
+        let stretches = new.iter().flat_map(|it| it.rows().chunks(rows_max));
+        let notes = stretches.filter_map(|rows| PurgeConfirmation::encode(rows, 0));
+        self.note_confirmed(notes.map(|(key, note)| (key, Some(note))).collect()).await.unwrap();
     }
+}
+
+/// The first key and the number of rows of each stretch.
+fn outline(stretches: &[DeadRows]) -> Vec<(Bytes, usize)> {
+    stretches.iter().map(|it| (it.rows()[0].0.clone(), it.rows().len())).collect()
+}
+
+#[tokio::test]
+async fn waiting_stretches_are_not_read_and_ripe_ones_are_joined() {
+    let replica = replica();
+    replica.put((0..2_000).map(|number| (numbered(number), deleted(1))));
+    replica.put([(numbered(1_500), living(2)), (numbered(2_000), living(2))]);
+    replica.confirm(100).await;
+    let read = || replica.engine().maintenance().stats().rows_read;
+    let before = read();
+    assert_eq!((replica.found_at(AGE - 1), read() - before), ((Findings::default(), 1_999), 2));
+    let ripe = [(0, 1_024), (1_024, 476), (1_501, 499)].map(|(at, rows)| (numbered(at), rows));
+    assert_eq!(outline(&replica.found_at(AGE).0.ripe), ripe);
+}
+
+#[tokio::test]
+async fn changes_in_a_stretch_do_not_restart_the_wait_of_its_other_rows() {
+    let replica = replica();
+    replica.put((0..100).step_by(2).map(|number| (numbered(number), deleted(1))));
+    replica.confirm(50).await;
+    replica.take_away(numbered(0));
+    replica.put([
+        (numbered(21), living(2)),
+        (numbered(41), deleted(1)),
+        (numbered(60), deleted(2)),
+    ]);
+    let (found, _) = replica.found_at(AGE);
+    let ripe = [(2, 10), (22, 10), (42, 9), (62, 19)].map(|(at, rows)| (numbered(at), rows));
+    assert_eq!(outline(&found.ripe), ripe);
+    assert_eq!(outline(&found.new), [(numbered(41), 1), (numbered(60), 1)]);
+    let in_pieces = replica.in_pieces_of(Some(1)).found_at(AGE).0;
+    assert_eq!((in_pieces.tombstones(), in_pieces.new), (50, found.new));
 }
 
 #[tokio::test]
 async fn confirmations_of_missing_or_changed_rows_are_stale() {
     let replica = replica();
     replica.put((0..6).map(|number| (numbered(number), deleted(1))));
-    replica.confirm(&replica.found_at(0).0.new, 0).await;
+    replica.confirm(1).await;
     assert_eq!(replica.found_at(AGE - 1), (Findings::default(), 6));
     replica.take_away(numbered(0));
     replica.put([(numbered(2), living(2)), (numbered(3), deleted(2))]);
     replica.take_away(numbered(5));
     let (removed, _) = replica.found_at(AGE);
     assert_eq!(removed.stale, [0, 2, 3, 5].map(numbered));
-    let keys = |rows: &[(Bytes, Digest)]| rows.iter().map(|(key, _)| key.clone()).collect();
-    let (new, ripe): (Vec<_>, Vec<_>) = (keys(&removed.new), keys(&removed.ripe));
-    assert_eq!((new, ripe), (vec![numbered(3)], [1, 4].map(numbered).to_vec()));
+    assert_eq!(outline(&removed.new), [(numbered(3), 1)]);
+    assert_eq!(outline(&removed.ripe), [(numbered(1), 1), (numbered(4), 1)]);
 }
 
 #[tokio::test]
 async fn a_scan_handles_unequal_numbers_of_rows_and_confirmations() {
     let replica = replica().in_pieces_of(Some(1));
     replica.put((0..300).map(|number| (numbered(number), deleted(1))));
-    replica.confirm(&replica.found_at(0).0.new, 0).await;
+    replica.confirm(1).await;
     let others = || (0..300).filter(|number| number % 100 != 0).map(numbered);
     others().for_each(|key| replica.take_away(key));
     let (found, waiting) = replica.found_at(0);
@@ -182,5 +219,7 @@ async fn a_replica_confirms_a_row_only_once_it_has_expired_by_its_own_clock() {
     let digest = Digest::of_row(&key(b"a"), &row.encode());
     for (now, held) in [(99, BTreeSet::new()), (100, BTreeSet::from([digest]))] {
         assert_eq!(replica.holding_rows(&[(key(b"a"), digest)], now).await.unwrap(), held);
+        let stretch = replica.found_at(100).0.new[0].stretch();
+        assert_eq!(replica.holding_stretches(&[stretch], now).await.unwrap().len(), held.len());
     }
 }

@@ -6,7 +6,7 @@ use repair::changes::Cause;
 use repair::tombstone::ConfirmedPart;
 use ring::{StoreId, Strategy, Token};
 use schema::testing::{after, create_table, founded, keyspace, member};
-use schema::{Alteration, KeyRange, MetadataChange, Order, RowKey};
+use schema::{Alteration, KeyRange, MetadataChange, Order, RowKey, TableEpoch};
 
 use super::*;
 use crate::clock::ManualClock;
@@ -16,8 +16,10 @@ use crate::peer::{Class, Handshake, Hello, Pool, PoolOptions};
 use crate::replica::Fence;
 use crate::replica::StandInQuota;
 use crate::store::commit::{QueueLimits, queue};
+use crate::store::engine::Family;
 use crate::store::open_in_memory;
 use crate::store::simulated::MemoryDisk;
+use crate::upkeep::reclaim::counts::SAVE_PAUSE;
 
 const AGE: Duration = Duration::from_hours(240);
 const TWO_ROUNDS: Duration = Duration::from_hours(2);
@@ -39,9 +41,13 @@ impl Handshake for Alone {
 }
 
 /// Starts the reclaimer of a single-node cluster.
-#[expect(clippy::disallowed_methods, reason = "the tasks of the test")]
 async fn started() -> Arc<Reclaimer> {
-    let opened = open_in_memory(&MemoryDisk::new(), &mut || StoreId(1).0).unwrap();
+    start_on(&MemoryDisk::new(), Arc::new(ManualClock::following_tokio()), AGE).await
+}
+
+#[expect(clippy::disallowed_methods, reason = "the tasks of the test")]
+async fn start_on(disk: &MemoryDisk, clock: Arc<dyn Clock>, age: Duration) -> Arc<Reclaimer> {
+    let opened = open_in_memory(disk, &mut || StoreId(1).0).unwrap();
     let engine = Arc::clone(&opened.engine);
     let (handle, commit_loop) = queue(opened, QueueLimits::default(), Faults::NONE).unwrap();
     tokio::spawn(commit_loop.run());
@@ -50,7 +56,6 @@ async fn started() -> Arc<Reclaimer> {
     let cluster = Arc::new(Cluster::new(member(1).host));
     let value = after(founded(1), &[create, create_table(false)]);
     cluster.install(Snapshot::new(value).unwrap());
-    let clock: Arc<dyn Clock> = Arc::new(ManualClock::following_tokio());
     let pool_options = PoolOptions {
         connect_timeout: Duration::from_secs(1),
         frame_bytes_max: 16 << 20,
@@ -67,7 +72,7 @@ async fn started() -> Arc<Reclaimer> {
         fence: Arc::new(Fence::load(engine.as_ref(), handle.clone()).unwrap()),
         clock: Arc::clone(&clock),
         random: Random::seeded(2),
-        gc_age: AGE,
+        gc_age: age,
         faults: Faults::NONE,
         state: WitnessState::default(),
     });
@@ -78,7 +83,7 @@ async fn started() -> Arc<Reclaimer> {
         replica: Arc::new(Replica::new(engine, handle, StandInQuota::up_to(1 << 20))),
         clock,
         random: Random::seeded(1),
-        age: AGE,
+        age,
         faults: Faults::NONE,
     }));
     let running = Arc::clone(&reclaimer);
@@ -109,6 +114,17 @@ impl Reclaimer {
         self.parts.replica.engine().get(Family::Rows, key).unwrap().unwrap()
     }
 
+    /// Writes rows of 100 bytes into one CQL partition.
+    async fn append(&self, numbers: std::ops::Range<u32>, expiry: Expiry) {
+        let value = Bytes::from(element(1, expiry, Some(vec![7; 100])).encode());
+        let rows = numbers.map(|it| (key(b"series", &it.to_be_bytes()), value.clone())).collect();
+        self.parts.replica.apply(rows, Cause::Write, &[]).await.unwrap();
+    }
+
+    fn rows_read(&self) -> u64 {
+        self.parts.replica.engine().maintenance().stats().rows_read
+    }
+
     /// The numbers of rows and of confirmations.
     fn counts(&self) -> [usize; 2] {
         let (engine, all) = (self.parts.replica.engine(), KeyRange::all());
@@ -125,6 +141,45 @@ impl Reclaimer {
 /// Lets `gc.age` pass at once.
 async fn age() {
     tokio::time::advance(AGE).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_row_of_a_time_series_is_read_three_times_and_never_rewritten() {
+    let clock = Arc::new(ManualClock::following_tokio());
+    let reclaimer = start_on(&MemoryDisk::new(), clock, TWO_ROUNDS).await;
+    for first in [0, 2_000] {
+        reclaimer.append(first..first + 2_000, Expiry::At(5)).await;
+        tokio::time::sleep(Duration::from_mins(1)).await;
+    }
+    tokio::time::sleep(TWO_ROUNDS).await;
+    let counters = reclaimer.parts.replica.counters();
+    let counted = [&counters.purged_rows, &counters.purged_stretches, &counters.expired_bytes];
+    assert_eq!(counted.map(|it| it.load(Ordering::Relaxed)), [4_000, 4, 0]);
+    assert_eq!((reclaimer.rows_read(), reclaimer.counts()), (3 * 4_000, [0; 2]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn after_a_crash_no_row_is_read_before_its_time_and_all_garbage_is_purged() {
+    for is_saved in [true, false] {
+        let (disk, clock) = (MemoryDisk::new(), Arc::new(ManualClock::following_tokio()));
+        let expiry = Expiry::At(clock.wall_us() + micros(2 * TWO_ROUNDS));
+        let first = start_on(&disk, clock.clone(), AGE).await;
+        first.append(0..100, expiry).await;
+        if is_saved {
+            tokio::time::sleep(2 * SAVE_PAUSE).await;
+        }
+        disk.crash(0);
+        let second = start_on(&disk, clock, AGE).await;
+        tokio::time::sleep(TWO_ROUNDS).await;
+        assert_eq!(second.rows_read(), if is_saved { 0 } else { 100 });
+        tokio::time::sleep(2 * TWO_ROUNDS).await;
+        assert_eq!(second.counts(), [100, 1]);
+        age().await;
+        tokio::time::sleep(3 * SAVE_PAUSE).await;
+        let (engine, outlooks) = (second.parts.replica.engine(), KeyRange::prefix("outlook/"));
+        let left = engine.rows(Family::Local, &outlooks, Order::Forward, 1).unwrap();
+        assert_eq!((second.counts(), left.len()), ([0; 2], 0));
+    }
 }
 
 /// `PURGED_ROWS` sets the number of rows.
