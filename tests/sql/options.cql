@@ -36,11 +36,7 @@ ALTER TABLE plain WITH gc_grace_seconds = -1;
 --! 2300 gc_grace_seconds must be greater than or equal to 0
 ALTER TABLE plain WITH compaction = {'class': 'NoSuchStrategy'};
 --! 2300 Unable to find compaction strategy class
-CREATE TABLE compact (k int PRIMARY KEY, v int) WITH COMPACT STORAGE;
---! 2200 leave it out
 ALTER TABLE plain ALTER k TYPE bigint;
 --! 2200 Altering column types is no longer supported
-CREATE MATERIALIZED VIEW other AS SELECT * FROM plain WHERE k IS NOT NULL PRIMARY KEY (k);
---! 2200 CREATE TABLE with the other primary key
 CREATE FUNCTION twice (x int) CALLED ON NULL INPUT RETURNS int LANGUAGE java AS 'return 2 * x;';
 --! 2200 there are no user-defined functions

@@ -214,7 +214,13 @@ CREATE TABLE options (k int PRIMARY KEY, v text) WITH gc_grace_seconds = 5 AND c
 SELECT gc_grace_seconds, compression FROM system_schema.tables WHERE keyspace_name = 'unlike_cassandra' AND table_name = 'options';
 --> 5 | {'chunk_length_in_kb': '16', 'class': 'org.apache.cassandra.io.compress.ZstdCompressor'}
 CREATE TABLE compact (k int PRIMARY KEY, v text) WITH COMPACT STORAGE;
---! 2200 leave it out
+SELECT flags FROM system_schema.tables WHERE keyspace_name = 'unlike_cassandra' AND table_name = 'compact';
+--> {compound}
+ALTER TABLE compact DROP COMPACT STORAGE;
+INSERT INTO compact (k) VALUES (1);
+SELECT * FROM compact;
+--> 1 | null
+DROP TABLE compact;
 
 -- Speculative retry
 CREATE TABLE hedged (k int PRIMARY KEY) WITH speculative_retry = '99PERCENTILE';
@@ -253,8 +259,6 @@ SELECT count(*) FROM system_views.conflicts;
 --! 2200 not supported yet
 
 -- Features that are not planned
-CREATE MATERIALIZED VIEW by_v AS SELECT * FROM options WHERE v IS NOT NULL PRIMARY KEY (v, k);
---! 2200 CREATE TABLE with the other primary key
 CREATE AGGREGATE total (int) SFUNC plus STYPE int;
 --! 2200 there are no user-defined aggregates
 

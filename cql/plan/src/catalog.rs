@@ -7,13 +7,13 @@ use std::sync::Arc;
 use schema::{Snapshot, Table};
 use sql::{Name, Qualified};
 
-use super::error::PlanError;
+use super::error::{PlanError, ViewError};
 use super::system::{self, SystemTable};
 
 /// A table that a statement may read.
 #[derive(Debug, Clone)]
 pub(super) enum Source {
-    /// A replicated user table.
+    /// A replicated user table, or a materialized view of one.
     Stored(Arc<Table>),
     /// A system table, which this node serves locally.
     System(&'static SystemTable),
@@ -58,13 +58,15 @@ impl<'a> PrepareContext<'a> {
         let Some(entry) = self.snapshot.keyspaces.get(keyspace) else {
             return Err(PlanError::UnknownKeyspace { keyspace: keyspace.to_owned() });
         };
-        entry.tables.get(name).cloned().map(Source::Stored).ok_or_else(unknown)
+        let table = entry.tables.get(name).or_else(|| entry.views.get(name));
+        table.cloned().map(Source::Stored).ok_or_else(unknown)
     }
 
     /// Resolves a table for writing.
     pub(super) fn stored(&self, table: &Qualified) -> Result<Arc<Table>, PlanError> {
         refuse_system(self.keyspace_of(table)?)?;
         match self.source(table)? {
+            Source::Stored(table) if table.view_of.is_some() => Err(ViewError::Modified.into()),
             Source::Stored(table) => Ok(table),
             Source::System(table) => {
                 Err(PlanError::SystemKeyspace { keyspace: table.keyspace.to_owned() })

@@ -4,6 +4,7 @@
 //! register checks whether a keyspace or table exists, because it has the latest schema.
 
 mod alter;
+mod compact;
 mod counters;
 mod index;
 mod keyspace;
@@ -15,6 +16,7 @@ mod static_columns;
 mod storage;
 mod table;
 mod user_type;
+mod view;
 
 use schema::access::{Permission, Resource, Stage};
 use schema::{Conflict, MetadataChange};
@@ -61,6 +63,7 @@ impl Definition {
         statement: &Statement,
         session: PrepareContext<'_>,
     ) -> Result<Option<Self>, PlanError> {
+        view::check_statement(statement, session)?;
         let is_secured = session.snapshot.value.access.stage != Stage::Open;
         let plan = match statement {
             Statement::AlterKeyspace(alter) if is_secured && alter.keyspace.text == AUTH => {
@@ -80,6 +83,15 @@ impl Definition {
             Statement::DropType(drop) => user_type::drop(drop, session)?,
             Statement::CreateIndex(create) => index::create(create, session)?,
             Statement::DropIndex(drop) => match index::drop(drop, session)? {
+                Some(plan) => plan,
+                None => return Ok(None),
+            },
+            Statement::CreateView(create) => view::create(create, session)?,
+            Statement::AlterView(alter) => match view::alter(alter, session)? {
+                Some(plan) => plan,
+                None => return Ok(None),
+            },
+            Statement::DropView(drop) => match view::drop(drop, session)? {
                 Some(plan) => plan,
                 None => return Ok(None),
             },
@@ -116,11 +128,13 @@ impl Definition {
             if spec.conflict.or(of_keyspace).or(configured).is_none() {
                 plan.warnings.push(format!(
                     "{}.{} keeps concurrent writes as siblings; an application written for \
-                     Cassandra needs WITH conflict = 'merge'",
+                     Cassandra needs WITH conflict = 'merge', or 'lww' if it writes USING \
+                     TIMESTAMP",
                     spec.keyspace, spec.name
                 ));
             }
         }
+        view::check_filter(&plan.change, request)?;
         options::check_sloppy_reads(&plan.change, request.snapshot)?;
         plan.warnings.extend(replication::too_few_nodes(&plan.change, &request.snapshot.value));
         plan.warnings.extend(replication::lowered_factors(&plan.change, &request.snapshot.value));

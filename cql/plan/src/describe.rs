@@ -5,7 +5,7 @@
 //! script.
 //!
 //! The syntax and result columns are those of Cassandra 4, whose `cqlsh` sends DESCRIBE to the
-//! server. Functions, aggregates and views are not supported, so their lists are empty and lookups
+//! server. Functions and aggregates are not supported, so their lists are empty and lookups
 //! fail. WITH INTERNALS adds nothing, because no internal detail is needed to recreate an object.
 
 mod create;
@@ -18,7 +18,7 @@ use schema::{Keyspace, Snapshot};
 use sql::{Describe, DescribeKind, DescribeSubject, Name, Qualified};
 use types::{CqlType, UserType, Value};
 
-use self::create::{added_field_text, index_text, keyspace_text, table_text, type_text};
+use self::create::{added_field_text, index_text, keyspace_text, table_text, type_text, view_text};
 use self::user_types::{Creation, creations};
 use super::catalog::PrepareContext;
 use super::context::BindContext;
@@ -182,7 +182,7 @@ impl<'a> Schema<'a> {
         Ok(tables.map(|table| listed(table.keyspace, "table", table.name)).collect())
     }
 
-    /// Describes a keyspace and, unless `is_only` is set, its types, tables and indexes.
+    /// Describes a keyspace and, unless `is_only` is set, its types, tables, indexes and views.
     fn keyspace(&self, keyspace: &str, is_only: bool) -> Result<Vec<Element>, DescribeError> {
         self.check(keyspace)?;
         let create = keyspace_text(keyspace, self.own(keyspace), &self.snapshot.value.members);
@@ -215,6 +215,7 @@ impl<'a> Schema<'a> {
             DescribeKind::Table => self.find_table(keyspace, &name.name.text),
             DescribeKind::Index => self.find_index(keyspace, &name.name.text),
             DescribeKind::Type => self.find_type(keyspace, &name.name.text),
+            DescribeKind::View => self.find_view(keyspace, &name.name.text),
             _ => None,
         };
         found.ok_or_else(|| DescribeError::missing(kind, &name.name.text, keyspace))
@@ -234,6 +235,7 @@ impl<'a> Schema<'a> {
         let missing =
             || DescribeError::NotFound { name: text.to_owned(), keyspace: keyspace.to_owned() };
         let found = self.find_table(keyspace, text).or_else(|| self.find_type(keyspace, text));
+        let found = found.or_else(|| self.find_view(keyspace, text));
         found.or_else(|| self.find_index(keyspace, text)).ok_or_else(missing)
     }
 
@@ -248,16 +250,26 @@ impl<'a> Schema<'a> {
         Some(vec![Element::of_index(&index)])
     }
 
+    fn find_view(&self, keyspace: &str, name: &str) -> Option<Vec<Element>> {
+        let table = self.snapshot.view(keyspace, name)?;
+        let described = system::described_table(self.snapshot, table);
+        let create = view_text(&described, table.view_of.as_deref()?);
+        let (keyspace, name) = (keyspace.to_owned(), name.to_owned());
+        Some(vec![Element { keyspace, kind: "materialized_view", name, create }])
+    }
+
     fn find_table(&self, keyspace: &str, table: &str) -> Option<Vec<Element>> {
         self.tables(keyspace).iter().find(|it| it.name == table).map(|it| self.table(it))
     }
 
-    /// Describes a table, followed by its indexes.
+    /// Describes a table, followed by its indexes and views.
     fn table(&self, table: &DescribedTable<'_>) -> Vec<Element> {
         let stored = self.snapshot.table(table.keyspace, table.name);
         let indexes = stored.into_iter().flat_map(|stored| DescribedIndex::all(stored));
         let indexes = indexes.map(|index| Element::of_index(&index));
-        [Element::of_table(table)].into_iter().chain(indexes).collect()
+        let views = stored.into_iter().flat_map(|stored| &stored.views);
+        let views = views.filter_map(|view| self.find_view(table.keyspace, &view.name)).flatten();
+        [Element::of_table(table)].into_iter().chain(indexes).chain(views).collect()
     }
 
     /// Describes the cluster. If the session uses a user keyspace, includes its token ownership.

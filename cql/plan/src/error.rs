@@ -5,6 +5,7 @@
 
 mod budget;
 mod change_stream;
+mod compact;
 mod condition;
 mod counter;
 mod definition;
@@ -17,6 +18,7 @@ mod nearest;
 mod operation;
 mod role;
 mod static_columns;
+mod view;
 
 use std::time::Duration;
 
@@ -28,6 +30,7 @@ use types::{Consistency, CqlType};
 
 pub use budget::{OverBudget, Resource};
 pub use change_stream::ChangeStreamError;
+pub use compact::CompactError;
 pub use condition::ConditionError;
 pub use counter::CounterError;
 pub use definition::DefinitionError;
@@ -41,6 +44,7 @@ pub use nearest::NearestError;
 pub use operation::{ArithmeticError, JsonError};
 pub use role::RoleError;
 pub use static_columns::StaticError;
+pub use view::ViewError;
 
 use super::seal::SealError;
 
@@ -276,7 +280,7 @@ pub enum PlanError {
     Attribute { attribute: &'static str, verb: &'static str },
     #[error(
         "USING TIMESTAMP is not allowed on {table}: timestamps order writes only in a table WITH \
-         conflict = 'lww'"
+         conflict = 'lww', so this application needs that mode (docs/from-cassandra.md)"
     )]
     Timestamp { table: String },
     /// A timestamp equal to the value reserved for "no timestamp".
@@ -369,6 +373,8 @@ pub enum PlanError {
     /// A replica returned a row with a corrupt key.
     #[error(transparent)]
     Damaged(#[from] DamagedKey),
+    #[error("a replica returned a row that cannot be decoded: {0}")]
+    UnreadableRow(#[from] schema::CopyError),
     /// An invalid keyspace, table or type definition.
     #[error(transparent)]
     Definition(#[from] DefinitionError),
@@ -377,9 +383,13 @@ pub enum PlanError {
     #[error(transparent)]
     Static(#[from] StaticError),
     #[error(transparent)]
+    View(#[from] ViewError),
+    #[error(transparent)]
     Condition(#[from] ConditionError),
     #[error(transparent)]
     ChangeStream(#[from] ChangeStreamError),
+    #[error(transparent)]
+    Compact(#[from] CompactError),
     #[error(transparent)]
     Counter(#[from] CounterError),
     /// `conflicts()` of something that has no hidden values.
@@ -435,10 +445,6 @@ impl PlanError {
     /// Builds the error for a statement that the parser recognizes only by its leading keywords.
     pub(super) fn unsupported_statement(what: &'static str) -> Self {
         let instead = match what.split_once(' ') {
-            Some((_, "MATERIALIZED VIEW")) => {
-                "there are no materialized views: CREATE INDEX on the column, or CREATE TABLE with \
-                 the other primary key and write both tables in one logged BATCH"
-            }
             Some((_, "FUNCTION")) => {
                 "there are no user-defined functions: use the built-in ones, or compute in the \
                  application"
@@ -497,9 +503,9 @@ impl PlanError {
             Self::SystemKeyspace { .. } => wire::ErrorKind::Unauthorized,
             Self::Access(error) if error.is_unauthorized() => wire::ErrorKind::Unauthorized,
             Self::Role(RoleError::Inapplicable { .. }) => wire::ErrorKind::Syntax,
-            Self::Damaged(_) | Self::Condition(ConditionError::Unreadable) => {
-                wire::ErrorKind::Server
-            }
+            Self::Damaged(_)
+            | Self::UnreadableRow(_)
+            | Self::Condition(ConditionError::Unreadable) => wire::ErrorKind::Server,
             Self::ChangeStream(error) => error.kind(),
             Self::Definition(error) => error.kind(),
             Self::IndexDefinition(error) => error.kind(),

@@ -68,6 +68,7 @@ mod system;
 mod total;
 mod update;
 mod using;
+mod view;
 mod write;
 mod writers;
 
@@ -85,14 +86,14 @@ pub use conditional::{BindInputs, ConditionalPlan};
 pub use context::{BindContext, Limits, LocalNode, TypeNames};
 pub use decision::{DecideError, Decision};
 pub use error::{
-    ArithmeticError, ChangeStreamError, ConditionError, CounterError, DamagedKey, DefinitionError,
-    DescribeError, FilterError, GroupError, IndexDefinitionError, JsonError, LookupError,
-    NearestError, OverBudget, PlanError, Resource, RoleError, StaticError,
+    ArithmeticError, ChangeStreamError, CompactError, ConditionError, CounterError, DamagedKey,
+    DefinitionError, DescribeError, FilterError, GroupError, IndexDefinitionError, JsonError,
+    LookupError, NearestError, OverBudget, PlanError, Resource, RoleError, StaticError, ViewError,
 };
 pub use found::FoundRows;
 pub use guard::{Guardrail, Guardrails};
 pub use idempotency::KeyRequest;
-pub use page::{Page, PageOp, Round};
+pub use page::{JoinedRound, Page, PageOp, Round};
 pub use plan::{
     Plan, ReadPartitionPlan, ReadRowPlan, RolePlan, SchemaPlan, TruncatePlan, WritePlan,
 };

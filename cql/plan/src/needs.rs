@@ -31,7 +31,9 @@ impl Needs {
         Self { needs_role: false, permissions: permissions.into_iter().collect() }
     }
 
+    /// A materialized view has the permissions of its base table.
     pub(super) fn of_read(table: &Table) -> Self {
+        let table = table.base();
         Self::of([(Permission::Select, Resource::table(&table.keyspace, &table.name))])
     }
 

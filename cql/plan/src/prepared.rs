@@ -27,6 +27,7 @@ use super::role::RoleCommand;
 use super::select::SelectPlan;
 use super::system::SystemSelect;
 use super::update::UpdatePlan;
+use super::view;
 use super::write::WriteTarget;
 
 /// A statement that was validated against one metadata epoch.
@@ -107,6 +108,10 @@ impl Kind {
         Ok(match statement {
             Statement::Use(keyspace) => Self::Use(session.existing_keyspace(keyspace)?),
             Statement::Select(select) => match session.source(&select.table)? {
+                Source::Stored(table) if table.view_of.is_some() => {
+                    view::check_select(select, &table)?;
+                    Self::Select(Box::new(SelectPlan::new(select, table, markers)?))
+                }
                 Source::Stored(table) if select.using.changes_after().is_some() => {
                     Self::ChangeStream(Box::new(ChangeSelect::new(select, table, markers)?))
                 }

@@ -15,7 +15,7 @@ use sql::{Grant, Membership, Password, ResourceName, RoleDefinition, RoleStateme
 use self::list::Listing;
 use super::catalog::PrepareContext;
 use super::context::BindContext;
-use super::error::{PlanError, RoleError};
+use super::error::{PlanError, RoleError, ViewError};
 use super::plan::{Plan, RolePlan};
 use super::system;
 
@@ -199,6 +199,11 @@ fn resource(
             });
         }
     };
+    if let Resource::Table(keyspace, name) = &resource
+        && let Some(table) = session.snapshot.view(keyspace, name)
+    {
+        return Err(ViewError::Granted { table: table.base().full_name() }.into());
+    }
     // The register does not know the system tables.
     let exists = match (&resource, resource.keyspace().filter(|name| system::is_system(name))) {
         (_, None) => true,

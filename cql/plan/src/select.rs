@@ -24,6 +24,7 @@ use super::seal::SealError;
 use super::search::searches;
 use super::static_read;
 use super::using::{UsingPlan, Verb};
+use super::view;
 
 /// A SELECT from a user table.
 #[derive(Debug, Clone)]
@@ -55,6 +56,7 @@ impl SelectPlan {
     ) -> Result<Self, PlanError> {
         markers.set_table(&table);
         let projection = Arc::new(Projection::of(select, &table, markers)?);
+        view::check_projection(&projection, &table)?;
         let using = UsingPlan::new(&select.using, &table, Verb::Select, markers)?;
         let (key, filter) = KeyPlan::of_select(&table, select, markers)?;
         let nearest = NearestPlan::new(select, &table, &projection, markers)?;
@@ -76,6 +78,7 @@ impl SelectPlan {
         let sorted_columns = sorted_columns((select, &order_by), &table, &key)?;
         let per_partition = per_partition(select, &projection, markers)?;
         let limit = limit(select, markers)?;
+        let filter = filter.within_view(&table, markers)?;
         let statement = fingerprint(select, &table);
         let is_distinct = select.is_distinct;
         Ok(Self {
@@ -117,6 +120,7 @@ impl SelectPlan {
         request: &BindContext<'_>,
     ) -> Result<Plan, PlanError> {
         let level = self.using.read_level(request.consistency)?;
+        view::refuse(&self.table, "SERIAL", || level == Consistency::Serial)?;
         let limit = bind_limit(self.limit.as_ref(), "LIMIT", values)?;
         let per_partition = bind_limit(self.per_partition.as_ref(), "PER PARTITION LIMIT", values)?;
         let is_distinct = self.is_distinct && !self.key.is_static();
@@ -126,6 +130,7 @@ impl SelectPlan {
         let is_paged = !self.key.is_row()
             || self.groups.is_some()
             || self.nearest.is_some()
+            || self.table.view_of.is_some()
             || self.pages_one_row(request);
         let may_search = is_paged
             && self.order == Order::Forward
@@ -343,6 +348,9 @@ fn order(table: &Table, order_by: &[&OrderBy], fixed: usize) -> Result<Order, Pl
 fn fingerprint(select: &Select, table: &Table) -> [u8; 32] {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&table.id.0.to_be_bytes());
+    if let Some(source) = &table.view_of {
+        hasher.update(&source.view.id.0.to_be_bytes());
+    }
     hasher.update(select.to_string().as_bytes());
     hasher.finalize().into()
 }

@@ -29,6 +29,7 @@ mod statistics;
 mod system_schema;
 mod table;
 mod traces;
+mod view_builds;
 mod views;
 mod virtuals;
 
@@ -36,7 +37,9 @@ use schema::Snapshot;
 use schema::access::Stage;
 use types::CqlType;
 
-pub(super) use describe::{Described as DescribedTable, DescribedIndex, INDEX_CLASS_OPTION};
+pub(super) use describe::{
+    Described as DescribedTable, DescribedIndex, INDEX_CLASS_OPTION, of_table as described_table,
+};
 pub(super) use select::{SystemAnswer, SystemSelect};
 pub(super) use table::{SystemTable, is_virtual};
 
@@ -72,13 +75,16 @@ pub mod records {
     pub use crate::system::staleness::staleness;
     pub use crate::system::statistics::{hot_key, statement_stats, table_stats};
     pub use crate::system::traces::{events, sessions};
+    pub use crate::system::view_builds::{built_views, view_build_status};
     pub use crate::system::views::{hints, nodes, repair, ring};
 }
 
 /// The system tables of every cluster, by keyspace and name.
 const TABLES: &[&[SystemTable]] = &[
     indexes::SYSTEM,
+    view_builds::SYSTEM,
     cluster::TABLES,
+    view_builds::DISTRIBUTED,
     system_schema::TABLES,
     traces::TABLES,
     virtuals::VIEWS,

@@ -11,7 +11,10 @@ use types::CqlType;
 use super::change::ChangeError;
 use super::index_change::refuse_indexed;
 use super::speculative::SpeculativeRetry;
-use super::tables::{COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnId, ColumnKind, Table};
+use super::tables::{
+    COLUMN_IDS_MAX, COLUMNS_MAX, COMPACT_STORAGE, Column, ColumnId, ColumnKind, Table,
+};
+use super::view_change::ViewChangeError;
 
 /// The change that an ALTER TABLE statement makes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -39,6 +42,8 @@ pub enum Alteration {
     },
     /// Changes table options.
     Options(TableOptions),
+    /// Makes a table with COMPACT STORAGE a regular table with the same columns.
+    DropCompactStorage,
 }
 
 /// The options that an ALTER TABLE statement sets. Unset options keep their values.
@@ -71,6 +76,10 @@ impl Alteration {
             }
             Self::Rename { columns, if_exists } => {
                 columns.iter().try_for_each(|(from, to)| rename(table, from, to, *if_exists))
+            }
+            Self::DropCompactStorage => {
+                table.options.remove(COMPACT_STORAGE);
+                Ok(())
             }
             Self::Options(options) => {
                 options.alter(table);
@@ -132,6 +141,10 @@ fn drop(table: &mut Table, name: &str, if_exists: bool) -> Result<(), ChangeErro
         return Err(ChangeError::KeyColumnDropped { column: name.to_owned() });
     }
     refuse_indexed(table, &table.columns[at], "drop")?;
+    if !table.views.is_empty() {
+        let (column, table) = (name.to_owned(), table.name.clone());
+        return Err(ViewChangeError::ColumnDropped { column, table }.into());
+    }
     table.columns.remove(at);
     Ok(())
 }

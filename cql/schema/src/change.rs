@@ -23,6 +23,8 @@ use super::tables::{
 };
 use super::user_types::{self, TypeAlteration};
 use super::value::{ClusterMetadata, Member, Secrets};
+use super::view_change::{self, ViewChange};
+use super::wait::Waits;
 use super::{moves, restored};
 
 /// A change that can be proposed to the metadata register.
@@ -236,6 +238,22 @@ pub enum MetadataChange {
     },
     /// Creates the missing roles of a backup. This change is never sent to another node.
     RestoreRoles(RestoredRoles),
+    /// CREATE, ALTER or DROP MATERIALIZED VIEW.
+    View {
+        /// The keyspace of the view.
+        keyspace: String,
+        /// The base table.
+        table: String,
+        /// The change to make.
+        change: ViewChange,
+    },
+    /// Replaces the waits of the tables, unless the metadata has changed since they were derived.
+    SetWaits {
+        /// The metadata epoch that they were derived from.
+        epoch: u64,
+        /// The new waits.
+        waits: Waits,
+    },
 }
 
 /// The default weight of a member.
@@ -301,6 +319,7 @@ impl InitialMetadata {
             secrets: self.secrets.clone(),
             access: Arc::new(if self.is_secured { Access::secured() } else { Access::default() }),
             change_logs: ChangeLogs::default(),
+            waits: Waits::default(),
             changes: Changes::default(),
         }
     }
@@ -350,8 +369,10 @@ impl MetadataChange {
         }
     }
 
+    /// Whether the change can add to a definition.
+    ///
     /// The match has no wildcard, so that a new change cannot skip the limits by accident.
-    fn may_grow_schema(&self) -> bool {
+    pub fn may_grow_schema(&self) -> bool {
         match self {
             Self::CreateKeyspace { .. }
             | Self::CreateTable { .. }
@@ -359,6 +380,7 @@ impl MetadataChange {
             | Self::RestoreTable { .. }
             | Self::CreateType { .. }
             | Self::AlterType { .. }
+            | Self::View { .. }
             | Self::CreateIndex { .. } => true,
             Self::Join(_)
             | Self::JoinInOrder(_)
@@ -380,6 +402,7 @@ impl MetadataChange {
             | Self::WithProof { .. }
             | Self::ConfirmLog(_)
             | Self::LeftWithLogs { .. }
+            | Self::SetWaits { .. }
             | Self::RestoreRoles(_)
             | Self::Role(_) => false,
             Self::OnBehalfOf { change, .. } | Self::WithLog(change) => change.may_grow_schema(),
@@ -406,15 +429,7 @@ impl MetadataChange {
                     _ => Ok(()),
                 }
             }
-            Self::DropKeyspace { name, if_exists } => {
-                let dropped = next.schema_mut().keyspaces.remove(name);
-                if dropped.is_none() && !if_exists {
-                    return Err(ChangeError::NoKeyspace { keyspace: name.clone() });
-                }
-                next.layouts.iter_mut().for_each(|layout| drop(layout.strategies.remove(name)));
-                moves::advance_moves(next);
-                Ok(())
-            }
+            Self::DropKeyspace { name, if_exists } => drop_keyspace(next, name, *if_exists),
             Self::CreateTable { spec, default_conflict, if_not_exists } => {
                 create_table(next, spec, *default_conflict, *if_not_exists)
             }
@@ -468,6 +483,9 @@ impl MetadataChange {
             Self::DropIndex { keyspace, table, name, if_exists } => {
                 index_change::drop(next.schema_mut(), keyspace, table, name, *if_exists)
             }
+            Self::View { keyspace, table, change } => {
+                change.apply(next.schema_mut(), keyspace, table)
+            }
             Self::Secure(step) => Ok(step.apply(next)?),
             Self::Role(change) => Ok(change.apply(next)?),
             Self::RestoreRoles(restored) => Ok(restored.apply(next)?),
@@ -477,6 +495,11 @@ impl MetadataChange {
                 access::apply_as(actor, &Self::Role(change.clone()), next)
             }
             Self::WithLog(change) => change_log::start_with(next, change),
+            Self::SetWaits { epoch, .. } if *epoch != next.epoch => Ok(()),
+            Self::SetWaits { waits, .. } => {
+                next.waits.clone_from(waits);
+                Ok(())
+            }
             Self::ConfirmLog(id) => {
                 change_log::confirm(next, *id);
                 Ok(())
@@ -503,6 +526,20 @@ fn create_keyspace(
     }
     has_datacenters(next, &keyspace.name, &keyspace.strategy)?;
     next.schema_mut().keyspaces.insert(keyspace.name.clone(), keyspace.clone());
+    Ok(())
+}
+
+fn drop_keyspace(
+    next: &mut ClusterMetadata,
+    name: &str,
+    if_exists: bool,
+) -> Result<(), ChangeError> {
+    let dropped = next.schema_mut().keyspaces.remove(name);
+    if dropped.is_none() && !if_exists {
+        return Err(ChangeError::NoKeyspace { keyspace: name.to_owned() });
+    }
+    next.layouts.iter_mut().for_each(|layout| drop(layout.strategies.remove(name)));
+    moves::advance_moves(next);
     Ok(())
 }
 
@@ -536,6 +573,7 @@ fn create_table(
 ) -> Result<(), ChangeError> {
     let id = TableId(next.schema.next_table);
     let keyspace = keyspace_mut(next, &spec.keyspace)?;
+    view_change::refuse_view_name(keyspace, &spec.name)?;
     if keyspace.tables.contains_key(&spec.name) {
         let exists =
             ChangeError::TableExists { keyspace: spec.keyspace.clone(), table: spec.name.clone() };
@@ -572,6 +610,8 @@ fn table(spec: &TableSpec, id: TableId, conflict: Conflict) -> Table {
         comment: spec.comment.clone(),
         next_column,
         indexes: Vec::new(),
+        views: Vec::new(),
+        view_of: None,
         default_ttl: spec.default_ttl,
         options: spec.options.clone(),
     }
@@ -588,6 +628,7 @@ fn drop_table(
         Some(keyspace) => keyspace.tables.remove(name),
         None => None,
     };
+    dropped.iter().try_for_each(view_change::refuse_base)?;
     if dropped.is_none() && !if_exists { Err(missing) } else { Ok(()) }
 }
 

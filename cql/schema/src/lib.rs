@@ -34,21 +34,27 @@ mod key_range;
 mod keys;
 mod layout;
 mod moves;
+mod page_rows;
 mod pushdown;
 mod request;
 mod restored;
 mod row_copy;
+mod row_list;
 mod size;
 mod snapshot;
 mod speculative;
 mod stored;
 mod stored_indexes;
 mod stored_third;
+mod stored_views;
 mod tables;
 pub mod testing;
 pub mod traced;
 mod user_types;
 mod value;
+mod view;
+mod view_change;
+mod wait;
 
 pub use alter::{Alteration, TableOptions};
 pub use change::{ChangeDeclined, ChangeError, InitialMetadata, MetadataChange, WEIGHT};
@@ -57,27 +63,32 @@ pub use copy_change::{ReplicaMutation, removes_only};
 pub use encoded::EncodedMetadata;
 pub use index::{
     Analyzer, Index, IndexClass, IndexId, IndexSearch, IndexTarget, Indexer, NearestSearch,
-    Similarity, TERM_VERSION, TermRange, decode_vector,
+    Similarity, TERM_VERSION, TermRange, VIEW_TERM_VERSION, ViewKey, ViewSearch, decode_vector,
 };
 pub use index_change::{INDEX_NAME_BYTES_MAX, INDEXES_MAX, IndexSpec};
 pub use key_range::{KeyRange, Order};
 pub use keys::{PartitionPrefix, RowKey, RowKeyError, TableEpoch};
 pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 pub use moves::LAYOUTS_MAX;
+pub use page_rows::{PagePart, PageRows};
 pub use pushdown::{Omitted, Pushdown, StoredRow};
 pub use request::{LogRead, PartitionWrite, RangeRead, RowChange, RowRead};
 pub use restored::{ColumnIds, SchemaMismatch};
 pub use row_copy::{CopyError, FoldedRow, ReadDigest, RowCopy};
+pub use row_list::RowList;
 pub use size::{SchemaLimits, SizeError, user_type_size};
 pub use snapshot::{Copies, EpochState, KeyspaceEntry, PeerMetadata, Snapshot};
 pub use speculative::{InvalidSpeculativeRetry, Percentile, SpeculativeRetry};
 pub use stored::{DecodeError, FORMAT, MetadataV1};
 pub use tables::{
-    COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnId, ColumnKind, Conflict, Keyspace, SLOPPY_READS,
-    Schema, Table, TableId, TableSpec,
+    COLUMN_IDS_MAX, COLUMNS_MAX, COMPACT_STORAGE, Column, ColumnId, ColumnKind, Conflict, Keyspace,
+    SLOPPY_READS, Schema, Table, TableId, TableSpec,
 };
 pub use user_types::{TYPES_MAX, TypeAlteration};
 pub use value::{ClusterMetadata, Member, Secret, Secrets};
+pub use view::{MaterializedView, ViewRelation, ViewSource};
+pub use view_change::{VIEWS_MAX, ViewChange, ViewChangeError};
+pub use wait::{Wait, Waits};
 
 #[cfg(test)]
 mod tests;

@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use types::{CqlType, UserType};
 
 use super::tables::{Keyspace, Schema, Table};
+use super::view::MaterializedView;
 
 /// The fixed size of a keyspace, which has a replica set for every ring partition.
 const KEYSPACE_BYTES: usize = 1_024;
@@ -145,6 +146,13 @@ fn keyspace_size(keyspace: &Keyspace) -> usize {
     KEYSPACE_BYTES + tables.chain(keyspace.types.values().map(user_type_size)).sum::<usize>()
 }
 
+fn view_size(view: &MaterializedView) -> usize {
+    let relations = view.relations.iter().map(|it| it.columns.len() * PART_BYTES + it.test.len());
+    let columns = view.key.len() + view.selected.iter().flatten().count();
+    let text = view.name.len() + view.comment.len() + options_size(&view.options);
+    DEFINITION_BYTES + text + columns * PART_BYTES + relations.sum::<usize>()
+}
+
 fn options_size(options: &BTreeMap<String, String>) -> usize {
     options.iter().map(|(key, value)| PART_BYTES + key.len() + value.len()).sum()
 }
@@ -162,8 +170,9 @@ impl Extent {
         let indexes = table.indexes.iter();
         let indexes =
             indexes.map(|it| DEFINITION_BYTES + it.name.len() + options_size(&it.options));
+        let views = table.views.iter().map(view_size);
         let text = table.keyspace.len() + table.name.len() + table.comment.len();
-        let parts = options_size(&table.options) + names.chain(indexes).sum::<usize>();
+        let parts = options_size(&table.options) + names.chain(indexes).chain(views).sum::<usize>();
         let kinds = table.columns.iter().map(|column| &column.ty);
         let kinds = kinds.chain(table.indexes.iter().map(|index| &index.ty));
         Self::containing(DEFINITION_BYTES + text + parts, kinds)

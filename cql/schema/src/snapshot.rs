@@ -11,6 +11,7 @@ use super::access::RightsByRole;
 use super::layout::KeyspacePlacements;
 use super::stored_indexes::StoredIndexes;
 use super::stored_third::SchemaV3;
+use super::stored_views::StoredViews;
 use super::tables::{Keyspace, Table, TableId};
 use super::value::{ClusterMetadata, Member};
 
@@ -23,6 +24,8 @@ pub struct KeyspaceEntry {
     pub placement: Arc<Placement>,
     /// The tables by name.
     pub tables: BTreeMap<String, Arc<Table>>,
+    /// The read-only tables of the materialized views, by name.
+    pub views: BTreeMap<String, Arc<Table>>,
 }
 
 /// An immutable view of one metadata epoch. It is built once per change, and a request uses the
@@ -142,6 +145,11 @@ impl Snapshot {
         self.keyspaces.get(keyspace)?.tables.get(name)
     }
 
+    /// Looks up the read-only table of a materialized view by name.
+    pub fn view(&self, keyspace: &str, name: &str) -> Option<&Arc<Table>> {
+        self.keyspaces.get(keyspace)?.views.get(name)
+    }
+
     /// Counts each member's current and planned ring partitions over all keyspaces.
     pub fn copies(&self) -> BTreeMap<HostId, Copies> {
         let mut copies: BTreeMap<HostId, Copies> = BTreeMap::new();
@@ -194,12 +202,14 @@ impl Snapshot {
 }
 
 fn entry(keyspace: &Keyspace, placement: Arc<Placement>) -> KeyspaceEntry {
-    let tables = keyspace
+    let tables: BTreeMap<_, _> = keyspace
         .tables
         .iter()
         .map(|(name, table)| (name.clone(), Arc::new(table.clone())))
         .collect();
-    KeyspaceEntry { keyspace: keyspace.clone(), placement, tables }
+    let views = tables.values().flat_map(|base| base.views.iter().map(move |it| it.table(base)));
+    let views = views.map(|view| (view.name.clone(), Arc::new(view))).collect();
+    KeyspaceEntry { keyspace: keyspace.clone(), placement, tables, views }
 }
 
 /// Hashes the schema as drivers see it. Table epochs are excluded, because TRUNCATE is not a schema
@@ -211,6 +221,9 @@ fn schema_version(value: &ClusterMetadata) -> Uuid {
     }
     // Hash format 3 if possible, so that old and new nodes agree during a rolling upgrade.
     let bytes = match (SchemaV3::of(&schema), StoredIndexes::of(&schema)) {
+        (_, indexes) if schema.needs_views_format() => {
+            postcard::to_stdvec(&(&schema, indexes, StoredViews::of(&schema)))
+        }
         (_, Some(indexes)) => postcard::to_stdvec(&(&schema, indexes)),
         (Some(third), None) => postcard::to_stdvec(&third),
         (None, None) => postcard::to_stdvec(&schema),

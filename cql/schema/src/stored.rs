@@ -16,6 +16,8 @@
 //! 8  adds identities, after the fields of version 7; the indexes become optional
 //! 9  adds the change logs, after the fields of version 8
 //! 10 adds the permission BACKUP; the fields are those of version 9
+//! 11 adds materialized views and the tables' waits, after the fields of version 10, and
+//!    compact tables
 //! ```
 //!
 //! Metadata is written in the oldest version, from 3 on, that can represent it. Nodes of earlier
@@ -36,11 +38,16 @@ use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
 use super::speculative::SpeculativeRetry;
 use super::stored_indexes::StoredIndexes;
 use super::stored_third::SchemaV3;
+use super::stored_views::StoredViews;
 use super::tables::{Column, Conflict, Keyspace, Schema, Table, TableId};
 use super::value::{ClusterMetadata, Member, Secrets};
+use super::wait::Waits;
 
 /// The newest format version.
-pub const FORMAT: u8 = 10;
+pub const FORMAT: u8 = 11;
+
+/// The newest format version without materialized views, waits and compact tables.
+const WITHOUT_VIEWS: u8 = 10;
 
 /// The newest format version without the permission BACKUP.
 const WITHOUT_BACKUP: u8 = 9;
@@ -84,8 +91,11 @@ impl ClusterMetadata {
         let fourth = || self.stored(self.schema.as_ref(), Plans::of(self));
         let (indexes, identities) = (StoredIndexes::of(&self.schema), &self.access.identities);
         let eighth = || (fourth(), self.access.as_ref(), &indexes, identities);
-        let bytes = if self.access.has_backup_grants() {
-            postcard::to_stdvec(&(FORMAT, eighth(), &self.change_logs))
+        let bytes = if self.needs_views_format() {
+            let views = StoredViews::of(&self.schema);
+            postcard::to_stdvec(&(FORMAT, eighth(), &self.change_logs, views, &self.waits))
+        } else if self.access.has_backup_grants() {
+            postcard::to_stdvec(&(WITHOUT_VIEWS, eighth(), &self.change_logs))
         } else if !self.change_logs.is_empty() {
             postcard::to_stdvec(&(WITHOUT_BACKUP, eighth(), &self.change_logs))
         } else if !identities.is_empty() {
@@ -102,6 +112,11 @@ impl ClusterMetadata {
             postcard::to_stdvec(&(WITHOUT_ROLES, fourth()))
         };
         bytes.expect("serializing to a Vec cannot fail").into()
+    }
+
+    /// Whether the metadata needs format 11, which release 0.1.4 cannot read.
+    pub fn needs_views_format(&self) -> bool {
+        self.schema.needs_views_format() || !self.waits.is_empty()
     }
 
     /// Returns the owner of each ring partition, if that list fully describes ownership.
@@ -140,7 +155,11 @@ impl ClusterMetadata {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
-            WITHOUT_BACKUP | FORMAT => whole(rest).and_then(|(eighth, change_logs)| {
+            FORMAT => whole(rest).and_then(|(eighth, change_logs, views, waits)| {
+                let mut value = Self { change_logs, waits, ..with_identities(eighth)? };
+                StoredViews::add_to(views, value.schema_mut()).map(|()| value)
+            }),
+            WITHOUT_BACKUP | WITHOUT_VIEWS => whole(rest).and_then(|(eighth, change_logs)| {
                 Some(Self { change_logs, ..with_identities(eighth)? })
             }),
             WITHOUT_LOGS => whole(rest).and_then(with_identities),
@@ -306,6 +325,7 @@ impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
             secrets: stored.secrets,
             access: Arc::default(),
             change_logs: ChangeLogs::default(),
+            waits: Waits::default(),
             changes: stored.changes,
         }
     }
@@ -402,6 +422,8 @@ impl From<TableV2> for Table {
             comment,
             next_column,
             indexes: Vec::new(),
+            views: Vec::new(),
+            view_of: None,
             default_ttl: 0,
             options: BTreeMap::new(),
         }

@@ -130,6 +130,8 @@ impl From<TableV3> for Table {
             next_column: table.next_column,
             default_ttl: 0,
             indexes: Vec::new(),
+            views: Vec::new(),
+            view_of: None,
             options: BTreeMap::new(),
         }
     }

@@ -12,6 +12,7 @@ use types::{CqlType, Order, UserType};
 
 use super::index::{Index, IndexId};
 use super::speculative::SpeculativeRetry;
+use super::view::{MaterializedView, ViewSource};
 
 /// The maximum number of columns in a table.
 pub const COLUMNS_MAX: usize = 4_096;
@@ -41,6 +42,9 @@ pub struct ColumnId(pub u32);
 /// The name of an option in [`Table::options`]. It needs no new metadata format there, and earlier
 /// releases keep it without acting on it.
 pub const SLOPPY_READS: &str = "sloppy_reads";
+
+/// The key in [`Table::options`] that marks a table WITH COMPACT STORAGE. It is not a CQL option.
+pub const COMPACT_STORAGE: &str = "compact storage";
 
 /// How a table resolves concurrent writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -172,6 +176,12 @@ pub struct Table {
     /// The secondary indexes, sorted by name. `stored` encodes them after all other metadata.
     #[serde(skip)]
     pub indexes: Vec<Index>,
+    /// The materialized views, sorted by name. `stored` encodes them after the indexes.
+    #[serde(skip)]
+    pub views: Vec<MaterializedView>,
+    /// Set if this is the read-only table that a snapshot derives for a view.
+    #[serde(skip)]
+    pub view_of: Option<Box<ViewSource>>,
 }
 
 impl Table {
@@ -186,7 +196,7 @@ impl Table {
     /// This is `false` for tables created by the first release. That release derived ids from the
     /// statement text alone, and clients keep using the ids that they have.
     pub fn has_typed_statements(&self) -> bool {
-        self.columns.first().is_some_and(|column| column.id.0 >= FIRST_COLUMN)
+        self.view_of.is_some() || self.columns.first().is_some_and(|it| it.id.0 >= FIRST_COLUMN)
     }
 
     /// Whether a stand-in counts for a read even if it lacks the row.
@@ -194,9 +204,19 @@ impl Table {
         self.sloppy_quorum && self.options.get(SLOPPY_READS).is_some_and(|value| value == "true")
     }
 
+    /// Whether the table has COMPACT STORAGE.
+    pub fn is_compact(&self) -> bool {
+        self.options.contains_key(COMPACT_STORAGE)
+    }
+
     /// Looks up a column by name.
     pub fn column(&self, name: &str) -> Option<&Column> {
         self.columns.iter().find(|column| column.name == name)
+    }
+
+    /// Looks up a column by id.
+    pub fn column_by_id(&self, id: ColumnId) -> Option<&Column> {
+        self.columns.iter().find(|column| column.id == id)
     }
 
     /// Looks up an index by id.
@@ -226,9 +246,9 @@ impl Table {
 
     /// The ids of dropped columns. Values that rows still store under these ids are never returned.
     pub fn dropped(&self) -> impl Iterator<Item = ColumnId> {
-        let is_there = |id: &ColumnId| self.columns.iter().any(|column| column.id == *id);
-        let first = self.columns.first().map_or(0, |column| column.id.0);
-        (first..self.next_column).map(ColumnId).filter(move |id| !is_there(id))
+        let base = self.base();
+        let first = base.columns.first().map_or(0, |column| column.id.0);
+        (first..base.next_column).map(ColumnId).filter(move |id| base.column_by_id(*id).is_none())
     }
 }
 
@@ -258,8 +278,8 @@ pub struct Schema {
     pub keyspaces: BTreeMap<String, Keyspace>,
     /// The id of the next table to be created.
     pub next_table: u32,
-    /// The id of the next index to be created. A lower id that no table has was dropped. `stored`
-    /// encodes it with the indexes.
+    /// The id of the next index or view to be created. A lower id that no table has was dropped.
+    /// `stored` encodes it with the indexes.
     #[serde(skip)]
     pub next_index: u32,
 }

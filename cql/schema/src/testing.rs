@@ -9,11 +9,13 @@ use types::{CqlType, Order, UserType};
 use uuid::Uuid;
 
 use super::change::{InitialMetadata, MetadataChange};
-use super::index::{Analyzer, IndexClass, IndexTarget};
+use super::index::{Analyzer, IndexClass, IndexId, IndexTarget};
 use super::index_change::IndexSpec;
 use super::speculative::SpeculativeRetry;
-use super::tables::{ColumnKind, Conflict, Keyspace, TableSpec};
+use super::tables::{ColumnId, ColumnKind, Conflict, Keyspace, TableId, TableSpec};
 use super::value::{ClusterMetadata, Member, Secret, Secrets};
+use super::view::{MaterializedView, ViewRelation};
+use super::view_change::ViewChange;
 
 /// The host id of the member with this number.
 pub fn host(number: u128) -> HostId {
@@ -139,6 +141,26 @@ pub fn index_spec() -> IndexSpec {
         similarity: None,
         options: BTreeMap::new(),
     }
+}
+
+/// Creates the view `app.t_by_v` with the key `(v, k)`. [`create_table`] must have created the
+/// cluster's first table.
+pub fn create_view() -> MetadataChange {
+    let (k, v) = (ColumnId(1), ColumnId(2));
+    let not_null =
+        |id| ViewRelation { columns: vec![id], is_tuple: false, test: "IS NOT NULL".to_owned() };
+    let view = MaterializedView {
+        id: IndexId(0),
+        name: "t_by_v".to_owned(),
+        key: vec![(v, ColumnKind::Partition(0)), (k, ColumnKind::Clustering(0, Order::Ascending))],
+        selected: None,
+        relations: vec![not_null(v), not_null(k)],
+        comment: String::new(),
+        speculative_retry: SpeculativeRetry::DEFAULT,
+        options: BTreeMap::new(),
+    };
+    let change = ViewChange::Create { base: TableId(0), view, if_not_exists: false };
+    MetadataChange::View { keyspace: "app".to_owned(), table: "t".to_owned(), change }
 }
 
 /// Applies the changes in order. Panics if one is rejected or has no effect.

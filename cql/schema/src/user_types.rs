@@ -14,6 +14,7 @@ use types::{CqlType, UserType};
 use super::change::ChangeError;
 use super::size::{Expansion, SizeError};
 use super::tables::{Column, ColumnKind, Keyspace};
+use super::view_change::refuse_key_type;
 
 /// The maximum number of user-defined types in a keyspace.
 pub const TYPES_MAX: usize = 1_024;
@@ -125,6 +126,9 @@ pub(super) fn alter(
         TypeAlteration::Rename { fields, if_exists } => {
             fields.iter().try_for_each(|(from, to)| rename(&mut user, from, to, *if_exists))?;
         }
+    }
+    if keyspace.types.get(name) != Some(&user) {
+        refuse_key_type(keyspace, &user)?;
     }
     Ok(replace_everywhere(keyspace, &user)?)
 }

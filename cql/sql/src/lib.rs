@@ -38,6 +38,7 @@ mod statement;
 mod term;
 mod tone;
 mod user_type;
+mod view;
 
 pub use clause::{
     Assignment, Attribute, Change, Comparison, Condition, InList, OrderBy, PropertyValue, Relation,
@@ -66,6 +67,7 @@ pub use statement::{
 pub use term::{Literal, Marker, Name, Operator, Qualified, Term, TermKind, TypeName};
 pub use tone::{Tone, tones};
 pub use user_type::{AlterType, CreateType, DropType, TypeAlteration};
+pub use view::{AlterView, CreateView, DropView};
 
 /// The maximum length of a statement in bytes, which exceeds a node's default request size limit.
 /// The number of tokens has a separate limit.

@@ -23,6 +23,10 @@ impl Statement {
                     found.in_terms(timestamp);
                 }
             }
+            Self::CreateView(create) => {
+                found.in_selections(&create.selections);
+                found.in_relations(&create.relations);
+            }
             Self::CreateKeyspace(_)
             | Self::AlterKeyspace(_)
             | Self::DropKeyspace(_)
@@ -33,6 +37,8 @@ impl Statement {
             | Self::DropType(_)
             | Self::CreateIndex(_)
             | Self::DropIndex(_)
+            | Self::AlterView(_)
+            | Self::DropView(_)
             | Self::Truncate(_)
             | Self::Use(_)
             | Self::Unsupported { .. }

@@ -18,6 +18,7 @@ mod term;
 #[cfg(test)]
 mod tests;
 mod user_type;
+mod view;
 
 use std::str::FromStr;
 
@@ -100,18 +101,14 @@ impl FromStr for PropertyValue {
 const UNSUPPORTED: &[(&[&str], &str)] = &[
     (&["DROP", "AGGREGATE", "IF", "EXISTS"], "DROP AGGREGATE IF EXISTS"),
     (&["DROP", "FUNCTION", "IF", "EXISTS"], "DROP FUNCTION IF EXISTS"),
-    (&["DROP", "MATERIALIZED", "VIEW", "IF", "EXISTS"], "DROP MATERIALIZED VIEW IF EXISTS"),
     (&["DROP", "TRIGGER", "IF", "EXISTS"], "DROP TRIGGER IF EXISTS"),
-    (&["ALTER", "MATERIALIZED", "VIEW"], "ALTER MATERIALIZED VIEW"),
     (&["CREATE", "AGGREGATE"], "CREATE AGGREGATE"),
     (&["CREATE", "FUNCTION"], "CREATE FUNCTION"),
-    (&["CREATE", "MATERIALIZED", "VIEW"], "CREATE MATERIALIZED VIEW"),
     (&["CREATE", "OR", "REPLACE", "AGGREGATE"], "CREATE AGGREGATE"),
     (&["CREATE", "OR", "REPLACE", "FUNCTION"], "CREATE FUNCTION"),
     (&["CREATE", "TRIGGER"], "CREATE TRIGGER"),
     (&["DROP", "AGGREGATE"], "DROP AGGREGATE"),
     (&["DROP", "FUNCTION"], "DROP FUNCTION"),
-    (&["DROP", "MATERIALIZED", "VIEW"], "DROP MATERIALIZED VIEW"),
     (&["DROP", "TRIGGER"], "DROP TRIGGER"),
     (&["LIST", "SUPERUSERS"], "LIST SUPERUSERS"),
 ];

@@ -10,6 +10,7 @@ use crate::clause::{
 };
 use crate::index::{CreateIndex, DropIndex};
 use crate::user_type::{AlterType, CreateType, DropType};
+use crate::view::{AlterView, CreateView, DropView};
 use crate::{Describe, Name, Qualified, RoleStatement, Term, TypeName};
 
 /// One statement.
@@ -38,6 +39,12 @@ pub enum Statement {
     CreateIndex(CreateIndex),
     /// `DROP INDEX`.
     DropIndex(DropIndex),
+    /// `CREATE MATERIALIZED VIEW`.
+    CreateView(CreateView),
+    /// `ALTER MATERIALIZED VIEW`.
+    AlterView(AlterView),
+    /// `DROP MATERIALIZED VIEW`.
+    DropView(DropView),
     /// `TRUNCATE table`.
     Truncate(Qualified),
     /// `USE keyspace`.

@@ -9,7 +9,7 @@ use plan::{
 };
 use repair::completeness::CompletenessByPeer;
 use ring::HostId;
-use schema::{Index, Table, TableEpoch};
+use schema::{IndexId, Table, TableEpoch};
 
 use super::events::EventsReport;
 use super::hints::HintsReport;
@@ -132,15 +132,14 @@ impl NodeViews for Views {
     fn indexes(&self) -> Vec<IndexStats> {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
         let tables = snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
-        let stats = |table: &Table, index: &Index| {
-            let state = self
-                .replica
-                .index_state(TableEpoch { table: table.id.0, epoch: table.epoch }, index.id);
+        let stats = |table: &Table, id: IndexId, name: &str, column: Option<String>| {
+            let state =
+                self.replica.index_state(TableEpoch { table: table.id.0, epoch: table.epoch }, id);
             IndexStats {
                 keyspace: table.keyspace.clone(),
-                index: index.name.clone(),
+                index: name.to_owned(),
                 table: table.name.clone(),
-                column: table.indexed_column(index).map(|it| it.name.clone()).unwrap_or_default(),
+                column,
                 is_building: !state.is_built,
                 progress: state.progress,
                 entries: state.entries,
@@ -148,7 +147,15 @@ impl NodeViews for Views {
                 stale_entries_removed: state.removed,
             }
         };
-        tables.flat_map(|table| table.indexes.iter().map(|index| stats(table, index))).collect()
+        let mut all = Vec::new();
+        for table in tables {
+            for index in &table.indexes {
+                let column = table.indexed_column(index).map(|it| it.name.clone());
+                all.push(stats(table, index.id, &index.name, column));
+            }
+            all.extend(table.views.iter().map(|view| stats(table, view.id, &view.name, None)));
+        }
+        all
     }
 
     async fn change_logs(&self) -> Result<Vec<ChangeLogStats>, ViewFailure> {

@@ -47,7 +47,7 @@ pub trait NodeViews: fmt::Debug + Send + Sync {
     /// Returns the size of each table, in SSTables and memtables.
     async fn table_sizes(&self) -> Vec<TableSize>;
 
-    /// Returns the state of each secondary index on this node.
+    /// Returns the state of each secondary index and materialized view on this node.
     fn indexes(&self) -> Vec<IndexStats>;
 
     /// Returns this node's change log of each table with `cdc = true`, ordered by name.
@@ -100,7 +100,15 @@ impl Front {
                 let (events, coverage) = views.events().await;
                 return Ok((query.answer(records::cluster_events(&events))?, coverage));
             }
-            NodeTable::Cluster(view) => return self.gather_view(view, query).await,
+            NodeTable::Cluster(view) => {
+                let (nodes, coverage) = self.gather_view(view, query.table_filters()).await;
+                let nodes = nodes.into_iter().map(|(_, rows)| rows).collect();
+                return Ok((query.answer_of_nodes(nodes)?, coverage));
+            }
+            NodeTable::ViewBuildStatus => {
+                let (nodes, coverage) = self.gather_view("indexes", query.table_filters()).await;
+                return Ok((query.answer(records::view_build_status(&nodes))?, coverage));
+            }
             NodeTable::Staleness | NodeTable::ClusterStaleness => {
                 return self.staleness_rows(query).await;
             }
@@ -123,6 +131,7 @@ impl Front {
             NodeTable::DiskUsage => records::disk_usage(&views.table_sizes().await),
             NodeTable::Indexes => records::indexes(&views.indexes()),
             NodeTable::BuiltIndexes => records::built_indexes(&views.indexes()),
+            NodeTable::BuiltViews => records::built_views(&views.indexes()),
             NodeTable::ChangeLogs => records::change_logs(&views.change_logs().await?),
             NodeTable::Settings => records::settings(&self.parts.config.settings()),
             // These tables have their own paths; see `conflicts` and `replica_rows`.

@@ -37,7 +37,7 @@ use tokio::time::{Instant, sleep_until};
 use self::timeouts::RoundTimer;
 use super::metadata_cache::MetadataCache;
 use crate::clock::{Clock, Random};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Feature};
 use crate::peer::{
     Call, CallError, CallFailure, Class, PeerAnswer, PeerRequest, Peers, Refusal, decode,
 };
@@ -343,7 +343,9 @@ impl Proposals {
 
     /// Forwards a change to the lowest live acceptor, unless that is this node.
     async fn forward(&self, named: &IdentifiedChange, deadline: Instant) -> Forwarded {
-        let Some(to) = self.lowest_acceptor() else {
+        // The previous release would store a new kind of table in a format that ignores its kind.
+        let understands = |to: &Member| !named.change.may_grow_schema() || self.has_views(to);
+        let Some(to) = self.lowest_acceptor().filter(understands) else {
             return Forwarded::Open { may_have_applied: false };
         };
         let call =
@@ -364,6 +366,37 @@ impl Proposals {
             Err(_) => true,
         };
         Forwarded::Open { may_have_applied }
+    }
+
+    fn has_views(&self, member: &Member) -> bool {
+        self.cluster.supports(member.host, Feature::Views) == Some(true)
+    }
+
+    /// Fails if a change raises the metadata to a format that some node may not read.
+    fn check_format(
+        &self,
+        current: &ClusterMetadata,
+        next: &ClusterMetadata,
+    ) -> Result<(), ChangeError> {
+        // The first byte is the format.
+        if let Some(why) = self.cluster.outdated_obstacle(self.clock.now())
+            && next.encode()[0] > current.encode()[0]
+        {
+            return Err(ChangeError::Unsupported { why });
+        }
+        let may_be_old = |it: &&Member| !next.is_lost(it.host) && !self.has_views(it);
+        if next.needs_views_format()
+            && !current.needs_views_format()
+            && let Some(member) = next.members.iter().find(may_be_old)
+        {
+            let why = format!(
+                "the node at {} runs an earlier release or is down: upgrade and start all nodes \
+                 before you create the first materialized view or compact table",
+                member.internode
+            );
+            return Err(ChangeError::Unsupported { why });
+        }
+        Ok(())
     }
 
     fn lowest_acceptor(&self) -> Option<Member> {
@@ -389,12 +422,7 @@ impl Proposals {
         let make = |current: Option<ClusterMetadata>, _| match current {
             Some(current) => {
                 let next = change.apply_within(&current, id, limits)?;
-                // The first byte is the format.
-                if let Some(why) = self.cluster.outdated_obstacle(self.clock.now())
-                    && next.encode()[0] > current.encode()[0]
-                {
-                    return Err(ChangeError::Unsupported { why }.into());
-                }
+                self.check_format(&current, &next)?;
                 Ok(next)
             }
             None => Err(ChangeDeclined::Nothing),

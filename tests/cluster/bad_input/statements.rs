@@ -103,11 +103,7 @@ const CASES: &[(&str, i32, &str)] = &[
     ("UPDATE app.notes SET body = 'x' WHERE note_id IN (1, 2) IF body = 'y'", INVALID, "IN"),
     ("CREATE INDEX ON app.notes (note_id)", INVALID, "only partition key column"),
     // Cassandra features that Starling does not support yet.
-    (
-        "CREATE MATERIALIZED VIEW app.w AS SELECT * FROM app.notes PRIMARY KEY (body)",
-        INVALID,
-        "MATERIALIZED VIEW",
-    ),
+    ("CREATE TRIGGER w ON app.notes USING 'a'", INVALID, "TRIGGER"),
     ("CREATE TABLE app.x (k counter PRIMARY KEY, c int)", INVALID, "counter"),
     ("SELECT * FROM app.notes WHERE body != 'x'", INVALID, "ALLOW FILTERING"),
     ("TRUNCATE app.nosuch", INVALID, "doesn't exist"),

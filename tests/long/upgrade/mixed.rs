@@ -8,7 +8,7 @@ use harness::changes::Consumer;
 use harness::cluster::{READY_LIMIT, settle};
 use harness::{Cluster, Consistency, admin, place, wait};
 
-use super::{PREVIOUS, cluster_of, released, start_and_wait};
+use super::{PREVIOUS, cluster_of, released, restart_with, start_and_wait};
 
 const QUEUE: &str =
     "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
@@ -45,6 +45,31 @@ fn both_releases_coordinate_every_kind_of_request() -> Result<()> {
         take_turns(&cluster, 3 * upgraded)?;
         follow_changes(&cluster)?;
     }
+    cluster.finish()
+}
+
+#[test]
+fn the_first_view_needs_the_new_release_on_every_node() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let mut cluster = cluster_of(&previous).start()?;
+    cluster.wait_alive()?;
+    cluster.define_app(3, &[QUEUE])?;
+    cluster.node(0).client()?.run("INSERT INTO app.queue (k, c) VALUES (1, 2)")?;
+    let view = "CREATE MATERIALIZED VIEW app.by_c AS SELECT * FROM queue \
+                WHERE k IS NOT NULL AND c IS NOT NULL PRIMARY KEY (c, k)";
+    for upgraded in 0..3 {
+        for node in &cluster.nodes()[..upgraded] {
+            for text in [view, "CREATE TABLE app.c (k int PRIMARY KEY) WITH COMPACT STORAGE"] {
+                let reply = format!("{:?}", node.client()?.query(text)?);
+                ensure!(reply.contains("runs an earlier release"), "{reply}");
+            }
+        }
+        cluster.node(upgraded).stop()?;
+        cluster.node(upgraded).replace_program(place::binary()?);
+        start_and_wait(&mut cluster, upgraded)?;
+    }
+    cluster.define(&[view])?;
+    assert_eq!(cluster.node(0).client()?.rows("SELECT * FROM app.by_c")?.shown()?, ["2 | 1"]);
     cluster.finish()
 }
 
@@ -104,6 +129,33 @@ fn either_release_repairs_differences_in_both_directions() -> Result<()> {
     }
     let count = cluster.node(0).client()?.rows("SELECT count(*) FROM app.queue WHERE k = 0")?;
     assert_eq!(count.shown()?, ["2004"]);
+    cluster.finish()
+}
+
+#[test]
+fn gc_grace_seconds_takes_effect_when_the_last_node_is_upgraded() -> Result<()> {
+    let (previous, _directory) = released(PREVIOUS)?;
+    let mut cluster = cluster_of(&previous).nodes(2).set("cluster.nodes_min=2").start()?;
+    cluster.define(&[
+        "CREATE KEYSPACE app WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 2}",
+        &format!("{QUEUE} AND gc_grace_seconds = 0"),
+    ])?;
+    let delete = "DELETE FROM app.queue WHERE k = 1 AND c = 1";
+    cluster.node(0).client()?.run_at(delete, Consistency::All)?;
+    for node in 0..2 {
+        assert_eq!(cluster.total("starling_purged_rows_total")?, 0);
+        cluster.node(node).set("gc.age_min=4s");
+        restart_with(&mut cluster, node, &place::binary()?)?;
+        if node == 0 {
+            // The previous release could not start with a wait in the metadata.
+            restart_with(&mut cluster, 1, &previous)?;
+        }
+    }
+    settle("the purge", || {
+        ensure!(cluster.total("starling_purged_rows_total")? >= 2);
+        Ok(())
+    })?;
     cluster.finish()
 }
 

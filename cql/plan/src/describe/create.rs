@@ -1,14 +1,15 @@
-//! Generates the CREATE statements for keyspaces, tables, indexes and types.
+//! Generates the CREATE statements for keyspaces, tables, views, indexes and types.
 
 use std::fmt::Write;
 
 use ring::Strategy;
-use schema::{Keyspace, Member};
-use sql::{Literal, Name};
+use schema::{Keyspace, Member, ViewSource};
+use sql::{Literal, Name, PrimaryKey};
 use types::{CqlType, UserType};
 
 use crate::kept;
 use crate::system::{DescribedIndex, DescribedTable, INDEX_CLASS_OPTION};
+use crate::view::where_clause;
 
 /// Formats CREATE KEYSPACE. For a system keyspace, the statement is wrapped in a comment.
 pub(super) fn keyspace_text(name: &str, keyspace: Option<&Keyspace>, members: &[Member]) -> String {
@@ -56,6 +57,26 @@ pub(super) fn table_text(table: &DescribedTable<'_>) -> String {
     if table.handling.is_none() { within_comment("Table", &name, &create) } else { create }
 }
 
+/// Formats CREATE MATERIALIZED VIEW with its options.
+pub(super) fn view_text(view: &DescribedTable<'_>, source: &ViewSource) -> String {
+    let [keyspace, name, base] =
+        [view.keyspace, view.name, source.base.name.as_str()].map(Name::new);
+    // `*` would be refused if the base table has gained a static column.
+    let selected = if source.view.selected.is_none() && source.base.statics().next().is_none() {
+        "*".to_owned()
+    } else {
+        let names = view.columns.iter().map(|column| Name::new(column.name).to_string());
+        names.collect::<Vec<_>>().join(", ")
+    };
+    format!(
+        "CREATE MATERIALIZED VIEW {keyspace}.{name} AS\n    SELECT {selected}\n    \
+         FROM {keyspace}.{base}\n    WHERE {}\n    {}\n WITH {};",
+        where_clause(source),
+        primary_key(view),
+        options(view)
+    )
+}
+
 /// Formats CREATE INDEX with its class and options.
 pub(super) fn index_text(index: &DescribedIndex<'_>) -> String {
     let [name, keyspace, table] = [index.name, index.keyspace, index.table].map(Name::new);
@@ -89,12 +110,8 @@ fn type_name(user: &UserType) -> String {
 
 /// Formats the columns and the primary key, one per line.
 fn columns(table: &DescribedTable<'_>) -> String {
-    let key = |kind| {
-        let columns = table.columns.iter().filter(move |column| column.kind == kind);
-        columns.map(|column| Name::new(column.name).to_string()).collect::<Vec<_>>()
-    };
-    let (partition, clustering) = (key("partition_key"), key("clustering"));
-    let is_single = partition.len() == 1 && clustering.is_empty();
+    let key = primary_key(table);
+    let is_single = key.partition.len() == 1 && key.clustering.is_empty();
     let mut lines = Vec::new();
     for column in &table.columns {
         let mut line = format!("    {} {}", Name::new(column.name), column.ty);
@@ -107,18 +124,22 @@ fn columns(table: &DescribedTable<'_>) -> String {
         lines.push(line);
     }
     if !is_single {
-        let partition = match &partition[..] {
-            [one] => one.clone(),
-            several => format!("({})", several.join(", ")),
-        };
-        let key = [partition].into_iter().chain(clustering).collect::<Vec<_>>();
-        lines.push(format!("    PRIMARY KEY ({})", key.join(", ")));
+        lines.push(format!("    {key}"));
     }
     lines.join(",\n")
 }
 
+fn primary_key(table: &DescribedTable<'_>) -> PrimaryKey {
+    let names = |kind: &str| {
+        let columns = table.columns.iter().filter(|column| column.kind == kind);
+        columns.map(|column| Name::new(column.name)).collect::<Vec<_>>()
+    };
+    PrimaryKey { partition: names("partition_key"), clustering: names("clustering") }
+}
+
 fn options(table: &DescribedTable<'_>) -> String {
     let mut options = Vec::new();
+    options.extend(table.is_compact().then(|| "COMPACT STORAGE".to_owned()));
     let clustering = table.columns.iter().filter(|column| column.kind == "clustering");
     let mut orders = String::new();
     for column in clustering {
@@ -133,13 +154,16 @@ fn options(table: &DescribedTable<'_>) -> String {
     if let Some(handling) = &table.handling {
         options.push(format!("conflict = '{}'", handling.conflict.name()));
         options.push(format!("sloppy_quorum = {}", handling.sloppy_quorum));
+    }
+    if table.options.is_some() {
         options.push(format!("speculative_retry = '{}'", table.speculative_retry));
     }
     options.push(format!("comment = {}", literal(table.comment)));
     if table.default_ttl > 0 {
         options.push(format!("default_time_to_live = {}", table.default_ttl));
     }
-    let kept = table.options.into_iter().flatten().filter(|(name, _)| *name != kept::ID);
+    let is_shown = |name: &str| name != kept::ID && name != schema::COMPACT_STORAGE;
+    let kept = table.options.into_iter().flatten().filter(|(name, _)| is_shown(name));
     options.extend(kept.map(|(name, value)| format!("{name} = {value}")));
     options.join("\n    AND ")
 }

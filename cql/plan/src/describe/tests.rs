@@ -96,11 +96,7 @@ fn missing_objects_are_reported_with_cassandras_messages() {
         (None, "DESC FUNCTION app.t", "User defined function 't' not found in 'app'"),
         (None, "DESC AGGREGATE app.t", "User defined aggregate 't' not found in 'app'"),
         (None, "DESC INDEX app.t", "Table for existing index 't' not found in 'app'"),
-        (
-            Some("app"),
-            "DESC MATERIALIZED VIEW t",
-            "Materialized view 't' not found in keyspace 'app'",
-        ),
+        (Some("app"), "DESC MATERIALIZED VIEW t", "Materialized view 't' not found in 'app'"),
     ] {
         assert_eq!(refusal(keyspace, text), wanted, "{text}");
     }

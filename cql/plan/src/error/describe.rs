@@ -16,7 +16,7 @@ pub enum DescribeError {
     NotFound { name: String, keyspace: String },
     #[error("{kind} '{name}' not found in keyspace '{keyspace}'")]
     Missing { kind: &'static str, name: String, keyspace: String },
-    /// The keyspace has no index, type, function or aggregate with this name.
+    /// The keyspace has no index, view, type, function or aggregate with this name.
     #[error("{kind} '{name}' not found in '{keyspace}'")]
     Undefined { kind: &'static str, name: String, keyspace: String },
 }
@@ -27,9 +27,7 @@ impl DescribeError {
         let defined = match kind {
             DescribeKind::Keyspace => return Self::NoSuchKeyspace { name },
             DescribeKind::Table => return Self::Missing { kind: "Table", name, keyspace },
-            DescribeKind::View => {
-                return Self::Missing { kind: "Materialized view", name, keyspace };
-            }
+            DescribeKind::View => "Materialized view",
             DescribeKind::Index => "Table for existing index",
             DescribeKind::Type => "User defined type",
             DescribeKind::Function => "User defined function",

@@ -27,6 +27,7 @@ use crate::key::KeyPlan;
 use crate::like::LikePattern;
 use crate::project::{Projection, ResolvedSelector, ValueSource};
 use crate::using::Verb;
+use crate::view;
 
 /// The relations that are not key restrictions, before values are bound.
 #[derive(Debug, Clone, Default)]
@@ -292,6 +293,27 @@ impl FilterPlan {
             tests.push(TestPlan::new(table, restricted, may_scan, markers)?);
         }
         Ok(Self { tests })
+    }
+
+    /// Adds the WHERE clause of the definition, if `table` is a materialized view.
+    pub(crate) fn within_view(
+        mut self,
+        table: &Table,
+        markers: &mut Markers,
+    ) -> Result<Self, PlanError> {
+        let Some(source) = &table.view_of else { return Ok(self) };
+        let relations = view::relations(source)?;
+        let mut restricted = Vec::new();
+        for relation in &relations {
+            // A tuple names clustering columns of the base table, which the view may reorder.
+            let resolved = ResolvedRelation::new(&source.base, relation, markers)?;
+            let own = resolved.columns.iter().filter_map(|column| table.column_by_id(column.id));
+            let of = own.filter_map(ResolvedSelector::of_column).collect();
+            restricted.push(ResolvedRelation { of, ..resolved });
+        }
+        check_contradictions(&restricted)?;
+        self.tests.extend(Self::new(table, restricted.iter(), true, markers)?.tests);
+        Ok(self)
     }
 
     /// Whether there are no predicates.

@@ -155,7 +155,7 @@ pub(super) fn refusal<'a, 'r: 'a>(
             _ => return FilterError::Needed,
         }
     }
-    if statements.is_empty() || table.conflict.has_counters() {
+    if statements.is_empty() || table.view_of.is_some() || table.conflict.has_counters() {
         return FilterError::Needed;
     }
     FilterError::NeedsIndex { statements: statements.join("; ") }

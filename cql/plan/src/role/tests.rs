@@ -194,3 +194,28 @@ fn only_a_superuser_hands_out_the_backup_permission() {
 fn the_parser_knows_every_permission() {
     assert_eq!(Permission::ALL.map(Permission::name), sql::PERMISSIONS);
 }
+
+#[test]
+fn a_view_has_the_permissions_of_its_table() {
+    let mut fixture = secured();
+    let create = "CREATE MATERIALIZED VIEW IF NOT EXISTS by_v AS SELECT * FROM t \
+                  WHERE k IS NOT NULL AND v IS NOT NULL PRIMARY KEY (v, k)";
+    fixture.define(create);
+    assert_eq!(fixture.answer("admin", "CREATE ROLE a WITH LOGIN = true AND PASSWORD = 'p'"), "ok");
+    assert!(fixture.answer("admin", "GRANT SELECT ON by_v TO a").ends_with("use app.t instead"));
+    for (text, permission) in [
+        (create, "ALTER"),
+        ("SELECT * FROM by_v", "SELECT"),
+        ("ALTER MATERIALIZED VIEW by_v WITH comment = 'a'", "ALTER"),
+        ("DROP MATERIALIZED VIEW by_v", "ALTER"),
+    ] {
+        let refused = fixture.answer("a", text);
+        assert!(
+            refused.contains(&format!("{permission} permission on <table app.t>")),
+            "{refused}"
+        );
+        assert_eq!(fixture.answer("admin", &format!("GRANT {permission} ON t TO a")), "ok");
+        assert_eq!(fixture.answer("a", text), "ok");
+        assert_eq!(fixture.answer("admin", &format!("REVOKE {permission} ON t FROM a")), "ok");
+    }
+}

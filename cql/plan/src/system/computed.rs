@@ -61,6 +61,8 @@ pub(super) fn as_stored(system: &SystemTable) -> Arc<Table> {
         speculative_retry: SpeculativeRetry::default(),
         next_column: u32::try_from(columns.len()).unwrap_or(u32::MAX),
         indexes: Vec::new(),
+        views: Vec::new(),
+        view_of: None,
         columns,
         comment: String::new(),
         default_ttl: 0,

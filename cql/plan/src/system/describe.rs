@@ -24,9 +24,15 @@ pub(crate) struct Described<'a> {
     pub(crate) default_ttl: u32,
     /// The stored Cassandra options, or `None` for a system table.
     pub(crate) options: Option<&'a BTreeMap<String, String>>,
-    /// The Starling-specific write options, or `None` for a system table.
+    /// The Starling-specific write options, or `None` for a system table or a view.
     pub(crate) handling: Option<Handling>,
     pub(crate) columns: Vec<DescribedColumn<'a>>,
+}
+
+impl Described<'_> {
+    pub(crate) fn is_compact(&self) -> bool {
+        self.options.is_some_and(|options| options.contains_key(schema::COMPACT_STORAGE))
+    }
 }
 
 /// The conflict mode and sloppy quorum setting of a table.
@@ -122,11 +128,14 @@ pub(super) fn of_keyspace<'a>(
 /// Returns the id by which clients know a table.
 pub(super) fn id_of(snapshot: &Snapshot, table: &Table) -> Uuid {
     let cluster = snapshot.value.cluster_id;
-    kept::id(&table.options)
-        .unwrap_or_else(|| uuid_of(&[cluster.as_bytes(), &table.id.0.to_be_bytes()]))
+    kept::id(&table.options).unwrap_or_else(|| match &table.view_of {
+        Some(source) => uuid_of(&[cluster.as_bytes(), b"view", &source.view.id.0.to_be_bytes()]),
+        None => uuid_of(&[cluster.as_bytes(), &table.id.0.to_be_bytes()]),
+    })
 }
 
-fn of_table<'a>(snapshot: &Snapshot, table: &'a Table) -> Described<'a> {
+/// Describes a user table or a materialized view.
+pub(crate) fn of_table<'a>(snapshot: &Snapshot, table: &'a Table) -> Described<'a> {
     let columns = table.columns.iter().map(|column| {
         let (kind, position, order) = match column.kind {
             ColumnKind::Partition(at) => ("partition_key", i32::from(at), "none"),
@@ -145,7 +154,10 @@ fn of_table<'a>(snapshot: &Snapshot, table: &'a Table) -> Described<'a> {
         speculative_retry: table.speculative_retry,
         default_ttl: table.default_ttl,
         options: Some(&table.options),
-        handling: Some(Handling { conflict: table.conflict, sloppy_quorum: table.sloppy_quorum }),
+        handling: table
+            .view_of
+            .is_none()
+            .then_some(Handling { conflict: table.conflict, sloppy_quorum: table.sloppy_quorum }),
         columns: columns.collect(),
     }
 }

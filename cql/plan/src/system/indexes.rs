@@ -36,7 +36,7 @@ pub(super) const VIEWS: &[SystemTable] = &[SystemTable {
     rows: Rows::Node(NodeTable::Indexes),
 }];
 
-/// The state of one secondary index on this node.
+/// The state of one secondary index or materialized view on this node.
 #[derive(Debug, Clone, PartialEq)]
 pub struct IndexStats {
     /// The keyspace.
@@ -45,8 +45,8 @@ pub struct IndexStats {
     pub index: String,
     /// The indexed table.
     pub table: String,
-    /// The indexed column.
-    pub column: String,
+    /// The indexed column, or `None` for a materialized view.
+    pub column: Option<String>,
     /// Whether some stored rows are not indexed yet.
     pub is_building: bool,
     /// The completed fraction of the build, from 0 to 1.
@@ -62,17 +62,18 @@ pub struct IndexStats {
 /// A row of `system_views.indexes` for each index.
 pub fn indexes(stats: &[IndexStats]) -> Vec<Record> {
     let record = |index: &IndexStats| {
-        vec![
+        let mut record = vec![
             ("keyspace_name", text(&index.keyspace)),
             ("index_name", text(&index.index)),
-            ("column_name", text(&index.column)),
             ("entry_count", many(index.entries)),
             ("is_building", Value::Boolean(index.is_building)),
             ("progress", Value::Double(index.progress)),
             ("size_bytes", many(index.size_bytes)),
             ("stale_entries_removed", many(index.stale_entries_removed)),
             ("table_name", text(&index.table)),
-        ]
+        ];
+        record.extend(index.column.as_ref().map(|column| ("column_name", text(column))));
+        record
     };
     in_key_order(stats).map(record).collect()
 }
@@ -82,10 +83,10 @@ pub fn built_indexes(stats: &[IndexStats]) -> Vec<Record> {
     let record = |index: &IndexStats| {
         vec![("table_name", text(&index.keyspace)), ("index_name", text(&index.index))]
     };
-    in_key_order(stats).filter(|index| !index.is_building).map(record).collect()
+    in_key_order(stats).filter(|it| it.column.is_some() && !it.is_building).map(record).collect()
 }
 
-fn in_key_order(stats: &[IndexStats]) -> impl Iterator<Item = &IndexStats> {
+pub(super) fn in_key_order(stats: &[IndexStats]) -> impl Iterator<Item = &IndexStats> {
     let mut sorted: Vec<_> = stats.iter().collect();
     sorted.sort_by_key(|index| (&index.keyspace, &index.index));
     sorted.into_iter()
@@ -102,7 +103,7 @@ mod tests {
             keyspace: "app".to_owned(),
             index: name.to_owned(),
             table: "t".to_owned(),
-            column: "v".to_owned(),
+            column: Some("v".to_owned()),
             is_building: progress < 1.0,
             progress,
             entries: 3,

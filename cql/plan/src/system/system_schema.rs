@@ -1,7 +1,7 @@
-//! The `system_schema` keyspace: keyspaces, tables, types, columns and indexes.
+//! The `system_schema` keyspace: keyspaces, tables, views, types, columns and indexes.
 //!
-//! Cassandra's storage options show their stored values, or else Cassandra's defaults. Views,
-//! functions, aggregates and triggers are not supported. Their tables are empty, but exist because
+//! Cassandra's storage options show their stored values, or else Cassandra's defaults.
+//! Functions, aggregates and triggers are not supported. Their tables are empty, but exist because
 //! drivers query them.
 
 use std::collections::BTreeMap;
@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use ring::Strategy;
 use types::Value;
 
-use super::describe::{Described, DescribedColumn, DescribedIndex, stored};
+use super::describe::{Described, DescribedColumn, DescribedIndex, id_of, of_table, stored};
 use super::table::{
     Record, Rows, SystemTable, View, clustering, none, partition, regular, text, text_map,
 };
 use crate::kept;
+use crate::view::where_clause;
 
 const LOCATOR: &str = "org.apache.cassandra.locator.";
 
@@ -184,7 +185,7 @@ pub(super) const TABLES: &[SystemTable] = &[
             regular("include_all_columns", "boolean"),
             regular("where_clause", "text"),
         ],
-        rows: Rows::Of(none),
+        rows: Rows::Of(view_rows),
     },
 ];
 
@@ -260,17 +261,32 @@ fn table_rows(view: &View<'_>) -> Vec<Record> {
     stored(view).iter().map(table_row).collect()
 }
 
+fn view_rows(view: &View<'_>) -> Vec<Record> {
+    let tables = view.snapshot.keyspaces.values().flat_map(|entry| entry.views.values());
+    let records = tables.filter_map(|table| {
+        let source = table.view_of.as_deref()?;
+        let mut record = table_row(&of_table(view.snapshot, table));
+        record.retain(|(column, _)| !matches!(*column, "table_name" | "flags"));
+        record.extend([
+            ("view_name", text(&table.name)),
+            ("base_table_id", Value::Uuid(id_of(view.snapshot, &source.base))),
+            ("base_table_name", text(&source.base.name)),
+            ("include_all_columns", Value::Boolean(source.view.selected.is_none())),
+            ("where_clause", text(where_clause(source))),
+        ]);
+        Some(record)
+    });
+    records.collect()
+}
+
 fn table_row(table: &Described<'_>) -> Record {
     let default_ttl = i32::try_from(table.default_ttl).unwrap_or(i32::MAX);
-    let has_counters = table.handling.as_ref().is_some_and(|it| it.conflict.has_counters());
-    let counter = has_counters.then(|| text("counter"));
     let mut record = vec![
         ("keyspace_name", text(table.keyspace)),
         ("table_name", text(table.name)),
         ("comment", text(table.comment)),
         ("default_time_to_live", Value::Int(default_ttl)),
-        // Without this flag, drivers assume COMPACT STORAGE and omit columns.
-        ("flags", Value::Set([text("compound")].into_iter().chain(counter).collect())),
+        ("flags", flags(table)),
         ("id", Value::Uuid(table.id)),
         ("speculative_retry", text(table.speculative_retry.to_string())),
     ];
@@ -282,8 +298,22 @@ fn table_row(table: &Described<'_>) -> Record {
     record
 }
 
+/// A table with COMPACT STORAGE and no clustering columns gets the flags of a regular table. With
+/// neither `compound` nor `dense`, drivers would hide its regular columns.
+fn flags(table: &Described<'_>) -> Value {
+    let clustering = table.columns.iter().filter(|column| column.kind == "clustering").count();
+    let is_dense = table.is_compact() && clustering > 0;
+    let has_counters = table.handling.as_ref().is_some_and(|it| it.conflict.has_counters());
+    let flags =
+        [("compound", !is_dense || clustering > 1), ("counter", has_counters), ("dense", is_dense)];
+    Value::Set(flags.into_iter().filter(|flag| flag.1).map(|flag| text(flag.0)).collect())
+}
+
 fn columns(view: &View<'_>) -> Vec<Record> {
     let mut tables = stored(view);
+    let views = view.snapshot.keyspaces.values().flat_map(|entry| entry.views.values());
+    tables.extend(views.map(|table| of_table(view.snapshot, table)));
+    tables.sort_by_key(|table| (table.keyspace, table.name));
     for column in tables.iter_mut().flat_map(|table| &mut table.columns) {
         column.ty = view.type_name(&column.ty);
     }

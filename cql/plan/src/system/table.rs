@@ -88,6 +88,10 @@ pub enum NodeTable {
     TableEstimates,
     /// `system."IndexInfo"`.
     BuiltIndexes,
+    /// `system.built_views`.
+    BuiltViews,
+    /// `system_distributed.view_build_status`.
+    ViewBuildStatus,
     /// `system_traces.sessions`.
     TraceSessions,
     /// `system_traces.events`.

@@ -325,7 +325,10 @@ fn keyspaces_and_tables_show_what_was_defined() {
 fn the_servers_own_keyspaces_list_themselves() {
     let fixture = Fixture::new();
     let keyspaces = texts(&fixture, "SELECT keyspace_name FROM system_schema.keyspaces");
-    assert_eq!(keyspaces, ["system", "system_schema", "system_traces", "app"]);
+    assert_eq!(
+        keyspaces,
+        ["system", "system_distributed", "system_schema", "system_traces", "app"]
+    );
     let virtuals = texts(&fixture, "SELECT keyspace_name FROM system_virtual_schema.keyspaces");
     assert_eq!(virtuals, ["system_views", "system_virtual_schema"]);
     for table in tables() {

@@ -547,12 +547,6 @@ pub(super) const CASES: &[(&str, ErrorCode, &str)] = &[
         "RETURNING needs the whole primary key",
     ),
     (
-        "CREATE MATERIALIZED VIEW w AS SELECT * FROM t PRIMARY KEY (v, k)",
-        ErrorCode::Invalid,
-        "CREATE INDEX on the column, or CREATE TABLE with the other primary key and write both \
-         tables in one logged BATCH",
-    ),
-    (
         "ALTER TABLE t ALTER v TYPE blob",
         ErrorCode::Invalid,
         "Altering column types is no longer supported",

@@ -51,7 +51,9 @@ impl MetadataChange {
             Self::AlterType { keyspace, .. } => (Alter, tables_in(keyspace)),
             Self::DropType { keyspace, .. } => (Drop, tables_in(keyspace)),
             Self::CreateIndex { spec, .. } => (Alter, Resource::table(&spec.keyspace, &spec.table)),
-            Self::DropIndex { keyspace, table, .. } => (Alter, Resource::table(keyspace, table)),
+            Self::DropIndex { keyspace, table, .. } | Self::View { keyspace, table, .. } => {
+                (Alter, Resource::table(keyspace, table))
+            }
             Self::Role(_)
             | Self::Join(_)
             | Self::JoinInOrder(_)
@@ -69,6 +71,7 @@ impl MetadataChange {
             | Self::WithLog(_)
             | Self::ConfirmLog(_)
             | Self::LeftWithLogs { .. }
+            | Self::SetWaits { .. }
             | Self::RestoreRoles(_)
             | Self::OnBehalfOf { .. } => return None,
         })

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::AccessError;
 use crate::size::SizeError;
+use crate::view_change::ViewChangeError;
 
 /// Why a metadata change was rejected. The metadata is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -159,4 +160,6 @@ pub enum ChangeError {
     /// The column to index was replaced after the statement was planned.
     #[error("column {column} of table {table} has changed: run the statement again")]
     ColumnChanged { column: String, table: String },
+    #[error(transparent)]
+    View(#[from] ViewChangeError),
 }

@@ -2,6 +2,7 @@
 
 mod index;
 mod role;
+mod view;
 
 use super::Token;
 
@@ -73,6 +74,8 @@ pub(super) fn wanted(line: &[Token<'_>], in_batch: bool) -> Vec<Wanted> {
         && let Some(wanted) = role::definition(*first, rest)
     {
         wanted
+    } else if matches!(rest, [only] if only.is("MATERIALIZED")) {
+        words(&["VIEW"])
     } else if is("SELECT") {
         select(line)
     } else if is("INSERT") {
@@ -190,7 +193,7 @@ fn relations(rest: &[Token<'_>], then: &[&'static str]) -> Vec<Wanted> {
 }
 
 /// Completes the WHERE clause of a SELECT, which has more operators than that of a write.
-fn filters(rest: &[Token<'_>]) -> Vec<Wanted> {
+fn filters(rest: &[Token<'_>], then: &[&'static str]) -> Vec<Wanted> {
     let operators = || words(&["IN", "NOT IN", "CONTAINS", "LIKE", "IS NULL", "IS NOT NULL"]);
     match rest {
         _ if depth(rest) > 0 => relations(rest, &[]),
@@ -199,7 +202,7 @@ fn filters(rest: &[Token<'_>]) -> Vec<Wanted> {
         [.., last] if last.is("NOT") => words(&["IN"]),
         [one] if one.is_name() => operators(),
         [.., before, one] if before.is("AND") && one.is_name() => operators(),
-        _ => relations(rest, &TAIL[1..]),
+        _ => relations(rest, then),
     }
 }
 
@@ -246,7 +249,7 @@ fn select(line: &[Token<'_>]) -> Vec<Wanted> {
         "SELECT" if depth(rest) > 0 => Vec::new(),
         "SELECT" => words(&["FROM", "AS"]),
         "FROM" => table(rest, words(&TAIL)),
-        "WHERE" => filters(rest),
+        "WHERE" => filters(rest, &TAIL[1..]),
         "GROUP" | "ORDER" => match rest {
             [] => words(&["BY"]),
             [.., last] if last.is("BY") || *last == Token::Sign(',') => vec![Columns],
@@ -342,7 +345,16 @@ fn begin(rest: &[Token<'_>]) -> Vec<Wanted> {
 
 fn create(rest: &[Token<'_>]) -> Vec<Wanted> {
     match rest {
-        [] => words(&["KEYSPACE", "TABLE", "INDEX", "CUSTOM INDEX", "ROLE", "USER"]),
+        [] => words(&[
+            "KEYSPACE",
+            "TABLE",
+            "INDEX",
+            "CUSTOM INDEX",
+            "MATERIALIZED VIEW",
+            "ROLE",
+            "USER",
+        ]),
+        [first, _, rest @ ..] if first.is("MATERIALIZED") => view::create(rest),
         [first] if first.is("CUSTOM") => words(&["INDEX"]),
         [first, _, rest @ ..] if first.is("CUSTOM") => index::create(rest),
         [first, rest @ ..] if first.is("INDEX") => index::create(rest),
@@ -408,7 +420,8 @@ fn is_in_type(line: &[Token<'_>]) -> bool {
 
 fn alter(rest: &[Token<'_>]) -> Vec<Wanted> {
     match rest {
-        [] => words(&["KEYSPACE", "TABLE", "ROLE", "USER"]),
+        [] => words(&["KEYSPACE", "TABLE", "MATERIALIZED VIEW", "ROLE", "USER"]),
+        [first, _, rest @ ..] if first.is("MATERIALIZED") => view::existing(rest, &["WITH"]),
         [first] if first.is("KEYSPACE") => vec![Keyspaces],
         [first, ..] if first.is("KEYSPACE") => properties(&rest[1..], KEYSPACE_PROPERTIES),
         [first, ..] if first.is("TABLE") => alter_table(&rest[1..]),
@@ -439,7 +452,10 @@ fn drop(rest: &[Token<'_>]) -> Vec<Wanted> {
         _ => Vec::new(),
     };
     match rest {
-        [] => words(&["KEYSPACE", "TABLE", "INDEX", "ROLE", "USER", "IDENTITY"]),
+        [] => {
+            words(&["KEYSPACE", "TABLE", "INDEX", "MATERIALIZED VIEW", "ROLE", "USER", "IDENTITY"])
+        }
+        [first, _, rest @ ..] if first.is("MATERIALIZED") => view::existing(rest, &[]),
         [first] if first.is("INDEX") => words(&["IF EXISTS"]),
         [first, last] if first.is("INDEX") && last.is("IF") => words(&["EXISTS"]),
         [first, rest @ ..] if first.is("KEYSPACE") => if_exists(rest, Keyspaces),
@@ -458,7 +474,7 @@ fn describe(rest: &[Token<'_>]) -> Vec<Wanted> {
         [first] if first.is("KEYSPACE") => vec![Keyspaces],
         [first, behind @ ..] if first.is("TABLE") => table(behind, words(&["WITH INTERNALS"])),
         [first] if first.is("FULL") => words(&["SCHEMA"]),
-        [first] if first.is("MATERIALIZED") => words(&["VIEW"]),
+        [first, _, behind @ ..] if first.is("MATERIALIZED") => table(behind, Vec::new()),
         [keyspace, Token::Sign('.')] => vec![Tables(keyspace.name())],
         _ => Vec::new(),
     }

@@ -50,6 +50,9 @@ impl Parser {
         if self.takes_word("TYPE") {
             return self.create_type().map(Statement::CreateType);
         }
+        if self.takes_words(&["MATERIALIZED", "VIEW"]) {
+            return self.create_view().map(Statement::CreateView);
+        }
         let is_custom = self.takes_word("CUSTOM");
         if is_custom || self.is_word(0, "INDEX") {
             self.expect_words(&["INDEX"])?;
@@ -73,6 +76,9 @@ impl Parser {
         }
         if self.takes_word("TYPE") {
             return self.drop_type().map(Statement::DropType);
+        }
+        if self.takes_words(&["MATERIALIZED", "VIEW"]) {
+            return self.drop_view().map(Statement::DropView);
         }
         if self.takes_word("INDEX") {
             return self.drop_index().map(Statement::DropIndex);
@@ -98,6 +104,9 @@ impl Parser {
         }
         if self.takes_word("TYPE") {
             return self.alter_type().map(Statement::AlterType);
+        }
+        if self.takes_words(&["MATERIALIZED", "VIEW"]) {
+            return self.alter_view().map(Statement::AlterView);
         }
         self.refuse("KEYSPACE, TABLE, TYPE, MATERIALIZED VIEW, ROLE or USER")
     }
@@ -160,7 +169,7 @@ impl Parser {
     }
 
     /// Parses a required WITH clause and its options.
-    fn properties(&mut self) -> Result<Properties, SyntaxError> {
+    pub(super) fn properties(&mut self) -> Result<Properties, SyntaxError> {
         self.expect_words(&["WITH"])?;
         let mut properties = Properties::default();
         loop {
@@ -264,7 +273,7 @@ impl Parser {
     }
 
     /// `((a, b), c)` or `(a, c)`.
-    fn primary_key(&mut self) -> Result<PrimaryKey, SyntaxError> {
+    pub(super) fn primary_key(&mut self) -> Result<PrimaryKey, SyntaxError> {
         let column = |parser: &mut Self| parser.name("a column");
         self.expect(&Token::LParen)?;
         let partition = match self.peek() {
@@ -283,15 +292,24 @@ impl Parser {
             create.compact_storage = true;
             return Ok(());
         }
+        self.order_or_property(&mut create.clustering_order, &mut create.properties)
+    }
+
+    /// Parses an option that both tables and views have.
+    pub(super) fn order_or_property(
+        &mut self,
+        orders: &mut Vec<(Name, Order)>,
+        properties: &mut Properties,
+    ) -> Result<(), SyntaxError> {
         if self.is_word(0, "CLUSTERING") && self.is_word(1, "ORDER") {
-            if !create.clustering_order.is_empty() {
+            if !orders.is_empty() {
                 return self.refuse("only one CLUSTERING ORDER");
             }
             self.expect_words(&["CLUSTERING", "ORDER", "BY"])?;
-            create.clustering_order = self.parenthesised(Self::clustering_order)?;
+            *orders = self.parenthesised(Self::clustering_order)?;
             return Ok(());
         }
-        self.property(&mut create.properties)
+        self.property(properties)
     }
 
     fn clustering_order(&mut self) -> Result<(Name, Order), SyntaxError> {

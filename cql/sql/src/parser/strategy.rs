@@ -9,13 +9,13 @@ use types::{Consistency, CqlType, Order};
 use uuid::Uuid;
 
 use crate::{
-    AlterKeyspace, AlterTable, AlterType, Alteration, Assignment, At, Attribute, Batch, BatchKind,
-    BatchStatement, Change, CollectionPart, ColumnDefinition, Comparison, Condition, CreateIndex,
-    CreateKeyspace, CreateTable, CreateType, Delete, Describe, DescribeKind, DescribeSubject,
-    DropIndex, DropKeyspace, DropTable, DropType, InList, IndexedColumn, Insert, Literal, Marker,
-    Missing, Name, Operator, OrderBy, PrimaryKey, Properties, Property, PropertyValue, Qualified,
-    Relation, Select, Selection, Selector, Statement, Subject, Target, Term, TermKind, Test,
-    TypeAlteration, TypeName, Update, Using,
+    AlterKeyspace, AlterTable, AlterType, AlterView, Alteration, Assignment, At, Attribute, Batch,
+    BatchKind, BatchStatement, Change, CollectionPart, ColumnDefinition, Comparison, Condition,
+    CreateIndex, CreateKeyspace, CreateTable, CreateType, CreateView, Delete, Describe,
+    DescribeKind, DescribeSubject, DropIndex, DropKeyspace, DropTable, DropType, DropView, InList,
+    IndexedColumn, Insert, Literal, Marker, Missing, Name, Operator, OrderBy, PrimaryKey,
+    Properties, Property, PropertyValue, Qualified, Relation, Select, Selection, Selector,
+    Statement, Subject, Target, Term, TermKind, Test, TypeAlteration, TypeName, Update, Using,
 };
 
 /// Any statement except those that are recognized only by their leading keywords.
@@ -87,7 +87,7 @@ fn definition() -> impl Strategy<Value = Statement> {
             Statement::AlterTable(AlterTable { if_exists, table, alteration })
         }),
         user_type(),
-        index().boxed(),
+        prop_oneof![index().boxed(), view().boxed()],
         qualified().prop_map(Statement::Truncate),
         name().prop_map(Statement::Use),
     ]
@@ -130,6 +130,31 @@ fn index() -> impl Strategy<Value = Statement> {
     let drop =
         (any::<bool>(), qualified()).prop_map(|(if_exists, name)| DropIndex { if_exists, name });
     prop_oneof![create.prop_map(Statement::CreateIndex), drop.prop_map(Statement::DropIndex)]
+}
+
+fn view() -> impl Strategy<Value = Statement> {
+    let key = (vec(name(), 1..3), vec(name(), 0..3))
+        .prop_map(|(partition, clustering)| PrimaryKey { partition, clustering });
+    let create = (create_table().boxed(), select_from().boxed(), key);
+    let create = create.prop_map(|(table, select, primary_key)| CreateView {
+        if_not_exists: table.if_not_exists,
+        view: table.table,
+        selections: select.selections,
+        base: select.table,
+        relations: select.relations,
+        primary_key,
+        clustering_order: table.clustering_order,
+        properties: table.properties,
+    });
+    let alter = (any::<bool>(), qualified(), properties(1))
+        .prop_map(|(if_exists, view, properties)| AlterView { if_exists, view, properties });
+    let drop =
+        (any::<bool>(), qualified()).prop_map(|(if_exists, view)| DropView { if_exists, view });
+    prop_oneof![
+        create.prop_map(Statement::CreateView),
+        alter.prop_map(Statement::AlterView),
+        drop.prop_map(Statement::DropView),
+    ]
 }
 
 fn alteration() -> impl Strategy<Value = Alteration> {

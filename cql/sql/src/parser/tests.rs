@@ -305,10 +305,6 @@ const UNSUPPORTED_ONES: &[(&str, &str)] = &[
     ("ALTER TABLE t ALTER v MASKED WITH DEFAULT", "a masked column"),
     ("ALTER TABLE t ALTER v DROP MASKED", "a masked column"),
     (
-        "CREATE MATERIALIZED VIEW v AS SELECT * FROM t WHERE a IS NOT NULL PRIMARY KEY (a)",
-        "CREATE MATERIALIZED VIEW",
-    ),
-    (
         "CREATE OR REPLACE FUNCTION f (a int) CALLED ON NULL INPUT RETURNS int LANGUAGE java AS $$ return a; $$",
         "CREATE FUNCTION",
     ),

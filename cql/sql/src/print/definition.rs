@@ -4,10 +4,11 @@ use std::fmt::{self, Display, Formatter};
 
 use types::Order;
 
-use super::{Ands, Commas, Pairs, direction, if_some};
+use super::{Ands, Commas, Pairs, direction, if_some, write_where};
 use crate::{
-    AlterKeyspace, AlterTable, Alteration, ColumnDefinition, CreateKeyspace, CreateTable,
-    DropKeyspace, DropTable, Name, PrimaryKey, Properties, PropertyValue,
+    AlterKeyspace, AlterTable, AlterView, Alteration, ColumnDefinition, CreateKeyspace,
+    CreateTable, CreateView, DropKeyspace, DropTable, DropView, Name, PrimaryKey, Properties,
+    PropertyValue,
 };
 
 impl Display for CreateKeyspace {
@@ -44,19 +45,53 @@ impl Display for CreateTable {
             write!(f, ", {key}")?;
         }
         f.write_str(")")?;
-        let mut options = Vec::new();
-        if !self.clustering_order.is_empty() {
-            let orders: Vec<_> = self.clustering_order.iter().map(Ordered).collect();
-            options.push(format!("CLUSTERING ORDER BY ({})", Commas(&orders)));
-        }
-        if self.compact_storage {
-            options.push("COMPACT STORAGE".to_owned());
-        }
-        if !self.properties.properties.is_empty() {
-            options.push(self.properties.to_string());
-        }
-        if options.is_empty() { Ok(()) } else { write!(f, " WITH {}", Ands(&options)) }
+        write_options(f, &self.clustering_order, self.compact_storage, &self.properties)
     }
+}
+
+impl Display for CreateView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let exists = if_some(self.if_not_exists, "IF NOT EXISTS ");
+        write!(f, "CREATE MATERIALIZED VIEW {exists}{} AS ", self.view)?;
+        write!(f, "SELECT {} FROM {}", Commas(&self.selections), self.base)?;
+        write_where(f, &self.relations)?;
+        write!(f, " {}", self.primary_key)?;
+        write_options(f, &self.clustering_order, false, &self.properties)
+    }
+}
+
+impl Display for AlterView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let exists = if_some(self.if_exists, "IF EXISTS ");
+        write!(f, "ALTER MATERIALIZED VIEW {exists}{} WITH {}", self.view, self.properties)
+    }
+}
+
+impl Display for DropView {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        write!(f, "DROP MATERIALIZED VIEW {}{}", if_some(self.if_exists, "IF EXISTS "), self.view)
+    }
+}
+
+/// Writes the WITH clause of a table or a view, if it has options.
+fn write_options(
+    f: &mut Formatter<'_>,
+    clustering_order: &[(Name, Order)],
+    compact_storage: bool,
+    properties: &Properties,
+) -> fmt::Result {
+    let mut options = Vec::new();
+    if !clustering_order.is_empty() {
+        let orders: Vec<_> = clustering_order.iter().map(Ordered).collect();
+        options.push(format!("CLUSTERING ORDER BY ({})", Commas(&orders)));
+    }
+    if compact_storage {
+        options.push("COMPACT STORAGE".to_owned());
+    }
+    if !properties.properties.is_empty() {
+        options.push(properties.to_string());
+    }
+    if options.is_empty() { Ok(()) } else { write!(f, " WITH {}", Ands(&options)) }
 }
 
 /// A column with its sort direction.

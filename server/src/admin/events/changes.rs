@@ -87,6 +87,11 @@ pub(in crate::admin) fn of_schema(
                 _ => (keyspace, format!("keyspace {verb}")),
             },
             Schema::Table { keyspace, table } => {
+                let within = if verb == "dropped" { old } else { new };
+                // A view is reported below, as a change of its table.
+                if within.get(&keyspace).is_some_and(|it| it.view(&table).is_some()) {
+                    continue;
+                }
                 (format!("{keyspace}.{table}"), format!("table {verb}"))
             }
             Schema::Type { keyspace, name } => {
@@ -113,6 +118,8 @@ fn of_table(before: &Table, after: &Table) -> Vec<String> {
         facts.extend(columns.map(|it| format!("column {} {column}", it.name)));
         let indexes = one.indexes.iter().filter(|it| other.indexes.iter().all(|i| i.id != it.id));
         facts.extend(indexes.map(|it| format!("index {} {index}", it.name)));
+        let views = one.views.iter().filter(|it| other.view(it.id).is_none());
+        facts.extend(views.map(|it| format!("materialized view {} {index}", it.name)));
     }
     if before.epoch != after.epoch {
         facts.push("table truncated".to_owned());

@@ -1,13 +1,14 @@
 //! Computes the events between two states of the cluster.
 //!
 //! The order is: removed nodes, new nodes, status changes, schema changes. As in Cassandra, a
-//! keyspace is created before its tables and dropped after them.
+//! keyspace is created before its tables and dropped after them, and a table likewise for its
+//! materialized views. The events of a view have the target TABLE.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use ring::HostId;
-use schema::{Keyspace, Leaving, Snapshot, Table};
+use schema::{Column, IndexId, Keyspace, Leaving, MaterializedView, Snapshot, Table};
 use types::UserType;
 use wire::{Event, Schema, SchemaChange, StatusChange, TopologyChange};
 
@@ -94,7 +95,18 @@ pub(crate) fn schema<'a>(
             Some(before) => (before != kind).then(|| SchemaChange::Updated(of_type(of))),
         }));
         let tables = |keyspace: Option<&'a Keyspace>| keyspace.map_or(NONE, |it| &it.tables);
+        let (old_views, new_views) = (views(tables(before)), views(tables(after)));
+        let of_view = |(view, _): &ViewShape<'_>| Schema::Table {
+            keyspace: name.clone(),
+            table: view.name.clone(),
+        };
+        let gone = old_views.iter().filter(|(id, _)| !new_views.contains_key(*id));
+        changes.extend(gone.map(|(_, view)| SchemaChange::Dropped(of_view(view))));
         table_changes(name, tables(before), tables(after), &mut changes);
+        changes.extend(new_views.iter().filter_map(|(id, view)| match old_views.get(id) {
+            None => Some(SchemaChange::Created(of_view(view))),
+            Some(before) => (before != view).then(|| SchemaChange::Updated(of_view(view))),
+        }));
         let gone = old_types.keys().filter(|of| !new_types.contains_key(*of));
         changes.extend(gone.map(|of| SchemaChange::Dropped(of_type(of))));
         if after.is_none() {
@@ -127,6 +139,20 @@ fn table_changes(
     }
 }
 
+/// What clients see of a materialized view: its definition and its columns.
+type ViewShape<'a> = (&'a MaterializedView, Vec<&'a Column>);
+
+fn views(tables: &BTreeMap<String, Table>) -> BTreeMap<IndexId, ViewShape<'_>> {
+    let mut views = BTreeMap::new();
+    for base in tables.values() {
+        for view in &base.views {
+            let columns: Vec<_> = base.columns.iter().filter(|it| view.selects(it)).collect();
+            views.insert(view.id, (view, columns));
+        }
+    }
+    views
+}
+
 fn union<'a, T>(
     old: &'a BTreeMap<String, T>,
     new: &'a BTreeMap<String, T>,
@@ -141,8 +167,9 @@ fn has_same_options(before: &Keyspace, after: &Keyspace) -> bool {
         && (conflict, sloppy_quorum) == (&after.conflict, &after.sloppy_quorum)
 }
 
-/// Whether two states of a table look the same to clients. A TRUNCATE is not a visible change.
+/// Whether two states of a table look the same to clients. A TRUNCATE is not a visible change,
+/// and views have their own events.
 fn has_same_shape(before: &Table, after: &Table) -> bool {
-    let same_epoch = Table { epoch: after.epoch, ..before.clone() };
+    let same_epoch = Table { epoch: after.epoch, views: after.views.clone(), ..before.clone() };
     same_epoch == *after
 }

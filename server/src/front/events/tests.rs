@@ -364,3 +364,22 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn a_view_is_reported_as_a_table_that_depends_on_its_base() {
+    use schema::{Alteration, testing};
+    let (base, view) = (|| table("app", "t"), || table("app", "t_by_v"));
+    let mut world = World::new();
+    world.skip_to(&[create_keyspace("app", 1), testing::create_table(false)]).take_events();
+    assert_eq!(world.skip_to(&[testing::create_view()]).take_events(), [created(view())]);
+    let columns = vec![("w".to_owned(), ColumnKind::Regular, CqlType::Int)];
+    let add = MetadataChange::AlterTable {
+        keyspace: "app".to_owned(),
+        name: "t".to_owned(),
+        alteration: Alteration::Add { columns, if_not_exists: false },
+        if_exists: false,
+    };
+    assert_eq!(world.skip_to(&[add]).take_events(), [base(), view()].map(updated));
+    let events = world.skip_to(&[drop_keyspace("app")]).take_events();
+    assert_eq!(events, [view(), base(), keyspace("app")].map(dropped));
+}

@@ -8,9 +8,9 @@ use std::time::Duration;
 use api::MissingNode;
 use async_trait::async_trait;
 use bytes::Bytes;
-use plan::{LocalRows, NodeQuery, NodeRows};
+use plan::NodeRows;
+use ring::HostId;
 use serde::{Deserialize, Serialize};
-use wire::ErrorReply;
 
 use super::read::RawView;
 use crate::front::Front;
@@ -71,18 +71,18 @@ impl From<&MissingMember> for MissingNode {
 }
 
 impl Front {
-    /// Executes a query of the cluster-wide table of `view`.
+    /// Collects each member's rows of `view` that pass the filters.
     pub(super) async fn gather_view(
         &self,
         view: &str,
-        query: NodeQuery,
-    ) -> Result<(LocalRows, Coverage), ErrorReply> {
-        let request = ViewQuery { view: view.to_owned(), filters: query.table_filters() };
+        filters: Vec<(String, Vec<String>)>,
+    ) -> (Vec<(HostId, NodeRows)>, Coverage) {
+        let request = ViewQuery { view: view.to_owned(), filters };
         let gathered = self.parts.reports.gather::<ViewRows>(&request).await;
         let (mut nodes, mut partial) = (Vec::new(), Vec::new());
         for (member, ViewRows { columns, rows, is_complete }) in gathered.reports {
             partial.extend((!is_complete).then(|| member.internode.ip().to_string()));
-            nodes.push(NodeRows { node: member.internode, columns, rows });
+            nodes.push((member.host, NodeRows { node: member.internode, columns, rows }));
         }
         let limit = (!partial.is_empty()).then(|| {
             format!(
@@ -92,7 +92,7 @@ impl Front {
             )
         });
         let coverage = Coverage { missing: gathered.missing, limits: Vec::from_iter(limit) };
-        Ok((query.answer_of_nodes(nodes)?, coverage))
+        (nodes, coverage)
     }
 }
 

@@ -244,3 +244,26 @@ fn a_missing_datacenter_may_have_a_factor_of_zero() {
     assert_eq!(definition(&fixture).strategy, Replication::NetworkTopology(factors));
     assert!(!script(&fixture).contains("gone"));
 }
+
+#[test]
+fn a_view_is_recreated_after_changes_of_its_table() {
+    let described = script(&with_history(&[
+        "CREATE TABLE \"Old\".t (k int, c text, PRIMARY KEY (k, c))",
+        "CREATE MATERIALIZED VIEW \"Old\".w AS SELECT * FROM t WHERE k > -1 AND (c) IN (('c''')) \
+         PRIMARY KEY (c, k) WITH CLUSTERING ORDER BY (k DESC) AND crc_check_chance = 0.5",
+        "ALTER TABLE \"Old\".t ADD (v int, s int STATIC)",
+        "ALTER TABLE \"Old\".t RENAME c TO \"C\"",
+    ]));
+    let expected = "CREATE MATERIALIZED VIEW \"Old\".w AS
+    SELECT \"C\", k, v
+    FROM \"Old\".t
+    WHERE k > -1 AND (\"C\") IN (('c'''))
+    PRIMARY KEY (\"C\", k)
+ WITH CLUSTERING ORDER BY (k DESC)
+    AND speculative_retry = '99p'
+    AND comment = ''
+    AND crc_check_chance = 0.5;";
+    assert!(described.ends_with(expected), "{described}");
+    let statements: Vec<_> = described.split_terminator(';').skip(1).collect();
+    assert_eq!(script(&with_history(&statements)), described);
+}
