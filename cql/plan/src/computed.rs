@@ -36,6 +36,7 @@ impl ComputedColumn {
         }
         let bytes = value.as_ref().map_or(0, Vec::len);
         self.value_bytes.check_value(bytes, (table, &self.column), warnings)?;
+        value.iter().try_for_each(|it| crate::write::check_view_keys(table, &self.column, it))?;
         Ok(value.map(Bytes::from))
     }
 }

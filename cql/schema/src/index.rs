@@ -10,6 +10,7 @@ mod analyzer;
 mod search;
 mod term;
 mod vector;
+mod view_key;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,6 +21,8 @@ use types::CqlType;
 
 pub use self::term::{Indexer, TERM_VERSION};
 pub use self::vector::{Similarity, decode_vector};
+pub use self::view_key::{VIEW_TERM_VERSION, ViewKey};
+use super::key_range::Order;
 use super::tables::ColumnId;
 
 /// An index's id, never reused within the cluster.
@@ -115,6 +118,24 @@ pub struct NearestSearch {
     pub query: Vec<f32>,
     /// The statement's LIMIT.
     pub limit: u32,
+}
+
+/// A search for the first rows of a materialized view.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ViewSearch {
+    /// The view.
+    pub index: IndexId,
+    /// The view's row keys, from their tokens on.
+    pub terms: TermRange,
+    /// Whether the search begins at the end of the range.
+    pub is_reverse: bool,
+}
+
+impl ViewSearch {
+    /// The direction of the search.
+    pub fn order(&self) -> Order {
+        if self.is_reverse { Order::Reverse } else { Order::Forward }
+    }
 }
 
 impl TermRange {

@@ -287,4 +287,18 @@ pub enum ReadError {
     /// The read needs more memory than was reserved. The coordinator then reads again.
     #[error("the read needs at least {bytes} bytes of memory")]
     OverLimit { bytes: usize },
+    #[error(
+        "the materialized view is not built yet on enough replicas for consistency {level} \
+         ({percent}% on this node): retry later"
+    )]
+    Building { level: Consistency, percent: u8 },
+    /// The row has passed the replica's checksum test.
+    #[error("a replica returned a row that cannot be decoded")]
+    Unreadable,
+}
+
+impl From<schema::CopyError> for ReadError {
+    fn from(_: schema::CopyError) -> Self {
+        Self::Unreadable
+    }
 }

@@ -14,16 +14,20 @@
 //! Invariant: nothing beyond the lowest frontier is used, because one replica has not searched there.
 
 pub(super) mod drive;
+mod view;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use ring::{HostId, Tally};
-use schema::{KeyRange, RowKey, Table};
+use schema::{KeyRange, Order, RowKey, Table};
 
 use super::error::ReadError;
 use super::read::gather::{Hosts, ReplicaSelector};
 use crate::replica::{CANDIDATE_BYTES_MAX, Candidates};
+
+/// See [`view_quota`].
+const SPARE_VIEW_KEYS: usize = 16;
 
 /// The segments that each node must search, by their numbers.
 pub(super) type Requests = BTreeMap<HostId, Vec<usize>>;
@@ -42,10 +46,32 @@ pub(super) struct Selection {
 }
 
 impl SearchOp {
-    /// Starts a search. Each segment is given by its replicas, best first, and its tally.
-    pub(super) fn begin(segments: impl Iterator<Item = (Hosts, Tally)>) -> (Self, Requests) {
-        let (selectors, first): (_, Vec<_>) =
-            segments.map(|(replicas, tally)| ReplicaSelector::begin(&replicas, tally)).unzip();
+    /// Starts a search on so few nodes that none can be left out. Each segment is given by its live
+    /// replicas and its tally. `rank` sorts nodes, best first.
+    ///
+    /// Finding the smallest such set is a set cover problem. This spares each node that the others
+    /// can replace, beginning with the worst.
+    pub(super) fn begin(
+        segments: &[(&Hosts, &Tally)],
+        rank: impl FnOnce(Hosts) -> Hosts,
+    ) -> (Self, Requests) {
+        let served = by_node(segments.iter().map(|it| it.0.clone()).enumerate());
+        let ranked = rank(served.keys().copied().collect());
+        // Whether each node is spared, and its rank.
+        let mut places: BTreeMap<_, _> =
+            ranked.iter().enumerate().map(|(place, host)| (*host, (false, place))).collect();
+        for (place, host) in ranked.iter().enumerate().rev() {
+            let is_left = |it: HostId| it != *host && places.get(&it).is_some_and(|it| !it.0);
+            let is_spared =
+                served[host].iter().all(|it| segments[*it].1.check_alive(is_left).is_ok());
+            places.insert(*host, (is_spared, place));
+        }
+        let begin = |&(replicas, tally): &(&Hosts, &Tally)| {
+            let mut replicas = replicas.clone();
+            replicas.sort_unstable_by_key(|host| places[host]);
+            ReplicaSelector::begin(&replicas, tally.clone())
+        };
+        let (selectors, first): (_, Vec<_>) = segments.iter().map(begin).unzip();
         (Self(selectors), by_node(first.into_iter().enumerate()))
     }
 
@@ -85,10 +111,18 @@ pub(super) fn key_quota(keys_max: u32, segments: &[usize]) -> u32 {
     u32::try_from(2 * largest).unwrap_or(u32::MAX).min(keys_max)
 }
 
+/// Like [`key_quota`] for a view, whose order does not follow the segments. A node that searches
+/// `own` of `all` segments gets twice that share, and enough to fill a small page alone.
+pub(super) fn view_quota(keys_max: u32, own: usize, all: usize) -> u32 {
+    let quota = 2 * keys_max as usize * own / all + SPARE_VIEW_KEYS;
+    u32::try_from(quota).unwrap_or(u32::MAX).min(keys_max)
+}
+
 /// Adds the result of one node to those of the others.
-pub(super) fn merge(all: &mut Candidates, more: Candidates) {
+pub(super) fn merge(all: &mut Candidates, more: Candidates, order: Order) {
     all.keys.extend(more.keys);
-    all.frontier = all.frontier.take().into_iter().chain(more.frontier).min();
+    let frontiers = all.frontier.take().into_iter().chain(more.frontier);
+    all.frontier = if order == Order::Forward { frontiers.min() } else { frontiers.max() };
     all.next_score = all.next_score.into_iter().chain(more.next_score).reduce(f32::max);
 }
 

@@ -3,6 +3,7 @@
 //! | file | purpose |
 //! | --- | --- |
 //! | `walk` | finds the lowest row keys among the entries of some terms |
+//! | `view` | walks the entries of a materialized view in order |
 //! | `nearest` | finds the rows with the most similar vectors |
 //! | `build` | follows the schema, and indexes the existing rows |
 //! | `sweep` | deletes stale entries |
@@ -17,12 +18,13 @@ mod build;
 mod nearest;
 mod sweep;
 mod vectors;
+mod view;
 mod walk;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
-use schema::{IndexId, IndexSearch, KeyRange, NearestSearch, TableEpoch};
+use schema::{IndexId, IndexSearch, KeyRange, NearestSearch, Order, TableEpoch, ViewSearch};
 use serde::{Deserialize, Serialize};
 
 pub use self::build::IndexError;
@@ -30,7 +32,7 @@ pub use self::sweep::Sweep;
 use self::walk::Walk;
 use super::{FetchFailure, Replica, ReplicaCounters};
 use crate::faults::Fault;
-use crate::store::engine::{Family, Tier};
+use crate::store::engine::{EngineError, Family, Tier};
 use crate::store::index::entry::{self, Entry};
 use crate::store::index::{LocalIndex, RowCheck, UnreadableRow};
 
@@ -55,6 +57,8 @@ pub enum SearchQuery {
     Terms(IndexSearch),
     /// The rows with the most similar vectors.
     Nearest(NearestSearch),
+    /// The first rows of a materialized view. A view exists only if all members know this variant.
+    View(ViewSearch),
 }
 
 /// A search of one replica.
@@ -73,7 +77,8 @@ pub struct LocalSearch {
 /// The rows that a search has found.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct Candidates {
-    /// The keys. That of a static row stands for its whole CQL partition.
+    /// The keys. That of a static row stands for its whole CQL partition. For a view, they are the
+    /// keys of its entries, and the frontier is a row key of the view.
     pub keys: Vec<Bytes>,
     /// The last key that a search for terms has examined, unless it has reached the end.
     pub frontier: Option<Bytes>,
@@ -102,7 +107,13 @@ impl SearchQuery {
         match self {
             Self::Terms(search) => search.index,
             Self::Nearest(search) => search.index,
+            Self::View(search) => search.index,
         }
+    }
+
+    /// The direction in which the search passes the keys.
+    pub fn order(&self) -> Order {
+        if let Self::View(search) = self { search.order() } else { Order::Forward }
     }
 }
 
@@ -129,7 +140,7 @@ impl Replica {
         search: LocalSearch,
     ) -> Result<Option<Candidates>, FetchFailure> {
         let permit = match *search.query {
-            SearchQuery::Terms(_) => None,
+            SearchQuery::Terms(_) | SearchQuery::View(_) => None,
             SearchQuery::Nearest(_) => {
                 Some(Arc::clone(&self.vector_searches).acquire_owned().await)
             }
@@ -169,6 +180,9 @@ impl Replica {
             SearchQuery::Terms(terms) => {
                 self.find_terms(&index, terms, &search.ranges, keys_max)?
             }
+            SearchQuery::View(it) => {
+                Some(self.find_in_view(&index, it, &search.ranges, keys_max)?)
+            }
             SearchQuery::Nearest(it) => {
                 self.find_nearest(&index, it, &search.ranges, keys_max, is_wanted)?
             }
@@ -199,25 +213,8 @@ impl Replica {
                 frontier = keys.last().cloned();
                 break;
             }
-            let has_term = |value: &Bytes| {
-                let mut has_term = false;
-                let visit = &mut |term: &[u8]| has_term |= search.contains(term);
-                index.indexer.terms(&key, value, visit).is_err() || has_term
-            };
-            // The read of an unreadable row fails here, and turns to another replica.
-            let is_candidate = match check.stored(&key) {
-                Err(UnreadableRow) => true,
-                Ok(Some(stored)) if has_term(&stored) => {
-                    let visible = check.unshadowed(&key, stored.clone());
-                    visible.map_or(true, |it| it == stored || has_term(&it))
-                }
-                Ok(_) => {
-                    if Entry::read(&entry).is_some_and(|it| !it.is_for_any_term()) {
-                        index.suspect(entry);
-                    }
-                    false
-                }
-            };
+            let is_candidate =
+                has_term(index, &mut check, (&key, &entry[..]), |it| search.contains(it));
             keys.extend(is_candidate.then_some(key));
         }
         Ok(Some(Candidates { keys, frontier, next_score: None }))
@@ -229,7 +226,7 @@ impl Replica {
         let Some(index) = index.filter(|index| self.is_of_this_store(index)) else {
             return IndexState::default();
         };
-        if index.definition.index.similarity.is_some() {
+        if index.definition.index.similarity().is_some() {
             return self.vector_index_state(&index);
         }
         let unbuilt = index.unbuilt();
@@ -249,6 +246,35 @@ impl Replica {
 
     fn is_of_this_store(&self, index: &LocalIndex) -> bool {
         index.definition.store == self.store_identity().store
+    }
+}
+
+/// Whether the row of an entry may still have a term that `is_wanted`. Queues a stale entry for
+/// cleanup.
+fn has_term(
+    index: &LocalIndex,
+    check: &mut RowCheck<'_, impl Fn(&[u8]) -> Result<Option<Bytes>, EngineError>>,
+    (key, entry): (&Bytes, &[u8]),
+    is_wanted: impl Fn(&[u8]) -> bool,
+) -> bool {
+    let matches = |value: &Bytes| {
+        let mut is_found = false;
+        let visit = &mut |term: &[u8]| is_found |= is_wanted(term);
+        index.indexer.terms(key, value, visit).is_err() || is_found
+    };
+    match check.stored(key) {
+        // The read of an unreadable row fails here, and turns to another replica.
+        Err(UnreadableRow) => true,
+        Ok(Some(stored)) if matches(&stored) => {
+            let visible = check.unshadowed(key, stored.clone());
+            visible.map_or(true, |it| it == stored || matches(&it))
+        }
+        Ok(_) => {
+            if Entry::read(entry).is_some_and(|it| !it.is_for_any_term()) {
+                index.suspect(Bytes::copy_from_slice(entry));
+            }
+            false
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! The secondary indexes of one store. Each node indexes its own rows, and entries are never
-//! replicated.
+//! The secondary indexes and materialized views of one store. Each node indexes its own rows, and
+//! entries are never replicated.
 //!
 //! | file | purpose |
 //! | --- | --- |
@@ -34,7 +34,7 @@ pub use self::changed_rows::ChangedRows;
 pub use self::check::{RowCheck, UnreadableRow};
 pub use self::counts::{EntryCounts, SweepStart};
 pub use self::graph::{EXACT_VECTORS_MAX, GraphError};
-pub use self::record::{Definition, Progress, stored_ids};
+pub use self::record::{Definition, IndexSubject, Progress, stored_ids};
 pub use self::vector_cache::VectorCache;
 use super::engine::{Batch, Engine, EngineError, Family, StoreOp};
 use crate::faults::{Fault, Faults};
@@ -73,6 +73,8 @@ pub struct LocalIndex {
     /// Entries that searches have found stale, and their total size.
     suspects: Mutex<(BTreeSet<Bytes>, usize)>,
     is_retired: AtomicBool,
+    /// Whether the log has a warning about rows that a view lacks.
+    has_warned: AtomicBool,
 }
 
 impl Indexes {
@@ -141,7 +143,7 @@ impl Indexes {
             // A damaged value gets the entry that every search finds.
             _ = index.add_entries(key, value, &mut entries);
             let needed = entries.len() - before;
-            if needed > 1 && bytes > BATCH_ENTRY_BYTES_MAX {
+            if needed > 1 && bytes > BATCH_ENTRY_BYTES_MAX && !index.is_view() {
                 entries.truncate(before);
                 entries.push(entry::key(index.id(), None, key));
                 index.needs_full_sweep.store(true, Ordering::Relaxed);
@@ -198,7 +200,10 @@ impl LocalIndex {
     /// Returns `None` if the definition is inconsistent.
     pub fn new(definition: Definition, progress: Progress) -> Option<Self> {
         Some(Self {
-            indexer: Indexer::new(&definition.table, &definition.index)?,
+            indexer: match &definition.index {
+                IndexSubject::Index(index) => Indexer::new(&definition.table, index)?,
+                IndexSubject::View(_, _, key) => Indexer::of_view(&definition.table, key)?,
+            },
             definition,
             counts: EntryCounts::new(progress.entries),
             needs_full_sweep: AtomicBool::new(false),
@@ -206,12 +211,13 @@ impl LocalIndex {
             progress: Mutex::new(progress),
             suspects: Mutex::default(),
             is_retired: AtomicBool::new(false),
+            has_warned: AtomicBool::new(false),
         })
     }
 
     /// The index id.
     pub fn id(&self) -> IndexId {
-        self.definition.index.id
+        self.definition.index.id()
     }
 
     /// The table epoch whose rows are indexed.
@@ -261,8 +267,11 @@ impl LocalIndex {
         value: &Bytes,
         entries: &mut Vec<Bytes>,
     ) -> Result<(), CopyError> {
-        if self.definition.index.similarity.is_some() {
+        if self.definition.index.similarity().is_some() {
             return Ok(());
+        }
+        if self.is_view() {
+            return self.add_view_entries(key, value, entries);
         }
         let (first, mut count, mut bytes) = (entries.len(), 0, 0);
         let fits = |count, bytes| count <= ROW_ENTRIES_MAX && bytes <= ROW_ENTRY_BYTES_MAX;
@@ -277,6 +286,31 @@ impl LocalIndex {
             entries.push(entry::key(self.id(), None, key));
         }
         read
+    }
+
+    fn is_view(&self) -> bool {
+        matches!(self.definition.index, IndexSubject::View(..))
+    }
+
+    /// A row has at most one entry per version. These have no limit of their own, because the entry
+    /// for any term has no place in a view's order.
+    fn add_view_entries(
+        &self,
+        key: &Bytes,
+        value: &Bytes,
+        entries: &mut Vec<Bytes>,
+    ) -> Result<(), CopyError> {
+        let read = self.indexer.terms(key, value, &mut |term| {
+            if !term.is_empty() {
+                entries.push(entry::key_of_view(self.id(), Some(term), key));
+            } else if !self.has_warned.swap(true, Ordering::Relaxed) {
+                tracing::warn!(
+                    view = self.definition.index.name(),
+                    "the view omits rows whose values are too long for its key, or are empty"
+                );
+            }
+        });
+        read.inspect_err(|_| entries.push(entry::key_of_view(self.id(), None, key)))
     }
 
     /// Queues a stale entry for cleanup, unless the queue is full. A sweep finds it in any case.

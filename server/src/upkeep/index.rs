@@ -6,7 +6,8 @@
 //! | cleanup | deletes the stale entries that searches have met, and sweeps whole indexes | a tenth of the time, or without pauses while a sweep is urgent |
 //! | vectors | loads the vectors, applies changed rows, and builds the graphs | without pauses |
 //!
-//! Queries are correct whatever these loops have done. They only become faster.
+//! Queries are correct whatever these loops have done. They only become faster, but those of a
+//! materialized view wait for its build.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -62,10 +63,24 @@ impl IndexWorker {
     }
 
     async fn keep_building(&self) {
-        let mut followed = None;
+        let (mut followed, mut epochs) = (None, self.cluster.watch_epoch());
         loop {
-            pause_after("build an index", self.build(&mut followed).await).await;
+            let worked = self.build(&mut followed).await;
+            // Queries wait for a view after CREATE and TRUNCATE, so its build starts at once.
+            let view_change =
+                async { while epochs.changed().await.is_ok() && !self.has_views() {} };
+            tokio::select! {
+                biased;
+                () = pause_after("build an index", worked) => {}
+                () = view_change => {}
+            }
         }
+    }
+
+    fn has_views(&self) -> bool {
+        self.cluster
+            .snapshot()
+            .is_some_and(|it| it.keyspaces.values().any(|it| !it.views.is_empty()))
     }
 
     /// Builds a piece of each index. Returns whether there was any work.
@@ -81,7 +96,7 @@ impl IndexWorker {
             if self.replica.build_piece(&index).await? {
                 has_worked = true;
                 if index.unbuilt().is_none() {
-                    tracing::info!(index = index.definition.index.name, "the index is built");
+                    tracing::info!(index = index.definition.index.name(), "the index is built");
                 }
             }
         }
@@ -110,7 +125,7 @@ impl IndexWorker {
 
     fn indexes_with_entries(&self) -> impl Iterator<Item = Arc<LocalIndex>> + use<> {
         let indexes = self.replica.indexes().into_iter();
-        indexes.filter(|it| it.unbuilt().is_none() && it.definition.index.similarity.is_none())
+        indexes.filter(|it| it.unbuilt().is_none() && it.definition.index.similarity().is_none())
     }
 
     fn is_sweep_urgent(&self) -> bool {
@@ -140,7 +155,7 @@ impl IndexWorker {
         let name = |index: &LocalIndex| (index.table_epoch(), index.id());
         loop {
             let mut indexes = self.replica.indexes();
-            indexes.retain(|index| index.definition.index.similarity.is_some());
+            indexes.retain(|index| index.definition.index.similarity().is_some());
             let unloaded = self.limit_memory(&indexes);
             let (mut earlier, mut worked) = (std::mem::take(&mut loads), Ok(false));
             for index in indexes {
@@ -163,7 +178,7 @@ impl IndexWorker {
             load.rest = self.replica.load_vectors(index, &cache, rest)?;
             if load.rest.is_none() {
                 cache.set_loaded();
-                let (index, bytes) = (&index.definition.index.name, cache.bytes());
+                let (index, bytes) = (index.definition.index.name(), cache.bytes());
                 tracing::info!(index, bytes, "the vectors of the index are in memory");
             }
             return Ok(true);
@@ -176,7 +191,7 @@ impl IndexWorker {
     }
 
     fn start_load(&self, index: &LocalIndex, load: &mut VectorLoad) -> Result<bool, IndexError> {
-        let definition = &index.definition.index;
+        let Some(definition) = index.definition.index.as_index() else { return Ok(false) };
         let (Some(similarity), CqlType::Vector(_, dimensions)) =
             (definition.similarity, definition.ty.thawed())
         else {
@@ -212,7 +227,7 @@ impl IndexWorker {
         let (index, _) = caches().max_by_key(|(_, cache)| cache.live_bytes())?;
         index.vectors.store(None);
         tracing::warn!(
-            index = index.definition.index.name,
+            index = index.definition.index.name(),
             "the vectors exceed indexes.vector_bytes_max: searches of this index scan the rows"
         );
         Some(index.id())

@@ -2,6 +2,7 @@
 //!
 //! A run has one table, with indexes on two numbers and on a vector. One client drops and creates
 //! these indexes. Each of the others writes its own rows, and queries those of all clients.
+//! From [`FIRST_VIEW_SEED`] on, three materialized views replace the indexes.
 //!
 //! ```text
 //! seed mod 3           A siblings table, a last-write-wins table or a merge table.
@@ -39,6 +40,9 @@ use crate::writer::WRITERS;
 /// The first seed of these runs.
 pub(crate) const FIRST_SEED: u64 = 2_000_001;
 
+/// The first seed of the runs with materialized views.
+pub(crate) const FIRST_VIEW_SEED: u64 = 6_000_001;
+
 /// `id` is unique to each write, and the vector `e` is `[id, 0]`.
 const COLUMNS: &str = "k int, c int, id int, a int, b int, e vector<float, 2>, PRIMARY KEY (k, c)";
 
@@ -47,6 +51,13 @@ const INDEXES: [(&str, &str); 3] = [
     ("a", "USING 'sai'"),
     ("b", ""),
     ("e", "USING 'sai' WITH OPTIONS = {'similarity_function': 'euclidean'}"),
+];
+
+/// The views, each with the rest of its CREATE statement.
+const VIEWS: [(&str, &str); 3] = [
+    ("by_a", "AND a IS NOT NULL PRIMARY KEY (a, k, c)"),
+    ("ranked", "AND b IS NOT NULL PRIMARY KEY (c, b, k) WITH CLUSTERING ORDER BY (b DESC, k ASC)"),
+    ("swapped", "PRIMARY KEY (c, k)"),
 ];
 
 /// The strict and the sloppy table of each kind.
@@ -73,6 +84,12 @@ pub(crate) enum IndexFocus {
     Moves,
 }
 
+/// The statements that create and drop one index or view.
+struct Statements {
+    create: String,
+    drop: String,
+}
+
 impl IndexFocus {
     /// Returns the focus of a seed, or `None` if the seed runs another workload.
     pub(crate) fn of(seed: u64) -> Option<Self> {
@@ -87,17 +104,19 @@ impl IndexFocus {
 /// Runs all clients: creates the table, works during the faults, and checks the final state.
 pub(crate) async fn lead(seed: u64, testbed: Testbed) -> turmoil::Result {
     let table = TABLES[usize::try_from(seed % 3)?][usize::from(seed.is_multiple_of(7))];
+    let has_views = seed >= FIRST_VIEW_SEED;
+    let indexes = definitions(table, has_views);
     let mut admin = Session::new(0, &testbed);
     admin.define(&keyspace_definition(3)).await?;
     admin.define(&table.definition_with(COLUMNS)).await?;
     let history = Rc::new(RefCell::new(History::new(table)));
-    let user = |number| User::new(number, table, Rc::clone(&history), &testbed);
+    let user = |number| User::new(number, table, has_views, Rc::clone(&history), &testbed);
     let mut users: Vec<_> = (1..WRITERS).map(user).collect();
     join_all(users.iter_mut().map(User::fill)).await;
-    create_indexes(&mut admin, table).await?;
+    create_indexes(&mut admin, &indexes).await?;
     testbed.ledger.stage.set(Stage::Working);
     let work = async {
-        join(join_all(users.iter_mut().map(User::work)), rebuild(&mut admin, table, &testbed))
+        join(join_all(users.iter_mut().map(User::work)), rebuild(&mut admin, &indexes, &testbed))
             .await;
         testbed.ledger.done.set(WRITERS);
         testbed.ledger.reach(Stage::Checking).await;
@@ -109,53 +128,60 @@ pub(crate) async fn lead(seed: u64, testbed: Testbed) -> turmoil::Result {
     }
     // This comes after the random faults, because a restart would create the index in any case.
     if seed % 8 == 3 {
-        create_on_full_disk(&mut admin, table, &testbed).await;
+        create_on_full_disk(&mut admin, &indexes, &testbed).await;
     }
-    create_indexes(&mut admin, table).await?;
-    entries::wait_until_exact(&testbed, INDEXES.len()).await;
+    create_indexes(&mut admin, &indexes).await?;
+    entries::wait_until_exact(&testbed, indexes.len()).await;
     try_join_all(users.iter_mut().map(User::compare_with_scan)).await?;
     Ok(())
 }
 
-async fn create_indexes(admin: &mut Session, table: Table) -> Result<()> {
-    for index in INDEXES {
-        admin.define(&create_index(table, index)).await?;
+/// Returns the statements of each index or view of a run.
+fn definitions(table: Table, has_views: bool) -> [Statements; 3] {
+    let table = format!("{KEYSPACE}.{}", table.name());
+    if has_views {
+        return VIEWS.map(|(name, rest)| Statements {
+            create: format!(
+                "CREATE MATERIALIZED VIEW IF NOT EXISTS {KEYSPACE}.{name} AS SELECT * FROM {table} \
+                 WHERE k IS NOT NULL AND c IS NOT NULL {rest}"
+            ),
+            drop: format!("DROP MATERIALIZED VIEW IF EXISTS {KEYSPACE}.{name}"),
+        });
+    }
+    INDEXES.map(|(column, rest)| Statements {
+        create: format!("CREATE INDEX IF NOT EXISTS by_{column} ON {table} ({column}) {rest}"),
+        drop: format!("DROP INDEX IF EXISTS {KEYSPACE}.by_{column}"),
+    })
+}
+
+async fn create_indexes(admin: &mut Session, indexes: &[Statements]) -> Result<()> {
+    for index in indexes {
+        admin.define(&index.create).await?;
     }
     Ok(())
 }
 
-fn create_index(table: Table, (column, rest): (&str, &str)) -> String {
-    format!(
-        "CREATE INDEX IF NOT EXISTS by_{column} ON {KEYSPACE}.{} ({column}) {rest}",
-        table.name()
-    )
-}
-
 /// Drops and creates indexes. Either statement may fail.
-async fn rebuild(admin: &mut Session, table: Table, testbed: &Testbed) {
+async fn rebuild(admin: &mut Session, indexes: &[Statements], testbed: &Testbed) {
     let until = now() + WORK_DURATION.saturating_sub(SCHEMA_PAUSE_MAX);
     while now() < until {
         sleep(testbed.random.up_to(SCHEMA_PAUSE_MAX)).await;
-        let index = INDEXES[testbed.random.below(INDEXES.len())];
-        attempt(admin, &drop_index(index)).await;
-        attempt(admin, &create_index(table, index)).await;
+        let index = &indexes[testbed.random.below(indexes.len())];
+        attempt(admin, &index.drop).await;
+        attempt(admin, &index.create).await;
     }
 }
 
 /// Creates an index again, and fills a disk before its node can store the index's record.
-async fn create_on_full_disk(admin: &mut Session, table: Table, testbed: &Testbed) {
-    let index = INDEXES[testbed.random.below(INDEXES.len())];
+async fn create_on_full_disk(admin: &mut Session, indexes: &[Statements], testbed: &Testbed) {
+    let index = &indexes[testbed.random.below(indexes.len())];
     let host = &testbed.hosts[testbed.random.below(testbed.hosts.len())];
-    attempt(admin, &drop_index(index)).await;
+    attempt(admin, &index.drop).await;
     sleep(FOLLOW_MAX).await;
-    attempt(admin, &create_index(table, index)).await;
+    attempt(admin, &index.create).await;
     host.set_room(Room::None);
     sleep(FOLLOW_MAX).await;
     host.set_room(Room::Ample);
-}
-
-fn drop_index((column, _): (&str, &str)) -> String {
-    format!("DROP INDEX IF EXISTS {KEYSPACE}.by_{column}")
 }
 
 /// Sends a statement once, whatever its outcome.

@@ -1,6 +1,7 @@
 //! Write guardrails: the size of the values and collections that a statement writes to a column.
 
-use schema::{Column, Table};
+use ring::KEY_BYTES_MAX;
+use schema::{Column, ColumnKind, Table};
 use types::CqlType;
 
 use crate::assign::{ColumnEdits, Edit};
@@ -12,6 +13,24 @@ pub(super) struct ValueGuard<'a> {
     pub(super) guardrails: &'a Guardrails,
     pub(super) table: &'a Table,
     pub(super) warnings: &'a mut Warnings,
+}
+
+/// Refuses a value that cannot be in the key of a materialized view, which would then lack the row.
+pub(crate) fn check_view_keys(
+    table: &Table,
+    column: &Column,
+    value: &[u8],
+) -> Result<(), PlanError> {
+    let keys = table.views.iter().flat_map(|view| &view.key);
+    for (_, kind) in keys.filter(|(id, _)| *id == column.id) {
+        if value.len() > KEY_BYTES_MAX {
+            return Err(PlanError::KeyTooLong { len: value.len() });
+        }
+        if matches!(kind, ColumnKind::Clustering(..)) && column.ty.is_empty_value(value) {
+            return Err(PlanError::EmptyKey);
+        }
+    }
+    Ok(())
 }
 
 impl ValueGuard<'_> {
@@ -33,6 +52,7 @@ impl ValueGuard<'_> {
     }
 
     fn check_value(&mut self, column: &Column, value: &[u8]) -> Result<(), PlanError> {
+        check_view_keys(self.table, column, value)?;
         let kind = column.ty.thawed();
         if !matches!(kind, CqlType::List(_) | CqlType::Set(_) | CqlType::Map(..)) {
             return self.check_bytes(column, value);

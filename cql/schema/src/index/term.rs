@@ -5,6 +5,7 @@
 //! map entry               those of the key and of the value; if they are longer than 256 bytes,
 //!                         their first 240 bytes and 16 bytes of their BLAKE3 hash
 //! anything else           02, the shared term
+//! a row of a view         see `view_key`; empty if the row's values form no key
 //! ```
 //!
 //! Invariant: the terms of a row depend only on its bytes and on the index's definition. They
@@ -18,10 +19,10 @@ use types::collection::elements;
 use types::key::{decode_component, encode_comparable};
 use types::{CqlType, Order};
 
-use super::{Analyzer, Index, IndexTarget, decode_vector};
+use super::{Analyzer, Index, IndexTarget, ViewKey, decode_vector};
 use crate::keys::RowKey;
 use crate::row_copy::{CopyError, RowCopy};
-use crate::tables::{ColumnKind, Conflict, Table};
+use crate::tables::{ColumnId, ColumnKind, Conflict, Table};
 
 /// The version of the term encoding. Nodes build their indexes again when it changes. It includes
 /// the versions of the Unicode tables with which text is folded.
@@ -65,6 +66,8 @@ pub(super) enum Source {
     /// In the clustering key, after a user-defined type. A node that has missed an `ALTER TYPE`
     /// cannot find the end of that value, so all rows have the shared term.
     AfterUserType,
+    /// In the key columns of a materialized view.
+    View(ViewKey),
 }
 
 /// A part of the indexed column, as a row stores it.
@@ -98,6 +101,18 @@ impl Indexer {
         })
     }
 
+    /// Like [`Self::new`], for a materialized view with this primary key.
+    pub fn of_view(table: &Table, key: &[(ColumnId, ColumnKind)]) -> Option<Self> {
+        Some(Self {
+            conflict: table.conflict,
+            source: Source::View(ViewKey::new(table, key)?),
+            ty: CqlType::Blob,
+            target: IndexTarget::Whole,
+            analyzer: Analyzer::default(),
+            is_of_vectors: false,
+        })
+    }
+
     /// Passes every term of a stored value or merge operand to `visit`, perhaps more than once.
     /// Expired and hidden values have terms too.
     ///
@@ -111,6 +126,18 @@ impl Indexer {
     ) -> Result<(), CopyError> {
         if self.is_of_vectors {
             return Ok(());
+        }
+        if let Source::View(view) = &self.source {
+            return self.parts(key, value, &mut |part| {
+                if let (Part::Value(regular), Ok(key)) = (part, RowKey::read(key.clone())) {
+                    visit(
+                        view.key(&key, regular)
+                            .as_ref()
+                            .map(RowKey::without_table)
+                            .unwrap_or_default(),
+                    );
+                }
+            });
         }
         let mut writer = TermWriter { indexer: self, term: Vec::new(), visit };
         self.parts(key, value, &mut |part| writer.write_part(part))
@@ -152,7 +179,9 @@ impl Indexer {
         }
         let row = RowCopy::decode(self.conflict, value)?;
         let versions = row.as_siblings().map_or(&[][..], |row| row.versions());
-        let Source::Column(id) = self.source else {
+        let (Source::Column(id) | Source::View(ViewKey { regular: Some(ColumnId(id)), .. })) =
+            self.source
+        else {
             if row.as_cells().is_some_and(|row| row.is_living(BEFORE_EXPIRY))
                 || versions.iter().any(|version| version.is_living(BEFORE_EXPIRY))
             {
@@ -183,6 +212,7 @@ impl Indexer {
                 visit(value.map_or(Part::Unreadable, Part::Value));
             }
             _ if key.is_static() => {}
+            Source::View(_) => visit(Part::Value(&[])),
             Source::Clustering { before, order } => {
                 let mut rest = key.clustering();
                 let mut decode = |ty, order| decode_component(ty, order, &mut rest).ok();

@@ -3,6 +3,7 @@
 //! `coord/search` has the rules.
 
 pub(in crate::coord) mod search_codec;
+mod view;
 
 use std::sync::Arc;
 
@@ -10,12 +11,14 @@ use bytes::Bytes;
 use futures::stream::{self, FuturesUnordered};
 use futures::{StreamExt, future};
 use ring::HostId;
-use schema::{ColumnKind, IndexSearch, RangeRead, Snapshot, SpeculativeRetry};
+use schema::{
+    ColumnKind, IndexSearch, KeyRange, PartitionPrefix, RangeRead, RowKey, Snapshot,
+    SpeculativeRetry,
+};
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
 use self::search_codec::SearchRequest;
-use crate::coord::Coordinator;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::ReadError;
@@ -26,7 +29,10 @@ use crate::coord::range::page::MergedPage;
 use crate::coord::range::scan::{ScanSegment, cut};
 use crate::coord::read::drive::speculation::SLOW_DIVISOR;
 use crate::coord::read::gather::Hosts;
-use crate::coord::search::{Requests, SearchOp, Selection, key_quota, merge, with_static_row};
+use crate::coord::search::{
+    Requests, SearchOp, Selection, key_quota, merge, view_quota, with_static_row,
+};
+use crate::coord::{Coordinator, Slices, SlicesRead};
 use crate::faults::Fault;
 use crate::replica::{Candidates, LocalSearch, SearchQuery};
 
@@ -35,6 +41,7 @@ const ROUND_KEYS_MAX: u32 = 1_000;
 
 /// No further segment is read once the rows of a round have this size.
 const ROUND_BYTES_MAX: usize = 4 << 20;
+const ROUND_BYTES_MAX_SIMULATED: usize = 512;
 
 /// The number of segments whose rows are read concurrently.
 const SEGMENTS_IN_FLIGHT: usize = 16;
@@ -48,6 +55,12 @@ struct PlacedSearch<'a> {
     query: &'a Arc<SearchQuery>,
     keys_max: u32,
     segments: Vec<(ScanSegment, Arc<ReplicaPlan>)>,
+}
+
+/// The rows of a selection that were read so far.
+struct JoinedPages {
+    page: MergedPage,
+    bytes_left: usize,
 }
 
 impl Coordinator {
@@ -97,7 +110,7 @@ impl Coordinator {
     }
 
     /// Searches an index on as many replicas as the level of `read` needs. Returns about `keys_max`
-    /// keys, or `None` if the rows must be scanned instead.
+    /// keys, or `None` if the rows must be scanned instead or too few replicas have built a view.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -124,13 +137,22 @@ impl Coordinator {
     ) -> Result<MergedPage, ReadError> {
         let keys_max = read.rows_max.min(ROUND_KEYS_MAX) as usize;
         let selection = Selection::new(&read.table, &read.range, found, keys_max);
+        self.read_selected(read, &selection, deadline).await
+    }
+
+    async fn read_selected(
+        &self,
+        read: &RangeRead,
+        selection: &Selection,
+        deadline: Instant,
+    ) -> Result<MergedPage, ReadError> {
         self.note(|| format!("Reading {} ranges that the index has found", selection.ranges.len()));
         let trusts = self.faults.on(Fault::TrustCandidates);
         let read = &RangeRead {
             level: if trusts { Consistency::One } else { read.level },
             ..read.clone()
         };
-        self.with_restarts(deadline, || self.read_selection(read, &selection, deadline)).await
+        self.with_restarts(deadline, || self.read_selection(read, selection, deadline)).await
     }
 
     async fn search_once(
@@ -140,11 +162,16 @@ impl Coordinator {
         keys_max: u32,
         deadline: Instant,
     ) -> Result<Option<Candidates>, AttemptError> {
-        let (placed, frontier) = self.place_search(&self.metadata(), read, query, keys_max)?;
+        let snapshot = self.metadata();
+        let (placed, frontier) = self.place_search(&snapshot, read, query, keys_max)?;
         let mut all = Candidates { frontier, ..Candidates::default() };
-        let replicas =
-            placed.segments.iter().map(|(_, plan)| (self.nearest(plan), plan.tally().clone()));
-        let (mut op, mut requests) = SearchOp::begin(replicas);
+        if placed.segments.is_empty() {
+            return Ok(Some(all));
+        }
+        let replicas: Vec<_> =
+            placed.segments.iter().map(|(_, it)| (&it.alive, it.tally())).collect();
+        let (mut op, mut requests) = SearchOp::begin(&replicas, |it| self.rank(&snapshot, it, &[]));
+        let is_view = matches!(**query, SearchQuery::View(_));
         let first: Hosts = requests.keys().copied().filter(|it| *it != self.cluster.me()).collect();
         let mut retries = placed.segments.iter().map(|(_, plan)| self.retry_of(plan, &read.table));
         let never = retries.find(|retry| *retry == SpeculativeRetry::Never);
@@ -157,9 +184,14 @@ impl Coordinator {
         };
         let of_replicas = async {
             let (mut asked, mut results) = (FuturesUnordered::new(), Vec::new());
+            let mut is_building = false;
             while let Some(timeout) = op.unmet() {
                 asked.extend(std::mem::take(&mut requests).into_iter().map(ask));
                 match wait.next(&mut asked).await {
+                    ReplicaEvent::Response((from, segments), None) if is_view => {
+                        (requests, is_building) = (op.on_failed(from, &segments), true);
+                    }
+                    ReplicaEvent::Deadline if is_building => return Ok(vec![None]),
                     ReplicaEvent::Response((from, segments), found) => {
                         op.on_answer(from, &segments);
                         results.push(found);
@@ -180,10 +212,11 @@ impl Coordinator {
         };
         let (of_replicas, of_stand_ins) =
             future::join(of_replicas, self.search_stand_ins(&placed, slow_at)).await;
+        let of_stand_ins = of_stand_ins.into_iter().filter(|found| found.is_some() || !is_view);
         for found in of_replicas?.into_iter().chain(of_stand_ins) {
             let Some(found) = found else { return Ok(None) };
             let highest = all.frontier.clone().max(found.frontier.clone());
-            merge(&mut all, found);
+            merge(&mut all, found, query.order());
             if self.faults.on(Fault::IgnoreFrontier) {
                 all.frontier = highest;
             }
@@ -192,7 +225,8 @@ impl Coordinator {
     }
 
     /// Plans the segments of a search. Like a scan, a search for terms fails only when it reaches a
-    /// segment that is unavailable. It then also returns the key before that segment.
+    /// segment that is unavailable. It then also returns the key before that segment. The next row
+    /// of a view can be in any segment, so its search needs all of them.
     fn place_search<'a>(
         &self,
         snapshot: &Arc<Snapshot>,
@@ -219,6 +253,7 @@ impl Coordinator {
                 {
                     return Ok((placed, Some(segment.range.start().clone())));
                 }
+                Err(_) if self.faults.on(Fault::SkipUnavailableSegment) => {}
                 Err(error) => return Err(error.into()),
             }
         }
@@ -260,6 +295,9 @@ impl Coordinator {
         let segments = numbers.iter().map(|number| &placed.segments[*number].0);
         let keys_max = match **placed.query {
             SearchQuery::Terms(_) => key_quota(placed.keys_max, numbers),
+            SearchQuery::View(_) => {
+                view_quota(placed.keys_max, numbers.len(), placed.segments.len())
+            }
             // The best vectors may all be on one node.
             SearchQuery::Nearest(_) => placed.keys_max,
         };
@@ -309,13 +347,17 @@ impl Coordinator {
                     segment,
                     rows_max,
                     selected,
-                    has_slices: false,
                     plan: None,
                     pushdown: None,
                 });
             }
         }
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        if reads.len() > 1
+            && let Some(page) = Box::pin(self.read_scattered(read, selection, deadline)).await?
+        {
+            return Ok(page);
+        }
+        let mut joined = self.joined_pages();
         let small: Vec<_> =
             reads.iter().map(|it| self.read_segment_once(&snapshot, it, deadline)).collect();
         let mut pages = stream::iter(small).buffered(SEGMENTS_IN_FLIGHT);
@@ -326,14 +368,66 @@ impl Coordinator {
                 }
                 Some(page) => page?,
             };
-            bytes += page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum::<usize>();
-            rows.extend(page.rows);
-            let last =
-                || rows.last().filter(|_| bytes >= ROUND_BYTES_MAX).map(|(key, _)| key.clone());
-            if let Some(last) = page.resume_after.or_else(last) {
-                return Ok(MergedPage::new(rows, Some(last)));
+            if !joined.push(page.decoded()?) {
+                break;
             }
         }
-        Ok(MergedPage::new(rows, selection.resume_after.clone()))
+        Ok(joined.finish(selection))
+    }
+
+    /// Reads single rows with one request per node, instead of one per segment. Returns `None` if
+    /// the selection has static rows, or [`Self::read_slices`] cannot serve it.
+    async fn read_scattered(
+        &self,
+        read: &RangeRead,
+        selection: &Selection,
+        deadline: Instant,
+    ) -> Result<Option<MergedPage>, ReadError> {
+        let is_row = |it: &KeyRange| it.is_single_key() && !RowKey::is_of_static_row(it.start());
+        if !selection.ranges.iter().all(is_row) {
+            return Ok(None);
+        }
+        let partitions = selection.ranges.chunk_by(|one, next| {
+            PartitionPrefix::of_key(one.start()) == PartitionPrefix::of_key(next.start())
+        });
+        let partitions: Vec<Slices> = partitions.map(Slices::from).collect();
+        let (mut joined, mut partitions) = (self.joined_pages(), partitions.as_slice());
+        while !partitions.is_empty() {
+            let slices = SlicesRead { read, partitions, total_rows_max: u32::MAX, pushdown: None };
+            let pages = self.read_slices(&slices, deadline).await?;
+            if pages.is_empty() {
+                return Ok(None);
+            }
+            partitions = &partitions[pages.len()..];
+            for page in pages {
+                if !joined.push(page.decoded()?) {
+                    return Ok(Some(joined.finish(selection)));
+                }
+            }
+        }
+        Ok(Some(joined.finish(selection)))
+    }
+
+    fn joined_pages(&self) -> JoinedPages {
+        let is_simulated = self.replica.is_simulated();
+        let bytes_left = if is_simulated { ROUND_BYTES_MAX_SIMULATED } else { ROUND_BYTES_MAX };
+        JoinedPages { page: MergedPage::default(), bytes_left }
+    }
+}
+
+impl JoinedPages {
+    /// Appends the next page. Returns whether another one may follow.
+    fn push(&mut self, page: MergedPage) -> bool {
+        let bytes = page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum();
+        self.bytes_left = self.bytes_left.saturating_sub(bytes);
+        let last = page.rows.last().filter(|_| self.bytes_left == 0).map(|(key, _)| key.clone());
+        self.page.resume_after = page.resume_after.or(last);
+        self.page.rows.extend(page.rows);
+        self.page.resume_after.is_none()
+    }
+
+    fn finish(self, selection: &Selection) -> MergedPage {
+        let resume_after = self.page.resume_after.or_else(|| selection.resume_after.clone());
+        MergedPage::new(self.page.rows, resume_after)
     }
 }

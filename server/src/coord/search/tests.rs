@@ -1,11 +1,14 @@
 use proptest::prelude::*;
 use ring::{Strategy, Token};
 use schema::testing::{after, create_rich_table, create_type, formed, keyspace};
-use schema::{MetadataChange, PartitionPrefix, TableEpoch};
+use schema::{Conflict, MetadataChange, PartitionPrefix, RowCopy, TableEpoch};
 use types::Consistency;
 use uuid::Uuid;
 
+use super::view::ViewRound;
 use super::*;
+use crate::coord::MergedPage;
+use crate::faults::Faults;
 
 const TABLE_EPOCH: TableEpoch = TableEpoch { table: 0, epoch: 0 };
 
@@ -22,16 +25,50 @@ fn key(partition: u8, row: u8) -> Bytes {
     if row == 0 { prefix.static_row() } else { prefix.row(&[row]) }.into()
 }
 
+fn host(number: u128) -> HostId {
+    HostId(Uuid::from_u128(number))
+}
+
+/// Begins a search of segments with these replicas. Nodes with lower numbers are better.
+fn begin(level: Consistency, segments: &[[u128; 3]]) -> (SearchOp, Requests) {
+    let segment = |numbers: &[u128; 3]| {
+        let strategy = Strategy::Simple { replication_factor: 3 };
+        let tally = Tally::new(level, &strategy, "dc", numbers.map(|it| (host(it), "dc")));
+        (Hosts::from_slice(&numbers.map(host)), tally)
+    };
+    let segments: Vec<_> = segments.iter().map(segment).collect();
+    let segments: Vec<_> = segments.iter().map(|(hosts, tally)| (hosts, tally)).collect();
+    SearchOp::begin(&segments, |hosts| hosts)
+}
+
+#[test]
+fn a_search_asks_only_the_nodes_that_its_level_needs() {
+    let ring: Vec<_> = (0..252).map(|first| [0, 1, 2].map(|next| (first + next) % 9)).collect();
+    for (level, nodes) in [(Consistency::One, 3), (Consistency::Quorum, 6), (Consistency::All, 9)] {
+        let (mut op, requests) = begin(level, &ring);
+        assert_eq!(requests.len(), nodes, "{level}");
+        for (from, segments) in requests {
+            assert!(op.unmet().is_some());
+            op.on_answer(from, &segments);
+        }
+        assert_eq!(op.unmet(), None);
+    }
+}
+
+#[test]
+fn a_row_that_moves_within_a_round_of_a_view_is_shown_under_its_new_key() {
+    let offered = vec![(key(1, 1), key(8, 1)), (key(1, 2), key(9, 1))];
+    let wanted = (TABLE_EPOCH.range(), Order::Forward);
+    let mut round = ViewRound::new(wanted, offered, Some(key(1, 5)), 9, Faults::NONE);
+    let rows = [key(1, 6), key(1, 4)].map(|key| (key, RowCopy::new(Conflict::Lww)));
+    round.on_rows(rows.clone().into_iter(), None);
+    assert_eq!(round.next_read(), None);
+    assert_eq!(round.finish(), MergedPage::new(rows[1..].to_vec(), Some(key(1, 5))));
+}
+
 #[test]
 fn each_node_gets_one_request_and_a_failure_is_replaced_in_each_segment() {
-    let host = |number| HostId(Uuid::from_u128(number));
-    let segment = |numbers: [u128; 3]| {
-        let strategy = Strategy::Simple { replication_factor: 3 };
-        let tally =
-            Tally::new(Consistency::Quorum, &strategy, "dc", numbers.map(|it| (host(it), "dc")));
-        (numbers.into_iter().map(host).collect(), tally)
-    };
-    let (mut op, requests) = SearchOp::begin([[1, 2, 3], [2, 1, 4]].map(segment).into_iter());
+    let (mut op, requests) = begin(Consistency::Quorum, &[[1, 2, 3], [2, 1, 4]]);
     assert_eq!(requests, Requests::from([(host(1), vec![0, 1]), (host(2), vec![0, 1])]));
     op.on_answer(host(1), &[0, 1]);
     let replacements = Requests::from([(host(3), vec![0]), (host(4), vec![1])]);
@@ -61,6 +98,41 @@ fn one_round_fills_the_page_however_frequent_the_matches_are() {
 }
 
 proptest! {
+    /// Each base row is offered under its value, and under one that a stale replica has.
+    #[test]
+    fn the_rounds_of_a_view_return_its_sorted_rows_however_short_the_reads_are(
+        values in prop::collection::btree_map(1..30_u8, (0..5_u8, 0..5_u8), 0..20),
+        (read_max, keys_max) in (1..6_usize, 1..12_usize),
+        order in prop::sample::select(vec![Order::Forward, Order::Reverse]),
+    ) {
+        let current: BTreeMap<_, _> =
+            values.iter().map(|(row, it)| (key(*row, 1), key(it.0, *row))).collect();
+        let (mut range, mut shown) = (TABLE_EPOCH.range(), Vec::new());
+        loop {
+            let offered = values.iter().flat_map(|(row, it)| {
+                [it.0, it.1].map(|value| (key(value, *row), key(*row, 1)))
+            });
+            let offered = offered.filter(|it| range.contains(&it.0)).collect();
+            let wanted = (range.clone(), order);
+            let mut round = ViewRound::new(wanted, offered, None, keys_max, Faults::NONE);
+            while let Some(Selection { ranges, .. }) = round.next_read() {
+                let row = |it: &KeyRange| (current[it.start()].clone(), RowCopy::new(Conflict::Lww));
+                let last = ranges.get(read_max - 1).map(|it| it.start().clone());
+                round.on_rows(ranges.iter().take(read_max).map(row), last);
+            }
+            let page = round.finish();
+            shown.extend(page.rows.into_iter().map(|it| it.0));
+            let Some(last) = page.resume_after else { break };
+            range = if order == Order::Forward { range.after(&last) } else { range.before(&last) };
+        }
+        let mut expected: Vec<_> = current.into_values().collect();
+        expected.sort();
+        if order == Order::Reverse {
+            expected.reverse();
+        }
+        prop_assert_eq!(shown, expected);
+    }
+
     /// Two replicas return different keys, a few at a time.
     #[test]
     fn the_rounds_read_each_match_once_and_after_its_static_row(
@@ -80,7 +152,7 @@ proptest! {
                 let mut rest = replica.iter().map(|it| key(it.0, it.1)).filter(|it| range.contains(it));
                 let keys: Vec<_> = rest.by_ref().take(returned_max).collect();
                 let frontier = rest.next().and(keys.last().cloned());
-                merge(&mut found, Candidates { keys, frontier, next_score: None });
+                merge(&mut found, Candidates { keys, frontier, next_score: None }, Order::Forward);
             }
             let Selection { ranges, resume_after } = Selection::new(&table, &range, &found, keys_max);
             read.extend(ranges.iter().flat_map(|range| all().filter(|it| range.contains(&key(it.0, it.1)))));

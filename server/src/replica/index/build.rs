@@ -9,13 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use schema::{Index, IndexId, KeyRange, Order, Snapshot, Table};
+use schema::{IndexId, KeyRange, Order, Snapshot, Table};
 
 use crate::faults::Fault;
 use crate::replica::{FILE_BYTES_MIN, Replica, yield_between_rows};
 use crate::store::commit::{BuildIndex, CommitError, CreateIndex, DropIndex, IngestEntries};
 use crate::store::engine::{Engine, EngineError, Family, SortedFile};
-use crate::store::index::{Definition, GraphError, LocalIndex, Progress, entry, stored_ids};
+use crate::store::index::{
+    Definition, GraphError, IndexSubject, LocalIndex, Progress, entry, stored_ids,
+};
 
 /// A piece of a build ends when its entries, or its rows, have these sizes. It becomes one file, so
 /// the entries are sorted once in memory instead of one by one in the memtable.
@@ -39,8 +41,10 @@ impl Replica {
     /// index of an ended table epoch or of another store id is created again.
     pub async fn follow_indexes(&self, snapshot: &Snapshot) -> Result<(), IndexError> {
         let tables = snapshot.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
-        let mut missing: BTreeMap<IndexId, (&Table, &Index)> = tables
-            .flat_map(|table| table.indexes.iter().map(move |it| (it.id, (table.as_ref(), it))))
+        let mut missing: BTreeMap<IndexId, (&Table, IndexSubject)> = tables
+            .flat_map(|table| {
+                IndexSubject::all_of(table).map(move |it| (it.id(), (table.as_ref(), it)))
+            })
             .collect();
         let mut obsolete = stored_ids(self.engine.as_ref())?;
         // These references keep the commit loop from freeing the graph of a dropped index.
@@ -48,7 +52,7 @@ impl Replica {
         for local in &locals {
             let Definition { table: built, index: known, .. } = &local.definition;
             let is_current = missing.get(&local.id()).is_some_and(|(table, index)| {
-                (table.id, table.epoch, *index) == (built.id, built.epoch, known)
+                (table.id, table.epoch, index) == (built.id, built.epoch, known)
             });
             if is_current && !local.is_retired() && self.is_of_this_store(local) {
                 missing.remove(&local.id());
@@ -75,11 +79,12 @@ impl Replica {
         Ok(true)
     }
 
-    async fn create_index(&self, table: &Table, index: &Index) -> Result<(), IndexError> {
+    async fn create_index(&self, table: &Table, index: IndexSubject) -> Result<(), IndexError> {
         let store = self.store_identity().store;
-        let definition = Definition { store, table: table.clone(), index: index.clone() };
         // A vector index has no entries to build.
-        let progress = Progress { cursor: index.similarity.is_none().then(Bytes::new), entries: 0 };
+        let progress =
+            Progress { cursor: index.similarity().is_none().then(Bytes::new), entries: 0 };
+        let definition = Definition { store, table: table.clone(), index };
         let Some(index) = LocalIndex::new(definition, progress.clone()).map(Arc::new) else {
             return Ok(());
         };

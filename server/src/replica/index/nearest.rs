@@ -50,7 +50,7 @@ impl Replica {
         keys_max: usize,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Option<Candidates>, FetchFailure> {
-        let Some(similarity) = index.definition.index.similarity else { return Ok(None) };
+        let Some(similarity) = index.definition.index.similarity() else { return Ok(None) };
         let mut ranking = Ranking {
             index,
             similarity,

@@ -134,7 +134,7 @@ impl Replica {
             // Searches would have to step over the deleted entries.
             self.garbage.add_emptied(Family::Derived, entry::range(index.id()));
         }
-        let name = &index.definition.index.name;
+        let name = index.definition.index.name();
         tracing::debug!(index = name, sweep.seen, sweep.stale, is_hurried, "swept the index");
         let progress = Progress { cursor: None, entries: index.counts.entries() };
         // The count is only an estimate for the next start, so a failure needs no retry.

@@ -1,3 +1,5 @@
+mod views;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
@@ -311,7 +313,7 @@ async fn a_row_with_too_many_terms_has_one_entry_until_it_shrinks() {
 
     // Tombstones remove all elements but one, whose entry the cleanup must then write.
     let (mut row, stamp) = (Row::default(), WriteStamp { timestamp: 99, operation: 0 });
-    let column = lab.index().definition.index.column.0;
+    let column = lab.index().definition.index.as_index().unwrap().column.0;
     for element in (0..50_000_i32).filter(|it| *it != 77) {
         let path = Bytes::copy_from_slice(&element.to_be_bytes());
         row.set_element(column, path, stamp, Expiry::Never, None);

@@ -9,11 +9,12 @@
 //!
 //! A bucket is a sixteenth of the token ring. Results are in token order, so a search for a range
 //! of terms must sort all its entries, but only one bucket at a time. A search for one term seeks
-//! once in each bucket.
+//! once in each bucket. A materialized view is read in the order of its terms, so it uses only
+//! bucket 0.
 
 use bytes::{BufMut, Bytes};
 use schema::{IndexId, KeyRange, TableEpoch, TermRange};
-use types::key::{encode_bytes, skip_bytes};
+use types::key::{decode_bytes, encode_bytes, skip_bytes};
 
 /// No row key begins with these bytes, and neither do the purge confirmations in the same family.
 const PREFIX: [u8; 2] = [0xFF, 0x01];
@@ -60,11 +61,34 @@ impl<'a> Entry<'a> {
 
 /// Returns the key of a row's entry for a term, or for any term.
 pub fn key(index: IndexId, term: Option<&[u8]>, row: &[u8]) -> Bytes {
+    key_in(bucket_of(row.get(TABLE_EPOCH_LEN..).unwrap_or_default()), index, term, row)
+}
+
+/// Like [`key`], for a materialized view.
+pub fn key_of_view(view: IndexId, term: Option<&[u8]>, row: &[u8]) -> Bytes {
+    key_in(0, view, term, row)
+}
+
+/// Returns the keys of a view's entries for any term, and of those for `terms`.
+pub fn view_ranges(view: IndexId, terms: &TermRange) -> [KeyRange; 2] {
+    let position = |term: &Bytes| key_of_view(view, Some(term), &[]);
+    let of_terms = KeyRange::new(position(&terms.start), terms.end.as_ref().map(position));
+    [KeyRange::prefix(key_of_view(view, None, &[])), of_terms.within(&range(view))]
+}
+
+/// Returns the row keys in the view and in the base table that an entry of a view stands for.
+pub fn view_and_row_key(table_epoch: TableEpoch, key: &[u8]) -> Option<(Bytes, Bytes)> {
+    let mut rest = key.get(HEAD_LEN..)?.strip_prefix(&[0, ONE_TERM])?;
+    let term = decode_bytes(&mut rest).ok()?;
+    Some((row_key(table_epoch, &term), row_key(table_epoch, rest)))
+}
+
+fn key_in(bucket: u8, index: IndexId, term: Option<&[u8]>, row: &[u8]) -> Bytes {
     let tail = row.get(TABLE_EPOCH_LEN..).unwrap_or_default();
     let mut key = Vec::with_capacity(HEAD_LEN + 8 + term.map_or(0, |it| 2 * it.len()) + tail.len());
     key.put_slice(&PREFIX);
     key.put_u32(index.0);
-    key.put_u8(bucket_of(tail));
+    key.put_u8(bucket);
     put_term(term, &mut key);
     key.put_slice(tail);
     key.into()

@@ -1,8 +1,10 @@
 //! The stored definition of an index, and the progress of its build.
 //!
 //! ```text
-//! marks: FF 00 | index id u32 -> version 1 (u8), term version, definition, progress (postcard)
+//! marks: FF 00 | index id u32 -> kind u8, term version, definition, progress (postcard)
 //! ```
+//!
+//! The kind is 1 for a secondary index, and 2 for a materialized view.
 //!
 //! The record is in the family of the entries, so a salvage drops both. A record that this release
 //! cannot use is ignored, and the index is built again.
@@ -12,25 +14,38 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use ring::StoreId;
-use schema::{Index, IndexId, KeyRange, Order, TERM_VERSION, Table};
+use schema::{
+    ColumnId, ColumnKind, Index, IndexId, KeyRange, Order, Similarity, TERM_VERSION, Table,
+    VIEW_TERM_VERSION,
+};
 use serde::{Deserialize, Serialize};
 
 use super::entry;
 use crate::store::engine::{Engine, EngineError, Family, Seek, Tier};
 
 const PREFIX: [u8; 2] = [0xFF, 0x00];
-const VERSION: u8 = 1;
+const OF_INDEX: (u8, u32) = (1, TERM_VERSION);
+const OF_VIEW: (u8, u32) = (2, VIEW_TERM_VERSION);
 
 /// What a local index covers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Definition {
     /// The store for which the entries are complete. A store gets a new id after its WAL was
     /// damaged, which may have lost a row's change and kept the deletion of its old entry.
     pub store: StoreId,
     /// The table when the build began.
     pub table: Table,
-    /// The index.
-    pub index: Index,
+    /// The index or view.
+    pub index: IndexSubject,
+}
+
+/// The schema object that a local index serves.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum IndexSubject {
+    /// A secondary index.
+    Index(Index),
+    /// The id, name and primary key of a materialized view. The rest may change without a build.
+    View(IndexId, String, Vec<(ColumnId, ColumnKind)>),
 }
 
 /// How far a build has come.
@@ -42,6 +57,36 @@ pub struct Progress {
     pub entries: u64,
 }
 
+impl IndexSubject {
+    /// Returns the indexes and views of a table.
+    pub fn all_of(table: &Table) -> impl Iterator<Item = Self> {
+        let views = table.views.iter().map(|it| Self::View(it.id, it.name.clone(), it.key.clone()));
+        table.indexes.iter().cloned().map(Self::Index).chain(views)
+    }
+
+    /// The id of its entries.
+    pub fn id(&self) -> IndexId {
+        let (Self::Index(Index { id, .. }) | Self::View(id, ..)) = self;
+        *id
+    }
+
+    /// Its name.
+    pub fn name(&self) -> &str {
+        let (Self::Index(Index { name, .. }) | Self::View(_, name, _)) = self;
+        name
+    }
+
+    /// Returns `None` for a view.
+    pub fn as_index(&self) -> Option<&Index> {
+        if let Self::Index(index) = self { Some(index) } else { None }
+    }
+
+    /// The similarity function, if it is a vector index.
+    pub fn similarity(&self) -> Option<Similarity> {
+        self.as_index()?.similarity
+    }
+}
+
 impl Definition {
     /// Returns the key of an index's record.
     pub fn key(index: IndexId) -> Vec<u8> {
@@ -50,15 +95,32 @@ impl Definition {
 
     /// Returns the value of the record.
     pub fn encode(&self, progress: &Progress) -> Vec<u8> {
-        postcard::to_stdvec(&(VERSION, TERM_VERSION, self, progress))
-            .expect("serializing to memory cannot fail")
+        let Self { store, table, index } = self;
+        let encoded = match index {
+            IndexSubject::Index(it) => postcard::to_stdvec(&(OF_INDEX, store, table, it, progress)),
+            IndexSubject::View(id, name, key) => {
+                postcard::to_stdvec(&(OF_VIEW, store, table, id, name, key, progress))
+            }
+        };
+        encoded.expect("serializing to memory cannot fail")
     }
 
     /// Decodes a record. Returns `None` if this release cannot use it.
     pub fn decode(value: &[u8]) -> Option<(Self, Progress)> {
-        let (versions, definition, progress): ((u8, u32), _, _) =
-            postcard::from_bytes(value).ok()?;
-        (versions == (VERSION, TERM_VERSION)).then_some((definition, progress))
+        let ((versions, store, table), rest): (((u8, u32), _, _), _) =
+            postcard::take_from_bytes(value).ok()?;
+        let (index, progress) = match versions {
+            OF_INDEX => {
+                let (index, progress) = postcard::from_bytes(rest).ok()?;
+                (IndexSubject::Index(index), progress)
+            }
+            OF_VIEW => {
+                let (id, name, key, progress) = postcard::from_bytes(rest).ok()?;
+                (IndexSubject::View(id, name, key), progress)
+            }
+            _ => return None,
+        };
+        Some((Self { store, table, index }, progress))
     }
 }
 

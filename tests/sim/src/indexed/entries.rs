@@ -60,7 +60,7 @@ fn inspect(host: &Host) -> Findings {
     let mut unneeded: BTreeSet<&Bytes> = marks.keys().filter(|key| entry::is_entry(key)).collect();
     let records = marks.iter().filter_map(|(key, value)| {
         let (definition, progress) = Definition::decode(value)?;
-        (*key == Definition::key(definition.index.id))
+        (*key == Definition::key(definition.index.id()))
             .then(|| LocalIndex::new(definition, progress))?
     });
     let mut findings = Findings::default();

@@ -67,6 +67,7 @@ impl History {
         shown: &[Version],
         is_current: impl Fn(i32) -> bool,
     ) -> Result<()> {
+        ensure!(shown.is_sorted_by_key(|it| query.place(*it)), "{shown:?} are out of order");
         let mut unexplained = BTreeSet::new();
         for version in shown {
             ensure!(query.passes(*version), "{version:?} does not match");

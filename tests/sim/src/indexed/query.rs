@@ -2,6 +2,7 @@
 
 use anyhow::{Context as _, Result};
 use harness::Rows;
+use ring::Token;
 use server::clock::Random;
 
 use crate::tables::{KEYSPACE, Table};
@@ -40,6 +41,19 @@ pub(super) enum Query {
         id: i32,
         a: Option<i32>,
     },
+    /// The view `by_a`: one CQL partition, or all.
+    ByA(Option<i32>),
+    /// The rows of the view `ranked` from `b` up.
+    Ranked {
+        c: i32,
+        b: i32,
+        is_reverse: bool,
+    },
+    /// The view `swapped`. `k` fixes the partition key of its table.
+    Swapped {
+        c: i32,
+        k: Option<i32>,
+    },
 }
 
 impl Query {
@@ -57,11 +71,40 @@ impl Query {
         ][random.below(8)]
     }
 
+    /// Like [`Self::pick`], for a query of a view.
+    pub(super) fn pick_of_view(random: &Random, Version { k, id, a, b, .. }: Version) -> Self {
+        let c = id % 2;
+        [
+            Self::ByA(Some(a)),
+            Self::ByA(None),
+            Self::Ranked { c, b, is_reverse: false },
+            Self::Ranked { c, b, is_reverse: true },
+            Self::Swapped { c, k: (a == 0).then_some(k) },
+        ][random.below(5)]
+    }
+
+    /// Returns the sort key of a version in the result of a view, or `None` for other queries.
+    pub(super) fn place(self, row: Version) -> Option<(i64, i32, i32)> {
+        match self {
+            Self::ByA(_) => Some((Token::of_key(&row.a.to_be_bytes()).value(), row.k, row.c)),
+            Self::Ranked { is_reverse: false, .. } => Some((0, -row.b, row.k)),
+            Self::Ranked { is_reverse: true, .. } => Some((0, row.b, -row.k)),
+            Self::Swapped { .. } => Some((0, 0, row.k)),
+            _ => None,
+        }
+    }
+
     /// Returns the statement. With ALLOW FILTERING, it also works while its index is dropped.
     pub(super) fn text(self, table: Table) -> String {
         let rest = match self {
-            Self::All => String::new(),
-            Self::AIs(a) => format!("WHERE a = {a}"),
+            Self::All | Self::ByA(None) => String::new(),
+            Self::Ranked { c, b, is_reverse } => {
+                let order = if is_reverse { "ASC" } else { "DESC" };
+                format!("WHERE c = {c} AND b >= {b} ORDER BY b {order}")
+            }
+            Self::Swapped { c, k: None } => format!("WHERE c = {c}"),
+            Self::Swapped { c, k: Some(k) } => format!("WHERE c = {c} AND k = {k}"),
+            Self::AIs(a) | Self::ByA(Some(a)) => format!("WHERE a = {a}"),
             Self::AIsNot(a) => format!("WHERE a IN ({}, {})", (a + 1) % VALUES, (a + 2) % VALUES),
             Self::AFrom(a) => format!("WHERE a >= {a}"),
             Self::BIs(b) => format!("WHERE b = {b}"),
@@ -72,14 +115,22 @@ impl Query {
                 format!("{filter}ORDER BY e ANN OF [{id}.25, 0] LIMIT {NEAREST}")
             }
         };
-        format!("SELECT k, c, id, a, b FROM {KEYSPACE}.{} {rest} ALLOW FILTERING", table.name())
+        let name = match self {
+            Self::ByA(_) => "by_a",
+            Self::Ranked { .. } => "ranked",
+            Self::Swapped { .. } => "swapped",
+            _ => table.name(),
+        };
+        format!("SELECT k, c, id, a, b FROM {KEYSPACE}.{name} {rest} ALLOW FILTERING")
     }
 
     /// Whether a version passes the WHERE clause.
     pub(super) fn passes(self, row: Version) -> bool {
         match self {
-            Self::All | Self::Nearest { a: None, .. } => true,
-            Self::AIs(a) | Self::Nearest { a: Some(a), .. } => row.a == a,
+            Self::All | Self::Nearest { a: None, .. } | Self::ByA(None) => true,
+            Self::AIs(a) | Self::Nearest { a: Some(a), .. } | Self::ByA(Some(a)) => row.a == a,
+            Self::Ranked { c, b, .. } => row.c == c && row.b >= b,
+            Self::Swapped { c, k } => row.c == c && k.is_none_or(|k| row.k == k),
             Self::AIsNot(a) => row.a != a,
             Self::AFrom(a) => row.a >= a,
             Self::BIs(b) => row.b == b,

@@ -34,6 +34,7 @@ const FINAL_QUERIES: usize = 3;
 pub(super) struct User {
     number: i32,
     table: Table,
+    has_views: bool,
     history: Rc<RefCell<History>>,
     session: Session,
     random: Random,
@@ -44,12 +45,14 @@ impl User {
     pub(super) fn new(
         number: u8,
         table: Table,
+        has_views: bool,
         history: Rc<RefCell<History>>,
         testbed: &Testbed,
     ) -> Self {
         Self {
             number: number.into(),
             table,
+            has_views,
             history,
             session: Session::new(number, testbed),
             random: Random::seeded(testbed.random.next_u64()),
@@ -86,6 +89,7 @@ impl User {
         for _ in 0..FINAL_QUERIES {
             let query = self.pick_query();
             let mut expected: Vec<_> = all.iter().copied().filter(|it| query.passes(*it)).collect();
+            expected.sort_by_key(|it| query.place(*it));
             if matches!(query, Query::Nearest { .. }) {
                 expected.sort_by_key(|it| query.distance(*it));
                 expected.truncate(NEAREST);
@@ -181,7 +185,8 @@ impl User {
             self.below(i32::from(WRITERS) * OWN),
             self.history.borrow().last_id() - self.below(30),
         );
-        Query::pick(
+        let pick = if self.has_views { Query::pick_of_view } else { Query::pick };
+        pick(
             &self.random,
             Version { k, c: 0, id: id.max(0), a: self.below(VALUES), b: self.below(VALUES) },
         )

@@ -24,8 +24,7 @@ use types::Consistency;
 use crate::coord::Coordinator;
 use crate::coord::batch::batch_dots::{Lane, NoEpochs, Reservations};
 use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
-use crate::coord::read::drive::ReadPurpose;
-use crate::coord::write::drive::read_first::FirstRead;
+use crate::coord::write::drive::read_first::{FirstRead, ReadPurpose};
 use crate::coord::write::{WriteResult, WrittenRow};
 use crate::faults::Fault;
 use crate::memory::Reservation;
@@ -126,7 +125,7 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<StampedBatchRow, BatchError> {
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
-        let FirstRead { row: mut before, replaceable, mut doubts } =
+        let FirstRead { row: mut before, replaceable, mut doubts, .. } =
             self.read_ahead(&changed, deadline).await.map_err(refused)?;
         let lane = self.reserve_actor(&changed, &mut before, dots, deadline).await;
         let (mut row, mut own, mut written) = (before.clone(), Vec::<Dot>::new(), Vec::new());
@@ -291,8 +290,10 @@ fn of_read(error: &ReadError) -> WriteError {
         | ReadError::Behind { level, received, required } => {
             WriteError::Timeout { level, received: received.min(required - 1), required }
         }
-        ReadError::Outdated => WriteError::Outdated,
-        ReadError::Overloaded | ReadError::OverLimit { .. } => WriteError::Overloaded,
+        ReadError::Outdated | ReadError::Building { .. } => WriteError::Outdated,
+        ReadError::Overloaded | ReadError::OverLimit { .. } | ReadError::Unreadable => {
+            WriteError::Overloaded
+        }
         ReadError::TooLarge { bytes } => RowError::TooLong { bytes: bytes as usize }.into(),
     }
 }

@@ -235,13 +235,23 @@ impl Coordinator {
     /// While the ring partition moves, a replica in both replica sets counts towards both, so it
     /// precedes all others.
     pub(in crate::coord) fn nearest(&self, plan: &ReplicaPlan) -> Hosts {
-        let (mut near, me) = (plan.alive.clone(), self.cluster.me());
-        let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
+        self.rank(&plan.snapshot, plan.alive.clone(), &plan.partial)
+    }
+
+    /// Sorts any nodes like [`Self::nearest`], with those of `last` at the end.
+    pub(in crate::coord) fn rank(
+        &self,
+        snapshot: &Snapshot,
+        mut near: Hosts,
+        last: &[HostId],
+    ) -> Hosts {
+        let me = self.cluster.me();
+        let datacenter = |host| snapshot.member(host).map(|member| &member.datacenter);
         let turn = self.random.below(near.len());
         near.rotate_left(turn);
         let distance = |host: &HostId| {
             let is_far = datacenter(*host) != datacenter(me);
-            (plan.partial.contains(host), *host != me, is_far)
+            (last.contains(host), *host != me, is_far)
         };
         near.sort_by_cached_key(distance);
         let now = self.clock.now().into_std();

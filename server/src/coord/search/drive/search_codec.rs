@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use ring::Token;
-use schema::{KeyRange, TERM_VERSION, TableEpoch};
+use schema::{KeyRange, TERM_VERSION, TableEpoch, VIEW_TERM_VERSION};
 use serde::{Deserialize, Serialize};
 
 use crate::coord::range::scan::ScanSegment;
@@ -50,7 +50,7 @@ impl SearchRequest {
                 .unwrap_or_default(),
             end: segments.last().and_then(|last| last.range.end().cloned()),
             query: query.clone(),
-            term_version: TERM_VERSION,
+            term_version: term_version(query),
             keys_max,
             as_stand_in,
         }
@@ -69,7 +69,8 @@ impl SearchRequest {
     /// Whether this node's entries use the query's encoding of terms. During a rolling upgrade they
     /// may not, and the rows must then be scanned.
     pub fn is_compatible(&self) -> bool {
-        self.term_version == TERM_VERSION || matches!(self.query, SearchQuery::Nearest(_))
+        self.term_version == term_version(&self.query)
+            || matches!(self.query, SearchQuery::Nearest(_))
     }
 
     /// Returns the search that the receiver runs.
@@ -82,9 +83,13 @@ impl SearchRequest {
     }
 }
 
+fn term_version(query: &SearchQuery) -> u32 {
+    if matches!(query, SearchQuery::View(_)) { VIEW_TERM_VERSION } else { TERM_VERSION }
+}
+
 #[cfg(test)]
 mod tests {
-    use schema::{IndexId, IndexSearch, NearestSearch, TermRange};
+    use schema::{IndexId, IndexSearch, NearestSearch, TermRange, ViewSearch};
 
     use super::*;
     use crate::replica::Candidates;
@@ -112,6 +117,10 @@ mod tests {
         let nearest = NearestSearch { index: IndexId(5), query: vec![1.0], limit: 7 };
         let encoded = postcard::to_stdvec(&SearchQuery::Nearest(nearest)).unwrap();
         assert_eq!(encoded, b"\x01\x05\x01\0\0\x80\x3F\x07");
+        let view =
+            ViewSearch { index: IndexId(5), terms: TermRange::of_term(b"t"), is_reverse: true };
+        let encoded = postcard::to_stdvec(&SearchQuery::View(view)).unwrap();
+        assert_eq!(encoded, b"\x02\x05\x01t\x01\x02t\0\x01");
         let found =
             Candidates { keys: vec!["k".into()], frontier: Some("l".into()), next_score: None };
         assert_eq!(postcard::to_stdvec(&Some(found)).unwrap(), b"\x01\x01\x01k\x01\x01l\0");
