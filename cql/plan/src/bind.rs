@@ -289,11 +289,7 @@ impl Markers {
         user: &UserType,
     ) -> Result<Slot, PlanError> {
         user.kinds.iter().try_for_each(|kind| self.count(name, kind))?;
-        let null = |kind: &CqlType| {
-            let slot = Slot::Constant(None);
-            Expression { name: name.to_owned(), kind: kind.clone(), slot }
-        };
-        let mut fields: Vec<_> = user.kinds.iter().map(null).collect();
+        let mut fields: Vec<_> = user.kinds.iter().map(|it| Expression::null(name, it)).collect();
         for (field, term) in given {
             let Some(place) = user.place_of(&field.text) else {
                 let (kind, field) = (CqlType::User(Box::new(user.clone())), field.text.clone());
@@ -407,6 +403,11 @@ impl<'a> BoundValues<'a> {
 }
 
 impl Expression {
+    /// Returns the constant null.
+    pub(super) fn null(name: &str, kind: &CqlType) -> Self {
+        Self { name: name.to_owned(), kind: kind.clone(), slot: Slot::Constant(None) }
+    }
+
     /// Returns the marker's index if the expression is a single bind marker.
     pub(super) fn marker(&self) -> Option<u16> {
         match self.slot {

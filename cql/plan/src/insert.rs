@@ -3,12 +3,15 @@
 //! In a siblings table, omitted and null columns are null in the new version. A column with an
 //! unset value is copied from the base version, as in an UPDATE. In other tables, null is written
 //! as a cell, and a row marker keeps the row live even if it has no columns.
+//!
+//! A table with COMPACT STORAGE has no row markers, so its INSERT is executed as an UPDATE. The
+//! exception is a table with only key columns, where the marker is all that a row consists of.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use repair::version::{Change, ColumnChange, Columns, Expiry, RowEdit, VersionColumn};
-use schema::{Column, ColumnKind, Table};
+use schema::{Column, ColumnKind, Conflict, Table};
 use sql::{Insert, Missing};
 
 use super::assign::{ColumnAssignment, Edit};
@@ -19,9 +22,10 @@ use super::changes::ChangesOp;
 use super::column;
 use super::condition::ConditionPlan;
 use super::context::BindContext;
-use super::error::{CounterError, PlanError};
+use super::error::{CompactError, CounterError, PlanError};
 use super::key::KeyPlan;
 use super::static_write::SplitColumns;
+use super::update::change_columns;
 use super::using::{UsingPlan, Verb};
 use super::write::WriteTarget;
 
@@ -31,6 +35,7 @@ pub(super) struct InsertPlan {
     pub(super) target: WriteTarget,
     /// The non-key columns.
     pub(super) columns: SplitColumns,
+    has_marker: bool,
 }
 
 impl InsertPlan {
@@ -49,10 +54,14 @@ impl InsertPlan {
         {
             return Err(CounterError::Insert.into());
         }
-        let named = match insert.json {
+        let mut named = match insert.json {
             Some(missing) => of_json(insert, &table, missing, markers)?,
             None => of_values(insert, &table, markers)?,
         };
+        let has_marker = !table.is_compact() || table.regular().next().is_none();
+        if !has_marker {
+            complete_as_update(&table, &mut named)?;
+        }
         let value_of = |key: &Column| {
             named.iter().find(|(column, _)| column.id == key.id).map(|(_, value)| value.clone())
         };
@@ -67,7 +76,7 @@ impl InsertPlan {
         };
         let using = UsingPlan::new(&insert.using, &table, Verb::Insert, markers)?;
         let target = WriteTarget::new(table, key, using, &insert.returning, markers)?;
-        Ok(Self { target: target.with_condition(condition, Verb::Insert)?, columns })
+        Ok(Self { target: target.with_condition(condition, Verb::Insert)?, columns, has_marker })
     }
 
     pub(super) fn change(
@@ -88,6 +97,9 @@ impl InsertPlan {
         request: &BindContext<'_>,
         changes: &mut ChangesOp,
     ) -> Result<(), PlanError> {
+        if !self.has_marker {
+            return change_columns(&self.target, &self.columns.regular, values, request, changes);
+        }
         if self.target.is_merge() {
             let edited = self.columns.regular.iter().filter_map(|it| it.bind(values).transpose());
             let edits = (RowEdit::Insert, edited.collect::<Result<_, _>>()?);
@@ -143,6 +155,24 @@ fn upsert(
     let mut changes: BTreeMap<_, _> = cleared.collect();
     changes.extend(bound.into_iter().map(|(id, value)| (id, ColumnChange::Set { value, expiry })));
     Change::Upsert { changes, marker: expiry }
+}
+
+/// Checks that an INSERT without a row marker names a value. In a siblings table, it adds null for
+/// the omitted columns, which an UPDATE would keep.
+fn complete_as_update<'t>(
+    table: &'t Table,
+    named: &mut Vec<(&'t Column, Expression)>,
+) -> Result<(), CompactError> {
+    let ids: BTreeSet<_> = named.iter().map(|(column, _)| column.id).collect();
+    let omitted = table.regular().filter(|column| !ids.contains(&column.id));
+    if named.iter().all(|(column, _)| column.kind.is_key()) {
+        let names: Vec<_> = omitted.map(|column| column.name.as_str()).collect();
+        return Err(CompactError::ValueMissing { columns: names.join(" or ") });
+    }
+    if table.conflict == Conflict::Siblings {
+        named.extend(omitted.map(|column| (column, Expression::null(&column.name, &column.ty))));
+    }
+    Ok(())
 }
 
 /// Pairs each column that the statement lists with its value.

@@ -47,7 +47,7 @@ ALTER TABLE nowhere ADD n int;
 --! 2200 Table 'tables_alter.nowhere' doesn't exist
 ALTER TABLE IF EXISTS nowhere ADD n int;
 ALTER TABLE t DROP COMPACT STORAGE;
---! 2200 DROP COMPACT STORAGE has nothing to do: no table has COMPACT STORAGE
+--! 2200 Cannot DROP COMPACT STORAGE on table without COMPACT STORAGE
 SELECT column_name, type, kind FROM system_schema.columns WHERE keyspace_name = 'tables_alter' AND table_name = 't';
 --> a | int | regular
 --> b | int | regular

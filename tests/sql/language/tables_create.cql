@@ -7,7 +7,6 @@ CREATE TABLE a (other text PRIMARY KEY);
 CREATE TABLE b (k int, c text, v text, PRIMARY KEY (k, c));
 CREATE TABLE c (k1 int, k2 text, c1 int, c2 int, s text STATIC, v text, PRIMARY KEY ((k1, k2), c1, c2)) WITH CLUSTERING ORDER BY (c1 DESC, c2 ASC);
 CREATE TABLE d (k int, c int, PRIMARY KEY ((k), c)) WITH COMPACT STORAGE;
---! 2200 COMPACT STORAGE is not supported: leave it out; the table then has the same columns, but an INSERT
 CREATE TABLE tables_create.e (k int PRIMARY KEY,, v text,);
 CREATE COLUMNFAMILY f (k int PRIMARY KEY, v text);
 SELECT column_name, clustering_order, kind, position, type FROM system_schema.columns WHERE keyspace_name = 'tables_create' AND table_name = 'c';
@@ -21,6 +20,7 @@ SELECT table_name, flags FROM system_schema.tables WHERE keyspace_name = 'tables
 --> a | {compound}
 --> b | {compound}
 --> c | {compound}
+--> d | {dense}
 --> e | {compound}
 --> f | {compound}
 CREATE TABLE bad (k int);

@@ -11,7 +11,7 @@ use sql::{AlterTable, Alteration as Asked, ColumnDefinition};
 use super::kind::TypeResolver;
 use super::options::Options;
 use super::table::{at_most_columns_max, declared_column};
-use super::{counters, new_column_name, own_keyspace, static_columns, updated};
+use super::{compact, counters, new_column_name, own_keyspace, static_columns, updated};
 use crate::catalog::PrepareContext;
 use crate::error::DefinitionError;
 use crate::error::PlanError;
@@ -29,6 +29,7 @@ pub(super) fn alter(
     let (before, kinds) = (before.unwrap_or_default(), session.kinds(&keyspace));
     let alteration = alteration(&alter.alteration, &before, &kinds)?;
     if let Some(table) = session.snapshot.table(&keyspace, &name) {
+        compact::check_altered(table, &alteration)?;
         counters::check_altered(table, &alteration)?;
     }
     let schema = wire::Schema::Table { keyspace: keyspace.clone(), table: name.clone() };
@@ -59,7 +60,7 @@ fn alteration(
             let columns = columns.iter().map(|column| column.text.clone()).collect();
             Alteration::Drop { columns, if_exists: *if_exists }
         }
-        Asked::DropCompactStorage => return Err(DefinitionError::NoCompactStorage.into()),
+        Asked::DropCompactStorage => Alteration::DropCompactStorage,
         Asked::Rename { columns, if_exists } => {
             let names =
                 columns.iter().map(|(from, to)| Ok((from.text.clone(), new_column_name(to)?)));

@@ -29,6 +29,7 @@ pub(super) fn create(
         return Err(IndexDefinitionError::SeveralColumns.into());
     };
     let column = column::named(&table, &indexed.name)?;
+    super::compact::check_indexed(&table, column)?;
     if table.is_only_partition_key(column) {
         return Err(IndexDefinitionError::OnlyPartitionKey { column: column.name.clone() }.into());
     }

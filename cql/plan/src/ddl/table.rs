@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use schema::{COLUMNS_MAX, ColumnKind, Conflict, MetadataChange, TableSpec};
+use schema::{COLUMNS_MAX, COMPACT_STORAGE, ColumnKind, Conflict, MetadataChange, TableSpec};
 use sql::{ColumnDefinition, CreateTable, DropTable, Name, PrimaryKey, Qualified};
 use types::{CqlType, Order};
 
 use super::kind::{TypeResolver, check_key};
 use super::options::Options;
 use super::{
-    counters, created, dropped, new_column_name, new_table_name, own_keyspace, static_columns,
+    compact, counters, created, dropped, new_column_name, new_table_name, own_keyspace,
+    static_columns,
 };
 use crate::catalog::PrepareContext;
 use crate::error::DefinitionError;
@@ -22,13 +23,14 @@ pub(super) fn create(
 ) -> Result<SchemaPlan, PlanError> {
     let keyspace = own_keyspace(session.keyspace_of(&create.table)?)?;
     let name = new_table_name(&create.table.name.text)?;
-    if create.compact_storage {
-        return Err(DefinitionError::CompactStorage.into());
-    }
-    let options = Options::read(&create.properties.properties)?;
+    let mut options = Options::read(&create.properties.properties)?;
     options.check_together(&BTreeMap::new())?;
     let columns = columns(create, &name, &session.kinds(&keyspace))?;
     let columns = static_columns::placed(create, columns)?;
+    if create.compact_storage {
+        compact::check_created(&columns)?;
+        options.kept.insert(COMPACT_STORAGE.to_owned(), "true".to_owned());
+    }
     let schema = wire::Schema::Table { keyspace: keyspace.clone(), table: name.clone() };
     let spec = TableSpec {
         keyspace,

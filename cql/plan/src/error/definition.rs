@@ -60,13 +60,6 @@ pub enum DefinitionError {
     #[error("Cannot alter table id.")]
     TableIdFixed,
     #[error(
-        "COMPACT STORAGE is not supported: leave it out; the table then has the same columns, but \
-         an INSERT needs all clustering columns, and its row outlives the deletion of its values"
-    )]
-    CompactStorage,
-    #[error("DROP COMPACT STORAGE has nothing to do: no table has COMPACT STORAGE")]
-    NoCompactStorage,
-    #[error(
         "Altering column types is no longer supported: ADD a column of the other type, copy the \
          values, then DROP this one"
     )]
