@@ -1,4 +1,4 @@
-//! Caches which tables are siblings tables, and looks up their keys.
+//! Caches which tables are siblings tables, and looks up their keys and the names of views.
 //!
 //! The source is `system_views.tables`. If the server lacks that table, statements are sent
 //! unchanged. The cache is reloaded when a table is not in it or when this shell changes the
@@ -35,7 +35,8 @@ enum State {
 const TABLES: &str = "SELECT keyspace_name, table_name, conflict FROM system_views.tables";
 
 impl Catalog {
-    /// Returns the table's name and key, if it is a siblings table.
+    /// Returns the table's name and key, if it is a siblings table. A materialized view is never
+    /// one, because it has no contexts.
     pub(crate) async fn siblings_table(
         &mut self,
         session: &Session,
@@ -44,7 +45,10 @@ impl Catalog {
         let named = table.keyspace.as_ref().map(|name| name.text.clone());
         let Some(keyspace) = named.or_else(|| session.keyspace()) else { return Ok(None) };
         let name = TableName { keyspace, table: table.name.text.clone() };
-        if is_of_the_server(&name.keyspace) || !self.keeps_siblings(session, &name).await? {
+        if is_of_the_server(&name.keyspace)
+            || is_view(session, &name)
+            || !self.keeps_siblings(session, &name).await?
+        {
             return Ok(None);
         }
         let mut table = session.table_key(&name.keyspace, &name.table);
@@ -85,6 +89,24 @@ impl Catalog {
 /// Whether this is a system keyspace. System tables have no siblings.
 pub(crate) fn is_of_the_server(keyspace: &str) -> bool {
     keyspace == "system" || keyspace.starts_with("system_")
+}
+
+/// Returns the column names of the tables and materialized views of each keyspace.
+pub(crate) fn column_names(session: &Session) -> BTreeMap<String, BTreeMap<String, Vec<String>>> {
+    let (mut keyspaces, state) = (session.schema().keyspaces, session.scylla().get_cluster_state());
+    for (keyspace, tables) in &mut keyspaces {
+        for (name, view) in state.get_keyspace(keyspace).into_iter().flat_map(|it| &it.views) {
+            let mut columns: Vec<_> = view.view_metadata.columns.keys().cloned().collect();
+            columns.sort();
+            tables.insert(name.clone(), columns);
+        }
+    }
+    keyspaces
+}
+
+fn is_view(session: &Session, name: &TableName) -> bool {
+    let state = session.scylla().get_cluster_state();
+    state.get_keyspace(&name.keyspace).is_some_and(|it| it.views.contains_key(&name.table))
 }
 
 async fn read(session: &Session) -> Result<State, ExecuteError> {

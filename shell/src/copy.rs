@@ -111,6 +111,11 @@ impl Copier<'_> {
         let name = (keyspace, copy.table.name.text.clone());
         let retries = Retries::new(copy.options.attempts_max);
         let table = Table::describe(self.session, name, retries).await?;
+        // The versions of a row can have different keys in a view.
+        let compares_versions = copy.options.siblings || copy.options.versions == Versions::Newest;
+        if table.is_view && (copy.way == Direction::From || compares_versions) {
+            return Err(CopyError::View { view: table.shown() });
+        }
         if copy.options.siblings && !table.keeps_siblings() {
             let mode = if table.mode == ConflictMode::Merge { "merge" } else { "last-write-wins" };
             return Err(CopyError::NoSiblings { table: table.shown(), mode });

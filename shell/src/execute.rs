@@ -29,7 +29,7 @@ use sql::Names;
 use tokio::time::timeout;
 use types::Consistency;
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, column_names};
 use crate::causal::Contexts;
 use crate::command::Command;
 use crate::common::access::{Access, Password};
@@ -187,7 +187,7 @@ impl Shell {
 
     /// Returns the keyspace, table and column names for completion.
     pub(crate) fn names(&self) -> Names {
-        Names { keyspace: self.session.keyspace(), keyspaces: self.session.schema().keyspaces }
+        Names { keyspace: self.session.keyspace(), keyspaces: column_names(&self.session) }
     }
 
     /// The screen that is written to.

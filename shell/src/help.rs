@@ -162,6 +162,11 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         "changes the replication of a keyspace, and the defaults of its tables",
     ),
     topic(
+        &["ALTER MATERIALIZED VIEW"],
+        "ALTER MATERIALIZED VIEW [IF EXISTS] name WITH option = value [AND …];",
+        "changes the options of a materialized view",
+    ),
+    topic(
         &["ALTER ROLE", "ALTER USER"],
         "ALTER ROLE name WITH PASSWORD = 'text' [AND LOGIN = true|false] [AND SUPERUSER = \
          true|false];",
@@ -170,7 +175,7 @@ pub(crate) const STATEMENTS: &[Topic] = &[
     topic(
         &["ALTER TABLE"],
         "ALTER TABLE name ADD column type | DROP column | RENAME column TO column | WITH option = \
-         value [AND …];",
+         value [AND …] | DROP COMPACT STORAGE;",
         "changes the columns or options of a table",
     ),
     topic(
@@ -197,6 +202,15 @@ pub(crate) const STATEMENTS: &[Topic] = &[
          'replication_factor': n} [AND conflict = 'siblings'|'merge'|'lww'] [AND sloppy_quorum = \
          true|false];",
         "creates a keyspace with n replicas of each row",
+    ),
+    topic(
+        &["CREATE MATERIALIZED VIEW", "MATERIALIZED VIEW", "VIEW", "VIEWS"],
+        "CREATE MATERIALIZED VIEW [IF NOT EXISTS] name AS SELECT * | columns FROM table WHERE \
+         column IS NOT NULL [AND …] PRIMARY KEY (…) [WITH CLUSTERING ORDER BY (…)];",
+        "shows a table under another primary key, which has the table's key columns and at most \
+         one more; a query of a view asks most nodes, so use a second table for a very frequent \
+         lookup; a view has no contexts, so read a row of a siblings table from the table before \
+         you overwrite it",
     ),
     topic(
         &["CREATE ROLE", "CREATE USER"],
@@ -235,6 +249,11 @@ pub(crate) const STATEMENTS: &[Topic] = &[
         &["DROP KEYSPACE"],
         "DROP KEYSPACE [IF EXISTS] name;",
         "removes a keyspace and all its tables",
+    ),
+    topic(
+        &["DROP MATERIALIZED VIEW"],
+        "DROP MATERIALIZED VIEW [IF EXISTS] name;",
+        "removes a materialized view; its table keeps all rows",
     ),
     topic(
         &["DROP ROLE", "DROP USER"],

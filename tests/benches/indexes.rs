@@ -1,8 +1,8 @@
-//! Measures secondary indexes and vector search: `make bench-indexes`.
+//! Measures secondary indexes, materialized views and vector search: `make bench-indexes`.
 //!
 //! It starts three nodes, and uses replication factor 3 and QUORUM. If `CASSANDRA` names a node of
-//! a running Cassandra 5 cluster, the same steps then run there, after a warm-up. `INDEX_ROWS` and
-//! `INDEX_VECTORS` change the sizes.
+//! a running Cassandra 5 cluster, the same steps then run there, after a warm-up. `INDEX_ROWS`,
+//! `VIEW_ROWS` and `INDEX_VECTORS` change the sizes.
 
 #![allow(clippy::print_stdout, reason = "the benchmark prints its results")]
 
@@ -26,6 +26,9 @@ const MATCHES: usize = 10;
 /// The writes of one round, and the number of rounds that alternate between two tables.
 const ROUND_WRITES: usize = 50_000;
 const ROUNDS: usize = 10;
+
+/// The rows of the smaller of two partitions of a view.
+const SMALL_PARTITION: usize = 100;
 
 /// How often each row is overwritten.
 const OVERWRITES: u32 = 12;
@@ -70,7 +73,14 @@ async fn main() -> Result<()> {
         .set("store.commit_lanes=1")
         .nodes(3)
         .start()?;
-    Target::starling("Starling", &cluster).await?.measure(rows, vectors).await?;
+    let starling = Target::starling("Starling", &cluster).await?;
+    starling.measure(rows, vectors).await?;
+    let view_rows = wait::count_of("VIEW_ROWS", rows)?;
+    if view_rows > 0 {
+        starling.measure_view_writes(view_rows.div_ceil(2 * ROUNDS)).await?;
+        starling.measure_view_reads(view_rows.max(SMALL_PARTITION)).await?;
+    }
+    drop(starling);
     cluster.finish()?;
     if rows > 0 {
         let cluster = Cluster::builder("bench-indexes-uncached")
@@ -152,16 +162,62 @@ impl Target {
         let (plain, indexed) =
             (self.create_table("plain").await?, self.create_table("indexed").await?);
         self.create_index("indexed", "v").await?;
-        let (mut without, mut with) = (Duration::ZERO, Duration::ZERO);
-        for round in 0..ROUNDS {
-            let rows = || (round * ROUND_WRITES..(round + 1) * ROUND_WRITES).map(row);
-            without += self.execute_all(&plain, rows(), 256).await?;
-            with += self.execute_all(&indexed, rows(), 256).await?;
-        }
+        let [without, with] = self.write_in_turns([&plain, &indexed], ROUND_WRITES).await?;
         let (name, count, share) =
             (self.name, ROUNDS * ROUND_WRITES, without.div_duration_f64(with));
         println!("{name}: {count} writes take {without:.1?}, and {with:.1?} with one index");
         println!("{name}: the throughput with one index is {share:.2} of that without");
+        Ok(())
+    }
+
+    async fn measure_view_writes(&self, round_writes: usize) -> Result<()> {
+        let indexed = self.create_table("with_index").await?;
+        self.create_index("with_index", "v").await?;
+        let viewed = self.create_table_with_view("with_view").await?;
+        let [index, view] = self.write_in_turns([&indexed, &viewed], round_writes).await?;
+        let (name, ratio) = (self.name, view.div_duration_f64(index));
+        println!("{name}: writes with one view take {ratio:.2} times as long as with one index");
+        Ok(())
+    }
+
+    /// Writes the same rows into two tables in alternating rounds, and returns the time of each.
+    async fn write_in_turns(
+        &self,
+        inserts: [&PreparedStatement; 2],
+        round_writes: usize,
+    ) -> Result<[Duration; 2]> {
+        let mut times = [Duration::ZERO; 2];
+        for round in 0..ROUNDS {
+            for (time, insert) in times.iter_mut().zip(inserts) {
+                let rows = (round * round_writes..(round + 1) * round_writes).map(row);
+                *time += self.execute_all(insert, rows, 256).await?;
+            }
+        }
+        Ok(times)
+    }
+
+    /// Reads from the middle of a small and a large partition of a view, in turns.
+    async fn measure_view_reads(&self, large: usize) -> Result<()> {
+        let insert = self.create_table_with_view("ranked").await?;
+        let partitions = [0..SMALL_PARTITION, SMALL_PARTITION..SMALL_PARTITION + large];
+        for (value, keys) in (0_i64..).zip(partitions.clone()) {
+            let rows = keys.map(row).map(|(key, _, rest)| (key, value, rest));
+            self.execute_all(&insert, rows, 256).await?;
+        }
+        let text = format!("SELECT * FROM ranked_by_v WHERE v = ? AND k >= ? LIMIT {MATCHES}");
+        let select = self.prepare(&text, Consistency::Quorum).await?;
+        let mut times = [Vec::new(), Vec::new()];
+        for at in (0..2).cycle().take(4_000) {
+            let middle = partitions[at].start.midpoint(partitions[at].end);
+            let (values, begun) = ((i64::try_from(at)?, i64::try_from(middle)?), wait::now());
+            let found = self.session.execute_unpaged(&select, values).await?.into_rows_result()?;
+            times[at].push(wait::now() - begun);
+            ensure!(found.rows_num() == MATCHES, "{} rows follow {middle}", found.rows_num());
+        }
+        for (keys, times) in partitions.iter().zip(times) {
+            let (name, size, took) = (self.name, keys.len(), quantiles(times));
+            println!("{name}: {MATCHES} rows from a view partition of {size} take {took}");
+        }
         Ok(())
     }
 
@@ -313,6 +369,19 @@ impl Target {
             Consistency::Quorum,
         )
         .await
+    }
+
+    /// Like [`Self::create_table`], and adds the view `NAME_by_v`.
+    async fn create_table_with_view(&self, name: &str) -> Result<PreparedStatement> {
+        let insert = self.create_table(name).await?;
+        self.run(&format!(
+            "CREATE MATERIALIZED VIEW {name}_by_v AS SELECT * FROM {name} \
+             WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)"
+        ))
+        .await?;
+        // This query waits until all nodes have built the view.
+        self.run(&format!("SELECT * FROM {name}_by_v USING CONSISTENCY ALL")).await?;
+        Ok(insert)
     }
 
     /// Creates an index with the name of its table, and returns how long its build took.

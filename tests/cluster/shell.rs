@@ -2,6 +2,7 @@
 
 mod failover;
 mod layouts;
+mod materialized_views;
 mod merge;
 mod newcomers;
 mod operators;

@@ -27,6 +27,7 @@ mod install;
 mod langchain;
 mod line_editing;
 mod logged;
+mod materialized_views;
 mod memory_limits;
 mod monitoring;
 mod operations;

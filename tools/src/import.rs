@@ -237,6 +237,7 @@ impl Import<'_> {
                 }
             }
         }
+        plan.create_views(self.target.session).await?;
         state.finish()?;
         total.check()?;
         if differences > 0 { Err(ImportError::Differences { differences }) } else { Ok(()) }

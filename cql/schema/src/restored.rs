@@ -13,6 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::change::ChangeError;
 use super::tables::{COLUMN_IDS_MAX, COLUMNS_MAX, Column, ColumnKind, Table, TableId};
 use super::value::ClusterMetadata;
+use super::view_change::{ViewChange, refuse_view_name};
 use super::{index_change, user_types};
 
 /// Why a table cannot accept the rows of a backed-up table.
@@ -98,7 +99,7 @@ impl Table {
     }
 }
 
-/// Recreates a table and its indexes with new ids, unless a compatible table already exists.
+/// Recreates a table, its indexes and its views with new ids, unless a compatible table exists.
 pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), ChangeError> {
     let name = || (stored.keyspace.clone(), stored.name.clone());
     let id = TableId(next.schema.next_table);
@@ -114,10 +115,15 @@ pub(super) fn restore(next: &mut ClusterMetadata, stored: &Table) -> Result<(), 
         let (keyspace, table) = name();
         return Err(ChangeError::InvalidTable { keyspace, table });
     }
-    let table = Table { id, epoch: 0, indexes: Vec::new(), ..stored.clone() };
+    refuse_view_name(keyspace, &stored.name)?;
+    let table = Table { id, epoch: 0, indexes: Vec::new(), views: Vec::new(), ..stored.clone() };
     keyspace.tables.insert(stored.name.clone(), table);
     user_types::resolve_table(keyspace, &stored.name)?;
     next.schema_mut().next_table += 1;
+    for view in &stored.views {
+        let create = ViewChange::Create { base: id, view: view.clone(), if_not_exists: false };
+        create.apply(next.schema_mut(), &stored.keyspace, &stored.name)?;
+    }
     index_change::restore(next.schema_mut(), stored)
 }
 

@@ -1,6 +1,6 @@
 //! Selects the tables of a backup that are restored, and plans the schema changes that they need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ring::Strategy;
 use schema::{ClusterMetadata, Keyspace, MetadataChange, Snapshot, Table};
@@ -84,6 +84,7 @@ impl Selection {
         let lacking: Vec<_> = tables.iter().filter(lacks).collect();
         let mut planned = SchemaChanges { changes: Vec::new(), warnings: merged_tables(tables) };
         planned.warnings.extend(tables.iter().filter_map(|(_, into)| missing_indexes(into, now)));
+        planned.warnings.extend(tables.iter().filter_map(|(_, into)| missing_views(into, now)));
         planned.warnings.extend(tables.iter().filter_map(|(_, into)| missing_log(into, now)));
         let mut sources: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for keyspace in self.keyspaces(stored) {
@@ -103,8 +104,10 @@ impl Selection {
                 planned.create_types(keyspace, table, into, there)?;
             }
         }
+        let mut names = tables.iter().map(|(_, into)| into.full_name()).collect();
         for (_, into) in lacking {
-            let mut change = MetadataChange::RestoreTable { table: into.clone() };
+            let table = planned.without_taken_views(into, &mut names, now);
+            let mut change = MetadataChange::RestoreTable { table };
             if into.has_cdc_option() {
                 change = MetadataChange::WithLog(Box::new(change));
             }
@@ -136,6 +139,32 @@ impl Selection {
 }
 
 impl SchemaChanges {
+    /// Returns a new table without the views whose names are taken, in the cluster or in `names`.
+    /// Those are the full names of the restored tables and views.
+    fn without_taken_views(
+        &mut self,
+        into: &Table,
+        names: &mut BTreeSet<String>,
+        now: &Snapshot,
+    ) -> Table {
+        let mut table = into.clone();
+        table.views.retain(|view| {
+            let name = format!("{}.{}", into.keyspace, view.name);
+            let is_free = now.table(&into.keyspace, &view.name).is_none()
+                && now.view(&into.keyspace, &view.name).is_none()
+                && names.insert(name.clone());
+            if !is_free {
+                self.warnings.push(format!(
+                    "table {} is restored without its materialized view {name}, because that name \
+                     is taken",
+                    into.full_name()
+                ));
+            }
+            is_free
+        });
+        table
+    }
+
     /// Adds a keyspace for the keyspaces `sources` of the backup, with their highest replication.
     fn create_keyspace(
         &mut self,
@@ -228,6 +257,17 @@ fn missing_indexes(into: &Table, now: &Snapshot) -> Option<String> {
     })
 }
 
+/// Like [`missing_indexes`], for materialized views. Queries name a view, so names are compared.
+fn missing_views(into: &Table, now: &Snapshot) -> Option<String> {
+    let there = now.table(&into.keyspace, &into.name)?;
+    let names = into.views.iter().map(|view| view.name.as_str());
+    let names: Vec<_> =
+        names.filter(|name| there.views.iter().all(|it| it.name != *name)).collect();
+    let (table, listed) = (into.full_name(), names.join(", "));
+    (!names.is_empty())
+        .then(|| format!("table {table} lacks these materialized views of the backup: {listed}"))
+}
+
 /// Returns a warning if the target table exists and lacks the change log that the backup has.
 fn missing_log(into: &Table, now: &Snapshot) -> Option<String> {
     let there = now.table(&into.keyspace, &into.name)?;
@@ -263,7 +303,7 @@ fn check_name(name: &str, bytes_max: usize) -> Result<(), RestoreError> {
 
 #[cfg(test)]
 mod tests {
-    use schema::testing::{after, founded, index_spec, keyspace};
+    use schema::testing::{after, create_view, founded, index_spec, keyspace};
 
     use super::super::restore::tests::stored;
     use super::*;
@@ -351,6 +391,31 @@ mod tests {
         };
         assert!(warnings(backup.clone()).is_empty() && warnings(founded(1)).is_empty());
         assert!(warnings(stored()).concat().contains("lacks these indexes of the backup: t_v_idx"));
+    }
+
+    #[test]
+    fn a_view_is_restored_with_a_new_table_unless_its_name_is_taken() {
+        let backup = after(stored(), &[create_view()]);
+        for (now, into, views, warning) in [
+            (&backup, "app.t", 1, ""),
+            (&backup, "new.t", 1, ""),
+            (&backup, "app.u", 0, "without its materialized view app.t_by_v"),
+            (&backup, "new.t_by_v", 0, "without its materialized view new.t_by_v"),
+            (&stored(), "app.t", 0, "lacks these materialized views of the backup: t_by_v"),
+        ] {
+            let [keyspace, table, target] = ["app", "t", into].map(|it| Some(it.to_owned()));
+            let selection = Selection { keyspace, table, into: target };
+            let tables = selection.tables(&backup, |_| false).unwrap();
+            let snapshot = Snapshot::new(now.clone()).unwrap();
+            let planned = selection.schema_changes(&backup, &tables, &snapshot, Strategy::clone);
+            let SchemaChanges { changes, warnings } = planned.unwrap();
+            assert_eq!(warnings.is_empty(), warning.is_empty(), "{warnings:?}");
+            assert!(warnings.concat().contains(warning), "{warnings:?}");
+            let changes: Vec<_> = changes.into_iter().map(|(change, _)| change).collect();
+            let restored = Snapshot::new(after(now.clone(), &changes)).unwrap();
+            let (keyspace, table) = into.split_once('.').unwrap();
+            assert_eq!(restored.table(keyspace, table).unwrap().views.len(), views, "{into}");
+        }
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub struct Table {
     pub mode: ConflictMode,
     /// The names of the counters. Their type in `columns` is `bigint`.
     pub counters: Vec<String>,
+    /// Whether it is a materialized view, with the id, truncations and mode of its base table.
+    pub is_view: bool,
 }
 
 /// One column.
@@ -103,6 +105,8 @@ pub enum TableError {
 const COLUMNS: &str = "SELECT column_name, kind, position, type FROM system_schema.columns \
                        WHERE keyspace_name = ? AND table_name = ?";
 const ID: &str = "SELECT id FROM system_schema.tables WHERE keyspace_name = ? AND table_name = ?";
+const BASE: &str =
+    "SELECT base_table_name FROM system_schema.views WHERE keyspace_name = ? AND view_name = ?";
 const TRUNCATIONS: &str = "SELECT truncated_at FROM system.local";
 
 impl Table {
@@ -112,13 +116,17 @@ impl Table {
         (keyspace, name): (String, String),
         retries: Retries,
     ) -> Result<Self, TableError> {
-        let names = [&keyspace, &name].map(|it| Some(Value::Text(it.clone())));
-        let ask = |text| ask(session, text, &names, retries);
-        let found = described(&ask(COLUMNS).await?, &format!("{keyspace}.{name}"))?;
-        let Some(Value::Uuid(id)) = first(&ask(ID).await?) else {
+        let of = |name: &String| [&keyspace, name].map(|it| Some(Value::Text(it.clone())));
+        let columns = ask(session, COLUMNS, &of(&name), retries).await?;
+        let found = described(&columns, &format!("{keyspace}.{name}"))?;
+        let (base, is_view) = match first(&ask(session, BASE, &of(&name), retries).await?) {
+            Some(Value::Text(base)) => (base, true),
+            _ => (name.clone(), false),
+        };
+        let Some(Value::Uuid(id)) = first(&ask(session, ID, &of(&base), retries).await?) else {
             return Err(TableError::NoTable { table: format!("{keyspace}.{name}") });
         };
-        let mode = match retries.of(|| session.conflict_mode(&keyspace, &name)).await {
+        let mode = match retries.of(|| session.conflict_mode(&keyspace, &base)).await {
             // Only Starling has conflict modes.
             Err(ExecuteError::Server(error)) if error.kind == ServerErrorKind::Invalid => None,
             mode => mode?,
@@ -127,10 +135,10 @@ impl Table {
         let mode = mode.unwrap_or(ConflictMode::Lww);
         let counters = found.iter().filter(|it| it.is_counter()).map(|it| it.name.clone());
         let counters = counters.collect();
-        let mut table =
-            Self { keyspace, name, id, truncations, columns: Vec::new(), mode, counters };
-        table.columns = table.typed(session, found).await?;
-        Ok(table)
+        let columns = Vec::new();
+        let base = Self { keyspace, name: base, id, truncations, columns, mode, counters, is_view };
+        let columns = base.typed(session, found).await?;
+        Ok(Self { name, columns, ..base })
     }
 
     /// Whether this is a siblings table.
@@ -169,7 +177,7 @@ impl Table {
         };
         let markers = match session.prepare(&text).await {
             Ok(prepared) => prepared.markers().to_vec(),
-            // Some tables refuse an INSERT, such as the views of Cassandra.
+            // Some tables refuse an INSERT, such as the system tables.
             Err(error @ ExecuteError::Server(_)) if !is_transient(&error) => Vec::new(),
             Err(error) => return Err(error.into()),
         };
@@ -407,6 +415,7 @@ pub(crate) mod example {
             ],
             mode: ConflictMode::Siblings,
             counters: Vec::new(),
+            is_view: false,
         }
     }
 }

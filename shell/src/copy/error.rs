@@ -23,6 +23,8 @@ pub(crate) enum CopyError {
     Twice { column: String },
     #[error("the file must have column {column}, which belongs to the primary key")]
     NoKey { column: String },
+    #[error("{view} is a materialized view: COPY FROM, SIBLINGS and VERSIONS need its base table")]
+    View { view: String },
     /// SIBLINGS was requested for a table of another conflict mode.
     #[error("{table} is a {mode} table: it has no siblings")]
     NoSiblings { table: String, mode: &'static str },

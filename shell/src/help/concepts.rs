@@ -91,7 +91,8 @@ pub(crate) const CONCEPTS: &[Topic] = &[
         "A table's conflict mode says what happens to concurrent writes. 'siblings' keeps every \
          version until a client resolves them; see HELP SIBLINGS. 'merge' merges them into one \
          row, and each write reads the row first; see HELP MERGE. With 'lww' the latest timestamp \
-         wins, and the other value is lost.\n\
+         wins, and the other value is lost. An application written for Cassandra needs 'merge', or \
+         'lww' if it writes USING TIMESTAMP.\n\
          The mode of a table cannot be changed. To move the data to another mode, stop the \
          writers, create a new table, and run:\n\
          COPY old TO 'f.csv' WITH HEADER = true AND VERSIONS = 'newest';\n\

@@ -7,7 +7,7 @@ use harness::{Client, Cluster, place};
 use super::{Importer, ensure_says};
 
 /// Definitions that Starling has. The names of the types are not in the order of their use.
-const SHOP: [&str; 12] = [
+const SHOP: [&str; 16] = [
     "CREATE KEYSPACE shop WITH replication = \
      {'class': 'NetworkTopologyStrategy', 'datacenter1': 1}",
     "CREATE TYPE shop.\"Zip\" (code int, \"from\" text)",
@@ -24,20 +24,25 @@ const SHOP: [&str; 12] = [
     "CREATE CUSTOM INDEX by_note ON shop.\"Orders\" (\"Note\") USING 'StorageAttachedIndex' \
      WITH OPTIONS = {'case_sensitive': 'false'}",
     "CREATE CUSTOM INDEX by_vector ON shop.\"Orders\" (v) USING 'StorageAttachedIndex'",
+    "CREATE TABLE shop.wide (k int, c int, v int, PRIMARY KEY (k, c)) WITH COMPACT STORAGE",
+    "INSERT INTO shop.wide (k, c, v) VALUES (1, 2, 3)",
+    "CREATE MATERIALIZED VIEW shop.\"ByName\" AS SELECT * FROM shop.users \
+     WHERE name IS NOT NULL AND id > 0 PRIMARY KEY (name, id) \
+     WITH CLUSTERING ORDER BY (id DESC) AND comment = 'it''s'",
+    "CREATE MATERIALIZED VIEW shop.ids AS SELECT id FROM shop.users \
+     WHERE id IS NOT NULL PRIMARY KEY (id)",
     "INSERT INTO shop.users (id, name, tags) VALUES (1, 'alice', {'a'})",
     "INSERT INTO shop.\"Orders\" (b, a, day, \"Id\", home, \"Note\") \
      VALUES ('b', 1, '2020-01-01', now(), {zip: {code: 7}}, 'Urgent')",
 ];
 
 /// Definitions that Starling lacks.
-const LEGACY: [&str; 9] = [
+const LEGACY: [&str; 8] = [
     "CREATE KEYSPACE legacy WITH replication = \
      {'class': 'SimpleStrategy', 'replication_factor': 1}",
     "CREATE TABLE legacy.t (k int PRIMARY KEY, v text, card text MASKED WITH DEFAULT)",
     "CREATE TABLE legacy.custom (k int PRIMARY KEY, v 'org.apache.cassandra.db.marshal.EmptyType')",
     "CREATE TABLE legacy.compact (k int PRIMARY KEY, a int, b int) WITH COMPACT STORAGE",
-    "CREATE MATERIALIZED VIEW legacy.by_v AS SELECT k, v FROM legacy.t \
-     WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)",
     "CREATE CUSTOM INDEX words ON legacy.t (v) \
      USING 'org.apache.cassandra.index.sasi.SASIIndex' WITH OPTIONS = {'mode': 'CONTAINS'}",
     "CREATE FUNCTION legacy.plus (a int, b int) CALLED ON NULL INPUT RETURNS int LANGUAGE java \
@@ -47,9 +52,10 @@ const LEGACY: [&str; 9] = [
 ];
 
 /// The parts of `system_schema` that an import keeps.
-const DEFINITIONS: [(&str, &str); 4] = [
+const DEFINITIONS: [(&str, &str); 5] = [
+    ("views", "view_name, base_table_name, include_all_columns, where_clause, comment"),
     ("types", "type_name, field_names, field_types"),
-    ("tables", "table_name, comment, default_time_to_live, speculative_retry"),
+    ("tables", "table_name, flags, comment, default_time_to_live, speculative_retry"),
     ("columns", "table_name, column_name, kind, position, clustering_order, type"),
     ("indexes", "table_name, index_name, kind, options"),
 ];
@@ -88,15 +94,14 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
     import(&cluster, &both, 1, &["the target has only east; use --rename-dc datacenter1=NAME"])?;
     let both = format!("{both} --rename-dc datacenter1=east");
     let left_out = [
-        "COMPACT STORAGE of legacy.compact is left out",
         "table legacy.custom is left out: column v has the unsupported type",
-        "materialized view legacy.by_v is left out",
         "function legacy.plus(int, int) is left out",
         "aggregate legacy.total(int) is left out",
         "index words on legacy.t is left out: Starling has no index with mode CONTAINS",
         "the mask of column card of legacy.t is left out",
         "table shop.hits is a merge table, because it has counters",
-        "gc_grace_seconds",
+        "bloom_filter_fp_chance",
+        "gc_grace_seconds = 60",
         "these tables cannot be imported: legacy.custom",
     ];
     let planned = ["CREATE TYPE shop.\"Zip\" (code int, \"from\" text);", "shop.users (new table"];
@@ -106,7 +111,12 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
 
     import(&cluster, &both, 1, &left_out)?;
     assert_eq!(definitions(&mut target, "shop")?, definitions(&mut source, "shop")?);
-    assert_eq!(modes(&mut target, "shop")?, ["Orders | lww", "hits | merge", "users | lww"]);
+    assert_eq!(
+        modes(&mut target, "shop")?,
+        ["Orders | lww", "hits | merge", "users | lww", "wide | lww"]
+    );
+    assert_eq!(target.rows("SELECT id FROM shop.\"ByName\" WHERE name = 'alice'")?.shown()?, ["1"]);
+    target.run("ALTER TABLE legacy.compact DROP COMPACT STORAGE")?;
     assert_eq!(target.rows("SELECT card FROM legacy.t")?.shown()?, ["4111"]);
     let indexed = "SELECT home.zip.code FROM shop.\"Orders\" WHERE \"Note\" = 'URGENT'";
     assert_eq!(target.rows(indexed)?.shown()?, ["7"]);
@@ -129,7 +139,10 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
 fn a_table_is_copied_inside_a_cluster_with_its_types_indexes_and_options() -> Result<()> {
     let cluster = Cluster::builder("import-inside").nodes(1).start()?;
     cluster.define(&SHOP)?;
-    cluster.define(&["ALTER TABLE shop.users WITH sloppy_reads = true AND cdc = true"])?;
+    cluster.define(&[
+        "ALTER TABLE shop.users WITH sloppy_reads = true AND cdc = true",
+        "CREATE TABLE shop.flat (id int PRIMARY KEY, name text) WITH COMPACT STORAGE",
+    ])?;
     let mut client = cluster.nodes()[0].client()?;
     import(&cluster, "--table shop.users --into shop.users", 2, &["onto itself"])?;
     let from = format!("--from {}", cluster.addresses()[0]);
@@ -137,7 +150,7 @@ fn a_table_is_copied_inside_a_cluster_with_its_types_indexes_and_options() -> Re
     import(&cluster, "--table shop.nothing --into shop.t", 1, &["has no table shop.nothing"])?;
     import(&cluster, "--table shop.users --into other.\"a-b\"", 1, &["shop.users is left out"])?;
 
-    for table in ["\"Orders\"", "hits", "users"] {
+    for table in ["\"Orders\"", "hits", "users", "wide", "flat"] {
         import(&cluster, &format!("--table shop.{table} --into other.{table}"), 0, &[])?;
     }
     let mut described = |keyspace: &str| {
@@ -145,9 +158,16 @@ fn a_table_is_copied_inside_a_cluster_with_its_types_indexes_and_options() -> Re
         anyhow::Ok(rows.texts("create_statement")?.join("\n").replace(keyspace, "k"))
     };
     assert_eq!(described("other")?, described("shop")?);
+    ensure_says(&described("other")?, ") WITH COMPACT STORAGE\n    AND CLUSTERING ORDER")?;
+    assert_eq!(client.rows("SELECT * FROM other.wide")?.shown()?, ["1 | 2 | 3"]);
+    assert_eq!(client.rows("SELECT * FROM other.ids")?.shown()?, ["1"]);
+    let unchanged = ["Statements to run:\n  none", "Left out or changed:\n  none"];
+    import(&cluster, "--table shop.users --into other.users --dry-run", 0, &unchanged)?;
+    import(&cluster, "--table shop.users --into shop.flat", 1, &["it has COMPACT STORAGE"])?;
 
     let copy = "--table shop.users --into shop.merged";
-    import(&cluster, &format!("{copy} --conflict merge"), 0, &["its name is taken"])?;
+    let taken = ["its name is taken", "materialized view shop.ids is left out"];
+    import(&cluster, &format!("{copy} --conflict merge"), 0, &taken)?;
     assert_eq!(client.rows("SELECT id FROM shop.merged WHERE tags = {'a'}")?.shown()?, ["1"]);
     let again = ["Statements to run:\n  none", "(existing table, siblings to merge): about 1 part"];
     import(&cluster, &format!("{copy} --dry-run"), 0, &again)?;

@@ -1,4 +1,4 @@
-//! Plans and creates the schema of an import: keyspaces, types, tables, indexes and roles.
+//! Plans and creates the schema of an import: keyspaces, types, tables, indexes, views and roles.
 //!
 //! ```text
 //! catalog (system_schema of both sides) -> planner, roles -> Plan -> report, or apply
@@ -20,6 +20,7 @@ mod roles;
 mod script;
 mod size;
 mod table;
+mod view;
 
 use std::collections::BTreeSet;
 
@@ -63,6 +64,8 @@ pub(super) struct Plan {
     /// The tables whose rows can be copied.
     pub(super) tables: Vec<TableCopy>,
     script: Script,
+    /// The statements that follow the rows.
+    views: Script,
     /// The tables that cannot be imported, each with the reason.
     refused: Vec<(TableName, String)>,
     /// What the rows can lose. Only the import itself finds out whether they do.
@@ -122,7 +125,7 @@ impl Plan {
         let sizes: Vec<Size> = self.tables.iter().filter_map(|table| table.size).collect();
         let total = (sizes.len() > 1).then(|| format!("total: {}", Size::sum(&sizes)));
         let sections = [
-            ("Statements to run", self.script.statements()),
+            ("Statements to run", [self.script.statements(), self.views.statements()].concat()),
             ("Rows to copy", rows.chain(total).collect()),
             ("Left out or changed", [self.warnings(), self.risks.clone()].concat()),
         ];
@@ -154,6 +157,12 @@ impl Plan {
     /// Creates what the target lacks. Indexes precede the rows, so no node scans a table again.
     pub(super) async fn apply(&self, target: &Session) -> Result<(), SchemaError> {
         self.script.run(target).await
+    }
+
+    /// Creates the materialized views. They follow the rows, because a view makes its table refuse
+    /// values that are too long for its key.
+    pub(super) async fn create_views(&self, target: &Session) -> Result<(), SchemaError> {
+        self.views.run(target).await
     }
 }
 

@@ -11,6 +11,7 @@ use super::index::Index;
 use super::name::identifier;
 use super::query::{Side, flag, list, map, text};
 use super::table::{Column, Table};
+use super::view::View;
 
 /// The options of a keyspace or table, with their values as CQL.
 pub(super) type Options = BTreeMap<String, String>;
@@ -31,6 +32,7 @@ pub(super) struct Catalog {
     pub(super) unsupported_types: Vec<String>,
     pub(super) tables: BTreeMap<String, Table>,
     pub(super) indexes: Vec<Index>,
+    pub(super) views: BTreeMap<String, View>,
 }
 
 impl Catalog {
@@ -50,16 +52,27 @@ impl Catalog {
         catalog.resolve_types(types.iter().map(Declared::read).collect());
         let table = |row: &Row| (text(row, "table_name"), Table::read(row));
         catalog.tables = tables.rows.iter().map(table).collect();
+        let view = |row: &Row| (text(row, "view_name"), View::read(row));
+        catalog.views = side.schema("views", name).await?.rows.iter().map(view).collect();
         for row in side.schema("columns", name).await?.rows {
             let column = Column::read(&row, catalog.parse_type(&text(&row, "type")));
-            // The other columns belong to materialized views.
-            if let Some(table) = catalog.tables.get_mut(&text(&row, "table_name")) {
+            let owner = text(&row, "table_name");
+            let view = catalog.views.get_mut(&owner).map(|view| &mut view.table);
+            if let Some(table) = catalog.tables.get_mut(&owner).or(view) {
                 table.add(column);
             }
         }
         catalog.tables.values_mut().for_each(Table::drop_hidden_columns);
+        // `SELECT *` is refused if the table has gained a static column since.
+        for view in catalog.views.values_mut() {
+            view.has_all_columns &= !catalog.tables.get(&view.base).is_some_and(Table::has_statics);
+        }
         catalog.indexes =
             side.schema("indexes", name).await?.rows.iter().map(Index::read).collect();
+        // ScyllaDB stores each index in a view.
+        for index in catalog.indexes.iter().filter(|_| !is_starling) {
+            catalog.views.remove(&format!("{}_index", index.name));
+        }
         Ok(catalog)
     }
 
@@ -77,6 +90,8 @@ impl Catalog {
                     if let Some(table) = self.tables.get_mut(&create.table.name.text) {
                         table.options = options(&create.properties);
                         table.ignored_options = BTreeSet::new();
+                        // Starling's flags show COMPACT STORAGE only with clustering columns.
+                        table.flags.retain(|flag| !create.compact_storage || flag != "compound");
                     }
                 }
                 _ => {}

@@ -16,8 +16,7 @@ use super::{Plan, SchemaArgs, TableCopy, mode_name};
 
 /// The objects that Starling lacks: their table in `system_schema`, their kind, the column with
 /// their name, and the column with their table, if they belong to one.
-const UNSUPPORTED: [(&str, &str, &str, &str); 4] = [
-    ("views", "materialized view", "view_name", "base_table_name"),
+const UNSUPPORTED: [(&str, &str, &str, &str); 3] = [
     ("triggers", "trigger", "trigger_name", "table_name"),
     ("functions", "function", "function_name", ""),
     ("aggregates", "aggregate", "aggregate_name", ""),
@@ -92,9 +91,12 @@ impl<'a> Planner<'a> {
         if SYSTEM_KEYSPACES.contains(&into) {
             return Err(SchemaError::SystemKeyspace { keyspace: into.to_owned() });
         }
-        let into = Catalog::read(self.target, into).await?;
+        let mut into = Catalog::read(self.target, into).await?;
         if !into.is_starling {
             return Err(SchemaError::NotStarling);
+        }
+        if into.exists {
+            into.read_own_options(self.target).await?;
         }
         let mut from = Catalog::read(self.source, from).await?;
         if !from.exists {
@@ -244,6 +246,9 @@ impl<'a> Planner<'a> {
         for index in pair.from.indexes.iter().filter(|index| index.table == from.table) {
             index.plan((from, table), (into, &pair.into), &mut self.plan.script);
         }
+        for view in pair.from.views.values().filter(|view| view.base == from.table) {
+            view.plan(from, (into, &pair.into), &mut self.plan);
+        }
         let copy = TableCopy {
             source: from.clone(),
             target: into.clone(),
@@ -308,10 +313,6 @@ impl<'a> Planner<'a> {
 
     fn list_table_features(&mut self, pair: &Pair, table: &Table, name: &TableName) {
         let script = &mut self.plan.script;
-        if table.is_compact() {
-            let why = "the copy is a regular table, with the columns that CQL shows";
-            script.leave_out(&format!("COMPACT STORAGE of {name}"), why);
-        }
         for extension in &table.extensions {
             script.leave_out(&format!("extension {extension} of {name}"), "it has no effect");
         }
@@ -329,12 +330,8 @@ impl<'a> Planner<'a> {
     ) -> Result<(), SchemaError> {
         for (table, kind, name_column, owner_column) in UNSUPPORTED {
             for row in self.source.schema(table, &from.name).await?.rows {
-                let name = text(&row, name_column);
-                // ScyllaDB stores each index in a view.
-                let is_index = from.indexes.iter().any(|it| format!("{}_index", it.name) == name);
-                let is_selected = only.is_none_or(|only| text(&row, owner_column) == only);
-                if is_selected && !(is_index && table == "views") {
-                    let name = TableName::new(&from.name, &name);
+                if only.is_none_or(|only| text(&row, owner_column) == only) {
+                    let name = TableName::new(&from.name, &text(&row, name_column));
                     let object = if owner_column.is_empty() {
                         format!("{kind} {name}({})", list(&row, "argument_types").join(", "))
                     } else {

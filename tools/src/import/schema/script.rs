@@ -1,4 +1,4 @@
-//! The statements that an import runs before it copies rows, and its warnings.
+//! The statements that an import runs before or after it copies rows, and its warnings.
 
 use driver::{Request, Session};
 use shell::common::print::harmless_lines;

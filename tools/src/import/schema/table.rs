@@ -12,10 +12,11 @@ use super::name::{TableName, identifier};
 use super::query::{map, set, text, value};
 
 /// Cassandra's options that have an effect in Starling, each with its default.
-const EFFECTIVE_OPTIONS: [(&str, &str); 4] = [
+const EFFECTIVE_OPTIONS: [(&str, &str); 5] = [
     ("cdc", "false"),
     ("comment", "''"),
     ("default_time_to_live", "0"),
+    ("gc_grace_seconds", "864000"),
     ("speculative_retry", "'99p'"),
 ];
 
@@ -36,7 +37,7 @@ pub(super) struct Table {
     pub(super) ignored_options: BTreeSet<String>,
     /// The names of the extensions, such as ScyllaDB's `cdc`.
     pub(super) extensions: Vec<String>,
-    flags: BTreeSet<String>,
+    pub(super) flags: BTreeSet<String>,
 }
 
 /// A row of `system_schema.columns`.
@@ -100,7 +101,7 @@ impl Table {
 
     /// Whether a row may lack its last clustering columns.
     pub(super) fn allows_partial_keys(&self) -> bool {
-        self.is_compact() && self.clustering_columns() > 1
+        self.mode.is_none() && self.is_compact() && self.clustering_columns() > 1
     }
 
     pub(super) fn column_names(&self) -> Vec<String> {
@@ -118,6 +119,10 @@ impl Table {
         self.columns.iter().any(|column| column.name == name)
     }
 
+    pub(super) fn has_statics(&self) -> bool {
+        self.columns.iter().any(|column| column.place == Place::Static)
+    }
+
     pub(super) fn has_counters(&self) -> bool {
         self.kinds().any(CqlType::is_counter)
     }
@@ -126,7 +131,7 @@ impl Table {
         self.kinds().any(|kind| kind.has(user))
     }
 
-    pub(super) fn is_compact(&self) -> bool {
+    fn is_compact(&self) -> bool {
         !self.flags.contains("compound") || self.flags.contains("dense")
     }
 
@@ -148,13 +153,24 @@ impl Table {
         mode: ConflictMode,
         spell: fn(&CqlType) -> String,
     ) -> String {
-        let (mut columns, mut partition, mut clustering) = (Vec::new(), Vec::new(), Vec::new());
-        let mut orders = Vec::new();
-        for column in &self.columns {
-            let name = identifier(&column.name);
+        let declared = |column: &Column| {
             let kind = column.kind.as_ref().map(spell).unwrap_or_default();
             let suffix = if column.place == Place::Static { " STATIC" } else { "" };
-            columns.push(format!("{name} {kind}{suffix}"));
+            format!("{} {kind}{suffix}", identifier(&column.name))
+        };
+        let columns = self.columns.iter().map(declared).collect::<Vec<_>>().join(", ");
+        let (key, order) = self.key_clauses();
+        let compact = self.is_compact().then(|| "COMPACT STORAGE".to_owned());
+        let options = compact.into_iter().chain(order).chain(with_mode(&self.options, mode));
+        let options = options.collect::<Vec<_>>().join(" AND ");
+        format!("CREATE TABLE {name} ({columns}, {key}) WITH {options}")
+    }
+
+    /// Returns the PRIMARY KEY clause, and the CLUSTERING ORDER clause if there is one.
+    pub(super) fn key_clauses(&self) -> (String, Option<String>) {
+        let (mut partition, mut clustering, mut orders) = (Vec::new(), Vec::new(), Vec::new());
+        for column in &self.columns {
+            let name = identifier(&column.name);
             match column.place {
                 Place::Partition(_) => partition.push(name),
                 Place::Clustering(_, order) => {
@@ -166,16 +182,15 @@ impl Table {
         }
         let key = [vec![format!("({})", partition.join(", "))], clustering].concat().join(", ");
         let order = format!("CLUSTERING ORDER BY ({})", orders.join(", "));
-        let order = (!orders.is_empty()).then_some(order);
-        let options = with_mode(&self.options, mode);
-        let options = order.into_iter().chain(options).collect::<Vec<_>>().join(" AND ");
-        let columns = columns.join(", ");
-        format!("CREATE TABLE {name} ({columns}, PRIMARY KEY ({key})) WITH {options}")
+        (format!("PRIMARY KEY ({key})"), (!orders.is_empty()).then_some(order))
     }
 
     /// Returns why `existing` cannot take the rows of this table. It may have more columns outside
     /// of its key.
     pub(super) fn difference(&self, existing: &Self) -> Option<String> {
+        if existing.is_compact() && !self.is_compact() {
+            return Some("it has COMPACT STORAGE, which drops rows without values".to_owned());
+        }
         for column in &self.columns {
             let name = identifier(&column.name);
             let Some(other) = existing.columns.iter().find(|it| it.name == column.name) else {
