@@ -214,7 +214,7 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
     (
         "CREATE TABLE x (k int PRIMARY KEY) WITH COMPACT STORAGE",
         ErrorCode::Invalid,
-        "COMPACT STORAGE is not supported: leave it out",
+        "No definition found that is not part of the PRIMARY KEY",
     ),
     (
         "CREATE TABLE x (k int PRIMARY KEY) WITH CLUSTERING ORDER BY (k ASC)",
@@ -470,7 +470,7 @@ fn alterations_that_would_change_stored_rows_are_refused_by_name() {
             ErrorCode::Invalid,
             "Altering column types is no longer supported",
         ),
-        ("ALTER TABLE t DROP COMPACT STORAGE", ErrorCode::Invalid, "no table has COMPACT STORAGE"),
+        ("ALTER TABLE t DROP COMPACT STORAGE", ErrorCode::Invalid, "without COMPACT STORAGE"),
         ("ALTER TABLE t ADD a int STATIC", ErrorCode::Invalid, "Static columns are only useful"),
         ("ALTER TABLE t ADD a nosuch", ErrorCode::Invalid, "Unknown type app.nosuch"),
         ("ALTER TABLE t ADD \"\"\"\" int, a empty", ErrorCode::Invalid, "type empty"),
@@ -506,7 +506,7 @@ fn a_table_warns_if_nobody_has_chosen_its_conflict_mode() {
     assert_eq!(warnings(&fixture, ")"), [""; 0], "the configuration has chosen");
     fixture.limits.default_conflict = None;
     let wanted = "app.x keeps concurrent writes as siblings; an application written for Cassandra \
-                  needs WITH conflict = 'merge'";
+                  needs WITH conflict = 'merge', or 'lww' if it writes USING TIMESTAMP";
     assert_eq!(warnings(&fixture, ")"), [wanted]);
     assert_eq!(warnings(&fixture, ") WITH conflict = 'siblings'"), [""; 0]);
     assert_eq!(warnings(&fixture, ", n counter)"), [""; 0]);
