@@ -7,6 +7,7 @@
 //! Invariant: the page does not depend on the state of the [range index](RangeIndex), so replicas
 //! with equal data send equal digests. The exception is a page that ends at [`SCANNED_MAX`].
 
+pub(in crate::replica) mod dead;
 mod partition;
 
 use std::ops::ControlFlow;
@@ -73,11 +74,15 @@ impl Reader<'_> {
                 scan.run(false).map(|_| scan.finish())
             }
         };
-        let (page, bytes) = read.map_err(|error| match error {
-            SeekError::Engine(error) => self.failed(range.start(), &error),
-            SeekError::Decode(error) => self.replica.counters.damaged(range.start(), &error),
-        })?;
+        let (page, bytes) = read.map_err(|error| self.seek_failed(range, &error))?;
         self.count(bytes).map(|()| page)
+    }
+
+    fn seek_failed(&self, range: &KeyRange, error: &SeekError) -> FetchFailure {
+        match error {
+            SeekError::Engine(error) => self.failed(range.start(), error),
+            SeekError::Decode(error) => self.replica.counters.damaged(range.start(), error),
+        }
     }
 }
 
@@ -256,12 +261,13 @@ impl<'a> PageScan<'a> {
         if self.partition.as_ref().is_some_and(|partition| !partition.contains(key)) {
             self.leave(self.request.range);
         }
-        let Some(partition) = &mut self.partition else {
+        let covering = self.partition.as_mut().and_then(|it| Some((it.deletion_of(key)?, it)));
+        let Some((deletion, partition)) = covering else {
             RowCopy::verify(Conflict::Lww, value)?;
             return Ok(self.push(key, value));
         };
         let mut row = Row::decode(&Bytes::copy_from_slice(value))?;
-        if partition.shadows(key, &mut row) {
+        if partition.shadows(deletion, &mut row) {
             if let Some(span) = partition.pass_shadowed(key) {
                 return Ok(Step::SeekPast(span));
             }

@@ -1,4 +1,4 @@
-//! An in-memory index of the CQL partitions whose range tombstones would make reads slow.
+//! An in-memory index of the CQL partitions whose range tombstones or dead rows make reads slow.
 //!
 //! The range tombstones of a CQL partition are one stored value, and the rows that they cover stay
 //! on disk until they are purged. For each indexed partition, the index holds:
@@ -6,6 +6,7 @@
 //! - The decoded tombstones. Commits update them, so a lookup and an update cost O(log n).
 //! - The *shadowed spans*: key ranges in which no stored row has anything newer than its range
 //!   tombstone. A read that scans such a span records it, and later reads seek past it.
+//! - The *dead spans*: key ranges of only deleted and expired rows, with their count and hash.
 //!
 //! The index is derived data. Nothing in it is stored or sent, and any entry may be evicted.
 //!
@@ -29,7 +30,7 @@ use crate::faults::Faults;
 use crate::store::engine::{Batch, Engine, EngineError, Family, RowSnapshot, Tier};
 use partition::IndexedPartition;
 pub use partition::RangeTombstones;
-pub use spans::SPAN_ROWS_MAX;
+pub use spans::{DEAD_SPAN_ROWS_MAX, SPAN_ROWS_MAX, SpanRows};
 
 /// Stored range tombstones of fewer bytes are cheap enough to decode for each read.
 const VALUE_BYTES_MIN: usize = 1 << 10;
@@ -170,8 +171,8 @@ impl RangeIndex {
         self.is_used.load(Ordering::Relaxed) && self.state.lock().partitions.contains_key(prefix)
     }
 
-    /// Adds a partition to the index. Does nothing if its range tombstones are missing, unreadable
-    /// or too large.
+    /// Adds a partition to the index. Does nothing if its range tombstones are unreadable or too
+    /// large.
     pub fn load(&self, engine: &dyn Engine, prefix: &[u8]) {
         // The entry is created first, so that it collects the commits that run during the read.
         let mut entry = IndexedPartition::default();
@@ -187,9 +188,13 @@ impl RangeIndex {
             state.partitions.insert(Bytes::copy_from_slice(prefix), entry);
             self.is_used.store(true, Ordering::Relaxed);
         }
-        let value = engine.get_stored(Family::Rows, prefix).ok().flatten();
-        let value = value.filter(|value| self.can_hold(value.len()));
-        let ranges = value.and_then(|value| Some(Ranges::decode(&value).ok()?.detached()));
+        let ranges = match engine.get_stored(Family::Rows, prefix) {
+            Ok(None) => Some(Ranges::default()),
+            Ok(Some(value)) if self.can_hold(value.len()) => {
+                Ranges::decode(&value).ok().map(|ranges| ranges.detached())
+            }
+            _ => None,
+        };
         let sequence = engine.sequence();
         let mut state = self.state.lock();
         let used = state.next_use();
@@ -297,8 +302,7 @@ impl RangeIndex {
                 if *key == prefix {
                     return partition.change_ranges(change);
                 }
-                partition.change_row(key, prefix.len(), change, self.faults);
-                true
+                partition.change_row(key, prefix.len(), change, self.faults)
             });
         }
     }
@@ -354,13 +358,44 @@ impl PartitionRanges<'_> {
         self.index.state.lock().partitions.get(&self.prefix)?.spans.next(key, order, self.sequence)
     }
 
-    /// Records that the snapshot has `rows` rows from `start` (inclusive) to `end` (exclusive), and
-    /// that all of them are shadowed. Does nothing if a row was written there since.
-    pub fn record_span(&self, start: Bytes, end: Bytes, rows: usize) {
+    /// Records that the snapshot has `count` rows from `start` (inclusive) to `end` (exclusive),
+    /// and that all of them are shadowed. Does nothing if a row was written there since.
+    pub fn record_span(&self, start: Bytes, end: Bytes, count: usize) {
+        let keys = KeyRange::between(start.clone(), end.clone());
+        let rows = SpanRows { count, ..SpanRows::default() };
         self.index.update(&mut self.index.state.lock(), &self.prefix, |partition| {
             let is_same = Arc::ptr_eq(&partition.readers, &self.reader);
-            if is_same && !partition.was_written(&start, &end, self.writes) {
+            if is_same && !partition.was_written(&keys, self.writes, true) {
                 partition.spans.insert(start, end, rows, self.sequence);
+            }
+            true
+        });
+    }
+
+    /// Returns the first recorded span within `range` whose rows are all dead at `now_us`.
+    pub fn first_dead_span(
+        &self,
+        range: &KeyRange,
+        order: Order,
+        now_us: i64,
+    ) -> Option<(KeyRange, SpanRows)> {
+        let state = self.index.state.lock();
+        let partition = state.partitions.get(&self.prefix)?;
+        partition.dead_spans.first_dead(range, order, self.sequence, now_us)
+    }
+
+    /// Records that the snapshot has only these dead rows in `keys`, and that none is shadowed.
+    /// Does nothing if that may have changed since.
+    pub fn record_dead_span(&self, keys: &KeyRange, rows: SpanRows) {
+        let Some(end) = keys.end().filter(|_| !keys.is_empty()) else { return };
+        self.index.update(&mut self.index.state.lock(), &self.prefix, |partition| {
+            if Arc::ptr_eq(&partition.readers, &self.reader)
+                && partition.ranges.is_unchanged_since(&self.ranges)
+                && !partition.was_written(keys, self.writes, false)
+            {
+                // The bounds may share the buffer of a request.
+                let [start, end] = [keys.start(), end].map(|it| Bytes::copy_from_slice(it));
+                partition.dead_spans.insert(start, end, rows, self.sequence);
             }
             true
         });

@@ -56,10 +56,18 @@ impl<'a> PartitionScan<'a> {
         key.starts_with(&self.prefix)
     }
 
-    /// Applies the range tombstones to the next row, and returns whether it is shadowed.
-    pub(super) fn shadows(&mut self, key: &[u8], row: &mut Row) -> bool {
+    /// Returns the timestamp of the range tombstone that covers the next row.
+    pub(super) fn deletion_of(&mut self, key: &[u8]) -> Option<i64> {
         let deletion = self.ranges.at(&key[self.prefix.len()..]);
-        let is_shadowed = deletion.is_some_and(|timestamp| row.apply_range_tombstone(timestamp));
+        if deletion.is_none() {
+            self.end_run();
+        }
+        deletion
+    }
+
+    /// Applies that tombstone to the row, and returns whether the row is shadowed.
+    pub(super) fn shadows(&mut self, deletion: i64, row: &mut Row) -> bool {
+        let is_shadowed = row.apply_range_tombstone(deletion);
         if !is_shadowed {
             self.end_run();
         }

@@ -1,5 +1,7 @@
 //! Tests of pages and point reads under range tombstones, against a scan of all stored values.
 
+mod dead;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -248,6 +250,19 @@ fn reads_of_an_indexed_partition_do_not_read_or_send_its_other_range_tombstones(
     assert_eq!(keys(&scan), [key(0, 1_001)]);
     let merged = replica.store_stats().operands_merged - before;
     assert_eq!(merged, 5, "each of the five pages merges the operand of its one row");
+}
+
+#[test]
+fn reading_and_hashing_a_page_allocates_nothing_per_row() {
+    let (replica, _home) = on_disk();
+    commit(&replica, |it| (0..500).for_each(|row| it.put(Family::Rows, key(0, row), inserted(1))));
+    let (reader, range) = (replica.reader(), partition(0).range());
+    let allocations = allocation_counter::measure(|| {
+        let sought = reader.seek_range(&range, Order::Forward, 999).unwrap();
+        let scanned = reader.scan_range(Conflict::Lww, &range, Order::Forward, 999).unwrap();
+        assert_eq!((sought.row_count(), sought.digest()), (500, scanned.digest()));
+    });
+    assert!(allocations.count_total <= 50, "{allocations:?}");
 }
 
 #[test]

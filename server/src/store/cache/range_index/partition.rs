@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use repair::cells::{Ranges, Row};
 use schema::KeyRange;
 
-use super::spans::Spans;
+use super::spans::{DEAD_SPAN_ROWS_MAX, SPAN_ROWS_MAX, Spans};
 use crate::faults::{Fault, Faults};
 use crate::store::engine::StoreOp;
 
@@ -35,17 +34,19 @@ pub(super) struct IndexedPartition {
     /// Its place in the order in which the entries were created.
     pub(super) number: u64,
     pub(super) ranges: RangeTombstones,
-    pub(super) spans: Spans,
+    pub(super) spans: Spans<SPAN_ROWS_MAX>,
+    pub(super) dead_spans: Spans<DEAD_SPAN_ROWS_MAX>,
     /// The engine's sequence number after the stored tombstones were read, or `None` until then.
     pub(super) loaded_at: Option<u64>,
     /// The index's count of lookups when this partition was last looked up.
     pub(super) used: u64,
     /// Each reader holds a clone. It also tells this entry from a later one of the same partition.
     pub(super) readers: Arc<()>,
-    /// The number of row writes that were not shadowed.
+    /// The number of changes of rows.
     pub(super) writes: u64,
-    /// The keys of the latest such writes. They are logged only while there are readers.
-    log: Vec<Box<[u8]>>,
+    /// The keys of the latest changes, and whether each may have ended a shadowed span. They are
+    /// logged only while there are readers.
+    log: Vec<(Box<[u8]>, bool)>,
     log_bytes: usize,
 }
 
@@ -60,6 +61,15 @@ impl RangeTombstones {
         let mut ranges = self.older.within(range.start(), range.end());
         ranges.merge(&self.recent.within(range.start(), range.end()));
         ranges
+    }
+
+    /// Whether nothing was merged since `earlier` was cloned from these tombstones.
+    pub(super) fn is_unchanged_since(&self, earlier: &Self) -> bool {
+        Arc::ptr_eq(&self.recent, &earlier.recent)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.older.is_empty() && self.recent.is_empty()
     }
 
     fn merge(&mut self, other: &Ranges) {
@@ -97,46 +107,53 @@ impl IndexedPartition {
             }
         }
         self.ranges.merge(&ranges.detached());
+        // A dead span has no shadowed rows.
+        self.dead_spans = Spans::default();
         true
     }
 
-    /// Applies a change of a row. Unless the change is shadowed, it removes the row's span.
+    /// Applies a change of a row. It removes the row's dead span, and its shadowed span unless the
+    /// change is shadowed. Returns `false` if that leaves the entry without content.
     pub(super) fn change_row(
         &mut self,
         key: &[u8],
         prefix_len: usize,
         change: &StoreOp,
         faults: Faults,
-    ) {
-        let (StoreOp::Merge(value) | StoreOp::Put(value)) = change else { return };
-        let is_shadowed = self.ranges.at(&key[prefix_len..]).is_some_and(|timestamp| {
-            Row::decode(value).is_ok_and(|mut row| row.apply_range_tombstone(timestamp))
-        });
-        if is_shadowed {
-            return;
-        }
-        if !faults.on(Fault::KeepShadowedSpan) {
+    ) -> bool {
+        let is_shadowed = |value| {
+            self.ranges.at(&key[prefix_len..]).is_some_and(|timestamp| {
+                Row::decode(value).is_ok_and(|mut row| row.apply_range_tombstone(timestamp))
+            })
+        };
+        let is_newer = matches!(change, StoreOp::Merge(it) | StoreOp::Put(it) if !is_shadowed(it));
+        let had_dead_spans = !self.dead_spans.is_empty();
+        self.dead_spans.remove_at(key);
+        if is_newer && !faults.on(Fault::KeepShadowedSpan) {
             self.spans.remove_at(key);
         }
         self.writes += 1;
-        self.log_bytes += key.len() + size_of::<Box<[u8]>>();
+        self.log_bytes += key.len() + size_of::<(Box<[u8]>, bool)>();
         if Arc::strong_count(&self.readers) > 1 && self.log_bytes <= LOG_BYTES_MAX {
-            self.log.push(key.into());
+            self.log.push((key.into(), is_newer));
         } else {
             (self.log, self.log_bytes) = (Vec::new(), 0);
         }
+        !(had_dead_spans && self.dead_spans.is_empty() && self.ranges.is_empty())
     }
 
-    /// Whether a row from `start` to `end` may have been written since the count was `writes`.
-    pub(super) fn was_written(&self, start: &Bytes, end: &Bytes, writes: u64) -> bool {
+    /// Whether a row in `keys` may have changed since the count was `writes`. With `only_newer`,
+    /// purges and shadowed writes do not count.
+    pub(super) fn was_written(&self, keys: &KeyRange, writes: u64, only_newer: bool) -> bool {
         let since = usize::try_from(self.writes - writes).unwrap_or(usize::MAX);
         let Some(first) = self.log.len().checked_sub(since) else { return true };
-        self.log[first..].iter().any(|key| start[..] <= key[..] && key[..] < end[..])
+        self.log[first..].iter().any(|(key, newer)| (*newer || !only_newer) && keys.contains(key))
     }
 
     /// The approximate size in memory, in bytes.
     pub(super) fn bytes(&self, prefix: &[u8]) -> usize {
         let ranges = self.ranges.older.bytes() + self.ranges.recent.bytes();
-        ENTRY_BYTES + prefix.len() + ranges + self.spans.bytes() + self.log_bytes
+        let spans = self.spans.bytes() + self.dead_spans.bytes();
+        ENTRY_BYTES + prefix.len() + ranges + spans + self.log_bytes
     }
 }

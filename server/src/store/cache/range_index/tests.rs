@@ -74,6 +74,22 @@ fn a_span_is_not_recorded_if_a_newer_row_was_written_into_it_during_the_scan() {
 }
 
 #[test]
+fn a_dead_span_is_not_recorded_after_any_change_to_it_during_the_scan() {
+    let is_recorded = |change: &dyn Fn(&mut Batch)| {
+        let (engine, keys) = (with_deleted_partition(), KeyRange::between("pa", "pc"));
+        let (scanning, mut batch) = (view(&engine), Batch::default());
+        change(&mut batch);
+        engine.commit(&batch, Durability::Unsynced).unwrap();
+        scanning.record_dead_span(&keys, SpanRows::default());
+        view(&engine).first_dead_span(&keys, Order::Forward, 0).is_some()
+    };
+    assert!(is_recorded(&|batch| batch.merge(Family::Rows, "pc", inserted(6))));
+    assert!(!is_recorded(&|batch| batch.merge(Family::Rows, "pb", inserted(5))));
+    assert!(!is_recorded(&|batch| batch.delete(Family::Rows, "pb")));
+    assert!(!is_recorded(&|batch| batch.merge(Family::Rows, "p", deleted(b"", None, 9))));
+}
+
+#[test]
 fn a_span_is_not_recorded_if_the_tombstones_were_purged_during_the_scan() {
     let engine = with_deleted_partition();
     let scanning = view(&engine);
