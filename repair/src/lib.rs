@@ -4,6 +4,7 @@
 //! The crate is pure: no async, no clock, no randomness, no I/O.
 
 mod codec;
+mod plain;
 mod renumber;
 
 pub mod bucket;
@@ -21,6 +22,7 @@ pub mod pieces;
 pub mod tombstone;
 pub mod version;
 
+pub use plain::PlainRow;
 pub use renumber::renumber;
 
 /// Whether a stored value is intact: its checksum matches and it is not poisoned. A decoder may

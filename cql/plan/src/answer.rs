@@ -17,6 +17,7 @@ mod conditional;
 mod evaluate;
 mod group;
 mod nearest;
+mod plain;
 mod pushdown;
 mod static_row;
 
@@ -35,6 +36,7 @@ pub(super) use self::conditional::FormatInputs;
 pub(crate) use self::evaluate::assembled;
 use self::evaluate::{Execution, KeyValues, ResultRow, RowCells, View};
 pub(super) use self::group::Group;
+pub(super) use self::plain::PlainCursor;
 pub use self::pushdown::SelectPushdown;
 use super::bind::BoundValues;
 use super::budget::Budget;
@@ -180,6 +182,11 @@ impl ResultFormat {
     /// The size of the statement's bound values and keys, in bytes.
     pub(super) fn bound_bytes(&self) -> usize {
         self.bound_bytes
+    }
+
+    /// The time that decides which values have expired.
+    pub(super) fn now_us(&self) -> i64 {
+        self.execution.now_us
     }
 
     /// Whether there is a filter.

@@ -23,13 +23,16 @@
 //! `output` collects and sorts the result rows, `place` encodes paging states and `static_row`
 //! handles static columns. The server's `front` module executes the rounds.
 
+mod encoded;
 mod group;
 mod guard;
+mod joined;
 mod nearest;
 mod output;
 mod partition_limit;
 mod place;
 mod pushdown;
+mod skip;
 mod static_row;
 
 use std::collections::VecDeque;
@@ -42,6 +45,7 @@ use schema::{KeyRange, Order, PartitionPrefix, RowCopy, RowKey, Table};
 
 use self::group::Groups;
 use self::guard::PageGuard;
+pub use self::joined::JoinedRound;
 use self::output::Output;
 pub(super) use self::output::Sort;
 use self::partition_limit::PartitionLimit;
@@ -100,6 +104,8 @@ pub struct PageOp {
     has_grown: bool,
     /// The number of deleted or expired rows read.
     deleted: usize,
+    /// How many of the last rows of the current range were deleted or expired.
+    dead_run: usize,
     /// The number of stored rows that were examined.
     rows_read: u64,
     /// How many of them the replica has left out of the current round.
@@ -116,6 +122,16 @@ pub struct PageOp {
     /// The position after which the next page starts.
     last: Option<PagePosition>,
     state: State,
+}
+
+/// The stored rows of the current round.
+#[derive(Clone, Copy)]
+struct RoundCounts {
+    count: usize,
+    deleted: usize,
+    passed: usize,
+    /// The number of result rows before the round.
+    shown: usize,
 }
 
 /// The outcome of processing a stored row.
@@ -208,6 +224,7 @@ impl PageOp {
             sparse: 0,
             has_grown: false,
             deleted: 0,
+            dead_run: 0,
             rows_read: 0,
             omitted: 0,
             guard,
@@ -262,10 +279,7 @@ impl PageOp {
     /// Returns the number of stored rows that are expected to complete the page.
     pub fn rows_wanted(&self) -> u32 {
         let Some(row_range) = self.row_ranges.front() else { return 0 };
-        // Only the first row of another group ends the last one.
-        let extra = usize::from(self.groups.is_some());
-        let wanted = self.page_rows.saturating_sub(self.shown).saturating_add(extra);
-        let wanted = self.left.map_or(wanted, |left| wanted.min(left));
+        let wanted = self.rows_missing();
         let wanted = match (&self.of_partition, row_range) {
             (None, _) => wanted,
             // The number of rows in a group is unknown until it is read.
@@ -273,9 +287,21 @@ impl PageOp {
             (Some(limit), RowRange::Partition { .. }) => wanted.min(limit.left()),
             (Some(limit), RowRange::Scan { .. }) => wanted.min(limit.guess),
         };
-        // Allow for deleted rows, and for the static row, which does not count as a result row.
+        // The static row does not count as a result row.
         let has_static = RowKey::is_of_static_row(self.rest.start());
-        let wanted = wanted.saturating_add(usize::from(has_static));
+        self.with_deleted(wanted.saturating_add(usize::from(has_static)))
+    }
+
+    /// Returns the number of live rows that complete the page.
+    fn rows_missing(&self) -> usize {
+        // Only the first row of another group ends the last one.
+        let extra = usize::from(self.groups.is_some());
+        let wanted = self.page_rows.saturating_sub(self.shown).saturating_add(extra);
+        self.left.map_or(wanted, |left| wanted.min(left))
+    }
+
+    /// Returns the size of a round that is expected to have `wanted` live rows.
+    fn with_deleted(&self, wanted: usize) -> u32 {
         let wanted = wanted.max(1).saturating_mul(1 << self.sparse).min(self.round_rows_max);
         u32::try_from(wanted).unwrap_or(u32::MAX)
     }
@@ -302,43 +328,9 @@ impl PageOp {
         let Some((rows, resume_after)) = self.with_static_row((rows, resume_after))? else {
             return Ok(());
         };
-        let (mut deleted, mut passed) = (0, std::mem::take(&mut self.omitted));
-        let (shown, count) = (self.shown, rows.len() + passed);
-        self.guard.meet(self.row_ranges.front(), &rows)?;
-        for (key, mut row) in rows {
-            self.rows_read += 1;
-            self.answer.fold(&mut row);
-            match self.take(&key, &row)? {
-                RowOutcome::Deleted => {
-                    deleted += 1;
-                    self.deleted += 1;
-                }
-                RowOutcome::Passed => passed += 1,
-                RowOutcome::Shown => {}
-            }
-            if self.state != State::Reading {
-                return Ok(());
-            }
-        }
-        self.guard.check_deleted(self.deleted)?;
-        // An aggregate returns no rows from which to learn a round size.
-        if let (Some(limit), None) = (&mut self.of_partition, &self.totals) {
-            limit.learn(count - deleted - passed, self.shown - shown, self.round_rows_max);
-        }
-        let idle =
-            if self.is_searching() { count.saturating_sub(self.shown - shown) } else { deleted };
-        // An index search returns nothing if all the entries that it read were stale.
-        self.sparse = if idle * 2 > count || (count == 0 && resume_after.is_some()) {
-            (self.sparse + SPARSE_STEP).min(SPARSE_MAX)
-        } else {
-            self.sparse.saturating_sub(1)
-        };
-        self.has_grown = self.shown > shown;
-        match resume_after {
-            None => self.end_range()?,
-            Some(key) => self.continue_behind(&key)?,
-        }
-        self.skip_partition()
+        let mut counts = self.begin_round(rows.len());
+        self.take_decoded(rows, &mut counts)?;
+        self.end_round(counts, resume_after)
     }
 
     /// Whether the next round gets a fresh deadline. An aggregate and an ANN ordering must read to
@@ -358,6 +350,11 @@ impl PageOp {
         self.totals.is_none()
             && self.ranking.is_none()
             && (self.groups.is_some() || self.answer.is_filtered())
+    }
+
+    /// The time that decides which values have expired.
+    pub fn now_us(&self) -> i64 {
+        self.answer.now_us()
     }
 
     /// Whether the page needs no more rounds.
@@ -406,6 +403,81 @@ impl PageOp {
         let warnings = self.guard.finish(self.deleted);
         let Self { answer, cells, totals, .. } = self;
         Page { answer, cells, totals, last_group, paging_state, warnings }
+    }
+
+    fn begin_round(&mut self, rows: usize) -> RoundCounts {
+        let passed = std::mem::take(&mut self.omitted);
+        RoundCounts { count: rows + passed, deleted: 0, passed, shown: self.shown }
+    }
+
+    /// Adapts the size of the next round, and moves to its start.
+    fn end_round(
+        &mut self,
+        counts: RoundCounts,
+        resume_after: Option<Bytes>,
+    ) -> Result<(), PlanError> {
+        if self.is_complete() {
+            return Ok(());
+        }
+        let RoundCounts { count, deleted, passed, shown } = counts;
+        self.guard.check_deleted(self.deleted)?;
+        // An aggregate returns no rows from which to learn a round size.
+        if let (Some(limit), None) = (&mut self.of_partition, &self.totals) {
+            limit.learn(count - deleted - passed, self.shown - shown, self.round_rows_max);
+        }
+        let idle =
+            if self.is_searching() { count.saturating_sub(self.shown - shown) } else { deleted };
+        // An index search returns nothing if all the entries that it read were stale.
+        self.sparse = if idle * 2 > count || (count == 0 && resume_after.is_some()) {
+            (self.sparse + SPARSE_STEP).min(SPARSE_MAX)
+        } else {
+            self.sparse.saturating_sub(1)
+        };
+        self.has_grown = self.shown > shown;
+        match resume_after {
+            None => self.end_range()?,
+            Some(key) => self.continue_behind(&key)?,
+        }
+        self.skip_partition()
+    }
+
+    fn take_decoded(
+        &mut self,
+        rows: Vec<(Bytes, RowCopy)>,
+        counts: &mut RoundCounts,
+    ) -> Result<(), PlanError> {
+        self.guard.meet(self.row_ranges.front(), &rows)?;
+        for (key, row) in rows {
+            if self.is_complete() {
+                break;
+            }
+            self.take_counted(&key, row, counts)?;
+        }
+        Ok(())
+    }
+
+    fn take_counted(
+        &mut self,
+        key: &Bytes,
+        mut row: RowCopy,
+        counts: &mut RoundCounts,
+    ) -> Result<(), PlanError> {
+        self.answer.fold(&mut row);
+        let outcome = self.take(key, &row)?;
+        self.count(outcome, counts);
+        Ok(())
+    }
+
+    fn count(&mut self, outcome: RowOutcome, counts: &mut RoundCounts) {
+        self.rows_read += 1;
+        counts.passed += usize::from(outcome == RowOutcome::Passed);
+        if outcome == RowOutcome::Deleted {
+            counts.deleted += 1;
+            self.deleted += 1;
+            self.dead_run += 1;
+        } else {
+            self.dead_run = 0;
+        }
     }
 
     /// Processes the next stored row.
@@ -479,8 +551,7 @@ impl PageOp {
         row: &RowCopy,
         versions: usize,
     ) -> Result<(), PlanError> {
-        let is_long = self.cells.bytes() >= PAGE_BYTES_MAX && self.whole_bytes_max.is_none();
-        if self.shown > 0 && (is_long || self.shown + versions > self.page_rows) {
+        if !self.has_room_for(versions) {
             self.state = State::Full;
             return Ok(());
         }
@@ -495,13 +566,23 @@ impl PageOp {
             self.guard.warn(self.answer.context_warning(shown.as_bytes(), row, versions));
             self.answer.write_versions(&mut self.cells, shown, row, versions)?;
         }
-        self.check_bytes()?;
-        self.shown += versions;
         if let Some(limit) = &mut self.of_partition {
             limit.taken += versions;
         }
         self.last = Some(self.place_behind(key));
-        self.left = self.left.map(|left| left - versions);
+        self.count_shown(versions)
+    }
+
+    fn has_room_for(&self, rows: usize) -> bool {
+        let is_long = self.cells.bytes() >= PAGE_BYTES_MAX && self.whole_bytes_max.is_none();
+        self.shown == 0 || (!is_long && self.shown + rows <= self.page_rows)
+    }
+
+    /// Counts result rows that were appended.
+    fn count_shown(&mut self, rows: usize) -> Result<(), PlanError> {
+        self.check_bytes()?;
+        self.shown += rows;
+        self.left = self.left.map(|left| left - rows);
         self.end_at_limit();
         Ok(())
     }
@@ -587,6 +668,7 @@ impl PageOp {
     }
 
     fn begin_range(&mut self) {
+        self.dead_run = 0;
         match self.row_ranges.front() {
             Some(row_range) => self.rest = row_range.range(),
             None => self.state = State::Ended,

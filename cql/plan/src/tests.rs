@@ -6,6 +6,7 @@ mod cases;
 mod cells;
 mod change_stream;
 mod conditions;
+mod encoded;
 mod expiry;
 mod expressions;
 mod filters;

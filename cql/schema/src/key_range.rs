@@ -80,6 +80,14 @@ impl KeyRange {
         }
     }
 
+    /// Splits the range into what a scan in `order` reads before `key`, and the rest.
+    pub fn split_at(&self, key: &[u8], order: Order) -> (Self, Self) {
+        match order {
+            Order::Forward => (self.before(key), self.through(key, Order::Reverse)),
+            Order::Reverse => (self.after(key), self.through(key, Order::Forward)),
+        }
+    }
+
     /// Returns the keys of the range that begin with `prefix`, without that prefix.
     #[must_use]
     pub fn strip_prefix(&self, prefix: &Bytes) -> Self {

@@ -19,7 +19,8 @@ use std::ops::{Bound, RangeInclusive};
 use bytes::Bytes;
 use repair::bucket::Slice;
 use ring::Token;
-use types::key::{decode_bytes, encode_bytes, skip_bytes};
+use types::CqlType;
+use types::key::{Order, decode_bytes, decode_component_into, encode_bytes, skip_bytes};
 
 use super::key_range::KeyRange;
 
@@ -95,6 +96,13 @@ impl PartitionPrefix {
     pub fn of_key(key: &[u8]) -> Option<&[u8]> {
         let mut rest = key.get(HEAD..)?;
         skip_bytes(&mut rest).ok()?;
+        Some(&key[..key.len() - rest.len()])
+    }
+
+    /// Like [`Self::of_key`], but also appends the serialized partition key to `out`.
+    pub fn decode_into<'k>(key: &'k [u8], out: &mut Vec<u8>) -> Option<&'k [u8]> {
+        let mut rest = key.get(HEAD..)?;
+        decode_component_into(&CqlType::Blob, Order::Ascending, &mut rest, out).ok()?;
         Some(&key[..key.len() - rest.len()])
     }
 
@@ -234,6 +242,11 @@ impl RowKey {
     #[inline]
     pub fn clustering(&self) -> &[u8] {
         &self.bytes[self.clustering_at..]
+    }
+
+    /// The key from its token on.
+    pub(crate) fn without_table(&self) -> &[u8] {
+        &self.bytes[8..]
     }
 
     /// The key as it is stored.

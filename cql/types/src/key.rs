@@ -148,11 +148,20 @@ pub fn decode_component(
     order: Order,
     input: &mut &[u8],
 ) -> Result<Vec<u8>, KeyError> {
-    let inverted = if order == Order::Descending { 0xFF } else { 0 };
-    let mut reader = Reader { input, inverted };
     let mut value = Vec::new();
-    take(kind, 0, &mut reader, &mut value)?;
+    decode_component_into(kind, order, input, &mut value)?;
     Ok(value)
+}
+
+/// Like [`decode_component`], but appends the value to `out`.
+pub fn decode_component_into(
+    kind: &CqlType,
+    order: Order,
+    input: &mut &[u8],
+    out: &mut Vec<u8>,
+) -> Result<(), KeyError> {
+    let inverted = if order == Order::Descending { 0xFF } else { 0 };
+    take(kind, 0, &mut Reader { input, inverted }, out)
 }
 
 /// Appends `bytes`, escaped and terminated, to `out`. Partition keys are stored in this form.

@@ -25,12 +25,14 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use litemap::LiteMap;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::ranges::Step;
-use super::row::{CELL_BYTES, Column, Marker};
+use super::row::{CELL_BYTES, COLUMN_BYTES, Column, Marker};
 use super::{Cell, Expiry, Ranges, Row, WriteStamp};
 use crate::codec::{Malformed, Reader, put_bytes, put_number, seal, unseal};
+use crate::plain::{ABSENT, PlainRow};
+use crate::version::VersionColumn;
 
 /// The first byte of a row.
 pub(super) const ROW: u8 = 0x11;
@@ -168,15 +170,10 @@ impl Row {
     /// # Errors
     /// The same as [`Self::decode`].
     pub fn decode_part(bytes: &Bytes, part: &RowPart) -> Result<(Self, usize), DecodeError> {
-        let mut reader = content(bytes, ROW)?;
-        let holds = reader.holds(DELETION | MARKER)?;
-        let deletion = (holds & DELETION != 0).then(|| reader.instant()).transpose()?;
-        let mut decoder = Decoder::new(reader, deletion, bytes)?;
-        let marker = (holds & MARKER != 0).then(|| decoder.marker()).transpose()?;
-        let columns = decoder.columns(part)?;
-        if !decoder.is_used.iter().all(|is_used| *is_used) {
-            return Err(DecodeError::Stamps);
-        }
+        let mut decoder = Decoder::new(content(bytes, ROW)?);
+        let (deletion, marker) = decoder.header()?;
+        let columns = decoder.columns(bytes, part)?;
+        decoder.finish()?;
         Ok((Self { deletion, marker, columns }, decoder.skipped_bytes))
     }
 
@@ -187,6 +184,27 @@ impl Row {
             column.reset.into_iter().chain(cells.map(|cell| cell.stamp))
         });
         self.marker.iter().map(|marker| marker.stamp).chain(of_columns)
+    }
+}
+
+impl<'a> PlainRow<'a> {
+    /// Reads a row of an LWW table. Returns `None` if it is not plain or not valid.
+    pub fn read_lww(&mut self, bytes: &'a [u8]) -> Option<()> {
+        self.clear();
+        let mut decoder = Decoder::new(content(bytes, ROW).ok()?);
+        self.marker = decoder.header().ok()?.1.map(|marker| marker.expiry);
+        self.bytes = CELL_BYTES;
+        while !decoder.reader.is_empty() {
+            let id = decoder.column_id(self.columns.last().map(|last| last.id)).ok()?;
+            if decoder.reader.byte() != Ok(CELL) {
+                return None;
+            }
+            let RawCell { expiry, value, .. } = decoder.cell().ok()?;
+            let (value, expiry) = value.map_or((&[][..], ABSENT), |value| (value, expiry));
+            self.bytes += COLUMN_BYTES + CELL_BYTES + value.len();
+            self.columns.push(VersionColumn { id, value, expiry });
+        }
+        decoder.finish().ok()
     }
 }
 
@@ -320,19 +338,21 @@ impl RawCell<'_> {
 
 struct Decoder<'a> {
     reader: Reader<'a>,
-    whole: &'a Bytes,
     stamps: Stamps,
     is_used: SmallVec<[bool; 4]>,
     skipped_bytes: usize,
 }
 
 impl<'a> Decoder<'a> {
-    fn new(
-        mut reader: Reader<'a>,
-        deletion: Option<i64>,
-        whole: &'a Bytes,
-    ) -> Result<Self, DecodeError> {
-        let mut stamps = Stamps::new();
+    fn new(reader: Reader<'a>) -> Self {
+        Self { reader, stamps: Stamps::new(), is_used: SmallVec::new(), skipped_bytes: 0 }
+    }
+
+    /// Reads the stamps, and returns the row's deletion and its marker.
+    fn header(&mut self) -> Result<(Option<i64>, Option<Marker>), DecodeError> {
+        let Self { reader, stamps, is_used, .. } = self;
+        let holds = reader.holds(DELETION | MARKER)?;
+        let deletion = (holds & DELETION != 0).then(|| reader.instant()).transpose()?;
         for _ in 0..reader.number()? {
             let (timestamp, operation) = (reader.instant()?, reader.array()?);
             let stamp = WriteStamp { timestamp, operation: u64::from_be_bytes(operation) };
@@ -343,39 +363,50 @@ impl<'a> Decoder<'a> {
                 return Err(DecodeError::OutOfOrder);
             }
             stamps.push(stamp);
+            is_used.push(false);
         }
-        let is_used = smallvec![false; stamps.len()];
-        Ok(Self { reader, whole, stamps, is_used, skipped_bytes: 0 })
+        Ok((deletion, (holds & MARKER != 0).then(|| self.marker()).transpose()?))
     }
 
-    fn columns(&mut self, part: &RowPart) -> Result<LiteMap<u32, Column>, DecodeError> {
-        let mut columns = Vec::new();
+    fn finish(&self) -> Result<(), DecodeError> {
+        if self.is_used.contains(&false) { Err(DecodeError::Stamps) } else { Ok(()) }
+    }
+
+    fn column_id(&mut self, previous: Option<u32>) -> Result<u32, DecodeError> {
+        let id = u32::try_from(self.reader.number()?).map_err(|_| DecodeError::Number)?;
+        if previous < Some(id) { Ok(id) } else { Err(DecodeError::OutOfOrder) }
+    }
+
+    fn columns(
+        &mut self,
+        whole: &Bytes,
+        part: &RowPart,
+    ) -> Result<LiteMap<u32, Column>, DecodeError> {
+        let mut columns: Vec<(u32, Column)> = Vec::new();
         while !self.reader.is_empty() {
-            let id = u32::try_from(self.reader.number()?).map_err(|_| DecodeError::Number)?;
-            if columns.last().is_some_and(|(last, _)| *last >= id) {
-                return Err(DecodeError::OutOfOrder);
-            }
+            let id = self.column_id(columns.last().map(|(last, _)| *last))?;
             let unused_at = part.unused.binary_search(&id).is_ok().then_some(part.now);
-            columns.push((id, self.column(unused_at)?));
+            columns.push((id, self.column(whole, unused_at)?));
         }
         Ok(LiteMap::from_sorted_store_unchecked(columns))
     }
 
     /// `unused_at` is the time of the read, if the column is an unused collection.
-    fn column(&mut self, unused_at: Option<i64>) -> Result<Column, DecodeError> {
+    fn column(&mut self, whole: &Bytes, unused_at: Option<i64>) -> Result<Column, DecodeError> {
         let holds = self.reader.holds(CELL | RESET | ELEMENTS)?;
         if holds == 0 {
             return Err(DecodeError::UnknownContent { holds });
         }
         let cell = (holds & CELL != 0).then(|| self.cell()).transpose()?;
-        let cell = cell.map(|cell| cell.within(self.whole));
+        let cell = cell.map(|cell| cell.within(whole));
         let reset = (holds & RESET != 0).then(|| self.reset()).transpose()?;
-        let elements = (holds & ELEMENTS != 0).then(|| self.elements(reset, unused_at));
+        let elements = (holds & ELEMENTS != 0).then(|| self.elements(whole, reset, unused_at));
         Ok(Column { cell, reset, elements: elements.transpose()?.unwrap_or_default() })
     }
 
     fn elements(
         &mut self,
+        whole: &Bytes,
         reset: Option<WriteStamp>,
         unused_at: Option<i64>,
     ) -> Result<BTreeMap<Bytes, Cell>, DecodeError> {
@@ -383,7 +414,6 @@ impl<'a> Decoder<'a> {
         if count == 0 {
             return Err(DecodeError::UnknownContent { holds: ELEMENTS });
         }
-        let whole = self.whole;
         let element = |path, cell: RawCell<'_>| (whole.slice_ref(path), cell.within(whole));
         let (mut elements, mut previous) = (Vec::new(), None);
         let mut kept: Option<(&[u8], RawCell<'_>)> = None;

@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::row::Column;
 use super::{Cell, Expiry, Row};
+use crate::plain::ABSENT;
 
 impl Column {
     fn all_cells(&self) -> impl Iterator<Item = &Cell> {
@@ -34,6 +35,11 @@ impl Row {
         let cells = self.columns.values().flat_map(Column::all_cells);
         let values = cells.filter(|cell| cell.value.is_some()).map(|cell| cell.expiry);
         values.chain(self.marker.map(|marker| marker.expiry))
+    }
+
+    /// Returns the time from which the row is dead.
+    pub fn expiry(&self) -> Expiry {
+        self.expiries().fold(ABSENT, Ord::max)
     }
 
     /// Whether one of these columns has a value.

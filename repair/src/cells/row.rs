@@ -24,6 +24,9 @@ use super::{Expiry, WriteStamp};
 /// The maximum size of a cell in bytes, excluding its path and its value.
 pub(super) const CELL_BYTES: usize = 48;
 
+/// The maximum size of a column in bytes, excluding its cells.
+pub(super) const COLUMN_BYTES: usize = 8;
+
 /// The value that one statement wrote to one column or collection element.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Cell {
@@ -247,7 +250,8 @@ impl Row {
 
     /// The approximate encoded size in bytes.
     pub fn bytes(&self) -> usize {
-        CELL_BYTES + self.columns.values().map(|column| 8 + column.bytes()).sum::<usize>()
+        CELL_BYTES
+            + self.columns.values().map(|column| COLUMN_BYTES + column.bytes()).sum::<usize>()
     }
 
     /// Whether the row has no data and no tombstones.

@@ -10,10 +10,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cell::Place;
+use super::cell::{CELL_MARKER, Place, decode};
+use super::codec::StoredVersion;
 use super::counter::Counters;
-use super::{CellContent, Expiry, MergeCell, Siblings, Version};
+use super::encoded::VersionCursor;
+use super::{CellContent, Expiry, MergeCell, Siblings, Version, VersionColumn};
 use crate::cells::{LIST_PATH_LEN, Row, WriteStamp};
+use crate::codec::{Reader, unseal};
+use crate::plain::{ABSENT, PlainRow};
 
 /// The concurrent writes that hide each other's values in one row.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -149,6 +153,38 @@ impl Siblings {
     fn stamp_of(&self, version: &Version) -> WriteStamp {
         let actor = self.vector().place(version.dot.actor).unwrap_or_default();
         WriteStamp { timestamp: version.write_time, operation: actor as u64 }
+    }
+}
+
+impl<'a> PlainRow<'a> {
+    /// Reads a row of a merge table. Returns `None` if it is not plain or not valid.
+    pub fn read_merge(&mut self, bytes: &'a [u8]) -> Option<()> {
+        self.clear();
+        let mut versions = VersionCursor::new(unseal(bytes).ok()?)?;
+        for StoredVersion { marker, columns, .. } in &mut versions {
+            self.bytes += columns.len();
+            let mut columns = Reader::new(columns);
+            if marker == Some(CELL_MARKER) {
+                let column = columns.column().ok()?;
+                match decode(column.value) {
+                    Some(CellContent::Value(value)) => {
+                        self.columns.push(VersionColumn { value, ..column })
+                    }
+                    Some(CellContent::Null) => {
+                        self.columns.push(VersionColumn { expiry: ABSENT, ..column })
+                    }
+                    Some(_) => return None,
+                    // Readers do not see the records that order a client's writes.
+                    None => {}
+                }
+            } else if self.marker.replace(marker?).is_some() {
+                return None;
+            }
+            columns.finish().ok()?;
+        }
+        self.columns.sort_unstable_by_key(|column| column.id);
+        let are_distinct = self.columns.is_sorted_by(|one, next| one.id < next.id);
+        (are_distinct && versions.is_complete()).then_some(())
     }
 }
 

@@ -292,6 +292,9 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
         ReadError::Timeout { level: consistency, received, required } => {
             ErrorKind::ReadTimeout { consistency, received, required, has_data: received > 0 }
         }
+        ReadError::Building { level: consistency, .. } => {
+            ErrorKind::ReadTimeout { consistency, received: 0, required: 1, has_data: false }
+        }
         ReadError::Behind { level: consistency, received, required } => {
             let (failures, has_data) = (received.max(1), received > 0);
             let reasons = Vec::new();
@@ -301,6 +304,7 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
             ErrorKind::Overloaded
         }
         ReadError::TooLarge { .. } => ErrorKind::Invalid,
+        ReadError::Unreadable => ErrorKind::Server,
     };
     ErrorReply::new(kind, error.to_string())
 }

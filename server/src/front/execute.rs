@@ -10,7 +10,7 @@ use plan::{
     ReadRowPlan, RolePlan, SchemaPlan, TruncatePlan, WritePlan,
 };
 use schema::access::Proof;
-use schema::{MetadataChange, Pushdown};
+use schema::{MetadataChange, Pushdown, RowKey};
 use tokio::time::Instant;
 use wire::ErrorReply;
 
@@ -21,7 +21,7 @@ use super::slices::RoundJoiner;
 use super::write::ReadyWrites;
 use super::{Front, FrontCounters, errors};
 use crate::auth::Event;
-use crate::coord::{Coordinator, ReadError};
+use crate::coord::{Coordinator, RangePage, ReadError};
 use crate::faults::Fault;
 use crate::heavy::TimeSlice;
 use crate::memory::Reservation;
@@ -187,13 +187,13 @@ impl Front {
         let (clock, mut deadline) = (self.parts.clock.as_ref(), coordinator.read_deadline());
         let mut slice = TimeSlice::new(clock.now());
         let pushdown = plan.page.pushdown().map(|it| Arc::new(it) as Arc<dyn Pushdown>);
-        let (mut previous, mut joiner) = (None, RoundJoiner::new(pushdown.is_some()));
+        let (mut previous, mut joiner) = (None, RoundJoiner::new(pushdown.clone()));
         let mut is_costly = false;
         while let Some(mut round) = plan.page.next_round() {
-            if is_costly {
-                round.rows_max = round.rows_max.min(SHORT_ROUND_ROWS);
-            }
-            if previous.replace(*round.tokens.start()) != Some(*round.tokens.start()) {
+            let rows_max = if is_costly { SHORT_ROUND_ROWS } else { u32::MAX };
+            round.rows_max = round.rows_max.min(rows_max);
+            let is_new = previous.replace(*round.tokens.start()) != Some(*round.tokens.start());
+            if is_new && plan.table.view_of.is_none() {
                 self.sample_keys(false, || plan.page.partition().cloned());
             }
             let may_search = !plan.searches.is_empty() && !round.is_static();
@@ -205,10 +205,16 @@ impl Front {
                 if may_search && search.is_none() {
                     search = Box::pin(coordinator.most_selective(&read, searches)).await.cloned();
                 }
-                let merged = if let Some(it) = search.as_ref().filter(|_| may_search) {
-                    Box::pin(coordinator.read_matching(&read, it, deadline)).await
+                let merged = if let Some(view) = &table.view_of {
+                    let now_us = page.now_us();
+                    let found = Box::pin(coordinator.read_view(&read, view, now_us, deadline));
+                    found.await.map(|rows| Some(RangePage::from(rows)))
+                } else if let Some(it) = search.as_ref().filter(|_| may_search) {
+                    let found = Box::pin(coordinator.read_matching(&read, it, deadline)).await;
+                    found.map(|rows| rows.map(RangePage::from))
                 } else if searches.is_empty()
-                    && let Some(found) = joiner.read(page, &read, coordinator, deadline).await
+                    && let Some(found) =
+                        joiner.read(page, (&read, rows_max), coordinator, deadline).await
                 {
                     found.map(Some)
                 } else {
@@ -222,9 +228,13 @@ impl Front {
                 };
                 match merged {
                     Ok(Some(merged)) => {
-                        let is_long = merged.rows.len() > SHORT_ROUND_ROWS as usize;
+                        let is_long =
+                            merged.rows.len() + joiner.later_rows() > SHORT_ROUND_ROWS as usize;
                         let limit = is_long.then(|| clock.thread_cpu_time() + COSTLY_ROUND);
-                        joiner.answer(page, merged)?;
+                        joiner.answer(page, merged, |partition| {
+                            previous = RowKey::token_of(partition.as_bytes());
+                            self.sample_keys(false, || Some(partition.clone()));
+                        })?;
                         is_costly |= limit.is_some_and(|it| clock.thread_cpu_time() > it);
                     }
                     // The rest of the page is scanned.
@@ -250,7 +260,24 @@ impl Front {
             } else if page.extends_deadline() {
                 deadline = coordinator.read_deadline();
             }
+            skip_dead_rows(plan, coordinator, deadline).await?;
         }
         Ok(memory)
     }
+}
+
+/// Lets the replicas pass the dead rows that follow, if the last round has ended with many.
+async fn skip_dead_rows(
+    plan: &mut ReadPartitionPlan,
+    coordinator: &Coordinator,
+    deadline: Instant,
+) -> Result<(), ErrorReply> {
+    let reads_ranges =
+        plan.serial_key.is_none() && plan.searches.is_empty() && plan.table.view_of.is_none();
+    let Some(round) = plan.page.next_skip().filter(|_| reads_ranges) else { return Ok(()) };
+    let (read, now_us) = (plan.range_read(round), plan.page.now_us());
+    if let Some(run) = Box::pin(coordinator.skip_dead(&read, now_us, deadline)).await {
+        plan.page.on_skipped(run.count, run.next.as_deref())?;
+    }
+    Ok(())
 }

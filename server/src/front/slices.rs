@@ -1,93 +1,126 @@
-//! Joins the rounds of a page that read the same CQL partition.
+//! Reads several rounds of a page at once, and gives the page their rows round by round.
 //!
-//! The planner asks for the static row and for each slice of an `IN` in rounds of their own. A
-//! batch could be committed between two of them, so one read answers them all.
+//! Invariant: the page gets only the rows of the range that it asks for next. Anything else that
+//! was read is discarded, so the order and the limits are those of separate rounds.
 
 use std::sync::Arc;
 
-use plan::{PageOp, PlanError};
+use plan::{JoinedRound, PageOp, PlanError};
 use ring::Token;
-use schema::{KeyRange, RangeRead, RowKey};
+use schema::{KeyRange, PartitionPrefix, Pushdown, RangeRead, RowKey};
 use tokio::time::Instant;
 
-use crate::coord::{Coordinator, MergedPage, ReadError};
+use crate::coord::{Coordinator, RangePage, ReadError, SlicesRead};
 
-/// The maximum number of slices that are read at one instant.
-const SLICES_MAX: usize = 256;
+/// The maximum number of CQL partitions in one read.
+const PARTITIONS_MAX: usize = 128;
 
 /// Joins the rounds of one page.
 pub(super) struct RoundJoiner {
-    has_pushdown: bool,
-    /// Whether a round has asked for a static row. All later rows are then read with theirs.
-    needs_static: bool,
+    pushdown: Option<Arc<dyn Pushdown>>,
+    /// The number of CQL partitions in the next read. It shrinks while most are read in vain.
+    width: usize,
     /// The token whose remaining rounds are not joined.
     separate: Option<Token>,
-    /// The ranges of the read whose result the page has yet to get, if that read was joined.
-    joined: Option<Arc<[KeyRange]>>,
+    /// The joined read whose result the page has yet to get, and all its pages but the first.
+    joined: Option<(JoinedRound, Vec<RangePage>)>,
 }
 
 impl RoundJoiner {
-    pub(super) fn new(has_pushdown: bool) -> Self {
-        Self { has_pushdown, needs_static: false, separate: None, joined: None }
+    pub(super) fn new(pushdown: Option<Arc<dyn Pushdown>>) -> Self {
+        Self { pushdown, width: PARTITIONS_MAX, separate: None, joined: None }
     }
 
-    /// Reads `next`, which is the next round of `page`, together with the later rounds of its CQL
-    /// partition. Returns `None` if it must be read alone.
+    /// Reads `next`, which is the next round of `page`, together with later rounds. Returns the rows
+    /// of the first CQL partition, or `None` if `next` must be read alone.
     pub(super) async fn read(
         &mut self,
         page: &mut PageOp,
-        next: &RangeRead,
+        (next, rows_max): (&RangeRead, u32),
         coordinator: &Coordinator,
         deadline: Instant,
-    ) -> Option<Result<MergedPage, ReadError>> {
+    ) -> Option<Result<RangePage, ReadError>> {
         let token = Some(*next.tokens.start());
-        let partition = page.partition().filter(|_| self.separate != token)?;
-        self.needs_static |= RowKey::is_of_static_row(next.range.start());
-        let is_slice =
-            |it: &KeyRange| !it.is_empty() && it.start().starts_with(partition.as_bytes());
-        let slices = page.unread_ranges().take_while(is_slice).take(SLICES_MAX);
-        // A joined read has at least two parts.
-        page.unread_ranges().take_while(is_slice).nth(usize::from(!self.needs_static))?;
-        let of_static = self.needs_static.then(|| partition.static_range());
-        let ranges: Arc<[_]> = of_static.into_iter().chain(slices).collect();
-        let (range, rows_max) = (partition.range_with_static(), page.rows_wanted());
-        let read = RangeRead { range, rows_max, ..next.clone() };
-        let found = Box::pin(coordinator.read_slices(&read, Arc::clone(&ranges), deadline));
-        let found = found.await.transpose();
-        // A joined read has no pushdown, which long slices need.
-        self.separate = token.filter(|_| found.is_none() || self.has_pushdown);
-        self.joined = found.is_some().then_some(ranges);
-        found
+        let round = (self.separate != token).then(|| page.joined_round(self.width))??;
+        let read = RangeRead { rows_max: round.rows_max.min(rows_max), ..next.clone() };
+        let slices = SlicesRead {
+            read: &read,
+            partitions: &round.slices,
+            total_rows_max: round.total_rows_max.min(rows_max),
+            pushdown: self.pushdown.as_ref(),
+        };
+        let found = Box::pin(coordinator.read_slices(&slices, deadline)).await;
+        self.width = round.slices.len().div_ceil(2);
+        if found.as_ref().is_ok_and(Vec::is_empty) {
+            self.separate = token;
+            return None;
+        }
+        Some(found.map(|mut pages| {
+            let first = pages.remove(0);
+            self.joined = Some((round, pages));
+            first
+        }))
     }
 
-    /// Gives `page` the result of the last read, in as many rounds as that read covers.
+    /// The number of rows that the last read has found after its first CQL partition.
+    pub(super) fn later_rows(&self) -> usize {
+        self.joined.iter().flat_map(|(_, pages)| pages).map(|it| it.rows.len()).sum()
+    }
+
+    /// Gives `page` the result of the last read, in as many rounds as that read covers. Calls
+    /// `on_partition` for each CQL partition after the first.
     pub(super) fn answer(
         &mut self,
         page: &mut PageOp,
-        merged: MergedPage,
+        merged: RangePage,
+        mut on_partition: impl FnMut(&PartitionPrefix),
     ) -> Result<(), PlanError> {
-        let MergedPage { rows, resume_after, omitted } = merged;
-        let Some(ranges) = self.joined.take() else {
-            page.on_omitted(&omitted);
-            return page.on_rows(rows, resume_after);
+        let Some((round, later)) = self.joined.take() else {
+            page.on_omitted(&merged.omitted);
+            return page.on_page(merged.rows, merged.resume_after);
         };
-        let mut rows = rows.into_iter();
-        for range in ranges.iter() {
-            if page.next_round().is_none_or(|round| round.range != *range) {
-                // If the page has a static row already, it gets the newer one with the first slice.
-                if RowKey::is_of_static_row(range.start()) {
-                    continue;
-                }
+        for (at, merged) in std::iter::once(merged).chain(later).enumerate() {
+            let partition = &round.partitions[at];
+            if page.is_complete() || page.partition() != Some(partition) {
                 break;
+            } else if at > 0 {
+                on_partition(partition);
             }
-            let is_own = |key: &[u8]| range.contains(key) || RowKey::is_of_static_row(key);
-            let count = rows.as_slice().partition_point(|(key, _)| is_own(key));
-            let cut = resume_after.as_ref().filter(|key| range.contains(key));
-            page.on_rows(rows.by_ref().take(count).collect(), cut.cloned())?;
-            if cut.is_some() {
-                break;
-            }
+            answer_slices(page, &round.slices[at], merged)?;
+            self.width = self.width.max(4 * (at + 1)).min(PARTITIONS_MAX);
         }
         Ok(())
     }
+}
+
+/// Gives `page` the rows of its current CQL partition.
+fn answer_slices(
+    page: &mut PageOp,
+    ranges: &[KeyRange],
+    merged: RangePage,
+) -> Result<(), PlanError> {
+    let RangePage { rows, resume_after, omitted } = merged;
+    page.on_omitted(&omitted);
+    if ranges.len() == 1 {
+        return page.on_page(rows, resume_after);
+    }
+    let mut rows = rows.decode()?.into_iter();
+    for range in ranges {
+        // The ends identify the slices. A round may also start earlier, at the static row.
+        if page.next_round().is_none_or(|round| round.range.end() != range.end()) {
+            // A page that does not ask for the static row gets it with the first slice.
+            if RowKey::is_of_static_row(range.start()) {
+                continue;
+            }
+            break;
+        }
+        let is_own = |key: &[u8]| range.contains(key) || RowKey::is_of_static_row(key);
+        let count = rows.as_slice().partition_point(|(key, _)| is_own(key));
+        let cut = resume_after.as_ref().filter(|key| range.contains(key));
+        page.on_rows(rows.by_ref().take(count).collect::<Vec<_>>(), cut.cloned())?;
+        if cut.is_some() {
+            break;
+        }
+    }
+    Ok(())
 }

@@ -14,7 +14,8 @@ use wire::ErrorReply;
 
 use super::errors;
 use crate::coord::{
-    AckCount, Coordinator, FoundRow, ReadError, RowState, StandInNames, WriteResult, WrittenRow,
+    AckCount, Coordinator, FoundRow, ReadError, RowState, SlicesRead, StandInNames, WriteResult,
+    WrittenRow,
 };
 
 /// Reads a row, and its static row if the result includes static columns.
@@ -61,8 +62,11 @@ async fn read_together(
         order: Order::Forward,
         level: read.level,
     };
-    let page = coordinator.read_slices(&both, ranges.into(), coordinator.read_deadline()).await?;
-    let Some(mut page) = page else { return Ok(None) };
+    let partitions = &[ranges.into()];
+    let slices = SlicesRead { read: &both, partitions, total_rows_max: 1, pushdown: None };
+    let mut pages = coordinator.read_slices(&slices, coordinator.read_deadline()).await?;
+    let Some(page) = pages.pop() else { return Ok(None) };
+    let mut page = page.decoded()?;
     let [row, static_row] = [read, beside].map(|read| {
         let found = page.rows.pop_if(|(key, _)| key == read.key.as_bytes());
         let row = found.map_or_else(|| RowCopy::new(read.table.conflict), |(_, row)| row);

@@ -285,7 +285,7 @@ pub enum PeerRequest {
     ReadLarge {
         /// The read is refused with [`Refusal::OverLimit`] if it needs more.
         bytes_max: u64,
-        /// An encoded version vector, or nothing. A row is not sent if this includes its vector.
+        /// Ignored. Earlier releases send the version vector of a row that they do not need.
         known: Bytes,
         /// The encoded request.
         read: Bytes,
@@ -323,14 +323,9 @@ pub enum PeerRequest {
         /// The epoch of the metadata whose table the pushdown refers to.
         metadata_epoch: u64,
     },
-    /// Reads the static row and slices of one CQL partition at one instant.
-    /// Body: as for [`PeerRequest::ReadSelected`], with the slices in read order.
-    ReadSlices {
-        /// The page.
-        range: RangeRequest,
-        /// See [`PeerRequest::SeekRange`].
-        may_abridge: bool,
-    },
+    /// Reads slices of several CQL partitions, each at one instant.
+    /// Body: see `coord/range/drive/slices_codec`.
+    ReadSlices(SlicesRequest),
     /// Like [`PeerRequest::Apply`], for a write whose rows cross to a data center only once. Body:
     /// the rows for the relay, and nothing for a receiver.
     ApplyRelayed(Box<RelayedApply>),
@@ -354,6 +349,29 @@ pub enum PeerRequest {
     /// Presents the receiver's latest known place, as a handshake does. Body: an optional
     /// [`PlaceReport`]. The response has the current one.
     CheckPlace,
+    /// Reads the rows that have writes which the sender lacks. Body: a `RowList` with keys of one
+    /// table and token, each with the sender's version vector or nothing.
+    ReadNewer {
+        /// The number of keys.
+        rows: u32,
+        /// Whether the receiver is read as a stand-in.
+        as_stand_in: bool,
+    },
+    /// Like [`PeerRequest::HoldingRows`]. Body: a list of [`repair::tombstone::Stretch`].
+    HoldingStretches,
+    /// Like [`PeerRequest::Purge`], with the body of [`PeerRequest::HoldingStretches`].
+    PurgeStretches {
+        /// When the request was sent, by the sender's wall clock, in microseconds.
+        created_us: i64,
+    },
+    /// Asks for the deleted and expired rows at the start of a slice of an LWW table.
+    /// Body: as for [`PeerRequest::ReadRange`]. The response is [`PeerAnswer::DeadRun`].
+    SkipDead {
+        /// The slice. Its row limit does not apply.
+        range: RangeRequest,
+        /// The time of the read.
+        now_us: i64,
+    },
 }
 
 /// The parameter of [`PeerRequest::Turn`].
@@ -420,6 +438,27 @@ pub struct RangeRequest {
     pub as_stand_in: bool,
     /// Whether to return only a digest.
     pub digest: bool,
+}
+
+/// The table and the limits of [`PeerRequest::ReadSlices`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SlicesRequest {
+    /// The table id.
+    pub table: u32,
+    /// The table epoch.
+    pub table_epoch: u32,
+    /// The maximum number of rows of each CQL partition.
+    pub rows_max: u32,
+    /// The response ends with the partition that reaches this many rows in all.
+    pub total_rows_max: u32,
+    /// The response ends before the partition that exceeds this many bytes in all.
+    pub bytes_max: u32,
+    /// Whether the first partition is read even if it exceeds `bytes_max`.
+    pub needs_first: bool,
+    /// Whether to read each partition from its last row to its first.
+    pub is_reverse: bool,
+    /// The epoch of the metadata whose table the pushdown refers to.
+    pub metadata_epoch: u64,
 }
 
 /// The response to a [`PeerRequest`].
@@ -504,6 +543,15 @@ pub enum PeerAnswer {
     },
     /// The rows of [`PeerRequest::ApplyRelayed`] have not arrived in time. Nothing was done.
     NotRelayed,
+    /// Body: a `RowList` of the rows that [`PeerRequest::ReadNewer`] has found.
+    NewerRows,
+    /// Body: the responses for the first CQL partitions of [`PeerRequest::ReadSlices`].
+    Slices {
+        /// Whether the next partition has exceeded the byte limit.
+        is_full: bool,
+    },
+    /// Body: a [`DeadRun`](crate::replica::DeadRun).
+    DeadRun,
 }
 
 /// Why a node rejected a request. Nothing was done.
@@ -542,7 +590,8 @@ pub enum Refusal {
     /// The response to a read would exceed the internode message limit.
     #[error("the response of {bytes} bytes is too large to send")]
     TooLarge { bytes: u64 },
-    /// A read exceeds the limit of [`PeerRequest::ReadLarge`], or is large and was not sent as that.
+    /// A read exceeds the limit of [`PeerRequest::ReadLarge`], or is large and was not sent as
+    /// that.
     #[error("the read needs at least {bytes} bytes")]
     OverLimit { bytes: u64 },
 }
@@ -596,8 +645,9 @@ pub enum Head {
         /// The length of the trace events at the start of the body.
         part_len: u32,
     },
-    /// The second frame of a handshake: the latest place of the receiver that the sender knows.
-    KnownPlace(Option<PlaceReport>),
+    /// The second frame of a handshake: the latest place of the receiver that the sender knows,
+    /// and the strictest wait of all tables.
+    KnownPlace(Option<PlaceReport>, schema::Wait),
     /// The third frame: the sender has checked its known place, and is now at this one.
     OwnPlace(PlaceReport),
 }
@@ -641,9 +691,11 @@ impl PeerRequest {
         matches!(
             self,
             Self::ReadRow { .. }
+                | Self::ReadNewer { .. }
                 | Self::ReadRange(_)
                 | Self::SeekRange { .. }
-                | Self::ReadSlices { .. }
+                | Self::SkipDead { .. }
+                | Self::ReadSlices(_)
                 | Self::EvaluateRange { .. }
                 | Self::ReadSelected(_)
         )

@@ -58,7 +58,17 @@ impl PageGuard {
     ) -> Result<(), PlanError> {
         let sized = if self.partition_bytes.is_on() { rows } else { &[] };
         let bytes = sized.iter().map(|(key, row)| key.len() + row.bytes());
-        if !self.add(row_range, rows.len(), bytes) {
+        self.count(row_range, rows.len(), bytes)
+    }
+
+    /// Like [`Self::meet`], given the number of rows and their sizes.
+    pub(super) fn count(
+        &mut self,
+        row_range: Option<&RowRange>,
+        rows: usize,
+        bytes: impl IntoIterator<Item = usize>,
+    ) -> Result<(), PlanError> {
+        if !self.add(row_range, rows, bytes) {
             return Ok(());
         }
         self.partition_rows.refuse(self.rows, || self.read(self.rows, "rows"))?;

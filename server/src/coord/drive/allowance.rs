@@ -11,9 +11,8 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
-use schema::{RowKey, TableId};
+use schema::TableId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
@@ -31,17 +30,14 @@ const FULL_PAGE: usize = 160;
 /// A limit exceeds the size that was found by one part in this many, because rows grow.
 const MARGIN_DIVISOR: usize = 8;
 
-/// A longer version vector does not fit the head of a message.
-const KNOWN_BYTES_MAX: usize = 512;
-
 /// What the requests of one connection have in common.
 #[derive(Debug)]
 pub struct ClientShare {
     share: Share,
     /// Whether the client has yet to take earlier replies. No large read begins meanwhile.
     is_backed_up: watch::Sender<bool>,
-    /// The size of its last large page.
-    page_bytes: AtomicUsize,
+    /// The table and the size of the last page that it has read with a permit.
+    last_page: Mutex<Option<(TableId, usize)>>,
 }
 
 /// What the reads of one request have in common.
@@ -64,28 +60,18 @@ pub(in crate::coord) struct Demand {
 #[derive(Debug)]
 pub struct RequestCoordinator(Coordinator);
 
-/// The limit of a read that has a permit.
-#[derive(Debug)]
-pub(in crate::coord) struct ReadLimit {
-    pub(in crate::coord) bytes_max: usize,
-    /// See [`crate::peer::PeerRequest::ReadLarge`].
-    pub(in crate::coord) known: Bytes,
-}
-
 /// What is read.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::coord) enum Reading<'a> {
+pub(in crate::coord) enum Reading {
     Page,
     Row,
-    /// The row with this key, only to merge it into the local one.
-    News(&'a RowKey),
 }
 
 /// The memory of one read.
 pub(in crate::coord) struct Allowance<'a> {
     base: &'a Coordinator,
     table: TableId,
-    reading: Reading<'a>,
+    reading: Reading,
     deadline: Instant,
     large: Option<Box<(Coordinator, Permit)>>,
 }
@@ -96,7 +82,7 @@ impl ClientShare {
         Self {
             share: memory.coordinator.share(),
             is_backed_up: watch::Sender::default(),
-            page_bytes: AtomicUsize::default(),
+            last_page: Mutex::default(),
         }
     }
 
@@ -125,11 +111,17 @@ impl Coordinator {
         RequestCoordinator(Self { demand: Some(Arc::new(demand)), ..self.clone() })
     }
 
+    /// Returns a clone for one of several concurrent parts of a request. A share that they kept
+    /// together would make them wait for each other.
+    pub(in crate::coord) fn for_part(&self) -> RequestCoordinator {
+        self.release_share();
+        self.for_request(self.demand.as_ref().and_then(|it| it.client.clone()), 0)
+    }
+
     /// Returns a clone whose reads use the connections and threads for large rows, even if they are
     /// small. Many reads at once would otherwise delay those of other clients.
     pub(in crate::coord) fn in_bulk(&self) -> Self {
-        let limit = ReadLimit { bytes_max: self.bytes_max(), known: Bytes::new() };
-        Self { limit: Some(Arc::new(limit)), ..self.clone() }
+        Self { limit: Some(self.bytes_max()), ..self.clone() }
     }
 
     /// The node's memory for requests.
@@ -153,7 +145,7 @@ impl Coordinator {
 
     /// The limit of the reads of this clone.
     pub(in crate::coord) fn bytes_max(&self) -> usize {
-        self.limit.as_ref().map_or(self.memory().large_bytes, |limit| limit.bytes_max)
+        self.limit.unwrap_or(self.memory().large_bytes)
     }
 
     /// The size of the request's last read.
@@ -165,16 +157,18 @@ impl Coordinator {
         self.demand.as_ref().inspect(|demand| demand.expected.store(bytes, Ordering::Relaxed));
     }
 
-    /// Begins a read. It waits for a permit at once if the request's last read was large.
-    pub(in crate::coord) async fn allowance<'a>(
-        &'a self,
+    /// Begins a read. It waits for a permit at once if the read will probably be large.
+    pub(in crate::coord) async fn allowance(
+        &self,
         table: TableId,
-        reading: Reading<'a>,
+        reading: Reading,
         deadline: Instant,
-    ) -> Result<Allowance<'a>, ReadError> {
+    ) -> Result<Allowance<'_>, ReadError> {
         let mut allowance = Allowance { base: self, table, reading, deadline, large: None };
         if self.expected_bytes() > self.bytes_max() {
             Box::pin(allowance.reserve(with_margin(self.expected_bytes()))).await?;
+        } else if allowance.expects_medium_page() {
+            Box::pin(allowance.reserve(PAGE_GROWTH * self.bytes_max())).await?;
         } else {
             self.release_share();
         }
@@ -223,7 +217,7 @@ impl Allowance<'_> {
         }
         let (base, mut bytes_max) = (self.base, with_margin(bytes));
         if matches!(self.reading, Reading::Page) {
-            let last = self.client().map_or(0, |it| it.page_bytes.load(Ordering::Relaxed));
+            let last = self.last_page().map_or(0, |(_, bytes)| bytes);
             let guess = match self.large {
                 None => with_margin(last).max(PAGE_GROWTH * base.bytes_max()),
                 Some(_) => FULL_PAGE * base.bytes_max(),
@@ -236,6 +230,21 @@ impl Allowance<'_> {
         base.expect_bytes(bytes);
         self.large = None;
         Box::pin(self.reserve(bytes_max)).await
+    }
+
+    /// Whether this is a request's first page, and the client's last page of the table was a little
+    /// over the first limit. Stopping at that limit would read most of its rows twice.
+    fn expects_medium_page(&self) -> bool {
+        let medium = self.base.bytes_max() + 1..=PAGE_GROWTH * self.base.bytes_max();
+        matches!(self.reading, Reading::Page)
+            && self.base.expected_bytes() == 0
+            && self
+                .last_page()
+                .is_some_and(|(of, bytes)| of == self.table && medium.contains(&bytes))
+    }
+
+    fn last_page(&self) -> Option<(TableId, usize)> {
+        *self.client()?.last_page.lock()
     }
 
     fn client(&self) -> Option<&ClientShare> {
@@ -256,17 +265,7 @@ impl Allowance<'_> {
         let permit =
             memory.coordinator.reserve(of_share, bytes_max, base.halfway_to(self.deadline));
         let permit = permit.await.ok_or(ReadError::Overloaded)?;
-        let mut known = Vec::new();
-        if let Reading::News(key) = self.reading {
-            let key = key.clone();
-            let own = base.replica.read(move |reader| reader.vector(&key)).await;
-            known = own
-                .map(|it| it.encode())
-                .ok()
-                .filter(|it| it.len() <= KNOWN_BYTES_MAX)
-                .unwrap_or(known);
-        }
-        let limit = Some(Arc::new(ReadLimit { bytes_max, known: known.into() }));
+        let limit = Some(bytes_max);
         self.large = Some(Box::new((Coordinator { limit, ..base.clone() }, permit)));
         Ok(())
     }
@@ -279,7 +278,7 @@ impl Drop for Allowance<'_> {
         };
         let is_page = matches!(self.reading, Reading::Page);
         if let Some(client) = self.client().filter(|_| is_page) {
-            client.page_bytes.store(self.base.expected_bytes(), Ordering::Relaxed);
+            *client.last_page.lock() = Some((self.table, self.base.expected_bytes()));
         }
         let keeps = is_page || demand.keeps_row.load(Ordering::Relaxed);
         if keeps && self.base.clock.now() < demand.keeps_until {

@@ -6,21 +6,25 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::changes::Cause;
+use repair::version::Siblings;
 use ring::HostId;
-use schema::{Conflict, Pushdown, ReadDigest, RowCopy, RowKey};
+use schema::{Conflict, RangeRead, ReadDigest, RowCopy, RowKey, RowRead};
 use tokio::time::Instant;
 
 use super::Coordinator;
 use super::replica_error::ReplicaError;
+use crate::cluster::Feature;
 use crate::coord::placement::drive::replica_plan::{PlanEpoch, ReplicaPlan, Span};
-use crate::coord::range::drive::page_codec::{PageForm, page_request, parse_page};
+use crate::coord::range::drive::page_codec::{
+    PageForm, local_response, page_request, parse_response, range_request,
+};
+use crate::coord::range::drive::slices_codec::{SlicesQuery, SlicesResponse};
 use crate::coord::range::drive::{RangeRequestKind, SegmentRead};
-use crate::coord::range::evaluate::{decode_evaluated, evaluate};
-use crate::coord::range::page::{PageResponse, merge_pages};
+use crate::coord::range::page::PageResponse;
 use crate::coord::search::drive::search_codec::SearchRequest;
 use crate::coord::write::drive::in_flight::row_list;
 use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
-use crate::replica::{Candidates, FetchFailure, OverLimit, RangeDelete, Reader, Replica};
+use crate::replica::{Candidates, DeadRun, FetchFailure, OverLimit, RangeDelete, Reader, Replica};
 use crate::trace::Component;
 
 /// Keys and rows in their stored encoding.
@@ -118,6 +122,48 @@ impl ReplicaClient<'_> {
         }
     }
 
+    /// Reads the rows that are newer than the vectors in `known`; see [`PeerRequest::ReadNewer`].
+    /// Returns each with its index in `reads`, which are sorted by key.
+    ///
+    /// # Errors
+    /// As [`ReplicaClient::row`]. Several rows are over the limit of a node that lacks the request.
+    pub(in crate::coord) async fn newer_rows(
+        &self,
+        reads: &[RowRead],
+        known: Bytes,
+        as_stand_in: bool,
+    ) -> Result<Vec<(usize, Siblings)>, ReplicaError> {
+        let list = if let Some(replica) = self.here() {
+            let list = self.read_here(replica, move |reader| reader.newer_rows(&known)).await?;
+            self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
+            list.map_err(|_| ReplicaError::Failed)?
+        } else if self.coordinator.cluster.supports(self.host, Feature::NewerRows) == Some(true) {
+            let rows = u32::try_from(reads.len()).expect("a request has few rows");
+            let request = PeerRequest::ReadNewer { rows, as_stand_in };
+            match self.ask(request, Body::from_iter([known])).await {
+                Ok(reply) if reply.answer == PeerAnswer::NewerRows => {
+                    self.check_epoch(self.plan.plan_epoch(), &reply).await?;
+                    reply.body
+                }
+                other => return Err(self.error_of(other)),
+            }
+        } else {
+            let [read] = reads else { return Err(ReplicaError::OverLimit { bytes: usize::MAX }) };
+            let row = Box::pin(self.row(read.table.conflict, &read.key, as_stand_in)).await?;
+            return Ok(row
+                .and_then(RowCopy::into_siblings)
+                .map(|it| (0, it))
+                .into_iter()
+                .collect());
+        };
+        let decode = |entry: Option<(&[u8], &[u8])>| {
+            let (key, row) = entry?;
+            let at = reads.binary_search_by(|it| it.key.as_bytes()[..].cmp(key)).ok()?;
+            Some((at, Siblings::decode(&list.slice_ref(row)).ok()?))
+        };
+        RowList::entries(&list).map(decode).collect::<Option<_>>().ok_or(ReplicaError::Failed)
+    }
+
     /// Announces a range delete, and returns whether the node may have stamped earlier writes. A fenced
     /// node has not. Returns `None` if the node has not confirmed the announcement by the deadline.
     pub(in crate::coord) async fn announce(&self, delete: &RangeDelete) -> Option<bool> {
@@ -198,25 +244,14 @@ impl ReplicaClient<'_> {
                 order,
                 segment_read.rows_max,
             );
-            let (selected, has_slices) = (segment_read.selected.clone(), segment_read.has_slices);
-            let helps = |it: &&Arc<dyn Pushdown>| {
-                wanted == RangeRequestKind::Evaluated && it.helps_locally()
-            };
-            let pushdown = segment_read.pushdown.filter(helps).cloned();
+            let (selected, pushdown) =
+                (segment_read.selected.clone(), segment_read.pushdown.cloned());
             let read = move |reader: &Reader<'_>| {
                 let page = match &selected {
-                    Some(ranges) if has_slices => {
-                        Arc::new(reader.slices(conflict, ranges, order, query.rows_max)?)
-                    }
                     Some(ranges) => Arc::new(reader.select(conflict, ranges, query.rows_max)?),
                     None => reader.page(&query)?,
                 };
-                let found =
-                    match (wanted, pushdown.as_ref().and_then(|it| evaluate(&page, it.as_ref()))) {
-                        (RangeRequestKind::Digest, _) => PageResponse::Digest(page.digest()),
-                        (_, Some(evaluated)) => PageResponse::Abridged(evaluated, page.digest()),
-                        _ => PageResponse::Page(reader.decode(&query, &page)?, Arc::clone(&page)),
-                    };
+                let found = local_response(&page, wanted, pushdown.as_deref());
                 Ok((page.row_count(), page.rows().len(), found))
             };
             let found = self.read_here(replica, read).await?;
@@ -229,41 +264,69 @@ impl ReplicaClient<'_> {
             self.coordinator.expect_bytes(bytes);
             return Ok(found);
         }
-        let decode = |body: &Bytes, heads, has_more| {
-            self.coordinator.expect_bytes(body.len());
-            let page = parse_page(order, body, heads, has_more);
-            let both = page.and_then(|page| Some((page.decode(conflict).ok()?, page)));
-            both.ok_or(ReplicaError::Failed)
-        };
         let (request, body) = page_request(segment_read, wanted, form, snapshot.epoch());
+        let reply = self.ask(request, body).await.map_err(|_| ReplicaError::Failed)?;
+        let asked = (wanted, form.may_abridge());
+        let found = parse_response((conflict, order), asked, &reply.answer, &reply.body);
+        let (found, bytes) = found.ok_or_else(|| ReplicaError::of(&reply, snapshot.epoch()))?;
+        self.check_epoch(plan_epoch, &reply).await?;
+        if wanted != RangeRequestKind::Digest {
+            self.coordinator.expect_bytes(bytes);
+        }
+        Ok(found)
+    }
+
+    /// Reads the node's pages or digests of several CQL partitions, which have these `plans`.
+    ///
+    /// # Errors
+    /// As [`ReplicaClient::row`].
+    pub(in crate::coord) async fn slices(
+        &self,
+        query: SlicesQuery,
+        plans: &[&ReplicaPlan],
+    ) -> Result<SlicesResponse, ReplicaError> {
+        if let Some(replica) = self.here() {
+            let found = self.read_here(replica, move |reader| query.run(reader)).await?;
+            self.coordinator.trace.note(Component::Replica, || match &found {
+                Ok(it) => format!("Read slices of {} partitions here", it.pages.len()),
+                Err(failure) => failure.to_string(),
+            });
+            plans.iter().try_for_each(|it| self.coordinator.check_local_epoch(it.plan_epoch()))?;
+            return found.map_err(|_| ReplicaError::Failed);
+        }
+        let (request, body) = query.encode();
         match self.ask(request, body).await {
-            Ok(reply @ PeerReply { answer: PeerAnswer::Rows { heads, more }, .. }) => {
-                self.check_epoch(plan_epoch, &reply).await?;
-                let (page, encoded) = decode(&reply.body, heads, more)?;
-                Ok(PageResponse::Page(page, Arc::new(encoded)))
+            Ok(reply @ PeerReply { answer: PeerAnswer::Slices { is_full }, .. }) => {
+                for plan in plans {
+                    self.check_epoch(plan.plan_epoch(), &reply).await?;
+                }
+                query.parse(&reply.body, is_full).ok_or(ReplicaError::Failed)
             }
-            Ok(reply @ PeerReply { answer: PeerAnswer::AbridgedRows { more, digest }, .. })
-                if form.may_abridge() =>
-            {
-                self.check_epoch(plan_epoch, &reply).await?;
-                let (page, _) = decode(&reply.body, 0, more)?;
-                Ok(PageResponse::Abridged(merge_pages(vec![page], order), ReadDigest(digest)))
-            }
-            Ok(
-                reply @ PeerReply {
-                    answer: PeerAnswer::EvaluatedRows { digest, page_bytes }, ..
-                },
-            ) if wanted == RangeRequestKind::Evaluated => {
-                self.check_epoch(plan_epoch, &reply).await?;
-                self.coordinator.expect_bytes(page_bytes as usize);
-                let page = decode_evaluated(conflict, &reply.body).ok_or(ReplicaError::Failed)?;
-                Ok(PageResponse::Abridged(page, ReadDigest(digest)))
-            }
-            Ok(reply @ PeerReply { answer: PeerAnswer::Digest(digest), .. })
-                if wanted == RangeRequestKind::Digest =>
-            {
-                self.check_epoch(plan_epoch, &reply).await?;
-                Ok(PageResponse::Digest(ReadDigest(digest)))
+            other => Err(self.error_of(other)),
+        }
+    }
+
+    /// Asks for the rows at the start of a slice that are dead at `now_us`.
+    ///
+    /// # Errors
+    /// As [`ReplicaClient::row`].
+    pub(in crate::coord) async fn dead_run(
+        &self,
+        read: &RangeRead,
+        now_us: i64,
+    ) -> Result<DeadRun, ReplicaError> {
+        if let Some(replica) = self.here() {
+            let (range, order) = (read.range.clone(), read.order);
+            let run = replica.read(move |reader| reader.dead_run(&range, order, now_us)).await;
+            self.coordinator.check_local_epoch(self.plan.plan_epoch())?;
+            return run.map_err(|_| ReplicaError::Failed);
+        }
+        let (range, keys) =
+            range_request(&SegmentRead::of_partition(read), RangeRequestKind::Digest);
+        match self.ask(PeerRequest::SkipDead { range, now_us }, Body::from_iter(keys)).await {
+            Ok(reply) if reply.answer == PeerAnswer::DeadRun => {
+                self.check_epoch(self.plan.plan_epoch(), &reply).await?;
+                postcard::from_bytes(&reply.body).map_err(|_| ReplicaError::Failed)
             }
             other => Err(self.error_of(other)),
         }

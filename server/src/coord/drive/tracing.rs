@@ -140,17 +140,14 @@ fn asked(request: &PeerRequest) -> &'static str {
     match request {
         PeerRequest::ReadRow { digest: true, .. } => "Asking for a digest of the row:",
         PeerRequest::ReadRow { .. } => "Asking for the row:",
-        PeerRequest::ReadRange(range)
-        | PeerRequest::SeekRange { range, .. }
-        | PeerRequest::ReadSlices { range, .. }
-            if range.digest =>
-        {
+        PeerRequest::ReadNewer { .. } => "Asking for newer rows:",
+        PeerRequest::ReadRange(range) | PeerRequest::SeekRange { range, .. } if range.digest => {
             "Asking for a digest of a range of rows:"
         }
-        PeerRequest::ReadRange(_)
-        | PeerRequest::SeekRange { .. }
-        | PeerRequest::ReadSlices { .. } => "Asking for a range of rows:",
+        PeerRequest::ReadRange(_) | PeerRequest::SeekRange { .. } => "Asking for a range of rows:",
+        PeerRequest::ReadSlices(_) => "Asking for slices of partitions:",
         PeerRequest::EvaluateRange { .. } => "Asking to filter a range of rows:",
+        PeerRequest::SkipDead { .. } => "Asking for a digest of dead rows:",
         PeerRequest::ReadLarge { .. } => "Asking for large rows:",
         PeerRequest::Write { .. } => "Forwarding the write to be stamped:",
         PeerRequest::Apply { as_stand_in: true, .. } => "Sending rows to a stand-in:",
@@ -173,11 +170,16 @@ fn heard(reply: &Result<PeerReply, CallError>) -> String {
             PeerAnswer::Written => "has carried the write out".to_owned(),
             PeerAnswer::Row if reply.body.is_empty() => "has no such row".to_owned(),
             PeerAnswer::Row => format!("has sent the row ({} bytes)", reply.body.len()),
-            PeerAnswer::Digest(_) => "has sent a digest".to_owned(),
+            PeerAnswer::Digest(_) | PeerAnswer::DeadRun => "has sent a digest".to_owned(),
+            PeerAnswer::NewerRows if reply.body.is_empty() => "has no newer rows".to_owned(),
             PeerAnswer::Rows { .. }
+            | PeerAnswer::NewerRows
             | PeerAnswer::AbridgedRows { .. }
             | PeerAnswer::EvaluatedRows { .. } => {
                 format!("has sent rows ({} bytes)", reply.body.len())
+            }
+            PeerAnswer::Slices { .. } => {
+                format!("has sent rows or digests ({} bytes)", reply.body.len())
             }
             PeerAnswer::Refused(refusal) => format!("refuses: {refusal}"),
             _ => "has answered".to_owned(),

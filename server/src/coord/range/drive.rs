@@ -1,10 +1,14 @@
 //! The read driver for key ranges: one round within a CQL partition, or a scan of a token range.
 //!
 //! In each round, one replica sends a page and the others send digests of theirs. Pages that differ
-//! are merged (`page`), and stale replicas are repaired (`range_repair`).
+//! are merged (`page`), and stale replicas are repaired (`range_repair`). `slices` runs such a round
+//! for several CQL partitions at once.
 
 pub(in crate::coord) mod page_codec;
 mod range_repair;
+mod skip;
+pub(in crate::coord) mod slices;
+pub(in crate::coord) mod slices_codec;
 
 use std::iter;
 use std::ops::RangeInclusive;
@@ -14,17 +18,17 @@ use futures::StreamExt;
 use futures::future::{join, join_all};
 use futures::stream::FuturesUnordered;
 use ring::{HostId, Token};
-use schema::{Conflict, KeyRange, Pushdown, RangeRead, Snapshot, Table, TableEpoch};
+use schema::{Conflict, KeyRange, Order, Pushdown, RangeRead, Snapshot, Table, TableEpoch};
+use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use self::page_codec::PageForm;
 use self::range_repair::{MissingRows, RangeRepair};
 use super::page::{
-    MergedPage, PageResponse, PageResponses, behind, merge_heads, merge_pages, merge_slices,
+    MergedPage, PageResponse, PageResponses, RangePage, behind, merge_heads, merge_pages,
     missing_heads,
 };
 use super::scan::{ScanOp, ScanSegment, ScanStep, cut};
-use crate::cluster::Feature;
 use crate::coord::ack_count::AckCount;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
@@ -36,7 +40,7 @@ use crate::coord::read::drive::encoded;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
 use crate::coord::{CoordCounters, Coordinator};
 use crate::faults::Fault;
-use crate::replica::ReplicaPage;
+use crate::replica::{EncodedPage, ReplicaPage};
 
 /// A scan returns a partial page after half of the read timeout.
 const LATE_DIVISOR: u32 = 2;
@@ -48,8 +52,6 @@ pub(in crate::coord) struct SegmentRead<'a> {
     pub(in crate::coord) rows_max: u32,
     /// If set, only these parts of the segment are read.
     pub(in crate::coord) selected: Option<Arc<[KeyRange]>>,
-    /// Whether those parts are the slices of [`Coordinator::read_slices`].
-    pub(in crate::coord) has_slices: bool,
     /// A plan with another tally than the level's. It may already count stand-ins (`sloppy_reads`).
     pub(in crate::coord) plan: Option<&'a ReplicaPlan>,
     /// What may be left out of the page if all replicas agree.
@@ -59,15 +61,7 @@ pub(in crate::coord) struct SegmentRead<'a> {
 impl<'a> SegmentRead<'a> {
     /// Creates a strict read of all rows of a segment.
     fn new(read: &'a RangeRead, segment: ScanSegment, rows_max: u32) -> Self {
-        Self {
-            read,
-            segment,
-            rows_max,
-            selected: None,
-            has_slices: false,
-            plan: None,
-            pushdown: None,
-        }
+        Self { read, segment, rows_max, selected: None, plan: None, pushdown: None }
     }
 
     pub(in crate::coord) fn of_partition(read: &'a RangeRead) -> Self {
@@ -76,8 +70,8 @@ impl<'a> SegmentRead<'a> {
     }
 }
 
-/// What a range request asks a node for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What a range request asks a node for. The order is part of the internode protocol.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 pub(in crate::coord) enum RangeRequestKind {
     Page,
     /// The page, or the result of the pushdown on it.
@@ -112,7 +106,7 @@ impl Coordinator {
         read: &RangeRead,
         deadline: Instant,
     ) -> Result<MergedPage, ReadError> {
-        self.read_range_with(read, None, deadline).await
+        self.read_range_with(read, None, deadline).await?.decoded()
     }
 
     async fn read_range_with(
@@ -120,7 +114,7 @@ impl Coordinator {
         read: &RangeRead,
         pushdown: Option<&Arc<dyn Pushdown>>,
         deadline: Instant,
-    ) -> Result<MergedPage, ReadError> {
+    ) -> Result<RangePage, ReadError> {
         let attempt = || async {
             if read.tokens.start() != read.tokens.end() {
                 return self.scan(read, pushdown, deadline).await;
@@ -142,7 +136,7 @@ impl Coordinator {
         read: &RangeRead,
         pushdown: Option<&Arc<dyn Pushdown>>,
         deadline: Instant,
-    ) -> Result<(MergedPage, Option<String>), ReadError> {
+    ) -> Result<(RangePage, Option<String>), ReadError> {
         match self.read_range_with(read, pushdown, deadline).await {
             Err(ReadError::Unavailable { .. })
                 if read.tokens.start() == read.tokens.end() && read.table.has_sloppy_reads() =>
@@ -154,41 +148,11 @@ impl Coordinator {
         }
     }
 
-    /// Reads parts of one CQL partition in one round, which each replica answers at one instant;
-    /// see [`Reader::slices`](crate::replica::Reader::slices). The range of `read` contains them.
-    ///
-    /// Returns `None` if the parts must be read separately: a replica runs an earlier release, the
-    /// level needs stand-ins, or the parts do not fit one message.
-    ///
-    /// # Errors
-    /// [`ReadError`].
-    pub async fn read_slices(
-        &self,
-        read: &RangeRead,
-        ranges: Arc<[KeyRange]>,
-        deadline: Instant,
-    ) -> Result<Option<MergedPage>, ReadError> {
-        if self.faults.on(Fault::ReadInParts) {
-            return Ok(None);
-        }
-        let segment_read = SegmentRead {
-            selected: Some(ranges),
-            has_slices: true,
-            ..SegmentRead::of_partition(read)
-        };
-        let attempt =
-            || async { self.read_segment(&self.metadata(), &segment_read, deadline).await };
-        match self.with_restarts(deadline, attempt).await {
-            Err(ReadError::Unavailable { .. } | ReadError::TooLarge { .. }) => Ok(None),
-            page => page.map(Some),
-        }
-    }
-
     async fn read_with_stand_ins(
         &self,
         read: &RangeRead,
         deadline: Instant,
-    ) -> Result<(MergedPage, Option<String>), AttemptError> {
+    ) -> Result<(RangePage, Option<String>), AttemptError> {
         let plan = self.replica_plan([read.table.as_ref()], *read.tokens.start(), read.level)?;
         let needed = plan.tally().fewest(plan.alive.iter().copied().chain(plan.stand_ins()));
         let stands_in = |host: &HostId| !plan.alive.contains(host);
@@ -208,7 +172,7 @@ impl Coordinator {
         read: &RangeRead,
         pushdown: Option<&Arc<dyn Pushdown>>,
         deadline: Instant,
-    ) -> Result<MergedPage, AttemptError> {
+    ) -> Result<RangePage, AttemptError> {
         let snapshot = self.metadata();
         let placement = &keyspace_of(&snapshot, &read.table)?.placement;
         let segments = cut(table_epoch(read), &snapshot.ring, placement, &read.tokens, &read.range);
@@ -260,7 +224,7 @@ impl Coordinator {
         snapshot: &Arc<Snapshot>,
         segment_read: &SegmentRead<'_>,
         deadline: Instant,
-    ) -> Result<MergedPage, AttemptError> {
+    ) -> Result<RangePage, AttemptError> {
         let mut allowance =
             self.allowance(segment_read.read.table.id, Reading::Page, deadline).await?;
         loop {
@@ -281,7 +245,7 @@ impl Coordinator {
         snapshot: &Arc<Snapshot>,
         segment_read: &SegmentRead<'_>,
         deadline: Instant,
-    ) -> Result<MergedPage, AttemptError> {
+    ) -> Result<RangePage, AttemptError> {
         let read = segment_read.read;
         let keyspace = keyspace_of(snapshot, &read.table)?;
         let partition = snapshot.ring.partition_of(*segment_read.segment.tokens.start());
@@ -301,10 +265,7 @@ impl Coordinator {
         let mut wait = ReplicaWait::new(self.speculation(retry, &nearest, Kind::Range, deadline));
         let at_last = wait.speculation.at_last();
         let stand_ins = self.range_stand_ins(plan, &read.table, &segment_read.segment.tokens);
-        let Some(form) = self.page_form(segment_read, &nearest, &stand_ins) else {
-            let (level, required) = (read.level, plan.tally().required());
-            return Err(ReadError::Unavailable { level, required, alive: 0 }.into());
-        };
+        let form = page_form(segment_read, &stand_ins);
         // The rows of stand-ins must be merged with whole rows.
         let may_evaluate = segment_read.pushdown.is_some()
             && stand_ins.is_empty()
@@ -322,7 +283,7 @@ impl Coordinator {
         let (asked, held) = join(asked, join_all(held)).await;
         let (answers, gather) = asked?;
         let held = held.into_iter().filter_map(|found| match found {
-            Ok(Ok(PageResponse::Page(page, _))) => Some(Ok(page)),
+            Ok(Ok(PageResponse::Page(page))) => Some(Ok(page)),
             Ok(Err(ReplicaError::OverLimit { bytes })) => Some(Err(ReadError::OverLimit { bytes })),
             _ => None,
         });
@@ -332,7 +293,8 @@ impl Coordinator {
             let received = required.saturating_sub(u32::try_from(silent).unwrap_or(u32::MAX));
             return Err(ReadError::Timeout { level: read.level, received, required }.into());
         }
-        let (merged, lacking) = self.merge(segment_read, answers, held);
+        let within = (&segment_read.segment.range, read);
+        let (merged, lacking) = self.merge(within, merge_pages, answers, &held)?;
         let repair = RangeRepair { coordinator: self, plan, lacking, begun_us, deadline };
         repair.run(read, &gather, wait).await?;
         Ok(merged)
@@ -392,27 +354,24 @@ impl Coordinator {
     /// tombstones that each replica lacks; that list is empty if there was only one distinct page.
     fn merge(
         &self,
-        segment_read: &SegmentRead<'_>,
+        (range, read): (&KeyRange, &RangeRead),
+        merge: fn(Vec<ReplicaPage>, Order) -> MergedPage,
         mut answers: PageResponses,
-        held: Vec<ReplicaPage>,
-    ) -> (MergedPage, Vec<MissingRows>) {
-        let order = segment_read.read.order;
+        held: &[Arc<EncodedPage>],
+    ) -> Result<(RangePage, Vec<MissingRows>), ReadError> {
+        let (conflict, order) = (read.table.conflict, read.order);
         let abridged = answers.take_abridged();
         let pages = answers.into_pages();
         if abridged.is_some() || (held.is_empty() && pages.len() == 1) {
             self.note(|| "All answers are equal".to_owned());
-            let whole = || merge_pages(pages.into_iter().map(|(_, page)| page).collect(), order);
-            return (abridged.unwrap_or_else(whole), Vec::new());
+            let whole = || RangePage::agreed(&pages[0].1, conflict, order);
+            return Ok((abridged.map_or_else(whole, |page| Ok(page.into()))?, Vec::new()));
         }
-        let all: Vec<_> = pages.iter().map(|(_, page)| page.clone()).chain(held).collect();
+        let all = pages.iter().map(|(_, page)| page).chain(held);
+        let all = all.map(|page| page.decode(conflict)).collect::<Result<Vec<_>, _>>()?;
         let heads = merge_heads(all.iter().flat_map(|page| page.heads.clone()));
-        let merged = if segment_read.has_slices {
-            merge_slices(all, order)
-        } else {
-            merge_pages(all, order)
-        };
+        let merged = merge(all.clone(), order);
         self.note(|| format!("Merged the answers: {} rows", merged.rows.len()));
-        let range = &segment_read.segment.range;
         let last = merged.resume_after.as_ref();
         let spanned = last.map_or_else(|| range.clone(), |last| range.through(last, order));
         let lacking = |(hosts, page)| {
@@ -420,28 +379,8 @@ impl Coordinator {
             rows.extend(encoded(&behind(&page, &merged)));
             MissingRows { hosts, rows }
         };
-        let lacking = pages.into_iter().map(lacking).collect();
-        (merged, lacking)
-    }
-
-    /// Chooses one form for all pages of a round, so that their digests are comparable. Returns
-    /// `None` if a node cannot read slices.
-    fn page_form(
-        &self,
-        segment_read: &SegmentRead<'_>,
-        replicas: &Hosts,
-        stand_ins: &Hosts,
-    ) -> Option<PageForm> {
-        let table = &segment_read.read.table;
-        // The rows of stand-ins are merged with the replicas' range tombstones.
-        let unshadowed = PageForm::Unshadowed { may_abridge: stand_ins.is_empty() };
-        if segment_read.has_slices {
-            let has = |host: &HostId| self.cluster.supports(*host, Feature::Slices) == Some(true);
-            return replicas.iter().chain(stand_ins).all(has).then_some(unshadowed);
-        }
-        let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
-        let seeks = has_ranges && segment_read.selected.is_none();
-        Some(if seeks { unshadowed } else { PageForm::Stored })
+        let lacking = pages.into_iter().map(|(hosts, _)| hosts).zip(all).map(lacking).collect();
+        Ok((merged.into(), lacking))
     }
 
     /// Returns the current stand-ins for the down replicas of a range, if the table has a sloppy
@@ -468,6 +407,17 @@ impl Coordinator {
         }
         stand_ins
     }
+}
+
+/// Chooses one form for all pages of a round, so that their digests are comparable.
+fn page_form(segment_read: &SegmentRead<'_>, stand_ins: &Hosts) -> PageForm {
+    let table = &segment_read.read.table;
+    let has_ranges = table.conflict == Conflict::Lww && table.clustering_key().next().is_some();
+    if has_ranges && segment_read.selected.is_none() {
+        // The rows of stand-ins are merged with the replicas' range tombstones.
+        return PageForm::Unshadowed { may_abridge: stand_ins.is_empty() };
+    }
+    PageForm::Stored
 }
 
 pub(in crate::coord) fn table_epoch(read: &RangeRead) -> TableEpoch {

@@ -24,17 +24,18 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::cells::Ranges;
 use ring::{HOSTS_INLINE, HostId};
-use schema::{Conflict, KeyRange, Omitted, Order, ReadDigest, RowCopy, RowKey};
+use schema::{Conflict, KeyRange, Omitted, Order, PageRows, ReadDigest, RowCopy, RowKey};
 use smallvec::SmallVec;
 
+use crate::coord::error::ReadError;
 use crate::coord::read::gather::Hosts;
 use crate::replica::{EncodedPage, ReplicaPage};
 
 /// The result of merging the replicas' pages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct MergedPage {
+pub struct MergedPage<Rows = Vec<(Bytes, RowCopy)>> {
     /// Keys and merged rows, including tombstones.
-    pub rows: Vec<(Bytes, RowCopy)>,
+    pub rows: Rows,
     /// The key after which the next round starts. `None` at the end of the range.
     pub resume_after: Option<Bytes>,
     /// What a [pushdown](schema::Pushdown) has left out.
@@ -48,11 +49,44 @@ impl MergedPage {
     }
 }
 
+/// A [`MergedPage`] whose rows may still be in their stored encoding.
+pub type RangePage = MergedPage<PageRows>;
+
+impl RangePage {
+    /// Converts a page that all replicas have. Its rows stay encoded unless range tombstones apply.
+    pub(super) fn agreed(
+        page: &EncodedPage,
+        conflict: Conflict,
+        order: Order,
+    ) -> Result<Self, ReadError> {
+        if !page.heads().is_empty() {
+            return Ok(merge_pages(vec![page.decode(conflict)?], order).into());
+        }
+        let rows = PageRows::encoded(conflict, page.rows().clone(), page.row_count());
+        let resume_after = if page.has_more() { rows.last_key() } else { None };
+        Ok(Self { rows, resume_after, omitted: Omitted::default() })
+    }
+
+    /// Decodes all rows.
+    ///
+    /// # Errors
+    /// [`ReadError::Unreadable`].
+    pub fn decoded(self) -> Result<MergedPage, ReadError> {
+        let Self { rows, resume_after, omitted } = self;
+        Ok(MergedPage { rows: rows.decode()?, resume_after, omitted })
+    }
+}
+
+impl From<MergedPage> for RangePage {
+    fn from(MergedPage { rows, resume_after, omitted }: MergedPage) -> Self {
+        Self { rows: rows.into(), resume_after, omitted }
+    }
+}
+
 /// One replica's response to a range request.
 #[derive(Debug)]
 pub(in crate::coord) enum PageResponse {
-    /// A page, and the same page as it was read.
-    Page(ReplicaPage, Arc<EncodedPage>),
+    Page(Arc<EncodedPage>),
     /// A page without its range tombstones, or without what a pushdown has left out, and the digest of
     /// the whole page. It cannot be merged with other pages.
     Abridged(MergedPage, ReadDigest),
@@ -63,9 +97,7 @@ pub(in crate::coord) enum PageResponse {
 #[derive(Debug, Default)]
 pub(super) struct PageResponses {
     /// Each distinct page, with the replicas that have it.
-    pages: Vec<(Hosts, ReplicaPage)>,
-    /// The same pages as they were read, for their digests.
-    encoded: SmallVec<[Arc<EncodedPage>; 1]>,
+    pages: Vec<(Hosts, Arc<EncodedPage>)>,
     digests: SmallVec<[(HostId, ReadDigest); HOSTS_INLINE]>,
     /// The abridged page, unless a replica disagrees with it. Its digest is in `digests`.
     abridged: Option<MergedPage>,
@@ -80,12 +112,12 @@ impl PageResponses {
                 self.digests.push((from, digest));
                 self.abridged = Some(page);
             }
-            PageResponse::Page(page, encoded) => {
-                if let Some((hosts, _)) = self.pages.iter_mut().find(|(_, known)| *known == page) {
+            PageResponse::Page(page) => {
+                let same = self.pages.iter_mut().find(|(_, known)| known.digest() == page.digest());
+                if let Some((hosts, _)) = same {
                     hosts.push(from);
                 } else {
                     self.pages.push((Hosts::from_iter([from]), page));
-                    self.encoded.push(encoded);
                 }
             }
         }
@@ -105,7 +137,7 @@ impl PageResponses {
         }
         self.abridged = None;
         for (host, digest) in self.digests.drain(..) {
-            match self.encoded.iter().position(|page| page.digest() == digest) {
+            match self.pages.iter().position(|(_, page)| page.digest() == digest) {
                 Some(at) => self.pages[at].0.push(host),
                 None => different.push(host),
             }
@@ -126,7 +158,7 @@ impl PageResponses {
     }
 
     /// Returns each distinct page, with the replicas that have it.
-    pub(super) fn into_pages(self) -> Vec<(Hosts, ReplicaPage)> {
+    pub(super) fn into_pages(self) -> Vec<(Hosts, Arc<EncodedPage>)> {
         self.pages
     }
 }

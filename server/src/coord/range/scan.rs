@@ -18,10 +18,10 @@ use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use ring::{HostId, Placement, Ring, Token};
-use schema::{KeyRange, Omitted, RowCopy, TableEpoch};
+use schema::{KeyRange, Omitted, PageRows, TableEpoch};
 use smallvec::{SmallVec, smallvec};
 
-use super::page::MergedPage;
+use super::page::RangePage;
 use crate::coord::error::ReadError;
 use crate::coord::read::gather::Hosts;
 use crate::memory::LARGE_BYTES;
@@ -52,7 +52,7 @@ pub enum ScanStep {
         rows_max: u32,
     },
     /// Answer the caller.
-    Answer(Result<MergedPage, ReadError>),
+    Answer(Result<RangePage, ReadError>),
 }
 
 /// The steps after one event.
@@ -67,11 +67,11 @@ pub struct ScanOp {
     /// The index of the first segment that has not been requested.
     begun: usize,
     /// Buffered results that have not been joined yet, by segment index.
-    answers: BTreeMap<usize, Result<MergedPage, ReadError>>,
+    answers: BTreeMap<usize, Result<RangePage, ReadError>>,
     /// How many segments are requested concurrently.
     width: usize,
     rows_max: u32,
-    rows: Vec<(Bytes, RowCopy)>,
+    rows: PageRows,
     /// What was left out of the segments. Those rows count towards `rows_max`.
     omitted: Omitted,
     /// The approximate memory of `rows`. It includes what was left out, because the rows of a local
@@ -133,7 +133,7 @@ impl ScanOp {
             answers: BTreeMap::new(),
             width: 1,
             rows_max: rows_max.max(1),
-            rows: Vec::new(),
+            rows: PageRows::default(),
             omitted: Omitted::default(),
             bytes: 0,
             last: None,
@@ -160,7 +160,7 @@ impl ScanOp {
     }
 
     /// A read of a segment has returned a page or has failed.
-    pub fn on_page(&mut self, segment: usize, page: Result<MergedPage, ReadError>) -> ScanSteps {
+    pub fn on_page(&mut self, segment: usize, page: Result<RangePage, ReadError>) -> ScanSteps {
         self.answers.insert(segment, page);
         self.settle()
     }
@@ -204,14 +204,13 @@ impl ScanOp {
     }
 
     /// Appends a page of the front segment. Returns a request for its rest, if needed.
-    fn join(&mut self, page: MergedPage) -> Option<ScanStep> {
-        if let Some(key) = page.omitted.last.as_ref().or(page.rows.last().map(|(key, _)| key)) {
-            self.last = Some(key.clone());
+    fn join(&mut self, page: RangePage) -> Option<ScanStep> {
+        if let Some(key) = page.omitted.last.clone().or_else(|| page.rows.last_key()) {
+            self.last = Some(key);
         }
-        let bytes: usize = page.rows.iter().map(|(key, row)| key.len() + row.bytes()).sum();
-        let bytes = bytes + page.omitted.bytes;
+        let bytes = page.rows.bytes() + page.omitted.bytes;
         self.bytes += bytes;
-        self.rows.extend(page.rows);
+        self.rows.append(page.rows);
         self.omitted.add(page.omitted);
         let Some(last) = page.resume_after else {
             self.front += 1;
@@ -251,7 +250,7 @@ impl ScanOp {
     fn answer(&mut self, resume_after: Option<Bytes>) -> ScanSteps {
         self.is_answered = true;
         let (rows, omitted) = (std::mem::take(&mut self.rows), std::mem::take(&mut self.omitted));
-        smallvec![ScanStep::Answer(Ok(MergedPage { rows, resume_after, omitted }))]
+        smallvec![ScanStep::Answer(Ok(RangePage { rows, resume_after, omitted }))]
     }
 }
 

@@ -4,31 +4,35 @@
 //! sends it again as [`PeerRequest::ReadLarge`].
 
 use std::future::ready;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use plan::SelectPushdown;
-use repair::version::VersionVector;
 use ring::Token;
-use schema::{Conflict, KeyRange, Order, ReadDigest, RowKey, TableEpoch, TableId};
+use schema::{Conflict, KeyRange, Order, Pushdown, ReadDigest, RowKey, TableEpoch, TableId};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Outcome, PeerHandler};
-use crate::coord::{PageForm, evaluated_answer, page_answer, selected_ranges};
-use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest, Refusal};
+use crate::coord::{PageForm, SlicesQuery, evaluated_answer, page_answer, selected_ranges};
+use crate::node::table_epoch::current_table;
+use crate::peer::{
+    Body, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest, Refusal, SlicesRequest,
+};
 use crate::replica::{FetchFailure, OverLimit, PageQuery, Reader};
+use crate::row_list::RowList;
 
 type Answer = (PeerAnswer, Body);
 
 /// A validated read.
 enum Read {
-    /// The row is not sent if `known` includes its vector.
     Row {
         conflict: Conflict,
         key: RowKey,
         digest: bool,
-        known: Option<VersionVector>,
     },
+    /// The body of the request.
+    Newer(Bytes),
     Page {
         query: PageQuery,
         form: PageForm,
@@ -41,11 +45,10 @@ enum Read {
         rows_max: u32,
         digest: bool,
     },
-    Slices {
-        conflict: Conflict,
-        ranges: Vec<KeyRange>,
-        request: RangeRequest,
-        form: PageForm,
+    Slices(SlicesQuery),
+    DeadRun {
+        query: PageQuery,
+        now_us: i64,
     },
 }
 
@@ -72,7 +75,6 @@ impl PeerHandler {
         &self,
         received: &ReceivedRequest,
         bytes_max: u64,
-        vector: &[u8],
         request: &[u8],
     ) -> Outcome {
         let request = postcard::from_bytes(request).map_err(|_| Refusal::Damaged)?;
@@ -80,10 +82,7 @@ impl PeerHandler {
             (usize::try_from(bytes_max).unwrap_or(usize::MAX), self.deadline_of(received));
         let memory = self.replica.memory().replica.reserve(ready(None), bytes_max, deadline).await;
         let _memory = memory.ok_or(Refusal::Overloaded)?;
-        let mut read = self.validate(received, &request)?;
-        if let Read::Row { known, .. } = &mut read {
-            *known = VersionVector::decode(vector).ok();
-        }
+        let read = self.validate(received, &request)?;
         self.read_within(read, bytes_max, deadline).await
     }
 
@@ -114,10 +113,15 @@ impl PeerHandler {
         match *request {
             PeerRequest::ReadRow { as_stand_in, digest } => {
                 let (key, table) = self.row(received.body.clone(), as_stand_in)?;
-                Ok(Read::Row { conflict: table.conflict, key, digest, known: None })
+                Ok(Read::Row { conflict: table.conflict, key, digest })
             }
+            PeerRequest::ReadNewer { as_stand_in, .. } => self.newer(&received.body, as_stand_in),
             PeerRequest::ReadRange(range) => {
                 self.page(&received.body, range, PageForm::Stored, None)
+            }
+            PeerRequest::SkipDead { range, now_us } => {
+                let query = self.page_query(&received.body, range, PageForm::Stored)?;
+                Ok(Read::DeadRun { query, now_us })
             }
             PeerRequest::SeekRange { range, may_abridge } => {
                 self.page(&received.body, range, PageForm::Unshadowed { may_abridge }, None)
@@ -139,13 +143,20 @@ impl PeerHandler {
                 let (conflict, ranges) = self.owned_ranges(&received.body, request)?;
                 Ok(Read::Selected { conflict, ranges, rows_max, digest })
             }
-            PeerRequest::ReadSlices { range: request, may_abridge } => {
-                let (conflict, ranges) = self.owned_ranges(&received.body, request)?;
-                let form = PageForm::Unshadowed { may_abridge };
-                Ok(Read::Slices { conflict, ranges, request, form })
-            }
+            PeerRequest::ReadSlices(request) => self.slices(&received.body, request),
             _ => Err(Refusal::Damaged),
         }
+    }
+
+    fn newer(&self, known: &Bytes, as_stand_in: bool) -> Result<Read, Refusal> {
+        let mut places = RowList::entries(known)
+            .map(|entry| TableEpoch::of_key(entry?.0).zip(RowKey::token_of(entry?.0)));
+        let (table_epoch, token) = places.next().flatten().ok_or(Refusal::Damaged)?;
+        let table = self.table(table_epoch, &(token..=token), as_stand_in)?;
+        if table.conflict == Conflict::Lww || places.any(|it| it != Some((table_epoch, token))) {
+            return Err(Refusal::Damaged);
+        }
+        Ok(Read::Newer(known.clone()))
     }
 
     fn page(
@@ -155,6 +166,16 @@ impl PeerHandler {
         form: PageForm,
         pushdown: Option<SelectPushdown>,
     ) -> Result<Read, Refusal> {
+        let query = self.page_query(keys, request, form)?;
+        Ok(Read::Page { query, form, digest: request.digest, pushdown })
+    }
+
+    fn page_query(
+        &self,
+        keys: &Bytes,
+        request: RangeRequest,
+        form: PageForm,
+    ) -> Result<PageQuery, Refusal> {
         let start = keys.get(..request.start_len as usize).ok_or(Refusal::Damaged)?;
         let (start, end) = (keys.slice_ref(start), keys.slice(start.len()..));
         let asked =
@@ -165,8 +186,27 @@ impl PeerHandler {
             return Err(Refusal::Damaged);
         }
         let order = if request.is_reverse { Order::Reverse } else { Order::Forward };
-        let query = form.query(conflict, range, order, request.rows_max);
-        Ok(Read::Page { query, form, digest: request.digest, pushdown })
+        Ok(form.query(conflict, range, order, request.rows_max))
+    }
+
+    fn slices(&self, body: &Bytes, request: SlicesRequest) -> Result<Read, Refusal> {
+        let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
+        let table_epoch = TableEpoch { table: request.table, epoch: request.table_epoch };
+        let table = current_table(&snapshot, table_epoch)?;
+        let query = SlicesQuery::decode(Arc::clone(table), request, body, |message| {
+            let table = (snapshot.epoch() == request.metadata_epoch).then_some(table)?;
+            Some(Arc::new(SelectPushdown::decode(table, message)?) as Arc<dyn Pushdown>)
+        });
+        let query = query.ok_or(Refusal::Damaged)?;
+        for (ranges, as_stand_in) in query.ranges() {
+            let token = RowKey::token_of(ranges[0].start()).ok_or(Refusal::Damaged)?;
+            self.table(table_epoch, &(token..=token), as_stand_in)?;
+            let owned = table_epoch.range_of_tokens(&(token..=token));
+            if !ranges.iter().all(|it| it.start() >= owned.start() && it.end() <= owned.end()) {
+                return Err(Refusal::Damaged);
+            }
+        }
+        Ok(Read::Slices(query))
     }
 
     /// Returns the table's conflict mode, and the keys of the request's tokens. Other rows may belong
@@ -196,16 +236,21 @@ impl PeerHandler {
 impl Read {
     fn run(&self, reader: &Reader<'_>) -> Result<Answer, FetchFailure> {
         Ok(match self {
-            Self::Row { conflict, key, digest: true, .. } => {
+            Self::Row { conflict, key, digest: true } => {
                 let ReadDigest(digest) = reader.digest(*conflict, key)?;
                 (PeerAnswer::Digest(digest), Body::new())
             }
-            Self::Row { key, known: Some(known), .. } if known.includes(&reader.vector(key)?) => {
-                (PeerAnswer::Row, Body::new())
+            Self::Newer(known) => {
+                (PeerAnswer::NewerRows, Body::from_iter([reader.newer_rows(known)?]))
             }
             Self::Row { conflict, key, .. } => {
                 let row = reader.fetch(*conflict, key)?;
                 (PeerAnswer::Row, row.iter().map(|row| Bytes::from(row.encode())).collect())
+            }
+            Self::DeadRun { query, now_us } => {
+                let run = reader.dead_run(&query.range, query.order, *now_us)?;
+                let body = postcard::to_stdvec(&run).expect("serializing to memory cannot fail");
+                (PeerAnswer::DeadRun, Body::from_iter([body.into()]))
             }
             Self::Page { query, form, digest, pushdown } => {
                 let page = reader.page(query)?;
@@ -217,11 +262,7 @@ impl Read {
                 *digest,
                 PageForm::Stored,
             ),
-            Self::Slices { conflict, ranges, request, form } => {
-                let order = if request.is_reverse { Order::Reverse } else { Order::Forward };
-                let page = reader.slices(*conflict, ranges, order, request.rows_max)?;
-                page_answer(&page, request.digest, *form)
-            }
+            Self::Slices(query) => query.answer(reader)?,
         })
     }
 }

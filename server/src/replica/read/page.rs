@@ -1,14 +1,13 @@
 //! A page of one replica's rows in a key range.
 //!
 //! The rows of a page stay in their stored encoding, in one buffer, from the engine's iterator to
-//! the internode connection. Only the coordinator decodes them. A replica that sends a digest does
-//! not decode them at all.
+//! the planner. The coordinator decodes them if it must merge pages.
 
 use std::sync::OnceLock;
 
 use bytes::Bytes;
 use repair::cells::Ranges;
-use schema::{Conflict, CopyError, ReadDigest, RowCopy};
+use schema::{Conflict, CopyError, PageRows, ReadDigest, RowCopy};
 
 use crate::row_list::RowList;
 
@@ -123,11 +122,7 @@ impl EncodedPage {
     /// # Errors
     /// A row is not a valid row of this conflict mode.
     pub fn decode(&self, conflict: Conflict) -> Result<ReplicaPage, CopyError> {
-        let mut rows = Vec::with_capacity(self.len);
-        for (key, row) in RowList::entries(&self.rows).flatten() {
-            let row = RowCopy::decode(conflict, &self.rows.slice_ref(row))?;
-            rows.push((self.rows.slice_ref(key), row));
-        }
+        let rows = PageRows::encoded(conflict, self.rows.clone(), self.len).decode()?;
         Ok(ReplicaPage { heads: self.heads.clone(), rows, has_more: self.has_more })
     }
 

@@ -22,7 +22,7 @@ use schema::{Conflict, KeyRange, Order};
 use self::update::{PageUpdate, RowChange, update};
 use super::seek::can_seek;
 use crate::memory::MemoryUse;
-use crate::replica::{EncodedPage, FetchFailure, Reader, ReplicaCounters, ReplicaPage};
+use crate::replica::{EncodedPage, FetchFailure, Reader, ReplicaCounters};
 use crate::store::cache::write_tracker::{CommitObserver, KeyHead, ReadPoint, WriteTracker};
 use crate::store::engine::{Batch, Family};
 
@@ -112,19 +112,6 @@ impl Reader<'_> {
         let page = Arc::new(page);
         cache.insert(head, CachedPage::new(query, &page, point), tracker);
         Ok(page)
-    }
-
-    /// Decodes the result of [`Reader::page`].
-    ///
-    /// # Errors
-    /// [`FetchFailure`] if a row is unreadable.
-    pub fn decode(
-        &self,
-        query: &PageQuery,
-        page: &EncodedPage,
-    ) -> Result<ReplicaPage, FetchFailure> {
-        let decoded = page.decode(query.conflict);
-        decoded.map_err(|error| self.replica.counters.damaged(query.range.start(), &error))
     }
 }
 

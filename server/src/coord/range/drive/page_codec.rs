@@ -2,12 +2,15 @@
 //!
 //! The encoding and the decoding are both here, so that they stay in step; `node` calls the encoder.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
-use schema::{Conflict, KeyRange, Order, Pushdown, TableEpoch};
+use schema::{Conflict, KeyRange, Order, Pushdown, ReadDigest, TableEpoch};
 
 use super::{RangeRequestKind, SegmentRead, table_epoch};
 use crate::coord::drive::len;
-use crate::coord::range::evaluate::{encode_evaluated, evaluate};
+use crate::coord::range::evaluate::{decode_evaluated, encode_evaluated, evaluate};
+use crate::coord::range::page::{PageResponse, merge_pages};
 use crate::peer::{Body, PeerAnswer, PeerRequest, RangeRequest, RowList};
 use crate::replica::{EncodedPage, PageQuery};
 
@@ -49,13 +52,12 @@ impl PageForm {
     }
 }
 
-pub(in crate::coord) fn page_request(
+/// Returns the parameters of a request for a segment, and the two bounds in its body.
+pub(in crate::coord) fn range_request(
     segment_read: &SegmentRead<'_>,
     wanted: RangeRequestKind,
-    form: PageForm,
-    metadata_epoch: u64,
-) -> (PeerRequest, Body) {
-    let SegmentRead { read, segment, rows_max, selected, pushdown, .. } = segment_read;
+) -> (RangeRequest, [Bytes; 2]) {
+    let SegmentRead { read, segment, rows_max, .. } = segment_read;
     let tokens = &segment.tokens;
     let TableEpoch { table, epoch } = table_epoch(read);
     let start = segment.range.start().clone();
@@ -70,21 +72,21 @@ pub(in crate::coord) fn page_request(
         as_stand_in: wanted == RangeRequestKind::HeldPage,
         digest: wanted == RangeRequestKind::Digest,
     };
+    (range, [start, segment.range.end().cloned().unwrap_or_default()])
+}
+
+pub(in crate::coord) fn page_request(
+    segment_read: &SegmentRead<'_>,
+    wanted: RangeRequestKind,
+    form: PageForm,
+    metadata_epoch: u64,
+) -> (PeerRequest, Body) {
+    let SegmentRead { selected, pushdown, .. } = segment_read;
+    let (range, [start, end]) = range_request(segment_read, wanted);
     if let Some(selected) = selected {
-        let mut list = RowList::default();
-        for range in selected.iter() {
-            let end = range.end().filter(|_| !range.is_single_key());
-            list.push(range.start(), end.map_or(&[], |end| end));
-        }
-        let range = RangeRequest { start_len: 0, ..range };
-        let request = if segment_read.has_slices {
-            PeerRequest::ReadSlices { range, may_abridge: form.may_abridge() }
-        } else {
-            PeerRequest::ReadSelected(range)
-        };
-        return (request, Body::from_iter([list.into_body()]));
+        let request = PeerRequest::ReadSelected(RangeRequest { start_len: 0, ..range });
+        return (request, Body::from_iter([range_list(selected)]));
     }
-    let end = segment.range.end().cloned().unwrap_or_default();
     if let Some(pushdown) = pushdown.filter(|_| wanted == RangeRequestKind::Evaluated) {
         let (seeks, pushdown) = (form != PageForm::Stored, pushdown.message().clone());
         let pushdown_len = len(&pushdown);
@@ -96,6 +98,16 @@ pub(in crate::coord) fn page_request(
         PageForm::Unshadowed { may_abridge } => PeerRequest::SeekRange { range, may_abridge },
     };
     (request, Body::from_iter([start, end]))
+}
+
+/// Encodes the body of [`PeerRequest::ReadSelected`].
+pub(super) fn range_list(ranges: &[KeyRange]) -> Bytes {
+    let mut list = RowList::default();
+    for range in ranges {
+        let end = range.end().filter(|_| !range.is_single_key());
+        list.push(range.start(), end.map_or(&[], |end| end));
+    }
+    list.into_body()
 }
 
 /// Decodes the body of [`PeerRequest::ReadSelected`]. Returns `None` if it is malformed.
@@ -136,12 +148,52 @@ pub fn page_answer(page: &EncodedPage, digest: bool, form: PageForm) -> (PeerAns
     (PeerAnswer::Rows { heads, more }, Body::from_iter([list.into_body(), page.rows().clone()]))
 }
 
-pub(in crate::coord) fn parse_page(
-    order: Order,
+/// Turns a page of this node into the response that another node would send.
+pub(in crate::coord) fn local_response(
+    page: &Arc<EncodedPage>,
+    wanted: RangeRequestKind,
+    pushdown: Option<&dyn Pushdown>,
+) -> PageResponse {
+    let pushdown =
+        pushdown.filter(|it| wanted == RangeRequestKind::Evaluated && it.helps_locally());
+    match (wanted, pushdown.and_then(|it| evaluate(page, it))) {
+        (RangeRequestKind::Digest, _) => PageResponse::Digest(page.digest()),
+        (_, Some(evaluated)) => PageResponse::Abridged(evaluated, page.digest()),
+        _ => PageResponse::Page(Arc::clone(page)),
+    }
+}
+
+/// Decodes a response, and returns it with the size of the page's rows. Returns `None` if it is
+/// malformed, or is not what was asked for.
+pub(in crate::coord) fn parse_response(
+    (conflict, order): (Conflict, Order),
+    (wanted, may_abridge): (RangeRequestKind, bool),
+    answer: &PeerAnswer,
     body: &Bytes,
-    heads: u32,
-    has_more: bool,
-) -> Option<EncodedPage> {
+) -> Option<(PageResponse, usize)> {
+    Some(match *answer {
+        PeerAnswer::Rows { heads, more } => {
+            let page = parse_page(order, body, heads, more)?;
+            (PageResponse::Page(Arc::new(page)), body.len())
+        }
+        PeerAnswer::AbridgedRows { more, digest } if may_abridge => {
+            let page = parse_page(order, body, 0, more)?.decode(conflict).ok()?;
+            (PageResponse::Abridged(merge_pages(vec![page], order), ReadDigest(digest)), body.len())
+        }
+        PeerAnswer::EvaluatedRows { digest, page_bytes }
+            if wanted == RangeRequestKind::Evaluated =>
+        {
+            let page = decode_evaluated(conflict, body)?;
+            (PageResponse::Abridged(page, ReadDigest(digest)), page_bytes as usize)
+        }
+        PeerAnswer::Digest(digest) if wanted == RangeRequestKind::Digest => {
+            (PageResponse::Digest(ReadDigest(digest)), 0)
+        }
+        _ => return None,
+    })
+}
+
+fn parse_page(order: Order, body: &Bytes, heads: u32, has_more: bool) -> Option<EncodedPage> {
     let page = EncodedPage::from_body(body, heads as usize, has_more)?;
     // A page that made no progress must be the last one, or the next round would repeat it. Range
     // tombstones count as progress only in forward order, where they precede their CQL partition's

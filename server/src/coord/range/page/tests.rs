@@ -12,11 +12,16 @@ fn page(keys: &[&'static str], has_more: bool) -> ReplicaPage {
 }
 
 fn response(page: &ReplicaPage) -> PageResponse {
-    PageResponse::Page(page.clone(), Arc::new(page.into()))
+    PageResponse::Page(Arc::new(page.into()))
 }
 
 fn digest(page: &ReplicaPage) -> ReadDigest {
     EncodedPage::from(page).digest()
+}
+
+fn pages_of(responses: PageResponses, conflict: Conflict) -> Vec<(Hosts, ReplicaPage)> {
+    let pages = responses.into_pages().into_iter();
+    pages.map(|(hosts, page)| (hosts, page.decode(conflict).unwrap())).collect()
 }
 
 fn keys(page: &MergedPage) -> Vec<&[u8]> {
@@ -153,7 +158,22 @@ fn a_digest_that_matches_no_page_is_reported_as_different() {
     assert_eq!(answers.take_different(), hosts(&[3]));
     assert_eq!(answers.take_different(), hosts(&[]));
     answers.add(three, response(&other));
-    assert_eq!(answers.into_pages(), [(hosts(&[1, 4, 2]), known), (hosts(&[3]), other)]);
+    assert_eq!(
+        pages_of(answers, Conflict::Siblings),
+        [(hosts(&[1, 4, 2]), known), (hosts(&[3]), other)]
+    );
+}
+
+#[test]
+fn an_agreed_page_equals_the_merged_one_and_is_not_decoded() {
+    for (deletion, has_more) in [(None, false), (None, true), (Some(6), true)] {
+        let page = ReplicaPage { has_more, ..covered(&[("pa", 5), ("pc", 5)], deletion) };
+        let encoded = EncodedPage::from(&page);
+        let agreed = || RangePage::agreed(&encoded, Conflict::Lww, Order::Forward).unwrap();
+        assert_eq!(agreed().decoded(), Ok(merge_pages(vec![page], Order::Forward)));
+        let undecoded = PageRows::encoded(Conflict::Lww, encoded.rows().clone(), 2);
+        assert_eq!(agreed().rows == undecoded, deletion.is_none());
+    }
 }
 
 #[test]
@@ -196,7 +216,7 @@ fn an_abridged_page_is_used_only_if_all_responses_agree() {
         let mut responses = PageResponses::default();
         responses.add(both[0], PageResponse::Abridged(merged.clone(), digest(&whole)));
         responses.add(both[1], other);
-        (responses.take_different(), responses.take_abridged(), responses.into_pages())
+        (responses.take_different(), responses.take_abridged(), pages_of(responses, Conflict::Lww))
     };
     let agreed = with(PageResponse::Digest(digest(&whole)));
     assert_eq!(agreed, (Hosts::new(), Some(merged.clone()), Vec::new()));

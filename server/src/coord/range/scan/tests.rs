@@ -7,12 +7,12 @@ use proptest::prelude::*;
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
 use repair::version::{Actor, Columns, Dot, Siblings, Version};
 use ring::{Node, StoreId, Strategy as Replication};
-use schema::{Conflict, Order, PartitionPrefix};
+use schema::{Conflict, Order, PartitionPrefix, RowCopy};
 use types::Consistency;
 use uuid::Uuid;
 
 use super::*;
-use crate::coord::range::page::merge_pages;
+use crate::coord::range::page::{MergedPage, merge_pages};
 use crate::coord::read::gather::ReplicaSelector;
 use crate::replica::ReplicaPage;
 
@@ -55,9 +55,9 @@ fn key(segment: i64, row: &[u8]) -> Bytes {
     PartitionPrefix::new(TABLE_EPOCH, Token::new(segment), b"p").row(row).into()
 }
 
-fn page(keys: &[Bytes], resume_after: Option<&Bytes>) -> MergedPage {
+fn page(keys: &[Bytes], resume_after: Option<&Bytes>) -> RangePage {
     let rows = keys.iter().map(|key| (key.clone(), RowCopy::Cells(Row::default()))).collect();
-    MergedPage::new(rows, resume_after.cloned())
+    MergedPage::new(rows, resume_after.cloned()).into()
 }
 
 fn ask(segment: usize, rows_max: u32) -> ScanStep {
@@ -163,7 +163,7 @@ fn a_late_scan_returns_a_partial_page_once_it_has_made_progress() {
 
 #[test]
 fn an_empty_scan_is_answered_at_once() {
-    let empty = Ok(MergedPage::default());
+    let empty = Ok(RangePage::default());
     assert_eq!(ScanOp::begin(Vec::new(), 5).1[..], [ScanStep::Answer(empty)]);
 }
 
@@ -372,7 +372,7 @@ impl World {
         copies: &[Copies],
         segment: &ScanSegment,
         rows_max: u32,
-    ) -> Result<MergedPage, ReadError> {
+    ) -> Result<RangePage, ReadError> {
         let placement = placement(ring);
         let partition = ring.partition_of(*segment.tokens.start());
         let tally = placement.tally(partition, Consistency::Quorum, "dc", &[]);
@@ -389,7 +389,7 @@ impl World {
             pages.push(copies[number].page(&segment.range, self.page_max.min(rows_max as usize)));
             gather.on_answer(of);
         }
-        Ok(merge_pages(pages, Order::Forward))
+        Ok(merge_pages(pages, Order::Forward).into())
     }
 
     /// Runs a scan for one page.
@@ -402,7 +402,7 @@ impl World {
             for step in steps {
                 match step {
                     ScanStep::Ask { segment, rows_max } => asked.push((segment, rows_max)),
-                    ScanStep::Answer(outcome) => return outcome.expect("two replicas answer"),
+                    ScanStep::Answer(outcome) => return outcome.unwrap().decoded().unwrap(),
                 }
             }
             let (number, rows_max) = asked.swap_remove(self.turn(round, asked.len()));

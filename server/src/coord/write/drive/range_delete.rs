@@ -10,6 +10,7 @@
 //!
 //! Invariant: a range is announced after its rows are deleted, so a refused DELETE cancels no write.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures::future::join_all;
@@ -19,23 +20,29 @@ use schema::{KeyRange, PartitionWrite, RangeRead, RowChange, RowKey};
 use types::Consistency;
 
 use super::read_first::is_quorum;
-use crate::coord::Coordinator;
 use crate::coord::drive::attempt::AttemptError;
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::range::drive::SegmentRead;
 use crate::coord::range::page::MergedPage;
 use crate::coord::read::gather::Hosts;
+use crate::coord::{Coordinator, Slices, SlicesRead};
 use crate::faults::Fault;
 use crate::replica::RangeDelete;
 
 /// The number of rows in one write of a sweep.
 const ROWS_AT_ONCE: usize = 100;
 
+/// The number of ranges that are read or swept at once.
+const RANGES_AT_ONCE: usize = 32;
+
 /// The range deletes of one request.
 #[derive(Debug)]
 pub struct RangeDeleter<'a> {
     coordinator: &'a Coordinator,
+    /// The first pages of the next ranges, with the plans from before their read. `None` once
+    /// reading ahead has failed or was in vain.
+    ahead: Option<VecDeque<(KeyRange, Arc<ReplicaPlan>, MergedPage)>>,
     unswept: Vec<Sweep>,
     /// The replicas that have not confirmed an announcement. The request waits for each only once.
     failed: Hosts,
@@ -55,7 +62,39 @@ struct Sweep {
 impl<'a> RangeDeleter<'a> {
     /// Begins a request.
     pub fn new(coordinator: &'a Coordinator) -> Self {
-        Self { coordinator, unswept: Vec::new(), failed: Hosts::new(), doubts: Doubts::default() }
+        let (ahead, doubts) = (Some(VecDeque::new()), Doubts::default());
+        Self { coordinator, ahead, unswept: Vec::new(), failed: Hosts::new(), doubts }
+    }
+
+    /// How many ranges [`Self::read_ahead`] should get now, if any.
+    pub fn ranges_wanted(&self) -> Option<usize> {
+        self.ahead.as_ref()?.is_empty().then_some(RANGES_AT_ONCE)
+    }
+
+    /// Reads the first pages of `ranges` in one round, for the next calls of [`Self::read`]. Those
+    /// read each range alone if this fails.
+    pub async fn read_ahead(&mut self, next: &RangeRead, ranges: Vec<KeyRange>) {
+        let (coordinator, mut level) = (self.coordinator, None);
+        let plan = |range: &KeyRange| {
+            let key = RowKey::read(range.start().clone()).ok()?;
+            let plan = coordinator.replica_plan([&*next.table], key.token(), next.level).ok()?;
+            let [of_all, of_quorum] = coordinator.wider_levels(&plan, next.level);
+            let widest = of_all.or(of_quorum).unwrap_or(next.level);
+            let rows = Some(range.within(&key.partition().range())).filter(|it| !it.is_empty())?;
+            let of_static = key.is_static().then(|| key.partition().static_range());
+            let slices: Slices = of_static.into_iter().chain([rows]).collect();
+            (*level.get_or_insert(widest) == widest).then_some((plan, slices))
+        };
+        let (plans, partitions): (Vec<_>, Vec<_>) = ranges.iter().map_while(plan).unzip();
+        let Some(level) = level.filter(|_| plans.len() > 1) else { return };
+        let (read, total_rows_max) = (&RangeRead { level, ..next.clone() }, next.rows_max);
+        let slices = SlicesRead { read, partitions: &partitions, total_rows_max, pushdown: None };
+        let until = coordinator.clock.now() + coordinator.patience();
+        let pages = coordinator.read_slices(&slices, until).await.unwrap_or_default();
+        let pages = pages.into_iter().map_while(|page| page.decoded().ok());
+        let found = ranges.into_iter().zip(plans).zip(pages);
+        let found: VecDeque<_> = found.map(|((range, plan), page)| (range, plan, page)).collect();
+        self.ahead = (!found.is_empty()).then_some(found);
     }
 
     /// Reads a page of the rows to delete, and the client's warning if stand-ins were needed.
@@ -69,7 +108,12 @@ impl<'a> RangeDeleter<'a> {
         sweep: Option<Box<Write>>,
     ) -> Result<(MergedPage, Option<String>), ReadError> {
         let coordinator = self.coordinator;
-        let plan = coordinator.replica_plan([&*read.table], *read.tokens.start(), read.level)?;
+        self.ahead.take_if(|it| it.front().is_some_and(|(range, ..)| *range != read.range));
+        let token = *read.tokens.start();
+        let (plan, ahead) = match self.ahead.as_mut().and_then(VecDeque::pop_front) {
+            Some((_, plan, page)) => (plan, Some(page)),
+            None => (coordinator.replica_plan([&*read.table], token, read.level)?, None),
+        };
         let sweep = sweep.and_then(|write| {
             let origin = write.change.as_cells()?.origin?;
             Some(Sweep { read: read.clone(), plan: Arc::clone(&plan), origin, write })
@@ -78,7 +122,10 @@ impl<'a> RangeDeleter<'a> {
         {
             self.announce(sweep).await;
         }
-        let (page, warning) = self.read_widely(&plan, &read).await?;
+        let (page, warning) = match ahead {
+            Some(page) => (page, None),
+            None => self.read_widely(&plan, &read).await?,
+        };
         if let Some(mut sweep) = sweep {
             if let Some(last) = &page.resume_after {
                 sweep.read.range = read.range.before(read.range.after(last).start());
@@ -99,12 +146,22 @@ impl<'a> RangeDeleter<'a> {
     /// Sweeps the ranges that were read, whose rows must have been deleted. Returns the doubts of the
     /// request so far. A failure is such a doubt, because the DELETE has met its level.
     pub async fn sweep(&mut self) -> Doubts {
-        for sweep in std::mem::take(&mut self.unswept) {
-            let confirmed = self.announce(&sweep).await;
-            if confirmed.is_empty() || self.remove_overtaken(sweep, &confirmed).await.is_none() {
-                self.doubts.insert(Doubt::Unswept);
-                break;
+        let mut unswept = std::mem::take(&mut self.unswept).into_iter();
+        let mut has_failed = false;
+        while unswept.len() > 0 && !has_failed {
+            let mut running = Vec::new();
+            for sweep in unswept.by_ref().take(RANGES_AT_ONCE) {
+                running.push(sweep.run(self.coordinator, self.failed.clone()));
             }
+            for (is_swept, mut failed, doubts) in join_all(running).await {
+                has_failed |= !is_swept;
+                failed.retain(|host| !self.failed.contains(host));
+                self.failed.extend(failed);
+                self.doubts.insert(doubts);
+            }
+        }
+        if has_failed {
+            self.doubts.insert(Doubt::Unswept);
         }
         self.doubts
     }
@@ -117,14 +174,7 @@ impl<'a> RangeDeleter<'a> {
         read: &RangeRead,
     ) -> Result<(MergedPage, Option<String>), ReadError> {
         let coordinator = self.coordinator;
-        let (near, required) = (coordinator.near_replicas(plan).len(), plan.tally().required());
-        let of_all = match near {
-            _ if is_quorum(read.level) || near <= required as usize => None,
-            2 => Some(Consistency::Two),
-            3 => Some(Consistency::Three),
-            _ => (near == plan.targets.replicas.len()).then_some(Consistency::All),
-        };
-        let of_quorum = (near > 2 && required == 1).then_some(Consistency::LocalQuorum);
+        let [of_all, of_quorum] = coordinator.wider_levels(plan, read.level);
         let waits = [coordinator.patience(), coordinator.timeouts.read];
         for (wider, wait) in [of_all, of_quorum].into_iter().zip(waits) {
             let Some(level) = wider else { continue };
@@ -136,7 +186,9 @@ impl<'a> RangeDeleter<'a> {
                 Err(_) => self.doubts.insert(Doubt::IncompleteRead),
             }
         }
-        coordinator.read_range_or_stand_ins(read, None, coordinator.read_deadline()).await
+        let (page, warning) =
+            coordinator.read_range_or_stand_ins(read, None, coordinator.read_deadline()).await?;
+        Ok((page.decoded()?, warning))
     }
 
     /// Returns the replicas that have confirmed the announcement.
@@ -195,7 +247,31 @@ impl<'a> RangeDeleter<'a> {
     }
 }
 
+impl Sweep {
+    /// Returns whether the range was swept, the replicas that have `failed` so far, and the doubts.
+    async fn run(self, coordinator: &Coordinator, failed: Hosts) -> (bool, Hosts, Doubts) {
+        let coordinator = coordinator.for_part();
+        let mut part = RangeDeleter { failed, ..RangeDeleter::new(&coordinator) };
+        let hosts = part.announce(&self).await;
+        let is_swept = !hosts.is_empty() && part.remove_overtaken(self, &hosts).await.is_some();
+        (is_swept, part.failed, part.doubts)
+    }
+}
+
 impl Coordinator {
+    /// Returns the levels that [`RangeDeleter::read_widely`] tries before `level`.
+    fn wider_levels(&self, plan: &ReplicaPlan, level: Consistency) -> [Option<Consistency>; 2] {
+        let (near, required) = (self.near_replicas(plan).len(), plan.tally().required());
+        let of_all = match near {
+            _ if is_quorum(level) || near <= required as usize => None,
+            2 => Some(Consistency::Two),
+            3 => Some(Consistency::Three),
+            _ => (near == plan.targets.replicas.len()).then_some(Consistency::All),
+        };
+        let of_quorum = (near > 2 && required == 1).then_some(Consistency::LocalQuorum);
+        [of_all, of_quorum]
+    }
+
     /// Reads a page from every one of `hosts`, and does not wait for read repairs.
     async fn read_from_each(
         &self,
@@ -214,6 +290,6 @@ impl Coordinator {
                 SegmentRead { plan: Some(&plan), ..SegmentRead::of_partition(&read) };
             self.read_segment(&plan.snapshot, &segment_read, deadline).await
         };
-        self.with_restarts(deadline, attempt).await
+        self.with_restarts(deadline, attempt).await?.decoded()
     }
 }
