@@ -122,8 +122,8 @@ planted: build-deps
 PROVED := $(TARGET)/prove
 SIM := $(PROVED)/sim
 # The seeds from 1000001 test conditional statements, those from 2000001 secondary indexes,
-# those from 3000001 the change stream, and those from 4000001 rolled-back disks.
-SIM_FIRST := $(shell seq 1 500 9501; for m in 1 2 3 4; do seq $${m}000001 500 $${m}009501; done)
+# and the next millions the change stream, rolled-back disks, time series and views.
+SIM_FIRST := $(shell seq 1 500 9501; for m in 1 2 3 4 5 6; do seq $${m}000001 500 $${m}009501; done)
 SIM_PROOFS := $(PROVED)/sim-planted.txt $(SIM_FIRST:%=$(PROVED)/sim-from-%.txt)
 NODE_PROOFS := $(patsubst %,$(PROVED)/%.txt,repair network power copy growth merge counters conditional changes)
 

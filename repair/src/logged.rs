@@ -78,6 +78,11 @@ impl From<Malformed> for LoggedError {
 }
 
 impl LoggedBatch {
+    /// The keys of all rows.
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.writes.iter().flat_map(|write| &write.rows).map(|(key, _)| key)
+    }
+
     /// Encodes the batch for storage and for the network.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![FORMAT];

@@ -25,7 +25,8 @@
 //! half of `gc.age` apart, which is less than a purge takes. A fenced node cannot take part,
 //! because its data directory may have been rolled back. Restoring rows into the table that they
 //! were copied from is like applying any stale state. It is refused after half of `gc.age`, because
-//! later tombstones may have been purged by then.
+//! later tombstones may have been purged by then. A table with a shorter [wait](schema::Wait) has
+//! shorter limits of its own.
 //!
 //! **A logged batch is whole or absent.** A restore merges the rows of every batch whose log record
 //! is in a part. All nodes retain the records of finished batches from before the first checkpoint,

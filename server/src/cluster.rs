@@ -23,7 +23,7 @@ use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use ring::register::{RegisterValue, Version};
 use ring::{HostId, StoreId};
-use schema::{Member, PeerMetadata, Snapshot};
+use schema::{Member, PeerMetadata, Snapshot, Wait};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -128,6 +128,11 @@ impl Cluster {
     /// Returns the version of the latest metadata, or `None` if there is no metadata yet.
     pub fn version(&self) -> Option<Version> {
         self.snapshot.load().as_ref().map(|snapshot| snapshot.value.version())
+    }
+
+    /// The strictest wait of the tables of some row keys, by the newest metadata.
+    pub fn wait_of_keys(&self, keys: impl IntoIterator<Item = impl AsRef<[u8]>>) -> Wait {
+        self.snapshot().map_or(Wait::FULL, |snapshot| snapshot.value.waits.of_keys(keys))
     }
 
     /// Publishes a chosen metadata value to requests. The value must already be on disk.

@@ -577,14 +577,17 @@ pub struct IndexConfig {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct GcConfig {
-    /// The minimum time for which tombstones are kept. Causal contexts expire after half of it.
+    /// How long tombstones are kept by default. Causal contexts expire after half of it.
     #[serde(with = "units::duration")]
     pub age: Duration,
+    /// The lower limit of the `gc_grace_seconds` of an LWW table.
+    #[serde(with = "units::duration")]
+    pub age_min: Duration,
 }
 
 impl Default for GcConfig {
     fn default() -> Self {
-        Self { age: Duration::from_hours(10 * 24) }
+        Self { age: Duration::from_hours(10 * 24), age_min: Duration::from_hours(1) }
     }
 }
 
@@ -813,6 +816,9 @@ impl Config {
                 "must exceed siblings.bytes_max and cql.frame_bytes_max by at least {FRAME_MARGIN}"
             );
             return refuse("internode.frame_bytes_max", why);
+        }
+        if self.gc.age_min < Duration::from_secs(1) {
+            return refuse("gc.age_min", "must be at least one second".to_owned());
         }
         if self.siblings.warn > self.siblings.max {
             return refuse("siblings.warn", "must not exceed siblings.max".to_owned());

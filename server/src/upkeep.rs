@@ -10,3 +10,4 @@ pub mod reclaim;
 pub mod scrub;
 pub mod shared_time;
 mod steady_time;
+pub mod waits;

@@ -15,7 +15,7 @@ pub(crate) struct RolledBackArgs {
     /// The data directory. Its node must be stopped.
     #[arg(value_name = "DIR")]
     data_dir: PathBuf,
-    /// Let the node start even if the copy is older than half of gc.age. Deleted rows can return.
+    /// Let the node start even if the copy may predate a purge. Deleted rows can return.
     #[arg(long)]
     keep_old_rows: bool,
 }

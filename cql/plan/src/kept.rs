@@ -1,4 +1,4 @@
-//! Cassandra table options that Starling stores but does not act on.
+//! Cassandra table options that Starling stores as text. Most of them have no effect.
 //!
 //! The `ddl` module validates them and stores them as CQL literals. DESCRIBE and the schema tables
 //! then return what a schema file or object mapper specified. The schema tables show Cassandra's

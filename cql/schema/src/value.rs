@@ -14,6 +14,7 @@ use super::change::ChangeDeclined;
 use super::change_log::ChangeLogs;
 use super::layout::{Layout, Leaving, PartitionState};
 use super::tables::Schema;
+use super::wait::Waits;
 
 /// A node that has registered with the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -99,6 +100,8 @@ pub struct ClusterMetadata {
     pub access: Arc<Access>,
     /// The tables that have a change stream, and the stores whose logs have ended.
     pub change_logs: ChangeLogs,
+    /// The tables that are purged sooner than `gc.age`.
+    pub waits: Waits,
     /// The ids of the most recent changes.
     pub changes: Changes,
 }

@@ -22,6 +22,11 @@ impl KnownHashes {
         Self { generations: Default::default(), since: Duration::ZERO, lifetime, count_max }
     }
 
+    /// Changes the lifetime, also of the hashes that the set has.
+    pub fn set_lifetime(&mut self, lifetime: Duration) {
+        self.lifetime = lifetime;
+    }
+
     /// Adds hashes, and forgets old ones.
     pub fn extend(&mut self, hashes: &[u64], now: Duration) {
         if now.saturating_sub(self.since) >= self.lifetime {

@@ -64,7 +64,10 @@ pub enum BackupError {
     #[error("partitions moved between nodes during the backup: take another backup")]
     Moved,
     /// The copies are so far apart that rows deleted and purged between them would reappear.
-    #[error("the copies were made more than half of gc.age apart: take another backup")]
+    #[error(
+        "the copies were made more than half of gc.age apart, or of a table's gc_grace_seconds: \
+         take another backup"
+    )]
     Apart,
     #[error("no node has a backup in {folder}: see `starling backup --list`")]
     NoBackup { folder: String },

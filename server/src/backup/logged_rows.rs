@@ -13,11 +13,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::time::Duration;
 
 use bytes::Bytes;
 use repair::is_sound;
 use repair::logged::BatchId;
-use schema::KeyRange;
+use schema::{KeyRange, Waits};
 
 use super::parts::{Part, PartsError, merged};
 use crate::peer::RowList;
@@ -51,7 +52,7 @@ fn decode_cut(file: &Bytes) -> Option<Vec<(Bytes, Bytes)>> {
 
 impl LoggedRows {
     /// Adds the batches of a part.
-    pub(super) fn add_part(&mut self, part: &Part) -> Result<(), PartsError> {
+    pub(super) fn add_part(&mut self, part: &Part, waits: &Waits) -> Result<(), PartsError> {
         let unreadable = |why: String| PartsError::BatchLog { part: part.folder.clone(), why };
         let damaged = || unreadable("a record is damaged or has an unknown format".to_owned());
         // A failed download says nothing about the part, so `--accept-missing` does not skip it.
@@ -67,10 +68,12 @@ impl LoggedRows {
         if let Some(file) = part.manifest.read_batches(&part.folder)? {
             records.extend(decode_cut(&file.into()).ok_or_else(damaged)?);
         }
+        let limit = Duration::from_micros(part.manifest.gc_age_us.unsigned_abs() / 2);
         for (key, value) in records {
             let record = BatchRecord::decode(&key, &value).ok_or_else(damaged)?;
-            let age_us = part.manifest.taken_us.saturating_sub(record.id.created_us());
-            let is_stale = Some(record.store) != own_store && age_us > part.manifest.gc_age_us / 2;
+            let wait = waits.of_keys(record.batch.keys());
+            let is_stale = Some(record.store) != own_store
+                && wait.is_stale(record.id.created_us(), part.manifest.taken_us, limit);
             if !is_stale && !self.batches.contains(&record.id) {
                 self.add_batch(&record).ok_or_else(damaged)?;
             }

@@ -16,6 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use api::NodeName;
 use bytes::Bytes;
@@ -72,6 +73,12 @@ pub enum PartsError {
          parts from a single backup"
     )]
     Apart { hours: i64 },
+    #[error(
+        "the parts were made more than half of the gc_grace_seconds of {table} apart, so rows \
+         deleted in between may reappear: select only other tables, or omit the older parts and \
+         use --accept-missing"
+    )]
+    TableApart { table: String },
     /// Ring partitions moved during the backup, so rows may be missing from all parts.
     #[error(
         "partitions moved between nodes while the parts were made, so rows may be missing: take \
@@ -198,7 +205,7 @@ impl BackupParts {
         let parts = read.into_iter().map(open).collect::<Result<Vec<_>, PartsError>>()?;
         let mut logged = LoggedRows::default();
         for part in &parts {
-            match logged.add_part(part) {
+            match logged.add_part(part, &metadata.waits) {
                 Err(PartsError::BatchLog { .. }) if accepts_missing => {}
                 added => added?,
             }
@@ -247,6 +254,10 @@ impl BackupParts {
         new_ids: Option<&ColumnIds>,
         lives_on: bool,
     ) -> Result<BackupPage, PartsError> {
+        let last_us = self.opened.iter().map(|part| part.manifest.taken_us).max().unwrap_or(0);
+        if self.metadata.waits.of(table.id).is_stale(self.taken_us(), last_us, Duration::MAX) {
+            return Err(PartsError::TableApart { table: table.full_name() });
+        }
         let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));

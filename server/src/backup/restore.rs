@@ -107,10 +107,11 @@ pub enum RestoreError {
     )]
     OtherType { kind: String },
     #[error(
-        "this backup of table {into} is {days} days old, so rows deleted from the table since \
-         then may reappear. TRUNCATE it first, or restore into another table with --into"
+        "this backup of table {into} is older than {limit} (half of gc.age, or of its \
+         gc_grace_seconds), so rows deleted from the table since then may reappear. TRUNCATE it \
+         first, or restore into another table with --into"
     )]
-    TooOld { into: String, days: i64 },
+    TooOld { into: String, limit: String },
     #[error("cannot create {what}: {why}")]
     NotMade { what: String, why: ProposeFailure },
     #[error("cannot create the roles of the backup: {0}")]
@@ -190,12 +191,12 @@ impl Restore {
     }
 
     fn refuse_old(&self, there: &Table, taken_us: i64) -> Result<(), RestoreError> {
-        let age_us = self.parts.clock.wall_us().saturating_sub(taken_us);
-        if i128::from(age_us) <= self.parts.age_max.as_micros().cast_signed() {
+        let wait = self.snapshot()?.value.waits.of(there.id);
+        if !wait.is_stale(taken_us, self.parts.clock.wall_us(), self.parts.age_max) {
             return Ok(());
         }
-        let into = format!("{}.{}", there.keyspace, there.name);
-        Err(RestoreError::TooOld { into, days: age_us / DAY_US })
+        let limit = humantime::format_duration(wait.age_max(taken_us, self.parts.age_max));
+        Err(RestoreError::TooOld { into: there.full_name(), limit: limit.to_string() })
     }
 
     pub(super) async fn propose(
@@ -279,8 +280,6 @@ impl Restore {
         rest
     }
 }
-
-const DAY_US: i64 = 24 * 3_600_000_000;
 
 /// Matches a table of the backup with the existing table `there`.
 fn target(

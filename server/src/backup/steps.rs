@@ -171,7 +171,8 @@ impl Participant {
         let (backup, turn) = (order.backup, self.turn().await?);
         // The rows of retained batches are as old as the session, like those of an earlier copy.
         let begun = self.with_session(backup, |session| session.begun)?;
-        if self.clock.now() > begun + self.gc_age / 2 {
+        let wait = self.cluster.snapshot().map_or(self.gc_age, |it| it.shortest_wait(self.gc_age));
+        if self.clock.now() > begun + wait / 2 {
             return Err(BackupError::Apart);
         }
         let (part, _turn) = self.checkpoint(turn, order, folder?).await?;

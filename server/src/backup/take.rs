@@ -175,16 +175,25 @@ impl Backups {
         tracing::info!(folder, nodes = asked.len(), "taking a backup");
         let members = snapshot.value.members.iter().map(name_of).collect();
         let order = CopyOrder { folder, backup, members, resume };
-        let TakenBackup { parts, warnings } = self.run_steps(asked, order, is_temporary).await?;
+        let TakenBackup { parts, mut warnings } = self.run_steps(asked, order, is_temporary).await?;
         let times = parts.iter().map(|copy| copy.taken_us);
-        let apart_us = times.clone().max().unwrap_or(0).abs_diff(times.min().unwrap_or(0));
-        if Duration::from_micros(apart_us) > self.parts.gc_age / 2 {
+        let (first_us, last_us) = (times.clone().min().unwrap_or(0), times.max().unwrap_or(0));
+        if Duration::from_micros(last_us.abs_diff(first_us)) > self.parts.gc_age / 2 {
             return Err(BackupError::Apart);
         }
         let oldest = parts.iter().map(|copy| copy.epoch).min().unwrap_or(0);
         let now = self.parts.peers.cluster.snapshot().ok_or(BackupError::NoCluster)?;
         if now.value.has_moved_since(oldest) {
             return Err(BackupError::Moved);
+        }
+        for table in now.keyspaces.values().flat_map(|entry| entry.tables.values()) {
+            if now.value.waits.of(table.id).is_stale(first_us, last_us, Duration::MAX) {
+                warnings.push(format!(
+                    "table {} cannot be restored from this backup, because the copies were made \
+                     more than half of its gc_grace_seconds apart: take another backup",
+                    table.full_name()
+                ));
+            }
         }
         Ok(TakenBackup { parts, warnings })
     }

@@ -4,7 +4,7 @@
 //! gossip, anti-entropy ─> the peer's latest place ─> disk
 //! every handshake      ─> present that place ─> the peer has it ─────────> requests may pass
 //!                                               it lacks it ─> new store id, behind the fence
-//!                                               by half of `gc.age` ─────> the peer exits
+//!                                               by half of a wait ───────> the peer exits
 //! ```
 //!
 //! Invariant: a node exchanges no request with a peer's run before that run has checked the place
@@ -18,7 +18,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use ring::{HostId, PlaceReport, StoreId};
-use schema::{Member, Snapshot};
+use schema::{Member, Snapshot, Wait};
 use tokio::sync::Notify;
 
 use crate::clock::{Clock, Random};
@@ -86,13 +86,18 @@ impl PlaceExchange for Witness {
         self.commits.peer_places().get(host)
     }
 
-    async fn check(&self, presented: Option<PlaceReport>) -> Option<PlaceReport> {
+    fn wait(&self) -> Wait {
+        let snapshot = self.cluster.snapshot().filter(|_| !self.faults.on(Fault::CopyIgnoresWait));
+        snapshot.map_or(Wait::FULL, |snapshot| snapshot.value.waits.of_all())
+    }
+
+    async fn check(&self, presented: Option<PlaceReport>, wait: Wait) -> Option<PlaceReport> {
         let runs = self.commits.runs();
         let is_skipped =
             self.faults.on(Fault::CheckOnlyAtStart) && self.commits.store_identity().is_confirmed;
         if let Some(report) = presented.filter(|_| !is_skipped)
             && runs.lacks(self.engine.as_ref(), &report, self.faults)
-            && let Err(error) = self.recover(&report).await
+            && let Err(error) = self.recover(&report, wait).await
         {
             tracing::error!(%error, "could not record a rollback of the data directory");
             return None;
@@ -122,7 +127,8 @@ impl Witness {
             let unchecked = std::mem::take(&mut *self.state.unchecked.lock());
             let members = unchecked.into_iter().filter_map(|host| snapshot.member(host));
             let asked = join_all(members.map(|member| self.ask(peers, member)));
-            let pause = tokio::time::sleep((self.gc_age / 16).clamp(PAUSES.0, PAUSES.1));
+            let wait = snapshot.shortest_wait(self.gc_age);
+            let pause = tokio::time::sleep((wait / 16).clamp(PAUSES.0, PAUSES.1));
             futures::future::join(asked, pause).await;
         }
     }
@@ -151,17 +157,22 @@ impl Witness {
         self.commits.commit(Save(Arc::clone(runs), Arc::clone(places))).await
     }
 
-    /// Makes sure that all places on disk are younger than a quarter of `gc.age`. A member does this
+    /// Makes sure that all places on disk are younger than a quarter of `wait`. A member does this
     /// before it confirms a purge, so that it can recognize every copy that lacks the tombstone.
     ///
     /// # Errors
     /// The member that has not responded, or this node if it cannot write.
-    pub async fn refresh(&self, peers: &Peers, snapshot: &Snapshot) -> Result<(), HostId> {
+    pub async fn refresh(
+        &self,
+        peers: &Peers,
+        snapshot: &Snapshot,
+        wait: Duration,
+    ) -> Result<(), HostId> {
         // A stalled member must not make each of the waiting callers wait for another timeout.
         let (me, turn) = (self.cluster.me(), self.state.refreshed_us.lock());
         let mut refreshed_us = tokio::time::timeout(ANSWER_MAX * 2, turn).await.map_err(|_| me)?;
         let (now_us, alive) = (self.clock.wall_us(), self.cluster.alive());
-        refreshed_us.retain(|_, at| Duration::from_micros(now_us.abs_diff(*at)) < self.gc_age / 4);
+        refreshed_us.retain(|_, at| Duration::from_micros(now_us.abs_diff(*at)) < wait / 4);
         let is_stale = |member: &&Member| {
             member.host != me
                 && !refreshed_us.contains_key(&member.host)
@@ -187,14 +198,16 @@ impl Witness {
         outcome
     }
 
-    /// Acts on a rollback by `lost` that a write time bound has revealed.
+    /// Acts on a rollback by `lost` that a write time bound has revealed. No table has a shorter
+    /// wait until all members have places, whose handshake comes first.
     pub(super) async fn recover_by_bound(&self, lost: Duration) -> Result<(), CommitError> {
-        if self.refuse_if_old(lost) { Ok(()) } else { self.renew().await }
+        if self.refuse_if_old(lost, self.gc_age / 2) { Ok(()) } else { self.renew().await }
     }
 
-    fn refuse_if_old(&self, lost: Duration) -> bool {
-        let is_old = lost > self.gc_age / 2;
+    fn refuse_if_old(&self, lost: Duration, limit: Duration) -> bool {
+        let is_old = lost > limit;
         if is_old {
+            tracing::warn!(?lost, ?limit, "the data directory has gone back too far");
             self.commits.runs().refuse();
             self.state.refusal.notify_one();
         }
@@ -228,14 +241,18 @@ impl Witness {
     }
 
     /// Acts on a place that this store lacks.
-    async fn recover(&self, lost: &PlaceReport) -> Result<(), CommitError> {
+    async fn recover(&self, lost: &PlaceReport, wait: Wait) -> Result<(), CommitError> {
         let runs = self.commits.runs();
         let is_superseded = lost.generation < self.report().generation;
         let is_renewed = is_superseded || !self.commits.store_identity().is_kept();
         // After a recovery, the other replicas have the same rows, so a refusal would protect none.
         let is_exempt =
             is_renewed && (self.fence.is_exchanged() || self.faults.on(Fault::RenewalSkipsAge));
-        let is_refused = !is_exempt && self.refuse_if_old(runs.gap_before(lost));
+        let gap = runs.gap_before(lost);
+        let gap_us = i64::try_from(gap.as_micros()).unwrap_or(i64::MAX);
+        let copied_us = runs.wall_us_at(lost.time_us.saturating_sub(gap_us));
+        let limit = wait.age_max(copied_us, self.gc_age / 2);
+        let is_refused = !is_exempt && self.refuse_if_old(gap, limit);
         if !is_refused && !is_superseded {
             self.renew().await?;
             runs.supersede(lost.generation);
@@ -250,7 +267,8 @@ impl Witness {
             return false;
         }
         let known = self.known(member.host);
-        let call = Call::postcard(PeerRequest::CheckPlace, &known, PeerAnswer::Applied);
+        let call =
+            Call::postcard(PeerRequest::CheckPlace, &(known, self.wait()), PeerAnswer::Applied);
         let report = peers.call(member, &call.on(Class::Control), ANSWER_MAX).await;
         report.is_ok_and(|report| self.accept(member.host, member.internode, known, report))
     }

@@ -336,6 +336,8 @@ impl NodeParts {
         jobs.start("paxos", Arc::clone(&self.serial).run());
         let reclaimer = Arc::clone(&self.reclaimer);
         jobs.start_on(&bulk, "purge", async move { reclaimer.run().await });
+        let (peers, proposals) = (self.peers.clone(), Arc::clone(&self.proposals));
+        jobs.start("waits", upkeep::waits::keep(peers, proposals, self.config.gc.clone()));
         jobs.start_on(&bulk, "daily pass", self.pass().run());
         let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
         let receipt_age = self.config.counters.receipt_age;

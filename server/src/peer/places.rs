@@ -8,6 +8,7 @@
 
 use futures::StreamExt;
 use ring::{HostId, PlaceReport};
+use schema::Wait;
 use tokio_util::codec::FramedRead;
 
 use super::codec::FrameDecoder;
@@ -21,9 +22,12 @@ pub trait PlaceExchange: Send + Sync {
     /// The latest known place of a peer.
     fn known(&self, host: HostId) -> Option<PlaceReport>;
 
+    /// The strictest wait of all tables. The metadata in a rolled-back store may not have it.
+    fn wait(&self) -> Wait;
+
     /// Checks a place that a peer knows of this store, and returns the current one. Returns `None`
     /// if this node must not serve the peer.
-    async fn check(&self, presented: Option<PlaceReport>) -> Option<PlaceReport>;
+    async fn check(&self, presented: Option<PlaceReport>, wait: Wait) -> Option<PlaceReport>;
 
     /// Called when a peer has checked `presented`, and has responded with `report`.
     fn checked(&self, peer: &Hello, presented: Option<PlaceReport>, report: PlaceReport);
@@ -41,9 +45,9 @@ pub(super) async fn exchange(
         return Some(());
     };
     let known = places.known(peer.host);
-    write_head(writer, &Head::KnownPlace(known)).await.ok()?;
-    let Head::KnownPlace(presented) = frames.next().await?.ok()?.head else { return None };
-    write_head(writer, &Head::OwnPlace(places.check(presented).await?)).await.ok()?;
+    write_head(writer, &Head::KnownPlace(known, places.wait())).await.ok()?;
+    let Head::KnownPlace(presented, wait) = frames.next().await?.ok()?.head else { return None };
+    write_head(writer, &Head::OwnPlace(places.check(presented, wait).await?)).await.ok()?;
     let Head::OwnPlace(report) = frames.next().await?.ok()?.head else { return None };
     places.checked(peer, known, report);
     Some(())

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use repair::changes::Cause;
 use ring::StoreId;
 use ring::serial::Ballot;
-use schema::{RowCopy, RowKey};
+use schema::{RowCopy, RowKey, TableId, Wait};
 
 use super::Serial;
 use super::group::{Group, GroupVersion};
@@ -27,9 +27,10 @@ impl Serial {
     /// The request cannot be decoded.
     pub async fn serve(&self, body: &[u8]) -> Result<Body, Refusal> {
         let message: Message = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
-        let age_us = self.clock.wall_us().saturating_sub(message.sent_us);
-        if i128::from(age_us) > self.limits.age_max.as_micros().cast_signed() {
-            return Err(Refusal::Stale { age_us });
+        let (table, now_us) = (TableId(message.group.table_epoch().table), self.clock.wall_us());
+        let wait = self.cluster.snapshot().map_or(Wait::FULL, |it| it.value.waits.of(table));
+        if wait.is_stale(message.sent_us, now_us, self.limits.age_max) {
+            return Err(Refusal::Stale { age_us: now_us.saturating_sub(message.sent_us) });
         }
         let may_vote = !self.replica.is_fenced() || self.faults.on(Fault::AcceptWhileFenced);
         let reply =

@@ -52,10 +52,11 @@ pub enum IdentityError {
     #[error("the file `identity` is missing or damaged")]
     NoIdentity,
     #[error(
-        "the data directory has gone back by more than half of gc.age, so it may hold rows whose \
-         deletions the other replicas have purged: remove its subdirectory `rows`, and the next \
-         start recovers them from those replicas. If no replica has better rows, run `starling \
-         rolled-back DIR --keep-old-rows` instead"
+        "the data directory has gone back by more than half of gc.age, or of the \
+         gc_grace_seconds of an lww table, so it may hold rows whose deletions the other replicas \
+         have purged: remove its subdirectory `rows`, and the next start recovers them from those \
+         replicas. If no replica has better rows, or if rows of such tables only expire and are \
+         never deleted or overwritten, run `starling rolled-back DIR --keep-old-rows` instead"
     )]
     PredatesPurge,
     #[error(transparent)]

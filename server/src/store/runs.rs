@@ -163,6 +163,12 @@ impl Runs {
         Duration::from_micros(gap_us.try_into().unwrap_or(0))
     }
 
+    /// Returns a lower bound of the wall clock at the store's time `time_us`.
+    pub fn wall_us_at(&self, time_us: i64) -> i64 {
+        let current = self.current.lock();
+        time_us.saturating_sub(current.time_us.saturating_sub(current.wall_us))
+    }
+
     /// Records that the current store id is younger than all those up to `generation`.
     pub fn supersede(&self, generation: u64) {
         let run = &mut self.current.lock().run;

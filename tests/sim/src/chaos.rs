@@ -131,7 +131,9 @@ impl Chaos {
             self.go_on_parting(sim, parting);
             return;
         }
-        self.next_at = now + self.random.up_to(PAUSE_MAX);
+        // A purge needs moments in which all members respond.
+        let factor = if matches!(self.plan, Plan::Expiry(_)) { 4 } else { 1 };
+        self.next_at = now + self.random.up_to(PAUSE_MAX * factor);
         if self.disruptions.len() < TROUBLES_MAX {
             self.begin(sim);
         }

@@ -54,6 +54,8 @@ struct State {
     meddled: BTreeSet<(IpAddr, IpAddr)>,
     /// The directions in which only the responses to reads and writes of rows are blocked.
     held: BTreeSet<(IpAddr, IpAddr)>,
+    /// The directions in which only the requests to read and write rows are blocked.
+    held_requests: BTreeSet<(IpAddr, IpAddr)>,
     /// Wakers of the blocked connection halves.
     waiting: BTreeMap<u64, Waker>,
     last_half: u64,
@@ -160,6 +162,16 @@ impl Fabric {
         if is_on {
             self.state.lock().held.insert((from, to));
         } else if self.state.lock().held.remove(&(from, to)) {
+            self.wake_all();
+        }
+    }
+
+    /// Like [`Self::hold_responses`], for the requests.
+    pub(crate) fn hold_requests(&self, from: IpAddr, to: IpAddr, is_on: bool) {
+        self.record.note(format_args!("hold requests {from}>{to}: {is_on}"));
+        if is_on {
+            self.state.lock().held_requests.insert((from, to));
+        } else if self.state.lock().held_requests.remove(&(from, to)) {
             self.wake_all();
         }
     }
@@ -363,8 +375,12 @@ impl AsyncWrite for TracedWriter {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let Self { end, inner } = &mut *self;
-        end.check(&end.fabric.state.lock())?;
-        let polled = Pin::new(inner).poll_write(context, bytes);
+        let state = end.fabric.state.lock();
+        end.check(&state)?;
+        let is_held = end.requests_rows && state.held_requests.contains(&(end.local, end.remote));
+        drop(state);
+        let polled =
+            if is_held { Poll::Pending } else { Pin::new(inner).poll_write(context, bytes) };
         match &polled {
             Poll::Pending => end.fabric.wait(end.half, context),
             Poll::Ready(Ok(count)) => end.note("send", &bytes[..*count]),

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use crate::copies;
 use crate::fabric::Fabric;
 use crate::plan::Plan;
-use crate::scenarios::Scenario;
+use crate::scenarios::{Scenario, WAIT_MIN};
 use crate::tls::SimulatedTls;
 
 /// Number of nodes.
@@ -390,6 +390,9 @@ impl Host {
         config.repair.journal_bytes = plan.has_small_journal(self.seed).then_some(ByteSize::kib(4));
         if let Some(age) = plan.purge_age() {
             config.gc.age = age;
+        }
+        if matches!(plan, Plan::Expiry(_)) {
+            config.gc.age_min = WAIT_MIN;
         }
         if plan == Plan::Purges && Plan::merges(self.seed) {
             config.counters.receipt_age = RECEIPT_AGE;

@@ -64,6 +64,8 @@
 //! Those from 2 000 001 test secondary indexes; see [`crate::indexed`].
 //! Those from 3 000 001 test the change stream; see [`crate::changes`].
 //! Those from 4 000 001 roll disks back; see [`RollbackFocus`].
+//! Those from 5 000 001 purge time series; see [`ExpiryFocus`].
+//! Those from 6 000 001 test materialized views; see [`crate::indexed`].
 
 use std::time::Duration;
 
@@ -72,9 +74,9 @@ use server::clock::Random;
 use crate::changes::ChangeFocus;
 use crate::conditional::Focus;
 use crate::host::NODES;
-use crate::indexed::IndexFocus;
+use crate::indexed::{FIRST_VIEW_SEED, IndexFocus};
 use crate::scenarios::{
-    ConditionalScenario, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus, Scenario,
+    ConditionalScenario, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus, Scenario,
 };
 use crate::tables::Table;
 
@@ -101,12 +103,14 @@ pub(crate) enum Plan {
     Scenario(Scenario),
     /// Conditional statements on a few keys.
     Conditional(Focus),
-    /// Queries with secondary indexes.
+    /// Queries with secondary indexes or materialized views.
     Indexed(IndexFocus),
     /// Consumers of the change stream.
     Changes(ChangeFocus),
     /// Nodes that start from copies of their disks.
     Rollbacks(RollbackFocus),
+    /// Time series in a table with a short wait.
+    Expiry(ExpiryFocus),
 }
 
 /// The cause of a ring partition move.
@@ -125,6 +129,12 @@ pub(crate) enum MoveCause {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
+        if let Some(focus) = IndexFocus::of(seed).filter(|_| seed >= FIRST_VIEW_SEED) {
+            return Self::Indexed(focus);
+        }
+        if let Some(focus) = ExpiryFocus::of(seed) {
+            return Self::Expiry(focus);
+        }
         if let Some(focus) = RollbackFocus::of(seed) {
             return Self::Rollbacks(focus);
         }
@@ -210,7 +220,8 @@ impl Plan {
                 Scenario::LeftFirst | Scenario::Securing | Scenario::BusyStandIn
             ),
             Self::Conditional(_) | Self::Indexed(_) => self.is_scenario() || seed % 5 < 2,
-            Self::Changes(_) => seed % 5 < 2,
+            Self::Expiry(ExpiryFocus::LoneDelete) => true,
+            Self::Changes(_) | Self::Expiry(_) => seed % 5 < 2,
             Self::Rollbacks(_) => !seed.is_multiple_of(3),
             _ => matches!(self, Self::Unhinted | Self::Moves),
         }
@@ -255,7 +266,7 @@ impl Plan {
                 | Self::Conditional(Focus::Scenario(_))
                 | Self::Changes(ChangeFocus::Scenario(_))
                 | Self::Rollbacks(_)
-        )
+        ) || matches!(self, Self::Expiry(focus) if focus.is_scripted())
     }
 
     /// Returns the maximum number of membership and replication changes in the run.
@@ -291,6 +302,7 @@ impl Plan {
                 | Scenario::ClientOrder,
             ) => 0,
             Self::Moves => 60,
+            Self::Expiry(focus) => 4 * u32::from(focus == ExpiryFocus::Moves),
             Self::Conditional(Focus::Factors | Focus::Weights | Focus::Members)
             | Self::Indexed(IndexFocus::Moves)
             | Self::Changes(_) => 6,
@@ -340,6 +352,7 @@ impl Plan {
             | Self::Indexed(IndexFocus::Purges)
             | Self::Conditional(Focus::Purges) => Some(PURGE_AGE),
             Self::Rollbacks(RollbackFocus::BeforePurge) => Some(ROLLBACK_PURGE_AGE),
+            Self::Expiry(_) => Some(Duration::from_hours(2)),
             _ => None,
         }
     }
@@ -349,7 +362,7 @@ impl Plan {
     pub(crate) fn repair_interval(self) -> Duration {
         Duration::from_secs(match self {
             Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => 3,
-            Self::Scenario(_) => 20,
+            Self::Scenario(_) | Self::Expiry(ExpiryFocus::LoneDelete) => 20,
             Self::Rollbacks(RollbackFocus::CrashedWitnesses) => 1,
             Self::Moves | Self::Conditional(Focus::Scenario(_)) => 12,
             _ => 3,
@@ -429,6 +442,6 @@ impl Plan {
 
     /// Returns the maximum duration of a link cut, in milliseconds.
     pub(crate) fn cut_ms_max(self) -> u64 {
-        if self == Self::Purges { 2_000 } else { 7_000 }
+        if matches!(self, Self::Purges | Self::Expiry(_)) { 2_000 } else { 7_000 }
     }
 }

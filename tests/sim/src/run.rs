@@ -121,6 +121,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         }
         Plan::Indexed(_) => sim.client(writer::ADDRESS, indexed::lead(seed, testbed)),
         Plan::Changes(focus) => sim.client(writer::ADDRESS, changes::lead(seed, focus, testbed)),
+        Plan::Expiry(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
         Plan::Rollbacks(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
         _ => {
             sim.client(

@@ -16,6 +16,7 @@ mod dropped_and_back;
 mod emptied_replica;
 mod ended_logs;
 mod expired_winner;
+mod expiry;
 mod failing_relay;
 mod fewer_and_more;
 mod fewer_copies;
@@ -27,6 +28,7 @@ mod lost_answer;
 mod lost_dots;
 mod lost_log;
 mod lost_shard;
+mod many_keys;
 mod merge_table;
 mod new_owner;
 mod partial_reads;
@@ -97,6 +99,7 @@ const FIRST_KEY: usize = 100;
 
 pub(crate) use self::conditional::ConditionalScenario;
 pub(crate) use self::ended_logs::EndedLogs;
+pub(crate) use self::expiry::{ExpiryFocus, WAIT_MIN};
 pub(crate) use self::purged::PURGE_AGE;
 pub(crate) use self::rollbacks::{ROLLBACK_PURGE_AGE, RollbackFocus};
 
@@ -163,7 +166,8 @@ pub(crate) enum Scenario {
     SharedAddress,
     /// Range deletes follow writes whose disks stall.
     StalledDelete,
-    /// Reads of several parts of a CQL partition run while batches change all parts.
+    /// Reads of several parts: of keys that a replica has missed, and of one CQL partition while
+    /// batches change all its parts.
     WholeBatches,
     /// A replica loses power after it has replicated writes that are not on its own disk.
     LostDots,
@@ -253,7 +257,9 @@ impl Testbed {
             Scenario::UnseenWrites => unseen_writes::run(self, clients).await,
             Scenario::EmptiedReplica => emptied_replica::run(self, clients).await,
             Scenario::ClientOrder => client_order::run(self).await,
-            Scenario::WholeBatches => whole_batches::run(self).await,
+            Scenario::WholeBatches => {
+                many_keys::run(self).await.and(whole_batches::run(self).await)
+            }
             Scenario::ClockAhead => clock_ahead::run(self).await,
             Scenario::PartialReads => partial_reads::run(self).await,
             Scenario::CrossingClients => crossing_clients::run(self).await,

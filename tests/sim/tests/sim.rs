@@ -25,6 +25,8 @@ const CONDITIONAL: Seeds = Seeds { first: 1_000_001, quick: 12, all: 72 };
 const INDEXED: Seeds = Seeds { first: 2_000_001, quick: 12, all: 60 };
 const CHANGES: Seeds = Seeds { first: 3_000_001, quick: 9, all: 54 };
 const ROLLBACKS: Seeds = Seeds { first: 4_000_001, quick: 8, all: 48 };
+const EXPIRY: Seeds = Seeds { first: 5_000_001, quick: 9, all: 45 };
+const VIEWS: Seeds = Seeds { first: 6_000_001, quick: 6, all: 42 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;
@@ -64,6 +66,11 @@ fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
 }
 
 #[test]
+fn views_equal_their_tables_under_all_faults() -> Result<()> {
+    VIEWS.check_first()
+}
+
+#[test]
 fn consumers_get_every_change_under_all_faults() -> Result<()> {
     CHANGES.check_first()
 }
@@ -71,6 +78,11 @@ fn consumers_get_every_change_under_all_faults() -> Result<()> {
 #[test]
 fn rolled_back_disks_lose_no_write() -> Result<()> {
     ROLLBACKS.check_first()
+}
+
+#[test]
+fn time_series_are_purged_and_no_row_returns() -> Result<()> {
+    EXPIRY.check_first()
 }
 
 #[test]
@@ -110,6 +122,11 @@ mod long {
     }
 
     #[test]
+    fn views_equal_their_tables_under_all_faults() -> Result<()> {
+        VIEWS.check_rest()
+    }
+
+    #[test]
     fn consumers_get_every_change_under_all_faults() -> Result<()> {
         CHANGES.check_rest()
     }
@@ -117,6 +134,11 @@ mod long {
     #[test]
     fn rolled_back_disks_lose_no_write() -> Result<()> {
         ROLLBACKS.check_rest()
+    }
+
+    #[test]
+    fn time_series_are_purged_and_no_row_returns() -> Result<()> {
+        EXPIRY.check_rest()
     }
 
     #[test]

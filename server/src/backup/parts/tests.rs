@@ -202,6 +202,25 @@ fn copies_made_too_far_apart_are_rejected() {
 }
 
 #[test]
+fn copies_too_far_apart_for_a_short_wait_are_rejected_only_for_that_table() {
+    let home = tempfile::tempdir().unwrap();
+    part(home.path(), "a", 0, &[]);
+    part(home.path(), "b", HOUR_US, &[]);
+    let mut parts = BackupParts::open(&[home.path().to_owned()], false).unwrap();
+    let options = [("gc_grace_seconds".to_owned(), "0".to_owned())].into();
+    let short = Table { id: schema::TableId(1), conflict: Conflict::Lww, options, ..table() };
+    let strategy = ring::Strategy::Simple { replication_factor: 1 };
+    let mut keyspace = schema::testing::keyspace("app", strategy);
+    keyspace.tables.insert("t".to_owned(), short.clone());
+    let (value, bounds) = (&mut parts.metadata, Duration::from_hours(1)..Duration::from_hours(9));
+    value.schema_mut().keyspaces.insert("app".to_owned(), keyspace);
+    value.waits = value.waits.next(&value.schema, &bounds, 0);
+    let page = |table: &Table| parts.page(table, None, None, false);
+    assert!(matches!(page(&short), Err(PartsError::TableApart { .. })));
+    page(&table()).unwrap();
+}
+
+#[test]
 fn every_file_is_verified_against_the_manifest() {
     let home = tempfile::tempdir().unwrap();
     part(home.path(), "a", 0, &[("k", 1)]);

@@ -9,7 +9,8 @@ use crate::store::records::clock_bound::peer_bound;
 impl PeerHandler {
     /// Checks a place that a peer knows of this store, and returns the current one.
     pub(super) async fn check_place(&self, body: &[u8]) -> Outcome {
-        let report = self.witness.check(decode(body)?).await.ok_or(Refusal::NotReady)?;
+        let (presented, wait) = decode(body)?;
+        let report = self.witness.check(presented, wait).await.ok_or(Refusal::NotReady)?;
         Ok(with_body(PeerAnswer::Applied, encode(&report)))
     }
 

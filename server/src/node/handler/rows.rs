@@ -8,13 +8,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use repair::changes::Cause;
 use ring::{HostId, Token};
-use schema::{RowKey, Table, TableEpoch};
+use schema::{PartitionPrefix, RowKey, Table, TableEpoch};
 use tokio::sync::oneshot;
 use tokio::time::timeout_at;
 use types::Consistency;
 
 use super::{Outcome, PeerHandler, refusal};
 use crate::cluster::Cluster;
+use crate::faults::Fault;
 use crate::memory::Permit;
 use crate::node::table_epoch::current_table;
 use crate::peer::{Body, Class, PeerAnswer, Refusal, RelayRole, RelayedApply, RowList};
@@ -153,11 +154,17 @@ impl PeerHandler {
     /// Decodes and validates the rows of an `Apply` request.
     fn to_apply(&self, incoming: IncomingRows) -> Result<Merge, Refusal> {
         let IncomingRows { body, created_us, missed, as_stand_in, .. } = incoming;
-        self.refuse_old(created_us)?;
+        self.refuse_old(created_us, RowList::keys(&body))?;
         let rows = RowList::read(body).ok_or(Refusal::Damaged)?;
-        let keys =
-            rows.iter().map(|(key, _)| self.row(key.clone(), as_stand_in).map(|(key, _)| key));
-        let table_epochs = table_epochs(&keys.collect::<Result<Vec<_>, _>>()?);
+        // The checks depend only on the CQL partition, which the rows of a batch share.
+        let mut firsts = Vec::<RowKey>::new();
+        for (key, _) in &rows {
+            let last = firsts.last().and_then(|it| PartitionPrefix::of_key(it.as_ref()));
+            if last.is_none_or(|prefix| !key.starts_with(prefix)) {
+                firsts.push(self.row(key.clone(), as_stand_in)?.0);
+            }
+        }
+        let table_epochs = table_epochs(&firsts);
         if as_stand_in {
             self.admit(rows.iter().map(|(key, row)| key.len() + row.len()).sum())?;
         }
@@ -166,10 +173,16 @@ impl PeerHandler {
         Ok(Merge { rows, missed, table_epochs })
     }
 
-    /// Rejects rows that were read or created too long ago.
-    pub(super) fn refuse_old(&self, created_us: i64) -> Result<(), Refusal> {
-        let age_us = self.clock.wall_us().saturating_sub(created_us);
-        let is_old = i128::from(age_us) > self.age_max.as_micros().cast_signed();
+    /// Rejects rows that were read or created too long ago for the wait of their tables.
+    pub(super) fn refuse_old(
+        &self,
+        created_us: i64,
+        keys: impl Iterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<(), Refusal> {
+        let keys = keys.filter(|_| !self.faults.on(Fault::RowsIgnoreWait));
+        let now_us = self.clock.wall_us();
+        let is_old = self.cluster.wait_of_keys(keys).is_stale(created_us, now_us, self.age_max);
+        let age_us = now_us.saturating_sub(created_us);
         if is_old { Err(Refusal::Stale { age_us }) } else { Ok(()) }
     }
 

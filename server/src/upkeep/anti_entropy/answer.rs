@@ -44,11 +44,14 @@ impl AntiEntropy {
         created_us: i64,
         body: &[u8],
     ) -> Result<(bool, Vec<u8>), Refusal> {
-        self.check_request(created_us)?;
+        self.check_request(created_us, &[])?;
         let (header, request): (Header, _) = match self.decode_placed(from, body) {
             Err(SessionFailure::Restarted) => return Err(Refusal::NotReady),
             decoded => decoded.map_err(|_| Refusal::Damaged)?,
         };
+        if let Request::Merge(rows) = &request {
+            self.check_request(created_us, rows)?;
+        }
         let snapshot = self.follow().ok_or(Refusal::NotReady)?;
         if snapshot.member(from).is_none_or(|member| member.store != header.from)
             || self.replica.store_identity().store != header.to
@@ -71,12 +74,12 @@ impl AntiEntropy {
         Ok((responder.is_lacking || self.fence.is_up(), reply))
     }
 
-    /// Refuses a request that is too old, or that arrives before this node knows whether its store
-    /// was rolled back.
-    fn check_request(&self, created_us: i64) -> Result<(), Refusal> {
-        let age_us = self.clock.wall_us().saturating_sub(created_us);
-        if i128::from(age_us) > self.options.age_max.as_micros().cast_signed() {
-            return Err(Refusal::Stale { age_us });
+    /// Refuses a request that is too old for its `rows`, or that arrives before this node knows
+    /// whether its store was rolled back.
+    fn check_request(&self, created_us: i64, rows: &[u8]) -> Result<(), Refusal> {
+        let (wait, now_us) = (self.cluster.wait_of_keys(RowList::keys(rows)), self.clock.wall_us());
+        if wait.is_stale(created_us, now_us, self.options.age_max) {
+            return Err(Refusal::Stale { age_us: now_us.saturating_sub(created_us) });
         }
         if self.fence.is_unasked() { Err(Refusal::NotReady) } else { Ok(()) }
     }

@@ -141,7 +141,7 @@ impl Session<'_> {
         let len = |(key, row): &(Bytes, Bytes)| key.len() + row.len();
         let (read_at, mut bytes) = (self.service.clock.now(), 0);
         for rows in chunked(parts, (KEYS_TOGETHER, self.service.page_bytes()), len) {
-            self.check_age(read_at)?;
+            self.check_age(read_at, rows.iter().map(|(key, _)| key))?;
             let list = RowList::from_iter(rows).into_body();
             bytes += list.len();
             self.tell(Request::Merge(list)).await?;
@@ -344,7 +344,7 @@ impl Session<'_> {
                 self.count(key, ExchangeStats { pulled: 1, ..Default::default() });
                 open.insert(Bytes::copy_from_slice(key), Some(Digest::of_row(key, row)));
             }
-            self.check_age(asked_at)?;
+            self.check_age(asked_at, rows.iter().map(|(key, _)| key))?;
             self.service.replica.repair_readable_rows(rows).await.map_err(SessionFailure::Merge)?;
             self.spend(bytes).await;
             keys.retain(|key| rest.as_ref().is_some_and(|rest| key >= rest));

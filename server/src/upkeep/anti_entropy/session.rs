@@ -163,9 +163,15 @@ impl Session<'_> {
     }
 
     /// Fails if rows that were requested at `asked_at` are too old to be merged.
-    pub(super) fn check_age(&self, asked_at: Instant) -> Result<(), SessionFailure> {
+    pub(super) fn check_age(
+        &self,
+        asked_at: Instant,
+        keys: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<(), SessionFailure> {
         let age = self.service.clock.now().saturating_duration_since(asked_at);
-        if age > self.service.options.age_max { Err(SessionFailure::Late) } else { Ok(()) }
+        let wait =
+            self.service.cluster.wait_of_keys(keys).shortest(self.service.options.age_max * 2);
+        if age > wait / 2 { Err(SessionFailure::Late) } else { Ok(()) }
     }
 
     /// Counts rows of the table that `key` belongs to.

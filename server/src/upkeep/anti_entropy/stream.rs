@@ -42,7 +42,8 @@ impl Session<'_> {
     async fn stream_file(&mut self, span: &Span) -> Result<Span, SessionFailure> {
         let (service, begun) = (self.service, self.service.clock.now());
         let file_bytes = (service.options.memory_bytes / 2).clamp(FILE_BYTES.0, FILE_BYTES.1);
-        let until = begun + FILL_MAX.min(service.options.age_max / 4);
+        let wait = service.cluster.wait_of_keys([&span.start]);
+        let until = begun + FILL_MAX.min(wait.shortest(service.options.age_max * 2) / 8);
         let (mut done, mut pages) = (span.start.clone()..span.start.clone(), Vec::new());
         let (mut bytes, mut first_position) = (0, None);
         let (mut plan, mut in_flight) = (ReadAhead::new(span.clone()), FuturesOrdered::new());
@@ -71,7 +72,7 @@ impl Session<'_> {
         let mine = service.seal();
         let was_empty = !service.replica.has_rows_in(&done)?;
         let count = pages.iter().map(|page| RowList::entries(page).count() as u64).sum();
-        self.check_age(begun)?;
+        self.check_age(begun, [&span.start])?;
         let is_ingested =
             service.replica.load(&done, pages).await.map_err(SessionFailure::Merge)?;
         self.count(&done.start, ExchangeStats { differences: count, pulled: count, pushed: 0 });

@@ -56,11 +56,9 @@ struct State {
 
 impl Trust {
     pub(super) fn new(options: &AntiEntropyOptions, records: &JournalRecords, random: u64) -> Self {
-        // A hash must be forgotten before its tombstone can be purged.
-        let lifetime = HASH_LIFETIME.max(options.interval * 4).min(options.age_max / 2);
         let state = Mutex::new(State {
             journal: Journal::new(records.at_start.clone(), random),
-            known: KnownHashes::new(hashes_in(options.memory_bytes), lifetime),
+            known: KnownHashes::new(hashes_in(options.memory_bytes), HASH_LIFETIME),
             followed: None,
             occupied: None,
             acknowledged: BTreeMap::new(),
@@ -173,6 +171,9 @@ impl AntiEntropy {
                 };
                 now.ring.partitions().iter().filter(is_lost).collect()
             });
+            // A hash must be forgotten before its tombstone can be purged.
+            let wait = now.shortest_wait(self.options.age_max * 2);
+            state.known.set_lifetime(HASH_LIFETIME.max(self.options.interval * 4).min(wait / 4));
             state.acknowledged.retain(|host, _| now.member(*host).is_some());
             since.inspect(|since| state.trust_new_tables(&now, self.cluster.me(), *since));
         }

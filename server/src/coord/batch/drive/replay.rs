@@ -32,7 +32,7 @@ const ROUND: Duration = Duration::from_secs(1);
 
 impl Coordinator {
     /// Replays this node's batch log until the task is dropped. A batch is discarded if it was
-    /// logged under another store id and is older than `age_max`.
+    /// logged under another store id and is older than `age_max`, or too old for one of its tables.
     pub async fn replay_batches(&self, age_max: Duration) {
         let log = self.replica.batch_log();
         loop {
@@ -75,9 +75,8 @@ impl Coordinator {
                 return false;
             }
         };
-        let is_old_at = |now_us: i64| {
-            i128::from(now_us) - i128::from(id.created_us()) > age_max.as_micros().cast_signed()
-        };
+        let wait = self.cluster.wait_of_keys(batch.keys());
+        let is_old_at = |now_us: i64| wait.is_stale(id.created_us(), now_us, age_max);
         let wall_us = self.clock.wall_us();
         if store != self.replica.store_identity().store && is_old_at(wall_us) {
             // This node's clock may be ahead, so the batch stays until another clock agrees.
