@@ -56,6 +56,9 @@ const IN_FLIGHT: u32 = 256;
 /// A scan reads 1 000 rows, so fewer concurrent ones saturate the nodes.
 const SCANS_IN_FLIGHT: u32 = 8;
 
+/// The same holds for the other statements with many rows.
+const MANY_ROWS_IN_FLIGHT: u32 = 24;
+
 const WORKLOADS: &[&str] = &[
     "write",
     "read",
@@ -68,6 +71,9 @@ const WORKLOADS: &[&str] = &[
     "increment",
     "hot-increment",
     "cas",
+    "read-in",
+    "slice",
+    "batch",
 ];
 
 /// How many rows are written with one fsync.
@@ -161,6 +167,9 @@ fn show(costs: &Costs) {
         ("partition", "the newest ten rows of a partition", Some(("read", "point reads"))),
         ("partition-mixed", "half writes, half such reads", Some(("read", "point reads"))),
         ("scan", "a scanned page of up to 1 000 rows", Some(("read", "point reads"))),
+        ("read-in", "20 keys with IN", Some(("read", "point reads"))),
+        ("slice", "a slice of 500 narrow rows", Some(("read", "point reads"))),
+        ("batch", "a batch of 50 narrow rows of one partition", Some(("write", "writes"))),
         ("uncached write", "a write, data larger than the cache", Some(("write", "cached"))),
         ("uncached read", "a read, data larger than the cache", Some(("read", "cached"))),
         ("uncached partition", "ten rows, larger than the cache", Some(("partition", "cached"))),
@@ -175,6 +184,9 @@ fn show(costs: &Costs) {
         ("cassandra mixed", "the mix, Cassandra", Some(("partition-mixed", "Starling's"))),
         ("cassandra scan", "a scanned page, Cassandra", Some(("scan", "Starling's"))),
         ("cassandra cas", "a conditional write, Cassandra", Some(("cas", "Starling's"))),
+        ("cassandra read-in", "20 keys with IN, Cassandra", Some(("read-in", "Starling's"))),
+        ("cassandra slice", "a slice of 500 rows, Cassandra", Some(("slice", "Starling's"))),
+        ("cassandra batch", "a batch of 50 rows, Cassandra", Some(("batch", "Starling's"))),
         ("secured write", "a write with TLS and grants", Some(("open write", "open writes"))),
         ("secured read", "a read with TLS and grants", Some(("open read", "open reads"))),
         ("check", "the permission check of a statement", Some(("open read", "open reads"))),
@@ -197,7 +209,11 @@ fn bench(starling: &str, host: &str, workload: &str, more: &[&str]) -> Result<Co
 
 /// Runs workloads in one `starling bench` command, and returns their costs in the same order.
 fn bench_each(starling: &str, host: &str, workloads: &[&str], more: &[&str]) -> Result<Vec<Cost>> {
-    let in_flight = if workloads.contains(&"scan") { SCANS_IN_FLIGHT } else { IN_FLIGHT };
+    let in_flight = match workloads {
+        _ if workloads.contains(&"scan") => SCANS_IN_FLIGHT,
+        ["read-in" | "slice" | "batch"] => MANY_ROWS_IN_FLIGHT,
+        _ => IN_FLIGHT,
+    };
     let json = tempfile::NamedTempFile::new()?;
     let numbers = [("--seconds", SECONDS), ("--keys", KEYS), ("--in-flight", in_flight)];
     let mut command = Command::new(starling);

@@ -9,6 +9,7 @@
 
 mod compare_and_set;
 mod load;
+mod points;
 mod report;
 mod times;
 mod workload;

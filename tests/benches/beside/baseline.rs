@@ -11,7 +11,17 @@ const ROUNDS: usize = 5;
 const SECONDS: [&str; 2] = ["--seconds", "5"];
 
 /// The workloads that every release supports.
-const WORKLOADS: [&str; 6] = ["write", "read", "siblings", "partition", "partition-mixed", "scan"];
+const WORKLOADS: [&str; 9] = [
+    "write",
+    "read",
+    "siblings",
+    "partition",
+    "partition-mixed",
+    "scan",
+    "read-in",
+    "slice",
+    "batch",
+];
 
 /// Prints this build's cost as a share of the baseline's.
 pub(super) fn compare(starling: &str, baseline: &str) -> Result<()> {

@@ -12,13 +12,16 @@ use harness::wait;
 use super::{Cost, Costs, bench, median};
 
 /// The workloads that need no feature of Starling, and the names under which they are recorded.
-const WORKLOADS: [(&str, &str); 6] = [
+const WORKLOADS: [(&str, &str); 9] = [
     ("write", "cassandra write"),
     ("read", "cassandra read"),
     ("partition", "cassandra partition"),
     ("partition-mixed", "cassandra mixed"),
     ("scan", "cassandra scan"),
     ("cas", "cassandra cas"),
+    ("read-in", "cassandra read-in"),
+    ("slice", "cassandra slice"),
+    ("batch", "cassandra batch"),
 ];
 
 /// How long each workload runs in one pass of the warm-up.

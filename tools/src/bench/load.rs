@@ -156,6 +156,7 @@ impl Shared {
             let outcome = match self.until {
                 Until::Rows(_) => tables.fill_row(self.workload, key, &value).await,
                 Until::Time(_) => {
+                    let key = (key, self.load.keys);
                     tables.execute_operation(self.workload, key, &value, random.u64(..)).await
                 }
             };

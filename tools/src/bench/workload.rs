@@ -4,10 +4,12 @@ use std::fmt;
 
 use bytes::Bytes;
 use driver::{ExecuteError, Prepared, ServerErrorKind, Session};
+use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 use shell::common::screen::note;
 
 use super::compare_and_set::{self, Registers};
+use super::points::{self, Points};
 
 /// The keyspace of the tables.
 const KEYSPACE: &str = "starling_bench";
@@ -16,6 +18,9 @@ const ONE_VALUE: &str = "k bigint PRIMARY KEY, v blob";
 
 /// The number of rows in each partition of the table `series`.
 const PARTITION_ROWS: u32 = 100;
+
+/// The number of keys in a statement of `read-in`.
+const IN_KEYS: u32 = 20;
 
 /// The row of `hot-cas`, which `cas` does not write.
 const CONTENDED_KEY: i64 = -1;
@@ -56,6 +61,12 @@ pub(crate) enum Workload {
     Cas,
     /// Compare and set a single row, for which all operations compete.
     HotCas,
+    /// Read 20 rows of a last-write-wins table with `IN`.
+    ReadIn,
+    /// Append 50 narrow rows to a partition in one batch.
+    Batch,
+    /// Read 500 of the 1000 narrow rows of a partition.
+    Slice,
 }
 
 impl Workload {
@@ -81,13 +92,16 @@ impl Workload {
     /// The workload that writes the rows that this one reads, on the client or on the replicas.
     pub(super) fn filled_by(self) -> Option<Self> {
         match self {
-            Self::Write | Self::Hot | Self::HotIncrement | Self::HotCas | Self::PartitionWrite => {
-                None
-            }
+            Self::Write
+            | Self::Hot
+            | Self::HotIncrement
+            | Self::HotCas
+            | Self::PartitionWrite
+            | Self::Batch => None,
             Self::Partition | Self::PartitionMixed => Some(Self::PartitionWrite),
-            Self::Read | Self::Mixed | Self::Scan => Some(Self::Write),
+            Self::Read | Self::ReadIn | Self::Mixed | Self::Scan => Some(Self::Write),
             Self::MergeWrite | Self::MergeRead => Some(Self::MergeWrite),
-            Self::Siblings | Self::Increment | Self::Cas => Some(self),
+            Self::Siblings | Self::Increment | Self::Cas | Self::Slice => Some(self),
         }
     }
 }
@@ -110,6 +124,9 @@ impl fmt::Display for Workload {
             Self::HotIncrement => "hot-increment",
             Self::Cas => "cas",
             Self::HotCas => "hot-cas",
+            Self::ReadIn => "read-in",
+            Self::Batch => "batch",
+            Self::Slice => "slice",
         })
     }
 }
@@ -120,6 +137,7 @@ pub(super) struct Tables {
     session: Session,
     write: Prepared,
     read: Prepared,
+    read_in: Prepared,
     scan: Prepared,
     /// The read and the write for the siblings table.
     siblings: Option<(Prepared, Prepared)>,
@@ -129,6 +147,7 @@ pub(super) struct Tables {
     /// The read and the write for the table with clustering columns.
     series: Option<(Prepared, Prepared)>,
     registers: Option<Registers>,
+    points: Option<Points>,
 }
 
 impl Tables {
@@ -189,7 +208,16 @@ impl Tables {
             let insert = prepare(compare_and_set::INSERT).await?;
             registers = Some(Registers::new(insert, prepare(compare_and_set::UPDATE).await?));
         }
+        let mut points = None;
+        if workloads.iter().any(|it| matches!(it, Workload::Batch | Workload::Slice)) {
+            create("points", points::COLUMNS, (!plain).then_some("lww")).await?;
+            let insert = prepare(points::INSERT).await?;
+            points = Some(Points::new(insert, prepare(points::SELECT).await?));
+        }
+        let markers = ["?"; IN_KEYS as usize].join(", ");
         Ok(Self {
+            read_in: prepare(&format!("SELECT k, v FROM cells WHERE k IN ({markers})")).await?,
+            points,
             write: prepare("INSERT INTO cells (k, v) VALUES (?, ?)").await?,
             read: prepare("SELECT v FROM cells WHERE k = ?").await?,
             scan: prepare("SELECT k, v FROM cells WHERE token(k) >= ? LIMIT 1000").await?,
@@ -228,21 +256,28 @@ impl Tables {
         if workload.is_conditional() {
             return self.registers()?.reset(&self.session, key.into(), value).await.map(|()| true);
         }
-        self.execute_operation(workload, key, value, 0).await
+        if workload == Workload::Slice {
+            return self.points()?.fill(&self.session, key).await.map(|()| true);
+        }
+        self.execute_operation(workload, (key, key + 1), value, 0).await
     }
 
-    /// Executes one operation on the row `key`. `choice` is a random number. Returns `false` if the
-    /// operation had a condition that failed.
+    /// Executes one operation on the row `key` among `keys`. `choice` is a random number. Returns
+    /// `false` if the operation had a condition that failed.
     pub(super) async fn execute_operation(
         &self,
         workload: Workload,
-        key: u32,
+        (key, keys): (u32, u32),
         value: &Bytes,
         choice: u64,
     ) -> Result<bool, String> {
         if workload.is_conditional() {
             let key = if workload == Workload::HotCas { CONTENDED_KEY } else { key.into() };
             return self.registers()?.compare_and_set(&self.session, key, value).await;
+        } else if workload == Workload::Batch {
+            return self.points()?.append(&self.session, key).await.map(|()| true);
+        } else if workload == Workload::Slice {
+            return self.points()?.read(&self.session, key).await.map(|()| true);
         }
         let bytes = |number: i64| Some(Bytes::copy_from_slice(&number.to_be_bytes()));
         let (partition, at) = (i64::from(key / PARTITION_ROWS), i64::from(key % PARTITION_ROWS));
@@ -262,6 +297,11 @@ impl Tables {
             _ if workload.has_partitions() => {
                 self.send(&series()?.0, vec![bytes(partition)]).await?
             }
+            Workload::ReadIn => {
+                let mut random = Rng::with_seed(choice);
+                let chosen = (0..IN_KEYS).map(|_| bytes(random.u32(..keys).into())).collect();
+                self.send(&self.read_in, chosen).await?
+            }
             Workload::MergeRead => self.send(&merge()?.0, vec![key]).await?,
             Workload::MergeWrite => self.send(&merge()?.1, vec![key, Some(value.clone())]).await?,
             Workload::Increment => self.send(increment()?, vec![key]).await?,
@@ -277,6 +317,10 @@ impl Tables {
             _ => self.send(&self.read, vec![key]).await?,
         };
         Ok(true)
+    }
+
+    fn points(&self) -> Result<&Points, &'static str> {
+        self.points.as_ref().ok_or("there is no table of narrow rows")
     }
 
     fn registers(&self) -> Result<&Registers, &'static str> {
