@@ -14,23 +14,22 @@
 //! alternates between reading and writing ([`ChangesOp::take_step`]).
 
 mod deferred;
+mod grouper;
 mod replaced;
 mod size;
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use repair::cells::{Ranges, Row};
+use repair::cells::Ranges;
 use repair::version::Write;
 use ring::Token;
-use schema::{
-    KeyRange, PartitionPrefix, PartitionWrite, ReplicaMutation, RowChange, RowCopy, RowKey, Table,
-};
+use schema::{KeyRange, PartitionPrefix, PartitionWrite, RowChange, RowCopy, RowKey, Table};
 use types::Consistency;
 
 pub(super) use self::deferred::DeferredChanges;
+use self::grouper::PartitionGrouper;
 use self::size::{change_bytes, change_memory};
 use super::budget::Budget;
 use super::cells::CellWrites;
@@ -40,10 +39,7 @@ use super::error::{PlanError, Resource};
 use super::guard::Warnings;
 use super::key::{RowRange, span_bytes};
 use super::page::Round;
-use super::remove::{Removal, RemoveOp, has_data};
-
-/// The number of rows per commit when a single statement deletes many rows.
-const REMOVALS_A_COMMIT: usize = 100;
+use super::remove::{RemoveOp, has_data};
 
 /// The estimated memory of a change to one row or range, in addition to its key and values.
 const CHANGE_BYTES: usize = 256;
@@ -298,6 +294,17 @@ impl ChangesOp {
         None
     }
 
+    /// Returns the ranges of the next [`ChangesRead::Rows`] reads, up to `count` of them and up to
+    /// the first one in another table.
+    pub fn unread_ranges(&self, of: &Table, count: usize) -> Vec<KeyRange> {
+        let removals = self.items.iter().skip(self.at).filter_map(|item| match item {
+            Item::Removal { table, rows } => Some((table.id, rows)),
+            _ => None,
+        });
+        let ranges = removals.take_while(|(id, _)| *id == of.id).flat_map(|(_, it)| it.unread());
+        ranges.take(count).cloned().collect()
+    }
+
     /// Accepts the result of a [`ChangesRead::Row`].
     ///
     /// # Errors
@@ -381,27 +388,18 @@ impl ChangesOp {
 
     /// The full names of the tables that are written.
     fn tables(&self) -> Vec<String> {
-        let mut tables: Vec<String> = Vec::new();
+        let mut tables: Vec<&Table> = Vec::new();
         for item in &self.items {
             let (Item::Versioned { table, .. }
             | Item::Cells { table, .. }
             | Item::Ranges { table, .. }
             | Item::Removal { table, .. }) = item;
-            let name = table.full_name();
-            if !tables.contains(&name) {
-                tables.push(name);
+            if tables.iter().all(|known| known.id != table.id) {
+                tables.push(table);
             }
         }
-        tables
+        tables.into_iter().map(Table::full_name).collect()
     }
-}
-
-/// Keyspace, token and partition key.
-type PartitionName = (String, Token, Vec<u8>);
-
-fn name(table: &Table, partition: &PartitionPrefix) -> PartitionName {
-    let key = partition.row(&[]);
-    (table.keyspace.clone(), key.token(), key.partition_key())
 }
 
 /// Returns the warnings for a batch that is large or spans many partitions.
@@ -441,96 +439,5 @@ impl Item {
             }
             Self::Ranges { .. } | Self::Removal { .. } => unreachable!("not a single-row item"),
         }
-    }
-}
-
-/// The merged cells or range tombstones for one key of an LWW table.
-#[derive(Debug, Clone, Default)]
-struct Operand {
-    row: Row,
-    ranges: Ranges,
-}
-
-#[derive(Debug, Default)]
-struct PartitionGrouper {
-    places: BTreeMap<PartitionName, usize>,
-    /// LWW changes hold an empty operand until `finish` fills in the merged one.
-    partitions: Vec<(Token, Vec<RowChange>)>,
-    operands: BTreeMap<Bytes, Operand>,
-}
-
-impl PartitionGrouper {
-    fn add(&mut self, item: Item) {
-        match item {
-            Item::Versioned { table, key, write, reads_first } => {
-                let partition = key.partition();
-                let change = RowChange::versioned(Arc::clone(&table), key, write, reads_first);
-                self.partition(&table, &partition).push(change);
-            }
-            Item::Cells { table, key, written, .. } => {
-                let operand = self.operand(&table, &key.partition(), key.as_bytes());
-                operand.row.merge(&written.row);
-            }
-            Item::Ranges { table, partition, removed } => {
-                let key = partition.as_bytes().clone();
-                self.operand(&table, &partition, &key).ranges.merge(&removed.ranges());
-            }
-            Item::Removal { table, rows } => self.add_removals(&table, rows.finish()),
-        }
-    }
-
-    fn add_removals(&mut self, table: &Arc<Table>, removals: Vec<Removal>) {
-        for Removal { key, write } in removals {
-            self.add(Item::Versioned { table: Arc::clone(table), key, write, reads_first: false });
-        }
-    }
-
-    fn partition(&mut self, table: &Table, partition: &PartitionPrefix) -> &mut Vec<RowChange> {
-        let name = name(table, partition);
-        let token = name.1;
-        let at = *self.places.entry(name).or_insert_with(|| {
-            self.partitions.push((token, Vec::new()));
-            self.partitions.len() - 1
-        });
-        &mut self.partitions[at].1
-    }
-
-    fn operand(
-        &mut self,
-        table: &Arc<Table>,
-        partition: &PartitionPrefix,
-        key: &Bytes,
-    ) -> &mut Operand {
-        if !self.operands.contains_key(key) {
-            let change = RowChange::cells(Arc::clone(table), key.clone(), Bytes::new());
-            self.partition(table, partition).push(change);
-        }
-        match self.operands.entry(key.clone()) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => entry.insert(Operand::default()),
-        }
-    }
-
-    /// Returns one write per CQL partition. Outside a batch, a partition's changes are split into
-    /// writes of at most [`REMOVALS_A_COMMIT`] rows.
-    fn finish(mut self, level: Consistency, is_batch: bool) -> Vec<PartitionWrite> {
-        let mut all = Vec::new();
-        for (token, mut changes) in self.partitions {
-            for change in &mut changes {
-                if let ReplicaMutation::Cells { key, operand } = &mut change.change {
-                    let Operand { row, ranges } = self.operands.remove(key).unwrap_or_default();
-                    let bytes = if ranges.is_empty() { row.encode() } else { ranges.encode() };
-                    *operand = bytes.into();
-                }
-            }
-            let most = if is_batch { changes.len() } else { REMOVALS_A_COMMIT };
-            while changes.len() > most {
-                let rest = changes.split_off(most);
-                all.push(PartitionWrite { token, changes, level });
-                changes = rest;
-            }
-            all.push(PartitionWrite { token, changes, level });
-        }
-        all
     }
 }
