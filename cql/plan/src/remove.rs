@@ -105,6 +105,11 @@ impl RemoveOp {
         &self.ranges
     }
 
+    /// The ranges that have yet to be read.
+    pub(super) fn unread(&self) -> impl Iterator<Item = &KeyRange> {
+        self.rest.iter().map(|(_, range)| range)
+    }
+
     /// Returns the next forward read to run, or `None` once all rows are known.
     pub fn next_round(&self) -> Option<Round> {
         let (tokens, range) = self.rest.front()?.clone();

@@ -271,6 +271,10 @@ async fn read_for(
                 order: Order::Forward,
                 level,
             };
+            if let Some(count) = ranges.ranges_wanted() {
+                let unread = changes.unread_ranges(&read.table, count);
+                Box::pin(ranges.read_ahead(&read, unread)).await;
+            }
             let page = ranges.read(read, sweep).await;
             let (page, warning) = page.map_err(|error| errors::of_read(&error))?;
             changes.on_rows(page.rows, page.resume_after)?;

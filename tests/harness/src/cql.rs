@@ -15,6 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use rustls::{ClientConfig, ClientConnection};
 use types::Consistency;
+use uuid::Uuid;
 
 use crate::place::CQL_PORT;
 
@@ -287,6 +288,18 @@ impl Client {
         let (reply, warnings) = reply::read(&frame)?;
         self.warnings = warnings;
         Ok(reply)
+    }
+
+    /// Sends a traced request. Returns the id of its trace, and whether it has succeeded.
+    pub fn trace(&mut self, code: u8, body: &[u8]) -> Result<(Uuid, bool)> {
+        const TRACING: u8 = 0x02;
+        let mut bytes = frame_bytes(4, 1, code, body);
+        bytes[1] = TRACING;
+        self.send(&bytes)?;
+        let frame = self.receive()?;
+        let id =
+            frame.body.get(..16).filter(|_| frame.flags & TRACING != 0).context("no trace id")?;
+        Ok((Uuid::from_slice(id)?, frame.opcode == opcode::RESULT))
     }
 
     /// Subscribes to events of these kinds.

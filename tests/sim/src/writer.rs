@@ -490,7 +490,12 @@ impl Writer {
     }
 
     async fn read(&mut self, row: RowId, columns: &str) -> Result<Rows> {
-        self.read_by(row, &self.form.select(row, columns)).await
+        let mut select = self.form.select(row, columns);
+        // One client also asks for two keys that nobody writes, which have other replicas.
+        if self.me == 1 && columns == "v" && !self.plan.is_scenario() {
+            select = select.replace("k = ", "k IN (-2, -1, ") + ")";
+        }
+        self.read_by(row, &select).await
     }
 
     async fn read_by(&mut self, row: RowId, statement: &str) -> Result<Rows> {

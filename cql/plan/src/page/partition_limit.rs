@@ -9,7 +9,7 @@ use crate::error::PlanError;
 /// Tracks PER PARTITION LIMIT.
 #[derive(Debug, Clone)]
 pub(super) struct PartitionLimit {
-    limit: usize,
+    pub(super) limit: usize,
     /// The number of result rows taken from `partition`, which is `None` before the first row.
     pub(super) taken: usize,
     pub(super) partition: Option<PartitionPrefix>,

@@ -86,6 +86,23 @@ impl Reader<'_> {
         }
     }
 
+    /// Runs a further, optional part of a read. Returns `None`, and does not count the part, if it
+    /// takes the whole read over `bytes_max` or over its own limit.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn while_within<T>(
+        &self,
+        bytes_max: usize,
+        read: impl FnOnce(&Self) -> Result<T, FetchFailure>,
+    ) -> Result<Option<T>, FetchFailure> {
+        let (limit, before) = (self.bytes_max.get(), self.bytes.take());
+        let found = self.within(bytes_max.min(limit).saturating_sub(before), read).map(Result::ok);
+        self.bytes_max.set(limit);
+        self.bytes.set(before + if matches!(found, Ok(Some(_))) { self.bytes.get() } else { 0 });
+        found
+    }
+
     /// Runs a read of several parts of the CQL partition of `key`, so that all show one commit.
     ///
     /// A snapshot bypasses the caches. The read therefore uses the latest data first, and is
@@ -125,6 +142,11 @@ impl Reader<'_> {
     /// Like [`Self::count`] for the total size of a read, parts of which may have been counted.
     pub(super) fn count_total(&self, bytes: usize) -> Result<(), FetchFailure> {
         self.count(bytes.saturating_sub(self.bytes.get()))
+    }
+
+    /// Stops counting bytes that the read has dropped.
+    pub(in crate::replica) fn release(&self, bytes: usize) {
+        self.bytes.set(self.bytes.get().saturating_sub(bytes));
     }
 
     /// Records why the engine could not read at `key`.

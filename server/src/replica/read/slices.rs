@@ -9,6 +9,7 @@ use schema::{Conflict, KeyRange, Order, RowCopy, RowKey};
 
 use super::page::{PAGE_BYTES_MAX, PageBuilder};
 use super::reader::ReadSource;
+use crate::memory::LARGE_BYTES;
 use crate::replica::{EncodedPage, FetchFailure, PageQuery, Reader};
 use crate::row_list::RowList;
 
@@ -27,10 +28,19 @@ impl Reader<'_> {
         ranges: &[KeyRange],
         order: Order,
         rows_max: u32,
-    ) -> Result<EncodedPage, FetchFailure> {
+    ) -> Result<Arc<EncodedPage>, FetchFailure> {
         let first = ranges.first().and_then(|range| RowKey::read(range.start().clone()).ok());
         let first = first.filter(|_| !self.replica.is_fenced()).ok_or(FetchFailure)?;
         let slices = &ranges[usize::from(first.is_static())..];
+        let omits_shadowed = conflict == Conflict::Lww;
+        if let ([_], [range]) = (ranges, slices)
+            && !range.is_single_key()
+        {
+            let range = range.clone();
+            let page =
+                self.page(&PageQuery { conflict, range, order, rows_max, omits_shadowed })?;
+            return self.count_total(page.rows().len()).map(|()| page);
+        }
         self.at_one_instant(&first, |source| {
             let (mut page, mut rows_max) = (PageBuilder::default(), rows_max.max(1));
             if first.is_static() {
@@ -42,15 +52,34 @@ impl Reader<'_> {
                 if page.has_more {
                     break;
                 }
-                let (before, omits_shadowed) = (page.row_count(), conflict == Conflict::Lww);
+                let before = page.row_count();
                 let query = PageQuery { conflict, range, order, rows_max, omits_shadowed };
                 self.add_slice(source, &query, &mut page)?;
                 rows_max -= u32::try_from(page.row_count() - before).unwrap_or(rows_max);
                 // Cached pages have not been counted.
                 self.count_total(page.row_bytes())?;
             }
-            Ok(page.finish())
+            Ok(finish(page))
         })
+    }
+
+    /// Like [`Self::slices`] for a table without clustering columns. It is a point read.
+    ///
+    /// # Errors
+    /// As [`Self::slices`].
+    pub fn only_row(
+        &self,
+        conflict: Conflict,
+        range: &KeyRange,
+    ) -> Result<Arc<EncodedPage>, FetchFailure> {
+        let key = RowKey::read(range.start().clone()).ok();
+        let key = key.filter(|_| !self.replica.is_fenced()).ok_or(FetchFailure)?;
+        let mut page = PageBuilder::default();
+        // The range starts after the row if the previous page has ended with it.
+        if key.clustering().is_empty() {
+            self.add_row(ReadSource::Latest, conflict, &key, &mut page)?;
+        }
+        Ok(finish(page))
     }
 
     fn add_slice(
@@ -101,4 +130,13 @@ impl Reader<'_> {
         }
         Ok(())
     }
+}
+
+/// A round holds many small pages, whose spare capacity the memory budget would miss.
+fn finish(page: PageBuilder) -> Arc<EncodedPage> {
+    let mut page = page.finish();
+    if page.rows().len() < LARGE_BYTES {
+        page.shrink();
+    }
+    Arc::new(page)
 }

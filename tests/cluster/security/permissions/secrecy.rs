@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
-use harness::cql::{Ask, BatchStatement, frame_bytes, opcode, query_body};
+use harness::cql::{Ask, BatchStatement, opcode, query_body};
 use harness::{Client, Cluster};
 use types::Consistency::Quorum;
 use uuid::Uuid;
@@ -42,7 +42,7 @@ fn passwords_and_hashes_appear_nowhere() -> Result<()> {
     for text in ACCEPTED.into_iter().chain([&*import]) {
         admin.run(text)?;
         let id = prepare(&mut admin, text)?;
-        ensure!(trace(&mut admin, opcode::EXECUTE, &execute_body(&id, &ask)?)?.1, "{text}");
+        ensure!(admin.trace(opcode::EXECUTE, &execute_body(&id, &ask)?)?.1, "{text}");
     }
     Client::log_in(node.address(), "imported", "password")?;
     Client::log_in(node.address(), "a", "zq3")?;
@@ -52,7 +52,7 @@ fn passwords_and_hashes_appear_nowhere() -> Result<()> {
     for text in REFUSED.into_iter().chain([&*long]) {
         writeln!(shown, "{:?} {:?}", admin.refusal(text)?, user.refusal(text)?)?;
         writeln!(shown, "{:?}", batch(&mut user, &[BatchStatement::Text(text)])?)?;
-        trace(&mut admin, opcode::QUERY, &query_body(text, &ask))?;
+        admin.trace(opcode::QUERY, &query_body(text, &ask))?;
     }
     let views = admin.rows("SELECT * FROM system_virtual_schema.tables")?.shown()?;
     let views = views.iter().map(|row| row.splitn(3, " | ").take(2).collect::<Vec<_>>().join("."));
@@ -130,7 +130,7 @@ fn a_role_without_select_writes_but_learns_no_value() -> Result<()> {
         user.run(&add(-i64::MAX))?;
         assert_eq!(admin.rows(&format!("SELECT n FROM app.counts WHERE k = {k}"))?.shown()?, ["7"]);
 
-        let (id, _) = trace(&mut user, opcode::QUERY, &query_body(&insert, &Ask::at(Quorum)))?;
+        let (id, _) = user.trace(opcode::QUERY, &query_body(&insert, &Ask::at(Quorum)))?;
         let steps = format!("SELECT activity FROM system_traces.events WHERE session_id = {id}");
         let steps = user.rows(&steps)?.shown()?.join("\n");
         ensure!(steps.contains("Received") && !steps.contains("Stamp"), "{steps}");
@@ -155,8 +155,8 @@ pub(super) fn a_role_reads_only_its_own_traces(
 ) -> Result<()> {
     let mut admin = cluster.nodes()[0].client()?;
     let body = query_body("SELECT * FROM system.local", &Ask::at(Quorum));
-    let (own, _) = trace(&mut users[0], opcode::QUERY, &body)?;
-    let (foreign, _) = trace(&mut admin, opcode::QUERY, &body)?;
+    let (own, _) = users[0].trace(opcode::QUERY, &body)?;
+    let (foreign, _) = admin.trace(opcode::QUERY, &body)?;
     let sees = |client: &mut Client, table: &str, id: Uuid| -> Result<bool> {
         let select = format!("SELECT * FROM system_traces.{table} WHERE session_id = {id}");
         Ok(client.rows(&select)?.count() > 0)
@@ -174,15 +174,4 @@ pub(super) fn a_role_reads_only_its_own_traces(
     ensure!(users[0].rows("SELECT * FROM system_traces.sessions")?.count() == 1);
     admin.run("GRANT SELECT ON KEYSPACE system_traces TO u")?;
     wait_seen(&mut users[1], "events", foreign)
-}
-
-/// Sends a traced request. Returns the id of its trace, and whether it has succeeded.
-fn trace(client: &mut Client, code: u8, body: &[u8]) -> Result<(Uuid, bool)> {
-    const TRACING: u8 = 0x02;
-    let mut bytes = frame_bytes(4, 1, code, body);
-    bytes[1] = TRACING;
-    client.send(&bytes)?;
-    let frame = client.receive()?;
-    let id = frame.body.get(..16).filter(|_| frame.flags & TRACING != 0).context("no trace id")?;
-    Ok((Uuid::from_slice(id)?, frame.opcode == opcode::RESULT))
 }

@@ -107,7 +107,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Reads one row, a slice in either direction, or the whole table, and checks the result.
+    /// Reads one row, a slice in either direction, several partitions or all, and checks the result.
     async fn read_slice(&mut self) -> Result<()> {
         let mut rows = self.random.below(20)..ROWS - self.random.below(20);
         let slice = format!("WHERE k = {} AND c >= {} AND c < {}", self.me, rows.start, rows.end);
@@ -120,6 +120,7 @@ impl Writer {
                 rows = row..row + 1;
                 format!("WHERE k = {} AND c = {row}", self.me)
             }
+            _ if limit == 1 => format!("WHERE k IN (0, 1, 2, {})", self.me),
             _ => String::new(),
         };
         let select = format!("SELECT k, c, v FROM {KEYSPACE}.wide {clause}");

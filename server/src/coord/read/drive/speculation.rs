@@ -29,6 +29,7 @@ use crate::peer::{CallError, PeerAnswer, PeerReply, PeerRequest};
 pub(in crate::coord) const SLOW_DIVISOR: u32 = 10;
 
 /// The speculative retry of one read: when it is due, and whether it responded in time.
+#[derive(Clone)]
 pub(in crate::coord) struct Speculation {
     latencies: Arc<Latencies>,
     is_free: bool,
@@ -173,10 +174,11 @@ impl Speculation {
 /// Returns the latency class of a request, or `None` if its latency does not predict reads.
 pub(in crate::coord) fn kind_of(request: &PeerRequest) -> Option<Kind> {
     match request {
-        PeerRequest::ReadRow { .. } => Some(Kind::Row),
-        PeerRequest::ReadRange(_)
+        PeerRequest::ReadRow { .. } | PeerRequest::ReadNewer { rows: 1, .. } => Some(Kind::Row),
+        PeerRequest::ReadNewer { .. }
+        | PeerRequest::ReadRange(_)
         | PeerRequest::SeekRange { .. }
-        | PeerRequest::ReadSlices { .. }
+        | PeerRequest::ReadSlices(_)
         | PeerRequest::EvaluateRange { .. } => Some(Kind::Range),
         PeerRequest::Search => Some(Kind::Search),
         _ => None,

@@ -1,0 +1,173 @@
+//! Statements with `IN` send one request to each node, and return what single keys would.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use harness::commands::succeed;
+use harness::cql::{Ask, opcode, query_body};
+use harness::{Client, Cluster, Consistency, log};
+
+const KEYS: usize = 20;
+const MODES: [&str; 3] = ["lww", "siblings", "merge"];
+
+/// Creates `app.MODE`, whose partition `k` has `k % 4` rows, and `app.one_MODE` without clustering
+/// columns. They have no speculative retry, which would add requests.
+fn fill(cluster: &Cluster, mode: &str, value_bytes: usize) -> Result<()> {
+    let with = format!("WITH conflict = '{mode}' AND speculative_retry = 'NONE'");
+    let columns = "k int, c int, s int STATIC, n int, v text, PRIMARY KEY (k, c)";
+    cluster.define(&[
+        &format!("CREATE TABLE app.{mode} ({columns}) {with}"),
+        &format!("CREATE TABLE app.one_{mode} (k int PRIMARY KEY, v text, m set<int>) {with}"),
+    ])?;
+    let (mut client, v) = (cluster.nodes()[0].client()?, "v".repeat(value_bytes));
+    for k in 0..KEYS {
+        let row = |c| format!("INSERT INTO app.{mode} (k, c, n, v) VALUES ({k}, {c}, {c}, '{v}')");
+        let mut all: Vec<_> = (0..k % 4).map(row).collect();
+        all.extend((k % 3 > 0).then(|| format!("UPDATE app.{mode} SET s = {k} WHERE k = {k}")));
+        all.push(format!("INSERT INTO app.one_{mode} (k, v, m) VALUES ({k}, '{v}', {{1, 2}})"));
+        client.run_at(&format!("BEGIN BATCH {} APPLY BATCH", all.join("; ")), Consistency::All)?;
+    }
+    Ok(())
+}
+
+/// Replaces `KEYS` by a restriction to the keys below `count`.
+fn with_keys(statement: &str, count: usize) -> String {
+    let keys: Vec<_> = (0..count).rev().map(|it| it.to_string()).collect();
+    statement.replace("KEYS", &format!("k IN ({})", keys.join(", ")))
+}
+
+/// Executes a statement, and returns the node of each read request that it has sent.
+fn read_requests(client: &mut Client, statement: &str, level: Consistency) -> Result<Vec<String>> {
+    let (id, is_ok) = client.trace(opcode::QUERY, &query_body(statement, &Ask::at(level)))?;
+    ensure!(is_ok, "{statement}");
+    let select = format!("SELECT activity FROM system_traces.events WHERE session_id = {id}");
+    let node = |step: &String| {
+        let (_, target) = step.strip_prefix("Asking for")?.split_once(": ")?;
+        target.split(' ').next().map(str::to_owned)
+    };
+    Ok(client.rows(&select)?.texts("activity")?.iter().filter_map(node).collect())
+}
+
+fn all_pages(client: &mut Client, select: &str, page_rows: i32) -> Result<Vec<String>> {
+    let (mut rows, mut state) = (Vec::new(), None::<Vec<u8>>);
+    loop {
+        let ask = Ask { page_rows: Some(page_rows), ..Ask::at(Consistency::Quorum) };
+        let page = client.rows_asked(select, &Ask { paging_state: state.as_deref(), ..ask })?;
+        rows.extend(page.shown()?);
+        state = page.paging_state;
+        if state.is_none() {
+            return Ok(rows);
+        }
+    }
+}
+
+#[test]
+fn each_node_gets_one_request_in_a_cluster_larger_than_the_replication_factor() -> Result<()> {
+    let cluster = Cluster::builder("many-keys-requests").nodes(5).start_app(&[])?;
+    let mut client = cluster.nodes()[0].client()?;
+    for mode in MODES {
+        fill(&cluster, mode, 100)?;
+        for select in [
+            "SELECT * FROM app.one_MODE WHERE KEYS",
+            "SELECT v FROM app.one_MODE WHERE KEYS",
+            "SELECT count(*) FROM app.one_MODE WHERE KEYS",
+            "SELECT * FROM app.MODE WHERE KEYS",
+            "SELECT * FROM app.MODE WHERE KEYS LIMIT 7",
+            "SELECT * FROM app.MODE WHERE KEYS AND c IN (0, 2)",
+            "SELECT * FROM app.MODE WHERE KEYS PER PARTITION LIMIT 2",
+            "SELECT * FROM app.MODE WHERE KEYS ORDER BY c DESC",
+            "SELECT v FROM app.MODE WHERE KEYS AND c >= 0 AND n = 1 ALLOW FILTERING",
+        ] {
+            let select = with_keys(select, KEYS).replace("MODE", mode);
+            let asked = read_requests(&mut client, &select, Consistency::All)?;
+            ensure!(asked.len() == 4, "{select}: {asked:?}");
+            let asked = read_requests(&mut client, &select, Consistency::Quorum)?;
+            ensure!(asked.len() == BTreeSet::from_iter(&asked).len(), "{select}: {asked:?}");
+        }
+        let delete = with_keys(&format!("DELETE FROM app.{mode} WHERE KEYS"), KEYS);
+        let asked = read_requests(&mut client, &delete, Consistency::All)?;
+        ensure!(asked.len() == if mode == "lww" { 0 } else { 4 }, "{delete}: {asked:?}");
+        ensure!(client.rows(&format!("SELECT * FROM app.{mode}"))?.count() == 0);
+    }
+    cluster.finish()
+}
+
+#[test]
+fn pages_and_limits_return_the_rows_of_the_single_keys() -> Result<()> {
+    let cluster = Cluster::builder("many-keys-pages").nodes(4).start_app(&[])?;
+    let mut client = cluster.nodes()[0].client()?;
+    // With these sizes all keys fit the limit of a small read, or some of them, or none.
+    for (mode, value_bytes) in [("siblings", 1), ("merge", 5_000), ("lww", 40_000)] {
+        fill(&cluster, mode, value_bytes)?;
+        let delete = format!("DELETE FROM app.{mode} WHERE k IN (2, 3, 7, 9) AND c < 2");
+        client.run_at(&delete, Consistency::All)?;
+        for select in [
+            "SELECT k FROM app.one_MODE WHERE KEYS",
+            "SELECT k, c, s FROM app.MODE WHERE KEYS",
+            "SELECT k, c, s FROM app.MODE WHERE KEYS AND c IN (0, 2)",
+            "SELECT k, c, s FROM app.MODE WHERE KEYS PER PARTITION LIMIT 1",
+            "SELECT DISTINCT k, s FROM app.MODE WHERE KEYS",
+            "SELECT k, count(*) FROM app.MODE WHERE KEYS GROUP BY k",
+        ] {
+            let (select, mut wanted) = (select.replace("MODE", mode), Vec::new());
+            for k in 0..KEYS {
+                wanted.extend(all_pages(&mut client, &with_key(&select, k), 100)?);
+            }
+            for (page_rows, limit) in [(1, 99), (4, 9), (100, 99)] {
+                let limited = format!("{} LIMIT {limit}", with_keys(&select, 200));
+                let found = all_pages(&mut client, &limited, page_rows)?;
+                assert_eq!(
+                    found,
+                    wanted[..wanted.len().min(limit)],
+                    "{select}, {page_rows} a page"
+                );
+            }
+        }
+    }
+    cluster.finish()
+}
+
+fn with_key(statement: &str, key: usize) -> String {
+    statement.replace("KEYS", &format!("k IN ({key})"))
+}
+
+#[test]
+fn every_stale_key_is_fetched_in_one_request_and_repaired() -> Result<()> {
+    let builder = Cluster::builder("many-keys-stale").listed(log::PEER_LOSS);
+    let mut cluster = builder.keeping_replicas_stale().start_app(&[])?;
+    MODES.iter().try_for_each(|mode| fill(&cluster, mode, 1))?;
+    cluster.node(2).kill()?;
+    cluster.wait_alive()?;
+    for mode in MODES {
+        let delete = with_keys(&format!("DELETE FROM app.{mode} WHERE KEYS AND c < 2"), KEYS);
+        cluster.nodes()[0].client()?.run_at(&delete, Consistency::Quorum)?;
+    }
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    let mut client = cluster.nodes()[2].client()?;
+    for mode in MODES {
+        let select = with_keys(&format!("SELECT k FROM app.{mode} WHERE KEYS AND c >= 0"), KEYS);
+        for requests in [2, 1] {
+            let asked = read_requests(&mut client, &select, Consistency::Quorum)?;
+            ensure!(asked.len() == requests, "{mode}: {asked:?}");
+        }
+        let own = client.rows_at(&select, Consistency::One)?.shown()?;
+        assert_eq!(own, ["3", "7", "11", "15", "19"], "{mode}");
+    }
+    cluster.finish()
+}
+
+#[test]
+fn the_benchmark_runs_the_statements_with_many_rows_in_standard_cql() -> Result<()> {
+    let cluster = Cluster::builder("many-keys-bench").nodes(1).start()?;
+    let command = format!(
+        "bench {} --plain --copies 1 --keys 50 --seconds 1 --rate 10 \
+         --workload read-in --workload batch --workload slice",
+        cluster.addresses()[0]
+    );
+    succeed(&command.split(' ').collect::<Vec<_>>())?;
+    let count = cluster.nodes()[0].client()?.rows("SELECT count(*) FROM starling_bench.points")?;
+    assert_eq!(count.integer_at(0, 0)?, 1_000 + 10 * 50);
+    cluster.finish()
+}
