@@ -78,7 +78,20 @@ impl<'a> Reader<'a> {
         Ok(i64::from_be_bytes(self.array()?))
     }
 
+    #[inline]
     pub(crate) fn number(&mut self) -> Result<u64, Malformed> {
+        let (number, rest) = match self.rest {
+            [only @ 0..0x80, rest @ ..] => (u64::from(*only), rest),
+            [low, high @ 1..0x80, rest @ ..] => {
+                (u64::from(low & 0x7f) | u64::from(*high) << 7, rest)
+            }
+            _ => return self.long_number(),
+        };
+        self.rest = rest;
+        Ok(number)
+    }
+
+    fn long_number(&mut self) -> Result<u64, Malformed> {
         let mut number = 0;
         for shift in (0..u64::BITS).step_by(7) {
             let byte = self.byte()?;

@@ -75,6 +75,7 @@ pub enum DecodeError {
 }
 
 /// A version whose columns have been neither copied nor checked.
+#[derive(PartialEq, Eq)]
 pub(super) struct StoredVersion<'a> {
     pub(super) dot: Dot,
     pub(super) write_time: i64,
@@ -248,6 +249,7 @@ pub(super) fn put_version(bytes: &mut Vec<u8>, version: &Version, vector: &Versi
 
 impl<'a> Reader<'a> {
     /// Reads one column. The caller must check the order of the columns.
+    #[inline]
     pub(super) fn column(&mut self) -> Result<VersionColumn<'a>, DecodeError> {
         let id = u32::try_from(self.number()?).map_err(|_| DecodeError::Number)?;
         let length = self.number()?;
@@ -282,6 +284,7 @@ impl<'a> Reader<'a> {
         Ok(Dot { actor, counter: self.counter()? })
     }
 
+    #[inline]
     fn marker(&mut self) -> Result<Option<Expiry>, DecodeError> {
         match self.byte()? {
             0 => Ok(None),
@@ -305,6 +308,7 @@ impl<'a> Reader<'a> {
         Ok(vector)
     }
 
+    #[inline]
     fn counter(&mut self) -> Result<NonZeroU64, DecodeError> {
         NonZeroU64::new(self.number()?).ok_or(DecodeError::ZeroCounter)
     }

@@ -5,7 +5,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::{StampError, Stamped, Version, Write};
+use super::{Skipped, StampError, Stamped, Version, Write};
 
 /// The limit, as a multiple of the size limit of one row.
 const ROWS_MAX: usize = 4;
@@ -22,8 +22,19 @@ impl RewrittenBytes {
     /// # Errors
     /// [`StampError::TooLong`] if the total exceeds the limit.
     pub fn count(&self, write: &Write, stamped: &Stamped) -> Result<(), StampError> {
+        self.count_parts(write, stamped, &Skipped::default())
+    }
+
+    /// Like [`Self::count`], for a row that also has `skipped` versions.
+    pub fn count_parts(
+        &self,
+        write: &Write,
+        stamped: &Stamped,
+        skipped: &Skipped<'_>,
+    ) -> Result<(), StampError> {
         let records = stamped.row.versions().iter().filter(|version| version.is_order_record());
-        let row = stamped.row.memory() - records.map(Version::memory).sum::<usize>();
+        let row =
+            skipped.memory() + stamped.row.memory() - records.map(Version::memory).sum::<usize>();
         let bytes = self.0.fetch_add(row, Ordering::Relaxed) + row;
         if bytes > write.limits.bytes_max.saturating_mul(ROWS_MAX).max(BYTES_MIN) {
             return Err(StampError::TooLong { bytes });

@@ -1,4 +1,4 @@
-//! Changes a large row without decoding the versions that the change cannot affect.
+//! Changes a row without decoding the cells that the change cannot affect.
 //!
 //! ```text
 //! stored row ──> the affected versions, as a row ──> the ordinary stamp or merge ──> encode
@@ -7,17 +7,22 @@
 //!
 //! Invariant: the result has the same bytes as if the whole row had been decoded. A run has one
 //! actor, and a new dot is above all known dots of its actor. So no version belongs inside a run.
+//!
+//! A merge must drop the cells that an order record overtakes. No row holds such a cell together
+//! with that record, so the versions that both rows have play no part in this.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::cell::{self, CELL_MARKER};
-use super::codec::{Header, StoredVersion, put_header, put_version};
+use super::codec::{StoredVersion, put_header, put_version};
+use super::encoded::{EncodedRow, VersionCursor, earliest_expiry, garbage_of};
 use super::list_position::may_place;
 use super::{
-    CELLS_MAX, CellContent, CellEdit, Dot, Expiry, RowEdit, Siblings, VersionVector, Write,
+    CELLS_MAX, CellContent, CellEdit, DecodeError, Dot, Expiry, RowEdit, Siblings, Version,
+    VersionVector, Write,
 };
 use crate::codec::{Reader, put_number, seal, unseal};
 use crate::forecast::Garbage;
@@ -25,89 +30,79 @@ use crate::forecast::Garbage;
 /// A cell counts towards the size limit of its row with less than this, apart from its data.
 const CELL_BYTES_MAX: usize = 128;
 
-/// The versions of a stored row that were not decoded.
-#[derive(Debug)]
-pub struct Skipped {
-    stored: Bytes,
-    /// The stored vector, whose indexes the runs use for their actors.
+/// The versions of an encoded row that were not decoded. The default has none.
+#[derive(Debug, Default)]
+pub struct Skipped<'a> {
+    content: &'a [u8],
+    /// The encoded row's vector, whose indexes the runs use for their actors.
     vector: VersionVector,
-    /// The first dot of each run, and its place in `stored`.
+    /// The first dot of each run, and its place in `content`.
     runs: Vec<(Dot, Range<usize>)>,
     count: usize,
+    column_bytes: usize,
     latest_time: i64,
-    /// The earliest expiry, apart from those of nulls.
-    expiry: Expiry,
-    /// Whether any of the versions is live at some time.
-    is_living: bool,
+    /// The earliest expiry, or `None` if none of the versions is live at any time.
+    expiry: Option<Expiry>,
 }
 
-impl Skipped {
-    /// Decodes the cells of a merge table's row that `write` may replace, and raises its write time
-    /// above the others. Returns `None` if the write needs the whole row.
-    pub fn for_stamp(stored: &Bytes, write: &mut Write) -> Option<(Siblings, Self)> {
-        let cells = write.change.as_cells().filter(|cells| cells.row != RowEdit::Delete)?;
-        let (mut columns, mut elements) = (BTreeSet::new(), BTreeSet::new());
-        let mut lists = BTreeSet::new();
-        for (column, edit) in &cells.edits {
-            match edit {
-                CellEdit::Element { path, .. } => _ = elements.insert((*column, &path[..])),
-                CellEdit::Push(..) => _ = lists.insert(*column),
-                _ => _ = columns.insert(*column),
-            }
+/// What an edit may replace or depend on in its column.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Reach<'a> {
+    Column,
+    ListEnds,
+    Element(&'a [u8]),
+}
+
+impl<'a> Skipped<'a> {
+    /// Decodes the part of a row that `write` may affect. The write must then pass
+    /// [`Self::precede`].
+    ///
+    /// # Errors
+    /// As [`Siblings::decode`].
+    pub fn for_stamp(stored: &'a Bytes, write: &Write) -> Result<(Siblings, Self), DecodeError> {
+        match Self::untouched(stored, write) {
+            Some(parts) => Ok(parts),
+            None => Ok((Siblings::decode(stored)?, Self::default())),
         }
-        let (row, skipped) = Self::decode(stored, |version| {
-            let column = Reader::new(version.columns).column().ok();
-            let column = column.filter(|_| version.marker == Some(CELL_MARKER));
-            column.is_some_and(|it| match cell::decode(it.value) {
-                Some(CellContent::Element { path, .. }) => {
-                    !(columns.contains(&it.id)
-                        || elements.contains(&(it.id, path))
-                        || (lists.contains(&it.id) && may_place(path, write)))
-                }
-                _ => false,
-            })
-        })?;
-        // The stamp cannot check the limits, so the row must be certain to stay within them.
-        let count = skipped.count + row.versions().len() + cells.edits.len() + 1;
-        let bytes = stored.len() + cells.bytes() + count * CELL_BYTES_MAX;
-        let has_news = cells.found.as_ref().is_some_and(|it| !row.vector().includes(it.vector()));
-        if count > CELLS_MAX || bytes > write.limits.bytes_max || has_news {
-            return None;
-        }
-        write.write_time = write.write_time.max(skipped.latest_time.saturating_add(1));
-        Some((row, skipped))
     }
 
-    /// Skips the versions that `incoming` has too. Returns the rest of the stored row and the rest of
-    /// `incoming`, or `None` if the merge needs the whole rows.
-    pub fn for_merge(stored: &Bytes, incoming: &Siblings) -> Option<(Siblings, Siblings, Self)> {
-        if !incoming.versions().is_sorted_by(|one, next| one.dot < next.dot) {
-            return None;
+    /// Skips the cells that both rows have, or all if no row is stored. Returns the rest of the
+    /// stored row and the rest of `incoming`.
+    ///
+    /// # Errors
+    /// The stored row is unreadable.
+    pub fn for_merge(
+        stored: Option<&Bytes>,
+        incoming: &'a EncodedRow,
+    ) -> Result<(Option<Siblings>, Siblings, Self), DecodeError> {
+        match Self::common(stored, incoming) {
+            Some(parts) => Ok(parts),
+            None => {
+                let own = stored.map(Siblings::decode).transpose()?;
+                Ok((own, Siblings::decode(incoming.as_bytes())?, Self::default()))
+            }
         }
-        let (mut theirs, mut others) = (incoming.versions().iter().peekable(), Vec::new());
-        let (row, skipped) = Self::decode(stored, |own| {
-            others.extend(std::iter::from_fn(|| theirs.next_if(|it| it.dot < own.dot)).cloned());
-            let own = (own.dot, own.write_time, own.marker, own.columns);
-            theirs
-                .next_if(|it| (it.dot, it.write_time, it.marker, &it.columns.as_bytes()[..]) == own)
-                .is_some()
-        })?;
-        others.extend(theirs.cloned());
-        let others = Siblings::from_parts(incoming.vector().clone(), others, incoming.removed_at());
-        Some((row, others.ok()?, skipped))
+    }
+
+    /// Raises the time of a write above that of the skipped versions.
+    pub fn precede(&self, write: &mut Write) {
+        if self.count > 0 {
+            write.write_time = write.write_time.max(self.latest_time.saturating_add(1));
+        }
     }
 
     /// Encodes the whole row, given what has become of its decoded part.
     pub fn encode(&self, row: &Siblings) -> Vec<u8> {
         let added: usize = row.versions().iter().map(|it| 48 + it.columns.as_bytes().len()).sum();
-        let mut bytes = Vec::with_capacity(self.stored.len() + 32 * row.vector().len() + added);
+        let mut bytes =
+            Vec::with_capacity(24 + self.content.len() + 32 * row.vector().len() + added);
         put_header(&mut bytes, row, row.versions().len() + self.count);
         let mut versions = row.versions().iter().peekable();
         for (first, place) in &self.runs {
             while let Some(version) = versions.next_if(|it| it.dot < *first) {
                 put_version(&mut bytes, version, row.vector());
             }
-            self.put_run(&mut bytes, *first, &self.stored[place.clone()], row.vector());
+            self.put_run(&mut bytes, *first, &self.content[place.clone()], row.vector());
         }
         versions.for_each(|version| put_version(&mut bytes, version, row.vector()));
         seal(&mut bytes);
@@ -116,59 +111,110 @@ impl Skipped {
 
     /// Returns the garbage of the whole row.
     pub fn garbage(&self, row: &Siblings) -> Option<Garbage> {
-        match (Garbage::of_siblings(row), self.expiry) {
-            (Some(Garbage::At(own)), Expiry::At(at)) => Some(Garbage::At(own.min(at))),
-            (_, Expiry::At(at)) => Some(Garbage::At(at)),
-            (Some(Garbage::Deleted), Expiry::Never) if self.is_living => None,
-            (own, Expiry::Never) => own,
+        let own = row.expiries().filter(|it| !it.is_over(i64::MIN));
+        garbage_of(row.vector(), own.chain(self.expiry).min())
+    }
+
+    /// What the versions would add to [`Siblings::memory`].
+    pub(super) fn memory(&self) -> usize {
+        self.count * size_of::<Version>() + self.column_bytes
+    }
+
+    /// Returns `None` if the write needs the whole row.
+    fn untouched(stored: &'a Bytes, write: &Write) -> Option<(Siblings, Self)> {
+        let cells = write.change.as_cells().filter(|cells| cells.row != RowEdit::Delete)?;
+        let cursor = VersionCursor::new(unseal(stored).ok()?)?;
+        // The stamp cannot check the limits, so the row must be certain to stay within them.
+        let count = cursor.left().saturating_add(cells.edits.len() + 1);
+        if count > CELLS_MAX
+            || stored.len() + cells.bytes() + count * CELL_BYTES_MAX > write.limits.bytes_max
+            || cells.found.as_ref().is_some_and(|it| !cursor.vector().includes(it.vector()))
+        {
+            return None;
         }
+        let reaches = cells.edits.iter().map(|(column, edit)| match edit {
+            CellEdit::Element { path, .. } => (*column, Reach::Element(path)),
+            CellEdit::Push(..) => (*column, Reach::ListEnds),
+            _ => (*column, Reach::Column),
+        });
+        let mut reaches: SmallVec<[_; 8]> = reaches.collect();
+        reaches.sort_unstable();
+        let reaches = reaches.as_slice();
+        Self::split(stored, cursor, |version| {
+            let column = Reader::new(version.columns).column().ok();
+            let Some(column) = column.filter(|_| version.marker == Some(CELL_MARKER)) else {
+                return false;
+            };
+            let rest = &reaches[reaches.partition_point(|it| it.0 < column.id)..];
+            let widest = rest.first().filter(|it| it.0 == column.id).map(|it| &it.1);
+            match (cell::decode(column.value), widest) {
+                (None | Some(CellContent::Shard { .. } | CellContent::Reset { .. }), _)
+                | (_, Some(Reach::Column)) => false,
+                (Some(CellContent::Element { path, .. }), Some(widest)) => {
+                    rest.binary_search(&(column.id, Reach::Element(path))).is_err()
+                        && !(*widest == Reach::ListEnds && may_place(path, write))
+                }
+                _ => true,
+            }
+        })
+    }
+
+    /// Returns `None` if the merge needs the whole rows.
+    fn common(
+        stored: Option<&Bytes>,
+        incoming: &'a EncodedRow,
+    ) -> Option<(Option<Siblings>, Siblings, Self)> {
+        let (bytes, cursor) = (incoming.as_bytes(), incoming.cursor());
+        let Some(stored) = stored else {
+            let (theirs, skipped) = Self::split(bytes, cursor, is_cell_or_marker)?;
+            return Some((None, theirs, skipped));
+        };
+        let mut own = VersionCursor::new(unseal(stored).ok()?)?;
+        let (mut next, mut others) = (own.next(), Vec::new());
+        let (theirs, skipped) = Self::split(bytes, cursor, |version| {
+            while let Some(earlier) = next.take_if(|it| it.dot < version.dot) {
+                others.push(earlier.decode(stored));
+                next = own.next();
+            }
+            let is_common = next.as_ref() == Some(version) && is_cell_or_marker(version);
+            if is_common {
+                next = own.next();
+            }
+            is_common
+        })?;
+        others.extend(next.into_iter().chain(&mut own).map(|it| it.decode(stored)));
+        let own = own.into_row(others.into_iter().collect::<Result<_, _>>().ok()?)?;
+        Some((Some(own), theirs, skipped))
     }
 
     /// Returns `None` if the row is unreadable, or has a dot twice.
-    fn decode(
-        stored: &Bytes,
+    fn split(
+        whole: &Bytes,
+        mut cursor: VersionCursor<'a>,
         mut skips: impl FnMut(&StoredVersion<'_>) -> bool,
     ) -> Option<(Siblings, Self)> {
-        let content = unseal(stored).ok()?;
-        let mut reader = Reader::new(content);
-        let Header { vector, removed_at, count } = reader.header().ok()?;
-        let (runs, mut versions, mut last) = (Vec::new(), Vec::new(), None);
-        let mut skipped = Self {
-            stored: stored.clone(),
-            vector,
-            runs,
-            count: 0,
-            latest_time: 0,
-            expiry: Expiry::Never,
-            is_living: false,
-        };
-        for _ in 0..count {
-            let start = content.len() - reader.rest().len();
-            let version = reader.version(&skipped.vector).ok()?;
-            if last.replace(version.dot) >= Some(version.dot) {
-                return None;
-            }
+        let (content, vector) = (cursor.rest(), cursor.vector().clone());
+        let mut skipped = Self { content, vector, ..Self::default() };
+        let (mut versions, mut start) = (Vec::new(), 0);
+        while let Some(version) = cursor.next() {
+            let end = content.len() - cursor.rest().len();
             if skips(&version) {
-                skipped.add(&version, start..content.len() - reader.rest().len())?;
+                skipped.add(&version, start..end)?;
             } else {
-                versions.push(version.decode(stored).ok()?);
+                versions.push(version.decode(whole).ok()?);
             }
+            start = end;
         }
-        reader.finish().ok()?;
-        Some((Siblings::from_parts(skipped.vector.clone(), versions, removed_at).ok()?, skipped))
+        if skipped.count == 0 {
+            skipped.content = &[];
+        }
+        Some((cursor.into_row(versions)?, skipped))
     }
 
+    #[inline]
     fn add(&mut self, version: &StoredVersion<'_>, place: Range<usize>) -> Option<()> {
-        let mut note = |expiry: Expiry| {
-            if !expiry.is_over(i64::MIN) {
-                (self.expiry, self.is_living) = (self.expiry.min(expiry), true);
-            }
-        };
-        version.marker.into_iter().for_each(&mut note);
-        let mut columns = Reader::new(version.columns);
-        while !columns.is_empty() {
-            note(columns.column().ok()?.expiry);
-        }
+        self.expiry = earliest_expiry(self.expiry, version).ok()?;
+        self.column_bytes += version.columns.len();
         self.count += 1;
         self.latest_time = self.latest_time.max(version.write_time);
         match self.runs.last_mut() {
@@ -197,128 +243,10 @@ impl Skipped {
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::super::samples::{minter, siblings};
-    use super::super::{
-        CellWrite, Change, ClientId, ListEnd, Origin, Replaceable, SiblingLimits, apply, stamp,
-    };
-    use super::*;
-
-    fn edit() -> impl Strategy<Value = (u32, CellEdit)> {
-        (0..14_u8, 0..6_u8, any::<bool>()).prop_map(|(kind, number, is_set)| {
-            let bytes = Bytes::from(vec![number]);
-            let value = is_set.then(|| bytes.clone());
-            match kind {
-                0 => (1, CellEdit::Value(value)),
-                1 => (2, CellEdit::Clear),
-                2 => (2, CellEdit::Element { path: bytes, value: None }),
-                3 => (3, CellEdit::RemoveValue(bytes)),
-                4 => (3, CellEdit::PutAt { index: number.into(), value }),
-                5 => (4, CellEdit::Add(number.into())),
-                6..9 => (3, CellEdit::Push(ListEnd::Back, bytes)),
-                _ => (2, CellEdit::Element { path: bytes.clone(), value: Some(bytes) }),
-            }
-        })
-    }
-
-    fn write() -> impl Strategy<Value = Write> {
-        let (expiry, sent) = (prop::option::of(1..9_i64), prop::option::of((0..2_u64, 0..99_i64)));
-        let parts = (prop::collection::vec(edit(), 0..4), 0..8, expiry, 0..99_i64, sent);
-        parts.prop_map(|(mut edits, kind, expiry, write_time, sent)| {
-            edits.sort_by_key(|(column, _)| *column);
-            let row = if kind == 0 { RowEdit::Insert } else { RowEdit::Update };
-            let expiry = expiry.map_or(Expiry::Never, Expiry::At);
-            let origin = sent.filter(|_| kind != 1).map(|(client, timestamp_us)| Origin {
-                client: ClientId(client),
-                timestamp_us,
-                arrived_us: 4,
-                clock: None,
-            });
-            let (has_context, new) = (kind == 1, CellWrite::new(row, true));
-            let cells = CellWrite {
-                edits,
-                expiry,
-                has_context,
-                origin,
-                replaceable: Replaceable::All,
-                ..new
-            };
-            let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-            Write {
-                context,
-                spared: Vec::new(),
-                change: Change::Cells(Box::new(cells)),
-                now: 4,
-                write_time,
-                limits,
-            }
-        })
-    }
-
-    fn stored(row: &Siblings) -> (Vec<u8>, Option<Garbage>) {
-        (row.encode(), Garbage::of_siblings(row))
-    }
-
-    proptest! {
-        #[test]
-        fn a_stamp_gives_the_same_row_as_on_the_whole_row(
-            writes in prop::collection::vec((write(), 1..5_u128), 1..40),
-        ) {
-            let mut whole = Siblings::default();
-            for (mut write, store) in writes {
-                let expected = stamp(Some(&whole), &write, &mut minter(store));
-                let (part, skipped) = Skipped::for_stamp(&whole.encode().into(), &mut write).unwrap();
-                let found = stamp(Some(&part), &write, &mut minter(store));
-                prop_assert_eq!(
-                    found.map(|it| ((skipped.encode(&it.row), skipped.garbage(&it.row)), it.replaced)),
-                    expected.clone().map(|it| (stored(&it.row), it.replaced))
-                );
-                whole = expected.map_or(whole, |it| it.row);
-            }
-        }
-
-        #[test]
-        fn a_merge_gives_the_same_row_as_on_the_whole_rows(
-            mut local in siblings(), mut incoming in siblings(), common in siblings(),
-        ) {
-            local.merge(&common);
-            incoming.merge(&common);
-            let expected = apply(Some(&local), &incoming, false, &mut minter(1));
-            let parts = Skipped::for_merge(&local.encode().into(), &incoming);
-            let has_duplicates =
-                |row: &Siblings| !row.versions().is_sorted_by(|one, next| one.dot < next.dot);
-            prop_assert_eq!(parts.is_none(), has_duplicates(&local) || has_duplicates(&incoming));
-            if let Some((own, theirs, skipped)) = parts {
-                let found = apply(Some(&own), &theirs, false, &mut minter(1));
-                let row = (skipped.encode(&found.row), skipped.garbage(&found.row));
-                prop_assert_eq!((row, found.changed), (stored(&expected.row), expected.changed));
-            }
-        }
-    }
-
-    #[test]
-    fn a_small_change_decodes_few_cells_unless_the_row_is_near_a_limit() {
-        let element = |key: usize| {
-            (2, CellEdit::Element { path: key.to_string().into(), value: Some(Bytes::new()) })
-        };
-        let adding = |keys: Range<usize>| {
-            let edits = keys.map(element).collect();
-            let cells = CellWrite { edits, ..CellWrite::new(RowEdit::Update, false) };
-            let (context, limits) = (VersionVector::default(), SiblingLimits::default());
-            Write {
-                context,
-                spared: Vec::new(),
-                change: Change::Cells(Box::new(cells)),
-                now: 0,
-                write_time: 1,
-                limits,
-            }
-        };
-        let row = stamp(None, &adding(0..1_000), &mut minter(1)).unwrap().row.encode().into();
-        let decoded = |mut write| Some(Skipped::for_stamp(&row, &mut write)?.0.versions().len());
-        assert_eq!([999..1_001, 1_000..CELLS_MAX + 1].map(adding).map(decoded), [Some(1), None]);
-    }
+/// The versions of a siblings table are few, and are always decoded.
+fn is_cell_or_marker(version: &StoredVersion<'_>) -> bool {
+    version.marker == Some(CELL_MARKER) || version.columns.is_empty()
 }
+
+#[cfg(test)]
+mod tests;

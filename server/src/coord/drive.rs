@@ -29,7 +29,7 @@ use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
 pub use self::allowance::{ClientShare, RequestCoordinator};
-use self::allowance::{Demand, ReadLimit};
+use self::allowance::Demand;
 pub use self::counters::CoordCounters;
 use super::batch::batch_dots::BatchDots;
 use super::batch::drive::batch_turns::BatchTurns;
@@ -63,7 +63,7 @@ pub struct Coordinator {
     /// See [`Coordinator::for_request`].
     demand: Option<Arc<Demand>>,
     /// Set if the reads of this clone have a permit.
-    limit: Option<Arc<ReadLimit>>,
+    limit: Option<usize>,
 }
 
 /// What logged batches need to mint their dots.
@@ -153,9 +153,9 @@ impl Coordinator {
     /// Chooses the connection for a request, and adds the limit to a large read. A forwarded write
     /// waits for other nodes, so it must not fill the connection that they need.
     fn route(&self, request: PeerRequest, body: &Body) -> (Class, PeerRequest) {
-        if let Some(limit) = self.limit.as_ref().filter(|_| request.is_read()) {
+        if let Some(limit) = self.limit.filter(|_| request.is_read()) {
             let read = encode(&request);
-            let (bytes_max, known) = (limit.bytes_max as u64, limit.known.clone());
+            let (bytes_max, known) = (limit as u64, Bytes::new());
             return (Class::LargeRows, PeerRequest::ReadLarge { bytes_max, known, read });
         }
         let is_large = matches!(

@@ -117,8 +117,6 @@ pub struct ReadOp {
     at_least: Option<VersionVector>,
     answers: SmallVec<[(HostId, RowResponse); HOSTS_INLINE]>,
     stage: Stage,
-    /// Whether a write of the merged row follows.
-    precedes_write: bool,
 }
 
 /// One node's response.
@@ -154,17 +152,6 @@ impl Repairing {
 impl ReadOp {
     /// Starts a read.
     pub fn ask(asking: ReadTargets) -> (Self, ReadSteps) {
-        Self::start(asking, false)
-    }
-
-    /// Starts the read before a write to a merge table. It requests rows instead of digests, so it
-    /// takes one round trip even if the row is contended. It repairs nothing, because the write
-    /// sends the merged row to all replicas.
-    pub fn ask_before_write(asking: ReadTargets) -> (Self, ReadSteps) {
-        Self::start(asking, true)
-    }
-
-    fn start(asking: ReadTargets, precedes_write: bool) -> (Self, ReadSteps) {
         let ReadTargets {
             mut replicas,
             stand_ins,
@@ -189,10 +176,9 @@ impl ReadOp {
             at_least,
             answers,
             stage,
-            precedes_write,
         };
         let ask = |(place, of)| {
-            let wants_row = place == 0 || precedes_write || op.stands_in(of);
+            let wants_row = place == 0 || op.stands_in(of);
             if wants_row { op.ask_row(of) } else { ReadStep::AskDigest { of } }
         };
         let mut steps = first.into_iter().enumerate().map(ask).collect();
@@ -331,10 +317,6 @@ impl ReadOp {
                 self.answer(Err(ReadError::behind(&self.gather.counted())), steps);
             }
             return;
-        }
-        if self.precedes_write {
-            let (ack_count, stand_ins) = (self.ack_count(), StandInNames::default());
-            return self.answer(Ok(FoundRow { row: merged, ack_count, stand_ins }), steps);
         }
         self.repair(&merged, steps);
     }

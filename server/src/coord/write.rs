@@ -55,7 +55,7 @@ pub struct WrittenRow {
     pub is_crowded: bool,
 }
 
-/// A row that was written. Few callers need it, so a large one is not decoded.
+/// A row that was written. Few callers need it, so it is decoded on demand.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RowState {
     /// The row.
@@ -106,9 +106,10 @@ impl RowState {
 impl WrittenRow {
     /// Returns the result of each change that a replica has stamped.
     fn all_of(made: &StampedRows) -> Vec<Self> {
-        let mut written: Vec<_> = made.stamped.iter().cloned().map(Self::from).collect();
-        if let (true, [only], [(_, stored)]) = (made.is_partial, &mut written[..], &made.rows[..]) {
-            only.row = RowState::Stored(stored.clone());
+        let without_row = |it: &Stamped| Self::from(Stamped { row: Siblings::default(), ..*it });
+        let mut written: Vec<_> = made.stamped.iter().map(without_row).collect();
+        for (at, (_, stored)) in made.last_results.iter().zip(&made.rows) {
+            written[*at].row = RowState::Stored(stored.clone());
         }
         written
     }

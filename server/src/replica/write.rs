@@ -4,6 +4,7 @@ pub(super) mod apply;
 pub(super) mod batch_actors;
 pub(super) mod failure;
 pub(super) mod large_tables;
+mod newer_rows;
 pub(super) mod range_deletes;
 pub(super) mod receipts;
 pub(super) mod stamp;

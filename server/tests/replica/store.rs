@@ -108,14 +108,16 @@ impl Store {
         Ok(self.committer.run(stamp)??.stamped.clone())
     }
 
+    #[expect(clippy::needless_pass_by_value, reason = "a message is consumed")]
     pub(crate) fn apply<R: ActorRule + Send + 'static>(
         &mut self,
         key: RowKey,
         incoming: Siblings,
         rule: R,
     ) -> Result<(), Refused<WriteFailure>> {
-        let rows =
-            vec![IncomingRow::Siblings { key, encoded: incoming.encode().into(), row: incoming }];
+        let rows = vec![
+            IncomingRow::read(key.into(), incoming.encode().into()).expect("the row is valid"),
+        ];
         let apply = Apply {
             rows,
             cause: Cause::Write,

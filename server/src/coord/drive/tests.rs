@@ -41,6 +41,7 @@ use crate::trace::Trace;
 mod batches;
 mod cells;
 mod deadlines;
+mod merge;
 mod ranges;
 mod repairs;
 mod rows;
@@ -98,12 +99,15 @@ struct Peer {
     was_sent: Notify,
     /// The row that it returns to point reads.
     row: OnceLock<Bytes>,
+    /// The replica that answers the reads before writes.
+    replica: OnceLock<Arc<Replica>>,
 }
 
 impl Handler for Peer {
     async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
         match received.request {
             PeerRequest::Write { .. } => {}
+            PeerRequest::ReadNewer { .. } => return Some(self.newer_rows(&received.body)),
             PeerRequest::ReadRow { digest, .. } => {
                 self.reads.fetch_add(1, Ordering::Relaxed);
                 if let Some(refusal) = self.refusal.get() {
@@ -197,7 +201,7 @@ async fn serve(number: u128, is_ready: bool) -> (Arc<Peer>, SocketAddr) {
     (peer, address)
 }
 
-/// Metadata with replication factor 3, the siblings table `t` and the LWW table `cells`.
+/// Metadata with replication factor 3, and the tables `t` (siblings), `cells` (LWW) and `merged`.
 fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
     let member = |&(host, internode): &(HostId, SocketAddr)| Member {
         host,
@@ -249,6 +253,7 @@ fn metadata(members: &[(HostId, SocketAddr)]) -> ClusterMetadata {
         MetadataChange::CreateKeyspace { keyspace, if_not_exists },
         table("t", Conflict::Siblings),
         table("cells", Conflict::Lww),
+        table("merged", Conflict::Merge),
     ];
     let value = founding.value(Acceptors::formed(Stores::new([StoreId(1)]).unwrap()));
     let changes = joins.chain(defined);

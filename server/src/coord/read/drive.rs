@@ -34,23 +34,6 @@ use crate::faults::Fault;
 /// The local row and the digest request with which `local_read` began a read.
 type FirstRound = (RowCopy, Arc<DigestRequest>);
 
-/// Why a row is read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::coord) enum ReadPurpose {
-    /// To be shown, or to get its causal context.
-    Client,
-    /// Before this node stamps a write to a merge table. The stamp reads the local row itself.
-    Stamp,
-    /// The same with the local row, for a logged batch or a contested write.
-    StampAhead,
-}
-
-impl ReadPurpose {
-    pub(in crate::coord) fn reading(self, read: &RowRead) -> Reading<'_> {
-        if self == Self::Stamp { Reading::News(&read.key) } else { Reading::Row }
-    }
-}
-
 /// Why a request is sent. A replica can have one of each kind outstanding.
 enum RequestKind {
     Read,
@@ -88,8 +71,7 @@ impl Coordinator {
         request: Arc<DigestRequest>,
     ) -> Result<FoundRow, ReadError> {
         let (plan, deadline) = (Arc::clone(&request.plan), request.timing.deadline);
-        self.read_with_retries(plan, (&read, ReadPurpose::Client), deadline, Some((row, request)))
-            .await
+        self.read_with_retries(plan, &read, deadline, Some((row, request))).await
     }
 
     pub(in crate::coord) async fn read_row_by(
@@ -97,8 +79,7 @@ impl Coordinator {
         read: &RowRead,
         deadline: Instant,
     ) -> Result<FoundRow, ReadError> {
-        self.read_with_retries(self.plan_read(read)?, (read, ReadPurpose::Client), deadline, None)
-            .await
+        self.read_with_retries(self.plan_read(read)?, read, deadline, None).await
     }
 
     pub(in crate::coord) fn plan_read(
@@ -112,7 +93,7 @@ impl Coordinator {
     pub(in crate::coord) async fn read_with_retries(
         &self,
         plan: Arc<ReplicaPlan>,
-        (read, purpose): (&RowRead, ReadPurpose),
+        read: &RowRead,
         deadline: Instant,
         first_round: Option<FirstRound>,
     ) -> Result<FoundRow, ReadError> {
@@ -124,11 +105,10 @@ impl Coordinator {
                     Some(first) => first,
                     None => (self.plan_read(read)?, None),
                 };
-                let mut allowance =
-                    self.allowance(read.table.id, purpose.reading(read), deadline).await?;
+                let mut allowance = self.allowance(read.table.id, Reading::Row, deadline).await?;
                 loop {
                     let (limited, first) = (allowance.coordinator(), first_round.take());
-                    match limited.read_row_at(&plan, (read, purpose), deadline, first).await {
+                    match limited.read_row_at(&plan, read, deadline, first).await {
                         Err(AttemptError { error: ReadError::OverLimit { bytes }, .. }) => {
                             allowance.raise(bytes).await?;
                         }
@@ -164,7 +144,7 @@ impl Coordinator {
     async fn read_row_at(
         &self,
         plan: &ReplicaPlan,
-        (read, purpose): (&RowRead, ReadPurpose),
+        read: &RowRead,
         deadline: Instant,
         first_round: Option<FirstRound>,
     ) -> Result<FoundRow, AttemptError> {
@@ -172,12 +152,7 @@ impl Coordinator {
         let (nearest, speculation, begun_us) =
             self.begin_read(plan, read, deadline, sent.as_deref());
         let mut wait = ReplicaWait::new(speculation);
-        let start =
-            if purpose == ReadPurpose::Client { ReadOp::ask } else { ReadOp::ask_before_write };
-        let (mut op, mut steps) = start(self.asking(plan, read, nearest));
-        if purpose == ReadPurpose::Stamp {
-            local_row = Some(RowCopy::new(read.table.conflict));
-        }
+        let (mut op, mut steps) = ReadOp::ask(self.asking(plan, read, nearest));
         let (mut asked, mut is_repairing) = (SmallFutureSet::new(), false);
         loop {
             if is_repairing && self.faults.on(Fault::SkipSpareRow) {

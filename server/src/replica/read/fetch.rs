@@ -4,14 +4,12 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use repair::cells::{Kind, Ranges, Row, RowPart, kind_of};
-use repair::version::{Siblings, VersionVector};
 use schema::{Conflict, CopyError, KeyRange, Order, ReadDigest, RowCopy, RowKey};
 
 use super::page::PageBuilder;
 use super::reader::ReadSource;
 use crate::replica::{EncodedPage, Reader, ReplicaPage};
 use crate::store::cache::range_index::IndexedSnapshot;
-use crate::store::engine::Family;
 
 /// A row is unreadable, or the replica is fenced. This never means that the row does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -56,21 +54,6 @@ impl Reader<'_> {
         };
         RowCopy::digest_of(conflict, &row)
             .map_err(|it| self.replica.counters.damaged(key.as_ref(), &it))
-    }
-
-    /// Returns the version vector of a row of a siblings table or a merge table.
-    ///
-    /// # Errors
-    /// As [`Reader::fetch`].
-    pub fn vector(&self, key: &RowKey) -> Result<VersionVector, FetchFailure> {
-        if self.replica.is_fenced() {
-            return Err(FetchFailure);
-        }
-        let stored = self.replica.engine.get_in(self.tier, Family::Rows, key.as_ref());
-        let stored = stored.map_err(|error| self.failed(key.as_ref(), &error))?;
-        let vector = stored.map(|value| Siblings::decode_vector(&value)).transpose();
-        let vector = vector.map_err(|error| self.replica.counters.damaged(key.as_ref(), &error))?;
-        Ok(vector.unwrap_or_default())
     }
 
     /// Like [`Reader::scan_range`], but decodes the rows.

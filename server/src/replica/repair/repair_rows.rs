@@ -15,7 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use repair::cells::{self, Kind, kind_of};
 use repair::is_sound;
-use repair::version::{ActorRule, SafeRule, Siblings};
+use repair::version::{ActorRule, SafeRule};
 use schema::RowKey;
 
 use crate::faults::Fault;
@@ -29,8 +29,8 @@ use crate::store::engine::{EngineError, Family};
 
 /// The local state of a row that another replica's row is merged into.
 pub(in crate::replica) struct Local {
-    /// The readable part of the row.
-    pub(in crate::replica) row: Option<Siblings>,
+    /// The encoded row, unless it is missing or corrupt.
+    pub(in crate::replica) row: Option<Bytes>,
     /// Whether the stored row is corrupt.
     pub(in crate::replica) is_damaged: bool,
 }
@@ -65,16 +65,18 @@ fn local(
     counters: &ReplicaCounters,
 ) -> Result<Local, FetchFailure> {
     match found {
-        Ok(stored) => match stored.as_ref().map(Siblings::decode).transpose() {
-            Ok(row) => Ok(Local { row, is_damaged: false }),
-            Err(error) => Ok(damaged_row(key, counters, &error)),
-        },
+        Ok(row) => Ok(Local { row, is_damaged: false }),
         Err(error @ EngineError::Corrupt { .. }) => Ok(damaged_row(key, counters, &error)),
         Err(error) => Err(counters.damaged(key.as_ref(), &error)),
     }
 }
 
-fn damaged_row(key: &RowKey, counters: &ReplicaCounters, why: &dyn std::fmt::Display) -> Local {
+/// Counts and logs a row that is about to be repaired.
+pub(in crate::replica) fn damaged_row(
+    key: &RowKey,
+    counters: &ReplicaCounters,
+    why: &dyn std::fmt::Display,
+) -> Local {
     note(counters, key.as_ref(), why);
     Local { row: None, is_damaged: true }
 }

@@ -7,17 +7,17 @@ use bytes::Bytes;
 use repair::cells::{self, Kind, kind_of};
 use repair::changes::Cause;
 use repair::forecast::Garbage;
-use repair::version::{ActorRule, Minter, SafeRule, Siblings, Skipped, apply};
+use repair::version::{ActorRule, EncodedRow, Minter, SafeRule, Skipped, apply};
 use ring::HostId;
 use schema::{RowKey, removes_only};
 use tokio::sync::oneshot;
 
-use super::stamp::{Epochs, put_row};
+use super::stamp::{Epochs, NewRow};
 use crate::faults::Fault;
 use crate::replica::change_log::log_row;
 use crate::replica::faults::{Rule, is_unlucky, static_row_tombstones};
 use crate::replica::repair::hints::{Missed, put_hints};
-use crate::replica::repair::repair_rows::{Local, local_row, stored_row};
+use crate::replica::repair::repair_rows::{Local, damaged_row, local_row, stored_row};
 use crate::replica::{Replica, ReplicaCounters, WriteFailure};
 use crate::store::commit::{CommitError, Mutation, Route, View};
 use crate::store::engine::Family;
@@ -31,9 +31,7 @@ pub enum IncomingRow {
         /// The row's key.
         key: RowKey,
         /// The other replica's row.
-        row: Siblings,
-        /// The same in its stored encoding.
-        encoded: Bytes,
+        row: EncodedRow,
     },
     /// A row of a last-write-wins table, or range tombstones, to be merged without a read.
     Cells {
@@ -82,36 +80,28 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         view.charge_rows(rows.len());
         let hinted = rows.iter().filter(|_| !missed.is_empty());
         let keys: Vec<Bytes> = hinted.map(|row| row.key().clone()).collect();
-        if let [IncomingRow::Siblings { key, row, encoded }] = rows.as_slice()
-            && rows[0].size() > view.large_bytes
-            && let Some(is_changed) = merge_large(view, key, row, &rule, &counters)?
-        {
-            log_row(view, cause, (key.as_ref(), encoded), is_changed);
-            put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
-            return Ok(());
-        }
-        let mut merged: BTreeMap<RowKey, Siblings> = BTreeMap::new();
+        let mut merged: BTreeMap<RowKey, NewRow> = BTreeMap::new();
         let (mut operands, mut logged) = (Vec::new(), Vec::new());
         for incoming in rows {
             match incoming {
                 IncomingRow::Cells { key, operand, garbage } => {
                     operands.push((key, operand, garbage));
                 }
-                IncomingRow::Siblings { key, row, encoded } => {
+                IncomingRow::Siblings { key, row } => {
                     let local = match merged.get(&key) {
-                        Some(row) => Local { row: Some(row.clone()), is_damaged: false },
+                        Some(row) => Local { row: Some(row.encoded.clone()), is_damaged: false },
                         None => local_row(view, &key, &counters)?,
                     };
-                    let mut changed = merge(view, &local, &row, &rule, &counters)?;
+                    let mut changed = merge(view, &key, &local, &row, &rule, &counters)?;
                     if changed.is_none() && !merged.contains_key(&key) {
                         // The row cache may hold a row that is no longer on disk.
                         let stored = stored_row(view, &key, &counters)?;
                         if stored.row != local.row {
-                            changed = merge(view, &stored, &row, &rule, &counters)?;
+                            changed = merge(view, &key, &stored, &row, &rule, &counters)?;
                         }
                     }
                     if view.log_of(key.as_ref()).is_some() {
-                        logged.push((key.clone(), encoded, changed.is_some()));
+                        logged.push((key.clone(), row.as_bytes().clone(), changed.is_some()));
                     }
                     if let Some(row) = changed {
                         merged.insert(key, row);
@@ -120,8 +110,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
             }
         }
         // Nothing can fail after this point, so the mutation is atomic.
-        for (key, row) in &merged {
-            put_row(view, key, row, None, &counters);
+        for (key, row) in merged {
+            row.put(view, key, &counters);
         }
         for (key, encoded, is_changed) in logged {
             log_row(view, cause, (key.as_ref(), &encoded), is_changed);
@@ -136,38 +126,25 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
     }
 }
 
-/// Merges a large row without decoding the versions that both rows have. Returns whether the row
-/// has changed, or `None` if the whole rows must be merged instead.
-fn merge_large<R: ActorRule>(
-    view: &mut View<'_>,
-    key: &RowKey,
-    incoming: &Siblings,
-    rule: &R,
-    counters: &ReplicaCounters,
-) -> Result<Option<bool>, WriteFailure> {
-    let stored = view.get_stored(Family::Rows, key.as_ref()).ok().flatten();
-    let parts = stored.and_then(|stored| Skipped::for_merge(&stored, incoming));
-    let Some((own, theirs, skipped)) = parts else { return Ok(None) };
-    let local = Local { row: Some(own), is_damaged: false };
-    let merged = merge(view, &local, &theirs, rule, counters)?;
-    if let Some(row) = &merged {
-        let skipped = Some(&skipped).filter(|_| !view.faults.on(Fault::DropSkipped));
-        put_row(view, key, row, skipped, counters);
-    }
-    Ok(Some(merged.is_some()))
-}
-
 /// Merges `incoming` into the local row. Returns `None` if that changes nothing.
 fn merge<R: ActorRule>(
     view: &mut View<'_>,
+    key: &RowKey,
     local: &Local,
-    incoming: &Siblings,
+    incoming: &EncodedRow,
     rule: &R,
     counters: &ReplicaCounters,
-) -> Result<Option<Siblings>, WriteFailure> {
+) -> Result<Option<NewRow>, WriteFailure> {
+    let parts = Skipped::for_merge(local.row.as_ref(), incoming);
+    let (own, theirs, skipped) = match &parts {
+        Ok(parts) => parts,
+        Err(error) => {
+            return merge(view, key, &damaged_row(key, counters, error), incoming, rule, counters);
+        }
+    };
     let store = view.writer_id();
     let mut minter = Minter { store, epochs: Epochs::of(view), rule };
-    let applied = apply(local.row.as_ref(), incoming, local.is_damaged, &mut minter);
+    let applied = apply(own.as_ref(), theirs, local.is_damaged, &mut minter);
     if let Some(error) = minter.epochs.failure {
         return Err(WriteFailure::Epoch(error));
     }
@@ -178,7 +155,18 @@ fn merge<R: ActorRule>(
             "same dot with different contents: kept both versions"
         );
     }
-    Ok(applied.changed.then(|| rule.kept(applied.row)))
+    if !applied.changed {
+        return Ok(None);
+    }
+    let row = rule.kept(applied.row);
+    Ok(Some(if view.faults.on(Fault::DropSkipped) {
+        NewRow::of(&row, &Skipped::default())
+    } else if row == *theirs {
+        let (encoded, garbage) = (incoming.as_bytes().clone(), incoming.garbage());
+        NewRow { encoded, garbage, has_long_vector: row.vector().is_long() }
+    } else {
+        NewRow::of(&row, skipped)
+    }))
 }
 
 impl IncomingRow {
@@ -191,8 +179,7 @@ impl IncomingRow {
         match kind_of(&value) {
             Some(Kind::Siblings) => {
                 let key = RowKey::read(key).map_err(|_| damaged.clone())?;
-                let row = Siblings::decode(&value).map_err(|_| damaged)?;
-                Ok(Self::Siblings { key, row, encoded: value })
+                Ok(Self::Siblings { key, row: EncodedRow::check(value).map_err(|_| damaged)? })
             }
             Some(Kind::Row) => {
                 let garbage = Garbage::of_row(&cells::Row::decode(&value).map_err(|_| damaged)?);
@@ -208,7 +195,7 @@ impl IncomingRow {
     /// The garbage in the value.
     pub(in crate::replica) fn garbage(&self) -> Option<Garbage> {
         match self {
-            Self::Siblings { row, .. } => Garbage::of_siblings(row),
+            Self::Siblings { row, .. } => row.garbage(),
             Self::Cells { garbage, .. } => *garbage,
         }
     }
@@ -231,11 +218,7 @@ impl IncomingRow {
     fn size(&self) -> usize {
         match self {
             Self::Cells { key, operand, .. } => key.len() + operand.len(),
-            Self::Siblings { key, row, .. } => {
-                let versions = row.versions().iter();
-                let columns: usize = versions.map(|version| version.columns.as_bytes().len()).sum();
-                key.as_bytes().len() + columns
-            }
+            Self::Siblings { key, row } => key.as_bytes().len() + row.as_bytes().len(),
         }
     }
 }

@@ -2,7 +2,6 @@
 //! new dots, and merges LWW cells unchanged.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -53,13 +52,13 @@ pub type PlacementCheck = Box<dyn FnOnce() -> bool + Send>;
 #[derive(Debug, PartialEq)]
 pub struct StampedRows {
     /// The results of the versioned changes, in order. If a row was changed several times, only
-    /// the last result holds the row.
+    /// the last result holds the row. It lacks the [skipped](Skipped) cells.
     pub stamped: Vec<Stamped>,
     /// The keys and encoded values that the other replicas must merge. A row that was stamped more
     /// than once appears only in its final state, which includes all changes.
     pub rows: Vec<(Bytes, Bytes)>,
-    /// Whether there is one change, whose result has only the [decoded part](Skipped) of its row.
-    pub is_partial: bool,
+    /// For each stamped row, the index of its last result. These rows come first in `rows`.
+    pub last_results: Vec<usize>,
 }
 
 /// Callbacks for the progress of a write. They run in the commit loop, so they must be fast.
@@ -123,7 +122,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         let Self { changes, missed, rule, counters, range_deletes, .. } = self;
         view.charge_rows(changes.len());
         let keys: Vec<_> = hinted_keys(&changes, &missed);
-        let mut stamping = Stamping { size, is_single: changes.len() == 1, ..Stamping::default() };
+        let stamped = Vec::with_capacity(changes.len());
+        let mut stamping = Stamping { stamped, size, ..Stamping::default() };
         let mut operands = Vec::new();
         for change in changes {
             match change {
@@ -147,15 +147,12 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         }
         // Nothing can fail after this point, so the mutation is atomic.
         let mut rows = Vec::with_capacity(stamping.rows.len() + operands.len());
-        let is_partial = stamping.rows.values().any(|row| row.skipped.is_some());
-        for (key, StampedRow { row, skipped, changed, .. }) in stamping.rows {
-            let (row, skipped) = (row.unwrap_or_default(), skipped.as_ref());
-            let stored = if changed {
-                put_row(view, &key, &row, skipped, &counters)
-            } else {
-                encode(&row, skipped)
-            };
-            rows.push((key.as_bytes().clone(), stored));
+        let last_results = stamping.rows.values().map(|row| row.last).collect();
+        for (key, StampedRow { row, changed, .. }) in stamping.rows {
+            rows.push((key.as_bytes().clone(), row.encoded.clone()));
+            if changed {
+                row.put(view, key, &counters);
+            }
         }
         for (key, operand) in operands {
             let read = IncomingRow::read(key.clone(), operand.clone());
@@ -173,7 +170,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         let hidden = stamping.stamped.iter().map(|stamped| stamped.hidden_replaced).sum();
         ReplicaCounters::count(&counters.hidden_values_overwritten, hidden);
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
-        Ok(Arc::new(StampedRows { stamped: stamping.stamped, rows, is_partial }))
+        Ok(Arc::new(StampedRows { stamped: stamping.stamped, rows, last_results }))
     }
 }
 
@@ -193,8 +190,6 @@ struct Stamping {
     stamped: Vec<Stamped>,
     rewritten: RewrittenBytes,
     size: RowsSize,
-    /// Whether the write has only one change.
-    is_single: bool,
     /// The receipts of increments with an idempotency key, and their dots.
     receipts: Vec<(Receipt, Dot)>,
 }
@@ -231,13 +226,13 @@ impl RowsSize {
 
 /// A row and the dots that the write has minted for it.
 struct StampedRow {
-    row: Option<Siblings>,
-    /// The versions that `row` lacks.
-    skipped: Option<Skipped>,
+    row: NewRow,
+    /// Whether the row was stored, or the write has created it.
+    exists: bool,
     own: Vec<Dot>,
     changed: bool,
     /// The index of its last result in [`Stamping::stamped`].
-    last: Option<usize>,
+    last: usize,
 }
 
 impl Stamping {
@@ -254,57 +249,49 @@ impl Stamping {
         }
         let keyed = write.change.as_cells().and_then(|it| Some((it.idempotency_key?, it)));
         let receipt = keyed.map(|(it, cells)| Receipt::of(view, it, &key, cells)).transpose()?;
-        let known = match self.rows.entry(key) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(place) => {
-                let stored = read_stored(view, place.key(), counters)?;
-                let len = stored.as_ref().map_or(0, Bytes::len);
-                let is_large = len > view.large_bytes;
-                view.charge(if is_large { len } else { 0 });
-                self.size.add(stored.as_ref())?;
-                let large = stored.as_ref().filter(|_| is_large && self.is_single);
-                let (row, skipped) = match large.and_then(|it| Skipped::for_stamp(it, write)) {
-                    Some((row, skipped)) => (Some(row), Some(skipped)),
-                    None => (decode(stored.as_ref(), place.key(), counters)?, None),
-                };
-                place.insert(StampedRow {
-                    row,
-                    skipped,
-                    own: Vec::new(),
-                    changed: false,
-                    last: None,
-                })
-            }
+        let (stored, mut own, changed, last) = if let Some(it) = self.rows.remove(&key) {
+            (it.exists.then_some(it.row.encoded), it.own, it.changed, Some(it.last))
+        } else {
+            let stored = read_stored(view, &key, counters)?;
+            let len = stored.as_ref().map_or(0, Bytes::len);
+            view.charge(if len > view.large_bytes { len } else { 0 });
+            self.size.add(stored.as_ref())?;
+            (stored, Vec::new(), false, None)
         };
-        if let Some(receipt) = &receipt
-            && receipt.exists(view, known.row.as_ref())?
+        let (before, skipped) = match stored.as_ref().map(|it| Skipped::for_stamp(it, write)) {
+            Some(Ok((part, skipped))) => (Some(part), skipped),
+            Some(Err(error)) => return Err(counters.damaged(key.as_ref(), &error).into()),
+            None => (None, Skipped::default()),
+        };
+        let mut stamped = if let Some(receipt) = &receipt
+            && receipt.exists(view, before.as_ref())?
         {
             // The row is sent again, so that the write reaches its consistency level.
             ReplicaCounters::count(&counters.increments_repeated, 1);
-            self.stamped.push(Stamped::unchanged(known.row.clone().unwrap_or_default()));
-            return Ok(());
-        }
-        let (store, faults) = (view.writer_id(), view.faults);
-        let mut minter = Minter { store, epochs: Epochs::of(view), rule };
-        let stamped = stamp_after(known.row.as_ref(), write, &known.own, &mut minter);
-        if let Some(error) = minter.epochs.failure {
-            return Err(WriteFailure::Epoch(error));
-        }
-        let mut stamped = with_stamp_bugs(faults, stamped.map_err(WriteFailure::Row)?);
+            Stamped::unchanged(before.unwrap_or_default())
+        } else {
+            skipped.precede(write);
+            let (store, faults) = (view.writer_id(), view.faults);
+            let mut minter = Minter { store, epochs: Epochs::of(view), rule };
+            let stamped = stamp_after(before.as_ref(), write, &own, &mut minter);
+            if let Some(error) = minter.epochs.failure {
+                return Err(WriteFailure::Epoch(error));
+            }
+            with_stamp_bugs(faults, stamped.map_err(WriteFailure::Row)?)
+        };
         self.receipts.extend(receipt.zip(stamped.dot));
-        self.rewritten.count(write, &stamped).map_err(WriteFailure::Row)?;
-        if let Some(at) = known.last.replace(self.stamped.len()) {
+        self.rewritten.count_parts(write, &stamped, &skipped).map_err(WriteFailure::Row)?;
+        if let Some(at) = last {
             // Free the intermediate row. Its warning moves to this result if siblings remain.
             let earlier = &mut self.stamped[at];
             earlier.row = Siblings::default();
             let was_crowded = std::mem::take(&mut earlier.is_crowded);
             stamped.is_crowded |= was_crowded && stamped.row.versions().len() > 1;
         }
-        if stamped.changed {
-            known.row = Some(stamped.row.clone());
-            known.own.extend(stamped.dot);
-            known.changed = true;
-        }
+        own.extend(stamped.dot);
+        let (row, changed) = (NewRow::of(&stamped.row, &skipped), changed || stamped.changed);
+        let (exists, last) = (changed || stored.is_some(), self.stamped.len());
+        self.rows.insert(key, StampedRow { row, exists, own, changed, last });
         self.stamped.push(stamped);
         Ok(())
     }
@@ -415,7 +402,8 @@ pub(super) fn read_row(
     key: &RowKey,
     counters: &ReplicaCounters,
 ) -> Result<Option<Siblings>, FetchFailure> {
-    decode(read_stored(view, key, counters)?.as_ref(), key, counters)
+    let row = read_stored(view, key, counters)?.as_ref().map(Siblings::decode).transpose();
+    row.map_err(|error| counters.damaged(key.as_ref(), &error))
 }
 
 fn read_stored(
@@ -426,34 +414,26 @@ fn read_stored(
     view.get(Family::Rows, key.as_ref()).map_err(|error| counters.damaged(key.as_ref(), &error))
 }
 
-fn decode(
-    stored: Option<&Bytes>,
-    key: &RowKey,
-    counters: &ReplicaCounters,
-) -> Result<Option<Siblings>, FetchFailure> {
-    stored.map(Siblings::decode).transpose().map_err(|error| counters.damaged(key.as_ref(), &error))
+/// The result of a stamp or a merge, ready to be stored.
+pub(super) struct NewRow {
+    pub(super) encoded: Bytes,
+    pub(super) garbage: Option<Garbage>,
+    pub(super) has_long_vector: bool,
 }
 
-fn encode(row: &Siblings, skipped: Option<&Skipped>) -> Bytes {
-    skipped.map_or_else(|| row.encode(), |skipped| skipped.encode(row)).into()
-}
-
-/// Stores a row, and returns its encoding.
-pub(super) fn put_row(
-    view: &mut View<'_>,
-    key: &RowKey,
-    row: &Siblings,
-    skipped: Option<&Skipped>,
-    counters: &ReplicaCounters,
-) -> Bytes {
-    if row.vector().is_long() {
-        ReplicaCounters::count(&counters.long_vectors, 1);
+impl NewRow {
+    pub(super) fn of(part: &Siblings, skipped: &Skipped<'_>) -> Self {
+        let (encoded, garbage) = (skipped.encode(part).into(), skipped.garbage(part));
+        Self { encoded, garbage, has_long_vector: part.vector().is_long() }
     }
-    let stored = encode(row, skipped);
-    let garbage = skipped.map_or_else(|| Garbage::of_siblings(row), |it| it.garbage(row));
-    view.note_garbage(key.as_ref(), stored.len(), garbage);
-    view.put(Family::Rows, key.as_bytes().clone(), stored.clone());
-    stored
+
+    pub(super) fn put(self, view: &mut View<'_>, key: RowKey, counters: &ReplicaCounters) {
+        if self.has_long_vector {
+            ReplicaCounters::count(&counters.long_vectors, 1);
+        }
+        view.note_garbage(key.as_ref(), self.encoded.len(), self.garbage);
+        view.put(Family::Rows, key, self.encoded);
+    }
 }
 
 /// An [`EpochSource`] backed by the store, which records a failure to issue an actor epoch.

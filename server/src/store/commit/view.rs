@@ -25,7 +25,7 @@ const BULK_ROW_BYTES: usize = 1 << 10;
 pub struct View<'a> {
     /// Injected faults.
     pub faults: Faults,
-    /// A stored row above this size is decoded only as far as a change needs it.
+    /// A stamp counts a stored row above this size towards its cost.
     pub large_bytes: usize,
     pub(super) engine: &'a dyn Engine,
     pub(super) batch: &'a mut Batch,

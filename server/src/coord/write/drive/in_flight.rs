@@ -21,11 +21,11 @@ use tokio::time::{Instant, sleep_until};
 
 use super::WriteRequest;
 use super::delays::WriteAnswer;
+use super::read_first::ReadPurpose;
 use super::relay::RelayedWrite;
 use crate::coord::drive::replica_error::{NewerEpoch, ReplicaError};
 use crate::coord::error::WriteError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
-use crate::coord::read::drive::ReadPurpose;
 use crate::coord::write::ack_tracker::SendTo;
 use crate::coord::write::{WriteOp, WriteStep, WriteSteps};
 use crate::coord::{CoordCounters, Coordinator};

@@ -5,31 +5,50 @@
 //!
 //! Drivers default to `LOCAL_ONE`, and a DELETE right after an INSERT has to work there. At the
 //! lower levels the read therefore asks all live replicas of this data center. It continues without
-//! those that fail or are slow, which can only leave a replaced value behind as a concurrent one. The
-//! client is then warned.
+//! those that fail or are slow, which can only leave a replaced value behind as a concurrent one.
+//! The client is then warned.
+//!
+//! Each replica gets one request for all rows, with the version vectors of the local copies. It
+//! sends only the rows that have other writes. Nothing is repaired, because the write sends the
+//! merged rows to all replicas.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::StreamExt;
-use futures::stream::FuturesUnordered;
-use repair::version::{Doubt, Doubts, Replaceable, Siblings};
+use repair::version::{Doubt, Doubts, Replaceable, Siblings, Skipped, Write};
 use ring::HostId;
 use schema::RowRead;
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
+use crate::coord::drive::allowance::Reading;
+use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
+use crate::coord::drive::future_set::SmallFutureSet;
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
-use crate::coord::read::drive::ReadPurpose;
-use crate::coord::read::gather::Hosts;
+use crate::coord::placement::latency::Kind;
+use crate::coord::read::gather::{Hosts, ReplicaSelector};
 use crate::coord::read::repairs_first;
 use crate::coord::{CoordCounters, Coordinator};
 use crate::faults::Fault;
+use crate::row_list::RowList;
 
 /// A read below the quorum levels waits for one part in this many of `timeouts.write`.
 const PATIENCE_DIVISOR: u32 = 10;
+
+/// The usual size of a key and its vector in a request.
+const ENTRY_BYTES: usize = 128;
+
+/// Why rows are read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::coord) enum ReadPurpose {
+    /// Before this node stamps a write. The stamp reads the local row of a merge table itself.
+    Stamp,
+    /// The same with the local row, for a logged batch or a contested write.
+    StampAhead,
+}
 
 /// What the reads before a write have found of one row.
 #[derive(Debug, Default)]
@@ -37,6 +56,37 @@ pub(in crate::coord) struct FirstRead {
     pub(in crate::coord) row: Siblings,
     pub(in crate::coord) replaceable: Replaceable,
     pub(in crate::coord) doubts: Doubts,
+    /// The local row, if `row` leaves it to the stamp and it is small.
+    pub(in crate::coord) local: Option<Bytes>,
+}
+
+/// One round of requests for rows of one table and CQL partition.
+struct Round<'a> {
+    coordinator: &'a Coordinator,
+    plan: &'a ReplicaPlan,
+    reads: &'a [RowRead],
+    /// Whether the stamp's rows count as the response of this node.
+    is_stamped_here: bool,
+    deadline: Instant,
+}
+
+impl FirstRead {
+    pub(super) fn memory(&self) -> usize {
+        self.row.memory() + self.local.as_ref().map_or(0, Bytes::len)
+    }
+
+    /// Whether `write` would replace a contested cell. The stamp would find that out too, but only
+    /// after a commit. A contested local row is merged into the result.
+    pub(super) fn find_contested(&mut self, write: &Write) -> bool {
+        let has_origin = write.change.as_cells().is_some_and(|it| it.origin.is_some());
+        if let Some(local) = self.local.as_ref().filter(|_| has_origin)
+            && Skipped::for_stamp(local, write).is_ok_and(|(part, _)| write.is_contested_in(&part))
+            && let Ok(local) = Siblings::decode(local)
+        {
+            self.row.merge(&local);
+        }
+        write.is_contested_in(&self.row)
+    }
 }
 
 impl From<Siblings> for FirstRead {
@@ -53,26 +103,42 @@ impl Coordinator {
         purpose: ReadPurpose,
         deadline: Instant,
     ) -> Result<FirstRead, ReadError> {
-        let plan = self.plan_read(read)?;
-        let is_merge = read.table.conflict.is_merge();
-        let has_level = if is_merge {
-            is_quorum(read.level) && plan.targets.stand_ins.is_empty()
-        } else {
-            repairs_first(read.level) || self.faults.on(Fault::DeleteAsksOne)
-        };
-        if has_level {
-            match self.read_with_retries(Arc::clone(&plan), (read, purpose), deadline, None).await {
+        if self.reads_like_client(read) {
+            let plan = self.plan_read(read)?;
+            let has_stand_ins = !plan.targets.stand_ins.is_empty();
+            match Box::pin(self.read_with_retries(plan, read, deadline, None)).await {
                 // A sloppy quorum must not depend on the replicas that are down.
-                Err(ReadError::Unavailable { .. }) if !plan.targets.stand_ins.is_empty() => {}
+                Err(ReadError::Unavailable { .. }) if has_stand_ins => {}
                 found => return Ok(found?.row.into_siblings().unwrap_or_default().into()),
             }
         }
-        let mut allowance = self.allowance(read.table.id, purpose.reading(read), deadline).await?;
+        let mut allowance = self.allowance(read.table.id, Reading::Row, deadline).await?;
         loop {
-            match allowance.coordinator().read_live_copies(&plan, read, purpose, deadline).await {
+            let reads = std::slice::from_ref(read);
+            match allowance.coordinator().read_newer(reads, purpose, deadline).await {
                 Err(ReadError::OverLimit { bytes }) => allowance.raise(bytes).await?,
-                outcome => return outcome,
+                outcome => return Ok(outcome?.swap_remove(0)),
             }
+        }
+    }
+
+    /// Like [`Self::read_first`], for rows of one table and CQL partition in key order. Returns no
+    /// rows if each needs a read of its own, for example because they are large.
+    pub(super) async fn read_first_together(
+        &self,
+        reads: &[RowRead],
+        purpose: ReadPurpose,
+        deadline: Instant,
+    ) -> Result<Vec<FirstRead>, ReadError> {
+        if let [only] = reads {
+            return Ok(vec![self.read_first(only, purpose, deadline).await?]);
+        }
+        if self.reads_like_client(&reads[0]) {
+            return Ok(Vec::new());
+        }
+        match self.read_newer(reads, purpose, deadline).await {
+            Err(ReadError::OverLimit { .. }) => Ok(Vec::new()),
+            outcome => outcome,
         }
     }
 
@@ -120,55 +186,40 @@ impl Coordinator {
         Ok(found)
     }
 
-    /// Merges the copies of the nearby replicas and of the stand-ins that respond in time.
-    async fn read_live_copies(
+    /// Whether a DELETE in a siblings table takes the context that a SELECT at its level would
+    /// return.
+    fn reads_like_client(&self, read: &RowRead) -> bool {
+        !read.table.conflict.is_merge()
+            && (repairs_first(read.level) || self.faults.on(Fault::DeleteAsksOne))
+    }
+
+    /// Reads in one round, unless the metadata changes.
+    async fn read_newer(
         &self,
-        plan: &ReplicaPlan,
-        read: &RowRead,
+        reads: &[RowRead],
         purpose: ReadPurpose,
         deadline: Instant,
-    ) -> Result<FirstRead, ReadError> {
-        let me = self.cluster.me();
+    ) -> Result<Vec<FirstRead>, ReadError> {
+        self.with_restarts(deadline, || self.read_round(reads, purpose, deadline)).await
+    }
+
+    async fn read_round(
+        &self,
+        reads: &[RowRead],
+        purpose: ReadPurpose,
+        deadline: Instant,
+    ) -> Result<Vec<FirstRead>, AttemptError> {
+        let plan = self.plan_read(&reads[0])?;
         // A stand-in reads its own row now, because hinted handoff may remove it before the stamp.
-        let is_stamped_here = purpose == ReadPurpose::Stamp && plan.is_stamping_replica(me);
-        let replicas = self.near_replicas(plan).into_iter().map(|host| (host, false));
-        let targets = replicas.chain(plan.stand_ins().into_iter().map(|host| (host, true)));
-        let ask = |(host, as_stand_in): (HostId, bool)| async move {
-            let client = self.client(plan, host, deadline);
-            (host, client.row(read.table.conflict, &read.key, as_stand_in).await)
-        };
-        let mut asked: FuturesUnordered<_> =
-            targets.filter(|(host, _)| !is_stamped_here || *host != me).map(ask).collect();
-        let patient_until = deadline.min(self.clock.now() + self.patience());
-        let mut merged = is_stamped_here.then(Siblings::default);
-        let mut awaits_local = !is_stamped_here && plan.alive.contains(&me);
-        let (count, mut failed) = (asked.len() + usize::from(is_stamped_here), 0);
-        loop {
-            let until = if merged.is_some() && !awaits_local { patient_until } else { deadline };
-            match timeout_at(until, asked.next()).await {
-                Ok(Some((host, row))) => {
-                    awaits_local &= host != me;
-                    let row = match row {
-                        Ok(row) => row,
-                        Err(ReplicaError::OverLimit { bytes }) => {
-                            return Err(ReadError::OverLimit { bytes });
-                        }
-                        Err(_) => {
-                            failed += 1;
-                            continue;
-                        }
-                    };
-                    let merged = merged.get_or_insert_default();
-                    row.and_then(schema::RowCopy::into_siblings)
-                        .inspect(|row| _ = merged.merge(row));
-                }
-                Ok(None) | Err(_) => break,
-            }
-        }
-        let mut found = FirstRead::from(merged.ok_or_else(|| ReadError::timeout(plan.tally()))?);
-        // A minority that refuses, as a recovering replica does for hours, counts as down.
-        if !asked.is_empty() || 2 * failed > count {
-            found.doubts.insert(Doubt::IncompleteRead);
+        let is_stamped_here = purpose == ReadPurpose::Stamp
+            && reads[0].table.conflict.is_merge()
+            && plan.is_stamping_replica(self.cluster.me());
+        let round = Round { coordinator: self, plan: &plan, reads, is_stamped_here, deadline };
+        let (mut found, known) = round.read_local()?;
+        if is_quorum(reads[0].level) && plan.targets.stand_ins.is_empty() {
+            round.ask_quorum(&known, &mut found).await?;
+        } else {
+            round.ask_live_copies(&known, &mut found).await?;
         }
         Ok(found)
     }
@@ -183,6 +234,144 @@ impl Coordinator {
 
     pub(super) fn patience(&self) -> Duration {
         self.timeouts.write / PATIENCE_DIVISOR
+    }
+}
+
+impl Round<'_> {
+    /// Returns what the local replica has, and the body of the requests. A row that is unreadable
+    /// or on a slow disk has no vector there, so every replica sends it.
+    fn read_local(&self) -> Result<(Vec<FirstRead>, Bytes), ReadError> {
+        let Self { coordinator, plan, reads, .. } = *self;
+        let is_replica = plan.alive.contains(&coordinator.cluster.me());
+        let mut known = RowList::with_capacity(reads.len() * ENTRY_BYTES);
+        let mut all: Vec<_> = reads.iter().map(|_| FirstRead::default()).collect();
+        let mut bytes = 0;
+        for (RowRead { key, .. }, found) in reads.iter().zip(&mut all) {
+            let read =
+                || coordinator.replica.read_now(|it| it.row_and_vector(key.as_bytes()))?.ok()?;
+            let Some((row, vector)) = is_replica.then(read).flatten() else {
+                known.push(key.as_bytes(), &[]);
+                continue;
+            };
+            bytes += row.len();
+            if (if self.is_stamped_here { row.len() } else { bytes }) > coordinator.bytes_max() {
+                return Err(ReadError::OverLimit { bytes });
+            }
+            let vector = if self.is_stamped_here {
+                found.local = (bytes <= coordinator.memory().large_bytes).then_some(row);
+                &vector
+            } else {
+                found.row = Siblings::decode(&row).unwrap_or_default();
+                found.row.vector()
+            };
+            let vector = if vector.is_long() { Vec::new() } else { vector.encode() };
+            known.push(key.as_bytes(), &vector);
+        }
+        Ok((all, known.into_body()))
+    }
+
+    /// Merges the rows of as many replicas as the level requires.
+    async fn ask_quorum(&self, known: &Bytes, found: &mut [FirstRead]) -> Result<(), AttemptError> {
+        let Self { coordinator, plan, reads, deadline, .. } = *self;
+        let (nearest, retry) =
+            (coordinator.nearest(plan), coordinator.retry_of(plan, &reads[0].table));
+        let kind = if reads.len() == 1 { Kind::Row } else { Kind::Range };
+        let mut wait = ReplicaWait::new(coordinator.speculation(retry, &nearest, kind, deadline));
+        let (mut selector, mut next) =
+            ReplicaSelector::begin(&nearest, coordinator.tally_unless(Fault::AskOldList, plan));
+        let mut asked = SmallFutureSet::new();
+        loop {
+            for host in std::mem::take(&mut next) {
+                if self.is_stamped_here && host == coordinator.cluster.me() {
+                    selector.on_answer(host);
+                } else {
+                    asked.push(self.ask(host, known, false));
+                }
+            }
+            if selector.is_met() {
+                return Ok(());
+            }
+            match wait.next(&mut asked).await {
+                ReplicaEvent::Response(host, rows) => {
+                    selector.on_answer(host);
+                    merge_rows(found, rows);
+                }
+                ReplicaEvent::Failed(host) => next = selector.on_failed(host),
+                ReplicaEvent::Slow => {
+                    coordinator.note(|| "Replicas are slow: asking one more".to_owned());
+                    next = selector.on_slow();
+                    wait.speculation.note_asked(next.first().copied());
+                }
+                ReplicaEvent::Restart | ReplicaEvent::Deadline => {
+                    return Err(wait.fail(selector.timeout()));
+                }
+            }
+        }
+    }
+
+    /// Merges the rows of the nearby replicas and of the stand-ins that respond in time.
+    async fn ask_live_copies(
+        &self,
+        known: &Bytes,
+        found: &mut [FirstRead],
+    ) -> Result<(), ReadError> {
+        let Self { coordinator, plan, is_stamped_here, deadline, .. } = *self;
+        let (me, stand_ins) = (coordinator.cluster.me(), plan.stand_ins());
+        let (mut asked, mut answered) = (SmallFutureSet::new(), usize::from(is_stamped_here));
+        let (mut count, mut failed) = (answered, 0);
+        for host in coordinator.near_replicas(plan).iter().chain(&stand_ins) {
+            if !is_stamped_here || *host != me {
+                asked.push(self.ask(*host, known, stand_ins.contains(host)));
+                count += 1;
+            }
+        }
+        let patient_until = deadline.min(coordinator.clock.now() + coordinator.patience());
+        let mut awaits_local = !is_stamped_here && plan.alive.contains(&me);
+        loop {
+            let until = if answered > 0 && !awaits_local { patient_until } else { deadline };
+            let Ok(Some((host, rows))) = timeout_at(until, asked.next()).await else { break };
+            awaits_local &= host != me;
+            match rows {
+                Ok(rows) => {
+                    answered += 1;
+                    merge_rows(found, rows);
+                }
+                Err(ReplicaError::OverLimit { bytes }) => {
+                    return Err(ReadError::OverLimit { bytes });
+                }
+                Err(_) => failed += 1,
+            }
+        }
+        if answered == 0 {
+            return Err(ReadError::timeout(plan.tally()));
+        }
+        // A minority that refuses, as a recovering replica does for hours, counts as down.
+        if answered + failed < count || 2 * failed > count {
+            for row in found {
+                row.doubts.insert(Doubt::IncompleteRead);
+            }
+        }
+        Ok(())
+    }
+
+    async fn ask(
+        &self,
+        host: HostId,
+        known: &Bytes,
+        as_stand_in: bool,
+    ) -> (HostId, Result<Vec<(usize, Siblings)>, ReplicaError>) {
+        let client = self.coordinator.client(self.plan, host, self.deadline);
+        (host, client.newer_rows(self.reads, known.clone(), as_stand_in).await)
+    }
+}
+
+fn merge_rows(found: &mut [FirstRead], rows: Vec<(usize, Siblings)>) {
+    for (at, row) in rows {
+        if found[at].row.is_unwritten() {
+            found[at].row = row;
+        } else {
+            found[at].row.merge(&row);
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 //! - The read before a write to a merge table leaves the local row to the stamp. That stamp runs
 //!   only if the replica set is unchanged, because a cleanup could otherwise have removed the row.
 
-use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -21,10 +21,9 @@ use types::Consistency;
 
 use super::WriteRequest;
 use super::in_flight::WriteInFlight;
-use super::read_first::FirstRead;
+use super::read_first::{FirstRead, ReadPurpose};
 use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
-use crate::coord::read::drive::ReadPurpose;
 use crate::coord::write::WriteOp;
 use crate::coord::{Coordinator, RequestCoordinator};
 use crate::faults::Fault;
@@ -32,11 +31,16 @@ use crate::memory::{Permit, Reservation};
 use crate::replica::{PlacementCheck, StampListener, StampedRows, WriteFailure};
 use crate::trace::Component;
 
-/// How many rows of one write are read at once.
+/// How many groups of rows, or single rows, a write reads at once.
+const GROUPS_AT_ONCE: usize = 8;
 const READS_AT_ONCE: usize = 128;
 
+/// A group has at most this many rows, and this many bytes of keys.
+const ROWS_PER_GROUP: usize = 256;
+const KEY_BYTES_PER_GROUP: usize = 32 << 10;
+
 /// A write that reads more rows counts as expensive.
-const READS_ON_ORDINARY_THREADS: usize = 16;
+const READS_ON_ORDINARY_THREADS: usize = 64;
 
 impl WriteInFlight {
     /// Reads the rows whose changes replace what a read finds.
@@ -83,7 +87,7 @@ impl WriteInFlight {
         if let Some(table) = table.filter(|_| coordinator.expected_bytes() > 0) {
             coordinator.replica.note_large_row(table);
         }
-        match self.read_rows(&coordinator, reads, purpose).await {
+        match self.read_rows(&coordinator, &reads, purpose).await {
             Ok(found) => self.with_request(|request| found.hand_over(request)),
             Err(ReadError::Overloaded) => {
                 return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
@@ -97,23 +101,27 @@ impl WriteInFlight {
     }
 
     /// Reads all rows, and then the contested ones again.
-    async fn read_rows(
+    async fn read_rows<'a>(
         &self,
         coordinator: &Coordinator,
-        reads: Vec<RowRead>,
+        reads: &'a [RowRead],
         purpose: ReadPurpose,
-    ) -> Result<FoundRows, ReadError> {
+    ) -> Result<FoundRows<'a>, ReadError> {
         let (deadline, memory) = (self.deadline, coordinator.memory().requests.empty());
-        let mut found = FoundRows { rows: BTreeMap::new(), bytes: 0, memory };
-        let read = |read| coordinator.read_before_stamp(read, purpose, deadline);
-        found.add(reads.into_iter().map(read).collect()).await?;
+        let rows = reads.iter().map(|_| None).collect();
+        let mut found = FoundRows { reads, rows, bytes: 0, memory };
+        let read = |group| coordinator.read_before_stamp(reads, group, purpose, deadline);
+        found.add(groups_of(reads), GROUPS_AT_ONCE, read).await?;
+        let missing = (0..reads.len()).filter(|at| found.rows[*at].is_none());
+        let missing = missing.map(|at| at..at + 1).collect();
+        found.add(missing, READS_AT_ONCE, read).await?;
         let contested = self.with_request(|request| found.take_contested(&request.write));
         if let Some(contested) = contested.filter(|it| !it.is_empty()) {
-            let read = |(read, first): (RowRead, FirstRead)| async move {
-                let key = read.key.clone();
-                Ok((key, coordinator.read_contested((read, purpose), first, deadline).await?))
+            let read = |(at, first): (usize, FirstRead)| async move {
+                let read = (reads[at].clone(), purpose);
+                Ok((at, vec![coordinator.read_contested(read, first, deadline).await?]))
             };
-            found.add(contested.into_iter().map(read).collect()).await?;
+            found.add(contested, READS_AT_ONCE, read).await?;
         }
         Ok(found)
     }
@@ -222,37 +230,55 @@ impl StampListener for PendingStamp {
 }
 
 /// The rows that a write has read first, and their memory.
-struct FoundRows {
-    rows: BTreeMap<RowKey, FirstRead>,
+struct FoundRows<'a> {
+    /// Sorted by key.
+    reads: &'a [RowRead],
+    /// The result of each read.
+    rows: Vec<Option<FirstRead>>,
     bytes: usize,
     memory: Reservation,
 }
 
-impl FoundRows {
-    async fn add(
+impl FoundRows<'_> {
+    /// Runs `read` for each item. It returns consecutive rows, and the index of the first.
+    async fn add<T, F>(
         &mut self,
-        reads: Vec<impl Future<Output = Result<(RowKey, FirstRead), ReadError>>>,
-    ) -> Result<(), ReadError> {
-        let mut reads = stream::iter(reads).buffer_unordered(READS_AT_ONCE);
-        while let Some((key, found)) = reads.next().await.transpose()? {
-            self.bytes += found.row.memory();
-            if !self.memory.resize(self.bytes) {
-                return Err(ReadError::Overloaded);
-            }
-            self.rows.insert(key, found);
+        items: Vec<T>,
+        at_once: usize,
+        read: impl Fn(T) -> F,
+    ) -> Result<(), ReadError>
+    where
+        F: Future<Output = Result<(usize, Vec<FirstRead>), ReadError>>,
+    {
+        if items.len() <= 1 {
+            let Some(only) = items.into_iter().next() else { return Ok(()) };
+            return self.insert(Box::pin(read(only)).await?);
+        }
+        let mut reads = stream::iter(items).map(read).buffer_unordered(at_once);
+        while let Some(found) = reads.next().await {
+            self.insert(found?)?;
         }
         Ok(())
     }
 
+    fn insert(&mut self, (first, rows): (usize, Vec<FirstRead>)) -> Result<(), ReadError> {
+        for (place, found) in self.rows[first..].iter_mut().zip(rows) {
+            self.bytes += found.memory();
+            *place = Some(found);
+        }
+        if self.memory.resize(self.bytes) { Ok(()) } else { Err(ReadError::Overloaded) }
+    }
+
     /// Takes out the rows in which the write would replace a contested cell.
-    fn take_contested(&mut self, all: &PartitionWrite) -> Vec<(RowRead, FirstRead)> {
-        let take = |RowChange { table, change, .. }: &RowChange| {
+    fn take_contested(&mut self, all: &PartitionWrite) -> Vec<(usize, FirstRead)> {
+        let take = |RowChange { change, .. }: &RowChange| {
             let ReplicaMutation::Versioned { key, write } = change else { return None };
-            self.bytes -=
-                self.rows.get(key).filter(|it| write.is_contested_in(&it.row))?.row.memory();
-            Some((row_read(table, key, all.level, None), self.rows.remove(key)?))
+            let at = self.reads.binary_search_by(|it| it.key.cmp(key)).ok()?;
+            Some((at, self.rows[at].take_if(|it| it.find_contested(write))?))
         };
-        all.changes.iter().filter_map(take).collect()
+        let contested = all.changes.iter().filter_map(take).collect();
+        self.bytes = self.rows.iter().flatten().map(FirstRead::memory).sum();
+        contested
     }
 
     /// Gives the rows to the changes. In a siblings table, the version vector becomes the context. In
@@ -262,7 +288,8 @@ impl FoundRows {
         request.found_memory = Some(self.memory);
         for RowChange { reads_first, change, .. } in &mut request.write.changes {
             let ReplicaMutation::Versioned { key, write } = change else { continue };
-            let Some(found) = self.rows.get_mut(key) else { continue };
+            let Ok(at) = self.reads.binary_search_by(|it| it.key.cmp(key)) else { continue };
+            let Some(found) = &mut self.rows[at] else { continue };
             request.doubts.insert(found.doubts);
             if let Change::Cells(cells) = &mut write.change {
                 cells.found = Some(std::mem::take(&mut found.row));
@@ -275,25 +302,26 @@ impl FoundRows {
 }
 
 impl Coordinator {
-    /// In a siblings table, only the version vector of the row is returned.
+    /// Reads a group of rows. In a siblings table, only their version vectors are returned.
     async fn read_before_stamp(
         &self,
-        read: RowRead,
+        reads: &[RowRead],
+        group: Range<usize>,
         purpose: ReadPurpose,
         deadline: Instant,
-    ) -> Result<(RowKey, FirstRead), ReadError> {
-        let is_merge = read.table.conflict.is_merge();
-        let purpose = if is_merge { purpose } else { ReadPurpose::Client };
-        let mut found = self.read_first(&read, purpose, deadline).await?;
-        match purpose {
-            ReadPurpose::Client => found.row = found.row.without_versions(),
-            _ if self.faults.on(Fault::ReplaceUnconfirmed) => found.replaceable = Replaceable::All,
-            ReadPurpose::Stamp => {}
-            ReadPurpose::StampAhead => {
+    ) -> Result<(usize, Vec<FirstRead>), ReadError> {
+        let first = group.start;
+        let mut rows = self.read_first_together(&reads[group], purpose, deadline).await?;
+        for found in &mut rows {
+            if !reads[first].table.conflict.is_merge() {
+                found.row = std::mem::take(&mut found.row).without_versions();
+            } else if self.faults.on(Fault::ReplaceUnconfirmed) {
+                found.replaceable = Replaceable::All;
+            } else if purpose == ReadPurpose::StampAhead {
                 found.replaceable = Replaceable::Covered(found.row.vector().clone());
             }
         }
-        Ok((read.key, found))
+        Ok((first, rows))
     }
 
     /// Fetches the rows that the contexts cover from other replicas and merges them locally.
@@ -352,6 +380,25 @@ fn first_reads(write: &PartitionWrite, purpose: ReadPurpose) -> Vec<RowRead> {
     reads.sort_by(|one, other| one.key.cmp(&other.key));
     reads.dedup_by(|one, other| one.key == other.key);
     reads
+}
+
+/// Divides sorted reads into the groups that share a request.
+fn groups_of(reads: &[RowRead]) -> Vec<Range<usize>> {
+    let (mut groups, mut bytes) = (Vec::<Range<usize>>::new(), 0);
+    for (at, RowRead { table, key, .. }) in reads.iter().enumerate() {
+        bytes += key.as_bytes().len();
+        if let Some(group) = groups.last_mut()
+            && reads[group.start].table.id == table.id
+            && group.len() < ROWS_PER_GROUP
+            && bytes <= KEY_BYTES_PER_GROUP
+        {
+            group.end += 1;
+        } else {
+            groups.push(at..at + 1);
+            bytes = key.as_bytes().len();
+        }
+    }
+    groups
 }
 
 fn row_read(
