@@ -25,9 +25,9 @@ fn a_table_refuses_a_backup_from_before_its_purge_even_after_its_wait_is_raised(
     let folder = |name: &str| Some(home.path().join(name).to_str()?.to_owned());
     let (old, new) = folder("old").zip(folder("new")).context("the path is not UTF-8")?;
     for (name, options) in TABLES {
-        cluster
-            .define(&[&format!("CREATE TABLE app.{name} (k int PRIMARY KEY) WITH {options}")])?;
-        client.run(&format!("INSERT INTO app.{name} (k) VALUES (1) USING TTL 600"))?;
+        let table = format!("app.{name} (k int PRIMARY KEY) WITH default_time_to_live = 600");
+        cluster.define(&[&format!("CREATE TABLE {table} AND {options}")])?;
+        client.run(&format!("INSERT INTO app.{name} (k) VALUES (1)"))?;
     }
     cluster.wait_equal()?;
     succeed_on(address, &["backup", &old])?;

@@ -175,7 +175,8 @@ impl Backups {
         tracing::info!(folder, nodes = asked.len(), "taking a backup");
         let members = snapshot.value.members.iter().map(name_of).collect();
         let order = CopyOrder { folder, backup, members, resume };
-        let TakenBackup { parts, mut warnings } = self.run_steps(asked, order, is_temporary).await?;
+        let TakenBackup { parts, mut warnings } =
+            self.run_steps(asked, order, is_temporary).await?;
         let times = parts.iter().map(|copy| copy.taken_us);
         let (first_us, last_us) = (times.clone().min().unwrap_or(0), times.max().unwrap_or(0));
         if Duration::from_micros(last_us.abs_diff(first_us)) > self.parts.gc_age / 2 {

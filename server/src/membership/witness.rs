@@ -207,7 +207,7 @@ impl Witness {
     fn refuse_if_old(&self, lost: Duration, limit: Duration) -> bool {
         let is_old = lost > limit;
         if is_old {
-            tracing::warn!(?lost, ?limit, "the data directory has gone back too far");
+            tracing::info!(?lost, ?limit, "the data directory has gone back too far");
             self.commits.runs().refuse();
             self.state.refusal.notify_one();
         }

@@ -384,6 +384,7 @@ impl Plan {
         match self {
             Self::Unhinted
             | Self::Rollbacks(_)
+            | Self::Expiry(ExpiryFocus::Outage)
             | Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => {
                 Duration::from_hours(1)
             }

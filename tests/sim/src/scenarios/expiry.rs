@@ -13,12 +13,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures::future::{join, join_all, try_join_all};
 use harness::Consistency;
-use schema::RowKey;
 use tokio::time::sleep;
 
 use self::series::Series;
 use super::{ALL, Testbed};
-use crate::copies;
 use crate::ledger::Stage;
 use crate::session::Session;
 use crate::tables::{KEYSPACE, Table, keyspace_definition};
@@ -99,10 +97,12 @@ impl ExpiryFocus {
         let mut all: Vec<_> =
             (1..=CLIENTS).zip(keys).map(|(it, key)| Series::new(it, key, &testbed)).collect();
         let mut run = Run { testbed: &testbed, admin, replicas };
+        run.warm_up(&mut all[1], grace_s).await?;
+        all[0].must_write = self.is_scripted();
         testbed.ledger.stage.set(Stage::Working);
         match self {
             Self::Stable | Self::Moves => run.work(&mut all).await,
-            Self::Backfill => run.backfill(&mut all[..2]).await,
+            Self::Backfill => run.backfill(&mut all[0]).await,
             Self::Outage => run.outage(&mut all[0]).await,
             Self::LateWrite => run.late_write(&mut all[0]).await?,
             Self::OldCopy => run.old_copy(&mut all[0]).await?,
@@ -125,6 +125,20 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
+    /// Waits until all nodes reach the replicas, and the purge job follows a short wait.
+    async fn warm_up(&self, series: &mut Series<'_>, grace_s: u32) -> Result<()> {
+        for node in ALL {
+            series.session.pinned = Some(node);
+            series.read_all().await?;
+        }
+        series.session.pinned = None;
+        if grace_s == 0 {
+            series.delete(&[0]).await;
+            self.until_purged(series, 0).await?;
+        }
+        Ok(())
+    }
+
     async fn work(&mut self, all: &mut [Series<'_>]) {
         let (until, random) = (turmoil::elapsed() + WORK_DURATION, &self.testbed.random);
         let changes = async {
@@ -151,14 +165,9 @@ impl Run<'_> {
 
     /// Waits until no disk has more than `live` keys of a series.
     async fn until_purged(&self, series: &Series<'_>, live: usize) -> Result<()> {
-        let (until, wanted) = (turmoil::elapsed() + PURGE_MAX, i32::try_from(series.key)?);
-        let stored = |node: u8| {
-            let keys = copies::rows(self.testbed.host(node)).into_keys();
-            let keys = keys.filter_map(|key| RowKey::read(key).ok());
-            keys.filter(|key| key.partition_key()[..] == wanted.to_be_bytes()).count()
-        };
+        let until = turmoil::elapsed() + PURGE_MAX;
         loop {
-            let counts = ALL.map(stored);
+            let counts = ALL.map(|node| series.stored_on(node));
             if counts.iter().all(|count| *count <= live) {
                 return Ok(());
             }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use futures::future::join_all;
 use harness::Consistency;
 use tokio::time::sleep;
 
@@ -15,24 +14,26 @@ use crate::scenarios::{ALL, SENT_AFTER, STEP_MAX};
 /// The time in which a new store has recorded its time, which tells the age of its copies.
 const TIMED_AFTER: Duration = Duration::from_secs(5);
 
-/// The number of adjacent dead rows between two live rows.
+/// The number of adjacent dead rows that a real node purges as a whole.
 const STRETCH: usize = 16;
 
 impl Run<'_> {
     /// On slow disks, a confirmation misses the write that is queued ahead of its purge.
-    pub(super) async fn backfill(&self, all: &mut [Series<'_>]) {
-        let clients = all.iter_mut().map(async |series| {
-            let rows = series.append(STRETCH * 16, 0).await;
-            for stretch in rows.chunks_exact(STRETCH + 1) {
-                series.delete(&stretch[1..]).await;
-            }
-            sleep(WAIT_MIN / 2).await;
-            self.testbed.slow_down(&self.replicas, SENT_AFTER * 2);
-            for stretch in rows.chunks_exact(STRETCH + 1) {
-                series.insert(&[stretch[2] + 1], 0).await;
-            }
-        });
-        join_all(clients).await;
+    pub(super) async fn backfill(&self, series: &mut Series<'_>) {
+        let (testbed, [first, ..]) = (self.testbed, self.replicas);
+        let rows = series.append(STRETCH * 10, 0).await;
+        series.delete(&rows).await;
+        sleep(WAIT_MIN).await;
+        for live in 0..10 {
+            let before = series.stored_on(first);
+            testbed.until_at_most(STEP_MAX, || series.stored_on(first) < before).await;
+            testbed.slow_down(&self.replicas, SENT_AFTER);
+            sleep(testbed.random.up_to(SENT_AFTER * 2)).await;
+            // The purge goes in key order, so it reaches these rows next.
+            let purged = rows.len() + live - series.stored_on(first);
+            let Some(next) = rows.get(purged..purged + STRETCH * 2) else { break };
+            series.insert(&[next[2] + 1], 0).await;
+        }
         self.testbed.slow_down(&self.replicas, Duration::ZERO);
     }
 

@@ -9,9 +9,11 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::cql::code::SYNTAX;
 use harness::{Consistency, Reply};
+use schema::RowKey;
 use tokio::time::sleep;
 
 use super::model::{Model, Version};
+use crate::copies;
 use crate::host::SKEW_MAX;
 use crate::scenarios::Testbed;
 use crate::session::Session;
@@ -30,6 +32,8 @@ pub(super) struct Series<'a> {
     pub(super) session: Session,
     /// The level of writes.
     pub(super) level: Consistency,
+    /// Whether a failed write is a violation, because a script would then test nothing.
+    pub(super) must_write: bool,
     testbed: &'a Testbed,
     model: Model,
     last_id: usize,
@@ -45,6 +49,7 @@ impl<'a> Series<'a> {
             key,
             session: Session::new(number, testbed),
             level: Consistency::Quorum,
+            must_write: false,
             testbed,
             model: Model::default(),
             last_id: 0,
@@ -110,6 +115,14 @@ impl<'a> Series<'a> {
         self.delete_where(&format!("c IN ({list})"), rows.iter().copied()).await;
     }
 
+    /// Counts the keys of the series on a node's disk.
+    pub(super) fn stored_on(&self, node: u8) -> usize {
+        let wanted = i32::try_from(self.key).expect("the key fits in i32").to_be_bytes();
+        let keys = copies::rows(self.testbed.host(node)).into_keys();
+        let keys = keys.filter_map(|key| RowKey::read(key).ok());
+        keys.filter(|key| key.partition_key() == wanted).count()
+    }
+
     pub(super) async fn outlast_ttls(&self) {
         sleep(self.expired_at.saturating_sub(turmoil::elapsed())).await;
     }
@@ -149,6 +162,9 @@ impl<'a> Series<'a> {
     async fn write(&mut self, statement: &str) -> bool {
         let is_done = self.send(statement, self.level).await.is_some();
         self.testbed.ledger.acknowledged.update(|count| count + u32::from(is_done));
+        if self.must_write && !is_done {
+            self.testbed.ledger.is_wrong(format!("write {} of a script has failed", self.last_id));
+        }
         is_done && self.level == Consistency::Quorum
     }
 
