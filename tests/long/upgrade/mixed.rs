@@ -59,7 +59,8 @@ fn the_first_view_needs_the_new_release_on_every_node() -> Result<()> {
                 WHERE k IS NOT NULL AND c IS NOT NULL PRIMARY KEY (c, k)";
     for upgraded in 0..3 {
         for node in &cluster.nodes()[..upgraded] {
-            for text in [view, "CREATE TABLE app.c (k int PRIMARY KEY) WITH COMPACT STORAGE"] {
+            for text in [view, "CREATE TABLE app.c (k int PRIMARY KEY, v int) WITH COMPACT STORAGE"]
+            {
                 let reply = format!("{:?}", node.client()?.query(text)?);
                 ensure!(reply.contains("runs an earlier release"), "{reply}");
             }
