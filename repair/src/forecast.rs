@@ -6,9 +6,11 @@
 //!
 //! All times are in microseconds since the Unix epoch.
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::cells::Row;
+use crate::cells::{DecodeError, Row};
+use crate::plain::{ABSENT, PlainRow};
 use crate::version::{Expiry, Siblings};
 
 /// A scan is due when one row in this many is dead.
@@ -44,6 +46,18 @@ impl Garbage {
     pub fn of_row(row: &Row) -> Option<Self> {
         let deleted = || (row.is_removal() || row.has_null_element()).then_some(Self::Deleted);
         earliest(row.expiries()).or_else(deleted)
+    }
+
+    /// Like [`Self::of_row`], for an encoded row. A plain row with data is not decoded.
+    ///
+    /// # Errors
+    /// As [`Row::decode`].
+    pub fn of_encoded(bytes: &Bytes) -> Result<Option<Self>, DecodeError> {
+        let mut row = PlainRow::default();
+        if row.read_lww(bytes).is_some() && row.expiry(&[]) != ABSENT {
+            return Ok(earliest(row.columns.iter().map(|it| it.expiry).chain(row.marker)));
+        }
+        Ok(Self::of_row(&Row::decode(bytes)?))
     }
 
     /// Like [`Self::of_row`], for a row of a siblings table or a merge table.

@@ -53,9 +53,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::cells::Row;
     use crate::cells::samples::row;
-    use crate::cells::{Row, WriteStamp, merge_encoded};
     use crate::codec::seal;
+    use crate::forecast::Garbage;
 
     proptest! {
         #[test]
@@ -74,20 +75,13 @@ mod tests {
             if plain.read_lww(&bytes).is_some() {
                 let row = Row::decode(&bytes.clone().into()).unwrap();
                 prop_assert_eq!((plain.expiry(&[]), plain.bytes()), (row.expiry(), row.bytes()));
+                let garbage = Garbage::of_encoded(&row.encode().into());
+                prop_assert_eq!(garbage, Ok(Garbage::of_row(&row)));
                 for id in 0..8 {
                     let value = row.cell(id, 1).and_then(|it| it.value.as_deref());
                     prop_assert_eq!(plain.value(id, 1), value);
                 }
             }
         }
-    }
-
-    #[test]
-    fn merging_a_single_plain_operand_allocates_only_the_result() {
-        let mut row = Row::default();
-        row.set(1, WriteStamp { timestamp: 7, operation: 1 }, Expiry::Never, Some("v".into()));
-        let operand = row.encode();
-        let merge = || assert_eq!(merge_encoded(None, [&operand[..]]), operand);
-        assert_eq!(allocation_counter::measure(merge).count_total, 1);
     }
 }

@@ -52,7 +52,8 @@ impl Marks {
         sequence: u64,
     ) {
         let written = batch.keys(Family::Rows).filter_map(|key| RowKey::slice_of(key));
-        let mut changed = written.chain(emptied);
+        let mut last = None;
+        let mut changed = written.chain(emptied).filter(|it| last.replace(*it) != Some(*it));
         let Some(first) = changed.next() else { return };
         let mut tables = self.tables.lock();
         for (table_epoch, slice) in std::iter::once(first).chain(changed) {

@@ -161,7 +161,7 @@ fn merge<R: ActorRule>(
     let row = rule.kept(applied.row);
     Ok(Some(if view.faults.on(Fault::DropSkipped) {
         NewRow::of(&row, &Skipped::default())
-    } else if row == *theirs {
+    } else if row == *theirs || view.faults.on(Fault::StoreIncomingBytes) {
         let (encoded, garbage) = (incoming.as_bytes().clone(), incoming.garbage());
         NewRow { encoded, garbage, has_long_vector: row.vector().is_long() }
     } else {
@@ -182,7 +182,7 @@ impl IncomingRow {
                 Ok(Self::Siblings { key, row: EncodedRow::check(value).map_err(|_| damaged)? })
             }
             Some(Kind::Row) => {
-                let garbage = Garbage::of_row(&cells::Row::decode(&value).map_err(|_| damaged)?);
+                let garbage = Garbage::of_encoded(&value).map_err(|_| damaged)?;
                 Ok(Self::Cells { key, operand: value, garbage })
             }
             Some(Kind::Ranges) if cells::Ranges::decode(&value).is_ok() => {

@@ -90,7 +90,8 @@ impl WriteTracker {
         if batch.removed().any(|(family, _)| family == Family::Rows) {
             self.removed.fetch_max(number, SeqCst);
         }
-        for head in batch.keys(Family::Rows).filter_map(|key| key.first_chunk()) {
+        let (heads, mut last) = (batch.keys(Family::Rows).filter_map(|it| it.first_chunk()), None);
+        for head in heads.filter(|head| last.replace(*head) != Some(*head)) {
             self.slots[self.slot_of(head)].fetch_max(number, Relaxed);
         }
         fence(SeqCst);
