@@ -69,6 +69,8 @@ planted_bugs! {
     LargeMeansAbsent = "large_means_absent",
     /// A merge loses the versions that it has left encoded.
     DropSkipped = "drop_skipped",
+    /// A merge stores the incoming bytes although the local row has concurrent writes.
+    StoreIncomingBytes = "store_incoming_bytes",
     /// A write does not update the cached pages of its CQL partition.
     KeepStalePage = "keep_stale_page",
     /// A write's commit lane does not depend on its token.

@@ -249,7 +249,8 @@ pub(super) fn put_version(bytes: &mut Vec<u8>, version: &Version, vector: &Versi
 
 impl<'a> Reader<'a> {
     /// Reads one column. The caller must check the order of the columns.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it runs for each cell, and its result is large")]
     pub(super) fn column(&mut self) -> Result<VersionColumn<'a>, DecodeError> {
         let id = u32::try_from(self.number()?).map_err(|_| DecodeError::Number)?;
         let length = self.number()?;
@@ -265,7 +266,8 @@ impl<'a> Reader<'a> {
         Ok(Header { vector: self.vector()?, removed_at: self.instant()?, count: self.number()? })
     }
 
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it runs for each cell, and its result is large")]
     pub(super) fn version(
         &mut self,
         vector: &VersionVector,
@@ -277,7 +279,8 @@ impl<'a> Reader<'a> {
         Ok(StoredVersion { dot, write_time, marker, columns: self.take(length)? })
     }
 
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it runs for each cell, and its result is large")]
     fn dot(&mut self, vector: &VersionVector) -> Result<Dot, DecodeError> {
         let index = usize::try_from(self.number()?).map_err(|_| DecodeError::UncoveredDot)?;
         let actor = vector.at(index).ok_or(DecodeError::UncoveredDot)?.actor;

@@ -109,7 +109,8 @@ impl<'a> VersionCursor<'a> {
 impl<'a> Iterator for VersionCursor<'a> {
     type Item = StoredVersion<'a>;
 
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "it runs for each cell, and its result is large")]
     fn next(&mut self) -> Option<StoredVersion<'a>> {
         let (left, mut reader) = (self.header.count.checked_sub(1)?, self.reader.clone());
         let version = reader.version(&self.header.vector).ok()?;
