@@ -7,6 +7,7 @@ use std::process::Command;
 use std::thread;
 
 use anyhow::{Result, ensure};
+use harness::cluster::settle;
 use harness::commands::{command_on, run_on, succeed_on};
 use harness::{Cluster, damage, place};
 
@@ -97,7 +98,12 @@ fn a_backup_after_the_clock_went_back_warns_and_deletes_nothing() -> Result<()> 
 #[test]
 fn a_damaged_sstable_fails_the_backup() -> Result<()> {
     let builder = Cluster::builder("backups-damaged").nodes(1).without_anti_entropy();
-    let mut cluster = builder.start_app(TABLE)?;
+    let mut cluster = builder.set("gc.age=30s").start_app(TABLE)?;
+    // The purge job of a new store looks at the rows once, and would find the damage first.
+    settle("the first round of purging", || {
+        ensure!(cluster.total("starling_purge_rounds_total")? > 0);
+        Ok(())
+    })?;
     let (home, node) = (place::scratch("backups-damaged")?, &cluster.nodes()[0]);
     let numbers: Vec<_> = (0..50_000).map(|it: u32| it.to_string()).collect();
     node.client()?.run(&format!("INSERT INTO app.t (k, v) VALUES (2, '{}')", numbers.concat()))?;
