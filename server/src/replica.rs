@@ -99,6 +99,7 @@ pub struct Replica {
     fence: Option<Arc<Fence>>,
     batch_log: BatchLog,
     garbage: Arc<Garbage>,
+    range_garbage: Garbage,
     throttle: GarbageThrottle,
     memory: Arc<Memory>,
     large_tables: Arc<LargeTables>,
@@ -183,6 +184,7 @@ impl Replica {
             fence: None,
             batch_log,
             garbage: Arc::default(),
+            range_garbage: Garbage::default(),
             throttle: GarbageThrottle::default(),
             memory: Arc::default(),
             large_tables: Arc::default(),
@@ -216,6 +218,11 @@ impl Replica {
     /// What purges and expiry have removed, and compaction has not reclaimed yet.
     pub fn garbage(&self) -> &Arc<Garbage> {
         &self.garbage
+    }
+
+    /// What range deletions have purged recently. It is not part of [`Self::garbage`] yet.
+    pub fn range_garbage(&self) -> &Garbage {
+        &self.range_garbage
     }
 
     /// The limit on the writes that create garbage.

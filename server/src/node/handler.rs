@@ -182,6 +182,7 @@ impl PeerHandler {
         }
     }
 
+    #[expect(clippy::too_many_lines, reason = "one arm for each message")]
     async fn execute(&self, from: &Hello, received: ReceivedRequest) -> Outcome {
         let wait = Duration::from_millis(received.wait_ms.into());
         let verdict = |agrees: bool| with_body(PeerAnswer::Applied, encode(&agrees));

@@ -45,6 +45,7 @@ pub struct Backlog {
 
 /// What is known about one table in one ring partition.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 pub struct Outlook {
     /// The garbage that is known.
     pub forecast: Forecast,

@@ -20,7 +20,7 @@ type Expired = (i64, Arc<[u32]>);
 pub fn expiry_rules(table: &Table) -> ExpiryRules {
     let is_dropped = |id: &u32| table.columns.iter().all(|column| column.id.0 != *id);
     let dropped = (0..table.next_column).filter(is_dropped).collect();
-    ExpiryRules { dropped, is_indexed: !table.indexes.is_empty() }
+    ExpiryRules { dropped, is_indexed: !(table.indexes.is_empty() && table.views.is_empty()) }
 }
 
 impl Replica {

@@ -94,6 +94,14 @@ impl Garbage {
         self.added.notify_one();
     }
 
+    /// Adds regions that another record has collected.
+    pub fn extend(&self, regions: Vec<GarbageRegion>) {
+        for region in regions {
+            self.put_back(region);
+        }
+        self.added.notify_one();
+    }
+
     /// Records that a range has lost most of its keys, so that it is compacted in any case.
     pub fn add_emptied(&self, family: Family, range: KeyRange) {
         let (mut emptied, new) = (self.emptied.lock(), (family, range));

@@ -118,7 +118,8 @@ impl Replica {
                 tokio::time::sleep(REST).await;
             }
             for (stretch, is_range) in self.commits.commit(PurgeStretches(stretches)).await? {
-                self.garbage.add_stretch(&stretch, is_range);
+                let garbage = if is_range { &self.range_garbage } else { &*self.garbage };
+                garbage.add_stretch(&stretch, is_range);
                 ReplicaCounters::count(&self.counters.purged_rows, stretch.rows);
                 ReplicaCounters::count(&self.counters.purged_stretches, 1);
             }

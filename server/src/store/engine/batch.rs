@@ -50,6 +50,8 @@ pub struct Batch {
     removed: Vec<(Family, KeyRange)>,
     emptied: Vec<KeyRange>,
     bytes: usize,
+    /// The part of `bytes` that is the keys in `emptied`.
+    unwritten_bytes: usize,
     unreadable: usize,
 }
 
@@ -99,6 +101,10 @@ impl Batch {
     /// Declares that the batch deletes every stored row in `range` by its key. An engine writes
     /// one range deletion instead, while caches and indexes see the keys.
     pub fn note_emptied(&mut self, range: KeyRange) {
+        let later = self.families[Family::Rows.index()].range::<Bytes, _>(range.start()..);
+        let keys = later.map(|(key, _)| key).take_while(|key| range.contains(key));
+        self.unwritten_bytes += keys.map(Bytes::len).sum::<usize>();
+        self.bytes += range.start().len() + range.end().map_or(0, Bytes::len);
         self.emptied.push(range);
     }
 
@@ -151,9 +157,9 @@ impl Batch {
         self.len() == 0
     }
 
-    /// The total size of all keys, values and operands.
+    /// The total size of all keys, values and operands that an engine writes.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.bytes.saturating_sub(self.unwritten_bytes)
     }
 
     /// How many values and operands could not be read when they were folded.

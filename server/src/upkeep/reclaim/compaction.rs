@@ -8,6 +8,7 @@
 //!                          no: wait for more                     too small: wait for more
 //! ```
 //!
+//! RocksDB knows how much a range deletion frees, so these count only if little else is written.
 //! Dropped tables and swept indexes are compacted in any case. The job uses at most a tenth of a core.
 
 use std::ops::ControlFlow;
@@ -18,7 +19,7 @@ use schema::Order;
 
 use crate::clock::Clock;
 use crate::pacer::Pacer;
-use crate::replica::{GarbageRegion, Replica};
+use crate::replica::{Garbage, GarbageRegion, Replica};
 use crate::store::engine::{Engine, Family};
 
 /// The wait for further garbage before regions are examined.
@@ -42,8 +43,41 @@ const GAIN_ENOUGH: u64 = 64 << 20;
 /// Regions are joined up to this size, which bounds the duration and the space of a compaction.
 const JOINED_BYTES_MAX: u64 = 256 << 20;
 
+/// The time over which range deletions are compared with the writes.
+const RANGES_GATHER: Duration = Duration::from_mins(1);
+
+/// Range deletions are left to RocksDB if they remove at most this many bytes per written byte.
+const RANGE_BYTES_PER_WRITTEN: u64 = 8;
+
 /// Runs until the task is dropped.
 pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>) {
+    let ranges = async {
+        loop {
+            gather_ranges(replica.engine().as_ref(), replica.range_garbage(), replica.garbage())
+                .await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = keep_compacting(&replica, clock.as_ref()) => {}
+        () = ranges => {}
+    }
+}
+
+/// Waits for range deletions, and adds them to `garbage` unless writes cause compactions anyway.
+async fn gather_ranges(engine: &dyn Engine, ranges: &Garbage, garbage: &Garbage) {
+    ranges.added().await;
+    let before = engine.maintenance().stats().log_bytes;
+    tokio::time::sleep(RANGES_GATHER).await;
+    let written = engine.maintenance().stats().log_bytes.saturating_sub(before);
+    let regions = ranges.take();
+    let removed: u64 = regions.iter().map(|it| it.bytes).sum();
+    if written < GAIN_MIN || removed > written * RANGE_BYTES_PER_WRITTEN {
+        garbage.extend(regions);
+    }
+}
+
+async fn keep_compacting(replica: &Replica, clock: &dyn Clock) {
     let (garbage, pacer) = (replica.garbage(), Pacer::one_in(10));
     loop {
         garbage.added().await;
@@ -152,7 +186,6 @@ mod tests {
 
     use super::*;
     use crate::clock::Random;
-    use crate::replica::Garbage;
     use crate::store::engine::{Batch, Durability};
     use crate::store::rocks::{RocksEngine, RocksOptions};
 
@@ -188,6 +221,22 @@ mod tests {
         let rows = engine.rows(Family::Rows, &KeyRange::all(), Order::Forward, usize::MAX).unwrap();
         assert_eq!(rows.len(), ROWS as usize - (ROWS as usize).div_ceil(step));
         (engine.maintenance().bytes_of(Family::Rows, &KeyRange::all()) >> 20, waiting)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn range_deletions_are_compacted_only_if_little_is_written() {
+        let engine = crate::store::simulated::MemoryDisk::new().open();
+        for (removed, written, regions) in
+            [(10, 10, 1), (9 << 20, 1 << 20, 1), (8 << 20, 1 << 20, 0)]
+        {
+            let (ranges, garbage, mut batch) =
+                (Garbage::default(), Garbage::default(), Batch::default());
+            ranges.add(&key(1), removed, true);
+            batch.put(Family::Rows, key(2), vec![0_u8; written]);
+            let write = async { engine.commit(&batch, Durability::Synced).unwrap() };
+            futures::future::join(gather_ranges(&engine, &ranges, &garbage), write).await;
+            assert_eq!((ranges.take().len(), garbage.take().len()), (0, regions));
+        }
     }
 
     #[test]
