@@ -75,13 +75,11 @@ impl<'a> Skipped<'a> {
         stored: Option<&Bytes>,
         incoming: &'a EncodedRow,
     ) -> Result<(Option<Siblings>, Siblings, Self), DecodeError> {
-        match Self::common(stored, incoming) {
-            Some(parts) => Ok(parts),
-            None => {
-                let own = stored.map(Siblings::decode).transpose()?;
-                Ok((own, Siblings::decode(incoming.as_bytes())?, Self::default()))
-            }
+        if let Some(parts) = Self::common(stored, incoming) {
+            return Ok(parts);
         }
+        let own = stored.map(Siblings::decode).transpose()?;
+        Ok((own, Siblings::decode(incoming.as_bytes())?, Self::default()))
     }
 
     /// Raises the time of a write above that of the skipped versions.
