@@ -21,6 +21,7 @@ mod lost_datacenter;
 mod lww;
 mod many_keys;
 mod merge;
+mod page_rounds;
 mod prepared;
 mod protocol;
 mod pushdown;

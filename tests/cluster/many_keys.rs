@@ -37,7 +37,11 @@ fn with_keys(statement: &str, count: usize) -> String {
 }
 
 /// Executes a statement, and returns the node of each read request that it has sent.
-fn read_requests(client: &mut Client, statement: &str, level: Consistency) -> Result<Vec<String>> {
+pub(crate) fn read_requests(
+    client: &mut Client,
+    statement: &str,
+    level: Consistency,
+) -> Result<Vec<String>> {
     let (id, is_ok) = client.trace(opcode::QUERY, &query_body(statement, &Ask::at(level)))?;
     ensure!(is_ok, "{statement}");
     let select = format!("SELECT activity FROM system_traces.events WHERE session_id = {id}");

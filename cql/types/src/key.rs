@@ -185,7 +185,17 @@ pub fn decode_bytes(input: &mut &[u8]) -> Result<Vec<u8>, KeyError> {
 /// Like [`decode_bytes`], but only validates the bytes and advances `input`.
 #[inline]
 pub fn skip_bytes(input: &mut &[u8]) -> Result<(), KeyError> {
-    Reader { input, inverted: 0 }.visit_bytes(|_| {})
+    // The store finds the prefix of each key that it scans this way.
+    let mut rest = *input;
+    *input = loop {
+        rest = match rest {
+            [1..=u8::MAX, rest @ ..] | [0, ZERO, rest @ ..] => rest,
+            [0, END, rest @ ..] => break rest,
+            [0, byte, ..] => return Err(KeyError::Escape { byte: *byte }),
+            [] | [0] => return Err(KeyError::Truncated),
+        };
+    };
+    Ok(())
 }
 
 fn put(kind: &CqlType, value: &[u8], depth: usize, out: &mut Vec<u8>) -> Result<(), ValueError> {
@@ -507,18 +517,14 @@ impl Reader<'_, '_> {
 
     /// Reads an escaped byte string, including its terminator.
     fn take_bytes(&mut self, out: &mut Vec<u8>) -> Result<(), KeyError> {
-        self.visit_bytes(|byte| out.push(byte))
-    }
-
-    fn visit_bytes(&mut self, mut visit: impl FnMut(u8)) -> Result<(), KeyError> {
         loop {
             match self.take()? {
                 [0] => match self.take()? {
-                    [ZERO] => visit(0),
+                    [ZERO] => out.push(0),
                     [END] => return Ok(()),
                     [byte] => return Err(KeyError::Escape { byte }),
                 },
-                [byte] => visit(byte),
+                [byte] => out.push(byte),
             }
         }
     }

@@ -22,7 +22,6 @@ use bytes::Bytes;
 use super::codec::{POISONED, RANGES, content};
 use super::{DecodeError, Ranges, Row};
 use crate::codec::{put_bytes, seal};
-use crate::plain::PlainRow;
 
 const HOLDS_ROW: u8 = 1;
 const HOLDS_RANGES: u8 = 2;
@@ -74,17 +73,9 @@ pub fn merge_counted<'a>(
     base: Option<&'a [u8]>,
     operands: impl IntoIterator<Item = &'a [u8]>,
 ) -> Merged {
-    let mut inputs = base.into_iter().chain(operands).peekable();
-    let first = inputs.next();
-    // Each read of a row that was written once merges its one operand, which is canonical already.
-    if let (Some(only), None) = (first, inputs.peek())
-        && PlainRow::default().read_lww(only).is_some()
-    {
-        return Merged { value: only.to_vec(), unreadable: 0 };
-    }
     let mut salvaged = SalvagedValue::default();
     let mut unreadable = 0;
-    for bytes in first.into_iter().chain(inputs) {
+    for bytes in base.into_iter().chain(operands) {
         unreadable += usize::from(!salvaged.take_in(bytes));
     }
     Merged { value: salvaged.encode(), unreadable }

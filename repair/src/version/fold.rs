@@ -168,10 +168,10 @@ impl<'a> PlainRow<'a> {
                 let column = columns.column().ok()?;
                 match decode(column.value) {
                     Some(CellContent::Value(value)) => {
-                        self.columns.push(VersionColumn { value, ..column })
+                        self.columns.push(VersionColumn { value, ..column });
                     }
                     Some(CellContent::Null) => {
-                        self.columns.push(VersionColumn { expiry: ABSENT, ..column })
+                        self.columns.push(VersionColumn { expiry: ABSENT, ..column });
                     }
                     Some(_) => return None,
                     // Readers do not see the records that order a client's writes.

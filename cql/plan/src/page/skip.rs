@@ -31,6 +31,10 @@ impl PageOp {
         self.guard.count(self.row_ranges.front(), count, [])?;
         self.guard.check_deleted(self.deleted)?;
         self.dead_run = 0;
+        // Another skip is then cheaper than the largest round.
+        if count >= self.round_rows_max {
+            self.sparse = 0;
+        }
         let Some(next) = next else { return self.on_rows(Vec::new(), None) };
         self.rest = self.rest.split_at(next, self.order).1;
         Ok(())

@@ -177,9 +177,8 @@ impl<'a> DeadScan<'a> {
             _ => return Ok(None),
         };
         self.budget = self.budget.saturating_sub(1 + (key.len() + value.len()) / ROW_BYTES);
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&(key.len() as u64).to_be_bytes()).update(key).update(value);
-        let hash = u128::from_be_bytes(ReadDigest::from(hasher.finalize()).0);
+        let hashed = [&(key.len() as u64).to_be_bytes()[..], key, value].concat();
+        let hash = u128::from_be_bytes(ReadDigest::from(blake3::hash(&hashed)).0);
         Ok(Some(SpanRows { count: 1, hash, dead_from_us }))
     }
 
