@@ -15,7 +15,6 @@ use crate::{Describe, Name, Qualified, RoleStatement, Term, TypeName};
 
 /// One statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
-#[expect(clippy::large_enum_variant, reason = "a statement is built once and then only borrowed")]
 pub enum Statement {
     /// CREATE KEYSPACE.
     CreateKeyspace(CreateKeyspace),
