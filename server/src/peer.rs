@@ -27,7 +27,7 @@ pub use link::{CallError, OnReply, PeerReply};
 pub use listen::{Answers, Handler, HandlerStart, Listener};
 pub use message::{
     Body, Class, Head, Hello, PROTOCOL, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest,
-    Refusal, RelayRole, RelayedApply, TurnRequest,
+    Refusal, RelayRole, RelayedApply, SlicesRequest, TurnRequest,
 };
 pub use places::PlaceExchange;
 pub use pool::{Handshake, Pool, PoolOptions, Target};
