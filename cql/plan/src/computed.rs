@@ -9,7 +9,7 @@ use schema::{Column, Table};
 
 use super::error::PlanError;
 use super::functions::{Calls, Function};
-use super::guard::{Guardrail, Warnings};
+use super::guard::{Guardrail, Warnings, check_view_keys};
 
 /// The bound arithmetic of one statement on one column.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ impl ComputedColumn {
         }
         let bytes = value.as_ref().map_or(0, Vec::len);
         self.value_bytes.check_value(bytes, (table, &self.column), warnings)?;
-        value.iter().try_for_each(|it| crate::write::check_view_keys(table, &self.column, it))?;
+        value.iter().try_for_each(|it| check_view_keys(table, &self.column, it))?;
         Ok(value.map(Bytes::from))
     }
 }

@@ -52,6 +52,24 @@ pub struct Guardrails {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Warnings(Vec<String>);
 
+/// Refuses a value that cannot be in the key of a materialized view, which would then lack the row.
+pub(super) fn check_view_keys(
+    table: &Table,
+    column: &schema::Column,
+    value: &[u8],
+) -> Result<(), PlanError> {
+    let keys = table.views.iter().flat_map(|view| &view.key);
+    for (_, kind) in keys.filter(|(id, _)| *id == column.id) {
+        if value.len() > ring::KEY_BYTES_MAX {
+            return Err(PlanError::KeyTooLong { len: value.len() });
+        }
+        if matches!(kind, schema::ColumnKind::Clustering(..)) && column.ty.is_empty_value(value) {
+            return Err(PlanError::EmptyKey);
+        }
+    }
+    Ok(())
+}
+
 impl Guardrail {
     /// Checks the size of a value that is written to a column.
     pub(super) fn check_value(

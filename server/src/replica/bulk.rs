@@ -47,6 +47,11 @@ impl Replica {
         Self { piece_rows, ..self }
     }
 
+    /// Whether limits must be small, so that the few rows of a simulation reach them.
+    pub fn is_simulated(&self) -> bool {
+        self.piece_rows.is_some()
+    }
+
     /// Returns the number of rows per commit, given the `cost` of one row.
     pub(super) fn piece_rows(&self, cost: Duration) -> usize {
         let sync = || self.engine.maintenance().sync_times()?.counted().quantile(0.5);

@@ -231,6 +231,14 @@ pub trait RowSnapshot {
     /// Like [`Engine::get_stored`].
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
+    /// Scans [`Family::Derived`]. `visit` may read from this snapshot.
+    fn scan_derived(
+        &self,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError>;
+
     /// Passes keys of `range` to `visit` in ascending order, beginning with the first.
     fn seek_keys(
         &self,

@@ -50,6 +50,9 @@ const BATCH_ENTRY_BYTES_MAX: usize = 32 << 20;
 /// The size of the stale entries that searches may queue for cleanup, per index.
 const SUSPECT_BYTES_MAX: usize = 1 << 20;
 
+/// See [`LocalIndex::is_clogged`].
+const CLOGGING_ENTRIES: usize = 256;
+
 type ByTable = BTreeMap<(TableEpoch, IndexId), Arc<LocalIndex>>;
 
 /// The indexes that the commit loop maintains. Only mutations change the set.
@@ -288,7 +291,8 @@ impl LocalIndex {
         read
     }
 
-    fn is_view(&self) -> bool {
+    /// Whether the entries are those of a materialized view.
+    pub fn is_view(&self) -> bool {
         matches!(self.definition.index, IndexSubject::View(..))
     }
 
@@ -320,6 +324,12 @@ impl LocalIndex {
         if *bytes < SUSPECT_BYTES_MAX && entries.insert(entry) {
             *bytes += len;
         }
+    }
+
+    /// Whether the queries of a view pass so many stale entries that deleting them costs less. That
+    /// happens at the head of a view that is used as a queue.
+    pub fn is_clogged(&self) -> bool {
+        self.is_view() && self.suspects.lock().0.len() >= CLOGGING_ENTRIES
     }
 
     /// Empties the queue of stale entries.

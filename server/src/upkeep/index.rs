@@ -129,7 +129,7 @@ impl IndexWorker {
     }
 
     fn is_sweep_urgent(&self) -> bool {
-        self.indexes_with_entries().any(|index| self.replica.is_sweep_urgent(&index))
+        self.indexes_with_entries().any(|it| it.is_clogged() || self.replica.is_sweep_urgent(&it))
     }
 
     /// Deletes the stale entries that searches have met, and runs a piece of a sweep that is due.

@@ -130,6 +130,11 @@ pub(crate) async fn lead(seed: u64, testbed: Testbed) -> turmoil::Result {
     if seed % 8 == 3 {
         create_on_full_disk(&mut admin, &indexes, &testbed).await;
     }
+    if has_views {
+        admin.define(&indexes[0].drop).await?;
+        let readers = join_all(users.iter_mut().map(User::read_new_view));
+        join(admin.define(&indexes[0].create), readers).await.0?;
+    }
     create_indexes(&mut admin, &indexes).await?;
     entries::wait_until_exact(&testbed, indexes.len()).await;
     try_join_all(users.iter_mut().map(User::compare_with_scan)).await?;

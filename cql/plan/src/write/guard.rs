@@ -1,36 +1,17 @@
 //! Write guardrails: the size of the values and collections that a statement writes to a column.
 
-use ring::KEY_BYTES_MAX;
-use schema::{Column, ColumnKind, Table};
+use schema::{Column, Table};
 use types::CqlType;
 
 use crate::assign::{ColumnEdits, Edit};
 use crate::error::PlanError;
-use crate::guard::{Guardrails, Warnings};
+use crate::guard::{Guardrails, Warnings, check_view_keys};
 
 /// Checks the values written to one table against the guardrails.
 pub(super) struct ValueGuard<'a> {
     pub(super) guardrails: &'a Guardrails,
     pub(super) table: &'a Table,
     pub(super) warnings: &'a mut Warnings,
-}
-
-/// Refuses a value that cannot be in the key of a materialized view, which would then lack the row.
-pub(crate) fn check_view_keys(
-    table: &Table,
-    column: &Column,
-    value: &[u8],
-) -> Result<(), PlanError> {
-    let keys = table.views.iter().flat_map(|view| &view.key);
-    for (_, kind) in keys.filter(|(id, _)| *id == column.id) {
-        if value.len() > KEY_BYTES_MAX {
-            return Err(PlanError::KeyTooLong { len: value.len() });
-        }
-        if matches!(kind, ColumnKind::Clustering(..)) && column.ty.is_empty_value(value) {
-            return Err(PlanError::EmptyKey);
-        }
-    }
-    Ok(())
 }
 
 impl ValueGuard<'_> {

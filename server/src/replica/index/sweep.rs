@@ -153,7 +153,9 @@ impl Replica {
         // This also loads the rows, so that the commit loop does not wait for the disk.
         let check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
         let mut check = check.with_faults(self.faults);
-        let is_hurried = self.is_sweep_urgent(index);
+        // Only the queries of a view that is clogged find more entries than a piece has.
+        let is_hurried =
+            self.is_sweep_urgent(index) || (index.is_view() && entries.len() > PIECE_ENTRIES);
         let (stale_max, row_bytes_max) = if is_hurried {
             (HURRIED_COMMIT_ENTRIES, HURRIED_COMMIT_ROW_BYTES)
         } else {

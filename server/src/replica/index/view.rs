@@ -5,7 +5,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
-use schema::{KeyRange, Order, ViewSearch};
+use schema::{KeyRange, Order, TableEpoch, ViewSearch};
 
 use super::{CANDIDATE_BYTES_MAX, Candidates, has_term};
 use crate::replica::{FetchFailure, Replica};
@@ -19,6 +19,13 @@ const VISITS_MAX_SIMULATED: usize = 12;
 
 /// It also ends once the rows that it has checked have this size. A round reads no more than that.
 const ROW_BYTES_MAX: usize = 4 << 20;
+
+impl Candidates {
+    /// Returns the keys in the view and in the base table that a search of a view has found.
+    pub fn view_and_row_keys(&self, table_epoch: TableEpoch) -> Vec<(Bytes, Bytes)> {
+        self.keys.iter().filter_map(|it| entry::view_and_row_key(table_epoch, it)).collect()
+    }
+}
 
 impl Replica {
     /// Returns the first entries of `search` whose rows are in `ranges` and still have their term.

@@ -199,7 +199,7 @@ impl Partition<'_> {
                     parts[1..].reverse();
                 }
                 let ranges = parts.each_ref().map(|it| self.range(it));
-                let read = || reader.slices(Lww, &ranges, order, rows_max).unwrap().into();
+                let read = || reader.slices(Lww, &ranges, order, rows_max).unwrap();
                 self.check_page("slices", &parts, order, read);
             }
             4 if self.table == INDEXED => self.search(),
@@ -326,7 +326,7 @@ fn run(seed: u64, cache_bytes: usize) {
         replica,
         table,
         prefix: PartitionPrefix::new(table, Token::new(token), &[0; 4]),
-        column: index.definition.index.column.0,
+        column: index.definition.index.as_index().unwrap().column.0,
         history: Mutex::new(vec![Arc::default()]),
         visible: AtomicUsize::new(0),
     });

@@ -111,6 +111,15 @@ impl RowSnapshot for RocksSnapshot<'_> {
         self.snapshot.sequence()
     }
 
+    fn scan_derived(
+        &self,
+        range: &KeyRange,
+        order: Order,
+        visit: &mut Visitor<'_>,
+    ) -> Result<(), EngineError> {
+        self.show(Family::Derived, range, order, self.options(), visit)
+    }
+
     fn seek_keys(
         &self,
         family: Family,

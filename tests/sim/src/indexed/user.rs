@@ -72,13 +72,22 @@ impl User {
         while now() < until {
             sleep(self.random.up_to(THINK_MAX)).await;
             if self.random.below(3) == 0 {
-                self.check_query().await;
+                self.check_query(self.pick_query()).await;
             } else {
                 let row = (self.number * OWN + self.below(OWN), self.below(OWN));
                 // Only a DELETE removes siblings.
                 let is_delete =
                     self.random.below(if self.table.keeps_siblings() { 3 } else { 6 }) == 0;
                 self.write(row, is_delete).await;
+            }
+        }
+    }
+
+    /// Scans the view `by_a` as soon as it exists, so that the query meets its build.
+    pub(super) async fn read_new_view(&mut self) {
+        for _ in 0..TRIES_MAX {
+            if self.check_query(Query::ByA(None)).await {
+                return;
             }
         }
     }
@@ -131,11 +140,14 @@ impl User {
         self.history.borrow_mut().end((k, c), outcome);
     }
 
-    async fn check_query(&mut self) {
-        let (query, begun) = (self.pick_query(), self.history.borrow().now());
+    /// Returns whether the query had a result.
+    async fn check_query(&mut self, query: Query) -> bool {
+        let begun = self.history.borrow().now();
         let level = self.table.read_level(&self.random);
         let (table, ledger) = (self.table, Rc::clone(&self.ledger));
-        let checked = self.select(query, level).await.and_then(|shown| {
+        let selected = self.select(query, level).await;
+        let has_result = matches!(selected, Ok(Some(_)));
+        let checked = selected.and_then(|shown| {
             let is_current = |k| usize::try_from(k).is_ok_and(|k| ledger.is_held_to((table, k)));
             shown.map_or(Ok(()), |shown| {
                 self.history.borrow().check(query, begun, &shown, is_current)
@@ -144,6 +156,7 @@ impl User {
         if let Err(error) = checked {
             self.ledger.is_wrong(format!("{}: {error:#}", query.text(self.table)));
         }
+        has_result
     }
 
     async fn insist(&mut self, query: Query) -> Result<Vec<Version>> {

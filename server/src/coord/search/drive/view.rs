@@ -16,7 +16,6 @@ use crate::coord::range::page::MergedPage;
 use crate::coord::search::view::ViewRound;
 use crate::faults::Fault;
 use crate::replica::{Candidates, SearchQuery};
-use crate::store::index::entry;
 
 /// The first and the longest pause of a query that waits for the build of its view.
 const BUILD_PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(320));
@@ -50,9 +49,8 @@ impl Coordinator {
             terms: TermRange { start: terms.start().clone(), end: terms.end().cloned() },
             is_reverse: read.order == Order::Reverse,
         };
-        let Candidates { keys, frontier, .. } = self.search_built(&base, &search, deadline).await?;
-        let offered =
-            keys.iter().filter_map(|it| entry::view_and_row_key(table_epoch, it)).collect();
+        let found = self.search_built(&base, &search, deadline).await?;
+        let (offered, frontier) = (found.view_and_row_keys(table_epoch), found.frontier);
         let wanted = (read.range.clone(), read.order);
         let mut round = ViewRound::new(wanted, offered, frontier, keys_max as usize, self.faults);
         while let Some(selection) = round.next_read() {
