@@ -56,6 +56,18 @@ fn a_search_asks_only_the_nodes_that_its_level_needs() {
 }
 
 #[test]
+fn the_nearest_frontier_ends_a_search_in_either_direction() {
+    for (order, nearest) in [(Order::Forward, 1), (Order::Reverse, 3)] {
+        let mut all = Candidates::default();
+        for row in [Some(1), Some(3), None, Some(2)] {
+            let frontier = row.map(|row| key(1, row));
+            merge(&mut all, Candidates { frontier, ..Candidates::default() }, order);
+        }
+        assert_eq!(all.frontier, Some(key(1, nearest)));
+    }
+}
+
+#[test]
 fn a_row_that_moves_within_a_round_of_a_view_is_shown_under_its_new_key() {
     let offered = vec![(key(1, 1), key(8, 1)), (key(1, 2), key(9, 1))];
     let wanted = (TABLE_EPOCH.range(), Order::Forward);
