@@ -28,8 +28,8 @@ use tokio::runtime::Handle;
 use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{Instant, timeout_at};
 
-pub use self::allowance::{ClientShare, RequestCoordinator};
 use self::allowance::Demand;
+pub use self::allowance::{ClientShare, RequestCoordinator};
 pub use self::counters::CoordCounters;
 use super::batch::batch_dots::BatchDots;
 use super::batch::drive::batch_turns::BatchTurns;
