@@ -267,7 +267,7 @@ planted_bugs! {
     SearchOneReplica = "search_one_replica",
     /// The rows that an index finds are read from only one replica.
     TrustCandidates = "trust_candidates",
-    /// A search takes the keys of the replicas for complete, whatever their frontiers are.
+    /// A search continues after the highest frontier of the replicas, not the lowest.
     IgnoreFrontier = "ignore_frontier",
     /// Cells that are merged without a read get no index entries.
     OperandsUnindexed = "operands_unindexed",

@@ -215,9 +215,10 @@ impl Coordinator {
         let of_stand_ins = of_stand_ins.into_iter().filter(|found| found.is_some() || !is_view);
         for found in of_replicas?.into_iter().chain(of_stand_ins) {
             let Some(found) = found else { return Ok(None) };
+            let highest = all.frontier.clone().max(found.frontier.clone());
             merge(&mut all, found, query.order());
             if self.faults.on(Fault::IgnoreFrontier) {
-                all.frontier = None;
+                all.frontier = highest;
             }
         }
         Ok(Some(all))
