@@ -266,7 +266,7 @@ impl Front {
     }
 }
 
-/// Lets the replicas pass the dead rows that follow, if the last round has ended with many.
+/// Skips deleted and expired rows on the replicas, if the last round ended with many of them.
 async fn skip_dead_rows(
     plan: &mut ReadPartitionPlan,
     coordinator: &Coordinator,

@@ -3,7 +3,7 @@
 //! The commit loop adds what it writes, after the commit. `upkeep/reclaim/visit` scans the ring
 //! partitions that are due, and stores what it has found. [`repair::forecast`] has the rule.
 //!
-//! The counts are stored periodically, so a restart needs no scan. The first garbage after that
+//! The counts are stored periodically, and a restart loads them. The first garbage after that
 //! marks the stored record as *open*, in the batch of its row. An open record may lack garbage.
 //! Wrong counts only delay a purge until the daily pass.
 //!

@@ -142,7 +142,7 @@ impl Survey {
         self.take_notes_before(&piece.span.end, found);
     }
 
-    /// Takes the confirmations before `end`, under whose keys there is no row.
+    /// Processes the confirmations before `end`. Their first rows no longer exist.
     fn take_notes_before(&mut self, end: &Bytes, found: &mut Findings) {
         while let Some((key, note)) = self.next_note(|noted| noted < end) {
             if !self.enter(&key, &note, None, found) {

@@ -25,7 +25,7 @@ use crate::store::watermark::Watermark;
 /// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
 const REMOVAL_DIVISOR: u64 = 8;
 
-/// A smaller batch saves less by an insertion hint than RocksDB needs to allocate one.
+/// RocksDB allocates an insertion hint for each batch, so a smaller batch gets none.
 const HINTED_KEYS_MIN: usize = 16;
 
 /// What the engine knows about its WAL.
