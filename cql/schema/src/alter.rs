@@ -145,6 +145,10 @@ fn drop(table: &mut Table, name: &str, if_exists: bool) -> Result<(), ChangeErro
         let (column, table) = (name.to_owned(), table.name.clone());
         return Err(ViewChangeError::ColumnDropped { column, table }.into());
     }
+    // Without row markers, that would delete every row.
+    if table.is_compact() && table.regular().count() == 1 {
+        return Err(ChangeError::LastValueDropped);
+    }
     table.columns.remove(at);
     Ok(())
 }

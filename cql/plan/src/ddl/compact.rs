@@ -36,13 +36,6 @@ pub(super) fn check_altered(table: &Table, alteration: &Alteration) -> Result<()
         {
             Err(CompactError::ColumnAdded)
         }
-        // Without row markers, that would delete every row.
-        (Alteration::Drop { columns, .. }, true)
-            if table.regular().next().is_some()
-                && table.regular().all(|column| columns.contains(&column.name)) =>
-        {
-            Err(CompactError::LastValueDropped)
-        }
         _ => Ok(()),
     }
 }

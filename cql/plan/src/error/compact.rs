@@ -18,8 +18,6 @@ pub enum CompactError {
     SeveralValues { columns: String },
     #[error("Cannot add new column to a COMPACT STORAGE table")]
     ColumnAdded,
-    #[error("Cannot drop the last column outside the PRIMARY KEY of a COMPACT STORAGE table")]
-    LastValueDropped,
     #[error("Cannot DROP COMPACT STORAGE on table without COMPACT STORAGE")]
     NotCompact,
     #[error("Secondary indexes are not supported on PRIMARY KEY columns in COMPACT STORAGE tables")]

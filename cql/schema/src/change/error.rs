@@ -162,4 +162,6 @@ pub enum ChangeError {
     ColumnChanged { column: String, table: String },
     #[error(transparent)]
     View(#[from] ViewChangeError),
+    #[error("Cannot drop the last column outside the PRIMARY KEY of a COMPACT STORAGE table")]
+    LastValueDropped,
 }
