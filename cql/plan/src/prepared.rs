@@ -110,6 +110,7 @@ impl Kind {
             Statement::Select(select) => match session.source(&select.table)? {
                 Source::Stored(table) if table.view_of.is_some() => {
                     view::check_select(select, &table)?;
+                    view::refuse(&table, "idempotency_key()", || KeySelect::matches(select))?;
                     Self::Select(Box::new(SelectPlan::new(select, table, markers)?))
                 }
                 Source::Stored(table) if select.using.changes_after().is_some() => {

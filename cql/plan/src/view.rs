@@ -6,7 +6,6 @@ use schema::{Table, ViewRelation, ViewSource};
 use sql::{Name, Relation, Select, Statement, Test};
 
 use super::error::ViewError;
-use super::idempotency::KeySelect;
 use super::project::{Projection, ValueSource};
 
 /// Returns the WHERE clause of a view as CQL text, with the current names of its columns.
@@ -34,8 +33,7 @@ pub(super) fn relations(source: &ViewSource) -> Result<Vec<Relation>, ViewError>
 /// Rejects the kinds of SELECT that only a table serves.
 pub(super) fn check_select(select: &Select, table: &Table) -> Result<(), ViewError> {
     refuse(table, "USING CHANGES", || select.using.changes_after().is_some())?;
-    refuse(table, "USING CONTEXT", || select.using.context().is_some())?;
-    refuse(table, "idempotency_key()", || KeySelect::matches(select))
+    refuse(table, "USING CONTEXT", || select.using.context().is_some())
 }
 
 /// Rejects the functions that are about all versions of a row. In a view, those versions may be

@@ -12,7 +12,7 @@
 use bytes::{Buf, Bytes};
 use serde::{Deserialize, Serialize};
 
-use crate::compare::Span;
+use crate::compare::{Span, span_of_key};
 use crate::merkle::{BucketDigest, DIGEST_LEN, Digest};
 
 /// The most rows in a stretch.
@@ -86,7 +86,7 @@ impl DeadRows {
         for (_, row) in &self.rows {
             digest.push(*row);
         }
-        let span = Bytes::copy_from_slice(&self.rows[0].0)..key_after(&self.rows[rows - 1].0);
+        let span = Bytes::copy_from_slice(&self.rows[0].0)..span_of_key(&self.rows[rows - 1].0).end;
         Stretch { span, rows, bytes: self.bytes, digest: digest.finish() }
     }
 }
@@ -130,7 +130,7 @@ impl PurgeConfirmation {
 
     /// Returns the first key after the rows.
     pub fn end(&self) -> Bytes {
-        key_after(&self.last)
+        span_of_key(&self.last).end
     }
 
     /// Whether a row with this digest was confirmed.
@@ -144,10 +144,6 @@ impl PurgeConfirmation {
     pub fn is_ripe(&self, now: i64, age: i64) -> bool {
         now.saturating_sub(self.since) >= age
     }
-}
-
-fn key_after(key: &[u8]) -> Bytes {
-    [key, &[0]].concat().into()
 }
 
 #[cfg(test)]
