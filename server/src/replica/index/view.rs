@@ -15,7 +15,7 @@ use crate::store::index::{LocalIndex, RowCheck};
 
 /// A walk ends with a frontier after this many entries, even if all are stale or of other segments.
 const VISITS_MAX: usize = 4_096;
-const VISITS_MAX_SIMULATED: usize = 12;
+const VISITS_MAX_SIMULATED: usize = 5;
 
 /// It also ends once the rows that it has checked have this size. A round reads no more than that.
 const ROW_BYTES_MAX: usize = 4 << 20;
