@@ -292,6 +292,12 @@ pub enum ReadError {
          ({percent}% on this node): retry later"
     )]
     Building { level: Consistency, percent: u8 },
+    /// A page of the view could not resume between the two rows.
+    #[error(
+        "two rows have the same key in the materialized view, because their partition keys in the \
+         base table are different encodings of one value: delete one of them"
+    )]
+    SameViewKey,
     /// The row has passed the replica's checksum test.
     #[error("a replica returned a row that cannot be decoded")]
     Unreadable,

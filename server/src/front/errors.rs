@@ -303,7 +303,7 @@ pub(super) fn of_read(error: &ReadError) -> ErrorReply {
         ReadError::Outdated | ReadError::Overloaded | ReadError::OverLimit { .. } => {
             ErrorKind::Overloaded
         }
-        ReadError::TooLarge { .. } => ErrorKind::Invalid,
+        ReadError::TooLarge { .. } | ReadError::SameViewKey => ErrorKind::Invalid,
         ReadError::Unreadable => ErrorKind::Server,
     };
     ErrorReply::new(kind, error.to_string())

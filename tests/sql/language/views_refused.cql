@@ -208,3 +208,15 @@ CREATE MATERIALIZED VIEW w AS SELECT * FROM places WHERE k > 0 AND p IS NOT NULL
 ALTER TYPE point ADD IF NOT EXISTS y int;
 ALTER TYPE point ADD z int;
 --! 2200 Cannot alter type views_refused.point: it is used in the primary key of materialized view w; drop th
+-- Two encodings of one value are two partition keys, but one clustering key.
+CREATE TABLE prices (k decimal, c frozen<list<decimal>>, v decimal, PRIMARY KEY (k, c));
+CREATE MATERIALIZED VIEW x AS SELECT * FROM prices WHERE k > 0 AND c > [] PRIMARY KEY (c, k);
+--! 2200 Cannot move column k, c between the partition key and the clustering columns
+CREATE MATERIALIZED VIEW x AS SELECT * FROM prices
+    WHERE k IS NOT NULL AND c IS NOT NULL AND v IS NOT NULL PRIMARY KEY (k, v, c);
+CREATE TABLE numbers (k varint, c int, PRIMARY KEY (k, c));
+CREATE MATERIALIZED VIEW y AS SELECT * FROM numbers WHERE k > 0 AND c > 0 PRIMARY KEY (c, k);
+INSERT INTO numbers (k, c) VALUES (1, 1);
+INSERT INTO numbers (k, c) VALUES (blobAsVarint(0x0001), 1);
+SELECT * FROM y WHERE c = 1 LIMIT 1;
+--! 2200 two rows have the same key in the materialized view

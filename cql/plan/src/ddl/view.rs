@@ -12,6 +12,7 @@ use sql::{
     AlterView, CreateView, DropView, PrimaryKey, Properties, Qualified, Relation, Selector,
     Statement, Subject, Test,
 };
+use types::CqlType;
 
 use super::kind::check_key;
 use super::options::Options;
@@ -216,12 +217,24 @@ fn key(
         return Err(ViewError::RegularKeyColumns { columns: regular.join(", ") }.into());
     }
     let (partition, clustering) = columns.split_at(partition.len());
+    let is_moved = |column: &Column| match column.kind {
+        ColumnKind::Partition(_) => clustering.contains(&column),
+        ColumnKind::Clustering(..) => partition.contains(&column),
+        ColumnKind::Regular | ColumnKind::Static => false,
+    };
+    if let Some(columns) = names(base, |it| is_moved(it) && has_decimal(&it.ty)) {
+        return Err(ViewError::DecimalMoved { columns }.into());
+    }
     let partition = (0..).zip(partition).map(|(at, it)| (it.id, ColumnKind::Partition(at)));
     let clustering = (0_u16..).zip(clustering).map(|(at, it)| {
         let order = orders.get(usize::from(at)).map_or(column::order_of(it), |(_, order)| *order);
         (it.id, ColumnKind::Clustering(at, order))
     });
     Ok(partition.chain(clustering).collect())
+}
+
+fn has_decimal(ty: &CqlType) -> bool {
+    *ty == CqlType::Decimal || ty.parts().into_iter().any(has_decimal)
 }
 
 fn relation(relation: &Relation, base: &Table) -> Result<ViewRelation, PlanError> {

@@ -35,6 +35,11 @@ pub enum ViewError {
          {columns})"
     )]
     RegularKeyColumns { columns: String },
+    #[error(
+        "Cannot move column {columns} between the partition key and the clustering columns in a \
+         materialized view: the decimals 1.5 and 1.50 are two partition keys, but one clustering key"
+    )]
+    DecimalMoved { columns: String },
     #[error("Clustering key columns must exactly match columns in CLUSTERING ORDER BY directive")]
     Order,
     #[error("Primary key columns {columns} must be restricted with 'IS NOT NULL' or otherwise")]

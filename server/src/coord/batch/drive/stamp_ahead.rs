@@ -290,7 +290,9 @@ fn of_read(error: &ReadError) -> WriteError {
         | ReadError::Behind { level, received, required } => {
             WriteError::Timeout { level, received: received.min(required - 1), required }
         }
-        ReadError::Outdated | ReadError::Building { .. } => WriteError::Outdated,
+        ReadError::Outdated | ReadError::Building { .. } | ReadError::SameViewKey => {
+            WriteError::Outdated
+        }
         ReadError::Overloaded | ReadError::OverLimit { .. } | ReadError::Unreadable => {
             WriteError::Overloaded
         }

@@ -63,7 +63,11 @@ impl Coordinator {
             });
             round.on_rows(rows, page.resume_after);
         }
-        Ok(round.finish())
+        let page = round.finish();
+        if page.rows.windows(2).any(|pair| pair[0].0 == pair[1].0) {
+            return Err(ReadError::SameViewKey);
+        }
+        Ok(page)
     }
 
     /// Searches until enough replicas have built the view, because no scan has the view's order.
