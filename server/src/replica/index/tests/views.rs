@@ -76,6 +76,8 @@ impl Lab {
 #[tokio::test]
 async fn ten_rows_of_a_view_take_the_same_reads_in_a_small_and_a_large_partition() {
     let mut lab = with_view().await;
+    // The limit of a simulated walk is below ten rows.
+    lab.replica = Arc::new(Arc::into_inner(lab.replica).unwrap().in_pieces_of(None));
     for count in [100, 20_000] {
         lab.set(0..count, "a").await;
         assert_eq!(lab.entries().len(), count as usize);
@@ -97,10 +99,10 @@ async fn the_walks_of_a_queue_are_bounded_and_have_its_stale_entries_deleted() {
     let mut lab = with_view().await;
     lab.set(0..40, "new").await;
     lab.set(0..39, "done").await;
-    for _ in 0..3 {
+    for _ in 0..7 {
         assert_eq!(lab.first("new", false).await.unwrap(), (Vec::new(), true));
         let suspects = lab.index().take_suspects();
-        assert_eq!(lab.replica.clean_entries(&lab.index(), suspects).await.unwrap(), 12);
+        assert_eq!(lab.replica.clean_entries(&lab.index(), suspects).await.unwrap(), 5);
     }
     assert_eq!(lab.first("new", false).await.unwrap(), (vec![key(39)], false));
 }
