@@ -101,10 +101,13 @@ fn the_schema_and_the_roles_come_from_cassandra() -> Result<()> {
         "the mask of column card of legacy.t is left out",
         "table shop.hits is a merge table, because it has counters",
         "bloom_filter_fp_chance",
-        "gc_grace_seconds = 60",
         "these tables cannot be imported: legacy.custom",
     ];
-    let planned = ["CREATE TYPE shop.\"Zip\" (code int, \"from\" text);", "shop.users (new table"];
+    let planned = [
+        "CREATE TYPE shop.\"Zip\" (code int, \"from\" text);",
+        "shop.users (new table",
+        "gc_grace_seconds = 60",
+    ];
     import(&cluster, &format!("{both} --dry-run"), 1, &[&left_out[..], &planned].concat())?;
     let keyspaces = target.rows("SELECT keyspace_name FROM system_schema.keyspaces")?.shown()?;
     assert!(keyspaces.iter().all(|name| name.starts_with("system")), "{keyspaces:?}");
