@@ -69,7 +69,11 @@ fn the_first_view_needs_the_new_release_on_every_node() -> Result<()> {
         cluster.node(upgraded).replace_program(place::binary()?);
         start_and_wait(&mut cluster, upgraded)?;
     }
-    cluster.define(&[view])?;
+    // The other nodes learn of the last upgrade in the next round of gossip.
+    wait::until("the view", READY_LIMIT, || match cluster.define(&[view]) {
+        Err(error) if error.to_string().contains("runs an earlier release") => Ok(None),
+        defined => defined.map(Some),
+    })?;
     assert_eq!(cluster.node(0).client()?.rows("SELECT * FROM app.by_c")?.shown()?, ["2 | 1"]);
     cluster.finish()
 }
