@@ -196,6 +196,7 @@ impl Front {
             if is_new && plan.table.view_of.is_none() {
                 self.sample_keys(false, || plan.page.partition().cloned());
             }
+            let mut is_partial = false;
             let may_search = !plan.searches.is_empty() && !round.is_static();
             let read = plan.range_read(round);
             let ReadPartitionPlan { table, page, serial_key, searches, .. } = &mut *plan;
@@ -231,6 +232,7 @@ impl Front {
                         let is_long =
                             merged.rows.len() + joiner.later_rows() > SHORT_ROUND_ROWS as usize;
                         let limit = is_long.then(|| clock.thread_cpu_time() + COSTLY_ROUND);
+                        is_partial = joiner.is_partial();
                         joiner.answer(page, merged, |partition| {
                             previous = RowKey::token_of(partition.as_bytes());
                             self.sample_keys(false, || Some(partition.clone()));
@@ -255,7 +257,8 @@ impl Front {
             let is_late = is_over || (page.is_searching() && coordinator.is_late(deadline));
             if is_late && page.on_late() {
                 break;
-            } else if is_over {
+            } else if is_over && !is_partial {
+                // After a partial read, the next round reports the error of the missing partition.
                 return Err(errors::of_late_page(plan.level));
             } else if page.extends_deadline() {
                 deadline = coordinator.read_deadline();

@@ -67,6 +67,11 @@ impl RoundJoiner {
         self.joined.iter().flat_map(|(_, pages)| pages).map(|it| it.rows.len()).sum()
     }
 
+    /// Whether the last read has ended before one of its CQL partitions.
+    pub(super) fn is_partial(&self) -> bool {
+        self.joined.as_ref().is_some_and(|(round, later)| 1 + later.len() < round.slices.len())
+    }
+
     /// Gives `page` the result of the last read, in as many rounds as that read covers. Calls
     /// `on_partition` for each CQL partition after the first.
     pub(super) fn answer(
