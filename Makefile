@@ -30,7 +30,7 @@ QUICK := --config .cargo/quick.toml --release --locked --workspace
 PROGRAM := --bin starling --test changelog
 # The only default feature is the simulation's, which turns on fault injection.
 WITHOUT_FAULTS := --release --locked --workspace --no-default-features $(PROGRAM)
-# Runs a benchmark that starts the shipped program, and only sends requests itself.
+# Runs a benchmark that starts nodes, and only sends requests itself.
 BENCH := cargo bench --config .cargo/quick.toml --profile release --locked --workspace --bench
 # Runs tests on real processes.
 PROCESSES := cargo nextest run $(QUICK) --test cluster --test long
@@ -215,7 +215,10 @@ prove-power: deps build
 bench: shipped
 	STARLING=$(abspath $(SHIPPED)) $(BENCH) beside
 
-bench-indexes bench-changes bench-lanes: bench-%: shipped
+bench-indexes: build
+	$(BENCH) indexes
+
+bench-changes bench-lanes: bench-%: shipped
 	STARLING=$(abspath $(SHIPPED)) $(BENCH) $*
 
 bench-parts: build-deps
