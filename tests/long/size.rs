@@ -79,7 +79,8 @@ fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
 fn the_disk_usage_of_a_time_series_levels_off_without_throttling() -> Result<()> {
     // With small memtables, the WAL reaches its full size early in the run.
     let builder = Cluster::builder("series").shipped_timeouts().set("store.memtable_bytes=16MiB");
-    let cluster = builder.set("gc.age_min=30s").start()?;
+    // Anti-entropy keeps a hash for at most a quarter of the wait, so its rounds are shortened too.
+    let cluster = builder.set("gc.age_min=30s").set("repair.interval=2s").start()?;
     let options = "default_time_to_live = 10 AND gc_grace_seconds = 30";
     cluster.define_app(3, &[&format!("{TABLE} AND {options}")])?;
     levels_off(&cluster, |clients, watch| clients.appending(4_000, watch))?;
