@@ -49,7 +49,7 @@ use tokio::net::{TcpListener, TcpStream};
 use self::cassandra::Cassandra;
 
 const ROUNDS: usize = 3;
-const SECONDS: u32 = 20;
+const SECONDS: u32 = 10;
 const KEYS: u32 = 30_000;
 const IN_FLIGHT: u32 = 256;
 
@@ -74,6 +74,7 @@ const WORKLOADS: &[&str] = &[
     "read-in",
     "slice",
     "batch",
+    "merge-batch",
 ];
 
 /// How many rows are written with one fsync.
@@ -175,6 +176,7 @@ fn show(costs: &Costs) {
         ("uncached partition", "ten rows, larger than the cache", Some(("partition", "cached"))),
         ("merge-write", "a write to a merge table", Some(("write", "LWW writes"))),
         ("merge-read", "a read of a merge table", Some(("read", "LWW reads"))),
+        ("merge-batch", "a batch of 50 rows of a merge table", Some(("batch", "LWW batches"))),
         ("increment", "an increment", Some(("write", "LWW writes"))),
         ("hot-increment", "an increment of one hot counter", Some(("write", "LWW writes"))),
         ("cas", "a conditional write", Some(("write", "LWW writes"))),
@@ -211,7 +213,7 @@ fn bench(starling: &str, host: &str, workload: &str, more: &[&str]) -> Result<Co
 fn bench_each(starling: &str, host: &str, workloads: &[&str], more: &[&str]) -> Result<Vec<Cost>> {
     let in_flight = match workloads {
         _ if workloads.contains(&"scan") => SCANS_IN_FLIGHT,
-        ["read-in" | "slice" | "batch"] => MANY_ROWS_IN_FLIGHT,
+        ["read-in" | "slice" | "batch" | "merge-batch"] => MANY_ROWS_IN_FLIGHT,
         _ => IN_FLIGHT,
     };
     let json = tempfile::NamedTempFile::new()?;

@@ -163,15 +163,17 @@ fn every_stale_key_is_fetched_in_one_request_and_repaired() -> Result<()> {
 }
 
 #[test]
-fn the_benchmark_runs_the_statements_with_many_rows_in_standard_cql() -> Result<()> {
+fn the_benchmark_runs_the_statements_with_many_rows() -> Result<()> {
     let cluster = Cluster::builder("many-keys-bench").nodes(1).start()?;
-    let command = format!(
-        "bench {} --plain --copies 1 --keys 50 --seconds 1 --rate 10 \
-         --workload read-in --workload batch --workload slice",
-        cluster.addresses()[0]
-    );
-    succeed(&command.split(' ').collect::<Vec<_>>())?;
-    let count = cluster.nodes()[0].client()?.rows("SELECT count(*) FROM starling_bench.points")?;
-    assert_eq!(count.integer_at(0, 0)?, 1_000 + 10 * 50);
+    let host = cluster.addresses()[0];
+    for (options, table, rows) in [
+        ("--plain --workload read-in --workload batch --workload slice", "points", 1_000 + 10 * 50),
+        ("--workload merge-batch", "merged_points", 10 * 50),
+    ] {
+        let command = format!("bench {host} --copies 1 --keys 50 --seconds 1 --rate 10 {options}");
+        succeed(&command.split(' ').collect::<Vec<_>>())?;
+        let count = format!("SELECT count(*) FROM starling_bench.{table}");
+        assert_eq!(cluster.nodes()[0].client()?.rows(&count)?.integer_at(0, 0)?, rows);
+    }
     cluster.finish()
 }

@@ -5,25 +5,13 @@
 use anyhow::Result;
 use harness::Cluster;
 
-use super::{bench, builder, host, median};
+use super::{WORKLOADS, bench, builder, host, median};
 
 const ROUNDS: usize = 5;
 const SECONDS: [&str; 2] = ["--seconds", "5"];
 
-/// The workloads that every release supports.
-const WORKLOADS: [&str; 9] = [
-    "write",
-    "read",
-    "siblings",
-    "partition",
-    "partition-mixed",
-    "scan",
-    "read-in",
-    "slice",
-    "batch",
-];
-
-/// Prints this build's cost as a share of the baseline's.
+/// Prints this build's cost as a share of the baseline's, which must have merge tables and
+/// conditional statements.
 pub(super) fn compare(starling: &str, baseline: &str) -> Result<()> {
     let clusters = [builder(starling).start()?, builder(baseline).start()?];
     let hosts = clusters.each_ref().map(host);

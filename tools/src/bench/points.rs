@@ -1,4 +1,4 @@
-//! The time series of the workloads `batch` and `slice`. They use only standard CQL.
+//! The time series of the workloads `batch`, `merge-batch` and `slice`.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -6,8 +6,6 @@ use bytes::Bytes;
 use driver::{Prepared, Session};
 
 pub(super) const COLUMNS: &str = "k bigint, at bigint, v bigint, PRIMARY KEY (k, at)";
-pub(super) const INSERT: &str = "INSERT INTO points (k, at, v) VALUES (?, ?, ?)";
-pub(super) const SELECT: &str = "SELECT at, v FROM points WHERE k = ? AND at >= ? LIMIT 500";
 
 /// The number of rows in each partition that `slice` reads.
 const PARTITION_ROWS: i64 = 1_000;
@@ -16,7 +14,7 @@ const BATCH_ROWS: i64 = 50;
 /// The number of partitions that `batch` writes. Their keys are negative.
 const SERIES: i64 = 1_000;
 
-/// The statements of both workloads.
+/// The statements of one table.
 #[derive(Debug)]
 pub(super) struct Points {
     insert: Prepared,
@@ -59,6 +57,14 @@ impl Points {
         let rows = (first..first + BATCH_ROWS).map(|at| values(&[partition, at, at])).collect();
         session.execute_rows(&self.insert, rows).await.map_err(|error| error.to_string())
     }
+}
+
+/// The insert and the select for [`Points::new`]. They use only standard CQL.
+pub(super) fn statements(table: &str) -> [String; 2] {
+    [
+        format!("INSERT INTO {table} (k, at, v) VALUES (?, ?, ?)"),
+        format!("SELECT at, v FROM {table} WHERE k = ? AND at >= ? LIMIT 500"),
+    ]
 }
 
 fn values(numbers: &[i64]) -> Vec<Option<Bytes>> {

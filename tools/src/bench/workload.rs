@@ -67,6 +67,8 @@ pub(crate) enum Workload {
     Batch,
     /// Read 500 of the 1000 narrow rows of a partition.
     Slice,
+    /// Append 50 narrow rows to a partition of a merge table in one batch.
+    MergeBatch,
 }
 
 impl Workload {
@@ -74,7 +76,7 @@ impl Workload {
     pub(super) fn special_mode(self) -> Option<&'static str> {
         match self {
             Self::Siblings => Some("siblings"),
-            Self::MergeWrite | Self::MergeRead => Some("merge"),
+            Self::MergeWrite | Self::MergeRead | Self::MergeBatch => Some("merge"),
             _ => None,
         }
     }
@@ -97,7 +99,8 @@ impl Workload {
             | Self::HotIncrement
             | Self::HotCas
             | Self::PartitionWrite
-            | Self::Batch => None,
+            | Self::Batch
+            | Self::MergeBatch => None,
             Self::Partition | Self::PartitionMixed => Some(Self::PartitionWrite),
             Self::Read | Self::ReadIn | Self::Mixed | Self::Scan => Some(Self::Write),
             Self::MergeWrite | Self::MergeRead => Some(Self::MergeWrite),
@@ -127,6 +130,7 @@ impl fmt::Display for Workload {
             Self::ReadIn => "read-in",
             Self::Batch => "batch",
             Self::Slice => "slice",
+            Self::MergeBatch => "merge-batch",
         })
     }
 }
@@ -148,6 +152,7 @@ pub(super) struct Tables {
     series: Option<(Prepared, Prepared)>,
     registers: Option<Registers>,
     points: Option<Points>,
+    merged_points: Option<Points>,
 }
 
 impl Tables {
@@ -208,16 +213,23 @@ impl Tables {
             let insert = prepare(compare_and_set::INSERT).await?;
             registers = Some(Registers::new(insert, prepare(compare_and_set::UPDATE).await?));
         }
-        let mut points = None;
+        let points_in = async |table: &str, mode: Option<&str>| {
+            create(table, points::COLUMNS, mode).await?;
+            let [insert, select] = points::statements(table);
+            Ok::<_, ExecuteError>(Points::new(prepare(&insert).await?, prepare(&select).await?))
+        };
+        let (mut points, mut merged_points) = (None, None);
         if workloads.iter().any(|it| matches!(it, Workload::Batch | Workload::Slice)) {
-            create("points", points::COLUMNS, (!plain).then_some("lww")).await?;
-            let insert = prepare(points::INSERT).await?;
-            points = Some(Points::new(insert, prepare(points::SELECT).await?));
+            points = Some(points_in("points", (!plain).then_some("lww")).await?);
+        }
+        if workloads.contains(&Workload::MergeBatch) {
+            merged_points = Some(points_in("merged_points", Some("merge")).await?);
         }
         let markers = ["?"; IN_KEYS as usize].join(", ");
         Ok(Self {
             read_in: prepare(&format!("SELECT k, v FROM cells WHERE k IN ({markers})")).await?,
             points,
+            merged_points,
             write: prepare("INSERT INTO cells (k, v) VALUES (?, ?)").await?,
             read: prepare("SELECT v FROM cells WHERE k = ?").await?,
             scan: prepare("SELECT k, v FROM cells WHERE token(k) >= ? LIMIT 1000").await?,
@@ -257,7 +269,7 @@ impl Tables {
             return self.registers()?.reset(&self.session, key.into(), value).await.map(|()| true);
         }
         if workload == Workload::Slice {
-            return self.points()?.fill(&self.session, key).await.map(|()| true);
+            return self.points(workload)?.fill(&self.session, key).await.map(|()| true);
         }
         self.execute_operation(workload, (key, key + 1), value, 0).await
     }
@@ -274,10 +286,10 @@ impl Tables {
         if workload.is_conditional() {
             let key = if workload == Workload::HotCas { CONTENDED_KEY } else { key.into() };
             return self.registers()?.compare_and_set(&self.session, key, value).await;
-        } else if workload == Workload::Batch {
-            return self.points()?.append(&self.session, key).await.map(|()| true);
+        } else if matches!(workload, Workload::Batch | Workload::MergeBatch) {
+            return self.points(workload)?.append(&self.session, key).await.map(|()| true);
         } else if workload == Workload::Slice {
-            return self.points()?.read(&self.session, key).await.map(|()| true);
+            return self.points(workload)?.read(&self.session, key).await.map(|()| true);
         }
         let bytes = |number: i64| Some(Bytes::copy_from_slice(&number.to_be_bytes()));
         let (partition, at) = (i64::from(key / PARTITION_ROWS), i64::from(key % PARTITION_ROWS));
@@ -319,8 +331,10 @@ impl Tables {
         Ok(true)
     }
 
-    fn points(&self) -> Result<&Points, &'static str> {
-        self.points.as_ref().ok_or("there is no table of narrow rows")
+    fn points(&self, workload: Workload) -> Result<&Points, &'static str> {
+        let points =
+            if workload == Workload::MergeBatch { &self.merged_points } else { &self.points };
+        points.as_ref().ok_or("there is no table of narrow rows")
     }
 
     fn registers(&self) -> Result<&Registers, &'static str> {
