@@ -25,8 +25,9 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
-use ring::HostId;
+use ring::{HOSTS_INLINE, HostId};
 use schema::{Percentile, SpeculativeRetry};
+use smallvec::SmallVec;
 
 use crate::coord::read::gather::Hosts;
 use crate::durations::{BUCKETS, bucket_of, end_of, micros};
@@ -100,6 +101,23 @@ struct Peer {
     latencies: [Histogram; 3],
 }
 
+/// What a ranking needs of a peer. Most reads rank their replicas, so each is locked only once.
+#[derive(Default)]
+struct Speed {
+    typical: Option<Duration>,
+    /// How long it has had outstanding requests without responding.
+    silence: Duration,
+    is_due_for_probe: bool,
+}
+
+impl Speed {
+    /// Returns the latency of a slow peer, or zero if it is about as fast as `best`.
+    fn slowness(&self, best: Duration) -> Duration {
+        let took = self.typical.unwrap_or_default().max(self.silence);
+        if took > 2 * best + SLACK { took } else { Duration::ZERO }
+    }
+}
+
 impl Peer {
     fn new(now: Instant) -> Self {
         let latencies = std::array::from_fn(|_| Histogram::new(now));
@@ -119,10 +137,13 @@ impl Peer {
         self.silent_since = now;
     }
 
-    /// Returns how long the peer has had outstanding requests without responding.
-    fn silence(&self, now: Instant) -> Duration {
+    fn speed(&mut self, now: Instant) -> Speed {
         let silence = now.saturating_duration_since(self.silent_since);
-        if self.open == 0 { Duration::ZERO } else { silence }
+        Speed {
+            typical: self.of(Kind::Row).percentile(TYPICAL, now),
+            silence: if self.open == 0 { Duration::ZERO } else { silence },
+            is_due_for_probe: now.saturating_duration_since(self.asked_at) >= PROBE_INTERVAL,
+        }
     }
 
     fn of(&mut self, kind: Kind) -> &mut Histogram {
@@ -165,36 +186,33 @@ impl Latencies {
     /// Moves the slow hosts behind the fast ones, which keep their order. A host that is due for a
     /// probe moves to the front.
     pub fn fast_first(&self, hosts: &mut [HostId], now: Instant) {
-        if hosts.len() < 2 {
-            return;
+        if hosts.len() > 1 {
+            self.rank(hosts, now);
         }
-        let best = self.best(hosts, now);
-        hosts.sort_by_cached_key(|host| self.slowness(*host, best, now));
+    }
+
+    /// Like [`Self::fast_first`]. Also returns the hosts that are not slow, or all of them if every
+    /// one is slow.
+    pub fn rank(&self, hosts: &mut [HostId], now: Instant) -> Hosts {
+        let peers = self.peers.load();
+        let speed_of = |host| peers.get(&host).map(|it| it.lock().speed(now)).unwrap_or_default();
+        let mut speeds: SmallVec<[(HostId, Speed); HOSTS_INLINE]> =
+            hosts.iter().map(|host| (*host, speed_of(*host))).collect();
+        let best = speeds.iter().filter_map(|(_, it)| it.typical).min().unwrap_or_default();
+        let fast = speeds.iter().filter(|(_, it)| it.slowness(best).is_zero());
+        let mut fast: Hosts = fast.map(|(host, _)| *host).collect();
+        if fast.is_empty() {
+            fast.extend_from_slice(hosts);
+        }
+        speeds.sort_by_key(|(_, it)| it.slowness(best));
         // If it were merely ranked among the fast hosts, it would be probed only by chance.
-        if let Some(at) = hosts.iter().position(|host| self.is_due_for_probe(*host, now)) {
-            hosts[..=at].rotate_right(1);
+        if let Some(at) = speeds.iter().position(|(_, it)| it.is_due_for_probe) {
+            speeds[..=at].rotate_right(1);
         }
-    }
-
-    /// Returns the hosts that are not slow, or all of them if every one is slow.
-    pub fn fast(&self, hosts: &[HostId], now: Instant) -> Hosts {
-        let best = self.best(hosts, now);
-        let is_fast = |host: &HostId| self.slowness(*host, best, now).is_zero();
-        let fast: Hosts = hosts.iter().copied().filter(is_fast).collect();
-        if fast.is_empty() { hosts.into() } else { fast }
-    }
-
-    /// Returns the typical latency of the fastest host.
-    fn best(&self, hosts: &[HostId], now: Instant) -> Duration {
-        let typical = |host: &HostId| self.percentile(*host, Kind::Row, TYPICAL, now);
-        hosts.iter().filter_map(typical).min().unwrap_or_default()
-    }
-
-    /// Returns the latency of a slow peer, or zero if it is about as fast as `best`.
-    fn slowness(&self, host: HostId, best: Duration, now: Instant) -> Duration {
-        let typical = self.percentile(host, Kind::Row, TYPICAL, now).unwrap_or_default();
-        let took = typical.max(self.silence(host, now));
-        if took > 2 * best + SLACK { took } else { Duration::ZERO }
+        for (place, (host, _)) in hosts.iter_mut().zip(&speeds) {
+            *place = *host;
+        }
+        fast
     }
 
     /// Returns how long a read waits for these peers before a speculative retry, or `None` if the
@@ -249,18 +267,6 @@ impl Latencies {
     ) -> Option<Duration> {
         let peers = self.peers.load();
         peers.get(&host)?.lock().of(kind).percentile(part, now)
-    }
-
-    fn silence(&self, host: HostId, now: Instant) -> Duration {
-        let peers = self.peers.load();
-        peers.get(&host).map_or(Duration::ZERO, |peer| peer.lock().silence(now))
-    }
-
-    /// Whether a peer has had no request for so long that it is due for a probe.
-    fn is_due_for_probe(&self, host: HostId, now: Instant) -> bool {
-        let peers = self.peers.load();
-        let asked_at = peers.get(&host).map(|peer| peer.lock().asked_at);
-        asked_at.is_some_and(|asked| now.saturating_duration_since(asked) >= PROBE_INTERVAL)
     }
 
     fn with(&self, host: HostId, now: Instant, act: impl FnOnce(&mut Peer)) {

@@ -86,6 +86,19 @@ fn a_slow_peer_is_probed_periodically() {
 }
 
 #[test]
+fn a_probed_peer_is_not_fast_and_some_peer_always_is() {
+    let now = start();
+    let latencies = peers(&[(1, 300), (2, 1)], now);
+    let later = now + PROBE_INTERVAL;
+    answer(&latencies, 2, ms(1), 100, later);
+    let mut hosts = [host(2), host(1)];
+    assert_eq!(latencies.rank(&mut hosts, later)[..], [host(2)]);
+    assert_eq!(hosts, [host(1), host(2)]);
+    latencies.note_asked(host(2), later);
+    assert_eq!(latencies.rank(&mut hosts, later + ms(50))[..], [host(1), host(2)]);
+}
+
+#[test]
 fn a_recovered_peer_counts_as_fast_again() {
     let now = start();
     let latencies = peers(&[(1, 300), (2, 1)], now);

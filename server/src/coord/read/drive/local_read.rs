@@ -168,9 +168,8 @@ impl Coordinator {
         let usual = self.timeouts.read / SLOW_DIVISOR;
         let retry_delay =
             self.latencies.retry_delay(retry, &hosts, Kind::Row, usual, now.into_std());
-        let fast = self.latencies.fast(&hosts, now.into_std());
         // A slow replica that is due for a probe gets this one request, but does not enter `fast`.
-        self.latencies.fast_first(&mut hosts, now.into_std());
+        let fast = self.latencies.rank(&mut hosts, now.into_std());
         *ranked = Some(RankedCandidates { until: now + RANKING_TTL, retry, fast, retry_delay });
         (hosts[0], retry_delay)
     }
