@@ -54,6 +54,7 @@ pub(super) struct Projection {
     pub(super) conflicts: BTreeSet<u32>,
     /// In an LWW table, the ids of the non-frozen collections that no item uses.
     pub(super) unused: Vec<u32>,
+    shows_context: bool,
     /// The constants and markers among the items.
     terms: Vec<Expression>,
 }
@@ -265,8 +266,10 @@ impl Projection {
             counters,
             conflicts,
             unused: Vec::new(),
+            shows_context: false,
             terms,
         };
+        projection.shows_context = projection.shows(&|of| *of == ValueSource::Context);
         if projection.table.conflict == Conflict::Lww {
             projection.unused = projection.unused_collections();
         }
@@ -297,7 +300,7 @@ impl Projection {
 
     /// Whether `context()` is selected.
     pub(super) fn shows_context(&self) -> bool {
-        self.shown().any(|shown| shown.has(&|of| *of == ValueSource::Context))
+        self.shows_context
     }
 
     /// Whether any selector matches `is_it`, including function arguments.
