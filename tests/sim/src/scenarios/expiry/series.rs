@@ -15,6 +15,7 @@ use tokio::time::sleep;
 use super::model::{Model, Version};
 use crate::copies;
 use crate::host::SKEW_MAX;
+use crate::ledger::Stage;
 use crate::scenarios::Testbed;
 use crate::session::Session;
 use crate::tables::KEYSPACE;
@@ -210,9 +211,12 @@ impl<'a> Series<'a> {
         let node = self.session.connect().await?;
         let reply = self.session.query(node, statement, level).await?.reply;
         let Reply::Refused(error) = reply else { return Some(reply) };
+        // A schema change does not wait for a node that is still starting. The warm-up does.
+        let is_starting = self.testbed.ledger.stage.get() < Stage::Working
+            && error.message == format!("keyspace {KEYSPACE} does not exist");
         // An invalid statement would test nothing.
         let is_expected = error.code < SYNTAX || error.message.contains("unconfigured table");
-        if !is_expected {
+        if !is_expected && !is_starting {
             self.testbed.ledger.is_wrong(format!("{statement}: {error:?}"));
         }
         None
