@@ -199,6 +199,8 @@ planted_bugs! {
     SkipReadFirst = "skip_read_first",
     /// The read before a write omits a row if the coordinator knows all its actors.
     CompareActorsOnly = "compare_actors_only",
+    /// The seek that finds all rows of a batch to be new leaves out the last one.
+    SpanWithoutLast = "span_without_last",
     /// The writes of one client to a merge table take effect in their order of arrival.
     OrderByArrival = "order_by_arrival",
     /// A range delete in a merge table misses the earlier writes of its client that are in flight.

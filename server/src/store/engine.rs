@@ -15,6 +15,7 @@
 
 mod batch;
 mod maintenance;
+mod row_span;
 mod sorted_file;
 
 use std::io;
@@ -26,6 +27,7 @@ use schema::{KeyRange, Order};
 
 pub use batch::{Batch, StoreOp};
 pub use maintenance::Maintenance;
+pub use row_span::RowSpan;
 pub use sorted_file::{SortedFile, SortedRows};
 
 /// A column family: a separate, ordered key space in the store.
@@ -268,6 +270,10 @@ pub trait Engine: Send + Sync + 'static {
 
     /// Whether reads of [`Tier::Disk`] have recently waited longer than a switch of threads takes.
     fn is_disk_slow(&self) -> bool;
+
+    /// Whether `span` is certain to hold no row. Returns `false` after an error, and if point reads
+    /// of its rows are likely to be cheaper. It does not wait for a slow disk.
+    fn is_vacant(&self, span: &RowSpan<'_>) -> bool;
 
     /// Like [`Engine::get`], but bypasses the row cache. Used to compare and repair replicas.
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

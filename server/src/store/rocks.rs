@@ -48,7 +48,7 @@ use tokio::sync::watch;
 
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, Maintenance, ReadCounters,
-    Recovery, RowSnapshot, SortedFile, SortedRows, Space, Tier, Visitor,
+    Recovery, RowSnapshot, RowSpan, SortedFile, SortedRows, Space, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use super::salvage;
@@ -264,6 +264,12 @@ impl Engine for RocksEngine {
 
     fn is_disk_slow(&self) -> bool {
         self.read_time.is_slow()
+    }
+
+    fn is_vacant(&self, span: &RowSpan<'_>) -> bool {
+        span.rows >= read::GETS_PER_SEEK
+            && !self.is_disk_slow()
+            && RocksSnapshot::take(self, Tier::Disk).is_vacant(&span.range())
     }
 
     fn scan_in(

@@ -26,7 +26,7 @@ use schema::{KeyRange, Order};
 use super::directory::Directory;
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, Maintenance, ReadCounters,
-    Recovery, RowSnapshot, Seek, Space, StoreOp, Tier, Visitor,
+    Recovery, RowSnapshot, RowSpan, Seek, Space, StoreOp, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use record::{decode, encode};
@@ -282,6 +282,13 @@ impl Engine for MemoryEngine {
 
     fn is_disk_slow(&self) -> bool {
         self.disk.0.read().faults.is_slow
+    }
+
+    fn is_vacant(&self, span: &RowSpan<'_>) -> bool {
+        !self.is_disk_slow()
+            && self
+                .rows(Family::Rows, &span.range(), Order::Forward, 1)
+                .is_ok_and(|it| it.is_empty())
     }
 
     fn scan_in(

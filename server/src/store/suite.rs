@@ -4,7 +4,7 @@
 //! `conformance!(ItsLab)`.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 use std::thread;
 
 use bytes::Bytes;
@@ -12,9 +12,11 @@ use rand::rngs::StdRng;
 use rand::seq::SliceRandom;
 use rand::{Rng, SeedableRng};
 use repair::cells::{DecodeError, Expiry, Row, WriteStamp, merge_encoded, salvage};
-use schema::{KeyRange, Order};
+use ring::Token;
+use schema::{KeyRange, Order, PartitionPrefix, TableEpoch};
 
-use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery, StoreOp};
+use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery, RowSpan, StoreOp};
+use crate::faults::Faults;
 
 /// An engine on a disk that the test controls.
 pub(super) trait Lab: Sized {
@@ -85,6 +87,7 @@ macro_rules! conformance {
                 a_batch_with_ranges_equals_its_calls_in_order
                 a_removed_range_may_come_back_whole_after_a_power_cut
                 empty_value_is_a_value
+                a_span_is_vacant_only_without_a_row
                 scan_ends_when_its_visitor_breaks
                 readers_see_whole_batches_only
                 end_of_the_process_loses_nothing
@@ -286,6 +289,32 @@ pub(super) fn empty_value_is_a_value(mut lab: impl Lab) {
     lab.reopen();
     assert_eq!(lab.get("k"), Some(Bytes::new()));
     assert_eq!(lab.get("other"), None);
+}
+
+/// The key of a row in the CQL partition that the tests of spans use.
+pub(super) fn row_key(row: u8) -> Bytes {
+    PartitionPrefix::new(TableEpoch { table: 1, epoch: 0 }, Token::new(1), b"k").row(&[row]).into()
+}
+
+pub(super) fn is_vacant(lab: &impl Lab, rows: Range<u8>) -> bool {
+    let keys: Vec<_> = rows.rev().map(row_key).collect();
+    lab.engine().is_vacant(&RowSpan::of(keys.iter().map(AsRef::as_ref), Faults::NONE).unwrap())
+}
+
+pub(super) fn a_span_is_vacant_only_without_a_row(mut lab: impl Lab) {
+    // The row takes most of its SSTable, so that only its block is damaged below.
+    let (mut batch, mut value) = (Batch::default(), vec![0; 16 << 10]);
+    StdRng::seed_from_u64(1).fill_bytes(&mut value);
+    batch.put(Family::Rows, row_key(50), value);
+    lab.commit(&batch, Durability::Synced);
+    for _ in 0..2 {
+        for rows in (0..60).map(|first| first..first + 20) {
+            assert_eq!(is_vacant(&lab, rows.clone()), !rows.contains(&50), "{rows:?}");
+        }
+        lab.flush();
+    }
+    lab.spoil_rows();
+    assert!(!is_vacant(&lab, 40..60));
 }
 
 pub(super) fn scan_ends_when_its_visitor_breaks(mut lab: impl Lab) {

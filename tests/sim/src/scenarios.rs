@@ -31,6 +31,7 @@ mod lost_shard;
 mod many_keys;
 mod merge_table;
 mod new_owner;
+mod overlapping_batches;
 mod partial_reads;
 mod purged;
 mod reused_counter;
@@ -257,9 +258,10 @@ impl Testbed {
             Scenario::UnseenWrites => unseen_writes::run(self, clients).await,
             Scenario::EmptiedReplica => emptied_replica::run(self, clients).await,
             Scenario::ClientOrder => client_order::run(self).await,
-            Scenario::WholeBatches => {
-                many_keys::run(self).await.and(whole_batches::run(self).await)
-            }
+            Scenario::WholeBatches => many_keys::run(self)
+                .await
+                .and(whole_batches::run(self).await)
+                .and(overlapping_batches::run(self).await),
             Scenario::ClockAhead => clock_ahead::run(self).await,
             Scenario::PartialReads => partial_reads::run(self).await,
             Scenario::CrossingClients => crossing_clients::run(self).await,

@@ -82,6 +82,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         let keys: Vec<Bytes> = hinted.map(|row| row.key().clone()).collect();
         let mut merged: BTreeMap<RowKey, NewRow> = BTreeMap::new();
         let (mut operands, mut logged) = (Vec::new(), Vec::new());
+        let are_new = view.are_absent(keys_to_read(&rows));
         for incoming in rows {
             match incoming {
                 IncomingRow::Cells { key, operand, garbage } => {
@@ -90,6 +91,7 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
                 IncomingRow::Siblings { key, row } => {
                     let local = match merged.get(&key) {
                         Some(row) => Local { row: Some(row.encoded.clone()), is_damaged: false },
+                        None if are_new => Local { row: None, is_damaged: false },
                         None => local_row(view, &key, &counters)?,
                     };
                     let mut changed = merge(view, &key, &local, &row, &rule, &counters)?;
@@ -124,6 +126,11 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
         Ok(())
     }
+}
+
+/// Returns the keys whose local rows a merge needs.
+fn keys_to_read(rows: &[IncomingRow]) -> impl Iterator<Item = &Bytes> {
+    rows.iter().filter(|row| matches!(row, IncomingRow::Siblings { .. })).map(IncomingRow::key)
 }
 
 /// Merges `incoming` into the local row. Returns `None` if that changes nothing.
@@ -261,8 +268,7 @@ impl Replica {
         let listener = move |applied: Result<_, CommitError>| {
             then(applied.unwrap_or_else(|error| Err(error.into())));
         };
-        let read = apply.rows.iter().filter(|row| matches!(row, IncomingRow::Siblings { .. }));
-        let Some(prefetch) = self.prefetch(read.map(IncomingRow::key)) else {
+        let Some(prefetch) = self.prefetch(keys_to_read(&apply.rows)) else {
             return self.commits.submit_with_callback(route, apply, listener);
         };
         let commits = self.commits.clone();

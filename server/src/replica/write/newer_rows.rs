@@ -5,8 +5,17 @@ use bytes::Bytes;
 use repair::version::{Siblings, VersionVector};
 
 use crate::faults::Fault;
-use crate::replica::{FetchFailure, Reader};
+use crate::replica::{FetchFailure, Reader, Replica};
 use crate::row_list::RowList;
+use crate::store::engine::RowSpan;
+
+impl Replica {
+    /// Whether one seek shows that none of these rows exists. A fenced replica cannot tell.
+    pub fn lacks_all<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> bool {
+        RowSpan::of(keys, self.faults)
+            .is_some_and(|span| !self.is_fenced() && self.engine.is_vacant(&span))
+    }
+}
 
 impl Reader<'_> {
     /// Returns an encoded row of a siblings table or a merge table, and its version vector.
@@ -35,9 +44,11 @@ impl Reader<'_> {
     /// As [`Reader::row_and_vector`], or the list is malformed.
     pub fn newer_rows(&self, known: &[u8]) -> Result<Bytes, FetchFailure> {
         let mut newer = RowList::default();
+        let are_new = self.replica.lacks_all(RowList::keys(known));
         for entry in RowList::entries(known) {
             let (key, known) = entry.ok_or(FetchFailure)?;
-            let Some((row, vector)) = self.row_and_vector(key)? else { continue };
+            let found = if are_new { None } else { self.row_and_vector(key)? };
+            let Some((row, vector)) = found else { continue };
             let is_known = VersionVector::decode(known).is_ok_and(|known| {
                 known.includes(&vector)
                     || (self.replica.faults.on(Fault::CompareActorsOnly)

@@ -123,7 +123,8 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         view.charge_rows(changes.len());
         let keys: Vec<_> = hinted_keys(&changes, &missed);
         let stamped = Vec::with_capacity(changes.len());
-        let mut stamping = Stamping { stamped, size, ..Stamping::default() };
+        let are_new = view.are_absent(keys_to_read(&changes));
+        let mut stamping = Stamping { stamped, size, are_new, ..Stamping::default() };
         let mut operands = Vec::new();
         for change in changes {
             match change {
@@ -174,6 +175,12 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
     }
 }
 
+/// Returns the keys whose local rows a stamp needs.
+fn keys_to_read(changes: &[ReplicaMutation]) -> impl Iterator<Item = &Bytes> {
+    let versioned = changes.iter().filter(|it| matches!(it, ReplicaMutation::Versioned { .. }));
+    versioned.map(ReplicaMutation::key)
+}
+
 /// Returns the keys that need hints, which is none if no replica has missed the write.
 fn hinted_keys(changes: &[ReplicaMutation], missed: &[HostId]) -> Vec<Bytes> {
     if missed.is_empty() {
@@ -190,6 +197,8 @@ struct Stamping {
     stamped: Vec<Stamped>,
     rewritten: RewrittenBytes,
     size: RowsSize,
+    /// Whether none of the rows is stored, so that they need not be read.
+    are_new: bool,
     /// The receipts of increments with an idempotency key, and their dots.
     receipts: Vec<(Receipt, Dot)>,
 }
@@ -252,7 +261,7 @@ impl Stamping {
         let (stored, mut own, changed, last) = if let Some(it) = self.rows.remove(&key) {
             (it.exists.then_some(it.row.encoded), it.own, it.changed, Some(it.last))
         } else {
-            let stored = read_stored(view, &key, counters)?;
+            let stored = if self.are_new { None } else { read_stored(view, &key, counters)? };
             let len = stored.as_ref().map_or(0, Bytes::len);
             view.charge(if len > view.large_bytes { len } else { 0 });
             self.size.add(stored.as_ref())?;
@@ -321,8 +330,7 @@ impl Replica {
         bytes_max: usize,
         listener: impl StampListener,
     ) {
-        let read = changes.iter().filter(|it| matches!(it, ReplicaMutation::Versioned { .. }));
-        let Some(prefetch) = self.prefetch(read.map(ReplicaMutation::key)) else {
+        let Some(prefetch) = self.prefetch(keys_to_read(&changes)) else {
             return self.submit_stamp(changes, missed, bytes_max, listener);
         };
         let (replica, missed) = (Arc::clone(self), missed.to_vec());
@@ -365,9 +373,8 @@ impl Replica {
     ) -> Result<(), WriteFailure> {
         let mut size = RowsSize::new(changes, bytes_max)?;
         let checked = self.read_now(|reader| {
-            let mut read =
-                changes.iter().filter(|it| matches!(it, ReplicaMutation::Versioned { .. }));
-            read.try_for_each(|it| size.add(reader.get(it.key()).ok().flatten().as_ref()))
+            keys_to_read(changes)
+                .try_for_each(|it| size.add(reader.get(it).ok().flatten().as_ref()))
         });
         checked.unwrap_or(Ok(()))
     }

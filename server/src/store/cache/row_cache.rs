@@ -30,7 +30,7 @@ use super::write_tracker::WriteTracker;
 use crate::faults::{Fault, Faults};
 use crate::memory::MemoryUse;
 use crate::store::engine::{
-    Batch, Durability, Engine, EngineError, Family, Maintenance, RowSnapshot, SortedFile,
+    Batch, Durability, Engine, EngineError, Family, Maintenance, RowSnapshot, RowSpan, SortedFile,
     SortedRows, StoreOp, Tier, Visitor,
 };
 
@@ -338,6 +338,10 @@ impl Engine for RowCache {
 
     fn is_disk_slow(&self) -> bool {
         self.engine.is_disk_slow()
+    }
+
+    fn is_vacant(&self, span: &RowSpan<'_>) -> bool {
+        self.engine.is_vacant(span)
     }
 
     fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {

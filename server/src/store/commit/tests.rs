@@ -10,6 +10,7 @@ use super::super::engine::Family;
 use super::super::identity::Origin;
 use super::super::rocks::RocksOptions;
 use super::super::simulated::{MemoryDisk, Room};
+use super::super::suite::row_key;
 use super::super::{open, open_in_memory};
 use super::*;
 
@@ -30,6 +31,8 @@ enum Op {
     Mint,
     /// Returns the group's sequence number.
     Sequence(&'static [u8]),
+    /// Writes two rows, and returns 1 if they were known to be absent.
+    Append([u8; 2]),
     Panic,
 }
 
@@ -63,6 +66,14 @@ impl Mutation for Op {
             Self::Sequence(key) => {
                 view.put(Family::Derived, key, view.sequence().to_be_bytes().to_vec());
                 view.sequence()
+            }
+            Self::Append(rows) => {
+                let keys = rows.map(row_key);
+                let are_absent = view.are_absent(keys.iter());
+                for key in keys {
+                    view.put(Family::Rows, key, "row");
+                }
+                are_absent.into()
             }
             Self::Panic => panic!("planted"),
         }
@@ -494,4 +505,11 @@ proptest! {
             }
         }
     }
+}
+
+#[test]
+fn rows_of_the_pending_batch_are_not_absent() {
+    let (jobs, answers) = jobs([[3, 4], [4, 5], [2, 3], [6, 7]].map(Op::Append));
+    committer(&MemoryDisk::new(), Faults::NONE).run_group(jobs).unwrap();
+    assert_eq!(answers.map(|it| it.into_ready().unwrap()), [1, 0, 0, 1]);
 }

@@ -13,7 +13,7 @@ use super::{Shared, SharedIdentity};
 use crate::faults::{Fault, Faults};
 use crate::store::backlog::WrittenGarbage;
 use crate::store::change_log::Heads;
-use crate::store::engine::{Batch, Engine, EngineError, Family, StoreOp};
+use crate::store::engine::{Batch, Engine, EngineError, Family, RowSpan, StoreOp};
 use crate::store::identity::{EpochError, Identity, StoreIdentity};
 use crate::store::writer::Writer;
 
@@ -86,6 +86,13 @@ impl View<'_> {
             None => self.engine.get_stored(family, key),
             Some(_) => self.get(family, key),
         }
+    }
+
+    /// Whether it is certain that none of these rows exists; see [`Engine::is_vacant`].
+    pub fn are_absent<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) -> bool {
+        RowSpan::of(keys.map(AsRef::as_ref), self.faults).is_some_and(|span| {
+            self.engine.is_vacant(&span) && !self.batch.has_key_in(Family::Rows, &span.range())
+        })
     }
 
     /// Whether a row is certain to be as it was after the commit numbered `finished`; see

@@ -1,5 +1,7 @@
 //! Point reads and scans of the RocksDB engine. Each reads a published snapshot.
 
+use std::ops::ControlFlow;
+
 use bytes::Bytes;
 use rocksdb::{DBRawIterator, ReadOptions, ReadTier};
 use schema::{KeyRange, Order};
@@ -7,6 +9,12 @@ use schema::{KeyRange, Order};
 use super::visibility::SharedSnapshot;
 use super::{RocksEngine, partition_filter, read_error};
 use crate::store::engine::{EngineError, Family, RowSnapshot, Seek, Tier, Visitor};
+
+/// A seek may cost as much as this many point reads of absent rows, which need no data block.
+pub(super) const GETS_PER_SEEK: usize = 16;
+
+/// The seek for a vacant span gives up after this many deleted keys, because commits wait for it.
+const DELETED_KEYS_MAX: u64 = 64;
 
 /// The keys of an engine at one point in time.
 pub(super) struct RocksSnapshot<'a> {
@@ -51,6 +59,19 @@ impl<'a> RocksSnapshot<'a> {
         let mut options = self.options();
         options.fill_cache(false);
         self.show(family, range, order, options, visit)
+    }
+
+    /// See [`Engine::is_vacant`](crate::store::engine::Engine::is_vacant).
+    pub(super) fn is_vacant(&self, range: &KeyRange) -> bool {
+        let (mut options, mut has_row) = (self.options(), false);
+        options.set_max_skippable_internal_keys(DELETED_KEYS_MAX);
+        let seek = || {
+            self.show(Family::Rows, range, Order::Forward, options, &mut |_, _| {
+                has_row = true;
+                ControlFlow::Break(())
+            })
+        };
+        self.engine.read_time.measure_get(self.tier, Family::Rows, seek).is_ok() && !has_row
     }
 
     fn show(

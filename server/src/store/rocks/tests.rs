@@ -9,7 +9,7 @@ use tempfile::TempDir;
 use super::chains::CHAIN_MAX;
 use super::log_padding::PADDING_BYTES;
 use super::*;
-use crate::store::suite::{Lab, conformance};
+use crate::store::suite::{Lab, conformance, is_vacant, row_key};
 
 /// An engine in a temporary directory. A power cut is simulated by a copy without the WAL's tail.
 struct RocksLab {
@@ -585,4 +585,12 @@ fn assert_scrub_finds_damage(place: impl Fn(usize) -> usize) {
     let found = lab.engine().maintenance().reread(&[], &mut |_| {});
     assert!(matches!(found, Err(EngineError::Corrupt { .. })), "{found:?}");
     assert!(damage.borrow().is_some());
+}
+
+#[test]
+fn the_seek_for_a_vacant_span_gives_up_among_many_deleted_keys() {
+    let (mut lab, mut batch) = (RocksLab::new(), Batch::default());
+    (0..200).for_each(|row| batch.delete(Family::Rows, row_key(row)));
+    lab.commit(&batch, Durability::Synced);
+    assert_eq!([0..20, 0..200].map(|rows| is_vacant(&lab, rows)), [true, false]);
 }

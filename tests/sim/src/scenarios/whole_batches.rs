@@ -73,7 +73,11 @@ async fn read(testbed: &Testbed, session: &mut Session, table: &str) -> Option<(
 }
 
 /// At a lower level than ALL, a read could see the part of a batch that a read repair has copied.
-async fn execute(testbed: &Testbed, session: &mut Session, statement: &str) -> Option<Reply> {
+pub(super) async fn execute(
+    testbed: &Testbed,
+    session: &mut Session,
+    statement: &str,
+) -> Option<Reply> {
     sleep(testbed.random.up_to(PAUSE_MAX)).await;
     let node = session.connect().await?;
     Some(session.query(node, statement, Consistency::All).await?.reply)

@@ -69,6 +69,24 @@ async fn each_replica_gets_one_request_and_sends_only_newer_rows() {
 }
 
 #[tokio::test]
+async fn appended_rows_take_no_point_reads() {
+    let (node, other) = (node_with(&[Feature::NewerRows], 1).await, node_with(&[], 1).await);
+    let replicas = [&node, &other].map(|it| &it.coordinator.replica);
+    for peer in &node.peers {
+        peer.replica.get_or_init(|| Arc::clone(replicas[1]));
+    }
+    for rows in [50..100, 150..200, 100..150] {
+        assert_eq!(update(&node, rows, Consistency::All).await, [2, 0, 0]);
+        let rows = node.peers[0].applied.lock().remove(0);
+        replicas[1].apply(rows, Cause::Write, &[]).await.unwrap();
+    }
+    assert_eq!(replicas.map(|it| it.store_stats().reads), [0, 0]);
+    for rows in [0..51, 199..250] {
+        assert_eq!(update(&node, rows, Consistency::All).await, [2, 0, 1]);
+    }
+}
+
+#[tokio::test]
 async fn a_replica_that_refuses_is_replaced() {
     let mut requests = BTreeSet::new();
     for seed in 0..16 {

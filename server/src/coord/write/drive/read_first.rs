@@ -242,14 +242,15 @@ impl Round<'_> {
     /// or on a slow disk has no vector there, so every replica sends it.
     fn read_local(&self) -> Result<(Vec<FirstRead>, Bytes), ReadError> {
         let Self { coordinator, plan, reads, .. } = *self;
-        let is_replica = plan.alive.contains(&coordinator.cluster.me());
+        let may_have = plan.alive.contains(&coordinator.cluster.me())
+            && !coordinator.replica.lacks_all(reads.iter().map(|it| it.key.as_ref()));
         let mut known = RowList::with_capacity(reads.len() * ENTRY_BYTES);
         let mut all: Vec<_> = reads.iter().map(|_| FirstRead::default()).collect();
         let mut bytes = 0;
         for (RowRead { key, .. }, found) in reads.iter().zip(&mut all) {
             let read =
                 || coordinator.replica.read_now(|it| it.row_and_vector(key.as_bytes()))?.ok()?;
-            let Some((row, vector)) = is_replica.then(read).flatten() else {
+            let Some((row, vector)) = may_have.then(read).flatten() else {
                 known.push(key.as_bytes(), &[]);
                 continue;
             };
