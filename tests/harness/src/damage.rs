@@ -18,6 +18,9 @@ use crate::TestRng;
 /// Size of a misdirected write.
 const CHUNK: usize = 4096;
 
+/// The last bytes of a complete `SSTable`.
+const TABLE_MAGIC: [u8; 8] = 0x88E2_41B7_85F4_CFF7_u64.to_le_bytes();
+
 /// A kind of corruption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Damage {
@@ -153,12 +156,15 @@ pub fn damage(data: &Path, kind: Kind, chance: &mut TestRng) -> Result<Option<Ap
 }
 
 /// Flips a bit in the middle of the largest `SSTable`, which corrupts one of its data blocks.
-/// Those of the journal do not count, because no query reads them.
+/// Those of the journal do not count, because no query reads them. Neither does the output of an
+/// interrupted compaction, which the next start deletes.
 pub fn flip_in_largest_table(data: &Path) -> Result<()> {
     let mut tables = Kind::Table.files(data)?;
     // This is the end of the property `rocksdb.column.family.name`, and its value.
-    let is_journal = |content: Vec<u8>| content.windows(11).any(|it| it == b"namejournal");
-    tables.retain(|path| !fs::read(path).is_ok_and(is_journal));
+    let is_journal = |content: &[u8]| content.windows(11).any(|it| it == b"namejournal");
+    tables.retain(|path| {
+        fs::read(path).is_ok_and(|it| it.ends_with(&TABLE_MAGIC) && !is_journal(&it))
+    });
     tables.sort_by_key(|path| fs::metadata(path).map_or(0, |metadata| metadata.len()));
     let table = tables.pop().context("there is no table")?;
     let content = fs::read(&table)?;
