@@ -25,9 +25,6 @@ use crate::store::watermark::Watermark;
 /// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
 const REMOVAL_DIVISOR: u64 = 8;
 
-/// RocksDB allocates an insertion hint for each batch, so a smaller batch gets none.
-const HINTED_KEYS_MIN: usize = 16;
-
 /// What the engine knows about its WAL.
 pub(super) struct Log {
     pub(super) watermark: Watermark,
@@ -53,8 +50,6 @@ impl RocksEngine {
         self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
         let mut how = WriteOptions::default();
         how.set_sync(is_synced);
-        // The keys are sorted, so the search for each one in the memtable can start at the last.
-        how.set_memtable_insert_hint_per_batch(batch.len() >= HINTED_KEYS_MIN);
         let stopwatch = Stopwatch::start();
         let record = self.write_batch(batch)?;
         self.pacing.wait(&self.db, record.size_in_bytes());
