@@ -24,6 +24,10 @@ macro_rules! planted_bugs {
             /// No hints are stored, so read repair and anti-entropy must repair missed writes.
             #[serde(skip)]
             ForgetHints,
+            /// Batches use RocksDB's `memtable_insert_hint_per_batch`, with which a put can become a
+            /// range deletion. The simulation has no RocksDB, so other tests must find this bug.
+            #[serde(skip)]
+            InsertHint,
             /// The purge job ends after its first pause.
             #[serde(skip)]
             LoseJob,
@@ -326,6 +330,7 @@ const WORDS: usize = Fault::LoseJob as usize / 64 + 1;
 #[cfg(feature = "faults")]
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools, reason = "each is an independent setting")]
 pub struct TestingConfig {
     /// One of [`Fault::BUGS`].
     pub planted: Option<Fault>,
@@ -333,6 +338,8 @@ pub struct TestingConfig {
     pub forgets: bool,
     /// [`Fault::ForgetHints`].
     pub forget_hints: bool,
+    /// [`Fault::InsertHint`].
+    pub insert_hint: bool,
     /// [`Fault::LoseJob`].
     pub lose_job: bool,
     /// Replaces [`crate::memory::LARGE_BYTES`] for rows and pages.
@@ -387,6 +394,7 @@ impl From<&TestingConfig> for Faults {
             config.planted,
             config.forgets.then_some(Fault::ForgetRows),
             config.forget_hints.then_some(Fault::ForgetHints),
+            config.insert_hint.then_some(Fault::InsertHint),
             config.lose_job.then_some(Fault::LoseJob),
         ];
         faults.into_iter().flatten().fold(Self::NONE, Self::with)

@@ -248,6 +248,7 @@ async fn open(
         // Deletes and the register may use three quarters of the reserve. The rest stays free.
         floor_bytes: config.store.reserve_bytes.bytes() / 4,
         open_files_max: files.tables,
+        faults: config.faults(),
     };
     let open = move || store::open(&path, &options, &mut || random.next_u128());
     let opened = match tokio::task::spawn_blocking(open).await? {

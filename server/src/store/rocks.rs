@@ -54,6 +54,7 @@ use super::merge::MergeCounters;
 use super::salvage;
 use super::watermark::Watermark;
 use crate::durations::Durations;
+use crate::faults::Faults;
 use crate::memory::MemoryUse;
 use chains::Chains;
 pub use checkpoint::{CheckpointPage, CheckpointReader, FetchTable};
@@ -87,6 +88,8 @@ pub struct RocksOptions {
     /// All writes are refused if less disk space than this is free, so that the WAL never hits a
     /// full disk.
     pub floor_bytes: u64,
+    /// Fault injection for tests.
+    pub faults: Faults,
 }
 
 impl Default for RocksOptions {
@@ -99,6 +102,7 @@ impl Default for RocksOptions {
             log_bytes_max: 64 << 20,
             reserve_bytes: 256 << 20,
             floor_bytes: 64 << 20,
+            faults: Faults::NONE,
         }
     }
 }

@@ -17,6 +17,7 @@ use super::log_padding::LogPadding;
 use super::read::options_for;
 use super::room::{free_bytes, is_out_of_room};
 use crate::clock::Stopwatch;
+use crate::faults::Fault;
 use crate::store::engine::{
     Batch, Durability, Engine as _, EngineError, EngineStats, Family, StoreOp, Tier,
 };
@@ -50,6 +51,9 @@ impl RocksEngine {
         self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
         let mut how = WriteOptions::default();
         how.set_sync(is_synced);
+        if self.options.faults.on(Fault::InsertHint) {
+            how.set_memtable_insert_hint_per_batch(batch.len() >= 16);
+        }
         let stopwatch = Stopwatch::start();
         let record = self.write_batch(batch)?;
         self.pacing.wait(&self.db, record.size_in_bytes());
