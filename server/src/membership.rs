@@ -443,8 +443,10 @@ impl Membership {
         confirmed.is_ok()
     }
 
-    /// Asks a peer how far its write time bound of `store` is ahead of this disk. This reveals a
-    /// rollback where there are no places, because one of the two nodes has run release 0.1.4.
+    /// Asks a peer how far its write time bound of `store` is ahead of this disk.
+    ///
+    /// Every start needs this request: its handshake presents the peer's place, and its response
+    /// confirms the store. The bound reveals a rollback even if the peer knows no place.
     async fn lost_time(&self, peer: &Member, store: StoreId) -> Option<Duration> {
         for address in self.cluster.addresses_of(peer) {
             let target = Target { address, host: Some(peer.host) };

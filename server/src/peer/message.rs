@@ -92,8 +92,8 @@ pub enum PeerRequest {
     Register,
     /// Proposes a metadata change to the register. Body: the change id and the change.
     Propose,
-    /// Fetches the highest write time bound that a store is known to have had on disk. Release
-    /// 0.1.4 detects a rollback by it.
+    /// Fetches the highest write time bound that a store is known to have had on disk. A starting
+    /// node needs one response to confirm that its store was not rolled back.
     HighestEpoch {
         /// The sender's store id.
         store: StoreId,

@@ -5,8 +5,9 @@
 //! several times per lease, even on an idle node, so that the first write after a long pause does
 //! not get an old timestamp. A forward jump of the wall clock wakes the loop immediately.
 //!
-//! Nodes gossip their persisted bounds and store those of their peers, because release 0.1.4
-//! detects a rollback by them.
+//! Nodes gossip their persisted bounds and store those of their peers. Receipts and change log
+//! entries age only up to another member's bound. A starting node also detects a rollback by the
+//! bound that its peers remember.
 
 use std::sync::Arc;
 use std::time::Duration;
