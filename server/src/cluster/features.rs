@@ -40,7 +40,7 @@ const BASE_ENTRIES: [(&str, &str); 25] = [
     ("pushdown", "1"),
 ];
 
-/// Something that the previous release cannot read.
+/// Something that release 0.1.4 cannot read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Feature {
     /// Contexts and forwarded writes that spare the siblings which a read did not return.

@@ -21,7 +21,7 @@ use crate::network::{Connection, Writer};
 
 /// The first byte of the body of this node's `Hello`: its release. 0.1.4 was the fourth. The second
 /// byte is 1 if the node exchanges [places](super::places).
-const RELEASE: u8 = 5;
+const RELEASE: u8 = 6;
 
 /// The size limit of the response to a probe.
 const HELLO_BYTES_MAX: usize = 64 << 10;
