@@ -1,4 +1,4 @@
-//! Upgrades: node by node from the previous release, and with a full stop from the older ones.
+//! Upgrades: node by node from 0.1.4 and 0.1.5, and with a full stop from the older releases.
 //!
 //! The released programs are too large for the repository. `RELEASES` names their directory.
 //! Without it these tests fail, so `make test-long` skips them and says so.
@@ -24,7 +24,8 @@ use tempfile::TempDir;
 const FIRST: &str = "72afc4c";
 const SECOND: &str = "372c66b";
 const THIRD: &str = "3c78638";
-const PREVIOUS: &str = "7ae50e5";
+const FOURTH: &str = "7ae50e5";
+const PREVIOUS: &str = "5483fa7b";
 
 /// A part of the message that refuses an older release.
 const WAY_OUT: &str = "upgrade all nodes to 0.1.4 first, or stop all nodes";

@@ -1,7 +1,7 @@
 //! Data directories and backups that earlier releases wrote.
 //!
-//! Each archive in `tests/data` has the directories `n1` to `n3`, and `expected.json`: queries with
-//! the rows that the release itself returned. From the second release on it also has a `backup`.
+//! A release's archive in `tests/data` has the directories `n1` to `n3`, and `expected.json`:
+//! queries with the rows that it returned. From the second release on it also has a `backup`.
 //!
 //! The archive of a secured cluster has its `secret`, and its backup is a tar archive. Its queries
 //! may name a `role`, whose password is "password of ROLE", and a phrase of an expected `error`.
@@ -11,13 +11,15 @@
 //! - `after_backup.json`: queries of what only the data directories have.
 //! - `changes.json`: position files, with the lines that `starling changes` printed after each.
 //! - `repository` and `repository.json`: backups in an object store, and the queries of each.
+//!
+//! From the fifth release on, `encrypted` is an object store with a backup under `encrypted.key`.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{Builder, settle};
 use harness::commands::{LIMIT, command_on};
 use harness::{Cluster, Consistency, log, place, wait};
 use serde_json::Value;
@@ -44,6 +46,11 @@ fn data_of_the_fourth_release_opens_whole() -> Result<()> {
 }
 
 #[test]
+fn data_of_the_fifth_release_opens_whole() -> Result<()> {
+    open_data("5483fa7b")
+}
+
+#[test]
 fn data_of_a_secured_cluster_opens_whole() -> Result<()> {
     open_data("3c78638-secured")
 }
@@ -65,18 +72,32 @@ fn a_backup_of_the_fourth_release_is_restored_whole() -> Result<()> {
 
 #[test]
 fn each_backup_in_an_object_store_of_the_fourth_release_is_restored_whole() -> Result<()> {
-    let archive = unpack("7ae50e5")?;
+    restore_objects("7ae50e5")
+}
+
+#[test]
+fn a_backup_of_the_fifth_release_is_restored_whole() -> Result<()> {
+    restore("5483fa7b")
+}
+
+#[test]
+fn each_backup_in_an_object_store_of_the_fifth_release_is_restored_whole() -> Result<()> {
+    restore_objects("5483fa7b")
+}
+
+#[test]
+fn an_encrypted_backup_of_the_fifth_release_is_restored_whole() -> Result<()> {
+    let archive = unpack("5483fa7b")?;
     let directory = archive.path().to_str().context("the path is not UTF-8")?;
-    let url = format!("file://{directory}/repository");
-    for backup in entries(&archive, "repository.json")? {
-        let cluster = Cluster::builder("released-objects").nodes(1).start()?;
-        let name = text(&backup, "name")?;
-        cluster.command(0, &["restore", name, "--from", &url, "--work-dir", directory])?;
-        let queries = backup["expected"].as_array().context("a backup has no queries")?;
-        queries.iter().try_for_each(|query| check(&cluster, false, query))?;
-        cluster.finish()?;
+    let url = format!("file://{directory}/encrypted");
+    let key = format!("{directory}/encrypted.key");
+    let cluster = Cluster::builder("released-encrypted").nodes(1).start()?;
+    cluster
+        .command(0, &["restore", "--from", &url, "--key-file", &key, "--work-dir", directory])?;
+    for query in entries(&archive, "expected.json")? {
+        check(&cluster, false, &query)?;
     }
-    Ok(())
+    cluster.finish()
 }
 
 #[test]
@@ -103,17 +124,7 @@ fn a_backup_of_a_secured_cluster_has_its_passwords_and_grants() -> Result<()> {
 fn open_data(name: &str) -> Result<()> {
     let archive = unpack(name)?;
     let secret = archive.path().join("secret");
-    // The nodes have new addresses, and look for each other at the old ones first.
-    let builder = Cluster::builder("released-data").listed(log::PEER_LOSS);
-    let mut cluster = if secret.exists() { builder.secured() } else { builder }.build()?;
-    for (node, name) in cluster.nodes().iter().zip(["n1", "n2", "n3"]) {
-        fs::rename(archive.path().join(name), node.data_dir())?;
-    }
-    if secret.exists() {
-        fs::copy(&secret, cluster.secret_file())?;
-    }
-    cluster.start_all()?;
-    cluster.wait_ready()?;
+    let cluster = start_on(Cluster::builder("released-data"), &archive)?;
     let count = "SELECT count(*) FROM r.series_lww";
     for node in cluster.nodes() {
         settle("all replicas", || node.client()?.rows_at(count, Consistency::All))?;
@@ -144,7 +155,39 @@ fn restore(name: &str) -> Result<()> {
     cluster.finish()
 }
 
-fn unpack(name: &str) -> Result<TempDir> {
+fn restore_objects(release: &str) -> Result<()> {
+    let archive = unpack(release)?;
+    let directory = archive.path().to_str().context("the path is not UTF-8")?;
+    let url = format!("file://{directory}/repository");
+    for backup in entries(&archive, "repository.json")? {
+        let cluster = Cluster::builder("released-objects").nodes(1).start()?;
+        let name = text(&backup, "name")?;
+        cluster.command(0, &["restore", name, "--from", &url, "--work-dir", directory])?;
+        let queries = backup["expected"].as_array().context("a backup has no queries")?;
+        queries.iter().try_for_each(|query| check(&cluster, false, query))?;
+        cluster.finish()?;
+    }
+    Ok(())
+}
+
+/// Starts a cluster on the data directories of an archive.
+pub(super) fn start_on(builder: Builder, archive: &TempDir) -> Result<Cluster> {
+    let secret = archive.path().join("secret");
+    // The nodes have new addresses, and look for each other at the old ones first.
+    let builder = builder.listed(log::PEER_LOSS);
+    let mut cluster = if secret.exists() { builder.secured() } else { builder }.build()?;
+    for (node, name) in cluster.nodes().iter().zip(["n1", "n2", "n3"]) {
+        fs::rename(archive.path().join(name), node.data_dir())?;
+    }
+    if secret.exists() {
+        fs::copy(&secret, cluster.secret_file())?;
+    }
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    Ok(cluster)
+}
+
+pub(super) fn unpack(name: &str) -> Result<TempDir> {
     let directory = place::scratch("released")?;
     let mut tar = Command::new("tar");
     tar.args(["--zstd", "--no-same-owner", "-xf"])

@@ -1,4 +1,4 @@
-//! Nodes of the previous release and of this one serve, repair and back up together.
+//! Nodes of an earlier release and of this one serve, repair and back up together.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,14 +8,23 @@ use harness::changes::Consumer;
 use harness::cluster::{READY_LIMIT, settle};
 use harness::{Cluster, Consistency, admin, place, wait};
 
-use super::{PREVIOUS, cluster_of, released, restart_with, start_and_wait};
+use super::{FOURTH, PREVIOUS, cluster_of, released, restart_with, start_and_wait};
 
 const QUEUE: &str =
     "CREATE TABLE app.queue (k int, c int, PRIMARY KEY (k, c)) WITH conflict = 'lww'";
 
 #[test]
-fn both_releases_coordinate_every_kind_of_request() -> Result<()> {
-    let (previous, _directory) = released(PREVIOUS)?;
+fn every_kind_of_request_works_beside_the_fourth_release() -> Result<()> {
+    coordinate_beside(FOURTH)
+}
+
+#[test]
+fn every_kind_of_request_works_beside_the_previous_release() -> Result<()> {
+    coordinate_beside(PREVIOUS)
+}
+
+fn coordinate_beside(release: &str) -> Result<()> {
+    let (previous, _directory) = released(release)?;
     let mut cluster = cluster_of(&previous).start()?;
     cluster.wait_alive()?;
     let tables = [
@@ -50,7 +59,7 @@ fn both_releases_coordinate_every_kind_of_request() -> Result<()> {
 
 #[test]
 fn the_first_view_needs_the_new_release_on_every_node() -> Result<()> {
-    let (previous, _directory) = released(PREVIOUS)?;
+    let (previous, _directory) = released(FOURTH)?;
     let mut cluster = cluster_of(&previous).start()?;
     cluster.wait_alive()?;
     cluster.define_app(3, &[QUEUE])?;
@@ -80,7 +89,7 @@ fn the_first_view_needs_the_new_release_on_every_node() -> Result<()> {
 
 #[test]
 fn either_release_takes_and_reads_a_backup() -> Result<()> {
-    let (previous, directory) = released(PREVIOUS)?;
+    let (previous, directory) = released(FOURTH)?;
     let cluster = one_of_each(&previous)?;
     cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let mut client = cluster.nodes()[0].client()?;
@@ -94,7 +103,7 @@ fn either_release_takes_and_reads_a_backup() -> Result<()> {
             ensure!(read.stdout.trim_end().ends_with(" 30"), "{}: {read:?}", program.display());
         }
         cluster.command(coordinator, &["backup", "--to", &format!("file://{folder}-store")])?;
-        // The previous release must not upload in plain text what was to be encrypted.
+        // Release 0.1.4 must not upload in plain text what was to be encrypted.
         let (key, url) = (format!("{folder}.key"), format!("file://{folder}-secret"));
         std::fs::write(&key, [7; 32])?;
         let words = ["backup", "--to", &url, "--key-file", &key];
@@ -107,7 +116,7 @@ fn either_release_takes_and_reads_a_backup() -> Result<()> {
 
 #[test]
 fn either_release_repairs_differences_in_both_directions() -> Result<()> {
-    let (previous, _directory) = released(PREVIOUS)?;
+    let (previous, _directory) = released(FOURTH)?;
     let mut cluster = one_of_each(&previous)?;
     cluster.define_app(2, &[QUEUE])?;
     // The rows make a Merkle tree of several levels, in which only a few leaves will differ.
@@ -139,7 +148,7 @@ fn either_release_repairs_differences_in_both_directions() -> Result<()> {
 
 #[test]
 fn gc_grace_seconds_takes_effect_when_the_last_node_is_upgraded() -> Result<()> {
-    let (previous, _directory) = released(PREVIOUS)?;
+    let (previous, _directory) = released(FOURTH)?;
     let mut cluster = cluster_of(&previous).nodes(2).set("cluster.nodes_min=2").start()?;
     cluster.define(&[
         "CREATE KEYSPACE app WITH replication = \
@@ -153,7 +162,7 @@ fn gc_grace_seconds_takes_effect_when_the_last_node_is_upgraded() -> Result<()> 
         cluster.node(node).set("gc.age_min=4s");
         restart_with(&mut cluster, node, &place::binary()?)?;
         if node == 0 {
-            // The previous release could not start with a wait in the metadata.
+            // Release 0.1.4 could not start with a wait in the metadata.
             restart_with(&mut cluster, 1, &previous)?;
         }
     }

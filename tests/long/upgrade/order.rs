@@ -6,16 +6,16 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cql::{Ask, opcode, put_string};
 use harness::{Client, Cluster, Consistency, Reply, place, wait};
 
-use super::{PREVIOUS, cluster_of, released, restart_with};
+use super::{FOURTH, cluster_of, released, restart_with};
 
 const TABLE: &str =
     "CREATE TABLE app.t (k int, c int, v int, PRIMARY KEY (k, c)) WITH conflict = 'merge'";
 
-/// With one upgraded node of four, that node forwards only to the previous release. With three, the
+/// With one upgraded node of four, that node forwards only to the fourth release. With three, the
 /// last node forwards only to this release.
 #[test]
-fn writes_and_range_deletes_keep_their_order_beside_the_previous_release() -> Result<()> {
-    let (released, _directory) = released(PREVIOUS)?;
+fn writes_and_range_deletes_keep_their_order_beside_the_fourth_release() -> Result<()> {
+    let (released, _directory) = released(FOURTH)?;
     let mut cluster = cluster_of(&released).nodes(4).start_app(&[TABLE])?;
     let keys = (0..4).map(|node| forwarded_by(&cluster, node)).collect::<Result<Vec<_>>>()?;
     for upgraded in 0..4 {
