@@ -1,4 +1,4 @@
-# For a tag such as v0.1.5, attaches the packages, the Python wheel and the image to a release.
+# For a tag such as v0.1.6, attaches the packages, the Python wheel and the image to a release.
 name: Release
 
 on:

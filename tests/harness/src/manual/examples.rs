@@ -52,6 +52,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/how-to/pipe-changes.md", &["sh", "sql"], "tests/cluster/change_clients/command.rs"),
     ("docs/how-to/pipe-changes.md", &["flinksql"], "tests/long/change_sinks.rs"),
     ("docs/how-to/mirror-to-sqlite.md", &["sql", "python"], "tests/cluster/changes/mirror.rs"),
+    ("docs/how-to/recover-from-0.1.5.md", &["sh"], "tests/cluster/released/erased.rs"),
     ("docs/how-to/undo.md", &["sh"], "tests/cluster/restores.rs"),
     ("docs/performance.md", &["sh"], BENCHMARKS),
     ("docs/reference/cql.md", &["sql"], "tests/cluster/sql.rs"),
