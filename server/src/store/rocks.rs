@@ -119,6 +119,9 @@ pub struct RocksEngine {
     unsynced_after: AtomicU64,
     /// Synced commits share this lock; see [`RocksEngine::pause_commits`].
     commits: RwLock<()>,
+    /// A checkpoint lists the `SSTables` before it measures the WAL. It would lack a file that is
+    /// ingested in between, and yet have later writes. Both take this lock, before any other.
+    checkpoint_or_ingestion: Mutex<()>,
     pacing: Pacing,
     chains: Chains,
     room: FreeSpaceCheck,
@@ -195,6 +198,7 @@ impl RocksEngine {
             log: Mutex::new(Log::new(watermark)),
             unsynced_after: AtomicU64::new(0),
             commits: RwLock::default(),
+            checkpoint_or_ingestion: Mutex::default(),
             pacing: Pacing::default(),
             chains: Chains::default(),
             room: FreeSpaceCheck::default(),

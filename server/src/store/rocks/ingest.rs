@@ -88,6 +88,7 @@ impl RocksEngine {
 
     /// See [`Engine::ingest`].
     pub(super) fn ingest_table(&self, file: &SortedFile) -> Result<(), EngineError> {
+        let _turn = self.checkpoint_or_ingestion.lock();
         let _paused = self.pause_commits();
         self.check_log()?;
         let mut how = IngestExternalFileOptions::default();
