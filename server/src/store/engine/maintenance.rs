@@ -59,6 +59,9 @@ pub trait Maintenance: Send + Sync {
     /// Frees as much of the disk space of a deleted range as can be freed quickly. Also makes the
     /// deletion durable.
     ///
+    /// Call this right after the deletion of the whole range. It removes files whatever they hold:
+    /// later writes, rows that older snapshots see, and deletions that have left level 0.
+    ///
     /// # Errors
     /// See [`super::Engine::commit`].
     fn reclaim_range(&self, _family: Family, _range: &KeyRange) -> Result<(), EngineError> {

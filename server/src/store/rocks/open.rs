@@ -1,4 +1,4 @@
-//! Opens RocksDB: its options and WAL recovery.
+//! Opens RocksDB: its options and WAL recovery. `docs/internals/storage.md` lists each option.
 //!
 //! ```text
 //! strict ── fails ──> read-only, up to the damage ──> skipping unreadable records
@@ -104,7 +104,7 @@ pub(super) fn open_db(
         false,
         cache.clone(),
     );
-    let mut whole = options_from(partition_filter::TOTAL_ORDER_BY_DEFAULT);
+    let mut whole = assign(Options::default(), partition_filter::TOTAL_ORDER_BY_DEFAULT);
     whole.set_write_buffer_manager(&memtables);
     set_log(&mut whole, options, reading);
     set_db_options(&mut whole, options);
@@ -202,8 +202,9 @@ fn family_options(
     // A damaged filter keeps its `SSTable` from opening, and salvages and restores only scan.
     let mut blocks = table_format::block_options(!is_log && reading == ReplayMode::Strict);
     blocks.set_block_cache(cache);
-    let mut own = options_from(&format!("{REMOVED_RANGES_MAX};{REWRITE_DELAY}"));
+    let mut own = Options::default();
     own.set_block_based_table_factory(&blocks);
+    let mut own = assign(own, &[REMOVED_RANGES_MAX, REWRITE_DELAY, INTEGRITY_CHECKS].join(";"));
     let (upper, lowest) = match family {
         // Hashes and tokens do not compress.
         Family::Journal => (DBCompressionType::None, DBCompressionType::None),
@@ -230,10 +231,16 @@ fn family_options(
     own
 }
 
-/// Returns the default options with one for which the Rust bindings have no setter.
-fn options_from(assignment: &str) -> Options {
-    Options::default().get_options_from_string(assignment).expect("RocksDB knows the option")
+/// Sets options for which the Rust bindings have no setter.
+fn assign(mut options: Options, assignments: &str) -> Options {
+    options.get_options_from_string(assignments).expect("RocksDB knows the options")
 }
+
+/// These keep damage in memory from becoming permanent, and change no file format. Memtable entries
+/// get checksums. A compaction (1024) verifies the block checksums (1) of its output before it
+/// deletes its input. A new Bloom filter must match all of its keys.
+const INTEGRITY_CHECKS: &str = "memtable_protection_bytes_per_key=4;verify_output_flags=1025;\
+    block_based_table_factory={detect_filter_construct_corruption=true}";
 
 /// Each range deletion in a memtable makes the next read sort all of them. This limit forces a
 /// flush, which ends that cost and lets their disk space be reclaimed.
