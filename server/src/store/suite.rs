@@ -3,7 +3,8 @@
 //! To run it on an engine, implement [`Lab`], which simulates power cuts and corruption, and call
 //! `conformance!(ItsLab)`.
 
-use std::collections::BTreeMap;
+pub(super) mod model;
+
 use std::ops::{ControlFlow, Range};
 use std::thread;
 
@@ -15,7 +16,7 @@ use repair::cells::{DecodeError, Expiry, Row, WriteStamp, merge_encoded, salvage
 use ring::Token;
 use schema::{KeyRange, Order, PartitionPrefix, TableEpoch};
 
-use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery, RowSpan, StoreOp};
+use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery, RowSpan};
 use crate::faults::Faults;
 
 /// An engine on a disk that the test controls.
@@ -33,6 +34,12 @@ pub(super) trait Lab: Sized {
     fn crash(&mut self, kept_bytes: usize);
     /// Flushes memtables to `SSTables`, if the engine has them.
     fn flush(&mut self) {}
+    /// Gives the memtables and the levels their smallest size, if the engine has them.
+    fn shrink_memtables(&mut self) {}
+    /// Takes a checkpoint and reads it, if the engine has files.
+    fn checkpoint(&self) -> Option<model::Content> {
+        None
+    }
     fn leave_only_the_reserve(&mut self);
     fn leave_no_room(&mut self);
     /// Makes the rows unreadable.
@@ -79,12 +86,12 @@ macro_rules! conformance {
         mod suite {
             use super::*;
 
+            #[test]
+            fn the_whole_store_equals_a_model() {
+                crate::store::suite::model::check_seeds(<$lab as crate::store::suite::Lab>::new);
+            }
+
             crate::store::suite::conformance! { @laws $lab;
-                scans_agree_with_a_sorted_map
-                batch_spans_all_families
-                last_change_of_a_key_wins
-                a_range_deletion_removes_exactly_its_range
-                a_batch_with_ranges_equals_its_calls_in_order
                 a_removed_range_may_come_back_whole_after_a_power_cut
                 empty_value_is_a_value
                 a_span_is_vacant_only_without_a_row
@@ -119,148 +126,6 @@ macro_rules! conformance {
     };
 }
 pub(super) use conformance;
-
-/// Compares random batches and scans with a map. Keys share prefixes and contain 00 and FF.
-pub(super) fn scans_agree_with_a_sorted_map(mut lab: impl Lab) {
-    let mut random = StdRng::seed_from_u64(0x57A2);
-    let mut model = BTreeMap::<Bytes, Bytes>::new();
-    for round in 0..120_u32 {
-        let mut batch = Batch::default();
-        for _ in 0..random.next_u32() % 6 {
-            let (key, value) = (some_key(&mut random), Bytes::from(round.to_string()));
-            if random.next_u32() % 4 == 0 {
-                model.remove(&key);
-                batch.delete(Family::Rows, key);
-            } else {
-                model.insert(key.clone(), value.clone());
-                batch.put(Family::Rows, key, value);
-            }
-        }
-        lab.commit(&batch, Durability::Unsynced);
-        if round == 60 {
-            lab.reopen();
-        }
-        let range = some_range(&mut random);
-        let mut expected: Vec<_> =
-            model.iter().filter(|(key, _)| range.contains(key)).map(own).collect();
-        let limit = random.next_u32() as usize % 8;
-        for order in [Order::Forward, Order::Reverse] {
-            let found = lab.engine().rows(Family::Rows, &range, order, limit).unwrap();
-            assert_eq!(found, expected[..limit.min(expected.len())], "{range:?} {order:?}");
-            expected.reverse();
-        }
-    }
-    assert_eq!(lab.rows(Family::Rows), model.iter().map(own).collect::<Vec<_>>());
-}
-
-fn own((key, value): (&Bytes, &Bytes)) -> (Bytes, Bytes) {
-    (key.clone(), value.clone())
-}
-
-fn some_key(random: &mut StdRng) -> Bytes {
-    let length = 1 + random.next_u32() as usize % 3;
-    (0..length).map(|_| [0, 1, b'a', 0xFF][random.next_u32() as usize % 4]).collect()
-}
-
-fn some_range(random: &mut StdRng) -> KeyRange {
-    match random.next_u32() % 5 {
-        0 => KeyRange::all(),
-        1 => KeyRange::prefix(some_key(random)),
-        2 => KeyRange::from(some_key(random)),
-        3 => KeyRange::all().before(&some_key(random)).after(&some_key(random)),
-        _ => KeyRange::between(some_key(random), some_key(random)),
-    }
-}
-
-pub(super) fn batch_spans_all_families(mut lab: impl Lab) {
-    let rows: Vec<_> = Family::ALL.map(|family| (family, "key", family.name())).into();
-    lab.commit(&puts(&rows), Durability::Synced);
-    for family in Family::ALL {
-        let found = lab.engine().get(family, b"key").unwrap();
-        assert_eq!(found.as_deref(), Some(family.name().as_bytes()));
-        assert_eq!(lab.rows(family).len(), 1);
-    }
-}
-
-pub(super) fn last_change_of_a_key_wins(mut lab: impl Lab) {
-    lab.put("k", "1");
-    let mut batch = puts(&[(Family::Rows, "k", "2"), (Family::Rows, "l", "2")]);
-    batch.delete(Family::Rows, "l");
-    batch.delete(Family::Rows, "never there");
-    lab.commit(&batch, Durability::Synced);
-    assert_eq!((lab.get("k").as_deref(), lab.get("l")), (Some(&b"2"[..]), None));
-    let mut batch = Batch::default();
-    batch.delete(Family::Rows, "k");
-    lab.commit(&batch, Durability::Synced);
-    assert_eq!(lab.get("k"), None);
-}
-
-/// Compares random range deletions with a map. Rows written after a deletion must survive.
-pub(super) fn a_range_deletion_removes_exactly_its_range(mut lab: impl Lab) {
-    let mut random = StdRng::seed_from_u64(0xD1E);
-    let mut model = BTreeMap::<Bytes, Bytes>::new();
-    for round in 0..60_u32 {
-        let mut batch = Batch::default();
-        for _ in 0..6 {
-            let (key, value) = (some_key(&mut random), Bytes::from(round.to_string()));
-            model.insert(key.clone(), value.clone());
-            batch.put(Family::Rows, key.clone(), value);
-            batch.put(Family::Derived, key, "kept");
-        }
-        lab.commit(&batch, Durability::Unsynced);
-        let marks = lab.rows(Family::Derived);
-        let range = some_range(&mut random);
-        lab.engine().remove_range(Family::Rows, &range).unwrap();
-        if round % 3 == 0 {
-            lab.flush();
-            lab.engine().maintenance().reclaim_range(Family::Rows, &range).unwrap();
-        }
-        model.retain(|key, _| !range.contains(key));
-        let left: Vec<_> = model.iter().map(own).collect();
-        assert_eq!(lab.rows(Family::Rows), left, "{range:?}");
-        assert_eq!(lab.rows(Family::Derived), marks);
-        if round == 30 {
-            lab.reopen();
-        }
-    }
-}
-
-/// Compares puts, merges and range deletions in any order with a map.
-pub(super) fn a_batch_with_ranges_equals_its_calls_in_order(mut lab: impl Lab) {
-    let mut random = StdRng::seed_from_u64(0xBA7C);
-    let mut model = BTreeMap::<Bytes, Bytes>::new();
-    for round in 0..120 {
-        let mut batch = Batch::default();
-        for _ in 0..12 {
-            let key = some_key(&mut random);
-            let written = cell(random.next_u32() % 3, round, "value");
-            match random.next_u32() % 12 {
-                0 => {
-                    let range = some_range(&mut random);
-                    model.retain(|key, _| !range.contains(key));
-                    batch.remove_range(Family::Rows, range);
-                }
-                1..6 => {
-                    model.insert(key.clone(), written.clone());
-                    batch.put(Family::Rows, key, written);
-                }
-                _ => {
-                    let merge = StoreOp::Merge(written.clone());
-                    let joined = merge.applied_to(model.get(&key).map(AsRef::as_ref)).unwrap();
-                    model.insert(key.clone(), joined);
-                    batch.merge(Family::Rows, key, written);
-                }
-            }
-        }
-        lab.commit(&batch, Durability::Synced);
-        match round % 20 {
-            9 => lab.flush(),
-            19 => lab.crash(0),
-            _ => {}
-        }
-        assert_eq!(lab.rows(Family::Rows), model.iter().map(own).collect::<Vec<_>>(), "{batch:?}");
-    }
-}
 
 pub(super) fn a_removed_range_may_come_back_whole_after_a_power_cut(mut lab: impl Lab) {
     for key in ["a1", "a2", "a3", "b"] {

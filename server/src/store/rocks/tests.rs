@@ -1,5 +1,7 @@
 use std::fs;
 use std::os::unix::fs::FileExt as _;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::Command;
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -9,7 +11,8 @@ use tempfile::TempDir;
 use super::chains::CHAIN_MAX;
 use super::log_padding::PADDING_BYTES;
 use super::*;
-use crate::store::suite::{Lab, conformance, is_vacant, row_key};
+use crate::faults::Fault;
+use crate::store::suite::{Lab, conformance, is_vacant, model, row_key};
 
 /// An engine in a temporary directory. A power cut is simulated by a copy without the WAL's tail.
 struct RocksLab {
@@ -112,6 +115,19 @@ impl Lab for RocksLab {
         self.engine.as_ref().expect("open").flush().unwrap();
     }
 
+    fn shrink_memtables(&mut self) {
+        self.set_options(RocksOptions { memtable_bytes: 2 << 20, ..self.options.clone() });
+    }
+
+    fn checkpoint(&self) -> Option<model::Content> {
+        let parent = tempfile::tempdir().unwrap();
+        let folder = parent.path().join("checkpoint");
+        self.engine().maintenance().copy_to(&folder).unwrap();
+        let reader = CheckpointReader::open(&folder).unwrap();
+        let rows = |family| reader.page(family, &KeyRange::all(), usize::MAX).unwrap().0;
+        Some(Family::ALL.map(|family| rows(family).into_iter().collect()))
+    }
+
     fn leave_only_the_reserve(&mut self) {
         self.set_options(RocksOptions { reserve_bytes: u64::MAX, ..self.options.clone() });
     }
@@ -156,6 +172,34 @@ fn newest_log(home: &Path) -> PathBuf {
 }
 
 conformance!(RocksLab);
+
+/// The bug corrupts RocksDB's memory, so this test runs the model in a copy of its process.
+#[test]
+fn the_model_finds_the_planted_insertion_hint() {
+    const SIGSEGV: i32 = 11;
+    if std::env::var_os("ENGINE_PLANTED").is_some() {
+        return model::check_seeds(|| {
+            let mut lab = RocksLab::new();
+            let faults = Faults::only(Fault::InsertHint);
+            lab.set_options(RocksOptions { faults, ..lab.options.clone() });
+            lab
+        });
+    }
+    let scratch = tempfile::tempdir().unwrap();
+    let output = Command::new(std::env::current_exe().unwrap())
+        .args(["--nocapture", "the_model_finds_the_planted_insertion_hint"])
+        .envs([("ENGINE_PLANTED", "1"), ("ENGINE_SEEDS", "20")])
+        // A crash leaves its stores, and perhaps a core dump.
+        .env("TMPDIR", scratch.path())
+        .current_dir(scratch.path())
+        .output()
+        .unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    eprintln!("{}\n{errors}", output.status);
+    let signs = ["differs from the model", "Corruption: ", "inlineskiplist.h"];
+    let is_reported = signs.iter().any(|sign| errors.contains(sign));
+    assert!(is_reported || output.status.signal() == Some(SIGSEGV));
+}
 
 /// A lab with 50 synced rows in its WAL.
 fn lab_with_rows() -> RocksLab {
