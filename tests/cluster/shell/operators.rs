@@ -71,10 +71,10 @@ fn a_node_and_its_tools_speak_over_ipv6() -> Result<()> {
     Ok(())
 }
 
-/// Runs on the playground's default addresses, which begin with 127.0.0.1.
 #[test]
 fn a_playground_serves_statements_and_leaves_nothing_running() -> Result<()> {
-    let _lock = place::lock("playground")?;
+    let network = place::Network::take()?;
+    let first_node = network.address(0).to_string();
     let directory = place::scratch("playground")?;
     let path = directory.path().to_str().context("the name is not UTF-8")?;
     let keyspace = "CREATE KEYSPACE k WITH replication = \
@@ -82,7 +82,7 @@ fn a_playground_serves_statements_and_leaves_nothing_running() -> Result<()> {
     let table = "CREATE TABLE k.t (k int PRIMARY KEY, v text)";
     let insert = "INSERT INTO k.t (k, v) VALUES (1, 'x') USING CONSISTENCY ALL";
     let select = "SELECT v FROM k.t WHERE k = 1";
-    let arguments = ["playground", "--dir", path, "--format", "json"];
+    let arguments = ["playground", "--listen", &first_node, "--dir", path, "--format", "json"];
     let first = [&arguments[..], &["-e", keyspace, "-e", table, "-e", insert, "-e", select]];
     assert_eq!(rows(&succeed(&first.concat())?, "v"), ["x"]);
     // The same ports and directories are free again, and what was written is there.

@@ -5,7 +5,10 @@
 //! in a sloppy quorum's warning, and the columns that a comment between the two blocks names, as in
 //! `<!-- varies: pid -->`. That comment may also name the `row order`.
 //!
-//! `TRANSCRIPTS=write` regenerates the `text` blocks that differ; review the diff afterwards.
+//! The nodes get other addresses, because a user's playground may be running on the default ones.
+//!
+//! `TRANSCRIPTS=write` regenerates the `text` blocks that differ; review the diff afterwards. It
+//! uses the default addresses, because their length decides the padding of tables.
 
 use std::fs;
 use std::process::Command;
@@ -14,11 +17,16 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::commands::LIMIT;
 use harness::manual::examples;
+use harness::place::{self, Network};
 use harness::prompt::PROMPT;
 use harness::python::Python;
-use harness::{place, wait};
+use harness::wait;
+use tempfile::TempDir;
 
 use super::playground::Playground;
+
+/// The first three octets of the default addresses, which the manual shows.
+const SHOWN_PREFIX: &str = "127.0.0.";
 
 /// How long regeneration waits for the old output of a SHOW before it takes the new one.
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
@@ -29,11 +37,8 @@ fn the_tutorial_prints_what_it_shows() -> Result<()> {
     let is_writing = std::env::var_os("TRANSCRIPTS").is_some_and(|it| it == "write");
     // The parts at odd positions are code blocks.
     let mut parts: Vec<_> = fs::read_to_string(&path)?.split("```").map(str::to_owned).collect();
-    let (_lock, home) = (place::lock("playground")?, place::scratch("tutorial")?);
     let start = parts[1].strip_prefix("sh\nstarling ").context("the first block starts it")?;
-    let mut command = Command::new(place::binary()?);
-    command.args(start.split_whitespace()).env("HOME", home.path()).envs(place::LONG_TIMEOUTS);
-    let (mut shell, _) = Playground::open(&command)?;
+    let mut shell = Shell::open(start, is_writing)?;
 
     let steps = parts[3..].chunks_mut(4);
     ensure!(steps.len() > 10, "the tutorial has too few steps");
@@ -46,9 +51,9 @@ fn the_tutorial_prints_what_it_shows() -> Result<()> {
         // Handoff and repair run in the background, so a SHOW may have to wait for them.
         let is_repeatable = input.lines().all(|line| line.starts_with("SHOW "));
         let (begun, limit) = (wait::now(), if is_writing { WRITE_LIMIT } else { LIMIT });
-        let mut printed = enter(&mut shell, input)?;
+        let mut printed = shell.enter(input)?;
         while !is_shown(&printed) && is_repeatable && begun.elapsed() < limit {
-            printed = enter(&mut shell, input)?;
+            printed = shell.enter(input)?;
         }
         if !is_shown(&printed) {
             ensure!(is_writing, "{input}printed\n{printed}instead of\n{shown}");
@@ -58,39 +63,65 @@ fn the_tutorial_prints_what_it_shows() -> Result<()> {
     if is_writing {
         fs::write(path, parts.join("```"))?;
     }
-    shell.close()
+    shell.playground.close()
 }
 
 #[test]
 fn the_readme_prints_what_it_shows_in_the_shell_and_in_python() -> Result<()> {
     let python = Python::with_starling()?;
-    let (_lock, home) = (place::lock("playground")?, place::scratch("readme")?);
-    let mut command = Command::new(place::binary()?);
-    command.arg("playground").env("HOME", home.path()).envs(place::LONG_TIMEOUTS);
-    let (mut shell, _) = Playground::open(&command)?;
+    let mut shell = Shell::open("playground", false)?;
     for (input, shown) in examples::readme_session()? {
-        let printed = enter(&mut shell, &input)?;
+        let printed = shell.enter(&input)?;
         ensure!(masked(&printed, &[]) == masked(&shown, &[]), "{input} printed\n{printed}");
     }
 
     let program = examples::code("README.md", "python")?.concat();
+    let program = program.replace(SHOWN_PREFIX, &shell.prefix);
     let outcome = wait::run(python.command("python").args(["-c", &program]), LIMIT)?;
     ensure!(outcome.status.success(), "{}", outcome.stderr);
     assert_eq!(program.rsplit("# ").next(), Some(outcome.stdout.as_str()));
-    let cart = enter(&mut shell, "SELECT * FROM shop.carts;")?;
+    let cart = shell.enter("SELECT * FROM shop.carts;")?;
     ensure!(cart.contains("(1 row,"), "the siblings are not merged: {cart}");
-    shell.close()
+    shell.playground.close()
 }
 
-/// Types each line, and returns all that they print.
-fn enter(shell: &mut Playground, input: &str) -> Result<String> {
-    let mut printed = String::new();
-    for line in input.lines() {
-        let seen = shell.ask(line)?;
-        let seen = seen.strip_suffix(PROMPT).with_context(|| format!("no prompt after {seen}"))?;
-        printed.extend(seen.trim_start_matches('\n').lines().flat_map(|it| [it.trim_end(), "\n"]));
+/// The shell of a playground on a test's own network, which it shows as [`SHOWN_PREFIX`].
+struct Shell {
+    playground: Playground,
+    /// The first three octets of the real addresses.
+    prefix: String,
+    _network: Network,
+    _home: TempDir,
+}
+
+impl Shell {
+    /// Runs `starling ARGUMENTS`.
+    fn open(arguments: &str, has_default_addresses: bool) -> Result<Self> {
+        let network = Network::take()?;
+        let home = place::scratch("tutorial")?;
+        let prefix = if has_default_addresses {
+            SHOWN_PREFIX.to_owned()
+        } else {
+            network.address(0).to_string().trim_end_matches('1').to_owned()
+        };
+        let mut command = Command::new(place::binary()?);
+        command.args(arguments.split_whitespace()).args(["--listen", &format!("{prefix}1")]);
+        command.env("HOME", home.path()).envs(place::LONG_TIMEOUTS);
+        let (playground, _) = Playground::open(&command)?;
+        Ok(Self { playground, prefix, _network: network, _home: home })
     }
-    Ok(printed)
+
+    /// Types each line, and returns all that they print.
+    fn enter(&mut self, input: &str) -> Result<String> {
+        let mut printed = String::new();
+        for line in input.replace(SHOWN_PREFIX, &self.prefix).lines() {
+            let seen = self.playground.ask(line)?;
+            let seen = seen.strip_suffix(PROMPT).with_context(|| format!("no prompt: {seen}"))?;
+            let lines = seen.trim_start_matches('\n').lines();
+            printed.extend(lines.flat_map(|it| [it.trim_end(), "\n"]));
+        }
+        Ok(printed.replace(&self.prefix, SHOWN_PREFIX))
+    }
 }
 
 /// Returns the columns that a `varies` comment names.
