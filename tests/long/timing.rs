@@ -4,6 +4,8 @@
 
 mod containers;
 mod kills;
+mod locks;
+mod proxy;
 mod slow;
 mod startup;
 mod timeouts;

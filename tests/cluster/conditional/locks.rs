@@ -1,11 +1,10 @@
-//! The driver's locks: leases, tokens, and acquisitions whose outcome is unknown.
+//! The driver's locks: leases and tokens.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use driver::{ExecuteError, LockError, Session};
+use driver::{LockError, Session};
 use futures::future::try_join_all;
-use harness::proxy::Condition;
 use harness::{Cluster, wait};
 
 use super::{MODES, session_with, start};
@@ -53,35 +52,4 @@ async fn hold_and_expire(session: &Session, mode: &str) -> Result<()> {
     assert_eq!(second.renew().await, Err(LockError::Lost));
     assert_eq!(second.release().await, Err(LockError::Lost));
     Ok(third.release().await?)
-}
-
-/// A SERIAL read takes one round trip between replicas, and a write takes two. The client's timeout
-/// lies between them, so it never gets the answer to a write.
-#[test]
-fn a_serial_read_resolves_an_acquisition_whose_outcome_is_unknown() -> Result<()> {
-    let table = "locks (name text PRIMARY KEY, owner uuid, fencing_token bigint)";
-    let cluster = start(Cluster::builder("locks-unknown").behind_proxies(), &["lww"], &[table])?;
-    tokio::runtime::Runtime::new()?.block_on(acquire_without_an_answer(&cluster))?;
-    cluster.finish()
-}
-
-async fn acquire_without_an_answer(cluster: &Cluster) -> Result<()> {
-    const ONE_WAY: Duration = Duration::from_millis(200);
-    let patient = cluster.through_proxies().connect().await?;
-    let patient = patient.locks("lww.locks")?;
-    patient.try_acquire("a", LONG).await?.context("the lock is new")?.release().await?;
-    let limit = (ONE_WAY * 4).saturating_sub(Duration::from_millis(10));
-    let hasty = cluster.through_proxies().request_limit(limit).connect().await?;
-
-    cluster.links().set_all(&Condition::slow(ONE_WAY));
-    let write = hasty.execute("UPDATE lww.locks SET owner = null WHERE name = 'a' IF EXISTS").await;
-    ensure!(matches!(write, Err(ExecuteError::Silent { .. })), "{write:?}");
-    let locks = hasty.locks("lww.locks")?;
-    let lease = locks.try_acquire("a", LONG).await?.context("the lock was released")?;
-    cluster.links().heal();
-
-    ensure!(patient.try_acquire("a", LONG).await?.is_none());
-    let stored = cluster.nodes()[0].client()?.rows("SELECT fencing_token FROM lww.locks")?;
-    assert_eq!(stored.integer_at(0, 0)?, lease.token());
-    Ok(lease.release().await?)
 }

@@ -1,6 +1,8 @@
 //! Checks that each fault has its documented effect, in one direction only.
+//!
+//! `tests/long/timing/proxy.rs` has the upper limits on delays.
 
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{TcpListener as StdListener, TcpStream as StdStream};
 use std::thread;
 
@@ -10,6 +12,9 @@ use crate::wait;
 
 /// A response that takes this long counts as lost.
 const SILENCE: Duration = Duration::from_millis(300);
+
+/// The timeout for a response that must arrive.
+const LIMIT: Duration = Duration::from_secs(20);
 
 /// Two nodes with healthy links. Node 0 connects, and node 1 echoes each byte plus one.
 struct Pair {
@@ -30,7 +35,7 @@ impl Pair {
         Self { links, network }
     }
 
-    /// Connects as node 0, with [`SILENCE`] as the read timeout.
+    /// Connects as node 0, with [`LIMIT`] as the read timeout.
     fn dial(&self) -> StdStream {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         let socket = runtime.block_on(async {
@@ -40,7 +45,7 @@ impl Pair {
             socket.connect(front).await.unwrap().into_std().unwrap()
         });
         socket.set_nonblocking(false).unwrap();
-        socket.set_read_timeout(Some(SILENCE)).unwrap();
+        socket.set_read_timeout(Some(LIMIT)).unwrap();
         socket
     }
 }
@@ -72,17 +77,17 @@ fn ask(socket: &mut StdStream, byte: u8) -> Option<u8> {
     Some(answer[0])
 }
 
-/// Measures one round trip.
-fn time(socket: &mut StdStream) -> Duration {
-    let asked_at = wait::now();
-    socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    assert_eq!(ask(socket, 1), Some(2));
-    asked_at.elapsed()
+/// Sends a byte, and returns whether no response arrives within [`SILENCE`].
+fn is_silent(socket: &mut StdStream, byte: u8) -> bool {
+    socket.set_read_timeout(Some(SILENCE)).unwrap();
+    let answer = ask(socket, byte);
+    socket.set_read_timeout(Some(LIMIT)).unwrap();
+    answer.is_none()
 }
 
 fn is_over(socket: &mut StdStream) -> bool {
-    socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    matches!(socket.read(&mut [0]), Ok(0) | Err(_))
+    let read = socket.read(&mut [0]).map_err(|error| error.kind());
+    matches!(read, Ok(0) | Err(ErrorKind::ConnectionReset))
 }
 
 #[test]
@@ -92,8 +97,8 @@ fn a_cut_loses_one_direction_and_its_connections_end_with_it() {
         let mut socket = pair.dial();
         assert_eq!(ask(&mut socket, 1), Some(2));
         pair.links.set(from, to, &Condition::cut());
-        assert_eq!(ask(&mut socket, 3), None, "{from} -> {to}");
-        assert_eq!(ask(&mut pair.dial(), 3), None, "a new connection over {from} -> {to}");
+        assert!(is_silent(&mut socket, 3), "{from} -> {to}");
+        assert!(is_silent(&mut pair.dial(), 3), "a new connection over {from} -> {to}");
         pair.links.heal();
         assert!(is_over(&mut socket), "it has lost bytes");
         assert_eq!(ask(&mut pair.dial(), 5), Some(6));
@@ -106,13 +111,12 @@ fn a_stall_loses_nothing() {
     let mut socket = pair.dial();
     assert_eq!(ask(&mut socket, 1), Some(2));
     pair.links.set_between(0, 1, &Condition::stalled());
-    assert_eq!(ask(&mut socket, 3), None);
+    assert!(is_silent(&mut socket, 3));
     let mut waiting = pair.dial();
-    assert_eq!(ask(&mut waiting, 5), None);
+    assert!(is_silent(&mut waiting, 5));
     pair.links.heal();
     for (mut socket, expected) in [(socket, 4), (waiting, 6)] {
         let mut answer = [0];
-        socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         socket.read_exact(&mut answer).unwrap();
         assert_eq!(answer, [expected]);
     }
@@ -123,21 +127,19 @@ fn a_delay_holds_up_its_direction_and_keeps_the_order() {
     const DELAY: Duration = Duration::from_millis(150);
     let pair = Pair::start();
     let mut socket = pair.dial();
-    assert!(time(&mut socket) < DELAY);
+    assert_eq!(ask(&mut socket, 1), Some(2));
     let slow = Condition::slow(DELAY).with_jitter(DELAY);
     pair.links.set(1, 0, &slow);
-    assert!(time(&mut socket) >= DELAY);
-    let (mut reader, asked_at) = (socket.try_clone().unwrap(), wait::now());
+    let asked_at = wait::now();
+    assert_eq!(ask(&mut socket, 1), Some(2));
+    assert!(asked_at.elapsed() >= DELAY);
     for byte in 0..100 {
         socket.write_all(&[byte]).unwrap();
         thread::sleep(Duration::from_millis(1));
     }
     let mut answers = [0; 100];
-    reader.read_exact(&mut answers).unwrap();
+    socket.read_exact(&mut answers).unwrap();
     assert!(answers.iter().copied().eq(1..=100), "{answers:?}");
-    assert!(asked_at.elapsed() < 50 * DELAY, "the delays overlap");
-    pair.links.heal();
-    assert!(time(&mut socket) < DELAY);
 }
 
 #[test]
@@ -149,7 +151,6 @@ fn a_narrow_link_takes_its_time() {
     let mut writer = socket.try_clone().unwrap();
     thread::scope(|scope| {
         scope.spawn(move || writer.write_all(&vec![7; 50_000]).unwrap());
-        socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         let mut answer = vec![0; 50_000];
         socket.read_exact(&mut answer).unwrap();
         assert!(answer.iter().all(|byte| *byte == 8));
@@ -178,7 +179,7 @@ fn a_muted_node_receives_but_cannot_send() {
     pair.links.set(0, 1, &Condition::mute());
     assert_eq!(ask(&mut socket, 1), Some(2), "node 0 sends no responses");
     pair.links.set(1, 0, &Condition::mute());
-    assert_eq!(ask(&mut socket, 1), None);
+    assert!(is_silent(&mut socket, 1));
 }
 
 #[test]
@@ -187,8 +188,8 @@ fn a_half_open_link_accepts_and_never_answers() {
     let mut before = pair.dial();
     assert_eq!(ask(&mut before, 1), Some(2));
     pair.links.set(0, 1, &Condition::half_open());
-    assert_eq!(ask(&mut before, 1), None);
-    assert_eq!(ask(&mut pair.dial(), 1), None);
+    assert!(is_silent(&mut before, 1));
+    assert!(is_silent(&mut pair.dial(), 1));
     pair.links.heal();
     assert_eq!(ask(&mut pair.dial(), 1), Some(2));
 }
@@ -202,7 +203,6 @@ fn corruption_flips_about_the_configured_number_of_bits() {
     let mut answer = vec![0; 100_000];
     thread::scope(|scope| {
         scope.spawn(move || writer.write_all(&vec![7; 100_000]).unwrap());
-        socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
         socket.read_exact(&mut answer).unwrap();
     });
     let wrong = answer.iter().filter(|byte| **byte != 8).count();
@@ -215,7 +215,7 @@ fn connections_from_non_nodes_pass_through() {
     let pair = Pair::start();
     pair.links.set_all(&Condition::cut());
     let mut socket = StdStream::connect((pair.network.address(1), INTERNODE_PORT)).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+    socket.set_read_timeout(Some(LIMIT)).unwrap();
     assert_eq!(ask(&mut socket, 1), Some(2));
 }
 
