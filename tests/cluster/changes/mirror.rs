@@ -27,7 +27,7 @@ impl Drop for Running {
 }
 
 #[test]
-fn the_sqlite_mirror_equals_the_table_after_writes_a_kill_and_a_truncate() -> Result<()> {
+fn the_python_mirror_equals_the_table_after_writes_a_kill_and_a_truncate() -> Result<()> {
     let (python, home) = (Python::with_starling()?, place::scratch("mirror")?);
     let cluster = Cluster::builder("changes-mirror").nodes(1).start()?;
     cluster.define(&[

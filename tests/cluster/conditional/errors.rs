@@ -18,7 +18,7 @@ const INSERT: &str = "INSERT INTO lww.t (k, v) VALUES (1, 0) IF NOT EXISTS";
 const LIMIT: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn both_protocol_versions_have_the_same_errors() -> Result<()> {
+async fn both_protocol_versions_have_the_same_errors_in_python() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let builder = Cluster::builder("conditional-errors").shipped_timeouts().listed(log::PEER_LOSS);
     let mut cluster = start(builder, &["lww"], &[TABLE])?;

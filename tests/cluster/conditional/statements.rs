@@ -152,7 +152,7 @@ fn the_python_driver_and_cqlengine_use_conditions() -> Result<()> {
 }
 
 #[test]
-fn in_version_5_a_prepared_condition_always_sends_its_columns_and_never_as_changed() -> Result<()> {
+fn python_in_version_5_gets_the_columns_of_a_condition_always_and_never_as_changed() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let cluster = start(Cluster::builder("conditional-columns").nodes(1), &MODES, &[USERS])?;
     let arguments = [cluster.addresses()[0].to_string(), MODES.join(",")];

@@ -54,7 +54,7 @@ fn the_searches_of_tracing_servers_use_their_indexes() -> Result<()> {
 }
 
 #[test]
-fn cqlengine_creates_its_index_once_and_filters_by_it() -> Result<()> {
+fn cqlengine_in_python_creates_its_index_once_and_filters_by_it() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
     let cluster = Cluster::builder("index-mapper").nodes(1).start()?;
     cluster.define(&[&format!("{UNREPLICATED} AND conflict = 'merge'")])?;
