@@ -1,6 +1,9 @@
 //! Runs Python clients installed from PyPI into a virtual environment.
 //!
 //! The scripts in `python/` take arguments and print one JSON value as their last line.
+//!
+//! A short test that uses this module has `python` in its name, so that `tests/runnable` can leave
+//! it out on a machine without PyPI.
 
 use std::fs;
 use std::path::{Path, PathBuf};
