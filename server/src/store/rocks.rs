@@ -383,6 +383,10 @@ impl Maintenance for RocksEngine {
 
     fn bytes_of(&self, family: Family, range: &KeyRange) -> u64 {
         let end = range.end().map_or_else(|| vec![u8::MAX; 64], |end| end.to_vec());
+        // RocksDB requires ordered bounds.
+        if *range.start() >= end {
+            return 0;
+        }
         let range = Range::new(range.start(), &end);
         self.db
             .get_approximate_sizes_cf(self.family(family), &[range])

@@ -49,10 +49,11 @@ mod tests {
             batch.put(Family::Rows, "key", vec![0; bytes]);
             engine.commit(&batch, Durability::Unsynced).unwrap();
         };
-        let slowdown = [("level0_slowdown_writes_trigger", "1")];
-        engine.db.set_options_cf(engine.family(Family::Rows), &slowdown).unwrap();
         commit(1);
         engine.flush().unwrap();
+        // Unless writes are delayed, RocksDB asserts that this is not below its compaction trigger.
+        let slowdown = [("level0_slowdown_writes_trigger", "1")];
+        engine.db.set_options_cf(engine.family(Family::Rows), &slowdown).unwrap();
         let rate = engine.db.property_int_value(properties::ACTUAL_DELAYED_WRITE_RATE);
         let stopwatch = Stopwatch::start();
         commit(usize::try_from(rate.unwrap().unwrap() / 4).unwrap());

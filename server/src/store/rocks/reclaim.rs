@@ -114,6 +114,9 @@ impl RocksEngine {
 
     /// See [`Maintenance::compact`].
     pub(super) fn compact_range(&self, family: Family, range: &KeyRange) {
+        if range.is_empty() {
+            return;
+        }
         let mut how = CompactOptions::default();
         how.set_exclusive_manual_compaction(false);
         // A file that is merely moved to the lowest level would keep its deletion markers.
