@@ -1,8 +1,7 @@
 //! Nodes join, leave and are replaced while clients write. No acknowledged write is lost, and every
 //! row ends up on three replicas.
 //!
-//! `GROWTH_ROUNDS` sets the number of grow and shrink cycles. `GROWTH_SEED` replays an earlier
-//! seed.
+//! `GROWTH_SEED` replays an earlier seed.
 
 pub(crate) mod application;
 mod cost;
@@ -16,61 +15,16 @@ use anyhow::{Result, bail, ensure};
 use harness::cluster::{MOVED_WITHIN, wait_settled_at};
 use harness::{Client, Cluster, Consistency, Reply, TestRng, admin, log, wait};
 
-use super::chaos::load::{DEFINITIONS, Load};
-use super::chaos::settle;
+use super::contended::{DEFINITIONS, Load};
 
 /// Deadline for a decommissioned node to exit.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);
-
-/// Kills a node and restarts it, with random delays.
-fn bounce(cluster: &mut Cluster, node: usize, chance: &mut TestRng) -> Result<()> {
-    std::thread::sleep(Duration::from_millis(chance.below(1_500) as u64));
-    cluster.node(node).kill()?;
-    std::thread::sleep(Duration::from_millis(chance.below(1_000) as u64));
-    cluster.node(node).start()
-}
 
 fn leave(cluster: &mut Cluster, node: usize) -> Result<()> {
     cluster.command(node, &["leave"])?;
     let ended = cluster.node(node).wait_end(ENDS_WITHIN)?;
     ensure!(ended.success(), "a node that has left ended with {ended}");
     Ok(())
-}
-
-#[test]
-fn three_nodes_become_five_and_three_again_under_load_and_kills() -> Result<()> {
-    let rounds = wait::count_of("GROWTH_ROUNDS", 1)?;
-    let mut chance = TestRng::asked_for("GROWTH_SEED", "the growth")?;
-    let builder = Cluster::builder("growth").shipped_timeouts().nodes(5).listed(log::PEER_LOSS);
-    let mut cluster = builder.set("moves.settle=1s").start_first(3)?;
-    cluster.define(DEFINITIONS)?;
-    let load = Load::new(cluster.addresses()[..3].to_vec(), &mut chance.split());
-    let wrong = load.run_while(|| {
-        for _ in 0..rounds {
-            for node in [3, 4] {
-                cluster.node(node).start()?;
-            }
-            // A joining node, a streaming source and the proposer.
-            for node in [3, 1, 0] {
-                bounce(&mut cluster, node, &mut chance)?;
-            }
-            cluster.wait_settled(5)?;
-            leave(&mut cluster, 3)?;
-            cluster.command(0, &["leave", &cluster.addresses()[4].to_string()])?;
-            bounce(&mut cluster, 2, &mut chance)?;
-            let ended = cluster.node(4).wait_end(MOVED_WITHIN)?;
-            ensure!(ended.success(), "a node that has left ended with {ended}");
-            cluster.wait_settled(3)?;
-            for node in [3, 4] {
-                cluster.node(node).empty()?;
-            }
-        }
-        Ok(())
-    })?;
-    ensure!(wrong.is_empty(), "while nodes came and went: {wrong:#?}");
-    cluster.wait_equal()?;
-    settle::check(&cluster, &load)?;
-    cluster.finish()
 }
 
 /// Drivers may still use a node after its removal event, and other clients know no other node.
@@ -155,7 +109,7 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     cluster.wait_equal()?;
-    settle::check(&cluster, &load)?;
+    load.check_settled(&cluster)?;
     cluster.finish()
 }
 
@@ -198,7 +152,7 @@ fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_
     })?;
     ensure!(wrong.is_empty(), "while a node left and another one was down: {wrong:#?}");
     cluster.wait_equal()?;
-    settle::check(&cluster, &load)?;
+    load.check_settled(&cluster)?;
     // The node that was down must have all rows locally.
     for node in [0, 1] {
         cluster.node(node).kill()?;
@@ -266,7 +220,7 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
     })?;
     ensure!(wrong.is_empty(), "while a live node was removed: {wrong:#?}");
     cluster.wait_equal()?;
-    settle::check(&cluster, &load)?;
+    load.check_settled(&cluster)?;
     cluster.finish()
 }
 
@@ -299,7 +253,7 @@ fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result
     })?;
     ensure!(wrong.is_empty(), "while a node was replaced: {wrong:#?}");
     cluster.wait_equal()?;
-    settle::check(&cluster, &load)?;
+    load.check_settled(&cluster)?;
     let mut client = cluster.node(2).client()?;
     for copies in [2, 3] {
         client.run(&format!(
@@ -307,7 +261,7 @@ fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result
              {{'class': 'SimpleStrategy', 'replication_factor': {copies}}}"
         ))?;
         cluster.wait_settled(3)?;
-        settle::check(&cluster, &load)?;
+        load.check_settled(&cluster)?;
     }
     client.rows_at("SELECT k FROM app.latest", Consistency::All)?;
     client.run("TRUNCATE app.latest")?;

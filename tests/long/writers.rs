@@ -149,6 +149,11 @@ impl Writer<'_> {
         Some(rows)
     }
 
+    /// Makes the next step use the next node.
+    pub(crate) fn disconnect(&mut self) {
+        self.client = None;
+    }
+
     /// Tries the next node if there is no connection. Returns whether there is one now.
     fn connect(&mut self) -> bool {
         if self.client.is_none() {

@@ -7,6 +7,7 @@
 //! echoes     a value that was written n times is present n times
 //! merged     each cell of a merge table has the values that nothing has replaced, and each
 //!            increment counts once
+//! table      every row of a table or a backup has its last acknowledged write, or a concurrent one
 //! refusals   errors are of an allowed kind, have consistent counts, and say truthfully whether
 //!            the write was applied
 //! replicas   after healing, all replicas are equal, byte for byte
@@ -27,6 +28,7 @@ pub mod merged;
 pub mod refusals;
 pub mod replicas;
 pub mod siblings;
+pub mod table;
 
 /// The outcome of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,7 +57,7 @@ pub enum Violation {
     },
     /// A write has reappeared after an earlier read showed it as replaced or superseded.
     Flickering(String),
-    /// A value is present that was never written, or whose write was rejected.
+    /// A value is present that no write explains.
     Phantom(String),
     /// A value is present more often than it was written.
     Twin(String),

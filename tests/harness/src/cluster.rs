@@ -433,6 +433,19 @@ impl Cluster {
         Ok(succeed_on(self.nodes[node].address(), words)?.stdout)
     }
 
+    /// Fails if a node has logged a warning or an error that the test does not allow.
+    pub fn check_logs(&self) -> Result<()> {
+        let listed: Vec<&str> = self.listed.iter().map(String::as_str).collect();
+        let mut alarms = String::new();
+        for node in &self.nodes {
+            for line in log::unlisted(&node.log()?, &listed) {
+                writeln!(alarms, "{}: {line}", node.address())?;
+            }
+        }
+        ensure!(alarms.is_empty(), "unexpected warnings or errors in the logs:\n{alarms}");
+        Ok(())
+    }
+
     /// Ends the test: stops all nodes and checks their logs.
     ///
     /// # Errors
@@ -442,14 +455,7 @@ impl Cluster {
         for node in self.nodes.iter_mut().filter(|node| node.is_running()) {
             node.stop()?;
         }
-        let listed: Vec<&str> = self.listed.iter().map(String::as_str).collect();
-        let mut alarms = String::new();
-        for node in &self.nodes {
-            for line in log::unlisted(&node.log()?, &listed) {
-                writeln!(alarms, "{}: {line}", node.address())?;
-            }
-        }
-        ensure!(alarms.is_empty(), "unexpected warnings or errors in the logs:\n{alarms}");
+        self.check_logs()?;
         self.nodes.iter_mut().for_each(Node::drop_disk);
         let directory = self.directory.take().context("the cluster was already finished")?;
         directory.close().context("cannot remove the directory of the cluster")

@@ -39,9 +39,10 @@ pub fn repository() -> &'static Path {
         .expect("the crate is inside the checkout")
 }
 
-/// The binary under test, built from the same profile as the tests.
+/// The binary under test: `TESTED_PROGRAM`, or else the one that was built with the tests.
 pub fn binary() -> Result<PathBuf> {
-    let path = profile_dir()?.join("starling");
+    let built = profile_dir()?.join("starling");
+    let path = std::env::var_os("TESTED_PROGRAM").map_or(built, PathBuf::from);
     ensure!(
         path.is_file(),
         "{} is missing; build it: cargo build --release -p starling",

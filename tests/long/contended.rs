@@ -1,4 +1,4 @@
-//! A workload on three kinds of tables, with a history for the consistency checkers.
+//! Concurrent writes to a few rows of three tables, with a history for the consistency checkers.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use harness::checkers::latest::LatestRow;
-use harness::checkers::siblings::SiblingRow;
+use harness::checkers::siblings::{Owed, SiblingRow};
 use harness::cql::blob_literal;
-use harness::{Consistency, Rows, TestRng, wait};
+use harness::{Client, Cluster, Consistency, Rows, TestRng, wait};
 use parking_lot::Mutex;
 
 use crate::writers::{Writer, Writers};
@@ -30,22 +30,28 @@ const WRITERS: usize = 4;
 const ROWS: usize = 40;
 
 /// A siblings table.
-pub(crate) struct SiblingTable {
-    pub(crate) name: &'static str,
+struct SiblingTable {
+    name: &'static str,
     /// Whether every read at QUORUM sees what was acknowledged before it.
     is_strict: bool,
-    pub(crate) rows: Vec<Mutex<SiblingRow>>,
+    rows: Vec<Mutex<SiblingRow>>,
 }
 
 /// The writers and their history.
 pub(crate) struct Load {
     writers: Writers,
-    pub(crate) siblings: [SiblingTable; 2],
-    pub(crate) latest: Vec<Mutex<LatestRow>>,
+    siblings: [SiblingTable; 2],
+    latest: Vec<Mutex<LatestRow>>,
     next_time: AtomicI64,
     /// One generator for each writer.
     chances: Vec<Mutex<TestRng>>,
     wrong: Mutex<Vec<String>>,
+}
+
+/// The writes of each row that were acknowledged at some time.
+pub(crate) struct OwedRows {
+    siblings: Vec<Vec<Owed>>,
+    latest: Vec<Option<i64>>,
 }
 
 impl Load {
@@ -70,22 +76,69 @@ impl Load {
         // The pause leaves CPU time to the tests that run beside this one. The proofs set it to 0.
         let pause = Duration::from_millis(wait::count_of("LOAD_PAUSE_MS", 20)?.try_into()?);
         let step = |writer: &mut Writer<'_>| {
-            self.step(writer);
+            self.step(writer, &mut self.chances[writer.number].lock());
             thread::sleep(pause);
         };
         self.writers.run_while(step, disturb)?;
         eprintln!("{}", self.writers.summary());
-        Ok(std::mem::take(&mut *self.wrong.lock()))
+        Ok(self.take_violations())
     }
 
-    fn step(&self, writer: &mut Writer<'_>) {
-        let mut chance = self.chances[writer.number].lock();
-        let (key, name) = (chance.below(ROWS), format!("{}/{}", writer.number, writer.step));
+    pub(crate) fn take_violations(&self) -> Vec<String> {
+        std::mem::take(&mut *self.wrong.lock())
+    }
+
+    pub(crate) fn owed(&self) -> OwedRows {
+        let of_table = |it: &SiblingTable| it.rows.iter().map(|row| row.lock().owed()).collect();
+        OwedRows {
+            siblings: self.siblings.iter().map(of_table).collect(),
+            latest: self.latest.iter().map(|row| row.lock().owed()).collect(),
+        }
+    }
+
+    /// Reads all rows at QUORUM through every node, and checks them against the history.
+    pub(crate) fn check_settled(&self, cluster: &Cluster) -> Result<()> {
+        for node in cluster.running() {
+            self.read_all(&mut node.client()?, "app", Consistency::Quorum, &self.owed())?;
+        }
+        let wrong = self.take_violations();
+        ensure!(wrong.is_empty(), "after healing: {wrong:#?}");
+        Ok(())
+    }
+
+    /// Reads all rows and records their violations. Fails only if a request does.
+    pub(crate) fn read_all(
+        &self,
+        client: &mut Client,
+        keyspace: &str,
+        level: Consistency,
+        owed: &OwedRows,
+    ) -> Result<()> {
+        for key in 0..ROWS {
+            let mut read = |table: &str| {
+                let select = format!("SELECT v FROM {keyspace}.{table} WHERE k = {key}");
+                client.rows_at(&select, level)?.texts("v")
+            };
+            for (table, owed) in self.siblings.iter().zip(&owed.siblings) {
+                let found = read(table.name)?;
+                self.note(table.name, key, table.rows[key].lock().check(&owed[key], &found));
+            }
+            let found = read("latest")?.pop();
+            let wrong = self.latest[key].lock().check(owed.latest[key], found.as_deref());
+            self.note("latest", key, wrong);
+        }
+        Ok(())
+    }
+
+    /// Reads or writes one row.
+    pub(crate) fn step(&self, writer: &mut Writer<'_>, chance: &mut TestRng) {
+        let key = chance.below(ROWS);
+        let time = self.next_time.fetch_add(1, Ordering::Relaxed);
+        let name = format!("{}/{time}", writer.number);
         match chance.below(3) {
             2 if chance.below(3) == 0 => self.read_latest(writer, key),
             2 => {
-                let (row, time) =
-                    (&self.latest[key], self.next_time.fetch_add(1, Ordering::Relaxed));
+                let row = &self.latest[key];
                 row.lock().begin(time, Some(name.clone()));
                 let outcome = writer.write(&format!(
                     "INSERT INTO app.latest (k, v) VALUES ({key}, '{name}') USING TIMESTAMP {time}"
@@ -156,7 +209,7 @@ impl Load {
 }
 
 /// Returns the values of a row and its context as a CQL literal.
-pub(crate) fn siblings(rows: &Rows) -> Result<(Vec<String>, String)> {
+fn siblings(rows: &Rows) -> Result<(Vec<String>, String)> {
     let context = rows.cells.first().and_then(|row| row.first()).cloned().flatten();
     let context = context.context("context() returned no row or null")?;
     if rows.cells.iter().any(|row| row[0].as_ref() != Some(&context)) {

@@ -1,0 +1,111 @@
+//! The faults of processes and links: how each is injected and healed.
+
+use std::os::unix::process::ExitStatusExt as _;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use harness::cluster::READY_LIMIT;
+use harness::proxy::Condition;
+use harness::{Cluster, Node};
+use rustix::process::Signal;
+
+use super::NODES;
+
+/// How long a fault lasts. It exceeds `timeouts.write` and the time to detect a failure.
+pub(super) const FAULT_DURATION: Duration = Duration::from_secs(4);
+
+/// A fault of a victim, or of its link to a second node.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Fault {
+    Restart,
+    Kill,
+    KillAll,
+    Pause,
+    /// Both nodes are isolated from the others.
+    Partition,
+    DropOutgoing,
+    DropIncoming,
+    /// The victim does not reach the second node.
+    OneWay,
+    HalfOpen,
+    Slow,
+    /// All links of the victim have little bandwidth.
+    Narrow,
+    Corrupting,
+    Reset,
+}
+
+impl Fault {
+    pub(super) const ALL: [Self; 13] = [
+        Self::Restart,
+        Self::Kill,
+        Self::KillAll,
+        Self::Pause,
+        Self::Partition,
+        Self::DropOutgoing,
+        Self::DropIncoming,
+        Self::OneWay,
+        Self::HalfOpen,
+        Self::Slow,
+        Self::Narrow,
+        Self::Corrupting,
+        Self::Reset,
+    ];
+
+    /// Injects the fault, waits, and heals it. The victim is the first of `nodes`.
+    pub(super) fn run(self, cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
+        eprintln!("         {self:?} of {nodes:?}");
+        self.inject(cluster, nodes)?;
+        thread::sleep(FAULT_DURATION);
+        match self {
+            Self::Restart | Self::Kill => cluster.node(nodes[0]).start()?,
+            Self::KillAll => nodes.iter().try_for_each(|node| cluster.node(*node).start())?,
+            Self::Pause => cluster.node(nodes[0]).resume()?,
+            _ => cluster.links().heal(),
+        }
+        Ok(())
+    }
+
+    fn inject(self, cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
+        let victim = nodes[0];
+        let second = nodes[1];
+        let others = (0..NODES).filter(|other| *other != victim);
+        let links = cluster.links();
+        match self {
+            Self::Restart => cluster.node(victim).stop()?,
+            Self::Kill => kill(cluster.node(victim))?,
+            Self::KillAll => nodes.iter().try_for_each(|node| kill(cluster.node(*node)))?,
+            Self::Pause => cluster.node(victim).pause()?,
+            Self::Partition => {
+                let rest: Vec<_> = others.filter(|other| *other != second).collect();
+                links.part(&[&[victim, second], &rest]);
+            }
+            Self::DropOutgoing => others.for_each(|to| links.set(victim, to, &Condition::cut())),
+            Self::DropIncoming => others.for_each(|it| links.set(it, victim, &Condition::cut())),
+            Self::OneWay => links.set(victim, second, &Condition::cut()),
+            Self::HalfOpen => links.set(victim, second, &Condition::half_open()),
+            Self::Slow => {
+                let slow = Condition::slow(Duration::from_millis(300));
+                links.set_between(victim, second, &slow.with_jitter(Duration::from_millis(200)));
+            }
+            Self::Narrow => {
+                others.for_each(|it| links.set_between(victim, it, &Condition::narrow(30_000)));
+            }
+            Self::Corrupting => links.set_between(victim, second, &Condition::corrupting(5_000)),
+            Self::Reset => others.for_each(|other| {
+                links.reset(victim, other);
+                links.reset(other, victim);
+            }),
+        }
+        Ok(())
+    }
+}
+
+/// Kills a node. Fails if it had already exited, which the restart would hide.
+fn kill(node: &mut Node) -> Result<()> {
+    node.signal("KILL")?;
+    let status = node.wait_end(READY_LIMIT)?;
+    ensure!(status.signal() == Some(Signal::KILL.as_raw()), "{}: {status}", node.address());
+    Ok(())
+}
