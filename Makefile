@@ -13,7 +13,7 @@ SHELL := /bin/bash
 .PHONY: playground build shipped package image deny build-deps test-deps deps \
     test test-long test-build lint unit cluster reference sim planted fuzz docker-test \
     bench bench-indexes bench-changes bench-lanes bench-parts prove proofs \
-    $(addprefix prove-,growth scale overload size power image kubernetes install examples)
+    $(addprefix prove-,life growth scale overload size power image kubernetes install examples)
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
 RUST := $(shell sed -n 's/^channel = "\(.*\)"/\1/p' rust-toolchain.toml)
@@ -164,8 +164,8 @@ proof.counters := counter_kills:: COUNTER_KILLS=100
 proof.flink := change_sinks::flink
 proof.import := import::cassandra:: IMPORT_ROWS=1000000
 proof.merge := merge::sequential::many_saves MERGE_SAVES=10000
-proof.network := cart::|chaos::|failure::saturation|formation::first::five \
-    CART_S=25 CHAOS_S=600 SATURATION_S=600 FORMATION_ROUNDS=20 LOAD_PAUSE_MS=0
+proof.network := cart::|failure::saturation|formation::first::five \
+    CART_S=25 SATURATION_S=600 FORMATION_ROUNDS=20
 proof.repair := anti_entropy::.*one_round|reads::among ANTI_ENTROPY_ROWS=1000000 READS_ROWS=1000000
 proof.restarts := restarts::rows_of RESTARTS=$(or $(RESTARTS),1000)
 proof.soak := soak:: SOAK_S=$(or $(SOAK_S),1800)
@@ -175,10 +175,18 @@ TABLED := $(patsubst proof.%,prove-%,$(filter proof.%,$(.VARIABLES)))
 $(TABLED): prove-%: deps build
 	$(wordlist 2,9,$(proof.$*)) $(PROOF) -E 'test(/^($(firstword $(proof.$*)))/)'
 
+# LIFE_SEED replays a seed.
+prove-life: test-deps shipped
+	TESTED_PROGRAM=$(abspath $(SHIPPED)) LIFE_S=$(or $(LIFE_S),1800) $(PROOF) -E 'test(/^life::every/)'
+
 prove-growth: deps build
 	GROWTH_ROWS=1000000 GROWTH_VICTIMS=3 LOAD_PAUSE_MS=0 $(PROOF) -E 'test(/^growth::/)'
 	GROWTH_ROWS=1000000 GROWTH_APART=$(or $(GROWTH_APART),/dev/shm) \
 	    $(PROOF) -E 'test(/^growth::cost::a_fourth/)'
+
+.PHONY: prove-engine
+prove-engine: build-deps
+	ENGINE_SEEDS=$(or $(ENGINE_SEEDS),12) tests/engine-assertions $(QUICK)
 
 prove-scale: test-deps
 	cargo build $(QUICK) $(PROGRAM) --bin sim

@@ -37,12 +37,12 @@ pub(super) enum Fault {
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 13] = [
-        Self::Restart,
-        Self::Kill,
-        Self::KillAll,
-        Self::Pause,
-        Self::Partition,
+    /// Every run has each of these.
+    pub(super) const OUTAGES: [Self; 5] =
+        [Self::Restart, Self::Kill, Self::KillAll, Self::Pause, Self::Partition];
+
+    /// A short run has only some of these.
+    pub(super) const OF_LINKS: [Self; 8] = [
         Self::DropOutgoing,
         Self::DropIncoming,
         Self::OneWay,

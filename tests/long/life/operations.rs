@@ -63,6 +63,13 @@ const OPERATIONS: [Operation; 11] = [
     Operation::ReplaceDisk,
 ];
 
+#[derive(Debug, Clone, Copy)]
+enum FaultKind {
+    Outage,
+    Link,
+    None,
+}
+
 /// A backup, and what it must contain.
 pub(super) struct Backup {
     /// The arguments that name it to `starling restore`.
@@ -77,7 +84,9 @@ pub(super) struct Operator<'a> {
     load: &'a Load,
     random: TestRng,
     operations: Deck<Operation>,
-    faults: Deck<Fault>,
+    fault_kinds: Deck<FaultKind>,
+    outages: Deck<Fault>,
+    link_faults: Deck<Fault>,
     /// The nodes that are members and not leaving.
     members: Vec<usize>,
     /// Half of the backups go here, and upload only the new files.
@@ -91,7 +100,14 @@ impl<'a> Operator<'a> {
             load,
             random,
             operations: Deck::of(&OPERATIONS),
-            faults: Deck::of(&Fault::ALL),
+            fault_kinds: Deck::of(&[
+                FaultKind::Outage,
+                FaultKind::Outage,
+                FaultKind::Link,
+                FaultKind::None,
+            ]),
+            outages: Deck::of(&Fault::OUTAGES),
+            link_faults: Deck::of(&Fault::OF_LINKS),
             members: (0..=SEEDS).collect(),
             object_store: place::scratch("life-objects")?,
             last_backup: None,
@@ -109,9 +125,9 @@ impl<'a> Operator<'a> {
         self.last_backup.take().context("the round had no backup")
     }
 
-    /// Names the operations and faults that have not occurred.
+    /// Names the operations and outages that have not occurred.
     pub(super) fn unused(&self) -> Vec<String> {
-        [self.operations.unused(), self.faults.unused()].concat()
+        [self.operations.unused(), self.outages.unused()].concat()
     }
 
     pub(super) fn execute(&mut self, cluster: &mut Cluster, operation: Operation) -> Result<()> {
@@ -160,7 +176,11 @@ impl<'a> Operator<'a> {
         cluster: &mut Cluster,
         work: impl FnOnce() -> Result<T> + Send,
     ) -> Result<T> {
-        let fault = (self.random.below(4) > 0).then(|| self.faults.draw(&mut self.random));
+        let fault = match self.fault_kinds.draw(&mut self.random) {
+            FaultKind::Outage => Some(self.outages.draw(&mut self.random)),
+            FaultKind::Link => Some(self.link_faults.draw(&mut self.random)),
+            FaultKind::None => None,
+        };
         let fault_delay = Duration::from_millis(4 << self.random.below(10));
         self.random.shuffle(&mut self.members);
         thread::scope(|scope| {

@@ -165,16 +165,15 @@ impl Table {
         rows: &Rows,
     ) -> Result<FoundRows> {
         let found = self.decode(rows, matches!(query, Query::Partition(_) | Query::View(_)))?;
-        let history = self.history.lock();
-        let violations = match query {
-            Query::Scan => history.check(.., |_| true, read_us, tick(), &found),
-            Query::Partition(p) => {
-                history.check((p, 0)..(p + 1, 0), |_| true, read_us, tick(), &found)
-            }
-            Query::Index(group) | Query::View(group) => {
-                history.check(.., |value| value % GROUPS == group, read_us, tick(), &found)
-            }
+        let keys = match query {
+            Query::Partition(partition) => (partition, 0)..(partition + 1, 0),
+            _ => (0, 0)..(PARTITIONS, 0),
         };
+        let is_selected = |value| match query {
+            Query::Index(group) | Query::View(group) => value % GROUPS == group,
+            Query::Scan | Query::Partition(_) => true,
+        };
+        let violations = self.history.lock().check(keys, &is_selected, read_us, tick(), &found);
         let first: Vec<_> = violations.iter().take(3).map(ToString::to_string).collect();
         ensure!(
             violations.is_empty(),

@@ -11,7 +11,7 @@
 mod tests;
 
 use std::collections::BTreeMap;
-use std::ops::{Range, RangeBounds};
+use std::ops::Range;
 
 use super::{Violation, WriteOutcome};
 
@@ -78,15 +78,15 @@ impl TableHistory {
     /// The rows of a backup go on expiring after that, until `now_us`.
     pub fn check(
         &self,
-        keys: impl RangeBounds<RowKey>,
-        filter: impl Fn(i64) -> bool,
+        keys: Range<RowKey>,
+        filter: &dyn Fn(i64) -> bool,
         read_us: &Range<i64>,
         now_us: i64,
         found: &FoundRows,
     ) -> Vec<Violation> {
         let mut violations = Vec::new();
         for (key, values) in found {
-            let is_selected = keys.contains(key) && values.iter().copied().any(&filter);
+            let is_selected = keys.contains(key) && values.iter().copied().any(filter);
             if !is_selected || !self.rows.contains_key(key) {
                 violations.push(Violation::Phantom(format!("{key:?} = {values:?}")));
             }
@@ -98,7 +98,7 @@ impl TableHistory {
             let values = found.get(key).map_or(&[][..], Vec::as_slice);
             let violation = match writes.first().map(|write| write.change) {
                 Some(RowChange::Add(_)) => check_counter(&writes, read_us, values),
-                _ => check_register(&writes, &filter, &(read_us.start..now_us), values),
+                _ => check_register(&writes, filter, &(read_us.start..now_us), values),
             };
             if let Some(violation) = violation {
                 let last = &writes[writes.len().saturating_sub(4)..];
@@ -145,7 +145,7 @@ type ViolationKind = fn(String) -> Violation;
 
 fn check_register(
     writes: &[Write],
-    filter: impl Fn(i64) -> bool,
+    filter: &dyn Fn(i64) -> bool,
     read_us: &Range<i64>,
     values: &[i64],
 ) -> Option<ViolationKind> {
@@ -162,7 +162,7 @@ fn check_register(
     }
     let may_be_absent = replaced_before.is_none()
         || possible()
-            .any(|it| !it.value().is_some_and(&filter) || it.expiry_us().start < read_us.end);
+            .any(|it| !it.value().is_some_and(filter) || it.expiry_us().start < read_us.end);
     (values.is_empty() && !may_be_absent).then_some(Violation::Lost)
 }
 
