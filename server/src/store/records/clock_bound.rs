@@ -8,9 +8,9 @@
 //! at which the bound was written. The cost is that a clock that was set back by less than a lease
 //! is trusted, as another node's clock would be.
 //!
-//! Release 0.1.4 knows no places, and detects a rollback by this bound. So the bound is still
-//! announced to other nodes, once it is on disk as "told-bound". If a store's record is below the
-//! bound that its peers remember, the store was rolled back. Startup does not change that record.
+//! The bound is announced to other nodes, once it is on disk as "told-bound". If a store's record is
+//! below the bound that its peers remember, the store was rolled back. Startup does not change that
+//! record.
 //!
 //! ```text
 //! local: "clock-bound"          -> version 1 (u8), Unix time in microseconds i64, crc32 u32
