@@ -24,7 +24,7 @@ use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use futures::future::{join, join_all, join3, try_join_all};
 use harness::{Consistency, Reply};
 use ring::Token;
@@ -182,9 +182,9 @@ async fn create_tables(
         let create = table.definition_with(&format!("k int, c int, v {kind}, PRIMARY KEY (k, c)"));
         admin.define(&format!("{create} AND cdc = {}", focus != ChangeFocus::Altered)).await?;
     }
-    let partition = testbed.pick_partition().context("the cluster has no metadata")?;
+    let partition = testbed.pick_partition()?;
     testbed.ledger.contended.set(Some(partition));
-    let rows = testbed.rows_of(&tables, partition, 1).context("the cluster has no metadata")?;
+    let rows = testbed.rows_of(&tables, partition, 1)?;
     let key = i32::try_from(rows[0].1)?;
     Ok(Workload {
         focus,

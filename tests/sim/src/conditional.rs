@@ -24,7 +24,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use futures::future::{join_all, try_join_all};
 use harness::checkers::linearizable::{self, WriteId};
 
@@ -142,10 +142,10 @@ async fn create_tables(plan: Plan, testbed: &Testbed) -> Result<Workload> {
     for statement in [keyspace_definition(plan.replicas())].iter().chain(&definitions) {
         session.define(statement).await?;
     }
-    let partition = testbed.pick_partition().context("the cluster has no metadata")?;
+    let partition = testbed.pick_partition()?;
     testbed.ledger.contended.set(Some(partition));
-    let rows = testbed.rows_of(&tables.map(|it| it.0), partition, tables.len() * KEYS_PER_TABLE);
-    let rows = rows.context("the cluster has no metadata")?.into_iter();
+    let rows = testbed.rows_of(&tables.map(|it| it.0), partition, tables.len() * KEYS_PER_TABLE)?;
+    let rows = rows.into_iter();
     workload.keys.extend(rows.zip(tables.iter().cycle()).map(|(row, it)| Key::new(row, it.1)));
     Ok(workload)
 }

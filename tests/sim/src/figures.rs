@@ -6,6 +6,8 @@ use std::fmt;
 use std::ops::Add;
 use std::time::Duration;
 
+use crate::scenarios::NotReached;
+
 /// The statistics of one run, or the sum of many.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct RunStats {
@@ -21,6 +23,8 @@ pub(crate) struct RunStats {
     /// Peak resident memory of the process, in MiB.
     pub(crate) memory_mib: u64,
     pub(crate) stream: StreamStats,
+    /// Why the scenario is incomplete. [`Self::read`] leaves this out.
+    pub(crate) not_reached: Option<NotReached>,
 }
 
 /// The statistics of the consumers of the change stream.
@@ -42,7 +46,7 @@ impl RunStats {
     /// Parses the line that a successful run prints.
     pub(crate) fn read(line: &str) -> Option<Self> {
         let (_, figures) = line.strip_prefix("seed ")?.split_once(": ")?;
-        let numbers = figures.split(", ").map(|part| part.split(' ').next());
+        let numbers = figures.split(';').next()?.split(", ").map(|part| part.split(' ').next());
         let numbers: Vec<u64> = numbers.map(|it| it?.parse().ok()).collect::<Option<_>>()?;
         let [acknowledged, statements, faults, simulated, settled, cost, memory_mib] =
             *numbers.first_chunk()?;
@@ -57,6 +61,7 @@ impl RunStats {
             cost: Duration::from_millis(cost),
             memory_mib,
             stream: StreamStats { events, errors, checked },
+            not_reached: None,
         })
     }
 }
@@ -71,7 +76,8 @@ impl fmt::Display for RunStats {
             self.simulated.as_millis(),
             self.settled.as_millis(),
             self.cost.as_millis(),
-        )
+        )?;
+        self.not_reached.map_or(Ok(()), |state| write!(f, "; {state}"))
     }
 }
 

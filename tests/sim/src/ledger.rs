@@ -44,6 +44,8 @@ pub(crate) struct Ledger {
     pub(crate) statements: Cell<u32>,
     pub(crate) stream: Cell<StreamStats>,
     pub(crate) wrong: RefCell<Vec<String>>,
+    /// Why the scenario has ended early.
+    pub(crate) scenario_error: Cell<Option<anyhow::Error>>,
     siblings: RefCell<BTreeMap<RowId, SiblingRow>>,
     latest: RefCell<BTreeMap<RowId, LatestRow>>,
     echoes: RefCell<BTreeMap<RowId, EchoRow>>,
@@ -75,6 +77,7 @@ impl Ledger {
             statements: Cell::default(),
             stream: Cell::default(),
             wrong: RefCell::default(),
+            scenario_error: Cell::default(),
             siblings: RefCell::default(),
             latest: RefCell::default(),
             echoes: RefCell::default(),

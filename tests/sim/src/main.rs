@@ -80,6 +80,8 @@ struct Options {
     renew: Option<PathBuf>,
     /// Whether to run only those seeds of the range that have merge tables and counters.
     is_merging: bool,
+    /// Whether each scenario of the range's workload must complete, if necessary in a later seed.
+    needs_each_scenario: bool,
     /// The bug to plant in the nodes.
     planted: Option<Bug>,
     /// The number of rows of the staleness experiment, which then replaces the ordinary run.
@@ -93,7 +95,7 @@ struct Options {
 }
 
 const USAGE: &str = "--seed N [--trace FILE] [--log FILTER] [--planted BUG] [--staleness ROWS] | \
-                     --seeds FIRST-LAST [--merging] [--planted BUG] | \
+                     --seeds FIRST-LAST [--merging] [--each-scenario] [--planted BUG] | \
                      --check FILE | --renew FILE | --balance NODES | --cluster NODES";
 
 impl Options {
@@ -107,6 +109,7 @@ impl Options {
                 "--check" => options.check = Some(value()?.into()),
                 "--renew" => options.renew = Some(value()?.into()),
                 "--merging" => options.is_merging = true,
+                "--each-scenario" => options.needs_each_scenario = true,
                 "--planted" => options.planted = Some(planted_bug(&value()?)?),
                 "--staleness" => options.staleness = Some(value()?.parse()?),
                 "--balance" => options.scale = Some(Experiment::Balance(value()?.parse()?)),

@@ -1,6 +1,6 @@
 //! Runs many seeds, each in its own process, one process per core.
 //!
-//! Prints one line for each failing seed, then a summary.
+//! Prints one line for each failing seed and each incomplete scenario, then a summary.
 
 use std::ops::RangeInclusive;
 use std::process::{Command, ExitCode};
@@ -11,13 +11,19 @@ use parking_lot::Mutex;
 
 use crate::figures::RunStats;
 use crate::plan::Plan;
+use crate::scenarios::NotReached;
 use crate::{Options, say};
+
+/// How many seeds after the range are tried for a scenario that the range has not completed.
+const LATER_SEEDS_MAX: usize = 4;
 
 /// The results of all seeds so far.
 #[derive(Debug, Default)]
 struct Outcomes {
     runs: u32,
     found: u32,
+    /// The scenarios that have run to their end.
+    completed: Vec<Plan>,
     sum: RunStats,
     /// The maximum CPU time, convergence time and memory of any seed.
     most: Duration,
@@ -29,12 +35,25 @@ struct Outcomes {
 pub(crate) fn run(seeds: RangeInclusive<u64>, options: &Options) -> ExitCode {
     let outcomes = Mutex::new(Outcomes::default());
     let planted: Vec<_> = options.planted.iter().flat_map(|(_, bug)| ["--planted", *bug]).collect();
-    on_all_cores(seeds.filter(|seed| !options.is_merging || Plan::merges(*seed)), |seed| {
+    let run_seed = |seed: &u64| {
         let line = run_in_process(*seed, &planted);
-        outcomes.lock().note(&line);
+        outcomes.lock().note(Plan::of(*seed), &line);
+    };
+    let scenarios =
+        if options.needs_each_scenario { Plan::scenarios_after(*seeds.end()) } else { Vec::new() };
+    on_all_cores(seeds.filter(|seed| !options.is_merging || Plan::merges(*seed)), run_seed);
+    on_all_cores(scenarios.iter(), |(plan, later_seeds)| {
+        let is_missing = |_: &&u64| !outcomes.lock().completed.contains(plan);
+        later_seeds.iter().take(LATER_SEEDS_MAX).take_while(is_missing).for_each(run_seed);
     });
+
     let outcomes = outcomes.into_inner();
-    say(&outcomes.summary(), ExitCode::from(u8::from(outcomes.found > 0)))
+    let mut has_failed = outcomes.found > 0;
+    for (plan, _) in scenarios.iter().filter(|(plan, _)| !outcomes.completed.contains(plan)) {
+        say(&format!("no seed completes {plan:?}"), ());
+        has_failed = true;
+    }
+    say(&outcomes.summary(), ExitCode::from(u8::from(has_failed)))
 }
 
 /// Calls `work` for each item.
@@ -85,13 +104,18 @@ pub(crate) fn run_in_process(seed: u64, options: &[&str]) -> String {
 }
 
 impl Outcomes {
-    /// Adds a run, and prints its line if it has failed.
-    fn note(&mut self, line: &str) {
+    /// Adds a run, and prints its line if it has failed or is incomplete.
+    fn note(&mut self, plan: Plan, line: &str) {
         self.runs += 1;
         let Some(run) = RunStats::read(line) else {
             self.found += 1;
             return say(line, ());
         };
+        if line.contains(NotReached::PREFIX) {
+            say(&format!("{plan:?}, {line}"), ());
+        } else if plan.is_scenario() && !self.completed.contains(&plan) {
+            self.completed.push(plan);
+        }
         self.most = self.most.max(run.cost);
         self.most_settled = self.most_settled.max(run.settled);
         self.most_mib = self.most_mib.max(run.memory_mib);
@@ -109,7 +133,7 @@ impl Outcomes {
         format!(
             "{runs} seeds, {found} found something: {} writes acknowledged, {} statements, \
              {} faults{}, {} s simulated, all equal within {} ms; a seed costs {} ms of CPU, \
-             {} at most, and {most_mib} MiB at most",
+             {} at most, and {most_mib} MiB at most; {} scenarios completed",
             sum.acknowledged,
             sum.statements,
             sum.faults,
@@ -118,6 +142,7 @@ impl Outcomes {
             most_settled.as_millis(),
             mean.as_millis(),
             most.as_millis(),
+            self.completed.len(),
         )
     }
 }

@@ -21,31 +21,11 @@
 //! seed mod 11 = 7         Reads miss the caches and wait for the disk, except in scenarios.
 //! seed mod 32 = 17        Logged batches also write some of the rows.
 //! seed mod 16 = 4         Clients also add, delete and expire the elements of maps.
-//! seed mod 64 = 36        The scenario in which a replica misses the removal of rows and cells.
-//! seed mod 128 = 91       The scenario in which a batch builds on a stale replica's row.
-//! seed mod 128 = 35       The scenario in which a node with a batch log loses its disk.
 //! seed mod 64 = 28, 37, 46, 63   Clients also delete ranges of rows, in kinds 4 to 7.
-//! seed mod 16 = 9         One of the scenarios, in rotation, with no random faults.
-//! seed mod 128 = 97, 99   The scenario in which read repair fails, for partition and row reads.
-//! seed mod 128 = 98       The scenario in which a node regains a ring partition after cleanup.
-//! seed mod 128 = 118      The scenario in which a replica misses writes to idle tables.
-//! seed mod 128 = 54       The scenario in which a new replica streams from a stale one.
-//! seed mod 128 = 70       The scenario in which a new replica reaches only a stale one.
-//! seed mod 128 = 106      The scenario in which the loss of a replica is accepted.
-//! seed mod 128 = 65       The scenario in which the cluster is secured and rights are revoked.
-//! seed mod 128 = 10       The scenario in which one client writes without waiting.
-//! seed mod 128 = 34       The scenario in which one clock is far ahead.
-//! seed mod 128 = 11       The scenario in which contexts come from partial reads.
-//! seed mod 128 = 74       The scenario in which several clients write without waiting.
-//! seed mod 128 = 67       The scenario in which clients share an address.
-//! seed mod 128 = 43       The scenario in which reads of several parts meet batches.
-//! seed mod 128 = 107      The scenario in which range deletes meet stalled disks.
-//! seed mod 128 = 53       The scenario in which a replica loses dots that its peers have.
-//! seed mod 128 = 50       The scenario in which a stand-in delivers hints during writes.
-//! seed mod 128 = 56       The scenario in which a seed node forgets a vote.
-//! seed mod 128 = 42       The scenario in which a relay in another data center fails.
 //! seed mod 128 = 20, 21, 23, 29, 39, 81, 95   The nodes are in two data centers.
 //! ```
+//!
+//! The seeds in [`scenario_of`] run a scenario instead, with no random faults.
 //!
 //! One seed in eight has merge tables and counters instead of the other tables:
 //!
@@ -79,6 +59,9 @@ use crate::scenarios::{
     ConditionalScenario, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus, Scenario,
 };
 use crate::tables::Table;
+
+/// So many consecutive seeds have each scenario many times. The rarest has one seed in 384.
+const SCANNED_SEEDS: u64 = 10_000;
 
 /// The focus of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -147,42 +130,33 @@ impl Plan {
         if let Some(focus) = Focus::of(seed) {
             return Self::Conditional(focus);
         }
+        if let Some(scenario) = scenario_of(seed) {
+            return Self::Scenario(scenario);
+        }
         match seed % 8 {
-            _ if matches!(seed % 128, 97 | 99) => Self::Scenario(Scenario::SpareRepair),
-            _ if seed % 128 == 98 => Self::Scenario(Scenario::DroppedAndBack),
-            _ if seed % 128 == 35 => Self::Scenario(Scenario::LostLog),
-            _ if seed % 128 == 75 => Self::Scenario(Scenario::NewOwner),
-            _ if seed % 128 == 106 => Self::Scenario(Scenario::AcceptedLoss),
-            _ if seed % 128 == 91 => Self::Scenario(Scenario::StaleActor),
-            _ if seed % 64 == 36 => Self::Scenario(Scenario::DeadCells),
-            _ if seed % 128 == 118 => Self::Scenario(Scenario::IdleTables),
-            _ if seed % 128 == 54 => Self::Scenario(Scenario::StaleRelay),
-            _ if seed % 128 == 70 => Self::Scenario(Scenario::StaleSource),
-            _ if seed % 128 == 65 => Self::Scenario(Scenario::Securing),
-            _ if seed % 128 == 10 => Self::Scenario(Scenario::ClientOrder),
-            _ if seed % 128 == 34 => Self::Scenario(Scenario::ClockAhead),
-            _ if seed % 128 == 11 => Self::Scenario(Scenario::PartialReads),
-            _ if seed % 128 == 74 => Self::Scenario(Scenario::CrossingClients),
-            _ if seed % 128 == 67 => Self::Scenario(Scenario::SharedAddress),
-            _ if seed % 128 == 43 => Self::Scenario(Scenario::WholeBatches),
-            _ if seed % 128 == 107 => Self::Scenario(Scenario::StalledDelete),
-            _ if seed % 128 == 53 => Self::Scenario(Scenario::LostDots),
-            _ if seed % 128 == 50 => Self::Scenario(Scenario::BusyStandIn),
-            _ if seed % 128 == 56 => Self::Scenario(Scenario::ForgottenVote),
-            _ if seed % 128 == 42 => Self::Scenario(Scenario::FailingRelay),
-            _ if seed % 128 == 16 => Self::Rows,
-            _ if seed % 128 == 80 => Self::Scenario(Scenario::numbered(seed / 128)),
-            _ if seed % 64 == 48 => Self::Scenario(Scenario::of_merging(seed / 64)),
-            0 => Self::Definitions,
+            0 if seed % 128 != 16 => Self::Definitions,
             2 => Self::StandIns,
             3 => Self::LastCopies,
             4 => Self::Purges,
             5 => Self::Crashes,
             6 => Self::Unhinted,
             7 => Self::Moves,
-            _ if seed % 16 == 9 => Self::Scenario(Scenario::numbered(seed / 16)),
             _ => Self::Rows,
         }
+    }
+
+    /// Returns each scenario of the workload of `last`, with its next seeds.
+    pub(crate) fn scenarios_after(last: u64) -> Vec<(Self, Vec<u64>)> {
+        let mut scenarios: Vec<(Self, Vec<u64>)> = Vec::new();
+        for seed in last + 1..=last + SCANNED_SEEDS {
+            let plan = Self::of(seed);
+            match scenarios.iter_mut().find(|(known, _)| *known == plan) {
+                Some((_, seeds)) => seeds.push(seed),
+                None if plan.is_scenario() => scenarios.push((plan, vec![seed])),
+                None => {}
+            }
+        }
+        scenarios
     }
 
     /// Whether the run has merge tables and counters instead of the other tables.
@@ -445,4 +419,36 @@ impl Plan {
     pub(crate) fn cut_ms_max(self) -> u64 {
         if matches!(self, Self::Purges | Self::Expiry(_)) { 2_000 } else { 7_000 }
     }
+}
+
+/// The table of the first workload's scenarios. The compiler reports a remainder that is used twice.
+fn scenario_of(seed: u64) -> Option<Scenario> {
+    Some(match seed % 128 {
+        9 | 25 | 41 | 57 | 73 | 89 | 105 | 121 => Scenario::numbered(seed / 16),
+        10 => Scenario::ClientOrder,
+        11 => Scenario::PartialReads,
+        34 => Scenario::ClockAhead,
+        35 => Scenario::LostLog,
+        36 | 100 => Scenario::DeadCells,
+        42 => Scenario::FailingRelay,
+        43 => Scenario::WholeBatches,
+        48 | 112 => Scenario::of_merging(seed / 64),
+        50 => Scenario::BusyStandIn,
+        53 => Scenario::LostDots,
+        54 => Scenario::StaleRelay,
+        56 => Scenario::ForgottenVote,
+        65 => Scenario::Securing,
+        67 => Scenario::SharedAddress,
+        70 => Scenario::StaleSource,
+        74 => Scenario::CrossingClients,
+        75 => Scenario::NewOwner,
+        80 => Scenario::numbered(seed / 128),
+        91 => Scenario::StaleActor,
+        97 | 99 => Scenario::SpareRepair,
+        98 => Scenario::DroppedAndBack,
+        106 => Scenario::AcceptedLoss,
+        107 => Scenario::StalledDelete,
+        118 => Scenario::IdleTables,
+        _ => return None,
+    })
 }

@@ -26,7 +26,7 @@ use crate::indexed;
 use crate::ledger::{Ledger, Stage};
 use crate::plan::Plan;
 use crate::record::Tracer;
-use crate::scenarios::Testbed;
+use crate::scenarios::{NotReached, Testbed};
 use crate::staleness;
 use crate::writer::{self, WRITERS, Writer};
 
@@ -173,7 +173,9 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
     }
     let wrong = ledger.wrong.borrow();
     ensure!(wrong.is_empty(), "{} promises broken: {}", wrong.len(), wrong.join("; "));
+    let not_reached = ledger.scenario_error.take().map(anyhow::Error::downcast::<NotReached>);
     Ok(RunStats {
+        not_reached: not_reached.transpose().with_context(|| format!("{:?}", Plan::of(seed)))?,
         acknowledged: ledger.acknowledged.get(),
         statements: ledger.statements.get(),
         faults: chaos.count,

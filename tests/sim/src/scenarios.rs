@@ -4,6 +4,8 @@
 //! and reads rows that must not be lost. The seed picks the nodes, the ring partition, the rows,
 //! the timing and the clients' work before and after. Every scenario passes unless its bug is
 //! planted.
+//!
+//! An error of a scenario fails its seed, unless it is [`NotReached`].
 
 mod accepted_loss;
 mod busy_stand_in;
@@ -50,14 +52,17 @@ mod unseen_writes;
 mod whole_batches;
 
 use std::cell::RefCell;
+use std::fmt;
 use std::rc::Rc;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, anyhow, bail};
 use futures::future::join_all;
 use ring::register::ChangeId;
 use ring::{HostId, PartitionId, Placement, Strategy, Token};
-use schema::{Conflict, MetadataChange, RowCopy, Snapshot};
+use schema::{Conflict, Member, MetadataChange, RowCopy, Snapshot};
 use server::clock::Random;
+use server::store::simulated::Room;
 use tokio::time::sleep;
 
 use crate::copies;
@@ -66,7 +71,7 @@ use crate::host::{Host, NODES, Removal, address};
 use crate::ledger::{Ledger, RowId};
 use crate::record::Tracer;
 use crate::tables::{KEYSPACE, Table};
-use crate::writer::Writer;
+use crate::writer::{TRY_AGAIN, Writer};
 
 /// All nodes.
 const ALL: [u8; NODES as usize] = [0, 1, 2, 3, 4];
@@ -95,8 +100,15 @@ const FETCHED_AFTER: Duration = Duration::from_millis(300);
 /// Maximum number of random actions per client before a scenario, and again after it.
 const ACTS_MAX: usize = 6;
 
+/// How often the clients try a step. A coordinator may not yet have noticed a cut or a restart, and
+/// all clients may draw levels that a stand-in cannot meet.
+const ATTEMPTS_MAX: usize = 20;
+
 /// The first row key of scenarios. The random workload uses only lower keys.
 const FIRST_KEY: usize = 100;
+
+/// No ring partition has the replicas that a scenario needs.
+const NO_ROLES: NotReached = NotReached("a ring with suitable replica sets");
 
 pub(crate) use self::conditional::ConditionalScenario;
 pub(crate) use self::ended_logs::EndedLogs;
@@ -217,6 +229,22 @@ impl Scenario {
     }
 }
 
+/// The state that a scenario has waited for in vain, because of this seed's timing or ring. The seed
+/// passes, but does not count for `--each-scenario`. A refused statement is never a reason for this.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NotReached(&'static str);
+
+impl NotReached {
+    /// How the message begins.
+    pub(crate) const PREFIX: &str = "not reached: ";
+}
+
+impl fmt::Display for NotReached {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", Self::PREFIX, self.0)
+    }
+}
+
 /// The hosts, network and random source that scenarios control.
 pub(crate) struct Testbed {
     pub(crate) hosts: Vec<Rc<Host>>,
@@ -232,7 +260,7 @@ impl Testbed {
     /// Runs a scenario between random client actions, and heals all its cuts.
     pub(crate) async fn run(&self, scenario: Scenario, clients: &mut [Writer]) {
         self.act_at_random(clients).await;
-        let has_come = match scenario {
+        let outcome = match scenario {
             Scenario::TwoSides => two_sides::run(self, clients).await,
             Scenario::LateAnswer => late_answer::run(self, clients).await,
             Scenario::ShownOnce => shown_once::run(self, clients).await,
@@ -272,7 +300,7 @@ impl Testbed {
             Scenario::BusyStandIn => busy_stand_in::run(self, clients).await,
             Scenario::ForgottenVote => forgotten_vote::run(self, &mut clients[0]).await,
         };
-        self.record.note(format_args!("{scenario:?} ran to its end: {}", has_come.is_some()));
+        self.end_scenario(outcome);
         self.join(&ALL, &ALL);
         clients.iter_mut().for_each(Writer::speak_to_all);
         self.act_at_random(clients).await;
@@ -294,38 +322,57 @@ impl Testbed {
         }
     }
 
+    /// Keeps the error of a scenario for the end of the run, so that the other checks still run.
+    fn end_scenario(&self, outcome: Result<()>) {
+        let Err(error) = outcome else {
+            return self.record.note(format_args!("the scenario is complete"));
+        };
+        self.record.note(format_args!("the scenario ends early: {error:#}"));
+        self.ledger.scenario_error.set(Some(error));
+        self.slow_down(&ALL, Duration::ZERO);
+        for host in &self.hosts {
+            host.set_room(Room::Ample);
+        }
+    }
+
     async fn act_at_random(&self, clients: &mut [Writer]) {
         join_all(clients.iter_mut().map(|it| it.act_some(self.random.below(ACTS_MAX)))).await;
     }
 
     /// The newest metadata that any node has.
-    fn metadata(&self) -> Option<Snapshot> {
-        copies::metadata(&self.hosts)
+    fn metadata(&self) -> Result<Snapshot> {
+        copies::metadata(&self.hosts).context("the cluster has no metadata")
     }
 
     /// Returns the metadata that `changes` would produce.
-    fn after(&self, changes: &[&MetadataChange]) -> Option<Snapshot> {
+    fn after(&self, changes: &[&MetadataChange]) -> Result<Snapshot> {
         let mut value = self.metadata()?.value.clone();
         for change in changes {
-            value = change.apply(&value, ChangeId(0)).ok()?;
+            value = change.apply(&value, ChangeId(0)).map_err(|why| anyhow!("{why:?}"))?;
         }
-        Snapshot::new(value).ok()
+        Ok(Snapshot::new(value)?)
     }
 
     fn host(&self, node: u8) -> &Host {
         &self.hosts[usize::from(node)]
     }
 
+    /// Picks one of the ways in which the ring suits a scenario.
+    fn pick<T: Clone>(&self, fitting: &[T]) -> Result<T> {
+        fitting.get(self.random.below(fitting.len())).cloned().context(NO_ROLES)
+    }
+
     /// Picks a ring partition.
-    pub(crate) fn pick_partition(&self) -> Option<PartitionId> {
+    pub(crate) fn pick_partition(&self) -> Result<PartitionId> {
         let partitions: Vec<_> = self.metadata()?.ring.partitions().iter().collect();
-        Some(partitions[self.random.below(partitions.len())])
+        Ok(partitions[self.random.below(partitions.len())])
     }
 
     /// Picks a ring partition, and returns it with its three replicas.
-    fn any_partition(&self) -> Option<(PartitionId, [u8; 3])> {
+    fn any_partition(&self) -> Result<(PartitionId, [u8; 3])> {
         let partition = self.pick_partition()?;
-        Some((partition, roles::lists(&self.metadata()?, partition)?.0.try_into().ok()?))
+        let (replicas, _) = roles::lists(&self.metadata()?, partition).context("no keyspace")?;
+        Ok((partition, replicas[..].try_into()?))
     }
 
     /// Sets the extra commit latency of `nodes`.
@@ -336,18 +383,19 @@ impl Testbed {
     }
 
     /// Cuts the power of `nodes`, and waits until they have restarted with fast disks.
-    async fn cut_power(&self, nodes: &[u8]) -> Option<()> {
+    async fn cut_power(&self, nodes: &[u8]) -> Result<()> {
         for node in nodes {
             self.host(*node).request_power_cut();
         }
         self.slow_down(nodes, Duration::ZERO);
-        self.until_restarted(*nodes.last()?).await
+        self.until_restarted(*nodes.last().context("no node loses power")?).await
     }
 
     /// Waits for the next start of a node, which also heals its links.
-    async fn until_restarted(&self, node: u8) -> Option<()> {
+    async fn until_restarted(&self, node: u8) -> Result<()> {
         let starts = self.host(node).starts();
-        self.until_at_most(STEP_MAX, || self.host(node).starts() > starts).await
+        let started = self.until_at_most(STEP_MAX, || self.host(node).starts() > starts).await;
+        started.with_context(|| format!("node {node} has not started"))
     }
 
     /// Counts how many of `rows` are on a node's disk.
@@ -363,18 +411,19 @@ impl Testbed {
     }
 
     /// Like [`Self::order`], but waits until the metadata epoch advances.
-    async fn agree(&self, by: u8, change: MetadataChange) -> Option<()> {
+    async fn agree(&self, by: u8, change: MetadataChange) -> Result<()> {
         let epoch = self.metadata()?.epoch();
         self.order(by, change);
-        self.until(|now| now.epoch() > epoch).await
+        self.until(|now| now.epoch() > epoch).await.context(NotReached("a new metadata epoch"))
     }
 
-    /// Removes a node, and waits until a new one has started at its address. Returns `None` on
-    /// timeout.
-    async fn replace_node(&self, node: u8, removal: Removal, most: Duration) -> Option<()> {
+    /// Removes a node, and waits until a new one has started at its address.
+    async fn replace_node(&self, node: u8, removal: Removal, most: Duration) -> Result<()> {
         let (host, disks) = (self.host(node), self.host(node).new_disks());
         host.request_removal(removal);
-        self.until_at_most(most, || host.new_disks() > disks).await
+        self.until_at_most(most, || host.new_disks() > disks)
+            .await
+            .context(NotReached("a new node"))
     }
 
     /// Waits until the newest metadata satisfies `is_so`. Returns `None` on timeout.
@@ -383,7 +432,7 @@ impl Testbed {
         self.until_at_most(STEP_MAX, || {
             let chosen: Vec<_> = self.hosts.iter().map(|host| copies::chosen_bytes(host)).collect();
             let is_news = known.replace(chosen.clone()) != chosen;
-            is_news && self.metadata().is_some_and(|now| is_so(&now))
+            is_news && self.metadata().is_ok_and(|now| is_so(&now))
         })
         .await
     }
@@ -400,27 +449,41 @@ impl Testbed {
     }
 
     /// Waits until a ring partition is joint: both its old and new replica sets count.
-    async fn until_joint(&self, partition: PartitionId) -> Option<()> {
-        self.until(|now| placement(now).is_some_and(|it| it.is_moving(partition))).await
+    async fn until_joint(&self, partition: PartitionId) -> Result<()> {
+        let is_joint = |now: &Snapshot| placement(now).is_some_and(|it| it.is_moving(partition));
+        self.until(is_joint).await.context(NotReached("a joint ring partition"))
     }
 
     /// Waits until exactly `nodes` are the replicas of a ring partition.
-    async fn until_held(&self, partition: PartitionId, nodes: &[u8]) -> Option<()> {
+    async fn until_held(&self, partition: PartitionId, nodes: &[u8]) -> Result<()> {
         self.until(|now| {
             let Some(placement) = placement(now) else { return false };
             let held = placement.replicas(partition);
             held.len() == nodes.len() && held.iter().all(|it| nodes.contains(&node_of(now, *it)))
         })
         .await
+        .context(NotReached("the end of the move"))
+    }
+
+    /// Like [`Self::until_held`], for a move that a cut may rightly block. The cuts are healed if the
+    /// move waits. Otherwise they stay, so that reads show whether it has ended too early.
+    async fn finish_blocked_move(&self, partition: PartitionId, nodes: &[u8]) -> Result<()> {
+        if self.until_held(partition, nodes).await.is_ok() {
+            return Ok(());
+        }
+        self.join(&ALL, &ALL);
+        sleep(DOWN_AFTER).await;
+        self.until_held(partition, nodes).await
     }
 
     /// Waits until `nodes` have the newest metadata.
-    async fn until_known(&self, nodes: &[u8]) -> Option<()> {
+    async fn until_known(&self, nodes: &[u8]) -> Result<()> {
         self.until_at_most(STEP_MAX, || {
-            let newest = self.metadata().map(|now| now.epoch());
+            let newest = self.metadata().ok().map(|now| now.epoch());
             nodes.iter().all(|node| copies::epoch(self.host(*node)) == newest)
         })
         .await
+        .context(NotReached("the spread of the metadata"))
     }
 
     /// Sleeps for between `least` and twice as long.
@@ -445,7 +508,7 @@ impl Testbed {
     }
 
     /// Returns `count` unused rows of a ring partition, half of them in each strict table.
-    fn rows(&self, partition: PartitionId, count: usize) -> Option<Vec<RowId>> {
+    fn rows(&self, partition: PartitionId, count: usize) -> Result<Vec<RowId>> {
         let tables = if self.is_merging {
             [Table::Merged, Table::Hits]
         } else {
@@ -460,7 +523,7 @@ impl Testbed {
         tables: &[Table],
         partition: PartitionId,
         count: usize,
-    ) -> Option<Vec<RowId>> {
+    ) -> Result<Vec<RowId>> {
         let partitions = self.metadata()?.ring.partitions();
         let is_in = |key: &usize| {
             let key = i32::try_from(*key).expect("the key fits in i32");
@@ -468,7 +531,7 @@ impl Testbed {
         };
         let keys = (FIRST_KEY + self.random.below(FIRST_KEY)..).filter(is_in);
         let tables = tables.iter().copied().cycle();
-        Some(tables.zip(keys).take(count).collect())
+        Ok(tables.zip(keys).take(count).collect())
     }
 }
 
@@ -490,14 +553,39 @@ fn copies_of_all(replication_factor: u8) -> MetadataChange {
     }
 }
 
-/// Makes each client write one of the rows.
-async fn write(clients: &mut [Writer], rows: &[RowId]) {
+/// Makes each client write one of the rows, until at least one write is acknowledged.
+async fn write(clients: &mut [Writer], rows: &[RowId]) -> Result<()> {
+    let acknowledged = |all: &[Writer]| all.iter().map(Writer::acknowledged).sum::<u32>();
+    let before = acknowledged(clients);
+    for _ in 0..ATTEMPTS_MAX {
+        try_write(clients, rows).await;
+        if acknowledged(clients) > before {
+            return Ok(());
+        }
+        sleep(TRY_AGAIN).await;
+    }
+    bail!("no write of {rows:?} was acknowledged")
+}
+
+/// Like [`write()`], but only once, because a fault may fail all writes.
+async fn try_write(clients: &mut [Writer], rows: &[RowId]) {
     join_all(clients.iter_mut().zip(rows).map(|(client, row)| client.write_to(*row))).await;
 }
 
-/// Makes each client read and check one of the rows.
-async fn read(clients: &mut [Writer], rows: &[RowId]) {
-    join_all(clients.iter_mut().zip(rows).map(|(client, row)| client.read_of(*row))).await;
+/// Makes each client read and check one of the rows, until at least one read succeeds.
+async fn read(clients: &mut [Writer], rows: &[RowId]) -> Result<()> {
+    for _ in 0..ATTEMPTS_MAX {
+        if try_read(clients, rows).await.contains(&true) {
+            return Ok(());
+        }
+        sleep(TRY_AGAIN).await;
+    }
+    bail!("no read of {rows:?} has succeeded")
+}
+
+/// Like [`read`], but only once, because a fault may fail all reads. Returns which have succeeded.
+async fn try_read(clients: &mut [Writer], rows: &[RowId]) -> Vec<bool> {
+    join_all(clients.iter_mut().zip(rows).map(|(client, row)| client.read_of(*row))).await
 }
 
 /// Returns the links between `some` and `others`, in both directions.
@@ -509,6 +597,17 @@ fn pairs(some: &[u8], others: &[u8]) -> impl Iterator<Item = (u8, u8)> {
 /// Returns the replica placement of the test keyspace.
 fn placement(metadata: &Snapshot) -> Option<&Placement> {
     Some(metadata.keyspaces.get(KEYSPACE)?.placement.as_ref())
+}
+
+/// Returns the first node that is not among `replicas`.
+fn non_replica(replicas: [u8; 3]) -> u8 {
+    (0..NODES).find(|node| !replicas.contains(node)).expect("there are more than three nodes")
+}
+
+/// Returns the member at a node's address.
+fn member_at(metadata: &Snapshot, node: u8) -> Result<&Member> {
+    let found = metadata.value.members.iter().find(|it| it.internode.ip() == address(node));
+    found.with_context(|| format!("node {node} is not a member"))
 }
 
 /// Returns a member's node index, or `NODES` if the host is not a member.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use harness::cql::Ask;
-use harness::{Consistency, Reply};
+use harness::{Consistency, Reply, Rows};
 use server::clock::Random;
 use tokio::time::{sleep, timeout};
 
@@ -64,6 +64,20 @@ impl Session {
         self.connect().await?;
         let ask = Ask { timestamp_us: Some(timestamp_us), ..Ask::at(level) };
         self.request(node, statement, &ask).await
+    }
+
+    /// Executes a statement that must succeed.
+    pub(crate) async fn execute(&mut self, statement: &str, ask: &Ask<'_>) -> Result<Reply> {
+        let node = self.connect().await.context("the coordinator is unreachable")?;
+        accepted(self.request(node, statement, ask).await).with_context(|| statement.to_owned())
+    }
+
+    /// Returns the rows of a query that must succeed.
+    pub(crate) async fn rows(&mut self, select: &str, level: Consistency) -> Result<Rows> {
+        match self.execute(select, &Ask::at(level)).await? {
+            Reply::Rows(rows) => Ok(rows),
+            reply => bail!("{select} returns {reply:?}"),
+        }
     }
 
     /// Retries a schema change until it succeeds.
@@ -130,5 +144,13 @@ impl Session {
                 None
             }
         }
+    }
+}
+
+/// Returns the reply to a statement that must have succeeded.
+pub(crate) fn accepted(response: Option<Response>) -> Result<Reply> {
+    match response.context("no response has arrived")?.reply {
+        Reply::Refused(refusal) => bail!("{refusal:?}"),
+        reply => Ok(reply),
     }
 }

@@ -13,7 +13,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use futures::future::try_join_all;
 use harness::checkers::refusals::{self, RequestKind};
 use harness::checkers::{WriteOutcome, echoes, siblings};
@@ -68,6 +68,7 @@ pub(crate) struct Writer {
     /// The only coordinator that this client uses, if it is pinned.
     only: Option<u8>,
     written: u32,
+    acknowledged: u32,
     /// The map elements that this client has added and not removed.
     elements: Vec<elements::Element>,
     /// The last increment with an idempotency key.
@@ -101,6 +102,7 @@ impl Writer {
             connected: None,
             only: None,
             written: 0,
+            acknowledged: 0,
             elements: Vec::new(),
             keyed: None,
             seed,
@@ -167,12 +169,13 @@ impl Writer {
         let last = *Plan::tables(self.seed).last().context("there are no tables")?;
         let select = self.form.select((last, 0), if last.merges() { "a" } else { "v" });
         for node in 0..NODES {
-            for _ in 0..TRIES_MAX {
+            for attempt in 1..=TRIES_MAX {
                 self.connected = Client::connect(&self.network, host::address(node)).await.ok();
                 let answer = self.ask(&select, Consistency::One).await;
                 if matches!(answer, Ok(Reply::Rows(_))) {
                     break;
                 }
+                ensure!(attempt < TRIES_MAX, "node {node} does not serve the tables: {answer:?}");
                 sleep(TRY_AGAIN).await;
             }
         }
@@ -201,6 +204,11 @@ impl Writer {
             // As above.
             let _ = self.act().await;
         }
+    }
+
+    /// Returns the number of this client's acknowledged writes.
+    pub(crate) fn acknowledged(&self) -> u32 {
+        self.acknowledged
     }
 
     /// Pins the client to one coordinator.
@@ -483,9 +491,10 @@ impl Writer {
     }
 
     /// Counts an acknowledgement, or checks an error.
-    fn note_write(&self, row: RowId, level: Consistency, reply: &Reply) {
+    fn note_write(&mut self, row: RowId, level: Consistency, reply: &Reply) {
         self.look_at_refusal(row, RequestKind::Write, level, reply);
         let acknowledged = u32::from(refusals::fate(reply) == WriteOutcome::Acknowledged);
+        self.acknowledged += acknowledged;
         self.ledger.acknowledged.set(self.ledger.acknowledged.get() + acknowledged);
     }
 

@@ -170,18 +170,20 @@ mod long {
 
 impl Seeds {
     fn check_first(&self) -> Result<()> {
-        self.check(0..self.quick)
+        self.check(0..self.quick, &[])
     }
 
+    /// The simulator adds later seeds for the scenarios that these do not complete.
     fn check_rest(&self) -> Result<()> {
-        self.check(self.quick..count_of("SIM_SEEDS", self.all)?.max(self.quick + 1))
+        let all = count_of("SIM_SEEDS", self.all)?.max(self.quick + 1);
+        self.check(self.quick..all, &["--each-scenario"])
     }
 
-    fn check(&self, offsets: Range<usize>) -> Result<()> {
+    fn check(&self, offsets: Range<usize>, options: &[&str]) -> Result<()> {
         let (first, last) = (self.first + offsets.start, self.first + offsets.end - 1);
-        let outcome = sim(&["--seeds", &format!("{first}-{last}")])?;
+        let outcome = sim(&[&["--seeds", &format!("{first}-{last}")], options].concat())?;
         ensure!(outcome.is_good, "{}", outcome.text);
-        eprintln!("{}", outcome.last());
+        eprint!("{}", outcome.text);
         Ok(())
     }
 }

@@ -8,10 +8,11 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use futures::future::{join, join_all};
 
 use super::roles::lists;
-use super::{ALL, DOWN_AFTER, STEP_MAX, Testbed, write};
+use super::{ALL, DOWN_AFTER, NotReached, STEP_MAX, Testbed, write};
 use crate::faults::SLOW_DISK;
 use crate::host::NODES;
 use crate::tables::Table;
@@ -20,9 +21,10 @@ use crate::writer::Writer;
 /// The number of writes per client. They last until the stand-in has marked the replica live.
 const WRITES: usize = 20;
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let partition = testbed.pick_partition()?;
-    let stand_in = (lists(&testbed.metadata()?, partition)?.0.first()? + 1) % NODES;
+    let (replicas, _) = lists(&testbed.metadata()?, partition).context("no keyspace")?;
+    let stand_in = (replicas[0] + 1) % NODES;
     let rows = testbed.rows_of(&[Table::Crowd], partition, clients.len())?;
     testbed.part(&[stand_in], &ALL);
     testbed.pause(DOWN_AFTER).await;
@@ -40,10 +42,11 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     join(join_all(writes), heal).await;
     testbed.slow_down(&[stand_in], Duration::ZERO);
     let metadata = testbed.metadata()?;
-    testbed.until_at_most(STEP_MAX, || testbed.count_at(&metadata, stand_in, &rows) == 0).await?;
+    let is_delivered = || testbed.count_at(&metadata, stand_in, &rows) == 0;
+    testbed.until_at_most(STEP_MAX, is_delivered).await.context(NotReached("the handoff"))?;
     testbed.part(&[stand_in], &ALL);
     testbed.pause(DOWN_AFTER).await;
-    write(clients, &rows).await;
+    write(clients, &rows).await?;
     testbed.join(&[stand_in], &ALL);
-    Some(())
+    Ok(())
 }

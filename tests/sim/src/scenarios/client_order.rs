@@ -10,10 +10,11 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::join_all;
+use harness::Consistency;
 use harness::cql::Ask;
 use harness::pipelined::{self, COLUMNS, TABLE};
-use harness::{Consistency, Reply};
 use tokio::time::sleep;
 
 use super::Testbed;
@@ -35,7 +36,7 @@ const REPLICATED_AFTER: Duration = Duration::from_millis(300);
 
 const HOUR_US: i64 = 3_600_000_000;
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let mut sessions: Vec<_> =
         (0..CONNECTIONS).map(|it| Session::named(it, "loader", testbed)).collect();
     let [merge, lww, siblings] =
@@ -43,7 +44,7 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
     for (conflict, table) in [&merge, &lww, &siblings] {
         let create =
             format!("CREATE TABLE IF NOT EXISTS {table} {COLUMNS} WITH conflict = '{conflict}'");
-        sessions[0].define(&create).await.ok()?;
+        sessions[0].define(&create).await?;
     }
     testbed.until_known(&(0..NODES).collect::<Vec<_>>()).await?;
 
@@ -67,20 +68,20 @@ async fn pipeline(
     statements: &[String],
     table: &str,
     skew_us: i64,
-) -> Option<Vec<String>> {
+) -> Result<Vec<String>> {
     let (first_us, step) = (testbed.host(0).wall_us() + skew_us, sessions.len());
     let connections = sessions.iter_mut().enumerate().map(async |(first, session)| {
         for (timestamp_us, statement) in (first_us..).zip(statements).skip(first).step_by(step) {
             sleep(testbed.random.up_to(DELAY_MAX)).await;
             write(session, &statement.replace(TABLE, table), Some(timestamp_us)).await?;
         }
-        Some(())
+        Ok(())
     });
-    join_all(connections).await.into_iter().collect::<Option<()>>()?;
+    join_all(connections).await.into_iter().collect::<Result<()>>()?;
     rows_of(&mut sessions[0], table).await
 }
 
-async fn delete_after_insert(testbed: &Testbed, session: &mut Session, table: &str) -> Option<()> {
+async fn delete_after_insert(testbed: &Testbed, session: &mut Session, table: &str) -> Result<()> {
     let (partition, [fast, slow, _]) = testbed.any_partition()?;
     let keys = testbed.rows_of(&[Table::Flock], partition, 2)?;
     testbed.slow_down(&[slow], SLOW_DISK);
@@ -95,21 +96,15 @@ async fn delete_after_insert(testbed: &Testbed, session: &mut Session, table: &s
     if !left.is_empty() {
         testbed.ledger.is_wrong(format!("a DELETE has missed the INSERT before it: {left:?}"));
     }
-    Some(())
+    Ok(())
 }
 
-/// Returns `None` unless the statement is acknowledged.
-async fn write(session: &mut Session, statement: &str, timestamp_us: Option<i64>) -> Option<()> {
-    let (node, ask) =
-        (session.connect().await?, Ask { timestamp_us, ..Ask::at(Consistency::LocalOne) });
-    (session.request(node, statement, &ask).await?.reply == Reply::Void).then_some(())
+async fn write(session: &mut Session, statement: &str, timestamp_us: Option<i64>) -> Result<()> {
+    let ask = Ask { timestamp_us, ..Ask::at(Consistency::LocalOne) };
+    session.execute(statement, &ask).await.map(drop)
 }
 
-async fn rows_of(session: &mut Session, table: &str) -> Option<Vec<String>> {
+async fn rows_of(session: &mut Session, table: &str) -> Result<Vec<String>> {
     sleep(REPLICATED_AFTER).await;
-    let (node, select) = (session.connect().await?, format!("SELECT * FROM {table}"));
-    match session.query(node, &select, Consistency::All).await?.reply {
-        Reply::Rows(rows) => rows.shown().ok(),
-        _ => None,
-    }
+    session.rows(&format!("SELECT * FROM {table}"), Consistency::All).await?.shown()
 }

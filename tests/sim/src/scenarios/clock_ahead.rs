@@ -10,8 +10,10 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use bytes::Bytes;
-use harness::{Consistency, Reply};
+use harness::Consistency;
+use harness::cql::Ask;
 use schema::RowKey;
 use tokio::time::sleep;
 
@@ -29,32 +31,30 @@ const SINGLE: &str = "single";
 /// The longest time from the correction of the clock to the purge.
 const PURGED_AFTER: Duration = Duration::from_secs(40);
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let mut session = Session::new(0, testbed);
     let replication = "{'class': 'SimpleStrategy', 'replication_factor': 1}";
     let create = format!("CREATE KEYSPACE IF NOT EXISTS {SINGLE} WITH replication = {replication}");
-    session.define(&create).await.ok()?;
+    session.define(&create).await?;
     let outcome = write_and_jump(testbed, &mut session).await;
-    session.define(&format!("DROP KEYSPACE IF EXISTS {SINGLE}")).await.ok()?;
+    session.define(&format!("DROP KEYSPACE IF EXISTS {SINGLE}")).await?;
     outcome
 }
 
-async fn write_and_jump(testbed: &Testbed, session: &mut Session) -> Option<()> {
+async fn write_and_jump(testbed: &Testbed, session: &mut Session) -> Result<()> {
     let (partition, [ahead, ..]) = testbed.any_partition()?;
     let [(_, live), (_, expired)] =
-        testbed.rows_of(&[Table::Flock], partition, 2)?.try_into().ok()?;
+        testbed.rows_of(&[Table::Flock], partition, 2)?[..].try_into()?;
     for (keyspace, len) in [(KEYSPACE, 1), (KEYSPACE, 100), (SINGLE, 1), (SINGLE, 100)] {
         for conflict in ["lww", "merge", "siblings"] {
             let (table, v) = (format!("{keyspace}.{conflict}_{len}"), "v".repeat(len));
             let definition = format!("(k int PRIMARY KEY, v text) WITH conflict = '{conflict}'");
             let create = format!("CREATE TABLE IF NOT EXISTS {table} {definition}");
-            session.define(&create).await.ok()?;
+            session.define(&create).await?;
             for (k, ttl) in [(live, 3_600), (expired, 1)] {
                 let text =
                     format!("INSERT INTO {table} (k, v) VALUES ({k}, '{v}') USING TTL {ttl}");
-                let node = session.connect().await?;
-                let response = session.query(node, &text, Consistency::All).await?;
-                (response.reply == Reply::Void).then_some(())?;
+                session.execute(&text, &Ask::at(Consistency::All)).await?;
             }
         }
     }
@@ -74,7 +74,7 @@ async fn write_and_jump(testbed: &Testbed, session: &mut Session) -> Option<()> 
     if purged.is_none() {
         testbed.ledger.is_wrong("purging has not resumed with the right clock".to_owned());
     }
-    purged
+    Ok(())
 }
 
 /// Returns the node, the key and the value of each stored row with the partition key `k`.

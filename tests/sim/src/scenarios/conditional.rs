@@ -12,6 +12,7 @@ mod unsynced_accept;
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::{join, join_all};
 use tokio::time::sleep;
 
@@ -73,8 +74,7 @@ impl ConditionalScenario {
 
     /// Runs the scenario, and heals its cuts and slow disks.
     pub(crate) async fn run(self, testbed: &Testbed, clients: &mut [Contender]) {
-        let has_ended = self.play(testbed, clients).await.is_some();
-        testbed.record.note(format_args!("{self:?} ran to its end: {has_ended}"));
+        testbed.end_scenario(self.play(testbed, clients).await);
         testbed.join(&ALL, &ALL);
         testbed.slow_down(&ALL, Duration::ZERO);
         for client in clients {
@@ -82,8 +82,8 @@ impl ConditionalScenario {
         }
     }
 
-    async fn play(self, testbed: &Testbed, clients: &mut [Contender]) -> Option<()> {
-        let replicas = replicas(&testbed.hosts, &testbed.ledger).try_into().ok()?;
+    async fn play(self, testbed: &Testbed, clients: &mut [Contender]) -> Result<()> {
+        let replicas = replicas(&testbed.hosts, &testbed.ledger)[..].try_into()?;
         let script = &mut Script { testbed, clients, replicas };
         match self {
             Self::AbandonedProposal => abandoned_proposal::run(script).await,
@@ -118,27 +118,21 @@ impl Script<'_> {
     }
 
     /// Applies one write to each key through `node`.
-    async fn write_all(&mut self, node: u8) -> Option<()> {
-        self.through(node, Contender::write_until_applied)
-            .await
-            .into_iter()
-            .try_for_each(Result::ok)
+    async fn write_all(&mut self, node: u8) -> Result<()> {
+        self.through(node, Contender::write_until_applied).await.into_iter().collect()
     }
 
     /// Reads each key at SERIAL through `node`.
-    async fn read_all(&mut self, node: u8) -> Option<()> {
-        self.through(node, Contender::read_until_answered)
-            .await
-            .into_iter()
-            .try_for_each(Result::ok)
+    async fn read_all(&mut self, node: u8) -> Result<()> {
+        self.through(node, Contender::read_until_answered).await.into_iter().collect()
     }
 
     /// Reads each key at SERIAL through `node`, and then writes about half of them.
-    async fn read_and_write_some(&mut self, node: u8) -> Option<()> {
+    async fn read_and_write_some(&mut self, node: u8) -> Result<()> {
         self.read_all(node).await?;
         let random = &self.testbed.random;
         self.through(node, async |client| random.below(2) == 0 && client.write().await).await;
-        Some(())
+        Ok(())
     }
 
     /// Sends one write per key to A. `interrupt` starts when A has read the keys from a quorum, and

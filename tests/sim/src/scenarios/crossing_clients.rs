@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, ensure};
 use futures::future::{join, join_all};
 use tokio::time::sleep;
 
@@ -15,11 +16,12 @@ use crate::session::Session;
 const ROUNDS: usize = 20;
 const STALL: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let (mut table, random) = (MergeTable::create(testbed, ROUNDS).await?, &testbed.random);
     let names = (0..).zip(["a", "a", "b", "b", "c", "c"]);
     let mut sessions: Vec<_> = names.map(|(it, id)| Session::named(it, id, testbed)).collect();
     let mut deleter = Session::named(6, "d", testbed);
+    let mut checked_rounds = 0;
     while let Some(k) = table.next_key() {
         let (clients, level) = (2 + random.below(4) / 3, testbed.any_write_level());
         let now_us = testbed.host(0).wall_us();
@@ -53,11 +55,13 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
             }
         };
         if responses.into_iter().all(is_clean) {
+            checked_rounds += 1;
             table.expect(testbed, k, &[1, 3, 5], "clients have cancelled each other").await?;
             if is_clean(deleter.send((any, level), 0, &table.delete(k, random.below(3))).await) {
                 table.expect(testbed, k, &[], "a DELETE has kept an earlier write").await?;
             }
         }
     }
-    Some(())
+    ensure!(checked_rounds > 0, "each round had an error or a warning");
+    Ok(())
 }

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use futures::future::join_all;
 use schema::{Conflict, RowCopy};
 
@@ -23,7 +24,10 @@ const ELEMENTS: usize = 2;
 /// The time for the last replica to get a write.
 const REPLICATED_AFTER: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+/// The time limit of the purge. Without hints, it may have to wait for a round of anti-entropy.
+const PURGED_MAX: Duration = Duration::from_mins(1);
+
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     // The first replica purges.
     let (partition, [.., apart]) = testbed.any_partition()?;
     let deleted = testbed.rows(partition, clients.len())?;
@@ -34,7 +38,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for _ in 0..ELEMENTS {
         join_all(clients.iter_mut().map(Writer::add_element)).await;
     }
-    write(clients, &deleted).await;
+    write(clients, &deleted).await?;
     testbed.pause(REPLICATED_AFTER).await;
     testbed.part(&[apart], &rest);
     testbed.pause(DOWN_AFTER).await;
@@ -50,5 +54,5 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     };
     let rows = || testbed.hosts.iter().flat_map(|host| copies::rows(host).into_values());
     let is_purged = || !rows().any(has_null_cells);
-    testbed.until_at_most(PURGE_AGE * 5, is_purged).await
+    testbed.until_at_most(PURGED_MAX, is_purged).await.context("null cells are not purged")
 }

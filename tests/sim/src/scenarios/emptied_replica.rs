@@ -9,11 +9,12 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use futures::future::join;
 use server::store::simulated::Room;
 
 use super::roles::Roles;
-use super::{STEP_MAX, Testbed, read, write};
+use super::{NotReached, STEP_MAX, Testbed, read, try_write, write};
 use crate::host::address;
 use crate::tables::Table;
 use crate::writer::Writer;
@@ -21,7 +22,7 @@ use crate::writer::Writer;
 /// The time for a request to reach all replicas, or for their responses to arrive.
 const DELIVERED_AFTER: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (roles, change) = Roles::find(testbed)?;
     let Roles { partition, stays, unasked: stale, leaves, other, .. } = roles;
     let rows = testbed.rows_of(&[Table::Merged], partition, clients.len())?;
@@ -29,7 +30,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         client.speak_to(leaves);
     }
     testbed.host(stale).set_room(Room::ReserveOnly);
-    write(clients, &rows).await;
+    write(clients, &rows).await?;
     testbed.pause(DELIVERED_AFTER).await;
     testbed.host(stale).set_room(Room::Ample);
 
@@ -47,7 +48,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         hold(stays, false);
         is_emptied
     };
-    let ((), is_emptied) = join(write(clients, &rows), moved).await;
-    read(clients, &rows).await;
-    is_emptied
+    let ((), is_emptied) = join(try_write(clients, &rows), moved).await;
+    read(clients, &rows).await?;
+    is_emptied.context(NotReached("the cleanup"))
 }

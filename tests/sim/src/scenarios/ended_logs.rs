@@ -9,12 +9,13 @@
 
 use std::time::Duration;
 
+use anyhow::{Result, bail};
 use futures::future::join_all;
 use schema::MetadataChange;
 use server::store::simulated::{MemoryDisk, Room};
 use tokio::time::sleep;
 
-use super::{STEP_MAX, Testbed, node_of, replicas};
+use super::{NotReached, STEP_MAX, Testbed, member_at, replicas};
 use crate::changes::Producer;
 use crate::copies;
 use crate::host::{Removal, address};
@@ -60,14 +61,13 @@ impl EndedLogs {
     }
 
     pub(crate) async fn run(self, testbed: &Testbed, producers: &mut [Producer]) {
-        let has_come = self.play(testbed, producers).await;
-        testbed.record.note(format_args!("{self:?} ran to its end: {}", has_come.is_some()));
+        testbed.end_scenario(self.play(testbed, producers).await);
     }
 
-    async fn play(self, testbed: &Testbed, producers: &mut [Producer]) -> Option<()> {
+    async fn play(self, testbed: &Testbed, producers: &mut [Producer]) -> Result<()> {
         let mut nodes = replicas(&testbed.hosts, &testbed.ledger);
         nodes.rotate_left(testbed.random.below(3));
-        let [stamper, other, full] = nodes.try_into().ok()?;
+        let [stamper, other, full] = nodes[..].try_into()?;
         let earlier = [stamper, other].map(|node| (node, testbed.host(node).disk().copy()));
         testbed.host(full).set_room(Room::ReserveOnly);
         testbed.fabric.meddle(address(stamper), address(other), true);
@@ -87,18 +87,18 @@ impl EndedLogs {
             }
         }
         join_all(producers.iter_mut().map(Producer::act)).await;
-        Some(())
+        Ok(())
     }
 }
 
 impl Fate {
     /// Inflicts the fate, and waits until the metadata shows it.
-    async fn begin(self, testbed: &Testbed, node: u8, earlier: MemoryDisk) -> Option<()> {
+    async fn begin(self, testbed: &Testbed, node: u8, earlier: MemoryDisk) -> Result<()> {
         let before = testbed.metadata()?;
-        let member = before.value.members.iter().find(|it| node_of(&before, it.host) == node)?;
+        let member = member_at(&before, node)?;
         let (host, store) = (member.host, member.store);
         match self {
-            Self::Stays => return Some(()),
+            Self::Stays => return Ok(()),
             Self::Drained => {
                 testbed.host(node).set_weight(0);
                 return testbed.agree(node, MetadataChange::SetWeight { host, weight: 0 }).await;
@@ -111,21 +111,21 @@ impl Fate {
             let has_ended =
                 testbed.until(|now| now.member(host).is_none_or(|it| it.store != store));
             if has_ended.await.is_some() {
-                return Some(());
+                return Ok(());
             }
         }
-        None
+        bail!(NotReached("the end of the store"))
     }
 }
 
 /// Waits until every host is a member and all replicas are equal, so that a disk may be lost.
-async fn until_converged(testbed: &Testbed) -> Option<()> {
+async fn until_converged(testbed: &Testbed) -> Result<()> {
     for _ in 0..CONVERGED_MAX.as_millis() / LOOK_EVERY.as_millis() {
         sleep(LOOK_EVERY).await;
         let is_complete = testbed.metadata()?.value.members.len() == testbed.hosts.len();
         if is_complete && copies::open_repairs(&testbed.hosts, false).is_empty() {
-            return Some(());
+            return Ok(());
         }
     }
-    None
+    bail!(NotReached("equal replicas"))
 }

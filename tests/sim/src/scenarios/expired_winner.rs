@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::join_all;
 use harness::checkers::merged::MergedRow;
 
@@ -21,7 +22,7 @@ use crate::writer::{Content, Writer};
 /// Extra latency of C's disk. Both writes have read the row before C has synced either.
 const SLOW_DISK: Duration = Duration::from_millis(300);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, mut replicas) = testbed.any_partition()?;
     replicas.sort_by_key(|node| testbed.host(*node).wall_us());
     let [loser, slow, winner] = replicas;
@@ -41,7 +42,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     let writes = hidden.chain(winners.iter_mut().zip(&rows).zip(contents));
     join_all(writes.map(|((it, row), content)| it.set_column(*row, "b", content))).await;
     testbed.slow_down(&[slow], Duration::ZERO);
-    read(losers, &rows).await;
+    read(losers, &rows).await?;
     if testbed.random.below(2) == 0 {
         testbed.join(&[loser], &[winner]);
         for (client, row) in winners.iter_mut().zip(&rows) {
@@ -51,6 +52,5 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         }
     }
     testbed.pause(PURGE_AGE * 3 / 2).await;
-    read(winners, &rows).await;
-    Some(())
+    read(winners, &rows).await
 }

@@ -10,7 +10,7 @@ mod series;
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use futures::future::{join, join_all, try_join_all};
 use harness::Consistency;
 use tokio::time::sleep;
@@ -90,9 +90,9 @@ impl ExpiryFocus {
              PRIMARY KEY (k, c)) WITH conflict = 'lww' AND gc_grace_seconds = {grace_s}"
         );
         admin.define(&create).await?;
-        let (partition, replicas) = testbed.any_partition().context("no ring")?;
+        let (partition, replicas) = testbed.any_partition()?;
         // The first two CQL partitions share a ring partition.
-        let rows = testbed.rows_of(&[Table::Latest], partition, 2).context("no ring")?;
+        let rows = testbed.rows_of(&[Table::Latest], partition, 2)?;
         let keys = rows.into_iter().map(|(_, key)| key).chain(0..);
         let mut all: Vec<_> =
             (1..=CLIENTS).zip(keys).map(|(it, key)| Series::new(it, key, &testbed)).collect();

@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::join_all;
 use harness::{Consistency, Reply};
 use schema::{RowKey, TableId};
@@ -22,17 +23,17 @@ const WRITES: u8 = 12;
 
 const TABLES: [&str; 2] = ["lww", "siblings"];
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let mut session = Session::new(0, testbed);
     let keyspace = "CREATE KEYSPACE IF NOT EXISTS both_sides WITH replication = \
                     {'class': 'NetworkTopologyStrategy', 'datacenter1': 2, 'west': 3}";
-    session.define(keyspace).await.ok()?;
+    session.define(keyspace).await?;
     for mode in TABLES {
         let table = format!(
             "CREATE TABLE IF NOT EXISTS both_sides.as_{mode} (k int PRIMARY KEY, v int) \
              WITH conflict = '{mode}'"
         );
-        session.define(&table).await.ok()?;
+        session.define(&table).await?;
     }
     // Gossip must have announced that the nodes can relay.
     testbed.pause(DOWN_AFTER).await;
@@ -51,7 +52,7 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
     testbed.slow_down(&[relay], Duration::ZERO);
     testbed.join(&[relay], &ALL);
     testbed.pause(HANGS).await;
-    Some(())
+    Ok(())
 }
 
 /// Writes new rows through a coordinator, and checks that `holders` then have those of all steps.
@@ -75,7 +76,7 @@ async fn write(testbed: &Testbed, step: u8, route: (u8, Consistency), holders: &
 }
 
 fn count_rows(testbed: &Testbed, node: u8) -> Option<usize> {
-    let metadata = testbed.metadata()?;
+    let metadata = testbed.metadata().ok()?;
     let keys = copies::rows(testbed.host(node)).into_keys().filter_map(|it| RowKey::read(it).ok());
     let tables = keys.filter_map(|key| metadata.table_by_id(TableId(key.table_epoch().table)));
     Some(tables.filter(|table| table.name.starts_with("as_")).count())

@@ -7,12 +7,13 @@
 //! 4. A read goes to D and E.
 //! ```
 
+use anyhow::{Context as _, Result};
 use ring::PartitionId;
 use schema::{MetadataChange, Snapshot};
 use server::store::simulated::Room;
 
 use super::roles::{lists, proposer};
-use super::{Testbed, copies_of_all, read, write};
+use super::{NotReached, Testbed, copies_of_all, member_at, read, write};
 use crate::host::{NODES, address};
 use crate::writer::Writer;
 
@@ -27,19 +28,18 @@ struct Roles {
     come: [u8; 2],
 }
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let fewer = copies_of_all(2);
     let after = testbed.after(&[&fewer])?;
     let fitting = after.ring.partitions().iter().filter_map(|it| roles_in(&after, it));
     let fitting: Vec<Roles> = fitting.collect();
-    let Roles { partition, lacks, has, leaves, come } =
-        *fitting.get(testbed.random.below(fitting.len()))?;
+    let Roles { partition, lacks, has, leaves, come } = testbed.pick(&fitting)?;
     let rows = testbed.rows(partition, clients.len())?;
     for client in &mut *clients {
         client.speak_to(has);
     }
     testbed.host(lacks).set_room(Room::ReserveOnly);
-    write(clients, &rows).await;
+    write(clients, &rows).await?;
     testbed.host(lacks).set_room(Room::Ample);
     testbed.part(&[lacks], &[leaves]);
     testbed.order(has, fewer);
@@ -47,14 +47,13 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         let state = &now.value.partition_states[partition.index()];
         state.joint.is_some() && !state.reported_by.is_empty()
     };
-    testbed.until(has_reports).await?;
+    testbed.until(has_reports).await.context(NotReached("the first report"))?;
     // Drop its pending request, so that it has to retry.
     testbed.fabric.break_between(address(lacks), address(leaves));
-    testbed.until_held(partition, &[lacks, has]).await?;
+    testbed.finish_blocked_move(partition, &[lacks, has]).await?;
     for node in [lacks, leaves] {
         let metadata = testbed.metadata()?;
-        let host =
-            metadata.value.members.iter().find(|it| it.internode.ip() == address(node))?.host;
+        let host = member_at(&metadata, node)?.host;
         testbed.agree(has, MetadataChange::SetWeight { host, weight: 0 }).await?;
     }
     testbed.agree(has, copies_of_all(3)).await?;
@@ -64,8 +63,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for client in &mut *clients {
         client.speak_to(come[0]);
     }
-    read(clients, &rows).await;
-    Some(())
+    read(clients, &rows).await
 }
 
 fn roles_in(metadata: &Snapshot, partition: PartitionId) -> Option<Roles> {

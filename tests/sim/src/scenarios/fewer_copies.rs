@@ -7,17 +7,18 @@
 //! 4. A must not report completion until it has streamed from both.
 //! ```
 
+use anyhow::{Context as _, Result};
 use server::store::simulated::Room;
 
 use super::roles::{agree, lists};
-use super::{Testbed, copies_of_all, read, write};
+use super::{NotReached, Testbed, copies_of_all, read, write};
 use crate::host::NODES;
 use crate::writer::Writer;
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     for copies in [1, 3] {
         testbed.agree(0, copies_of_all(copies)).await?;
-        testbed.until(|now| now.value.is_settled()).await?;
+        testbed.until(|now| now.value.is_settled()).await.context(NotReached("a settled ring"))?;
     }
     let change = copies_of_all(1);
     let after = testbed.after(&[&change])?;
@@ -30,20 +31,19 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         agree(&after, &rest).then_some((partition, stays, leave))
     });
     let fit: Vec<_> = fit.collect();
-    let (partition, stays, leave) = *fit.get(testbed.random.below(fit.len()))?;
+    let (partition, stays, leave) = testbed.pick(&fit)?;
     let rows = testbed.rows(partition, clients.len())?;
     for client in &mut *clients {
         client.speak_to(leave[0]);
     }
     testbed.host(stays).set_room(Room::ReserveOnly);
-    write(clients, &rows).await;
+    write(clients, &rows).await?;
     testbed.host(stays).set_room(Room::Ample);
     testbed.part(&[stays], &leave);
     testbed.order(stays, change);
-    testbed.until_held(partition, &[stays]).await?;
+    testbed.finish_blocked_move(partition, &[stays]).await?;
     for client in &mut *clients {
         client.speak_to(stays);
     }
-    read(clients, &rows).await;
-    Some(())
+    read(clients, &rows).await
 }

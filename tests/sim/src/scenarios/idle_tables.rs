@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use server::store::simulated::Room;
 use tokio::time::sleep;
 
@@ -21,7 +22,7 @@ const IDLE: Duration = Duration::from_secs(10);
 /// How often the other rows are written.
 const LATER_WRITES: usize = 30;
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, [ahead, _, behind]) = testbed.any_partition()?;
     let rows = testbed.rows(partition, 2 * clients.len())?;
     let (rows, others) = rows.split_at(clients.len());
@@ -29,13 +30,13 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for client in &mut *clients {
         client.speak_to(ahead);
     }
-    write(clients, rows).await;
+    write(clients, rows).await?;
     testbed.host(behind).set_room(Room::ReserveOnly);
-    write(clients, rows).await;
+    write(clients, rows).await?;
     testbed.pause(SENT_AFTER).await;
     testbed.host(behind).set_room(Room::Ample);
     for _ in 0..LATER_WRITES {
-        write(clients, others).await;
+        write(clients, others).await?;
     }
-    Some(())
+    Ok(())
 }

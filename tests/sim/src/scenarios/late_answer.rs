@@ -9,11 +9,12 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use futures::future::{join, join_all};
 use tokio::time::sleep;
 
 use super::roles::{Roles, proposer};
-use super::{STEP_MAX, Testbed, read};
+use super::{NotReached, STEP_MAX, Testbed, read};
 use crate::copies;
 use crate::host::SEEDS;
 use crate::writer::Writer;
@@ -25,11 +26,11 @@ const SLOW: Duration = Duration::from_millis(1_300);
 /// Delay from the start of the move to the writes, so that the metadata reaches the disk first.
 const NEWS: Duration = Duration::from_millis(80);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     // The slow disk must not delay a vote, and its node must reach the proposer.
-    let proposer = proposer(&testbed.metadata()?)?;
+    let proposer = proposer(&testbed.metadata()?).context("no proposer")?;
     let suits = |roles: &Roles| roles.leaves >= SEEDS && roles.comes != proposer;
-    let (roles, change) = Roles::find_where(testbed, suits).or_else(|| Roles::find(testbed))?;
+    let (roles, change) = Roles::find_where(testbed, suits).or_else(|_| Roles::find(testbed))?;
     let Roles { partition, stays, unasked, leaves, comes, other } = roles;
     let rows = testbed.rows(partition, clients.len())?;
     for client in &mut *clients {
@@ -48,13 +49,13 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     });
     let moved = async {
         let knows = || copies::epoch(testbed.host(leaves)) >= Some(joint_since);
-        testbed.until_at_most(STEP_MAX, knows).await;
+        let is_stored = testbed.until_at_most(STEP_MAX, knows).await;
         testbed.join(&[leaves], &[comes]);
         let is_held = testbed.until_held(partition, &[stays, unasked, comes]).await;
-        testbed.until_known(&[stays, comes]).await;
+        let is_known = testbed.until_known(&[stays, comes]).await;
         // Otherwise the old replica would pass the writes on to them.
         testbed.part(&[leaves], &[stays, comes, other]);
-        is_held
+        is_stored.context(NotReached("the joint state on the slow disk")).and(is_held).and(is_known)
     };
     let (_, is_held) = join(join_all(writes), moved).await;
     testbed.host(leaves).slow_down(Duration::ZERO);
@@ -62,6 +63,5 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for client in &mut *clients {
         client.speak_to(stays);
     }
-    read(clients, &rows).await;
-    Some(())
+    read(clients, &rows).await
 }

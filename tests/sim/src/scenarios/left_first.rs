@@ -10,11 +10,12 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, bail};
 use ring::stand_ins;
 use schema::Leaving;
 
 use super::roles::{agree, lists};
-use super::{Testbed, node_of, placement, write};
+use super::{NotReached, Testbed, member_at, node_of, placement, write};
 use crate::host::{NODES, Removal};
 use crate::tables::Table;
 use crate::writer::Writer;
@@ -29,13 +30,10 @@ const APART: Duration = Duration::from_secs(5);
 /// Time allowed for the decommission, in multiples of the step timeout.
 const STEPS_TO_GO: usize = 4;
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let metadata = testbed.metadata()?;
     let all: Vec<u8> = (0..NODES).collect();
-    let host = |node: u8| {
-        let mut members = metadata.value.members.iter().map(|member| member.host);
-        members.find(|host| node_of(&metadata, *host) == node)
-    };
+    let host = |node| member_at(&metadata, node).ok().map(|member| member.host);
     let fit = metadata.ring.partitions().iter().flat_map(|partition| {
         let (old, _) = lists(&metadata, partition).unwrap_or_default();
         let replicas = placement(&metadata).map_or(&[][..], |it| it.replicas(partition));
@@ -50,7 +48,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         roles.collect::<Vec<_>>()
     });
     let fit: Vec<_> = fit.collect();
-    let (partition, down, leaves, living) = fit.get(testbed.random.below(fit.len()))?.clone();
+    let (partition, down, leaves, living) = testbed.pick(&fit)?;
     let tables =
         if testbed.is_merging { &[Table::Blend, Table::Tally][..] } else { &[Table::Drift] };
     let rows = testbed.rows_of(tables, partition, clients.len())?;
@@ -59,12 +57,23 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for client in &mut *clients {
         client.speak_to(leaves);
     }
-    testbed.part(&[leaves], &living);
-    write(clients, &rows).await;
+    if testbed.is_merging {
+        // A stand-in stamps a write only if no node that it reaches can reach a replica.
+        testbed.part(&[leaves], &all);
+        testbed.pause(DEAD_AFTER).await;
+        write(clients, &rows).await?;
+        let others = all.iter().copied().filter(|node| *node != down && !living.contains(node));
+        testbed.join(&[leaves], &others.collect::<Vec<_>>());
+        testbed.pause(DEAD_AFTER).await;
+    } else {
+        testbed.part(&[leaves], &living);
+        write(clients, &rows).await?;
+    }
     testbed.host(leaves).request_removal(Removal::Decommission);
-    let leaving = host(leaves)?;
-    testbed.until(|now| now.value.leaving.contains_key(&leaving)).await?;
-    testbed.until_known(&[leaves]).await;
+    let leaving = member_at(&metadata, leaves)?.host;
+    let begun = testbed.until(|now| now.value.leaving.contains_key(&leaving)).await;
+    begun.context(NotReached("the start of the decommission"))?;
+    testbed.until_known(&[leaves]).await?;
     testbed.pause(APART).await;
     testbed.join(&[leaves], &living);
     for client in &mut *clients {
@@ -73,8 +82,8 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     let hands_over = Some(&Leaving::Decommissioning);
     for _ in 0..STEPS_TO_GO {
         if testbed.until(|now| now.value.leaving.get(&leaving) != hands_over).await.is_some() {
-            return Some(());
+            return Ok(());
         }
     }
-    None
+    bail!(NotReached("the end of the decommission"))
 }

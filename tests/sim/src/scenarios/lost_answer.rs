@@ -9,10 +9,11 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::join;
 
-use super::{Testbed, read, write};
-use crate::host::{NODES, address};
+use super::{Testbed, non_replica, read, try_write};
+use crate::host::address;
 use crate::tables::Table;
 use crate::writer::Writer;
 
@@ -22,24 +23,23 @@ const SLOW_DISK: Duration = Duration::from_millis(120);
 /// The time for an increment to reach the replica that stamps it.
 const FORWARDED_AFTER: Duration = Duration::from_millis(70);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, replicas) = testbed.any_partition()?;
-    let coordinator = (0..NODES).find(|node| !replicas.contains(node))?;
+    let coordinator = non_replica(replicas);
     let rows = testbed.rows_of(&[Table::Hits], partition, clients.len())?;
     for client in &mut *clients {
         client.speak_to(coordinator);
     }
     for replica in replicas {
-        read(clients, &rows).await;
+        read(clients, &rows).await?;
         testbed.slow_down(&replicas, SLOW_DISK);
         let reset = async {
             testbed.pause(FORWARDED_AFTER).await;
             testbed.fabric.break_between(address(coordinator), address(replica));
         };
-        join(write(clients, &rows), reset).await;
+        join(try_write(clients, &rows), reset).await;
         testbed.slow_down(&replicas, Duration::ZERO);
         testbed.pause(SLOW_DISK * 3).await;
     }
-    read(clients, &rows).await;
-    Some(())
+    read(clients, &rows).await
 }

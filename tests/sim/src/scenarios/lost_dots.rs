@@ -6,6 +6,7 @@
 //! 3. A stamps new writes of the same rows. They must not get the dots of the DELETEs.
 //! ```
 
+use anyhow::Result;
 use futures::future::{join, join_all};
 use server::store::simulated::Room;
 
@@ -13,25 +14,25 @@ use super::{HANGS, RESTARTED_AFTER, SENT_AFTER, Testbed, read, write};
 use crate::tables::Table;
 use crate::writer::Writer;
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, [stamper, ..]) = testbed.any_partition()?;
     let rows = testbed.rows_of(&[Table::Flock], partition, clients.len())?;
     for client in &mut *clients {
         client.speak_to(stamper);
     }
-    write(clients, &rows).await;
+    write(clients, &rows).await?;
     testbed.pause(SENT_AFTER).await;
     testbed.slow_down(&[stamper], HANGS);
     let crash = async {
         testbed.pause(SENT_AFTER).await;
-        testbed.cut_power(&[stamper]).await;
+        testbed.cut_power(&[stamper]).await?;
         testbed.host(stamper).set_room(Room::ReserveOnly);
         testbed.pause(RESTARTED_AFTER).await;
+        anyhow::Ok(())
     };
     let deletes = clients.iter_mut().zip(&rows).map(|(client, row)| client.erase(*row));
-    join(join_all(deletes), crash).await;
+    join(join_all(deletes), crash).await.1?;
     testbed.host(stamper).set_room(Room::Ample);
-    write(clients, &rows).await;
-    read(clients, &rows).await;
-    Some(())
+    write(clients, &rows).await?;
+    read(clients, &rows).await
 }

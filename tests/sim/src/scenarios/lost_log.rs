@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::join_all;
 
 use super::{STEP_MAX, Testbed};
@@ -20,7 +21,7 @@ use crate::writer::Writer;
 /// The time after which the writes that wait behind a cut are no longer delivered.
 const UNDELIVERED_AFTER: Duration = Duration::from_secs(5);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let mut rest: Vec<u8> = (0..NODES).collect();
     let pair = [(); 2].map(|()| rest.swap_remove(testbed.random.below(rest.len())));
     for client in &mut *clients {
@@ -31,5 +32,5 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     let lost = pair[usize::from(testbed.random.below(4) > 0)];
     testbed.replace_node(lost, Removal::LostDisk, STEP_MAX).await?;
     testbed.pause(UNDELIVERED_AFTER).await;
-    Some(())
+    Ok(())
 }

@@ -7,13 +7,14 @@
 //! 4. A stamps new increments. No peer may have their dots already.
 //! ```
 
+use anyhow::Result;
 use futures::future::{join, join_all};
 
 use super::{HANGS, RESTARTED_AFTER, SENT_AFTER, Testbed, read, write};
 use crate::tables::Table;
 use crate::writer::Writer;
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, [stamper, one, other]) = testbed.any_partition()?;
     let (writers, readers) = clients.split_at_mut(clients.len() / 2);
     let rows = testbed.rows_of(&[Table::Hits], partition, writers.len())?;
@@ -26,7 +27,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     let cut_power = async {
         testbed.pause(SENT_AFTER).await;
         testbed.part(&[stamper], &[one, other]);
-        read(readers, &rows).await;
+        read(readers, &rows).await?;
         testbed.cut_power(&[stamper]).await
     };
     // The other clients keep their first keys, whose receipts must outlast the crash.
@@ -40,7 +41,6 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for writer in &mut *writers {
         writer.speak_to(stamper);
     }
-    write(writers, &rows).await;
-    read(readers, &rows).await;
-    Some(())
+    write(writers, &rows).await?;
+    read(readers, &rows).await
 }

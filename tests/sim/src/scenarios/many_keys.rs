@@ -5,12 +5,13 @@
 //! 2. The reader asks for all keys at QUORUM, and must get that write, in the order of the keys.
 //! ```
 
+use anyhow::{Context as _, Result, bail};
 use harness::{Consistency, Reply};
 use server::store::simulated::Room;
 
 use super::Testbed;
 use crate::host::NODES;
-use crate::session::Session;
+use crate::session::{Session, accepted};
 use crate::tables::KEYSPACE;
 
 const KEYS: usize = 12;
@@ -23,20 +24,20 @@ const QUERIES: [(&str, &[usize], usize); 4] = [
     ("AND v >= 0 LIMIT 20 ALLOW FILTERING", &[0, 1, 2], 20),
 ];
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let (mut writer, table) = (Session::new(0, testbed), format!("{KEYSPACE}.many_keys"));
     let create = format!(
         "CREATE TABLE IF NOT EXISTS {table} (k int, c int, v int, PRIMARY KEY (k, c)) \
          WITH conflict = 'lww' AND sloppy_quorum = false"
     );
-    writer.define(&create).await.ok()?;
+    writer.define(&create).await?;
     testbed.until_known(&(0..NODES).collect::<Vec<_>>()).await?;
     let keys = (0..KEYS).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
     for (round, (rest, rows, count)) in QUERIES.into_iter().enumerate() {
         let mut reader = Session::new(1, testbed);
-        let stale = reader.connect().await?;
+        let stale = reader.connect().await.context("the coordinator is unreachable")?;
         writer.pinned = Some((stale + 1) % NODES);
-        let other = writer.connect().await?;
+        let other = writer.connect().await.context("the coordinator is unreachable")?;
         testbed.host(stale).set_room(Room::ReserveOnly);
         let update = format!(
             "UPDATE {table} USING TIMESTAMP {round} SET v = {round} \
@@ -46,12 +47,13 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
         let select = format!("SELECT 100 * k + 10 * c + v FROM {table} WHERE k IN ({keys}) {rest}");
         let found = reader.query(stale, &select, Consistency::Quorum).await;
         testbed.host(stale).set_room(Room::Ample);
-        let (Reply::Void, Reply::Rows(found)) = (written?.reply, found?.reply) else { return None };
+        accepted(written).context(update)?;
+        let Reply::Rows(found) = accepted(found)? else { bail!("no rows: {select}") };
         let all = (0..KEYS).flat_map(|k| rows.iter().map(move |c| 100 * k + 10 * c + round));
-        let found = found.shown().ok()?;
+        let found = found.shown()?;
         if found != all.take(count).map(|it| it.to_string()).collect::<Vec<_>>() {
             testbed.ledger.is_wrong(format!("{select} has missed write {round}: {found:?}"));
         }
     }
-    Some(())
+    Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use harness::{Consistency, Reply};
 
 use super::Testbed;
@@ -19,16 +20,16 @@ pub(super) struct MergeTable {
 }
 
 impl MergeTable {
-    pub(super) async fn create(testbed: &Testbed, keys: usize) -> Option<Self> {
+    pub(super) async fn create(testbed: &Testbed, keys: usize) -> Result<Self> {
         let (name, mut reader) = (format!("{KEYSPACE}.ordered"), Session::new(99, testbed));
         let columns = "(k int, c int, v int, m map<int, int>, PRIMARY KEY (k, c))";
         let create = format!("CREATE TABLE IF NOT EXISTS {name} {columns} WITH conflict = 'merge'");
-        reader.define(&create).await.ok()?;
+        reader.define(&create).await?;
         testbed.until_known(&(0..NODES).collect::<Vec<_>>()).await?;
         testbed.pause(Duration::from_millis(500)).await;
         let (partition, replicas) = testbed.any_partition()?;
         let keys = testbed.rows_of(&[Table::Flock], partition, keys)?;
-        Some(Self { name, replicas, keys: keys.into_iter().map(|(_, k)| k).collect(), reader })
+        Ok(Self { name, replicas, keys: keys.into_iter().map(|(_, k)| k).collect(), reader })
     }
 
     pub(super) fn next_key(&mut self) -> Option<usize> {
@@ -54,19 +55,16 @@ impl MergeTable {
         k: usize,
         values: &[i64],
         otherwise: &str,
-    ) -> Option<()> {
+    ) -> Result<()> {
         for cell in ["v", "m[0]"] {
             let select = format!("SELECT {cell} FROM {} WHERE k = {k}", self.name);
-            let node = self.reader.connect().await?;
-            let response = self.reader.query(node, &select, Consistency::All).await?;
-            let Reply::Rows(rows) = response.reply else { return None };
-            let shown = rows.shown().ok()?;
+            let shown = self.reader.rows(&select, Consistency::All).await?.shown()?;
             let is_absent = values.is_empty() && shown.is_empty();
             if !is_absent && !values.iter().any(|value| shown == [value.to_string()]) {
                 testbed.ledger.is_wrong(format!("{otherwise}: {select} returns {shown:?}"));
             }
         }
-        Some(())
+        Ok(())
     }
 }
 

@@ -7,23 +7,25 @@
 //!    N has lost nothing, so the removal of L must end without the operator accepting a loss.
 //! ```
 
+use anyhow::{Context as _, Result};
 use ring::PartitionId;
 use schema::Snapshot;
 
-use super::{STEP_MAX, Testbed, node_of, placement};
+use super::{NotReached, STEP_MAX, Testbed, node_of, placement};
 use crate::host::{NODES, Removal};
 
 /// Time allowed for the decommission, in multiples of the step timeout.
 const STEPS_TO_LEAVE: u32 = 4;
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let mut rest: Vec<u8> = (0..NODES).collect();
     let [new, away] = [(); 2].map(|()| rest.swap_remove(testbed.random.below(rest.len())));
     testbed.replace_node(new, Removal::Decommission, STEPS_TO_LEAVE * STEP_MAX).await?;
     testbed.part(&[away], &[new]);
     testbed.part(&[away], &rest);
-    testbed.until(|now| other_replica(now, new).is_some()).await?;
-    let lost = other_replica(&testbed.metadata()?, new)?;
+    let moved = testbed.until(|now| other_replica(now, new).is_some()).await;
+    moved.context(NotReached("a move to the new node"))?;
+    let lost = other_replica(&testbed.metadata()?, new).context("no other replica")?;
     testbed.replace_node(lost, Removal::LostDisk, STEP_MAX).await
 }
 

@@ -9,11 +9,12 @@
 
 use std::time::Duration;
 
-use harness::cql::blob_literal;
-use harness::{Consistency, Reply, Rows};
+use anyhow::Result;
+use harness::cql::{Ask, blob_literal};
+use harness::{Consistency, Rows};
 use server::store::simulated::Room;
 
-use super::Testbed;
+use super::{Testbed, non_replica};
 use crate::host::NODES;
 use crate::session::Session;
 use crate::tables::{KEYSPACE, Table};
@@ -39,18 +40,18 @@ const WRITES: [&str; 3] = [
 /// The time for the last replica to get a write, or to refuse it.
 const REPLICATED_AFTER: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let (session, table) = (&mut Session::new(0, testbed), format!("{KEYSPACE}.partly_read"));
     let columns = "(k int, c int, v text, w text, PRIMARY KEY (k, c))";
     for definition in [
         format!("CREATE TABLE IF NOT EXISTS {table} {columns} WITH conflict = 'siblings'"),
         format!("CREATE INDEX IF NOT EXISTS ON {table} (v) USING 'sai'"),
     ] {
-        session.define(&definition).await.ok()?;
+        session.define(&definition).await?;
         testbed.until_known(&(0..NODES).collect::<Vec<_>>()).await?;
     }
     let (partition, replicas @ [stale, fresh, _]) = testbed.any_partition()?;
-    let coordinators = [stale, fresh, (0..NODES).find(|node| !replicas.contains(node))?];
+    let coordinators = [stale, fresh, non_replica(replicas)];
     let logged = WRITES.map(|write| {
         format!("BEGIN BATCH {write}; INSERT INTO $table (k, c) VALUES (0, $k); APPLY BATCH")
     });
@@ -63,14 +64,15 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
         let read = read_some_siblings(testbed, session, &table, k).await;
         testbed.host(stale).set_room(Room::Ample);
         let read = read?;
-        let (context, returned) = (read.bytes(0, "context()").ok()?, read.texts("v").ok()?);
+        let context = read.bytes(0, "context()")?;
+        let returned = read.texts("v")?;
         let write = write.replace("$table", &table).replace("$k", &k.to_string());
         let write = write.replace("$context", &blob_literal(context));
         session.pinned = Some(coordinator);
-        execute(session, &write, Consistency::Quorum).await?;
+        session.execute(&write, &Ask::at(Consistency::Quorum)).await?;
 
         let select = format!("SELECT v FROM {table} WHERE k = {k}");
-        let mut left = rows(session, &select, Consistency::All).await?.texts("v").ok()?;
+        let mut left = session.rows(&select, Consistency::All).await?.texts("v")?;
         left.sort();
         let unread = SIBLINGS.into_iter().filter(|v| !returned.iter().any(|it| it == v));
         if left != unread.chain(write.contains("'x'").then_some("x")).collect::<Vec<_>>() {
@@ -80,7 +82,7 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
             ));
         }
     }
-    Some(())
+    Ok(())
 }
 
 /// Writes the siblings of a row, and reads some of them.
@@ -89,27 +91,13 @@ async fn read_some_siblings(
     session: &mut Session,
     table: &str,
     k: usize,
-) -> Option<Rows> {
+) -> Result<Rows> {
     for v in SIBLINGS {
         let insert = format!("INSERT INTO {table} (k, c, v, w) VALUES ({k}, 0, '{v}', '{v}')");
-        execute(session, &insert, Consistency::Quorum).await?;
+        session.execute(&insert, &Ask::at(Consistency::Quorum)).await?;
     }
     testbed.pause(REPLICATED_AFTER).await;
     let clauses = READS[testbed.random.below(READS.len())];
     let select = format!("SELECT context(), v FROM {table} WHERE k = {k} {clauses}");
-    rows(session, &select, Consistency::One).await
-}
-
-/// Returns `None` unless the statement succeeds.
-async fn execute(session: &mut Session, statement: &str, level: Consistency) -> Option<Reply> {
-    let node = session.connect().await?;
-    let reply = session.query(node, statement, level).await?.reply;
-    (!matches!(reply, Reply::Refused(_))).then_some(reply)
-}
-
-async fn rows(session: &mut Session, select: &str, level: Consistency) -> Option<Rows> {
-    match execute(session, select, level).await? {
-        Reply::Rows(rows) => Some(rows),
-        _ => None,
-    }
+    session.rows(&select, Consistency::One).await
 }

@@ -9,9 +9,10 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use futures::future::join_all;
 
-use super::{PURGE_AGE, Testbed, read, write};
+use super::{NotReached, PURGE_AGE, Testbed, read, write};
 use crate::ledger::RowId;
 use crate::tables::Table;
 use crate::writer::Writer;
@@ -19,14 +20,14 @@ use crate::writer::Writer;
 /// Extra latency of the slow disk.
 const SLOW_DISK: Duration = Duration::from_millis(300);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, replicas) = testbed.any_partition()?;
     let rows = testbed.rows_of(&[Table::Hits], partition, clients.len() / replicas.len())?;
     for (client, node) in clients.iter_mut().zip(replicas.into_iter().cycle()) {
         client.speak_to(node);
     }
     let at_each: Vec<RowId> = rows.iter().flat_map(|row| replicas.map(|_| *row)).collect();
-    write(clients, &at_each).await;
+    write(clients, &at_each).await?;
     join_all(clients.iter_mut().zip(&rows).map(|(client, row)| client.erase(*row))).await;
     testbed.pause(SLOW_DISK).await;
     let slow = [replicas[testbed.random.below(replicas.len())]];
@@ -35,9 +36,9 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     let has_purged = |node: &u8| testbed.count_at(&metadata, *node, &rows) < rows.len();
     let purged = testbed.until_at_most(PURGE_AGE * 3, || replicas.iter().any(has_purged)).await;
     for _ in 0..2 {
-        write(clients, &at_each).await;
-        read(clients, &at_each).await;
+        write(clients, &at_each).await?;
+        read(clients, &at_each).await?;
     }
     testbed.slow_down(&slow, Duration::ZERO);
-    purged
+    purged.context(NotReached("the purge"))
 }

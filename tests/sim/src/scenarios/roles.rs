@@ -1,9 +1,10 @@
 //! Assigns scenario roles: finds nodes and a ring partition with suitable replica sets.
 
+use anyhow::{Context as _, Result};
 use ring::PartitionId;
 use schema::{MetadataChange, Snapshot};
 
-use super::{Testbed, node_of, placement};
+use super::{NO_ROLES, Testbed, node_of, placement};
 use crate::host::{NODES, SEEDS};
 
 /// A move in which one replica of a ring partition is replaced by another node.
@@ -23,7 +24,7 @@ pub(super) struct Roles {
 impl Roles {
     /// Finds a node whose weight can be set to zero, and a ring partition whose resulting move
     /// suits a scenario. Also returns the weight change.
-    pub(super) fn find(testbed: &Testbed) -> Option<(Self, MetadataChange)> {
+    pub(super) fn find(testbed: &Testbed) -> Result<(Self, MetadataChange)> {
         Self::find_where(testbed, |_| true)
     }
 
@@ -31,17 +32,18 @@ impl Roles {
     pub(super) fn find_where(
         testbed: &Testbed,
         suits: impl Fn(&Self) -> bool,
-    ) -> Option<(Self, MetadataChange)> {
+    ) -> Result<(Self, MetadataChange)> {
         let (metadata, first) = (testbed.metadata()?, testbed.random.below(NODES.into()));
         let mut leavers = metadata.value.members.iter().cycle().skip(first).take(NODES.into());
-        leavers.find_map(|member| {
+        let found = leavers.find_map(|member| {
             let change = MetadataChange::SetWeight { host: member.host, weight: 0 };
-            let after = testbed.after(&[&change])?;
+            let after = testbed.after(&[&change]).ok()?;
             let fitting = after.ring.partitions().iter().filter_map(|it| Self::of(&after, it));
             let fitting: Vec<Self> =
                 fitting.filter(|roles| suits(roles) && roles.is_fit(&after)).collect();
-            Some((*fitting.get(testbed.random.below(fitting.len()))?, change))
-        })
+            Some((testbed.pick(&fitting).ok()?, change))
+        });
+        found.context(NO_ROLES)
     }
 
     fn of(metadata: &Snapshot, partition: PartitionId) -> Option<Self> {

@@ -272,7 +272,7 @@ impl Run<'_> {
 
     /// Starts `nodes`, after a power cut if they run. The nodes `apart` reach only each other.
     async fn start(&self, nodes: &[u8], apart: &[u8]) -> Result<()> {
-        self.testbed.cut_power(nodes).await.context("a node has not started")?;
+        self.testbed.cut_power(nodes).await?;
         self.isolate(apart);
         let mut session = Session::new(99, self.testbed);
         session.pinned = self.replicas.into_iter().find(|it| nodes.contains(it));

@@ -37,7 +37,7 @@ use crate::writer::{self, Writer};
 /// A node notices a changed secret file within a second, and then dials its peers again.
 const RELOADED_AFTER: Duration = Duration::from_millis(1_500);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let is_over = Cell::new(false);
     let work = join_all(clients.iter_mut().map(async |client| {
         while !is_over.get() {
@@ -51,7 +51,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         outcome
     };
     let (_, outcome) = tokio::join!(biased; work, operator);
-    outcome.map_err(|error| testbed.ledger.is_wrong(format!("{error:#}"))).ok()
+    outcome.inspect_err(|error| testbed.ledger.is_wrong(format!("{error:#}")))
 }
 
 async fn operate(testbed: &Testbed) -> Result<()> {
@@ -84,7 +84,7 @@ async fn secure_nodes(testbed: &Testbed) -> Result<()> {
     };
     ensure!(readable().await > 0, "the stranger cannot read an open cluster's metadata");
     write_secrets(testbed, &[0]).await;
-    let members = testbed.metadata().context("no metadata")?.value.members;
+    let members = testbed.metadata()?.value.members;
     let members = members.iter().map(|member| member.host).collect();
     for step in [SecureStep::Nodes { members }, SecureStep::OfferKey([7; 32]), SecureStep::UseKey] {
         let agreed = testbed.agree(any_node(testbed), MetadataChange::Secure(step)).await;
@@ -125,7 +125,7 @@ async fn revoke_behind_a_node(testbed: &Testbed, admin: &mut Client) -> Result<(
     let (reply, ()) = tokio::join!(biased; owner.query(&restore, Consistency::One), heal);
     testbed.record.note(format_args!("the revoked role was answered {reply:?}"));
     testbed.until_known(&ALL).await.context("the lagging node has not caught up")?;
-    let roles = &testbed.metadata().context("no metadata")?.value.access.roles;
+    let roles = &testbed.metadata()?.value.access.roles;
     ensure!(roles["owner"].grants.is_empty(), "a role has restored its own revoked rights");
     Ok(())
 }

@@ -7,18 +7,18 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::join_all;
-use harness::Reply;
 use tokio::time::sleep;
 
 use super::Testbed;
 use super::merge_table::MergeTable;
 use crate::host::NODES;
-use crate::session::Session;
+use crate::session::{Session, accepted};
 
 const ROUNDS: usize = 10;
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let (mut table, random) = (MergeTable::create(testbed, ROUNDS).await?, &testbed.random);
     let mut sessions: Vec<_> = (0..NODES).map(|it| Session::new(it, testbed)).collect();
     let mut behind = Session::new(NODES, testbed);
@@ -29,15 +29,14 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
         let (level, first_us) = (testbed.any_write_level(), now_us());
         let writes = (0..NODES).zip(&mut sessions).map(async |(node, session)| {
             for _ in 0..2 {
-                session.send((node, level), now_us(), &select).await?;
+                accepted(session.send((node, level), now_us(), &select).await)?;
             }
             sleep(random.up_to(Duration::from_millis(300))).await;
             let turn = i64::from(node);
-            let response =
-                session.send((node, level), first_us + turn, &table.set(k, turn)).await?;
-            (response.reply == Reply::Void).then_some(())
+            accepted(session.send((node, level), first_us + turn, &table.set(k, turn)).await)
+                .map(drop)
         });
-        join_all(writes).await.into_iter().collect::<Option<()>>()?;
+        join_all(writes).await.into_iter().collect::<Result<()>>()?;
         let last = i64::from(NODES) - 1;
         table.expect(testbed, k, &[last], "one client's writes were reordered").await?;
 
@@ -45,10 +44,9 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
             kind @ 0..3 => (table.delete(k, kind), &[][..]),
             _ => (table.set(k, 9), &[9][..]),
         };
-        let node = u8::try_from(random.below(NODES.into())).ok()?;
-        let response = behind.send((node, level), now_us() - behind_us, &statement).await?;
-        (response.reply == Reply::Void).then_some(())?;
+        let node = u8::try_from(random.below(NODES.into()))?;
+        accepted(behind.send((node, level), now_us() - behind_us, &statement).await)?;
         table.expect(testbed, k, left, "a write has lost to another client's clock").await?;
     }
-    Some(())
+    Ok(())
 }

@@ -10,14 +10,16 @@
 //! 5. A read goes to D and E.
 //! ```
 
-use futures::future::join_all;
+use anyhow::{Context as _, Result, ensure};
 use ring::PartitionId;
 use schema::{MetadataChange, Snapshot};
 use server::store::simulated::Room;
 use tokio::time::timeout;
 
 use super::roles::lists;
-use super::{FETCHED_AFTER, Testbed, placement, read, write};
+use super::{
+    FETCHED_AFTER, NO_ROLES, NotReached, Testbed, placement, read, try_read, try_write, write,
+};
 use crate::host::NODES;
 use crate::writer::Writer;
 
@@ -30,7 +32,7 @@ struct Roles {
     come: [u8; 2],
 }
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (roles, [first, second]) = find(testbed)?;
     let Roles { partition, stays, leave, come } = roles;
     let mut rows = testbed.rows(partition, 2 * clients.len())?;
@@ -39,7 +41,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         client.speak_to(leave[0]);
     }
     testbed.host(leave[1]).set_room(Room::ReserveOnly);
-    write(clients, &older).await;
+    write(clients, &older).await?;
     testbed.pause(FETCHED_AFTER).await;
     testbed.host(leave[1]).set_room(Room::Ample);
     let metadata = testbed.metadata()?;
@@ -54,13 +56,13 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for node in &full {
         testbed.host(*node).set_room(Room::ReserveOnly);
     }
-    write(clients, &rows).await;
+    try_write(clients, &rows).await;
     let count_at = |node| testbed.count_at(&metadata, node, &rows);
     let is_written = [stays, leave[0]].map(count_at) == [rows.len(); 2];
-    let reads = join_all(clients.iter_mut().zip(&rows).map(|(it, row)| it.read_of(*row))).await;
+    let reads = try_read(clients, &rows).await;
     let is_joint = testbed
         .metadata()
-        .is_some_and(|now| placement(&now).is_some_and(|it| it.is_moving(partition)));
+        .is_ok_and(|now| placement(&now).is_some_and(|it| it.is_moving(partition)));
     if is_written && is_joint && reads.contains(&true) && come.map(count_at) == [0; 2] {
         testbed.ledger.is_wrong("a read returned a write that a new quorum lacks".to_owned());
     }
@@ -73,7 +75,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     }
     let is_held = testbed.until_held(partition, &new_set).await;
     let is_lacking = |node: &u8| testbed.count_at(&metadata, *node, &older) < had;
-    if is_held.is_some() && come.iter().any(is_lacking) {
+    if is_held.is_ok() && come.iter().any(is_lacking) {
         testbed.ledger.is_wrong("a new replica lacks rows that it had to fetch".to_owned());
     }
     let is_known = testbed.until_known(&come).await;
@@ -83,26 +85,28 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for client in &mut *clients {
         client.speak_to(come[0]);
     }
-    read(clients, &rows).await;
-    Some(())
+    read(clients, &rows).await?;
+    ensure!(is_written && is_joint, NotReached("a partial write in the joint state"));
+    Ok(())
 }
 
 /// Finds two nodes whose weights can be set to zero, and a ring partition that both replicate.
-fn find(testbed: &Testbed) -> Option<(Roles, [MetadataChange; 2])> {
+fn find(testbed: &Testbed) -> Result<(Roles, [MetadataChange; 2])> {
     let (metadata, first) = (testbed.metadata()?, testbed.random.below(NODES.into()));
     let mut members = metadata.value.members.iter().cycle().skip(first);
-    let one = members.next()?.host;
+    let one = members.next().context("no members")?.host;
     let others = members.take(usize::from(NODES) - 1);
     let changes = others
         .map(|other| [one, other.host].map(|host| MetadataChange::SetWeight { host, weight: 0 }));
     let mut changes: Vec<_> = changes.collect();
     changes.rotate_left(testbed.random.below(usize::from(NODES) - 1));
-    changes.into_iter().find_map(|changes| {
-        let after = testbed.after(&[&changes[0], &changes[1]])?;
+    let found = changes.into_iter().find_map(|changes| {
+        let after = testbed.after(&[&changes[0], &changes[1]]).ok()?;
         let fitting = after.ring.partitions().iter().filter_map(|it| roles_in(&after, it));
         let fitting: Vec<Roles> = fitting.collect();
-        Some((*fitting.get(testbed.random.below(fitting.len()))?, changes))
-    })
+        Some((testbed.pick(&fitting).ok()?, changes))
+    });
+    found.context(NO_ROLES)
 }
 
 fn roles_in(metadata: &Snapshot, partition: PartitionId) -> Option<Roles> {

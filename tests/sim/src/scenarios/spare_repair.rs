@@ -9,16 +9,16 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
+use anyhow::Result;
 use server::store::simulated::Room;
 
-use super::{Testbed, read, write};
+use super::{Testbed, read, try_read, try_write};
 use crate::writer::Writer;
 
 /// Extra latency of a hanging disk, more than the read timeout.
 const HANGS: Duration = Duration::from_secs(2);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, [ahead, broken, spare]) = testbed.any_partition()?;
     let rows = testbed.rows(partition, clients.len())?;
     for client in &mut *clients {
@@ -27,13 +27,12 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     for node in [broken, spare] {
         testbed.host(node).set_room(Room::ReserveOnly);
     }
-    write(clients, &rows).await;
+    try_write(clients, &rows).await;
     testbed.host(spare).set_room(Room::Ample);
     if testbed.random.below(2) == 0 {
         testbed.host(broken).slow_down(HANGS);
     }
-    let reads = clients.iter_mut().zip(&rows).map(|(client, row)| client.read_of(*row));
-    if join_all(reads).await.contains(&false) {
+    if try_read(clients, &rows).await.contains(&false) {
         testbed.ledger.is_wrong("a read was refused although two replicas work".to_owned());
     }
     testbed.part(&[ahead], &[broken, spare]);
@@ -43,6 +42,5 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
         client.speak_to(spare);
     }
     testbed.pause(HANGS).await;
-    read(clients, &rows).await;
-    Some(())
+    read(clients, &rows).await
 }

@@ -9,11 +9,11 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::join_all;
 use server::store::simulated::Room;
 
-use super::Testbed;
-use crate::host::NODES;
+use super::{Testbed, non_replica};
 use crate::ledger::RowId;
 use crate::tables::Table;
 use crate::writer::Writer;
@@ -21,9 +21,9 @@ use crate::writer::Writer;
 /// The time for the last replica to get a write.
 const REPLICATED_AFTER: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, replicas @ [one, other, stale]) = testbed.any_partition()?;
-    let coordinator = (0..NODES).find(|node| !replicas.contains(node))?;
+    let coordinator = non_replica(replicas);
     let rows = testbed.rows_of(&[Table::Flock], partition, clients.len())?;
     for client in &mut *clients {
         client.speak_to(coordinator);
@@ -35,7 +35,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     testbed.host(stale).set_room(Room::Ample);
     testbed.part(&[coordinator], &[one, other]);
     write_batches(testbed, clients, &rows).await;
-    Some(())
+    Ok(())
 }
 
 async fn write_batches(testbed: &Testbed, clients: &mut [Writer], rows: &[RowId]) {

@@ -6,23 +6,24 @@
 //! 3. There are no hints, no reads and no daily pass, so the move alone must give D all rows.
 //! ```
 
+use anyhow::Result;
 use server::store::simulated::Room;
 
 use super::roles::Roles;
 use super::{FETCHED_AFTER, Testbed, write};
 use crate::writer::Writer;
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (Roles { partition, stays, unasked, leaves, comes, other }, change) = Roles::find(testbed)?;
     let rows = testbed.rows(partition, 2 * clients.len())?;
     let (streamed, missed) = rows.split_at(clients.len());
     for client in &mut *clients {
         client.speak_to(stays);
     }
-    write(clients, streamed).await;
+    write(clients, streamed).await?;
     testbed.pause(FETCHED_AFTER).await;
     testbed.host(leaves).set_room(Room::ReserveOnly);
-    write(clients, missed).await;
+    write(clients, missed).await?;
     testbed.order(other, change);
     let moved = testbed.until_held(partition, &[stays, unasked, comes]).await;
     testbed.host(leaves).set_room(Room::Ample);

@@ -6,18 +6,19 @@
 //! 3. C is cut off, and B reaches only D. D must not report completion after streaming only from A.
 //! ```
 
+use anyhow::{Context as _, Result};
 use server::store::simulated::Room;
 
 use super::roles::Roles;
-use super::{FETCHED_AFTER, SENT_AFTER, STEP_MAX, Testbed, read, write};
+use super::{FETCHED_AFTER, NotReached, SENT_AFTER, STEP_MAX, Testbed, read, write};
 use crate::host::address;
 use crate::writer::Writer;
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (Roles { partition, stays, unasked, leaves, comes, other }, change) = Roles::find(testbed)?;
     let mut rows = testbed.rows(partition, 2 * clients.len())?;
     let streamed = rows.split_off(clients.len());
-    write(clients, &streamed).await;
+    write(clients, &streamed).await?;
     testbed.part(&[comes], &[leaves]);
     testbed.agree(other, change).await?;
     testbed.until_known(&[comes, leaves]).await?;
@@ -25,24 +26,23 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     testbed.join(&[comes], &[leaves]);
     let metadata = testbed.metadata()?;
     let has_streamed = || testbed.count_at(&metadata, comes, &streamed) == streamed.len();
-    testbed.until_at_most(STEP_MAX, has_streamed).await?;
+    testbed.until_at_most(STEP_MAX, has_streamed).await.context(NotReached("the pre-copy"))?;
     testbed.pause(FETCHED_AFTER).await;
     testbed.part(&[comes], &[leaves]);
     for client in &mut *clients {
         client.speak_to(unasked);
     }
     testbed.host(stays).set_room(Room::ReserveOnly);
-    write(clients, &rows).await;
+    write(clients, &rows).await?;
     testbed.pause(SENT_AFTER).await;
     testbed.host(stays).set_room(Room::Ample);
     testbed.part(&[unasked, leaves], &[stays, other]);
     // For its other ring partitions, D may need B, and must not wait long for C.
     testbed.fabric.break_between(address(comes), address(leaves));
     testbed.join(&[comes], &[stays, unasked, other]);
-    testbed.until_held(partition, &[stays, unasked, comes]).await?;
+    testbed.finish_blocked_move(partition, &[stays, unasked, comes]).await?;
     for client in &mut *clients {
         client.speak_to(stays);
     }
-    read(clients, &rows).await;
-    Some(())
+    read(clients, &rows).await
 }

@@ -7,6 +7,7 @@
 
 use std::time::Duration;
 
+use anyhow::{Context as _, Result, ensure};
 use futures::future::join_all;
 use harness::Consistency::{All, Quorum};
 use harness::Reply;
@@ -20,16 +21,20 @@ use crate::session::Session;
 
 const ROUNDS: usize = 7;
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let mut table = MergeTable::create(testbed, ROUNDS).await?;
     let mut sessions = [0, 1, 2].map(|it| Session::named(it, "client", testbed));
-    let ([fast, slow, _], k) = (table.replicas, table.next_key()?);
+    let [fast, slow, _] = table.replicas;
+    let k = table.next_key().context("no key")?;
 
     testbed.fabric.hold_responses(address(slow), address(fast), true);
     let deleted = sessions[0].send((fast, All), 2, &table.delete(k, 0)).await;
     testbed.fabric.hold_responses(address(slow), address(fast), false);
-    matches!(deleted?.reply, Reply::Refused(error) if error.code == READ_TIMEOUT).then_some(())?;
-    is_clean(sessions[0].send((fast, Quorum), 1, &table.set(k, 1)).await).then_some(())?;
+    let deleted = deleted.context("the DELETE got no response")?.reply;
+    let has_timed_out = matches!(&deleted, Reply::Refused(error) if error.code == READ_TIMEOUT);
+    ensure!(has_timed_out, "a DELETE at ALL without a replica returns {deleted:?}");
+    let written = sessions[0].send((fast, Quorum), 1, &table.set(k, 1)).await;
+    ensure!(is_clean(written), "the write after a refused DELETE has an error or a warning");
     table.expect(testbed, k, &[1], "a refused DELETE has cancelled a write").await?;
 
     while let Some(k) = table.next_key() {
@@ -42,9 +47,9 @@ pub(super) async fn run(testbed: &Testbed) -> Option<()> {
                 let node = if turn < 2 { slow } else { fast };
                 session.send((node, level), turn.into(), text).await
             });
-        if is_clean(testbed.stall(slow, join_all(sent)).await.pop()?) {
+        if is_clean(testbed.stall(slow, join_all(sent)).await.pop().flatten()) {
             table.expect(testbed, k, &[], "a DELETE has missed an earlier write").await?;
         }
     }
-    Some(())
+    Ok(())
 }

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use futures::future::{join, join_all};
 use server::store::simulated::Room;
 
@@ -24,7 +25,7 @@ const REPLICATED_AFTER: Duration = Duration::from_millis(100);
 /// Extra latency of C's disk. The deletes have read the row before C has synced the increments.
 const SLOW_DISK: Duration = Duration::from_millis(300);
 
-pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
     let (partition, [stale, fresh, slow]) = testbed.any_partition()?;
     let (at_stale, at_fresh) = clients.split_at_mut(clients.len() / 2);
     for (one, other) in at_stale.iter_mut().zip(&mut *at_fresh) {
@@ -33,26 +34,25 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Option<()>
     }
     let tables = [Table::Merged, Table::Merged, Table::Merged, Table::Hits];
     let rows @ [replaced, beside, deleted, counter] =
-        <[RowId; 4]>::try_from(testbed.rows_of(&tables, partition, tables.len())?).ok()?;
+        <[RowId; 4]>::try_from(&testbed.rows_of(&tables, partition, tables.len())?[..])?;
     testbed.host(stale).set_room(Room::ReserveOnly);
-    write(at_fresh, &rows).await;
+    write(at_fresh, &rows).await?;
     testbed.pause(REPLICATED_AFTER).await;
     testbed.host(stale).set_room(Room::Ample);
-    let client = at_stale.first_mut()?;
+    let client = &mut at_stale[0];
     client.set_column(replaced, "a", Content::Value).await;
     client.set_column(beside, "b", Content::Value).await;
     client.erase(deleted).await;
     client.erase(counter).await;
-    read(at_fresh, &rows).await;
+    read(at_fresh, &rows).await?;
 
     let rows = testbed.rows_of(&[Table::Hits], partition, at_fresh.len())?;
-    write(at_fresh, &rows).await;
+    write(at_fresh, &rows).await?;
     testbed.pause(REPLICATED_AFTER).await;
     testbed.part(&[stale], &[fresh]);
     testbed.slow_down(&[slow], SLOW_DISK);
     let deletes = at_stale.iter_mut().zip(&rows).map(|(client, row)| client.erase(*row));
-    join(join_all(deletes), write(at_fresh, &rows)).await;
+    join(join_all(deletes), write(at_fresh, &rows)).await.1?;
     testbed.slow_down(&[slow], Duration::ZERO);
-    read(at_fresh, &rows).await;
-    Some(())
+    read(at_fresh, &rows).await
 }

@@ -6,7 +6,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use anyhow::{Result, bail};
 use futures::future::join;
+use harness::cql::Ask;
 use harness::{Consistency, Reply};
 use tokio::time::sleep;
 
@@ -28,48 +30,50 @@ const QUERIES: [(&str, &str, usize); 6] = [
     ("s, v", "", 3),
 ];
 
-pub(super) async fn run(testbed: &Testbed) -> Option<()> {
+pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let [mut writer, mut reader] = [0, 1].map(|it| Session::new(it, testbed));
     for conflict in ["lww", "merge"] {
         let table = format!("{KEYSPACE}.as_{conflict}");
         let columns = "(k int, c int, s int STATIC, v int, PRIMARY KEY (k, c))";
         let create =
             format!("CREATE TABLE IF NOT EXISTS {table} {columns} WITH conflict = '{conflict}'");
-        writer.define(&create).await.ok()?;
+        writer.define(&create).await?;
         testbed.until_known(&(0..NODES).collect::<Vec<_>>()).await?;
         write(testbed, &mut writer, &table, 0).await?;
         let writes = async {
             for number in 1..STATEMENTS {
                 write(testbed, &mut writer, &table, number).await?;
             }
-            Some(())
+            Ok(())
         };
         let (written, read) = join(writes, read(testbed, &mut reader, &table)).await;
         written.and(read)?;
     }
-    Some(())
+    Ok(())
 }
 
-async fn write(testbed: &Testbed, session: &mut Session, table: &str, number: usize) -> Option<()> {
+async fn write(testbed: &Testbed, session: &mut Session, table: &str, number: usize) -> Result<()> {
     let batch = format!(
         "BEGIN BATCH UPDATE {table} SET s = {number} WHERE k = 0; \
          UPDATE {table} SET v = {number} WHERE k = 0 AND c IN (0, 1, 2); APPLY BATCH"
     );
-    (execute(testbed, session, &batch).await? == Reply::Void).then_some(())
+    execute(testbed, session, &batch).await.map(drop)
 }
 
-async fn read(testbed: &Testbed, session: &mut Session, table: &str) -> Option<()> {
+async fn read(testbed: &Testbed, session: &mut Session, table: &str) -> Result<()> {
     for (columns, rest, count) in QUERIES.into_iter().cycle().take(STATEMENTS) {
         let select = format!("SELECT {columns} FROM {table} WHERE k = 0 {rest}");
-        let Reply::Rows(rows) = execute(testbed, session, &select).await? else { return None };
-        let rows = rows.shown().ok()?;
+        let Reply::Rows(rows) = execute(testbed, session, &select).await? else {
+            bail!("no rows: {select}")
+        };
+        let rows = rows.shown()?;
         let values = rows.iter().flat_map(|row| row.split(|it: char| !it.is_alphanumeric()));
         let values: BTreeSet<_> = values.filter(|it| !it.is_empty()).collect();
         if (rows.len(), values.len()) != (count, 1) {
             testbed.ledger.is_wrong(format!("{select} has seen a part of a batch: {rows:?}"));
         }
     }
-    Some(())
+    Ok(())
 }
 
 /// At a lower level than ALL, a read could see the part of a batch that a read repair has copied.
@@ -77,8 +81,7 @@ pub(super) async fn execute(
     testbed: &Testbed,
     session: &mut Session,
     statement: &str,
-) -> Option<Reply> {
+) -> Result<Reply> {
     sleep(testbed.random.up_to(PAUSE_MAX)).await;
-    let node = session.connect().await?;
-    Some(session.query(node, statement, Consistency::All).await?.reply)
+    session.execute(statement, &Ask::at(Consistency::All)).await
 }

@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use bytes::Bytes;
 use server::store::engine::Family;
 use server::store::simulated::Room;
@@ -23,13 +24,13 @@ const REFILLED_AFTER: Duration = Duration::from_millis(1_500);
 /// The time in which a node must find and replace its damaged Paxos records.
 const REPLACED_WITHIN: Duration = Duration::from_secs(20);
 
-pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
+pub(super) async fn run(script: &mut Script<'_>) -> Result<()> {
     supersede_proposals(script).await?;
     rejoin(script);
     script.read_and_write_some(script.replicas[0]).await
 }
 
-pub(super) async fn run_with_rollback(script: &mut Script<'_>) -> Option<()> {
+pub(super) async fn run_with_rollback(script: &mut Script<'_>) -> Result<()> {
     let host = script.testbed.host(script.replicas[2]);
     let earlier = host.disk().copy();
     supersede_proposals(script).await?;
@@ -37,7 +38,7 @@ pub(super) async fn run_with_rollback(script: &mut Script<'_>) -> Option<()> {
     rejoin_after_restart(script).await
 }
 
-pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Option<()> {
+pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Result<()> {
     let (testbed, c) = (script.testbed, script.replicas[2]);
     let (disk, damage) = (testbed.host(c).disk(), Bytes::from("damage"));
     supersede_proposals(script).await?;
@@ -55,7 +56,7 @@ pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Option<()> {
 }
 
 /// Waits for the requested restart of C, and lets A return.
-async fn rejoin_after_restart(script: &mut Script<'_>) -> Option<()> {
+async fn rejoin_after_restart(script: &mut Script<'_>) -> Result<()> {
     let (testbed, [a, b, c]) = (script.testbed, script.replicas);
     testbed.until_restarted(c).await?;
     rejoin(script);
@@ -66,7 +67,7 @@ async fn rejoin_after_restart(script: &mut Script<'_>) -> Option<()> {
     script.read_and_write_some(a).await
 }
 
-async fn supersede_proposals(script: &mut Script<'_>) -> Option<()> {
+async fn supersede_proposals(script: &mut Script<'_>) -> Result<()> {
     let (testbed, [a, b, c]) = (script.testbed, script.replicas);
     testbed.host(a).jump(CLOCK_AHEAD_US);
     script.write_all(a).await?;

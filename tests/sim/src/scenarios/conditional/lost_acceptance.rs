@@ -8,6 +8,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use tokio::time::sleep;
 
 use super::{SLOW_COMMIT, Script, cut_one_way, reset_connections};
@@ -15,7 +16,7 @@ use super::{SLOW_COMMIT, Script, cut_one_way, reset_connections};
 /// Number of times that the responses are lost.
 const ROUNDS: usize = 3;
 
-pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
+pub(super) async fn run(script: &mut Script<'_>) -> Result<()> {
     let (testbed, [a, b, c]) = (script.testbed, script.replicas);
     for _ in 0..ROUNDS {
         script.write_all(a).await?;
@@ -30,5 +31,5 @@ pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
         script.interrupt_writes(interrupt).await;
         script.read_all(a).await?;
     }
-    Some(())
+    Ok(())
 }

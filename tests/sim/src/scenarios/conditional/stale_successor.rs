@@ -6,9 +6,11 @@
 //! 3. B must evaluate conditions on C's rows, and must stamp its writes above A's.
 //! ```
 
+use anyhow::Result;
+
 use super::{ALL, CLOCK_AHEAD_US, Script, reset_connections};
 
-pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
+pub(super) async fn run(script: &mut Script<'_>) -> Result<()> {
     let (testbed, [a, b, c]) = (script.testbed, script.replicas);
     testbed.host(a).jump(CLOCK_AHEAD_US);
     testbed.part(&[a], &[b]);

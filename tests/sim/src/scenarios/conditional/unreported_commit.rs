@@ -6,24 +6,25 @@
 //! 3. Clients read and write without C. They must see the writes, because C has them in its rows.
 //! ```
 
+use anyhow::{Result, bail};
 use schema::MetadataChange;
 
 use super::{ALL, CLOCK_AHEAD_US, Script, cut_one_way, reset_connections};
-use crate::scenarios::{node_of, replicas};
+use crate::scenarios::{NotReached, member_at, replicas};
 
 /// The number of times that the scenario proposes the move and waits for it. The metadata register
 /// must first detect that C is down.
 const MOVE_ATTEMPTS: usize = 3;
 
-pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
+pub(super) async fn run(script: &mut Script<'_>) -> Result<()> {
     commit_only_at_c(script).await?;
     script.read_and_write_some(script.replicas[0]).await
 }
 
-pub(super) async fn run_with_move(script: &mut Script<'_>) -> Option<()> {
+pub(super) async fn run_with_move(script: &mut Script<'_>) -> Result<()> {
     let (testbed, [a, b, _]) = (script.testbed, script.replicas);
     let metadata = testbed.metadata()?;
-    let host = metadata.value.members.iter().find(|it| node_of(&metadata, it.host) == a)?.host;
+    let host = member_at(&metadata, a)?.host;
     testbed.host(a).jump(CLOCK_AHEAD_US);
     commit_only_at_c(script).await?;
     testbed.host(a).set_weight(0);
@@ -34,10 +35,10 @@ pub(super) async fn run_with_move(script: &mut Script<'_>) -> Option<()> {
             return script.read_and_write_some(b).await;
         }
     }
-    None
+    bail!(NotReached("the end of the move"))
 }
 
-async fn commit_only_at_c(script: &mut Script<'_>) -> Option<()> {
+async fn commit_only_at_c(script: &mut Script<'_>) -> Result<()> {
     let (testbed, [a, b, c]) = (script.testbed, script.replicas);
     script.write_all(a).await?;
     let interrupt = async {
@@ -50,5 +51,5 @@ async fn commit_only_at_c(script: &mut Script<'_>) -> Option<()> {
     testbed.part(&[c], &ALL);
     reset_connections(testbed, &[a], &[b, c]);
     testbed.join(&[a], &[b]);
-    Some(())
+    Ok(())
 }

@@ -6,11 +6,13 @@
 //! 3. A is cut off. B and C must have every write that was acknowledged.
 //! ```
 
+use anyhow::Result;
+
 use super::{ALL, Script};
 use crate::conditional::Contender;
 use crate::scenarios::{HANGS, RESTARTED_AFTER};
 
-pub(super) async fn run(script: &mut Script<'_>) -> Option<()> {
+pub(super) async fn run(script: &mut Script<'_>) -> Result<()> {
     let (testbed, replicas @ [a, b, _]) = (script.testbed, script.replicas);
     let hanging = &replicas[testbed.random.below(2)..];
     script.write_all(a).await?;

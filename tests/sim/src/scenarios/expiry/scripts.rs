@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use harness::Consistency;
 use tokio::time::sleep;
 
@@ -73,7 +73,7 @@ impl Run<'_> {
         self.purge(series, &rows).await?;
         series.append(STRETCH, 0).await;
         testbed.host(node).start_from(disk);
-        testbed.cut_power(&[node]).await.context("a node has not started")?;
+        testbed.cut_power(&[node]).await?;
         if testbed.until_at_most(STEP_MAX, || testbed.host(node).refusals() > 0).await.is_none() {
             testbed.ledger.is_wrong("a copy from before a purge runs".to_owned());
         }

@@ -53,9 +53,8 @@ impl<'a> Sums<'a> {
             sessions[0].define(&table.definition_with(&columns)).await?;
         }
         testbed.until_known(&ALL).await.context("a node lacks the tables")?;
-        let (partition, replicas) = testbed.any_partition().context("no metadata")?;
-        let rows =
-            testbed.rows_of(&[Table::Flock], partition, WRITES_MAX).context("no metadata")?;
+        let (partition, replicas) = testbed.any_partition()?;
+        let rows = testbed.rows_of(&[Table::Flock], partition, WRITES_MAX)?;
         let mut keys: Vec<_> = rows.into_iter().map(|(_, key)| key).collect();
         let (busy, sent, acknowledged) = (keys.remove(0), Writes::new(), Writes::new());
         Ok((Self { testbed, sessions, keys, busy, sent, acknowledged }, replicas))
