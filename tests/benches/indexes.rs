@@ -138,7 +138,7 @@ impl Target {
         let (vectors, begun) = (made_up_vectors(WARM_UP_VECTORS), wait::now());
         let mut speeds = [const { Vec::new() }; 4];
         let is_steady = |speeds: &Vec<_>| {
-            let tolerance = Tolerance { percent: 3, slack: 0 };
+            let tolerance = Tolerance { percent: 10, slack: 0 };
             speeds.len() >= WARM_UP_ROUNDS_MIN && ensure_flat(speeds, tolerance).is_ok()
         };
         while !speeds.iter().all(is_steady) && wait::now() - begun < WARM_UP_MAX {

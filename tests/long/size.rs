@@ -16,6 +16,10 @@ use harness::trend::{Tolerance, ensure_flat};
 use harness::{Cluster, Consistency, Node, admin, log, place, wait};
 
 use self::clients::{Clients, TABLE};
+use crate::soak::report::directory_bytes;
+
+/// Makes flushes and compactions frequent, so that five minutes show the trend of the disk usage.
+const SMALL_MEMTABLES: &str = "store.memtable_bytes=16MiB";
 
 /// How long a replica may lack a write.
 const COMPLETE_WITHIN: Duration = Duration::from_mins(1);
@@ -68,7 +72,7 @@ fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
     let builder = Cluster::builder("expiring")
         .shipped_timeouts()
         .listed(&["purging is behind", "anti-entropy is behind"]);
-    let cluster = builder.set("gc.age=30s").start()?;
+    let cluster = builder.set("gc.age=30s").set(SMALL_MEMTABLES).start()?;
     cluster.define_app(3, &[&format!("{TABLE} AND default_time_to_live = 10")])?;
     levels_off(&cluster, |clients, watch| clients.inserting(10_000, watch))?;
     cluster.finish()
@@ -77,8 +81,7 @@ fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
 #[test]
 #[ignore = "runs for five minutes: make prove-size"]
 fn the_disk_usage_of_a_time_series_levels_off_without_throttling() -> Result<()> {
-    // With small memtables, the WAL reaches its full size early in the run.
-    let builder = Cluster::builder("series").shipped_timeouts().set("store.memtable_bytes=16MiB");
+    let builder = Cluster::builder("series").shipped_timeouts().set(SMALL_MEMTABLES);
     // Anti-entropy keeps a hash for at most a quarter of the wait, so its rounds are shortened too.
     let cluster = builder.set("gc.age_min=30s").set("repair.interval=2s").start()?;
     let options = "default_time_to_live = 10 AND gc_grace_seconds = 30";
@@ -99,14 +102,17 @@ fn levels_off(
     let written = load(&clients, &mut || {
         for _ in 0..30 {
             sleep(Duration::from_secs(10));
-            stored.push(admin::api(node, "status")?["disk_used_bytes"].as_u64().map(|it| it >> 20));
+            // One tooth of the WAL's sawtooth can look like a slope, so the WAL has a fixed limit.
+            let (wal_bytes, other_bytes) = directory_bytes(&cluster.nodes()[0].data_dir())?;
+            ensure!(wal_bytes <= 96 << 20, "the WAL has {wal_bytes} bytes");
+            stored.push(Some(other_bytes >> 20));
         }
         Ok(())
     })?;
     let rate = f64::from(written) / begun.elapsed().as_secs_f64();
     let purged = admin::counter(node, "starling_purged_rows_total")?;
     eprintln!("{rate:.0} inserts a second, {written} in all, {purged} purged");
-    eprintln!("MiB every 10 s: {:?}", stored.iter().flatten().collect::<Vec<_>>());
+    eprintln!("MiB without the WAL, every 10 s: {:?}", stored.iter().flatten().collect::<Vec<_>>());
     ensure!(purged > u64::from(written) * 2 / 3, "purging has fallen behind");
     ensure_flat(&stored, Tolerance { percent: 20, slack: 8 })
 }

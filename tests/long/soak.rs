@@ -6,9 +6,8 @@
 //! restarted. The third keeps running, so that a memory leak shows. Nodes are killed only in the
 //! first half, because each crash adds an actor to the contexts of the rows that are written next.
 //!
-//! The first half is warm-up. The median of the next four intervals is compared with the lowest of
-//! the last four, which ignores compaction's sawtooth. `soak/report.rs` has the tolerances, and
-//! slower growth is not detected.
+//! The first half is warm-up, and [`harness::trend`] bounds the slope in the second.
+//! `soak/report.rs` has the tolerances, and slower growth is not detected.
 //!
 //! `SOAK_S` overrides the duration. A short run ends before the caches are full, so it may report
 //! growth.
@@ -18,7 +17,7 @@ mod counters;
 mod deleted;
 mod expiring;
 mod queue;
-mod report;
+pub(crate) mod report;
 mod session;
 mod siblings;
 

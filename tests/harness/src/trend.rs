@@ -1,14 +1,15 @@
 //! Decides whether a measurement of a long run is flat, given one value per interval.
 //!
-//! The first half of the run is warm-up. In the second half, the median of the first third is
-//! compared with the lowest value of the last third. A compaction's sawtooth and a busy machine
-//! raise only some values, but a leak raises the lowest one too.
+//! The first half of the run is warm-up. In the second half, each value of the first third gives a
+//! slope with each value of the last third. The lower quartile of these slopes is bounded. A
+//! compaction's sawtooth and a busy machine raise only some slopes, but a leak raises all of them.
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, ensure};
 
-/// How much a flat measurement may rise: `percent` of its earlier value, plus `slack`.
+/// The steepest slope of a flat measurement, as its rise over the length of the whole run:
+/// `percent` of its level after the warm-up, plus `slack`.
 ///
-/// A measurement that grows linearly from zero rises by about 45 %, so `percent` must be lower.
+/// A measurement that grows linearly from zero rises by about 160 %, so `percent` must be lower.
 #[derive(Debug, Clone, Copy)]
 pub struct Tolerance {
     /// The relative part.
@@ -20,18 +21,30 @@ pub struct Tolerance {
 /// Checks that `values` are flat in their second half. `None` is an interval without a sample.
 ///
 /// # Errors
-/// If the values rise by more than `tolerance`, or if there are too few samples to tell.
+/// If the slope is steeper than `tolerance`, or if there are too few samples to tell.
 pub fn ensure_flat(values: &[Option<u64>], tolerance: Tolerance) -> Result<()> {
-    let second_half = &values[values.len() / 2..];
-    let third = second_half.len() / 3;
-    let mut early: Vec<_> = second_half[..third].iter().flatten().collect();
-    early.sort_unstable();
-    let late = second_half[second_half.len() - third..].iter().flatten().min();
-    let (Some(&&early), Some(&late)) = (early.get(early.len() / 2), late) else {
-        bail!("has too few samples in the second half");
-    };
-    let allowed = early + early * tolerance.percent / 100 + tolerance.slack;
-    ensure!(late <= allowed, "grew from {early} to at least {late}; the limit is {allowed}");
+    let intervals = values.len();
+    let middle = intervals / 2;
+    let third = (intervals - middle) / 3;
+    let samples = |first| (first..first + third).filter_map(|at: usize| Some((at, values[at]?)));
+    let mut rises = Vec::new();
+    for (early_at, early) in samples(middle) {
+        for (late_at, late) in samples(intervals - third) {
+            rises.push(late.saturating_sub(early) * intervals as u64 / (late_at - early_at) as u64);
+        }
+    }
+    ensure!(!rises.is_empty(), "has too few samples in the second half");
+    rises.sort_unstable();
+    let rise = rises[(rises.len() - 1) / 4];
+
+    let mut levels: Vec<_> = samples(middle).map(|(_, value)| value).collect();
+    levels.sort_unstable();
+    let level = levels[levels.len() / 2];
+    let allowed = level * tolerance.percent / 100 + tolerance.slack;
+    ensure!(
+        rise <= allowed,
+        "grows from {level} by {rise} per {intervals} intervals; the limit is {allowed}"
+    );
     Ok(())
 }
 
@@ -57,6 +70,20 @@ mod tests {
     fn linear_growth_is_found_under_a_sawtooth() {
         assert!(!is_flat(|interval| Some(interval * 100)));
         assert!(!is_flat(|interval| Some(interval * 100 + interval % 3 * 100)));
+    }
+
+    #[test]
+    fn slow_growth_from_a_high_level_is_found() {
+        let is_flat_up_to = |last: u64| {
+            let values: Vec<_> = (0..30).map(|at| Some(50 + (last - 50) * at / 29)).collect();
+            ensure_flat(&values, Tolerance { percent: 20, slack: 8 }).is_ok()
+        };
+        assert_eq!([55, 88, 163].map(is_flat_up_to), [true, false, false]);
+    }
+
+    #[test]
+    fn growth_in_steps_is_found() {
+        assert!(!is_flat(|interval| Some(100 + interval / 9 * 30)));
     }
 
     #[test]

@@ -24,20 +24,20 @@ const MEMORY: Limit = Limit::Flat(Tolerance { percent: 10, slack: 4 << 10 });
 /// In bytes. The slack is two actors.
 const CONTEXT: Limit = Limit::Flat(Tolerance { percent: 20, slack: 48 });
 
-/// In milliseconds.
-const P99: Limit = Limit::Flat(Tolerance { percent: 30, slack: 10 });
+/// In milliseconds. It varies widely with the machine's other work.
+const P99: Limit = Limit::Flat(Tolerance { percent: 90, slack: 30 });
 
 /// In bytes. The slack is a few cells.
-const ROW: Limit = Limit::Flat(Tolerance { percent: 20, slack: 128 });
+const ROW: Limit = Limit::Flat(Tolerance { percent: 40, slack: 128 });
 
-/// The measured half has no crashes. The slack is for the mean's rounding.
-const ACTORS: Limit = Limit::Flat(Tolerance { percent: 0, slack: 1 });
+/// The measured half has no crashes. The slack allows one step of the rounded mean.
+const ACTORS: Limit = Limit::Flat(Tolerance { percent: 0, slack: 3 });
 
 /// For deleted rows and for receipts, which background jobs remove in rounds.
-const BACKLOG: Limit = Limit::Flat(Tolerance { percent: 25, slack: 20 });
+const BACKLOG: Limit = Limit::Flat(Tolerance { percent: 60, slack: 40 });
 
 /// The number of index entries, including stale ones.
-const ENTRIES: Limit = Limit::Flat(Tolerance { percent: 25, slack: 200 });
+const ENTRIES: Limit = Limit::Flat(Tolerance { percent: 60, slack: 400 });
 
 /// Something that a workload measures about its own data.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -178,7 +178,7 @@ impl Column {
 }
 
 /// Returns the bytes of the WAL files and of all other files below `directory`.
-fn directory_bytes(directory: &Path) -> Result<(u64, u64)> {
+pub(crate) fn directory_bytes(directory: &Path) -> Result<(u64, u64)> {
     let (mut wal, mut other) = (0, 0);
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
