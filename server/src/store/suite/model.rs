@@ -34,6 +34,7 @@ const LARGE_VALUE_BYTES: usize = 48 << 10;
 const INGESTIONS: &[u8] = b"ingestions";
 
 /// Runs all seeds, each on a new lab.
+#[expect(clippy::disallowed_methods, reason = "long runs are configured by the environment")]
 pub(in crate::store) fn check_seeds<L: Lab>(new_lab: impl Fn() -> L) {
     let setting = |name, default| env::var(name).map_or(default, |it| it.parse::<u64>().unwrap());
     let first = setting("ENGINE_SEED", 1);
