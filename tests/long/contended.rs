@@ -48,10 +48,10 @@ pub(crate) struct Load {
     wrong: Mutex<Vec<String>>,
 }
 
-/// The writes of each row that were acknowledged at some time.
-pub(crate) struct OwedRows {
-    siblings: Vec<Vec<Owed>>,
-    latest: Vec<Option<i64>>,
+/// The history of each row at some time, with the writes that a read must reflect.
+pub(crate) struct ExpectedRows {
+    siblings: Vec<(SiblingRow, Owed)>,
+    latest: Vec<(LatestRow, Option<i64>)>,
 }
 
 impl Load {
@@ -88,18 +88,23 @@ impl Load {
         std::mem::take(&mut *self.wrong.lock())
     }
 
-    pub(crate) fn owed(&self) -> OwedRows {
-        let of_table = |it: &SiblingTable| it.rows.iter().map(|row| row.lock().owed()).collect();
-        OwedRows {
-            siblings: self.siblings.iter().map(of_table).collect(),
-            latest: self.latest.iter().map(|row| row.lock().owed()).collect(),
-        }
+    /// Returns what the rows may be in a copy that `copy` makes.
+    pub(crate) fn expected_after(&self, copy: impl FnOnce() -> Result<()>) -> Result<ExpectedRows> {
+        let siblings = || self.siblings.iter().flat_map(|table| &table.rows);
+        let owed_siblings: Vec<_> = siblings().map(|row| row.lock().owed()).collect();
+        let owed_latest: Vec<_> = self.latest.iter().map(|row| row.lock().owed()).collect();
+        copy()?;
+        Ok(ExpectedRows {
+            siblings: siblings().map(|row| row.lock().clone()).zip(owed_siblings).collect(),
+            latest: self.latest.iter().map(|row| row.lock().clone()).zip(owed_latest).collect(),
+        })
     }
 
     /// Reads all rows at QUORUM through every node, and checks them against the history.
     pub(crate) fn check_settled(&self, cluster: &Cluster) -> Result<()> {
+        let expected = self.expected_after(|| Ok(()))?;
         for node in cluster.running() {
-            self.read_all(&mut node.client()?, "app", Consistency::Quorum, &self.owed())?;
+            self.read_all(&mut node.client()?, "app", Consistency::Quorum, &expected)?;
         }
         let wrong = self.take_violations();
         ensure!(wrong.is_empty(), "after healing: {wrong:#?}");
@@ -112,20 +117,19 @@ impl Load {
         client: &mut Client,
         keyspace: &str,
         level: Consistency,
-        owed: &OwedRows,
+        expected: &ExpectedRows,
     ) -> Result<()> {
         for key in 0..ROWS {
             let mut read = |table: &str| {
                 let select = format!("SELECT v FROM {keyspace}.{table} WHERE k = {key}");
                 client.rows_at(&select, level)?.texts("v")
             };
-            for (table, owed) in self.siblings.iter().zip(&owed.siblings) {
-                let found = read(table.name)?;
-                self.note(table.name, key, table.rows[key].lock().check(&owed[key], &found));
+            for (table, rows) in self.siblings.iter().zip(expected.siblings.chunks(ROWS)) {
+                let (row, owed) = &rows[key];
+                self.note(table.name, key, row.check(owed, &read(table.name)?));
             }
-            let found = read("latest")?.pop();
-            let wrong = self.latest[key].lock().check(owed.latest[key], found.as_deref());
-            self.note("latest", key, wrong);
+            let (row, owed) = &expected.latest[key];
+            self.note("latest", key, row.check(*owed, read("latest")?.pop().as_deref()));
         }
         Ok(())
     }

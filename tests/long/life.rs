@@ -24,7 +24,7 @@ mod tables;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::{Cluster, TestRng, admin, log, wait};
+use harness::{Cluster, TestRng, admin, wait};
 use serde_json::json;
 
 use jobs::IdleJobs;
@@ -112,8 +112,9 @@ fn start(setting: Option<&str>) -> Result<Cluster> {
         .nodes(NODES)
         .behind_proxies()
         .under(&["env", jobs::LOG_LEVELS])
-        .listed(log::PEER_LOSS)
-        .listed(&["testing."]);
+        // Outages delay the background jobs.
+        .listed(&["purging is behind", "anti-entropy is behind"])
+        .listed(&["corrupted message from a peer", "testing.forgets"]);
     for setting in SETTINGS.into_iter().chain(setting) {
         builder = builder.set(setting);
     }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use harness::checkers::WriteOutcome;
 use harness::checkers::refusals::fate;
-use harness::{Client, Consistency, Reply, Rows, wait};
+use harness::{Client, Consistency, Refusal, Reply, Rows, wait};
 use parking_lot::Mutex;
 
 /// A client's delay after a failure.
@@ -95,7 +95,7 @@ impl Writers {
         self.tally.lock().acknowledged
     }
 
-    /// Returns the codes of the errors that writes have got.
+    /// Returns the codes of the errors that requests have got.
     pub(crate) fn error_codes(&self) -> Vec<i32> {
         self.tally.lock().errors.keys().copied().collect()
     }
@@ -121,6 +121,12 @@ impl Writers {
     }
 }
 
+impl Tally {
+    fn count_error(&mut self, refusal: Refusal) {
+        self.errors.entry(refusal.code).or_insert((0, refusal.message)).0 += 1;
+    }
+}
+
 impl Writer<'_> {
     /// Sends a write, and returns what the client knows about it.
     pub(crate) fn write(&mut self, statement: &str) -> WriteOutcome {
@@ -129,7 +135,7 @@ impl Writer<'_> {
         let outcome = reply.as_ref().map_or(WriteOutcome::Open, fate);
         let mut tally = self.writers.tally.lock();
         if let Ok(Reply::Refused(refusal)) = reply {
-            tally.errors.entry(refusal.code).or_insert((0, refusal.message)).0 += 1;
+            tally.count_error(refusal);
         }
         tally.unknown += usize::from(outcome == WriteOutcome::Open);
         if outcome == WriteOutcome::Acknowledged {
@@ -144,9 +150,15 @@ impl Writer<'_> {
     /// Sends a read. Returns `None` if it fails.
     pub(crate) fn read(&mut self, statement: &str) -> Option<Rows> {
         let mut client = self.client.take()?;
-        let rows = client.rows_at(statement, self.writers.level).ok()?;
-        self.client = Some(client);
-        Some(rows)
+        match client.query_at(statement, self.writers.level).ok()? {
+            Reply::Rows(rows) => {
+                self.client = Some(client);
+                return Some(rows);
+            }
+            Reply::Refused(refusal) => self.writers.tally.lock().count_error(refusal),
+            _ => {}
+        }
+        None
     }
 
     /// Makes the next step use the next node.

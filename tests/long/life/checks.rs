@@ -48,10 +48,10 @@ pub(super) fn checkpoint(cluster: &mut Cluster, load: &Load, backup: &Backup) ->
         table.history.lock().settle(&found, tick());
         nodes.iter().try_for_each(|node| Reader::of_replica(*node).check_table(table))?;
     }
-    let owed = load.contended.owed();
+    let expected = load.contended.expected_after(|| Ok(()))?;
     for &node in &nodes {
         retry(|| {
-            load.contended.read_all(&mut Client::connect(node)?, "app", Consistency::One, &owed)
+            load.contended.read_all(&mut Client::connect(node)?, "app", Consistency::One, &expected)
         })?;
     }
     eprintln!("         the replicas are checked after {:.1?}", began.elapsed());
@@ -121,8 +121,9 @@ impl Reader {
         let began_us = tick();
         let page_rows = if matches!(query, Query::Scan) { 1_000 } else { 100 };
         let rows = retry(|| self.all_pages(&table.select(self.keyspace, query), page_rows))?;
-        let read_us = self.taken_us.clone().unwrap_or_else(|| began_us..tick());
-        table.check(query, &read_us, &rows).with_context(|| format!("through {}", self.node))
+        table
+            .check(query, began_us, self.taken_us.as_ref(), &rows)
+            .with_context(|| format!("through {}", self.node))
     }
 
     fn all_pages(&self, select: &str, page_rows: i32) -> Result<Rows> {

@@ -59,6 +59,7 @@ enum Pace {
 
 /// The current pace, and what decides the next one.
 struct Phase {
+    number: usize,
     pace: Pace,
     /// The table of a trickle.
     table: usize,
@@ -73,6 +74,9 @@ enum Request {
     UpdateMany,
     UpdateExpiring,
     LoggedBatch,
+    /// Writes or deletes a row that is soon left alone. Its tombstone can then be purged, and no
+    /// later write hides its loss or its return.
+    ChangeRecent,
     Append,
     Delete,
     DeleteRange,
@@ -103,6 +107,7 @@ impl Load {
         }
         settle("a change position", || consumer.page(&mut client))?;
         let phase = Phase {
+            number: 0,
             pace: Pace::Silence,
             table: 0,
             ends: wait::now(),
@@ -151,10 +156,10 @@ impl Load {
                     }
                 }
                 missing.retain(|value| !delivered.remove(value));
-                if missing.is_empty() {
+                if events.is_empty() {
+                    ensure!(missing.is_empty(), "writes without an event: {missing:?}");
                     return Ok(());
                 }
-                ensure!(!events.is_empty(), "writes without an event: {missing:?}");
             }
         })
     }
@@ -197,6 +202,7 @@ impl Load {
         let mut guard = self.phase.lock();
         let phase = &mut *guard;
         if wait::now() >= phase.ends {
+            phase.number += 1;
             phase.pace = phase.paces.draw(&mut phase.random);
             phase.table = phase.random.below(choices);
             phase.ends = wait::now() + Duration::from_secs(1 + phase.random.below(8) as u64);
@@ -232,6 +238,14 @@ impl Load {
             Request::UpdateMany => self.update(writer, table, &range, None),
             Request::LoggedBatch => {
                 batch(writer, table, [key, ((partition + 1) % PARTITIONS, row)])
+            }
+            Request::ChangeRecent => {
+                let row = ROWS + 4 * self.phase.lock().number + random.below(16);
+                let keys = [(row % PARTITIONS, row)];
+                match random.below(2) {
+                    0 => self.update(writer, table, &keys, None),
+                    _ => delete(writer, table, &keys),
+                }
             }
             Request::Append => self.append(writer, table, partition, random),
             Request::Delete => delete(writer, table, &[key]),
@@ -304,7 +318,7 @@ impl Load {
     fn read(&self, writer: &mut Writer<'_>, table: &Table, query: Query) -> bool {
         let began_us = tick();
         let Some(rows) = writer.read(&table.select("app", query)) else { return false };
-        if let Err(error) = table.check(query, &(began_us..tick()), &rows) {
+        if let Err(error) = table.check(query, began_us, None, &rows) {
             self.violation.lock().get_or_insert(error.context("a client's read at QUORUM"));
         }
         true
@@ -319,7 +333,11 @@ fn requests(table: &Table) -> Vec<Request> {
         Usage::Series => return [vec![Request::Append; 7], vec![Request::Read]].concat(),
         Usage::Counters => return vec![Request::Increment, Request::KeyedIncrement, Request::Read],
         Usage::Followed | Usage::Scratch => vec![Request::Read],
-        Usage::Busy => vec![Request::Read, Request::ReadIndex, Request::ReadView],
+        Usage::Busy => [
+            vec![Request::Read, Request::ReadIndex, Request::ReadView],
+            vec![Request::ChangeRecent; 8],
+        ]
+        .concat(),
     };
     requests.extend([Request::Update; 20]);
     requests.push(Request::Delete);

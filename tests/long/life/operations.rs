@@ -13,9 +13,9 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::checkers::WriteOutcome;
 use harness::checkers::table::RowChange;
-use harness::cluster::MOVED_WITHIN;
-use harness::commands::succeed_on;
-use harness::{Client, Cluster, TestRng, place, wait};
+use harness::cluster::{MOVED_WITHIN, settle};
+use harness::commands::run_on;
+use harness::{Client, Cluster, Node, TestRng, admin, place, wait};
 use tempfile::TempDir;
 
 use super::deck::Deck;
@@ -23,7 +23,7 @@ use super::faults::{FAULT_DURATION, Fault};
 use super::load::Load;
 use super::tables::{PARTITIONS, ROWS, Table, Usage, keys_of, tick};
 use super::{NODES, SEEDS};
-use crate::contended::OwedRows;
+use crate::contended::ExpectedRows;
 
 /// The operations between two checkpoints, apart from the backup.
 const ROUND: usize = 6;
@@ -77,7 +77,7 @@ pub(super) struct Backup {
     /// Holds the backup, or the temporary files of its restore.
     _directory: TempDir,
     pub(super) taken_us: Range<i64>,
-    pub(super) contended: OwedRows,
+    pub(super) contended: ExpectedRows,
 }
 
 pub(super) struct Operator<'a> {
@@ -146,7 +146,7 @@ impl<'a> Operator<'a> {
                 self.beside_fault(cluster, || retry(|| restore_in_place(node, load, table)))?;
             }
             Operation::Repair => {
-                self.beside_fault(cluster, || retry(|| succeed_on(node, &["repair", "--wait"])))?;
+                self.beside_fault(cluster, || retry(|| command(node, &["repair", "--wait"])))?;
             }
             Operation::Alter => {
                 let table = self.table(&[Usage::Busy]);
@@ -159,6 +159,8 @@ impl<'a> Operator<'a> {
             Operation::ReplaceDisk => {
                 let others: Vec<_> = self.members.iter().copied().filter(|it| *it > 0).collect();
                 cluster.replace_disk(*self.random.of_these(&others))?;
+                // A change position survives the next lost log only if it has passed this loss.
+                thread::sleep(FAULT_DURATION);
             }
         }
         Ok(())
@@ -197,16 +199,25 @@ impl<'a> Operator<'a> {
         })
     }
 
-    fn empty_table(&mut self, cluster: &mut Cluster, node: IpAddr, command: &str) -> Result<()> {
+    fn empty_table(&mut self, cluster: &mut Cluster, node: IpAddr, verb: &str) -> Result<()> {
         let table = self.table(&[Usage::Scratch]);
         let keys: Vec<_> = (0..PARTITIONS).flat_map(|it| keys_of(it, 0..ROWS)).collect();
-        let statements = [vec![format!("{command} app.{}", table.name)], table.definitions()];
+        let statements = [vec![format!("{verb} app.{}", table.name)], table.definitions()];
         let number = table.history.lock().begin(&keys, RowChange::Delete, tick());
-        self.beside_fault(cluster, || define(node, &statements.concat()))?;
-        // The nodes that have missed a DROP serve the old table until they learn of it.
-        cluster.wait_schema()?;
-        table.history.lock().end(number, WriteOutcome::Acknowledged, tick());
-        Ok(())
+        let nodes: Vec<_> = cluster.running().map(Node::address).collect();
+        self.beside_fault(cluster, || {
+            define(node, &statements.concat())?;
+            // A node that has missed a DROP serves the old table until it learns of it.
+            let epoch = retry(|| admin::status(node))?.epoch;
+            for node in nodes {
+                settle("the new metadata", || {
+                    ensure!(admin::status(node)?.epoch >= epoch, "{node} lacks epoch {epoch}");
+                    Ok(())
+                })?;
+            }
+            table.history.lock().end(number, WriteOutcome::Acknowledged, tick());
+            Ok(())
+        })
     }
 
     /// Starts all nodes that are not members. A full cluster first shrinks to its seeds.
@@ -228,7 +239,7 @@ impl<'a> Operator<'a> {
         }
         let leaver = *self.random.of_these(&leavers);
         self.members.retain(|member| *member != leaver);
-        retry(|| cluster.command(leaver, &["leave"]))?;
+        retry(|| command(cluster.addresses()[leaver], &["leave"]))?;
         self.beside_fault(cluster, || Ok(()))?;
         let status = cluster.node(leaver).wait_end(2 * MOVED_WITHIN)?;
         ensure!(status.success(), "the node that has left ended with {status}");
@@ -241,23 +252,23 @@ impl Backup {
     fn take(node: IpAddr, load: &Load, object_store: Option<&Path>) -> Result<Self> {
         let directory = place::scratch("life-backup")?;
         let path = directory.path().display();
-        let contended = load.contended.owed();
+        let url = object_store.map(|store| format!("file://{}", store.display()));
+        let folder = format!("{path}/backup");
         let began_us = tick();
-        let source = if let Some(store) = object_store {
-            let url = format!("file://{}", store.display());
-            succeed_on(node, &["backup", "--to", &url, "--keep", "2"])?;
-            vec![format!("--from={url}"), format!("--work-dir={path}")]
-        } else {
-            let folder = format!("{path}/backup");
-            succeed_on(node, &["backup", &folder])?;
-            vec![folder]
+        let contended = load.contended.expected_after(|| match &url {
+            Some(url) => command(node, &["backup", "--to", url, "--keep", "2"]),
+            None => command(node, &["backup", &folder]),
+        })?;
+        let source = match url {
+            Some(url) => vec![format!("--from={url}"), format!("--work-dir={path}")],
+            None => vec![folder],
         };
         Ok(Self { source, _directory: directory, taken_us: began_us..tick(), contended })
     }
 
     pub(super) fn restore(&self, node: IpAddr, options: &[&str]) -> Result<()> {
         let source: Vec<_> = self.source.iter().map(String::as_str).collect();
-        succeed_on(node, &[&["restore"], &source[..], options].concat()).map(drop)
+        command(node, &[&["restore"], &source[..], options].concat())
     }
 }
 
@@ -274,6 +285,17 @@ pub(super) fn retry<T>(mut request: impl FnMut() -> Result<T>) -> Result<T> {
             thread::sleep(RETRY_PAUSE);
         })
     })
+}
+
+/// Runs `starling WORDS`. No fault explains a crash of the command, so that is not retried.
+fn command(node: IpAddr, words: &[&str]) -> Result<()> {
+    let wait::Outcome { status, stderr, .. } = run_on(node, words)?;
+    assert!(
+        status.code().is_some() && !stderr.contains("panicked"),
+        "{words:?}: {status}: {stderr}"
+    );
+    ensure!(status.success(), "{}: {}", words[0], stderr.trim_end());
+    Ok(())
 }
 
 fn restore_in_place(node: IpAddr, load: &Load, table: &Table) -> Result<()> {

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 
 pub(super) const PARTITIONS: usize = 30;
 
-/// The rows of a CQL partition, except in the time series.
+/// The rows of a CQL partition that are written again and again.
 pub(super) const ROWS: usize = 40;
 
 /// The number of values of the column `g`, which the indexes and views use.
@@ -98,6 +98,8 @@ impl Table {
         let options = match self.usage {
             Usage::Series => "AND cdc = true AND gc_grace_seconds = 16",
             Usage::Followed => "AND cdc = true",
+            // A slow read at ONE must not turn to another replica.
+            Usage::Archive => "AND speculative_retry = 'NONE'",
             _ => "",
         };
         let mut statements = vec![format!(
@@ -157,13 +159,17 @@ impl Table {
         }
     }
 
-    /// Checks the result of a query against the model, and returns its rows.
+    /// Checks the result of a query against the model, and returns its rows. `backup_us` is the
+    /// time of their backup, if they are restored.
     pub(super) fn check(
         &self,
         query: Query,
-        read_us: &Range<i64>,
+        began_us: i64,
+        backup_us: Option<&Range<i64>>,
         rows: &Rows,
     ) -> Result<FoundRows> {
+        let read_us = began_us..tick();
+        let state_us = backup_us.unwrap_or(&read_us);
         let found = self.decode(rows, matches!(query, Query::Partition(_) | Query::View(_)))?;
         let keys = match query {
             Query::Partition(partition) => (partition, 0)..(partition + 1, 0),
@@ -173,11 +179,11 @@ impl Table {
             Query::Index(group) | Query::View(group) => value % GROUPS == group,
             Query::Scan | Query::Partition(_) => true,
         };
-        let violations = self.history.lock().check(keys, &is_selected, read_us, tick(), &found);
+        let violations = self.history.lock().check(keys, &is_selected, state_us, &read_us, &found);
         let first: Vec<_> = violations.iter().take(3).map(ToString::to_string).collect();
         ensure!(
             violations.is_empty(),
-            "{query:?} of {} during {read_us:?} has {} wrong rows:\n{}",
+            "{query:?} of {} during {state_us:?} has {} wrong rows:\n{}",
             self.name,
             violations.len(),
             first.join("\n"),

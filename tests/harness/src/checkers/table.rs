@@ -75,13 +75,13 @@ impl TableHistory {
     }
 
     /// Checks a read of those `keys` whose values pass `filter`, which ran during `read_us`.
-    /// The rows of a backup go on expiring after that, until `now_us`.
+    /// It shows the state of `state_us`, which is earlier if the rows come from a backup.
     pub fn check(
         &self,
         keys: Range<RowKey>,
         filter: &dyn Fn(i64) -> bool,
+        state_us: &Range<i64>,
         read_us: &Range<i64>,
-        now_us: i64,
         found: &FoundRows,
     ) -> Vec<Violation> {
         let mut violations = Vec::new();
@@ -94,11 +94,11 @@ impl TableHistory {
         for (key, numbers) in self.rows.range(keys) {
             let writes = numbers.iter().map(|number| self.writes[*number]);
             let writes: Vec<_> =
-                writes.filter(|it| !it.is_refused && it.began_us < read_us.end).collect();
+                writes.filter(|it| !it.is_refused && it.began_us < state_us.end).collect();
             let values = found.get(key).map_or(&[][..], Vec::as_slice);
             let violation = match writes.first().map(|write| write.change) {
-                Some(RowChange::Add(_)) => check_counter(&writes, read_us, values),
-                _ => check_register(&writes, filter, &(read_us.start..now_us), values),
+                Some(RowChange::Add(_)) => check_counter(&writes, state_us.start, values),
+                _ => check_register(&writes, filter, state_us.start, read_us, values),
             };
             if let Some(violation) = violation {
                 let last = &writes[writes.len().saturating_sub(4)..];
@@ -146,10 +146,11 @@ type ViolationKind = fn(String) -> Violation;
 fn check_register(
     writes: &[Write],
     filter: &dyn Fn(i64) -> bool,
+    state_us: i64,
     read_us: &Range<i64>,
     values: &[i64],
 ) -> Option<ViolationKind> {
-    let acknowledged = writes.iter().filter(|write| write.acknowledged_us < read_us.start);
+    let acknowledged = writes.iter().filter(|write| write.acknowledged_us < state_us);
     let replaced_before = acknowledged.map(|write| write.began_us).max();
     let possible = || writes.iter().filter(|write| Some(write.acknowledged_us) >= replaced_before);
     for (at, value) in values.iter().enumerate() {
@@ -166,9 +167,9 @@ fn check_register(
     (values.is_empty() && !may_be_absent).then_some(Violation::Lost)
 }
 
-fn check_counter(writes: &[Write], read_us: &Range<i64>, values: &[i64]) -> Option<ViolationKind> {
+fn check_counter(writes: &[Write], state_us: i64, values: &[i64]) -> Option<ViolationKind> {
     let amount = |write: &Write| if let RowChange::Add(amount) = write.change { amount } else { 0 };
-    let acknowledged = writes.iter().filter(|write| write.acknowledged_us < read_us.start);
+    let acknowledged = writes.iter().filter(|write| write.acknowledged_us < state_us);
     let count: i64 = values.iter().sum();
     if count < acknowledged.map(amount).sum() {
         return Some(Violation::Lost);

@@ -20,7 +20,7 @@ fn allowed(history: &TableHistory, seconds: Range<i64>) -> Vec<i64> {
     let read_us = seconds.start * SECOND..seconds.end * SECOND;
     let is_allowed = |value: &i64| {
         let found = (*value > 0).then_some((KEY, vec![*value])).into_iter().collect();
-        history.check((0, 0)..(9, 0), &|_| true, &read_us, read_us.end, &found).is_empty()
+        history.check((0, 0)..(9, 0), &|_| true, &read_us, &read_us, &found).is_empty()
     };
     (0..10).filter(is_allowed).collect()
 }
@@ -62,15 +62,9 @@ fn an_increment_counts_at_most_once() {
 #[test]
 fn a_filtered_read_returns_each_matching_row_once() {
     let row = history(&[(Set(1), Acknowledged)]);
+    let read_us = 2 * SECOND..3 * SECOND;
     let is_right = |wanted, found: FoundRows| {
-        row.check(
-            (0, 0)..(9, 0),
-            &|value| value == wanted,
-            &(2 * SECOND..3 * SECOND),
-            3 * SECOND,
-            &found,
-        )
-        .is_empty()
+        row.check((0, 0)..(9, 0), &|value| value == wanted, &read_us, &read_us, &found).is_empty()
     };
     assert!(is_right(1, [(KEY, vec![1])].into()) && is_right(2, [].into()));
     assert!(!is_right(2, [(KEY, vec![1])].into()) && !is_right(1, [].into()));
