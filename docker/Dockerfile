@@ -14,6 +14,9 @@ RUN cd /all && mkdir /manifests \
     && cp --parents Cargo.lock .cargo/* docker/without-sources /manifests
 
 FROM ${BUILD_IMAGE} AS build
+ARG MEMORY_CHECK=
+COPY package/check-memory /usr/local/bin/
+RUN check-memory shipped
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends ca-certificates g++ libclang-dev make \
     && rm -rf /var/lib/apt/lists/*

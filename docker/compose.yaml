@@ -109,10 +109,12 @@ services:
   shell:
     image: ${STARLING_IMAGE:-starling:latest}
     profiles: [shell]
-    command: [shell, cluster]
+    # The arguments of `docker compose run shell` follow this, such as `-f FILE`.
+    entrypoint: [/starling, shell, cluster]
     # COPY and SOURCE use this directory of the host. Its owner is not known here, so the shell runs
     # as root, with only the capabilities to write there and to keep a replaced file's owner.
-    volumes: ["./files:/files:z"]
+    # /data is the home directory, with the history.
+    volumes: ["./files:/files:z", "history:/data"]
     working_dir: /files
     user: "0:0"
     cap_drop: [ALL]
@@ -147,6 +149,7 @@ services:
 
 volumes:
   backups:
+  history:
   north1:
   north2:
   north3:

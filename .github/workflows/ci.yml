@@ -11,29 +11,38 @@ on:
 permissions:
   contents: read
 
+# The jobs run on Debian 12, whose packages `make` installs. They are privileged, because the long
+# tests mount file systems and create network namespaces.
 jobs:
   test:
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-latest
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --cgroupns host --volume /var/lib/docker
     timeout-minutes: 120
     env:
-      MAY_LACK: ipv6 releases cassandra chromium
+      MAY_LACK: ipv6 releases cassandra
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
       - uses: mamba-org/setup-micromamba@v2
       - uses: Swatinem/rust-cache@v2
       - run: make test
-      # The long tests mount file systems and create network namespaces.
-      - run: sudo --preserve-env env "PATH=$PATH" make test-long
+      - run: make test-long
 
   weekly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
-    runs-on: ubuntu-22.04
+    runs-on: ubuntu-latest
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --cgroupns host --volume /var/lib/docker
     strategy:
       fail-fast: false
       matrix:
         target: [deny, prove]
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
       - if: matrix.target == 'deny'
         run: cargo install --locked cargo-deny
-      - run: sudo --preserve-env env "PATH=$PATH" make ${{ matrix.target }}
+      - run: make ${{ matrix.target }}

@@ -12,17 +12,27 @@ jobs:
   build:
     strategy:
       matrix:
-        # Their C library is older than Debian 12's, so the packages install on both.
-        runner: [ubuntu-22.04, ubuntu-22.04-arm]
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
+    # The runners' C library is too new for packages that install on Debian 12.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --cgroupns host --volume /var/lib/docker
+    defaults:
+      run:
+        shell: bash
     steps:
       - uses: actions/checkout@v4
+      - uses: ./.github/actions/prepare
       - name: Check that the tag names the version
         run: grep -xF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: make package image
+      - name: Check that the program needs only glibc 2.34
+        run: |
+          needed=$(objdump -T target/shipped/starling | grep -o 'GLIBC_[0-9.]*' | sort -V | tail -1)
+          printf '%s\n' "$needed" GLIBC_2.34 | sort --check -V
       - name: Save the image
         run: |
-          set -o pipefail
           version=${GITHUB_REF_NAME#v}
           docker tag starling:latest "starling:$version"
           docker save starling:latest "starling:$version" |

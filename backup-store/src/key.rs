@@ -2,18 +2,27 @@
 //!
 //! Invariant: a repository is either all encrypted or all plain. The object is created only in an
 //! empty repository, and a command that lacks the right key fails before it reads anything else.
+//!
+//! Some stores refuse or ignore the condition of a write. So the object is created under a lock
+//! that excludes all other commands.
+
+use std::time::Duration;
 
 use futures::TryStreamExt as _;
 use object_store::{ObjectStoreExt as _, PutMode};
 use serde::{Deserialize, Serialize};
 
-use crate::cipher::EncryptionKey;
+use crate::cipher::{EncryptionKey, random};
 use crate::document::Document;
 use crate::error::RepositoryError;
+use crate::lock::Lock;
 use crate::objects::{BACKUPS, KEY, NODES, Repository};
 
 /// The format version of the object, and of all pieces that its key seals.
 const FORMAT: u32 = 1;
+
+/// Two commands that see each other's lock try again after up to 255 of these pauses.
+const BACKOFF_STEP: Duration = Duration::from_millis(10);
 
 #[derive(Serialize, Deserialize)]
 struct WrappedKey {
@@ -22,23 +31,29 @@ struct WrappedKey {
 }
 
 impl Repository {
-    /// Makes an empty repository an encrypted one. Any other repository stays as it is.
+    /// Makes an empty repository an encrypted one. Any other repository stays as it is. `waiting`
+    /// is called once if another command has a lock.
     ///
     /// # Errors
     /// [`RepositoryError`].
-    pub fn create_key(&self, user_key: &EncryptionKey) -> Result<(), RepositoryError> {
-        if self.wrapped_key()?.is_some() || self.has_objects()? {
-            return Ok(());
-        }
-        let (path, wrapped) = (KEY.into(), wrap(&EncryptionKey::generate(), user_key));
-        let created = self.store.put_opts(&path, wrapped.into(), PutMode::Create.into());
-        match self.runtime.block_on(created) {
-            Ok(_) | Err(object_store::Error::AlreadyExists { .. }) => {
-                self.location.make_private(&path);
-                Ok(())
+    pub fn create_key(
+        &self,
+        user_key: &EncryptionKey,
+        waiting: impl FnOnce(),
+    ) -> Result<(), RepositoryError> {
+        let mut waiting = Some(waiting);
+        while self.is_empty()? {
+            if let Some(lock) = self.try_lock_alone()? {
+                self.write_first_key(&wrap(&EncryptionKey::generate(), user_key), lock)?;
+                self.location.make_private(&KEY.into());
+                break;
             }
-            Err(error) => Err(self.failed("write", &path)(error)),
+            if let Some(waiting) = waiting.take() {
+                waiting();
+            }
+            std::thread::sleep(BACKOFF_STEP * u32::from(random::<1>()[0]));
         }
+        Ok(())
     }
 
     /// Unwraps the repository's key. Without `user_key`, checks that it has none.
@@ -76,8 +91,8 @@ impl Repository {
         written.map(drop).map_err(self.failed("write", &path))
     }
 
-    /// Checks that the stored key is still the one in use. Two first backups can race, if only one
-    /// of them is encrypted, or if the store ignores the condition of a write.
+    /// Checks that the stored key is still the one in use. An encrypted first backup can create it
+    /// before a plain one has its lock.
     pub(crate) fn confirm_key(&self) -> Result<(), RepositoryError> {
         let stored = self.wrapped_key()?.map(|wrapped| wrapped.fingerprint);
         if stored == self.key.as_ref().map(EncryptionKey::fingerprint) {
@@ -85,6 +100,30 @@ impl Repository {
         } else {
             Err(RepositoryError::KeyChanged(self.url_of(&KEY.into())))
         }
+    }
+
+    fn write_first_key(&self, wrapped: &str, lock: Lock) -> Result<(), RepositoryError> {
+        let path = KEY.into();
+        let write = |mode: PutMode| {
+            if !self.is_empty()? {
+                return Ok(());
+            }
+            lock.confirm()?;
+            let written = self.store.put_opts(&path, wrapped.to_owned().into(), mode.into());
+            self.runtime.block_on(written).map(drop).map_err(self.failed("write", &path))
+        };
+        // The condition also stops a command that is paused here until its lock has expired. Stores
+        // refuse it with various errors.
+        let written = write(PutMode::Create).or_else(|_| write(PutMode::Overwrite));
+        if matches!(written, Err(RepositoryError::Store { .. })) {
+            // The write may still arrive, and would replace the key of the next command.
+            lock.leave_to_expire();
+        }
+        written
+    }
+
+    fn is_empty(&self) -> Result<bool, RepositoryError> {
+        Ok(self.wrapped_key()?.is_none() && !self.has_objects()?)
     }
 
     fn wrapped_key(&self) -> Result<Option<WrappedKey>, RepositoryError> {

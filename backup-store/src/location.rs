@@ -26,6 +26,9 @@ use crate::settings::Settings;
 /// The longest pause between two attempts of a request.
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
 
+/// The bit of a directory's mode that passes its group on to new files.
+const SETGID: u32 = 0o2000;
+
 /// A valid URL of a repository. It contains no credential.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Location {
@@ -91,27 +94,31 @@ impl Location {
     /// refused or ignored the change of their modes.
     pub fn is_exposed(&self) -> bool {
         let Service::Directory(root) = &self.service else { return false };
-        let is_open = |path| fs::metadata(path).is_ok_and(|it| it.permissions().mode() & 1 != 0);
-        is_open(root.clone()) && is_open(root.join(NODES))
+        [root, &root.join(NODES)].iter().all(|path| mode_of(path).is_some_and(|it| it & 1 != 0))
     }
 
     /// Creates a subdirectory of a `file://` URL if it is missing, and makes it private. A failure
     /// shows in the next write.
     pub(crate) fn create_private(&self, prefix: &str) {
         let Service::Directory(root) = &self.service else { return };
-        if DirBuilder::new().mode(0o700).create(root.join(prefix)).is_ok() {
+        if DirBuilder::new().mode(0o777 & !denied_bits(root)).create(root.join(prefix)).is_ok() {
             let _ = fs::File::open(root).and_then(|root| root.sync_all());
         }
         self.make_private(&prefix.into());
     }
 
-    /// Lets only its owner access a file or directory of a `file://` URL, if the file system has
-    /// modes. `object_store` creates both with the modes that the umask allows.
+    /// Removes the [`denied_bits`] from a file or directory of a `file://` URL, if the file system
+    /// has modes. `object_store` creates both with the modes that the umask allows.
     pub(crate) fn make_private(&self, path: &Path) {
         let Service::Directory(root) = &self.service else { return };
         let path = root.join(path.to_string());
-        let mode = if path.is_dir() { 0o700 } else { 0o600 };
-        let _ = fs::set_permissions(path, Permissions::from_mode(mode));
+        let Some(mode) = mode_of(&path) else { return };
+        // A change by a user outside the group would clear SETGID, and a closed root is enough.
+        let is_spared = mode & SETGID != 0 && mode_of(root).is_some_and(|it| it & 1 == 0);
+        let private = mode & !denied_bits(root);
+        if private != mode && !is_spared {
+            let _ = fs::set_permissions(path, Permissions::from_mode(private));
+        }
     }
 
     /// Returns a client that retries a failed or throttled request for `patience`.
@@ -150,9 +157,49 @@ impl Location {
     }
 }
 
+/// Returns the permissions that the files of a repository must not have. The group keeps its own
+/// if it can reach the earlier backups, or if the empty directory was prepared for it.
+fn denied_bits(root: &std::path::Path) -> u32 {
+    let prepared = || mode_of(root).filter(|mode| mode & 1 == 0 || mode & SETGID != 0);
+    let is_shared = mode_of(&root.join(NODES)).or_else(prepared).is_some_and(|it| it & 0o010 != 0);
+    if is_shared { 0o007 } else { 0o077 }
+}
+
+fn mode_of(path: &std::path::Path) -> Option<u32> {
+    Some(fs::metadata(path).ok()?.permissions().mode())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_group_keeps_its_access_to_an_existing_or_prepared_repository() {
+        for (root, nodes, file) in [
+            (0o700, None, 0o600),
+            (0o755, None, 0o600),
+            (0o750, None, 0o640),
+            (0o2775, None, 0o640),
+            (0o755, Some(0o755), 0o640),
+            (0o750, Some(0o700), 0o600),
+        ] {
+            let (home, repository) = crate::tests::repository();
+            let set = |name: &str, mode| {
+                fs::set_permissions(home.path().join(name), Permissions::from_mode(mode)).unwrap();
+            };
+            set(".", root);
+            if let Some(mode) = nodes {
+                fs::create_dir(home.path().join(NODES)).unwrap();
+                set(NODES, mode);
+                repository.location.create_private(NODES);
+            }
+            fs::write(home.path().join("key"), "").unwrap();
+            set("key", 0o644);
+            repository.location.make_private(&"key".into());
+            assert_eq!(mode_of(&home.path().join("key")).unwrap() & 0o777, file, "{root:o}");
+            assert!(!repository.location.is_exposed());
+        }
+    }
 
     #[test]
     fn a_url_names_a_store_and_nothing_else() {

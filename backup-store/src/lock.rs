@@ -89,6 +89,13 @@ impl Repository {
         self.backup(Some(backup)).map(|_| lock)
     }
 
+    /// Returns a lock if no other is held. It counts as a prune, for which all releases wait.
+    pub(crate) fn try_lock_alone(&self) -> Result<Option<Lock>, RepositoryError> {
+        let lock = self.lock(PRUNE)?;
+        let is_alone = lock.list_held()?.0.iter().all(|name| *name == lock.name);
+        Ok(is_alone.then_some(lock))
+    }
+
     fn lock_after_prunes(
         &self,
         kind: &str,
@@ -149,6 +156,12 @@ impl Lock {
         let names = locks.keys().filter_map(|name| name.split('.').next());
         let held = names.filter(|name| !locks.contains_key(&format!("{name}{ENDED}")));
         Ok(HeldLocks(held.map(str::to_owned).collect()))
+    }
+
+    /// Stops the renewals without releasing the lock.
+    pub(crate) fn leave_to_expire(self) {
+        self.renewals.abort();
+        std::mem::forget(self);
     }
 
     fn lost(&self) -> RepositoryError {

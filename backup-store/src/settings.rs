@@ -115,9 +115,14 @@ impl Settings {
 
     /// The names and values as `object_store` spells its options.
     pub(crate) fn options(&self) -> BTreeMap<String, &str> {
-        // A bucket with Object Lock needs a checksum. The signature uses the same hash.
-        let mut options = BTreeMap::from([(CHECKSUM.to_owned(), "sha256")]);
-        options.extend(self.0.iter().map(|(name, it)| (name.to_ascii_lowercase(), it.as_str())));
+        let mut options: BTreeMap<_, _> =
+            self.0.iter().map(|(name, it)| (name.to_ascii_lowercase(), it.as_str())).collect();
+        // With a checksum, S3 wants a customer's key in the completion of a multipart upload too,
+        // and `object_store` does not send it there.
+        if options.get("aws_server_side_encryption") != Some(&"sse-c") {
+            // A bucket with Object Lock needs a checksum. The signature uses the same hash.
+            options.entry(CHECKSUM.to_owned()).or_insert("sha256");
+        }
         options.retain(|name, value| name != CHECKSUM || *value != "none");
         options
     }
@@ -204,6 +209,15 @@ mod tests {
         assert_eq!(passed("gs://b", &[key, ("GOOGLE_BASE_URL", "e")]), None);
         let (key, kind) = (("AZURE_STORAGE_SAS_KEY", "k"), ("AZURE_CREDENTIAL_TYPE", "azure_cli"));
         assert_eq!(passed("az://c", &[key, kind]), Some(settings(&[key])));
+    }
+
+    #[test]
+    fn an_upload_with_a_customers_key_has_a_checksum_only_on_request() {
+        let has_checksum = |variables: &[_]| settings(variables).options().contains_key(CHECKSUM);
+        let customer = ("AWS_SERVER_SIDE_ENCRYPTION", "sse-c");
+        assert!(!has_checksum(&[customer]));
+        assert!(has_checksum(&[customer, ("AWS_CHECKSUM_ALGORITHM", "sha256")]));
+        assert!(has_checksum(&[("AWS_SERVER_SIDE_ENCRYPTION", "AES256")]));
     }
 
     #[test]

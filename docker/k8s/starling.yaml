@@ -98,6 +98,9 @@ spec:
             # The names under which browsers may open port 7080, besides the pod's host name.
             - name: STARLING_ADMIN__HOSTS
               value: starling,.svc.cluster.local
+            # A pod that has lost its volume takes its old place, and is ready once it has its rows.
+            - name: STARLING_NODE__ON_EMPTY_DISK
+              value: replace
           ports:
             - {name: cql, containerPort: 9042}
             - {name: internode, containerPort: 7000}
@@ -178,6 +181,8 @@ spec:
                 fieldRef: {fieldPath: status.podIP}
             - name: STARLING_ADMIN__HOSTS
               value: starling,.svc.cluster.local
+            - name: STARLING_NODE__ON_EMPTY_DISK
+              value: replace
             - name: STARLING_NODE__LEAVE_ON_STOP
               value: 59min
           ports:

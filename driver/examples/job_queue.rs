@@ -34,6 +34,7 @@ const REST_MAX: Duration = Duration::from_millis(100);
 #[derive(Debug, Default, DeserializeRow, SerializeRow)]
 #[scylla(crate = starling_driver::scylla)]
 struct Job {
+    #[scylla(default_when_null)]
     is_done: bool,
     claims: CausalSet<Claim>,
 }
@@ -136,7 +137,7 @@ async fn claim(job: &RowRef<'_, (&str, i32)>) -> Result<Claimed, TableError> {
 }
 
 fn job(session: &Session, id: i32) -> RowRef<'_, (&'static str, i32)> {
-    session.table("examples.jobs").key(("mail", id))
+    session.table("examples.jobs").edits_only().key(("mail", id))
 }
 
 /// Merges two versions of a job.

@@ -1,9 +1,7 @@
-//! A shopping cart that never loses an item, even when four people fill it concurrently and no node
-//! waits for another.
+//! A shopping cart that never loses an item, even when four people fill it concurrently.
 //!
-//! Each shopper writes at ONE, with the context of their last read. Concurrent writes create
-//! siblings, which the next writer merges. Every added item is kept, and a removed item stays
-//! removed.
+//! Each shopper writes only their edit to a merge table. Every added item is kept, a
+//! removed item stays removed, and no addition undoes the address.
 //!
 //! With a playground running: `cargo run --release --example shopping_cart [HOST]`.
 
@@ -13,9 +11,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 use starling_driver::resolve::{self, CausalSet};
-use starling_driver::{
-    CausalSession, Consistency, DeserializeRow, SerializeRow, Session, TableError,
-};
+use starling_driver::{Consistency, DeserializeRow, SerializeRow, Session, TableError};
 use tokio::task::JoinSet;
 
 const ITEMS_EACH: usize = 10;
@@ -24,6 +20,7 @@ const ITEMS_EACH: usize = 10;
 #[scylla(crate = starling_driver::scylla)]
 struct Cart {
     items: CausalSet<String>,
+    address: Option<String>,
 }
 
 #[tokio::main]
@@ -33,8 +30,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for statement in [
         "CREATE KEYSPACE IF NOT EXISTS examples WITH replication = \
          {'class': 'SimpleStrategy', 'replication_factor': 3}",
-        "CREATE TABLE IF NOT EXISTS examples.carts (who text PRIMARY KEY, items map<text, int>)",
-        "DELETE FROM examples.carts WHERE who = 'family'",
+        "CREATE TABLE IF NOT EXISTS examples.baskets \
+         (who text PRIMARY KEY, items set<text>, address text) \
+         WITH conflict = 'merge' AND sloppy_quorum = true",
+        "DELETE FROM examples.baskets WHERE who = 'family'",
     ] {
         session.execute(statement).await?;
     }
@@ -43,14 +42,19 @@ async fn main() -> Result<(), Box<dyn Error>> {
     for name in ["Ada", "Ben", "Cleo", "Dan"] {
         people.spawn(shop(Arc::clone(&session), name));
     }
+    let carts = session.table("examples.baskets").edits_only();
+    let send_home = |cart: &mut Cart| cart.address = Some("home".to_owned());
+    carts.key(("family",)).change(resolve::newest(), send_home).await?;
     for done in people.join_all().await {
         done?;
     }
 
-    let cart = session.table("examples.carts").at(Consistency::All).key(("family",));
-    let versions = cart.read::<Cart>().await?;
-    println!("{} versions are left", versions.len());
-    let cart = versions.resolve(&joined()).unwrap_or_default();
+    let family = carts.at(Consistency::All).key(("family",));
+    let versions = family.read::<Cart>().await?;
+    // The checkout deletes only what it has read, so a later addition would stay.
+    family.delete(versions.context()).await?;
+    let cart = versions.resolve(&resolve::newest()).unwrap_or_default();
+    assert_eq!(cart.address.as_deref(), Some("home"));
     println!("{} items: {:?}", cart.items.len(), cart.items.iter().collect::<Vec<_>>());
     assert_eq!(cart.items.len(), 4 * (ITEMS_EACH - 1), "each shopper removed one item");
     Ok(())
@@ -58,21 +62,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 /// Adds items to the cart one by one, then removes the first.
 async fn shop(session: Arc<Session>, name: &str) -> Result<(), TableError> {
-    let session = CausalSession::new(session);
-    let cart = session.table("examples.carts").at(Consistency::One).key(("family",));
+    let carts = session.table("examples.baskets").edits_only().sloppy();
+    let cart = carts.key(("family",));
     let item = |number: usize| format!("{name}'s item {number}");
     for number in 0..ITEMS_EACH {
         let put_in = |cart: &mut Cart| cart.items.insert(item(number));
-        let left = cart.change(joined(), put_in).await?;
-        if left.is_conflict() {
-            println!("{name} left {} siblings to be merged", left.len());
-        }
+        cart.change(resolve::newest(), put_in).await?;
     }
-    cart.change(joined(), |cart: &mut Cart| cart.items.remove(&item(0))).await?;
+    cart.change(resolve::newest(), |cart: &mut Cart| cart.items.remove(&item(0))).await?;
     Ok(())
-}
-
-/// Merges two versions of a cart.
-fn joined() -> impl resolve::Resolve<Cart> {
-    resolve::union_of(|cart: &mut Cart| &mut cart.items)
 }

@@ -1,6 +1,7 @@
 //! Causal contexts: opaque records of which versions of a row a client has seen.
 
 use std::fmt;
+use std::str::FromStr;
 
 use bytes::Bytes;
 use scylla::deserialize::value::DeserializeValue;
@@ -23,7 +24,8 @@ use scylla::serialize::writers::{CellWriter, WrittenCellProof};
 /// assert!(Context::nothing().is_nothing());
 /// // A context can be stored between a read and a write, for example in a web form.
 /// let kept = Context::from_bytes(vec![1, 2, 3]);
-/// assert_eq!(Context::from_bytes(kept.as_bytes().to_vec()), kept);
+/// assert_eq!(kept.to_string(), "010203");
+/// assert_eq!("010203".parse(), Ok(kept));
 /// ```
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Context(Bytes);
@@ -79,6 +81,27 @@ impl Context {
     /// The bytes to bind.
     pub(crate) fn bytes(&self) -> Bytes {
         self.0.clone()
+    }
+}
+
+/// The text of a [`Context`] is not valid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("invalid context: expected pairs of hexadecimal digits")]
+#[non_exhaustive]
+pub struct ContextError;
+
+/// Formats a context as hexadecimal digits, like the Python package.
+impl fmt::Display for Context {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(&self.0))
+    }
+}
+
+impl FromStr for Context {
+    type Err = ContextError;
+
+    fn from_str(text: &str) -> Result<Self, ContextError> {
+        hex::decode(text).map(Self::from_bytes).map_err(|_| ContextError)
     }
 }
 

@@ -5,7 +5,6 @@
 //! Invariant: requests go to the node that responded last. The policy switches only if that node is
 //! disconnected or fails a retryable request, and it then stays with the new node.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use scylla::routing::Shard;
 use uuid::Uuid;
 
 use crate::Coordinator;
+use crate::routes::Routes;
 
 /// Prefers the node that responded last.
 #[derive(Debug)]
@@ -32,28 +32,25 @@ impl Default for Home {
 }
 
 impl Home {
-    /// Starts with the node whose advertised address is the contact point. If the contact is a host
-    /// name or matches no node, the first response decides.
-    pub(crate) fn begin_at(&self, contact: &str, cluster: &ClusterState) {
-        let Ok(wanted) = contact.parse::<SocketAddr>() else { return };
-        let found = cluster.get_nodes_info().iter().find(|node| address(node) == wanted);
-        *self.node() = found.map(|node| node.host_id);
+    /// Starts with the first of these nodes that is connected. If there is none, the first response
+    /// decides.
+    pub(crate) fn begin_at(&self, contacted: &[Arc<Node>]) {
+        *self.node() = contacted.iter().find(|node| node.is_connected()).map(|node| node.host_id);
     }
 
     /// Returns the preferred node, if it is a member of the cluster.
-    pub(crate) fn coordinator(&self, cluster: &ClusterState) -> Option<Coordinator> {
+    pub(crate) fn coordinator(
+        &self,
+        cluster: &ClusterState,
+        routes: &Routes,
+    ) -> Option<Coordinator> {
         let node = cluster.get_node_by_host_id((*self.node())?)?;
-        Some(Coordinator { host: node.host_id, address: address(node) })
+        Some(Coordinator { host: node.host_id, address: routes.dialed(node) })
     }
 
     fn node(&self) -> MutexGuard<'_, Option<Uuid>> {
         self.node.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// Returns the address that a node listens on.
-pub(crate) fn address(node: &Node) -> SocketAddr {
-    SocketAddr::new(node.address.ip(), node.address.port())
 }
 
 impl LoadBalancingPolicy for Home {

@@ -37,11 +37,11 @@
 //!     }
 //!
 //!     let session = Session::builder().contact("127.0.0.1").connect().await?;
-//!     let photo = session.table("album.photos").key((7,));
+//!     let photo = session.table("album.photos").edits_only().key((7,));
 //!     let versions: Versions<Photo> = photo.read().await?;
 //!     println!("{} siblings", versions.len());
 //!
-//!     // Reads, resolves, modifies and writes the row, and retries after a concurrent write.
+//!     // Reads and resolves the row, and writes the edit.
 //!     let tags = resolve::union_of(|photo: &mut Photo| &mut photo.tags);
 //!     photo.change(tags, |photo| photo.tags.insert("sea".to_owned())).await?;
 //!     Ok(())
@@ -81,8 +81,10 @@ mod proposer;
 mod request;
 pub mod resolve;
 mod retry;
+mod routes;
 mod schema;
 mod session;
+mod stalls;
 mod stream;
 mod table;
 #[cfg(feature = "tls")]
@@ -106,7 +108,7 @@ pub use types::{Consistency, CqlType, Value};
 
 pub use answer::{Answer, Column, Coordinator, ReadError, Row};
 pub use causal::{CausalSession, Token, TokenError};
-pub use context::Context;
+pub use context::{Context, ContextError};
 pub use error::{BindError, ConnectError, ExecuteError, ServerError, ServerErrorKind};
 pub use increment::{Increment, IncrementError, PreparedIncrement};
 pub use lock::{Holder, Lease, LockError, Locks};

@@ -26,7 +26,7 @@ use self::holder::signed_owner;
 pub use self::lease::Lease;
 use self::lease::Ttl;
 use self::statements::{LockRow, LockTable};
-use crate::pace::Backoff;
+use crate::pace::{Backoff, now};
 use crate::{ExecuteError, Session, TableError};
 
 /// For how long an uninterrupted series of transient errors is retried. It covers a failover.
@@ -226,11 +226,6 @@ enum Attempt<'s> {
 /// Returns a token above `last`. The clock keeps tokens rising after the row has been deleted.
 fn next_token(last: Option<i64>, wall_us: i64) -> Option<i64> {
     Some(last.unwrap_or(0).checked_add(1)?.max(wall_us))
-}
-
-#[expect(clippy::disallowed_methods, reason = "a lease ends in real time")]
-fn now() -> Instant {
-    Instant::now()
 }
 
 #[expect(clippy::disallowed_methods, reason = "a token is at least the current time")]

@@ -1,6 +1,6 @@
 //! Bounded exponential backoff with jitter.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The maximum number of attempts.
 const TRIES_MAX: u32 = 8;
@@ -40,6 +40,11 @@ impl Backoff {
         self.failed = self.failed.saturating_add(1);
         FIRST_MAX.saturating_mul(1 << (self.failed - 1).min(16)).min(WAIT_MAX)
     }
+}
+
+#[expect(clippy::disallowed_methods, reason = "leases and retries end in real time")]
+pub(crate) fn now() -> Instant {
+    Instant::now()
 }
 
 #[cfg(test)]

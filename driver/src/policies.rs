@@ -1,30 +1,30 @@
 //! Connection, retry and load-balancing policies, which are passed to the `scylla` crate.
 //!
 //! By default a request goes to a replica of its key and is retried on another node only if that is
-//! safe (see `retry`). Speculative execution is off, because the coordinators already do
-//! speculative retries.
+//! safe (see `retry`). The speculative execution of `scylla` is off, because it also repeats slow
+//! statements on healthy nodes. See `stalls` for what replaces it.
 
 use std::fmt;
 use std::sync::Arc;
 
 use scylla::client::execution_profile::ExecutionProfileBuilder;
-use scylla::client::session::TlsContext;
-use scylla::client::session_builder::SessionBuilder;
+use scylla::client::session::{Session, TlsContext};
 use scylla::policies::address_translator::AddressTranslator;
-use scylla::policies::load_balancing::LoadBalancingPolicy;
+use scylla::policies::load_balancing::{DefaultPolicy, LoadBalancingPolicy};
 use scylla::policies::retry::RetryPolicy;
 use scylla::policies::speculative_execution::SpeculativeExecutionPolicy;
 
 use crate::Builder;
 use crate::retry::Retry;
+use crate::stalls::StallDetector;
 #[cfg(feature = "tls")]
 use crate::tls::Probe;
 
 /// The policies that a session passes to the `scylla` crate.
 #[derive(Clone, Default)]
 pub(crate) struct Policies {
-    tls: Option<TlsContext>,
-    translator: Option<Arc<dyn AddressTranslator>>,
+    pub(crate) tls: Option<TlsContext>,
+    pub(crate) translator: Option<Arc<dyn AddressTranslator>>,
     retry: Option<Arc<dyn RetryPolicy>>,
     speculative: Option<Arc<dyn SpeculativeExecutionPolicy>>,
     load_balancing: Option<Arc<dyn LoadBalancingPolicy>>,
@@ -43,6 +43,20 @@ impl Policies {
         self.load_balancing.is_some()
     }
 
+    pub(crate) fn has_retry(&self) -> bool {
+        self.retry.is_some()
+    }
+
+    /// Returns `None` if avoiding a node would override a policy of the application. A
+    /// `DefaultPolicy` only chooses a location, and picks a random replica there.
+    pub(crate) fn stall_detector(&self, session: &Arc<Session>) -> Option<StallDetector> {
+        let policy = self.load_balancing.clone();
+        let standard = DefaultPolicy::default().name();
+        let is_standard = policy.as_ref().is_none_or(|policy| policy.name() == standard);
+        (is_standard && self.speculative.is_none())
+            .then(|| StallDetector::new(Arc::clone(session), policy))
+    }
+
     /// Returns the probe that bounds TLS handshakes to `limit`, if the session uses `rustls`.
     #[cfg(feature = "tls")]
     pub(crate) fn probe(&self, limit: std::time::Duration) -> Option<Probe> {
@@ -55,12 +69,6 @@ impl Policies {
     pub(crate) fn has_certificate(&self) -> bool {
         matches!(&self.tls, Some(TlsContext::Rustls023(config))
             if config.client_auth_cert_resolver.has_certs())
-    }
-
-    pub(crate) fn of_connections(self, builder: SessionBuilder) -> SessionBuilder {
-        let builder = builder.tls_context(self.tls);
-        let translated = self.translator.into_iter();
-        translated.fold(builder, SessionBuilder::address_translator)
     }
 }
 
@@ -112,7 +120,8 @@ impl Builder {
 
     /// Sets the retry policy. Writes are not marked idempotent, so the policies of `scylla` do not
     /// retry a write that may have been applied. A policy that did would create duplicate siblings,
-    /// and count increments twice. Conditional statements ignore this setting.
+    /// and count increments twice. Conditional statements ignore this setting. The session itself
+    /// then sends no read of a stalled node to another one.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -127,7 +136,7 @@ impl Builder {
     }
 
     /// Sets the speculative execution policy, which also sends a slow request to another node. It
-    /// applies only to reads.
+    /// applies only to reads. The session then does not avoid stalled nodes.
     ///
     /// ```
     /// use std::sync::Arc;
@@ -146,7 +155,8 @@ impl Builder {
     }
 
     /// Sets the load-balancing policy. The default prefers the replicas of the key, and sends a
-    /// prepared conditional statement to the replica that proposes it.
+    /// prepared conditional statement to the replica that proposes it. The session avoids stalled
+    /// nodes only with a `DefaultPolicy`, and within the data center that it picks.
     ///
     /// ```
     /// use starling_driver::scylla::policies::load_balancing::DefaultPolicy;

@@ -9,6 +9,7 @@ use scylla::serialize::row::SerializeRow;
 use scylla::statement::prepared::PreparedStatement;
 use scylla::statement::{Consistency as Theirs, SerialConsistency};
 use types::{Consistency, Value};
+use uuid::Uuid;
 
 use crate::condition::is_conditional;
 use crate::values::{Cell, Values};
@@ -35,6 +36,8 @@ pub struct Request {
     pub(crate) is_conditional: bool,
     pub(crate) is_traced: bool,
     pub(crate) serial: Option<Consistency>,
+    /// The host id of the preferred coordinator.
+    pub(crate) coordinator: Option<Uuid>,
 }
 
 /// The statement to execute.
@@ -59,6 +62,7 @@ impl Request {
             is_conditional,
             is_traced: false,
             serial: None,
+            coordinator: None,
         }
     }
 

@@ -19,6 +19,7 @@ mod causal_set;
 mod columns;
 
 pub use causal_set::CausalSet;
+pub(crate) use causal_set::is_in;
 pub use columns::{Columns, Union, each_key, greatest, union};
 
 /// Merges siblings into one value.
@@ -39,6 +40,12 @@ pub trait Resolve<T> {
     /// Merges the newest version with the others, which are sorted newest first. `others` is never
     /// empty.
     fn resolve(&self, newest: T, others: Vec<T>) -> T;
+
+    /// Whether each of a row's `count` columns is merged, instead of taken from one version.
+    /// [`TableRef::sloppy`](crate::TableRef::sloppy) needs that on a siblings table.
+    fn merges_columns(&self, _count: usize) -> bool {
+        true
+    }
 }
 
 impl<T, F: Fn(T, Vec<T>) -> T> Resolve<T> for F {
@@ -75,6 +82,10 @@ impl<T> Resolve<T> for Newest {
     fn resolve(&self, newest: T, _: Vec<T>) -> T {
         newest
     }
+
+    fn merges_columns(&self, _: usize) -> bool {
+        false
+    }
 }
 
 /// Takes the greatest version; see [`maximum`].
@@ -103,6 +114,10 @@ pub fn maximum() -> Maximum {
 impl<T: Ord> Resolve<T> for Maximum {
     fn resolve(&self, newest: T, others: Vec<T>) -> T {
         others.into_iter().fold(newest, T::max)
+    }
+
+    fn merges_columns(&self, _: usize) -> bool {
+        false
     }
 }
 

@@ -37,20 +37,30 @@ impl Session {
         keyspace: &str,
         table: &str,
     ) -> Result<Option<ConflictMode>, ExecuteError> {
+        Ok(self.conflict_options(keyspace, table).await?.map(|(mode, _)| mode))
+    }
+
+    /// Asks a node for a table's conflict mode, and whether it has a sloppy quorum.
+    pub(crate) async fn conflict_options(
+        &self,
+        keyspace: &str,
+        table: &str,
+    ) -> Result<Option<(ConflictMode, bool)>, ExecuteError> {
         let [keyspace, table] = [keyspace, table].map(|name| Value::Text(name.to_owned()));
         let select = format!(
-            "SELECT conflict FROM system_views.tables \
+            "SELECT conflict, sloppy_quorum FROM system_views.tables \
              WHERE keyspace_name = {keyspace} AND table_name = {table}"
         );
         let answer = self.execute(Request::from(select).idempotent()).await?;
         let Some(row) = answer.rows.first() else { return Ok(None) };
         let name = String::from_utf8_lossy(row.raw(0).map_or(&[][..], |name| &name[..]));
-        Ok(Some(match &*name {
+        let mode = match &*name {
             "siblings" => ConflictMode::Siblings,
             "lww" => ConflictMode::Lww,
             "merge" => ConflictMode::Merge,
             _ => return Err(ExecuteError::malformed(format!("unknown conflict mode {name:?}"))),
-        }))
+        };
+        Ok(Some((mode, row.value(1) == Ok(Some(Value::Boolean(true))))))
     }
 
     /// Returns the names of a table's counters in alphabetical order, from the cached schema.

@@ -2,6 +2,7 @@
 
 mod batch;
 mod builder;
+mod send;
 
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
@@ -9,7 +10,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use scylla::client::session::Session as Theirs;
-use scylla::cluster::metadata;
+use scylla::cluster::{Node, metadata};
 use scylla::deserialize::row::DeserializeRow;
 use scylla::errors::{ExecutionError, RequestAttemptError, RequestError};
 use scylla::observability::history::{AttemptId, HistoryListener, RequestId, SpeculativeId};
@@ -17,19 +18,20 @@ use scylla::policies::retry::RetryDecision;
 use scylla::response::PagingState;
 use scylla::response::query_result::QueryResult;
 use scylla::routing::Token;
-use scylla::statement::prepared::PreparedStatement;
 use scylla::statement::unprepared::Statement;
 use types::Consistency;
 
 pub use self::builder::Builder;
-use crate::home::{self, Home};
+use self::send::Planned;
+use crate::home::Home;
 use crate::login::Login;
 use crate::proposer::ProposerFirst;
 use crate::request::{What, serial, theirs};
 use crate::retry::Retry;
+use crate::routes::{Routes, advertised};
+use crate::stalls::{Preference, Route, StallDetector};
 use crate::stream::decode_page;
 use crate::table::{StatementCache, short_name};
-use crate::values::Values;
 use crate::{
     Answer, Coordinator, ExecuteError, Prepared, Request, RowStream, Schema, Table, TableRef,
 };
@@ -50,9 +52,14 @@ use crate::{
 /// ```
 #[derive(Debug)]
 pub struct Session {
-    theirs: Theirs,
+    theirs: Arc<Theirs>,
+    /// `None` if the application has chosen the coordinators.
+    stalls: Option<StallDetector>,
+    /// False if the application has its own retry policy.
+    repeats_reads: bool,
     /// The sticky coordinator policy, if enabled.
     home: Option<Arc<Home>>,
+    routes: Arc<Routes>,
     /// The policy for conditional statements, unless the application has chosen the coordinators.
     to_proposer: Option<Arc<ProposerFirst>>,
     login: Option<Arc<Login>>,
@@ -118,7 +125,7 @@ impl Session {
         let request = request.into();
         let level = request.level.unwrap_or_else(|| self.consistency());
         let asked = Arc::new(AttemptLog::default());
-        let statement = match request.what {
+        let mut statement = match request.what {
             What::Text(text) => {
                 let mut statement = Statement::new(text);
                 statement.set_page_size(request.page_rows.get().into());
@@ -148,7 +155,13 @@ impl Session {
                 Planned::Prepared(statement, values)
             }
         };
-        Pages { session: &self.theirs, statement, asked, place: Some(PagingState::start()) }
+        let preference = if request.is_conditional || serial(level).is_some() {
+            Preference::Proposer
+        } else {
+            request.coordinator.map_or(Preference::Sound, Preference::Host)
+        };
+        let route = self.stalls.as_ref().map(|stalls| statement.route(stalls, preference));
+        Pages { session: self, statement, route, asked, place: Some(PagingState::start()) }
     }
 
     /// Executes a statement and returns its rows as a stream of Rust values. `T` is a tuple with
@@ -354,7 +367,7 @@ impl Session {
         }
         // The table name matters only for per-table placement. Starling places by keyspace.
         let replicas = state.get_token_endpoints(keyspace, "", Token::new(token));
-        replicas.iter().map(|(node, _)| home::address(node)).collect()
+        replicas.iter().map(|(node, _)| advertised(node)).collect()
     }
 
     /// Reloads the schema and the member list. The session also does this periodically and after
@@ -375,8 +388,7 @@ impl Session {
         refreshed.map_err(|error| ExecuteError::NotConnected { why: error.to_string() })
     }
 
-    /// Returns the current coordinator of a session built with [`Builder::stay`]. If the contact
-    /// point was not the node's address, returns `None` until the first response.
+    /// Returns the current coordinator of a session built with [`Builder::stay`].
     ///
     /// ```no_run
     /// use starling_driver::{ConnectError, Session};
@@ -390,7 +402,18 @@ impl Session {
     /// }
     /// ```
     pub fn home(&self) -> Option<Coordinator> {
-        self.home.as_ref()?.coordinator(&self.theirs.get_cluster_state())
+        self.home.as_ref()?.coordinator(&self.theirs.get_cluster_state(), &self.routes)
+    }
+
+    /// Returns the nodes behind the contact points, in their order.
+    ///
+    /// ```no_run
+    /// async fn example(session: &starling_driver::Session) -> Option<String> {
+    ///     session.contacted().await.first()?.datacenter.clone()
+    /// }
+    /// ```
+    pub async fn contacted(&self) -> Vec<Arc<Node>> {
+        self.routes.contacted(&self.theirs.get_cluster_state()).await
     }
 
     /// Returns the role that the session is logged in as. Returns `None` if no node has asked for a
@@ -435,17 +458,12 @@ impl Session {
 /// }
 /// ```
 pub struct Pages<'a> {
-    session: &'a Theirs,
+    session: &'a Session,
     statement: Planned,
+    route: Option<Arc<Route>>,
     asked: Arc<AttemptLog>,
     /// The paging state of the next page, or `None` after the last page.
     place: Option<PagingState>,
-}
-
-/// A statement with all execution options applied.
-enum Planned {
-    Text(Statement),
-    Prepared(Box<PreparedStatement>, Values),
 }
 
 impl Pages<'_> {
@@ -526,14 +544,7 @@ impl Pages<'_> {
 
     pub(crate) async fn fetch_raw(&mut self) -> Result<QueryResult, ExecuteError> {
         let place = self.place.clone().unwrap_or_else(PagingState::start);
-        let answered = match &self.statement {
-            Planned::Text(statement) => {
-                self.session.query_single_page(statement.clone(), (), place).await
-            }
-            Planned::Prepared(statement, values) => {
-                self.session.execute_single_page(statement, values, place).await
-            }
-        };
+        let answered = self.statement.send(self.session, self.route.as_deref(), &place).await;
         let (answer, next) = answered.map_err(|error| self.asked.explain(error))?;
         self.place = match next.into_paging_control_flow() {
             ControlFlow::Continue(place) => Some(place),

@@ -1,11 +1,12 @@
 //! Typed access to siblings tables and merge tables: rows as Rust values.
 //!
 //! ```text
-//! session.table("shop.carts")    a TableRef: a name and an optional consistency level
+//! session.table("shop.carts")    a TableRef: a name, a consistency level and write options
 //!        .key(("alice",))        a RowRef: one row, by its full primary key
 //!        .read::<Cart>()         its Versions: siblings, newest first, and their context
 //!        .write(&cart, context)  replaces exactly the versions that the context covers
 //!        .update(|versions| …)   reads, merges and writes until one version is left
+//!        .change(rules, edit)    edits the merged row; with `edits_only`, writes only the edit
 //!        .increment("n", 1)      adds to a counter exactly once
 //!        .partition(("alice",))  a RangeRef: the rows of one partition, or of a slice of it
 //!        .versions::<Line>()     a stream with the Versions of each row
@@ -17,8 +18,10 @@
 
 mod cells;
 mod changes;
+mod edits;
 mod error;
 mod handle;
+mod options;
 mod place;
 mod range;
 mod shape;

@@ -10,25 +10,36 @@ use bytes::Bytes;
 
 /// A decoding error that is independent of the format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Malformed {
+pub enum Malformed {
     /// The input ends too early.
     Truncated,
     /// The checksum does not match.
-    Damaged { stored: u32, computed: u32 },
+    Damaged {
+        /// The checksum in the input.
+        stored: u32,
+        /// The checksum of the bytes before it.
+        computed: u32,
+    },
     /// The input continues after the end of the value.
-    TrailingBytes { len: usize },
+    TrailingBytes {
+        /// The number of extra bytes.
+        len: usize,
+    },
     /// A number is not in its shortest form, or too large.
     Number,
 }
 
 /// Appends the checksum of `bytes`.
-pub(crate) fn seal(bytes: &mut Vec<u8>) {
+pub fn seal(bytes: &mut Vec<u8>) {
     let checksum = crc32fast::hash(bytes);
     bytes.extend_from_slice(&checksum.to_be_bytes());
 }
 
 /// Verifies the checksum and returns the bytes before it.
-pub(crate) fn unseal(bytes: &[u8]) -> Result<&[u8], Malformed> {
+///
+/// # Errors
+/// The checksum is missing or does not match.
+pub fn unseal(bytes: &[u8]) -> Result<&[u8], Malformed> {
     let (content, stored) = bytes.split_last_chunk().ok_or(Malformed::Truncated)?;
     let stored = u32::from_be_bytes(*stored);
     let computed = crc32fast::hash(content);

@@ -22,6 +22,7 @@ pub mod pieces;
 pub mod tombstone;
 pub mod version;
 
+pub use codec::{Malformed, seal, unseal};
 pub use plain::PlainRow;
 pub use renumber::renumber;
 
@@ -29,5 +30,5 @@ pub use renumber::renumber;
 /// still reject it.
 pub fn is_sound(value: &[u8]) -> bool {
     let is_row = cells::kind_of(value).is_some_and(|kind| kind != cells::Kind::Poisoned);
-    is_row && codec::unseal(value).is_ok()
+    is_row && unseal(value).is_ok()
 }

@@ -1,5 +1,9 @@
 //! The claim algorithm, which assigns an owner to each ring partition.
 //!
+//! [`claim_replicas`] balances replicas, and has its own module. This module balances ring
+//! partitions, which is the same in one rack. Its rack constraint serves clusters that still have a
+//! member of release 0.1.5 or earlier.
+//!
 //! [`claim`] is a pure function of the members and the current owners. Its invariants, in order of
 //! priority:
 //!
@@ -39,12 +43,16 @@
 //!
 //! Source: Dynamo §6.2. The invariants are those of Riak's claim algorithm.
 
+mod by_replicas;
+mod descent;
 mod lay_out;
 mod local_search;
+mod replica_sets;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+pub use self::by_replicas::{RingChange, claim_replicas};
 use self::lay_out::lay_out;
 use self::local_search::local_search;
 use crate::{HostId, Node};

@@ -20,8 +20,8 @@ mod strategy;
 mod tally;
 mod token;
 
-pub use claim::{ClaimError, claim, claim_by_weight};
-pub use node::{HostId, Node, Place, PlaceReport, RunId, StoreId, StoreIdError};
+pub use claim::{ClaimError, RingChange, claim, claim_by_weight, claim_replicas};
+pub use node::{HostId, Node, PlaceReport, RunId, RunPosition, StoreId, StoreIdError};
 pub use partition::{PartitionId, Partitions};
 pub use preference::{ActiveLists, Placement, ReplicaLists, StandIn, stand_ins};
 pub use ring::{Ring, RingError};

@@ -66,9 +66,10 @@ impl fmt::Debug for StoreId {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RunId(pub u64);
 
-/// A point in the history of a store. A store that no longer has it has lost synced writes.
+/// A point in the history of a store, which the manual calls a *place*. A store that no longer has
+/// it has lost synced writes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Place {
+pub struct RunPosition {
     /// The run.
     pub run: RunId,
     /// A sequence number of the storage engine that was durable in this run.
@@ -79,7 +80,7 @@ pub struct Place {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PlaceReport {
     /// The place.
-    pub place: Place,
+    pub place: RunPosition,
     /// Orders the store ids of one node. A store has already made up for the lost places of lower
     /// generations, by taking its id.
     pub generation: u64,

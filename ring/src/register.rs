@@ -11,7 +11,7 @@
 //! * *The value lists its acceptors* ([`Acceptors`]) by store id, never by address. A node that
 //!   lost its disk has a new store id, so it has no vote until a replacement adds it.
 //! * *Membership changes.* *Formation* creates the first value, and only after every configured
-//!   seed has reported that it has none. *Replacement* of one acceptor needs majorities of both the
+//!   seed has reported that it has none. *Replacement* of acceptors needs majorities of both the
 //!   old and the new set. *Reform* recovers from the loss of a majority by starting a new
 //!   [`Generation`], which supersedes the older one.
 //! * *Changes have ids* ([`ChangeId`]), which the value records. A change that another proposer
@@ -61,7 +61,7 @@ mod tests;
 pub use acceptor::{Acceptor, AcceptorState, RegisterReply};
 pub use acceptors::{Acceptors, AcceptorsError, ReplaceError, Stores, StoresError};
 pub use ballot::{Ballot, Generation, Version};
-pub use changes::{CHANGES_MAX, Changes};
+pub use changes::{CHANGES_MAX, Changes, Lineage};
 pub use message::{
     Accept, Call, Prepare, Refusal, RegisterAnswer, RegisterRequest, SEED_BYTES_MAX, SeedList,
     SeedListError, Verdict, Vote,

@@ -6,7 +6,10 @@
 //!      /api/digests /api/view /api/view/NAME      views are the tables of system_views
 //!      /api/hints?cluster=true /api/repair/pairs?table=k.t      gathered from all members
 //! POST /api/seed/replace {"old": store, "new": store}
+//!      /api/seed/set     {"nodes": [node, ..]}
 //!      /api/seed/reform  {"stores": [store, ..]}
+//!      /api/seed/adopt   {"id": id}
+//!      /api/seed/discard {}
 //!      /api/cancel       {"id": statement}
 //!      /api/repair       {"table": "k.t", "preview": bool}
 //!      /api/members/leave, remove, stay

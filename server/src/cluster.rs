@@ -8,6 +8,7 @@
 
 mod features;
 mod history;
+mod outsiders;
 mod phase;
 mod refusals;
 mod shared_time;
@@ -16,7 +17,7 @@ mod skews;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
@@ -30,6 +31,8 @@ use tokio::time::{Instant, timeout};
 pub use self::features::{Feature, Features};
 use self::history::History;
 pub use self::history::{EVENTS_MAX, Event, EventKind, NodeHistory};
+use self::outsiders::Outsiders;
+pub use self::outsiders::{Objection, RefusedMetadata};
 pub use self::phase::Phase;
 pub use self::refusals::{RefusalKind, Refusals};
 pub use self::shared_time::SharedTime;
@@ -43,6 +46,9 @@ pub struct Cluster {
     snapshot: ArcSwapOption<Snapshot>,
     alive: ArcSwap<BTreeSet<HostId>>,
     serving: ArcSwap<BTreeSet<HostId>>,
+    sick_disks: ArcSwap<BTreeSet<HostId>>,
+    has_lasting_disk_fault: AtomicBool,
+    is_initializing: AtomicBool,
     epoch: watch::Sender<u64>,
     liveness: watch::Sender<u64>,
     met: Mutex<BTreeMap<StoreId, SocketAddr>>,
@@ -61,7 +67,9 @@ pub struct Cluster {
     /// For each peer that has responded only to an indirect probe, the node that sent that probe.
     relays: Mutex<BTreeMap<HostId, HostId>>,
     deaths: AtomicU64,
+    replacement_wait: Mutex<Option<String>>,
     refusals: Refusals,
+    outsiders: Outsiders,
     history: Mutex<History>,
 }
 
@@ -88,6 +96,9 @@ impl Cluster {
             snapshot: ArcSwapOption::empty(),
             alive: ArcSwap::from_pointee(BTreeSet::from([me])),
             serving: ArcSwap::default(),
+            sick_disks: ArcSwap::default(),
+            has_lasting_disk_fault: AtomicBool::new(false),
+            is_initializing: AtomicBool::new(false),
             epoch: watch::Sender::new(0),
             liveness: watch::Sender::new(0),
             met: Mutex::default(),
@@ -100,7 +111,9 @@ impl Cluster {
             heard: Mutex::default(),
             relays: Mutex::default(),
             deaths: AtomicU64::new(0),
+            replacement_wait: Mutex::default(),
             refusals: Refusals::default(),
+            outsiders: Outsiders::default(),
             history: Mutex::default(),
         }
     }
@@ -110,9 +123,55 @@ impl Cluster {
         self.me
     }
 
+    /// Whether this node's CQL port stays closed until the files of `node.init_dir` have run.
+    pub fn is_initializing(&self) -> bool {
+        self.is_initializing.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`Self::is_initializing`].
+    pub fn set_initializing(&self, is_initializing: bool) {
+        self.is_initializing.store(is_initializing, Ordering::Relaxed);
+    }
+
     /// Returns the record of running nodes that cannot take part in the cluster.
     pub fn refusals(&self) -> &Refusals {
         &self.refusals
+    }
+
+    /// Returns why this node is not ready, if it has yet to replace a member.
+    pub fn replacement_wait(&self) -> Option<String> {
+        self.replacement_wait.lock().clone()
+    }
+
+    /// Sets [`Self::replacement_wait`].
+    pub fn set_replacement_wait(&self, reason: Option<String>) {
+        *self.replacement_wait.lock() = reason;
+    }
+
+    /// Whether a node has reported a full or stalled disk. That orders replicas, but excludes none.
+    pub fn has_sick_disk(&self, host: HostId) -> bool {
+        self.sick_disks.load().contains(&host)
+    }
+
+    /// Whether this node's disk is full or stalled now, and has been sick for longer than gossip
+    /// takes. This node then knows about all disks that fell sick before its own.
+    pub fn has_lasting_disk_fault(&self) -> bool {
+        self.has_lasting_disk_fault.load(Ordering::Relaxed)
+    }
+
+    /// Sets [`Self::has_lasting_disk_fault`].
+    pub fn note_lasting_disk_fault(&self, is_lasting: bool) {
+        self.has_lasting_disk_fault.store(is_lasting, Ordering::Relaxed);
+    }
+
+    /// Records the state of a node's disk.
+    pub fn note_disk(&self, host: HostId, is_sick: bool) {
+        if self.has_sick_disk(host) != is_sick {
+            self.sick_disks.rcu(|sick| {
+                let others = sick.iter().copied().filter(|other| *other != host);
+                others.take(TRACKED_MAX).chain(is_sick.then_some(host)).collect::<BTreeSet<_>>()
+            });
+        }
     }
 
     /// Returns the latest metadata, or `None` before this node has formed or joined a cluster.
@@ -142,8 +201,11 @@ impl Cluster {
         let snapshot = Arc::new(snapshot);
         self.epoch.send_if_modified(|epoch| {
             let known = self.snapshot.load();
-            let is_newer =
-                known.as_ref().is_none_or(|known| known.value.version() < snapshot.value.version());
+            let is_newer = known.as_ref().is_none_or(|known| {
+                let order = known.value.version().cmp(&snapshot.value.version());
+                // The same value is installed again after kept tables were discarded.
+                order.then(snapshot.kept.len().cmp(&known.kept.len())).is_lt()
+            });
             if is_newer {
                 *epoch = snapshot.epoch();
                 self.snapshot.store(Some(Arc::clone(&snapshot)));
@@ -176,6 +238,7 @@ impl Cluster {
     /// others reach it.
     pub fn addresses_of(&self, member: &Member) -> impl Iterator<Item = SocketAddr> + use<> {
         let met = self.store_address(member.store).filter(|met| *met != member.internode);
+        let met = met.filter(|met| !self.is_barred(member.host, *met));
         [member.internode].into_iter().chain(met)
     }
 
@@ -327,8 +390,9 @@ impl Cluster {
         now.saturating_duration_since(*silent.entry(host).or_insert(now))
     }
 
-    /// Replaces the set of live nodes. This node is always included.
+    /// Replaces the set of live nodes. This node is always included, and estranged ones never.
     pub fn set_alive(&self, mut alive: BTreeSet<HostId>) {
+        alive.retain(|host| !self.is_estranged(*host));
         alive.insert(self.me);
         let mut silent = self.silent.lock();
         silent.retain(|host, _| !alive.contains(host));

@@ -132,8 +132,7 @@ pub struct ClusterConfig {
     pub seeds: Vec<String>,
     /// The number of equal ring partitions. Fixed when the cluster is formed.
     pub partitions: u32,
-    /// The number of consecutive ring partitions that get distinct owners. Fixed when the cluster
-    /// is formed.
+    /// The replication factor that the ring is balanced for. Fixed when the cluster is formed.
     pub claim_spread: u32,
     /// The number of nodes that must register before the cluster serves clients. 0 means the number
     /// of seeds.
@@ -175,6 +174,10 @@ pub struct NodeConfig {
     pub rack: String,
     /// The directory for all of the node's data.
     pub data_dir: PathBuf,
+    /// A directory whose `.cql` files initialize a new single node. Empty means none.
+    pub init_dir: PathBuf,
+    /// What a new node does if it has the name or address of a member that is down.
+    pub on_empty_disk: OnEmptyDisk,
     /// How long the node may take to decommission itself on SIGTERM. With 0 it stays a member.
     #[serde(with = "units::duration")]
     pub leave_on_stop: Duration,
@@ -188,6 +191,18 @@ pub struct NodeConfig {
     pub weight: u16,
 }
 
+/// The values of `node.on_empty_disk`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnEmptyDisk {
+    /// Join as an additional member.
+    Join,
+    /// Stay unready until an operator removes the old member.
+    Wait,
+    /// Remove the old member if that is safe, and wait otherwise.
+    Replace,
+}
+
 impl Default for NodeConfig {
     fn default() -> Self {
         Self {
@@ -195,6 +210,8 @@ impl Default for NodeConfig {
             datacenter: "datacenter1".to_owned(),
             rack: "rack1".to_owned(),
             data_dir: PathBuf::from("data"),
+            init_dir: PathBuf::new(),
+            on_empty_disk: OnEmptyDisk::Join,
             leave_on_stop: Duration::ZERO,
             threads: 0,
             memory_bytes: None,
@@ -233,6 +250,11 @@ impl Default for ListenConfig {
 pub struct CqlConfig {
     /// The port of the native protocol.
     pub port: u16,
+    /// The address that drivers are given. Empty means `listen.advertise`.
+    #[serde(with = "units::optional_address")]
+    pub advertise: Option<IpAddr>,
+    /// The port that drivers are given. 0 means `port`.
+    pub advertise_port: u16,
     /// The maximum size of a frame body.
     pub frame_bytes_max: ByteSize,
     /// The maximum number of client connections.
@@ -266,6 +288,8 @@ impl Default for CqlConfig {
     fn default() -> Self {
         Self {
             port: 9042,
+            advertise: None,
+            advertise_port: 0,
             frame_bytes_max: ByteSize::mib(16),
             connections_max: 10_000,
             in_flight_max: 1_024,
@@ -292,11 +316,30 @@ pub struct InternodeConfig {
     pub frame_bytes_max: ByteSize,
     /// The maximum number of queued messages per peer. Further messages are refused.
     pub queue_max: u32,
+    /// The peers to which large messages are sent with LZ4.
+    pub compression: InternodeCompression,
+}
+
+/// The peers to which a node sends compressed messages.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum InternodeCompression {
+    /// No peer.
+    None,
+    /// Those in other data centers.
+    Dc,
+    /// Those in other racks or data centers.
+    Rack,
 }
 
 impl Default for InternodeConfig {
     fn default() -> Self {
-        Self { port: 7000, frame_bytes_max: ByteSize::mib(64), queue_max: 16_384 }
+        Self {
+            port: 7000,
+            frame_bytes_max: ByteSize::mib(64),
+            queue_max: 16_384,
+            compression: InternodeCompression::Dc,
+        }
     }
 }
 
@@ -804,10 +847,20 @@ impl Config {
                 "listen.advertise",
                 format!(
                     "required when listen.address is {}: an address, an interface such as \"eth0\", \
-                     or a host name",
+                     or a host name. For one node behind a published port, pass --advertise \
+                     127.0.0.1",
                     self.listen.address
                 ),
             );
+        }
+        if self.cql.advertise.is_some_and(|address| address.is_unspecified()) {
+            return refuse("cql.advertise", "must be an address that clients can reach".to_owned());
+        }
+        let is_single = self.cluster.seeds.is_empty() && self.cluster.nodes_needed() == 1;
+        if !is_single && !self.node.init_dir.as_os_str().is_empty() {
+            let why = "needs a single node without seeds, or each new node would run the files \
+                       again; for a cluster, use `starling shell -f FILE`";
+            return refuse("node.init_dir", why.to_owned());
         }
         self.check_security()?;
         let longest = self.siblings.bytes_max.bytes().max(self.cql.frame_bytes_max.bytes());

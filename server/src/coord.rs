@@ -43,7 +43,8 @@ mod write;
 
 pub use ack_count::{AckCount, StandInNames};
 pub use batch::batch_dots::BATCH_DOTS_MAX;
-pub use changes::drive::StreamHistory;
+pub use batch::drive::LoggedBatches;
+pub use changes::drive::{ChangeReader, StreamHistory};
 pub use changes::{ChangesError, ChangesPage};
 pub use drive::{ClientShare, CoordCounters, Coordinator, CoordinatorParts, RequestCoordinator};
 pub use error::{BatchError, ReadError, RowError, WriteError};

@@ -185,8 +185,13 @@ impl SparseDurations {
 }
 
 /// Returns a duration in microseconds, saturating.
-pub(crate) fn micros(took: Duration) -> u64 {
-    u64::try_from(took.as_micros()).unwrap_or(u64::MAX)
+pub(crate) fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Like [`micros`], for arithmetic with timestamps.
+pub(crate) fn signed_micros(duration: Duration) -> i64 {
+    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
 }
 
 /// Returns the exclusive upper bound of a bucket.

@@ -1,15 +1,26 @@
 //! Fault injection: deliberate bugs that prove that the checkers work.
 //!
-//! Each planted bug breaks one invariant, and the simulation must find a seed that exposes it. Code
-//! asks `faults.on(Fault::X)` at the place of the bug. Without the Cargo feature `faults` that is
-//! the constant `false`, so the compiler removes the bugs, and the `[testing]` section of the
-//! configuration does not exist. Builds with `--workspace` have the feature, because the
-//! simulation needs it. Packages and images do not.
+//! Each planted bug breaks one invariant, and the simulation must find a seed that exposes it. A
+//! bug is a `plant!` statement beside the correct code, or a branch on `faults.on(Fault::X)`.
+//! Without the Cargo feature `faults` that is the constant `false`, so the compiler removes the
+//! bugs, and the `[testing]` section of the configuration does not exist. Builds with `--workspace`
+//! have the feature, because the simulation needs it. Packages and images do not.
 
 use serde::Deserialize;
 
 /// Whether faults can be injected in this build.
 const IS_ENABLED: bool = cfg!(any(test, feature = "faults"));
+
+/// Runs `$bug` on a node that has the fault. The code is correct without this statement, so a
+/// reader can skip it.
+macro_rules! plant {
+    ($faults:expr, $fault:ident, $bug:expr) => {
+        if $faults.on($crate::faults::Fault::$fault) {
+            $bug;
+        }
+    };
+}
+pub(crate) use plant;
 
 /// Defines [`Fault`] with the name of each planted bug.
 macro_rules! planted_bugs {
@@ -24,8 +35,8 @@ macro_rules! planted_bugs {
             /// No hints are stored, so read repair and anti-entropy must repair missed writes.
             #[serde(skip)]
             ForgetHints,
-            /// Batches use RocksDB's `memtable_insert_hint_per_batch`, with which a put can become a
-            /// range deletion. The simulation has no RocksDB, so other tests must find this bug.
+            /// Batches use RocksDB's `memtable_insert_hint_per_batch`, with which a put can become
+            /// a range deletion. The simulation has no RocksDB, so other tests must find this bug.
             #[serde(skip)]
             InsertHint,
             /// The purge job ends after its first pause.
@@ -91,12 +102,24 @@ planted_bugs! {
     PurgeUnhashed = "purge_unhashed",
     /// Replicas purge the rows that are dead by one node's clock.
     PurgeByOneClock = "purge_by_one_clock",
+    /// Timestamps stop following the wall clock at the bound that is on disk.
+    FreezeTimestamps = "freeze_timestamps",
+    /// Timestamps stay ahead after the wall clock has been corrected.
+    StayAhead = "stay_ahead",
+    /// Timestamps follow a wall clock that falls behind those of the other members.
+    ReturnWithoutMajority = "return_without_majority",
     /// A replica judges old rows by `gc.age`, although their table has a shorter wait.
     RowsIgnoreWait = "rows_ignore_wait",
     /// A rolled-back store is judged by `gc.age`, although a table has a shorter wait.
     CopyIgnoresWait = "copy_ignores_wait",
     /// A seed whose store has lost its promises still votes on the metadata.
     LetBlankSeedVote = "let_blank_seed_vote",
+    /// Members accept the gossip, votes and proposals of a copy that runs beside its original.
+    AdmitTwin = "admit_twin",
+    /// A node adopts every metadata value with a higher version.
+    AdoptAnyMetadata = "adopt_any_metadata",
+    /// A returning node's `Join` applies although its member entry has changed or is gone.
+    JoinUnconditionally = "join_unconditionally",
     /// Writes do not update the row cache.
     KeepStaleRow = "keep_stale_row",
     /// A rebuilt store serves reads after streaming from only one replica.
@@ -227,16 +250,29 @@ planted_bugs! {
     DeleteAsksOne = "delete_asks_one",
     /// A write to a merge table is stamped although its row has moved away since its read.
     StampAfterCleanup = "stamp_after_cleanup",
+    /// A write that has timed out in the commit queue is still stamped.
+    StampAfterDeadline = "stamp_after_deadline",
+    /// A node executes the requests that have waited during its pause.
+    IgnorePause = "ignore_pause",
+    /// An UPDATE without a context builds on the local row, whatever other replicas have.
+    UpdateStaleBase = "update_stale_base",
+    /// A node that reaches no peer after a clean stop keeps its writer id.
+    KeepWriterAlone = "keep_writer_alone",
     /// A write to a merge table takes only the version vector of the row that it has read.
     VectorWithoutCells = "vector_without_cells",
     /// All cells of a statement get the same dot.
     OneDotPerStatement = "one_dot_per_statement",
     /// A DELETE removes the shards of a counter without leaving resets.
     DeleteDropsShards = "delete_drops_shards",
-    /// A table with counters sends rows during their fsync, so an increment can outlive its receipt.
+    /// A table with counters sends rows during their fsync, so an increment can outlive its
+    /// receipt.
     SendBeforeFsync = "send_before_fsync",
     /// A forwarded write whose response is lost goes to the next replica.
     StampAgain = "stamp_again",
+    /// A node does not notice that its commits are stalled.
+    IgnoreStall = "ignore_stall",
+    /// A forwarded write fails if its first target has a full disk.
+    StopAtFullDisk = "stop_at_full_disk",
     /// A crash loses the receipts of increments.
     ReceiptInMemory = "receipt_in_memory",
     /// Expiry drops every cell that is not live, including nulls, resets and expired winners.
@@ -346,6 +382,8 @@ pub struct TestingConfig {
     pub large_bytes: Option<usize>,
     /// Delays each group commit, like a slow fsync.
     pub commit_delay_ms: u64,
+    /// Shortens the downtime that `node.on_empty_disk = "replace"` waits for.
+    pub replace_after_s: Option<u64>,
     /// A file with the number of milliseconds by which a test has advanced the wall clock.
     pub clock_file: Option<std::path::PathBuf>,
 }

@@ -19,7 +19,6 @@ mod collectors;
 mod conditional;
 mod counters;
 mod dispatch;
-mod doubts;
 mod errors;
 mod estimates;
 mod events;
@@ -47,6 +46,7 @@ mod traced;
 mod truncate;
 mod views;
 mod write;
+mod write_warnings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +72,7 @@ use crate::auth::{Audit, Clients, Logins, Security};
 use crate::clock::{Clock, HybridClock, Random};
 use crate::cluster::{Cluster, Phase, SharedTime};
 use crate::config::{Config, MemorySizes};
-use crate::coord::Coordinator;
+use crate::coord::{Coordinator, StreamHistory};
 use crate::register::Proposals;
 use crate::reports::Reports;
 use crate::serial::{Serial, SerialCounters};
@@ -141,6 +141,7 @@ pub struct Front {
     slow: SlowQueries,
     statistics: Statistics,
     running: Running,
+    streams: StreamHistory,
     /// One permit per connection. On a node with a secret, a connection gets it when it is admitted.
     places: Arc<Semaphore>,
     /// Lets the roles that are no superusers change roles one at a time.
@@ -167,6 +168,7 @@ impl Front {
             slow: SlowQueries::default(),
             statistics: Statistics::new(&parts.clock),
             running: Running::default(),
+            streams: StreamHistory::default(),
             places,
             role_changes: Semaphore::new(1),
             dismissed: ArcSwap::from_pointee(draining.child_token()),

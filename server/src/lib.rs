@@ -23,6 +23,7 @@ pub mod clock;
 pub mod cluster;
 pub mod config;
 pub mod coord;
+pub mod counter;
 pub mod durations;
 pub mod faults;
 pub mod front;

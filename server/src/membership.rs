@@ -12,10 +12,18 @@
 //! Invariant: a cluster is formed only after every configured seed has reported that it belongs to
 //! none. A late seed delays formation but never causes a split.
 
+mod alone;
+pub mod clock_probes;
 pub mod gossip;
 pub mod liveness;
 pub mod notary;
+mod old_copy;
+mod registration;
 mod remarks;
+mod replacement;
+pub(crate) mod reports;
+mod seeds;
+mod twins;
 pub mod witness;
 
 use std::collections::BTreeMap;
@@ -28,10 +36,14 @@ use bytes::Bytes;
 use futures::future::join_all;
 use ring::StoreId;
 use schema::access::Stage;
-use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secrets, Snapshot};
-use tokio::time::{Instant, timeout};
+use schema::{InitialMetadata, Member, MetadataChange, PeerMetadata, Secret, Secrets};
+use tokio::time::Instant;
 
 pub use self::remarks::MembershipWarnings;
+use self::replacement::Predecessor;
+pub use self::replacement::ReplacementSettings;
+pub(crate) use self::seeds::resolve;
+pub use self::twins::{DirectoryRefused, may_be_twin};
 use self::witness::Witness;
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, Phase};
@@ -39,6 +51,7 @@ use crate::faults::Fault;
 use crate::peer::{Call, Class, PeerAnswer, PeerReply, PeerRequest, Peers, Target};
 use crate::register::{MetadataCache, Proposals, ProposeFailure};
 use crate::replica::Fence;
+use crate::reports::Reports;
 use crate::store::commit::CommitHandle;
 use crate::store::engine::Engine;
 use crate::store::records::joined::{NoteJoined, has_joined};
@@ -95,6 +108,10 @@ pub struct Membership {
     pub weight: u16,
     /// The addresses and location that this node registers.
     pub address: MemberAddress,
+    /// What this node does if it has the name or address of a member that is down.
+    pub replacement: ReplacementSettings,
+    /// Asks the members about such a member.
+    pub reports: Arc<Reports>,
     /// The current phase.
     pub phase: Arc<ArcSwap<Phase>>,
 }
@@ -133,19 +150,34 @@ pub struct MemberAddress {
 type Found = Vec<(String, Option<PeerReply>)>;
 
 impl Membership {
-    /// Runs until the task is dropped.
-    pub async fn run(&self) {
+    /// Runs until the task is dropped, or until the cluster refuses this node's directory.
+    pub async fn run(&self) -> DirectoryRefused {
         let mut listens_since = self.clock.now();
         let mut all_answered_at = None;
         let mut looked_at = None;
+        let mut is_accepted = false;
+        let mut predecessor = Predecessor::at_start(&self.cluster);
         let (mut reported, mut was_ready) = (Vec::new(), false);
         let (mut has_joined, mut is_weighed, mut asked_at) = (false, false, None);
+        if self.cluster.snapshot().is_some_and(|it| it.member(self.cluster.me()).is_some()) {
+            // Damage may have cost the record, and newer metadata may no longer list this node.
+            self.note_joined().await;
+        }
         if self.is_only_member() {
             // Learn whether the seeds belong to another cluster before serving clients.
             self.ping_seeds().await;
         }
         loop {
-            let mut phase = self.advance(&mut all_answered_at).await;
+            let mut phase = match self.advance(&mut all_answered_at).await {
+                Ok(phase) => phase,
+                Err(refusal) => return refusal,
+            };
+            if !has_joined && let Some(reason) = self.was_member() {
+                self.enter(phase, has_joined);
+                // If the departure is news, `moves` tells a leave from a removal and stops the node.
+                tokio::time::sleep(CALM_PAUSE).await;
+                return DirectoryRefused(reason);
+            }
             if phase == Phase::Member {
                 // Record this before listening: a node removed meanwhile must not rejoin.
                 has_joined = has_joined || self.note_joined().await;
@@ -163,8 +195,10 @@ impl Membership {
                 phase = Phase::Listening { silent };
             }
             if phase == Phase::Member {
+                Box::pin(self.follow_replacement(&mut predecessor)).await;
                 self.ask_for_share(&mut asked_at).await;
                 is_weighed = is_weighed || self.ask_for_weight().await;
+                is_accepted = is_accepted || self.forget_lone_writes().await;
             }
             let is_calm = phase == Phase::Member || phase.obstacle().is_some();
             self.enter(phase, has_joined);
@@ -173,12 +207,16 @@ impl Membership {
                 looked_at = Some(self.clock.now());
             }
             self.log_remarks(&mut reported);
-            let is_ready = **self.phase.load() == Phase::Member && !self.fence.is_up();
+            let is_open = !self.cluster.is_initializing();
+            let is_ready = is_open
+                && **self.phase.load() == Phase::Member
+                && !self.fence.is_up()
+                && self.cluster.replacement_wait().is_none();
             if is_ready && !was_ready {
                 tracing::info!("ready: clients connect to {}", self.address.cql);
             }
             was_ready = is_ready;
-            let pause = if is_calm { CALM_PAUSE } else { EAGER_PAUSE };
+            let pause = if is_calm && is_open { CALM_PAUSE } else { EAGER_PAUSE };
             tokio::time::sleep(pause / 2 + self.random.up_to(pause)).await;
         }
     }
@@ -215,30 +253,54 @@ impl Membership {
         self.phase.store(Arc::new(phase));
     }
 
-    async fn advance(&self, all_answered_at: &mut Option<Instant>) -> Phase {
+    async fn advance(
+        &self,
+        all_answered_at: &mut Option<Instant>,
+    ) -> Result<Phase, DirectoryRefused> {
         if self.cluster.snapshot().is_none() {
             let found = self.ping_seeds().await;
             if self.cluster.snapshot().is_none() {
                 // There is no cluster yet, so no peer can have seen this store.
                 self.fence.note_asked();
-                return self.form(&found, all_answered_at).await;
+                return Ok(self.form(&found, all_answered_at).await);
             }
         }
+        let current = || self.cluster.snapshot().expect("installed metadata is never removed");
+        let own = current();
+        self.check_reform(&own).await?;
+        self.check_twin(&own).await?;
         notary::redeem(&self.peers, &self.commits).await;
         let is_confirmed = self.confirm().await;
-        if self.commits.runs().is_refused() {
-            return Phase::Confirming;
+        // The peers may have shown that this node is registered at another address by now.
+        let snapshot = current();
+        if snapshot.epoch() != own.epoch() {
+            self.check_twin(&snapshot).await?;
+        }
+        if !self.witness.check_old_copy(&snapshot).await {
+            return Ok(self.unconfirmed_phase());
         }
         if let Some(obstacle) = self.was_member() {
             // Purging ignores a former member, so its rows may be stale and must not be served.
-            return Phase::Registering { obstacle: Some(obstacle) };
+            return Ok(Phase::Registering { obstacle: Some(obstacle) });
         }
         self.fence.note_asked();
         let refusal = if self.is_only_member() { self.foreign_seed() } else { self.wrong_name() };
         if let Some(obstacle) = self.outdated().or(refusal).or_else(|| self.open_cluster()) {
-            return Phase::Registering { obstacle: Some(obstacle) };
+            return Ok(Phase::Registering { obstacle: Some(obstacle) });
         }
-        if is_confirmed { self.register().await } else { Phase::Confirming }
+        if !is_confirmed {
+            self.stamp_alone();
+            return Ok(self.unconfirmed_phase());
+        }
+        Ok(self.register(&snapshot).await)
+    }
+
+    /// A node at another address may be a copy, so it serves no client before it is registered.
+    fn unconfirmed_phase(&self) -> Phase {
+        match self.cluster.registered_elsewhere(self.cluster.me(), self.address.internode) {
+            Some(_) => Phase::Registering { obstacle: None },
+            None => Phase::Confirming,
+        }
     }
 
     /// Returns an error message if this node has started among nodes of an unsupported release.
@@ -300,7 +362,9 @@ impl Membership {
     /// Logs the warnings about members that are new since the previous round.
     fn log_remarks(&self, reported: &mut Vec<String>) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
-        let remarks = MembershipWarnings::of(&self.cluster, &snapshot.value).on_members();
+        let warnings = MembershipWarnings::of(&self.cluster, &snapshot.value);
+        let mut remarks = warnings.on_members();
+        remarks.extend(warnings.too_few_votes());
         for remark in remarks.iter().filter(|remark| !reported.contains(remark)) {
             tracing::info!("{remark}");
         }
@@ -327,28 +391,6 @@ impl Membership {
         snapshot.value.members.iter().filter(is_silent).count()
     }
 
-    /// Pings every seed and fetches the newest metadata that any of them has.
-    async fn ping_seeds(&self) -> Found {
-        let dials = self.proposals.seeds().as_slice().iter().map(|seed| self.dial(seed));
-        let found: Found = join_all(dials).await;
-        let replies = found.iter().filter_map(|(_, reply)| reply.as_ref());
-        if let Some(newest) = replies.max_by_key(|reply| reply.epoch) {
-            let deadline = self.clock.now() + SEED_WAIT;
-            self.metadata_cache.catch_up(newest.from.internode, newest.epoch, deadline).await;
-        }
-        found
-    }
-
-    async fn dial(&self, seed: &str) -> (String, Option<PeerReply>) {
-        let Some(address) = resolve(seed).await else { return (seed.to_owned(), None) };
-        self.cluster.note_seed(seed, address);
-        let reply = self.ask(Target { address, host: None }, PeerRequest::Ping).await;
-        if let Some(reply) = &reply {
-            self.cluster.note_seed_host(seed, reply.from.host);
-        }
-        (seed.to_owned(), reply)
-    }
-
     async fn ask(&self, target: Target, request: PeerRequest) -> Option<PeerReply> {
         let call = Call::applied(request, Bytes::new()).on(Class::Control);
         self.peers.send(target, &call, self.clock.now() + SEED_WAIT).await.ok()
@@ -357,7 +399,7 @@ impl Membership {
     /// Proposes the first value once all seeds have responded and it is this seed's turn.
     async fn form(&self, found: &Found, all_answered_at: &mut Option<Instant>) -> Phase {
         let silent = found.iter().filter(|(_, reply)| reply.is_none());
-        let silent: Vec<String> = silent.map(|(seed, _)| seed.clone()).collect();
+        let silent: Vec<String> = silent.map(|(seed, _)| self.describe_seed(seed)).collect();
         if !silent.is_empty() {
             *all_answered_at = None;
             return match self.outdated().or_else(|| self.refusing_seed()) {
@@ -419,7 +461,7 @@ impl Membership {
     async fn confirm(&self) -> bool {
         let store_identity = self.commits.store_identity();
         if store_identity.is_confirmed {
-            return true;
+            return self.check_retired().await;
         }
         let Some(snapshot) = self.cluster.snapshot() else { return false };
         let me = self.cluster.me();
@@ -433,7 +475,7 @@ impl Membership {
         let confirmed = if let Some(lost) = lost.filter(|it| !it.is_zero() && !is_planted) {
             self.witness.recover_by_bound(lost).await
         } else if lost.is_some() || answers.is_empty() {
-            self.commits.confirm().await.map(drop)
+            self.commits.confirm().await.map(drop).map_err(Into::into)
         } else {
             return false;
         };
@@ -441,6 +483,30 @@ impl Membership {
             tracing::error!(%error, "could not confirm this store's identity");
         }
         confirmed.is_ok()
+    }
+
+    /// Checks the age of rows that release 0.1.4 has left, before a new store id is registered for
+    /// them. No peer has a place of that release, so only the bound of the old id tells their age.
+    /// Returns `false` until a peer has responded.
+    async fn check_retired(&self) -> bool {
+        let identity = self.commits.store_identity();
+        let runs = self.commits.runs();
+        let retired = identity.retired().filter(|_| runs.follows_unlisted() && runs.has_history());
+        let Some((retired, snapshot)) = retired.zip(self.cluster.snapshot()) else { return true };
+        if snapshot.member(identity.host).is_some_and(|entry| entry.store == identity.store) {
+            return true;
+        }
+        let others = snapshot.value.members.iter().filter(|member| member.host != identity.host);
+        let answers = join_all(others.map(|peer| self.lost_time(peer, retired))).await;
+        let Some(lost) = answers.iter().copied().flatten().max() else {
+            // A reform that names this store has given up on the peers.
+            return answers.is_empty() || snapshot.value.acceptors.now().contains(identity.store);
+        };
+        let recorded = self.witness.recover_by_bound(lost).await;
+        if let Err(error) = &recorded {
+            tracing::error!(%error, "could not record a rollback of the data directory");
+        }
+        recorded.is_ok()
     }
 
     /// Asks a peer how far its write time bound of `store` is ahead of this disk.
@@ -465,44 +531,6 @@ impl Membership {
         None
     }
 
-    /// Updates this node's entry in the metadata if it is missing or out of date.
-    async fn register(&self) -> Phase {
-        let member = self.member();
-        let Some(snapshot) = self.cluster.snapshot() else {
-            return Phase::Registering { obstacle: None };
-        };
-        if let Some(known) = snapshot.member(member.host) {
-            if *known == member {
-                return Phase::Member;
-            }
-            let moved = check_location_change(&snapshot, known, &member);
-            let obstacle = moved.or(self.twin(known).await);
-            if obstacle.is_some() {
-                return Phase::Registering { obstacle };
-            }
-        }
-        let deadline = self.clock.now() + PROPOSE_WAIT;
-        if has_lost_only_voter(&snapshot, &member) {
-            // A forced reform is safe, because there is no other member to diverge from.
-            if let Err(error) = self.proposals.reform(&[member.store], deadline).await {
-                return Phase::Registering { obstacle: Some(error.to_string()) };
-            }
-        }
-        if snapshot.member(member.host).is_none() {
-            // Set the weight first, so that the node's initial share of the ring is correct.
-            self.ask_for_weight().await;
-        }
-        let join = if self.terms.is_ring_ordered && !snapshot.value.is_formed() {
-            MetadataChange::JoinInOrder(member)
-        } else {
-            MetadataChange::Join(member)
-        };
-        match self.proposals.propose(join, deadline).await {
-            Ok(_) => Phase::Member,
-            Err(error) => Phase::Registering { obstacle: Some(error.to_string()) },
-        }
-    }
-
     /// Returns an error message if this node is a former member. Returns `None` if it is a member
     /// or has never been one.
     fn was_member(&self) -> Option<String> {
@@ -510,7 +538,9 @@ impl Membership {
         let is_member = snapshot.member(self.cluster.me()).is_some();
         let was_member = !is_member && has_joined(self.engine.as_ref()).unwrap_or(true);
         was_member.then(|| {
-            "this directory belongs to a node that has left the cluster: start with an empty one"
+            "this directory belongs to a node that has left the cluster: start with an empty one. \
+             If the node was removed or replaced, keep this directory: it may hold the only copy \
+             of writes at ONE"
                 .to_owned()
         })
     }
@@ -525,7 +555,9 @@ impl Membership {
         if asked_at.is_none_or(|at| now.saturating_duration_since(at) >= LOOK_PAUSE) {
             *asked_at = Some(now);
             let change = MetadataChange::Join(member.clone());
-            if let Err(error) = self.proposals.propose(change, now + PROPOSE_WAIT).await {
+            let proposal =
+                self.proposals.propose_replacing(member.clone(), change, now + PROPOSE_WAIT);
+            if let Err(error) = proposal.await {
                 tracing::info!(%error, "this node owns no partitions yet");
             }
         }
@@ -555,54 +587,5 @@ impl Membership {
             return true;
         }
         self.commits.commit(NoteJoined).await.is_ok()
-    }
-
-    /// Returns an error message if another node with this host id runs at the registered address.
-    async fn twin(&self, known: &Member) -> Option<String> {
-        let here = self.address.internode;
-        if known.internode == here {
-            return None;
-        }
-        let reply = self.ask(known.into(), PeerRequest::Ping).await?;
-        (reply.from.internode != here).then(|| {
-            let address = known.internode;
-            format!("the node at {address} has the same host id: one data directory is a copy")
-        })
-    }
-}
-
-/// Returns whether `member` is the only member and its previous store is the only acceptor.
-fn has_lost_only_voter(snapshot: &Snapshot, member: &Member) -> bool {
-    let [known] = &snapshot.value.members[..] else { return false };
-    let is_only_voter = snapshot.value.acceptors.now().as_slice() == [known.store];
-    is_only_voter && known.host == member.host && known.store != member.store
-}
-
-/// Returns an error message if the node's rack or data center has changed while keyspaces exist.
-/// They determine replica placement, so they must not change once there can be rows.
-fn check_location_change(snapshot: &Snapshot, known: &Member, member: &Member) -> Option<String> {
-    let place = |member: &Member| format!("{} / {}", member.datacenter, member.rack);
-    let (was, is) = (place(known), place(member));
-    (was != is && !snapshot.keyspaces.is_empty()).then(|| {
-        format!(
-            "this node is registered in {was} and configured as {is}: its rows would have to move"
-        )
-    })
-}
-
-async fn resolve(seed: &str) -> Option<SocketAddr> {
-    if let Ok(address) = seed.parse() {
-        return Some(address);
-    }
-    match timeout(SEED_WAIT, tokio::net::lookup_host(seed)).await {
-        Ok(Ok(mut addresses)) => addresses.next(),
-        Ok(Err(error)) => {
-            tracing::debug!(seed, %error, "could not resolve the address of a seed");
-            None
-        }
-        Err(_) => {
-            tracing::debug!(seed, "timed out resolving the address of a seed");
-            None
-        }
     }
 }

@@ -7,9 +7,12 @@
 //! Invariant: a connection eventually fails if the remote host is permanently gone. See
 //! [`Purpose`].
 
+mod cuts;
+mod pauses;
+
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,10 +20,17 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use futures::FutureExt as _;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::tcp::OwnedReadHalf;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+pub use self::cuts::Cuts;
+pub use self::pauses::{PauseDetector, PauseWatch};
+
+/// An upper bound of the connections that wait to be accepted on one port.
+const BACKLOG_MAX: usize = 4_096;
 
 /// An internode connection fails when the peer's host acknowledges nothing for this long. Otherwise
 /// a partitioned connection would last until TCP gives up after about 15 minutes, and the node
@@ -100,6 +110,11 @@ pub trait ListenSocket: Send + Sync + fmt::Debug {
     /// Accepts the next connection. The future is cancel-safe.
     async fn accept(&self) -> io::Result<Connection>;
 
+    /// Closes the connections that wait to be accepted.
+    fn close_waiting(&self) {
+        while let Some(Ok(_)) = self.accept().now_or_never() {}
+    }
+
     /// Returns the local address.
     fn address(&self) -> io::Result<SocketAddr>;
 }
@@ -108,6 +123,8 @@ pub trait ListenSocket: Send + Sync + fmt::Debug {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TcpNetwork {
     from: Option<IpAddr>,
+    /// An advertised address of this node, and the local address that is dialed in its place.
+    own: Option<(SocketAddr, SocketAddr)>,
 }
 
 impl TcpNetwork {
@@ -115,7 +132,20 @@ impl TcpNetwork {
     /// peers and firewalls can identify the node. With a wildcard address, the operating system
     /// chooses the source.
     pub fn from_address(address: IpAddr) -> Self {
-        Self { from: (!address.is_unspecified()).then_some(address) }
+        Self { from: (!address.is_unspecified()).then_some(address), own: None }
+    }
+
+    /// Sends connections for `advertised` straight to this node's listener at `bound`. Behind NAT,
+    /// a node often cannot reach its own public address.
+    #[must_use]
+    pub fn reaching_itself(self, advertised: SocketAddr, bound: SocketAddr) -> Self {
+        let local = match bound.ip() {
+            ip if !ip.is_unspecified() => ip,
+            // A listener on `::` also accepts IPv4, and IPv6 loopback can be turned off.
+            ip if ip.is_ipv4() || advertised.is_ipv4() => Ipv4Addr::LOCALHOST.into(),
+            _ => Ipv6Addr::LOCALHOST.into(),
+        };
+        Self { own: Some((advertised, SocketAddr::new(local, bound.port()))), ..self }
     }
 
     /// Returns the source address for a connection to `to`, or `None` if the listen address is a
@@ -131,6 +161,10 @@ impl TcpNetwork {
 #[async_trait]
 impl Network for TcpNetwork {
     async fn connect(&self, to: SocketAddr, _: &'static str) -> io::Result<Connection> {
+        let to = match self.own {
+            Some((advertised, local)) if advertised == to => local,
+            _ => to,
+        };
         let socket = if to.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
         if let Some(origin) = self.origin(to.ip()) {
             socket.bind(origin)?;
@@ -163,6 +197,12 @@ impl ListenSocket for TcpPort {
                 return Ok(connection);
             }
         }
+    }
+
+    fn close_waiting(&self) {
+        // This asks the kernel, because the runtime may not know of the connections yet.
+        let socket = SockRef::from(&self.socket);
+        (0..BACKLOG_MAX).map_while(|_| socket.accept().ok()).for_each(drop);
     }
 
     fn address(&self) -> io::Result<SocketAddr> {
@@ -218,7 +258,6 @@ fn set_options(stream: &TcpStream, purpose: Purpose) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;

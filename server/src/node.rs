@@ -8,6 +8,8 @@
 //! ```
 
 mod auth_parts;
+mod client_port;
+pub mod clone;
 mod departure;
 mod environment;
 mod files;
@@ -19,6 +21,7 @@ mod parts;
 mod serve;
 mod table_epoch;
 
-pub use environment::{Environment, Orders, Pace, Threads};
+pub use client_port::{InitPort, Initializer};
+pub use environment::{Environment, Order, Orders, Pace, Threads};
 pub use machine::memory_limit;
 pub use serve::{Ended, run, run_on};

@@ -11,6 +11,7 @@
 
 mod call;
 mod codec;
+mod compression;
 mod counters;
 mod link;
 mod listen;
@@ -22,6 +23,7 @@ mod silence;
 
 pub use call::{Call, CallFailure, Peers, decode, encode};
 pub use codec::{CodecError, Frame};
+pub use compression::CompressionPolicy;
 pub use counters::PeerCounters;
 pub use link::{CallError, OnReply, PeerReply};
 pub use listen::{Answers, Handler, HandlerStart, Listener};

@@ -34,13 +34,13 @@ mod votes;
 mod write;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use batch_log::{BatchLog, BatchRecord, BatchesWaiting, CutRecords, Retention};
 pub(crate) use bulk::yield_between_rows;
 pub use change_log::{HandedEntries, LogAnswer, LogQuery, LogStats, LogUnavailable, TrimPoint};
 pub use index::{
-    CANDIDATE_BYTES_MAX, Candidates, IndexError, IndexState, LocalSearch, SearchQuery, Sweep,
+    CANDIDATE_BYTES_MAX, Candidates, IndexError, IndexState, LocalSearch, ReplicaIndexes,
+    SearchQuery, Sweep,
 };
 pub(crate) use occupied::{occupied_partitions, occupied_tables};
 pub use read::disk_pool::DiskPool;
@@ -67,7 +67,7 @@ pub use write::apply::{Apply, IncomingRow};
 pub use write::failure::WriteFailure;
 pub use write::range_deletes::{RangeDelete, RangeDeletes};
 pub use write::receipts::ReceiptError;
-pub use write::stamp::{PlacementCheck, Stamp, StampListener, StampedRows};
+pub use write::stamp::{Stamp, StampCheck, StampListener, StampedRows};
 pub use write::stand_in_quota::StandInQuota;
 pub use write::throttle::GarbageThrottle;
 
@@ -79,6 +79,7 @@ use self::reclaim::dead_cells::RecentPurges;
 use self::repair::piece::UnreadableRows;
 use self::votes::GroupCache;
 use self::write::large_tables::LargeTables;
+use crate::counter::Counter;
 use crate::faults::Faults;
 use crate::memory::{Memory, MemoryUse};
 use crate::store::cache::range_index::RangeIndex;
@@ -120,43 +121,43 @@ pub struct Replica {
 #[derive(Debug, Default)]
 pub struct ReplicaCounters {
     /// Dots that were received twice with different contents. Both versions are kept.
-    pub duplicate_dots: AtomicU64,
+    pub duplicate_dots: Counter,
     /// Failed reads of stored rows.
-    pub damaged_rows: AtomicU64,
+    pub damaged_rows: Counter,
     /// Unreadable rows that were repaired from another replica.
-    pub repaired_rows: AtomicU64,
+    pub repaired_rows: Counter,
     /// Tombstones that were purged.
-    pub purged_rows: AtomicU64,
+    pub purged_rows: Counter,
     /// Stretches of them that were purged together.
-    pub purged_stretches: AtomicU64,
+    pub purged_stretches: Counter,
     /// Null cells that were purged from live rows.
-    pub purged_cells: AtomicU64,
+    pub purged_cells: Counter,
     /// Bytes of expired values that were dropped.
-    pub expired_bytes: AtomicU64,
+    pub expired_bytes: Counter,
     /// Rows that cleanup removed because other nodes own them now.
-    pub cleaned_up_rows: AtomicU64,
+    pub cleaned_up_rows: Counter,
     /// Writes of rows whose version vector has more actors than it should.
-    pub long_vectors: AtomicU64,
+    pub long_vectors: Counter,
     /// Hidden values of merge tables that a write has replaced.
-    pub hidden_values_overwritten: AtomicU64,
+    pub hidden_values_overwritten: Counter,
     /// Receipts that were stored for increments with an idempotency key.
-    pub receipts_stored: AtomicU64,
+    pub receipts_stored: Counter,
     /// Receipts that were deleted because of their age.
-    pub receipts_deleted: AtomicU64,
+    pub receipts_deleted: Counter,
     /// Increments that were not counted again, because they had a receipt.
-    pub increments_repeated: AtomicU64,
+    pub increments_repeated: Counter,
     /// Reads that missed the caches and were given to the [`DiskPool`].
-    pub pooled_reads: AtomicU64,
+    pub pooled_reads: Counter,
     /// Pages that were served from the partition cache.
-    pub partition_cache_hits: AtomicU64,
+    pub partition_cache_hits: Counter,
     /// Searches of a local secondary index.
-    pub index_searches: AtomicU64,
+    pub index_searches: Counter,
     /// Searches after which the coordinator had to scan the rows.
-    pub index_searches_declined: AtomicU64,
+    pub index_searches_declined: Counter,
     /// Bytes of change log entries that were removed because of their age.
-    pub change_bytes_expired: AtomicU64,
+    pub change_bytes_expired: Counter,
     /// Bytes of change log entries that were removed early, to limit the size or to free the disk.
-    pub change_bytes_evicted: AtomicU64,
+    pub change_bytes_evicted: Counter,
 }
 
 impl std::fmt::Debug for Replica {
@@ -313,6 +314,11 @@ impl Replica {
         self.fence.as_ref().is_some_and(|fence| !fence.is_exchanged())
     }
 
+    /// Whether the store has gone back, and its rows are not known to be newer than every purge.
+    pub fn may_predate_purge(&self) -> bool {
+        self.has_lost_data() && crate::store::records::old_copy::is_in_doubt(self.engine.as_ref())
+    }
+
     /// Replaces the store id with `fresh`, so that the store recovers as after a loss.
     ///
     /// # Errors
@@ -346,13 +352,9 @@ impl Replica {
 }
 
 impl ReplicaCounters {
-    fn count(counter: &AtomicU64, by: usize) {
-        counter.fetch_add(by as u64, Ordering::Relaxed);
-    }
-
     /// Counts and logs a stored row that cannot be read.
     fn damaged(&self, key: &[u8], error: &dyn std::fmt::Display) -> FetchFailure {
-        Self::count(&self.damaged_rows, 1);
+        self.damaged_rows.increment();
         tracing::error!(
             key_len = key.len(), %error,
             "a stored row cannot be read: refusing the request"

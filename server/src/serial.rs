@@ -1,7 +1,7 @@
 //! Conditional statements and SERIAL reads, by Multi-Paxos among the replicas of a ring partition.
 //!
 //! ```text
-//! coordinator ─> proposer: queue per key ─> read a quorum ─> evaluate ─> propose ─> commit ─> answer
+//! coordinator ─> proposer: queue per key ─> quorum read ─> evaluate ─> propose ─> commit ─> answer
 //! ```
 //!
 //! | files | purpose |
@@ -15,8 +15,8 @@
 //! | `settle` | the terms that a move or a lost disk requires |
 //! | `upkeep` | discards finished proposals, recovers abandoned ones and deletes obsolete state |
 //!
-//! The pure rules are in [`ring::serial`], and their storage is in `replica/votes`. Start reading at
-//! `execute.rs`.
+//! The pure rules are in [`ring::serial`], and their storage is in `replica/votes`. Start reading
+//! at `execute.rs`.
 //!
 //! Invariant: a statement is answered only when a quorum has its rows, and the rows that it read.
 //! A statement whose proposal may be stored anywhere is never evaluated again.
@@ -38,7 +38,6 @@ mod upkeep;
 mod view;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
@@ -53,6 +52,7 @@ use crate::clock::{Clock, HybridClock, Random};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::coord::{Coordinator, Timeouts};
+use crate::counter::Counter;
 use crate::faults::Faults;
 use crate::peer::Pool;
 use crate::register::MetadataCache;
@@ -91,21 +91,21 @@ pub struct SerialLimits {
 #[derive(Debug, Default)]
 pub struct SerialCounters {
     /// Statements of this node's clients that were applied.
-    pub applied: AtomicU64,
+    pub applied: Counter,
     /// Statements of this node's clients whose condition was false.
-    pub not_applied: AtomicU64,
+    pub not_applied: Counter,
     /// Statements of this node's clients whose outcome is unknown.
-    pub unknown: AtomicU64,
+    pub unknown: Counter,
     /// Statements of this node's clients that failed without writing.
-    pub refused: AtomicU64,
+    pub refused: Counter,
     /// Statements that had to wait here for an earlier one on the same key.
-    pub contended: AtomicU64,
+    pub contended: Counter,
     /// Terms that this node has established.
-    pub terms: AtomicU64,
+    pub terms: Counter,
     /// Terms of this node that a higher ballot has ended or prevented.
-    pub preempted: AtomicU64,
+    pub preempted: Counter,
     /// Proposals of earlier terms that this node has finished.
-    pub recovered: AtomicU64,
+    pub recovered: Counter,
 }
 
 impl SerialLimits {
@@ -152,8 +152,4 @@ impl std::fmt::Debug for Serial {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Serial").field("counters", &self.counters).finish_non_exhaustive()
     }
-}
-
-fn count(counter: &AtomicU64) {
-    counter.fetch_add(1, Ordering::Relaxed);
 }

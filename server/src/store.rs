@@ -6,8 +6,9 @@
 //! actors under which the store mints dots.
 //!
 //! ```text
-//! data_dir/lock        locked by the process that uses the directory
+//! data_dir/lock        locked by the process that uses the directory; has space for the next start
 //!          identity    host id, store id, start counter
+//!          clone       only after `starling clone`: the cluster that this is a copy of
 //!          rows/       RocksDB: rows, marks, hints, register, local, default, journal
 //!              WATERMARK   the WAL was synced at least up to this point
 //!              INGESTIONS  the WAL has counted at least this many ingested files
@@ -37,6 +38,7 @@ pub mod rocks;
 pub mod runs;
 mod salvage;
 pub mod simulated;
+pub(crate) mod stopped;
 #[cfg(test)]
 mod suite;
 mod watermark;
@@ -119,6 +121,7 @@ pub fn open(
     identity::refuse_newer_format(&directory)?;
     let salvage = Salvage::of(directory.path(), directory.rows_path(), options);
     let engine: Arc<dyn Engine> = Arc::new(salvage.open()?);
+    directory::keep_space_for_next_start(path, engine.maintenance().space()?.free_bytes);
     let first_sequence = engine.sequence();
     let identity = Identity::boot(engine.as_ref(), Box::new(directory), fresh)?;
     let writer = Writer::boot(engine.as_ref(), identity.store_identity(), first_sequence, fresh())?;
@@ -140,7 +143,7 @@ pub fn open_in_memory(
 
 #[cfg(test)]
 mod tests {
-    use super::commit::{CommitError, Committer, Mutation, View};
+    use super::commit::{CommitError, Committer, Mutation, WriteTxn};
     use super::engine::Family;
     use super::identity::{Origin, RenewalReason};
     use super::*;
@@ -154,8 +157,8 @@ mod tests {
             8
         }
 
-        fn run(self, view: &mut View<'_>) {
-            view.put(Family::Rows, self.0.to_be_bytes().to_vec(), &b"value"[..]);
+        fn run(self, txn: &mut WriteTxn<'_>) {
+            txn.put(Family::Rows, self.0.to_be_bytes().to_vec(), &b"value"[..]);
         }
     }
 

@@ -34,6 +34,7 @@ pub use kept::{TraceLimits, TracedSession, Traces, decode_trace, encode_trace};
 pub use schema::traced::{Component, Event, TraceRecord, TraceRequest};
 
 use crate::clock::Clock;
+use crate::durations::micros;
 
 /// The maximum number of events in one trace.
 pub const EVENTS_MAX: usize = 1_000;
@@ -154,7 +155,7 @@ impl Trace {
 impl Recording {
     fn elapsed_us(&self) -> u64 {
         let elapsed = self.clock.now().saturating_duration_since(self.begun);
-        u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX)
+        micros(elapsed)
     }
 }
 

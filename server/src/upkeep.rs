@@ -2,6 +2,7 @@
 
 pub mod anti_entropy;
 pub mod clock_bound;
+pub mod disk_health;
 pub mod handoff;
 pub mod index;
 pub mod moves;

@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use driver::scylla::cluster::metadata::ColumnKind;
 use driver::{ExecuteError, Request, ServerErrorKind, Session};
 use sql::Qualified;
 use types::Value;
@@ -102,6 +103,14 @@ pub(crate) fn column_names(session: &Session) -> BTreeMap<String, BTreeMap<Strin
         }
     }
     keyspaces
+}
+
+/// Returns the names of a table's static columns.
+pub(crate) fn static_columns(session: &Session, name: &TableName) -> BTreeSet<String> {
+    let state = session.scylla().get_cluster_state();
+    let table = state.get_keyspace(&name.keyspace).and_then(|it| it.tables.get(&name.table));
+    let columns = table.into_iter().flat_map(|table| &table.columns);
+    columns.filter(|(_, it)| it.kind == ColumnKind::Static).map(|(name, _)| name.clone()).collect()
 }
 
 fn is_view(session: &Session, name: &TableName) -> bool {

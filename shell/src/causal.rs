@@ -25,6 +25,7 @@
 mod observe;
 mod recent;
 mod rewrite;
+mod split;
 
 use bytes::Bytes;
 use driver::KeyColumn;
@@ -33,8 +34,10 @@ use recent::LruMap;
 
 pub(crate) use observe::{Read, Seen};
 pub(crate) use rewrite::{
-    RewrittenSelect, RewrittenWrite, add_context, context_marker, is_conditional, table_in_batch,
+    RewrittenSelect, RewrittenWrite, add_context, context_marker, is_conditional, level_of,
+    table_in_batch,
 };
+pub(crate) use split::{as_batch, by_row};
 
 /// A siblings table.
 #[derive(Debug, Clone, PartialEq, Eq)]

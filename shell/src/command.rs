@@ -16,6 +16,7 @@ use sql::Statement;
 use types::{Consistency, UnknownConsistency};
 
 use crate::common::access::Password;
+use crate::common::host::Host;
 use crate::common::print::Expand;
 use crate::copy::{CopyCommand, FormError};
 
@@ -33,7 +34,7 @@ pub(crate) enum Command {
     /// Show or set the serial consistency level.
     SerialConsistency(Option<Consistency>),
     /// Show or set whether writes carry causal contexts.
-    Causal(Option<bool>),
+    Causal(Option<CausalMode>),
     /// Show or set whether statements are traced.
     Tracing(Option<bool>),
     /// Show or set when rows are printed vertically (one column per line).
@@ -60,6 +61,8 @@ pub(crate) enum Command {
     Watch(Duration),
     /// Print the changes of a table. The name is kept as typed.
     WatchTable(String),
+    /// Connect to this node, or again to the one that was named last.
+    Connect(Option<Host>),
     /// Switch to another role. Without a password, the shell prompts for it.
     Login { role: String, password: Option<Password> },
     /// List this many recent history entries.
@@ -76,6 +79,16 @@ pub(crate) enum Command {
     Exit,
     /// Copy a table into a file, or a file into a table.
     Copy(Box<CopyCommand>),
+}
+
+/// Which causal contexts writes carry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CausalMode {
+    Off,
+    /// Those of the rows that were shown or written.
+    On,
+    /// Like `On`, and an UPDATE first reads a row that has none.
+    Auto,
 }
 
 /// What a name pattern searches for.
@@ -187,7 +200,7 @@ impl Command {
         Some(match *first {
             "CONSISTENCY" => consistency(rest),
             "SERIAL" => serial_consistency(rest),
-            "CAUSAL" => switch(rest, "CAUSAL [ON|OFF]").map(Self::Causal),
+            "CAUSAL" => causal(rest),
             "TRACING" => switch(rest, "TRACING [ON|OFF]").map(Self::Tracing),
             "ELAPSED" => switch(rest, "ELAPSED [ON|OFF]").map(Self::Timing),
             "\\TIMING" => switch(rest, "\\timing [on|off]").map(Self::Timing),
@@ -201,11 +214,15 @@ impl Command {
             "\\DT" => find(SearchTarget::Tables, arguments),
             "\\L" => find(SearchTarget::Keyspaces, arguments),
             "SHOW" if matches!(rest, ["TABLES" | "KEYSPACES"]) => Ok(described(rest[0])),
+            "SHOW" if let Ok(describe @ Statement::Describe(_)) = sql::parse(text) => {
+                Ok(Self::Describe(describe.to_string()))
+            }
             "SHOW" => show(rest, arguments).map(Self::Show),
             "\\NODE" => node::parse(rest).map(Self::Node),
             "\\WATCH" => watch(rest),
             "WATCH" if let [table] = arguments => Ok(Self::WatchTable((*table).to_owned())),
             "WATCH" => form("WATCH table"),
+            "\\CONNECT" | "\\C" => connect(arguments),
             "LOGIN" => login(arguments),
             "HISTORY" => history(rest),
             "UNICODE" => alone(rest, Self::Unicode, "UNICODE"),
@@ -282,6 +299,24 @@ fn serial_consistency(rest: &[&str]) -> Parsed {
     Ok(Command::SerialConsistency(Some(level)))
 }
 
+fn causal(rest: &[&str]) -> Parsed {
+    Ok(Command::Causal(match rest {
+        [] => None,
+        ["ON"] => Some(CausalMode::On),
+        ["OFF"] => Some(CausalMode::Off),
+        ["AUTO"] => Some(CausalMode::Auto),
+        _ => return form("CAUSAL [ON|OFF|AUTO]"),
+    }))
+}
+
+fn connect(arguments: &[&str]) -> Parsed {
+    Ok(Command::Connect(match arguments {
+        [] => None,
+        [host] if let Ok(host) = unquoted(host).parse() => Some(host),
+        _ => return form("\\connect [HOST[:PORT]]"),
+    }))
+}
+
 fn expand(rest: &[&str]) -> Parsed {
     Ok(Command::Expand(match rest {
         [] => None,
@@ -352,7 +387,7 @@ const SHOW: &str = "SHOW VERSION, HOST, SESSION id, REPLICAS table key, \
                     REPLICAS token [keyspace], SIBLINGS table key, CONFLICTS [table [key]], \
                     RING, HINTS, REPAIR [table], STALENESS, INDEXES, EVENTS [kind], \
                     STATEMENTS [BY TIME|P99|CALLS|ERRORS|ROWS], TABLE STATS, HOT KEYS [table], \
-                    TABLES or KEYSPACES";
+                    TABLES or KEYSPACES; hint: SHOW CREATE TABLE name shows columns and indexes";
 
 fn show(rest: &[&str], arguments: &[&str]) -> Result<Show, CommandError> {
     Ok(match rest {

@@ -8,7 +8,7 @@ use crate::help::{COMMANDS, CONCEPTS, STATEMENTS};
 /// The keywords that may follow each command prefix, in upper case.
 const ARGUMENTS: &[(&str, &[&str])] = &[
     ("CAPTURE", &["OFF"]),
-    ("CAUSAL", &["ON", "OFF"]),
+    ("CAUSAL", &["ON", "OFF", "AUTO"]),
     ("ELAPSED", &["ON", "OFF"]),
     ("EXPAND", &["ON", "OFF", "AUTO"]),
     ("PAGING", &["ON", "OFF"]),
@@ -19,6 +19,8 @@ const ARGUMENTS: &[(&str, &[&str])] = &[
         &[
             "TABLES",
             "KEYSPACES",
+            "DATABASES",
+            "CREATE",
             "VERSION",
             "HOST",
             "SESSION",
@@ -38,12 +40,16 @@ const ARGUMENTS: &[(&str, &[&str])] = &[
     ),
     ("SHOW STATEMENTS", &["BY"]),
     ("SHOW STATEMENTS BY", &["TIME", "P99", "CALLS", "ERRORS", "ROWS"]),
+    ("SHOW CREATE", &["TABLE"]),
     ("SHOW TABLE", &["STATS"]),
     ("SHOW HOT", &["KEYS"]),
     ("SHOW EVENTS", &["NODE", "MEMBERSHIP", "SCHEMA", "HANDOFF", "STORE"]),
     ("SHOW RING", &["ALL"]),
     ("TRACING", &["ON", "OFF"]),
-    ("\\NODE", &["add", "kill", "pause", "resume", "start", "stop", "wipe"]),
+    (
+        "\\NODE",
+        &["add", "cut", "heal", "kill", "pause", "resume", "roots", "start", "stop", "wipe"],
+    ),
 ];
 
 /// Returns the completions at byte offset `at` of the input.
@@ -87,6 +93,7 @@ pub(crate) fn complete(text: &str, at: usize, names: &Names) -> Completion {
         }
         ["SHOW", "REPLICAS" | "SIBLINGS" | "CONFLICTS" | "REPAIR"]
         | ["SHOW", "HOT", "KEYS"]
+        | ["SHOW", "CREATE", "TABLE"]
         | ["COPY" | "WATCH" | "\\D" | "\\DT"] => as_if(text, start, at, "SELECT * FROM ", names),
         ["SHOW", "REPLICAS", token] if token.parse::<i64>().is_ok() => {
             as_if(text, start, at, "USE ", names)

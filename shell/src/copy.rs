@@ -56,6 +56,7 @@ use driver::{ConflictMode, Session};
 
 pub(crate) use error::CopyError;
 pub(crate) use form::{CopyCommand, FormError, is_copy};
+pub(crate) use jsonl::json_value;
 
 use form::Direction;
 use options::{Options, Versions};
@@ -90,6 +91,9 @@ impl CopyCommand {
         }
         if self.options.versions == Versions::Newest {
             more.push_str(", newest versions");
+        }
+        if self.options.replaces {
+            more.push_str(", replacing");
         }
         let (table, id, columns) = (table.shown(), table.id, layout.names().collect::<Vec<_>>());
         format!(
@@ -138,6 +142,9 @@ impl Copier<'_> {
         }
         if copy.options.ttl.is_some() {
             return Err(CopyError::CountersExpire { table: table.shown() });
+        }
+        if copy.options.replaces {
+            return Err(CopyError::CountersReplaced { table: table.shown() });
         }
         match files::import_all(self.session, copy, table).await {
             Err(CopyError::Begun { .. }) => Err(refusal()),

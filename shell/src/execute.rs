@@ -3,6 +3,8 @@
 //! [`statement`] executes CQL statements. [`show`], [`describe`] and [`trace`] implement the
 //! commands that query the server.
 
+mod conflicts;
+mod connect;
 mod describe;
 mod error;
 mod node;
@@ -16,25 +18,25 @@ mod staleness;
 mod statement;
 mod statistics;
 mod trace;
+mod waiting;
 mod watch;
+mod write;
 
 use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use driver::{Builder, Coordinator, Session};
+use driver::{Coordinator, ExecuteError, Session};
 use sql::Names;
-use tokio::time::timeout;
 use types::Consistency;
 
 use crate::catalog::{Catalog, column_names};
 use crate::causal::Contexts;
-use crate::command::Command;
-use crate::common::access::{Access, Password};
+use crate::command::{CausalMode, Command};
+use crate::common::access::Access;
 use crate::common::print::{Expand, Format};
-use crate::common::screen::{Output, Screen, data, note, warn};
+use crate::common::screen::{Output, Screen, data};
 use crate::copy::{Copier, CopyCommand};
 use crate::help::help;
 use crate::playground::control::Playground;
@@ -44,24 +46,21 @@ use paging::PageSize;
 pub(crate) use error::ShellError;
 pub(crate) use paging::{Pause, Turn};
 
-/// How long the prompt waits for a new session after Ctrl-C, before and after it says so. The
-/// driver needs ten seconds to give up on a node that does not respond.
-const RECONNECT_NOTICE: Duration = Duration::from_secs(1);
-const RECONNECT_LIMIT: Duration = Duration::from_secs(15);
-
 /// A shell that is connected to a cluster.
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "they are independent states")]
 pub(crate) struct Shell {
     session: Session,
     /// The contact points and the access of `session`, for a session that replaces it.
     hosts: Vec<String>,
     access: Access,
+    request_timeout: Option<Duration>,
     /// The version of this program.
     version: String,
     format: Format,
     output: Output,
-    is_causal: bool,
+    /// The mode that CAUSAL has set, and the mode until then.
+    causal: Option<CausalMode>,
+    default_causal: CausalMode,
     is_traced: bool,
     expand: Expand,
     paging: PageSize,
@@ -81,7 +80,7 @@ pub(crate) struct Shell {
     last: Option<String>,
     /// Whether statements are read from standard input.
     input_is_taken: bool,
-    /// Whether a request may be running. It stays set if Ctrl-C drops the future of `run`.
+    /// Whether a request may be running. It stays set after Ctrl-C or a timeout.
     is_running: bool,
     /// The nodes that `\node` controls, if this is the shell of a playground.
     playground: Option<Arc<Playground>>,
@@ -104,6 +103,8 @@ pub(crate) struct Options {
     pub(crate) consistency: Consistency,
     /// The maximum number of rows whose contexts are kept.
     pub(crate) contexts_max: usize,
+    /// How long to wait for a response. `None` waits while the node is alive.
+    pub(crate) request_timeout: Option<Duration>,
 }
 
 /// What the caller should do after a command or statement.
@@ -129,7 +130,8 @@ pub(crate) enum Next {
 impl Shell {
     /// Connects to a cluster through these contact points, given as `host:port`.
     pub(crate) async fn connect(hosts: &[String], options: Options) -> Result<Self, ShellError> {
-        let builder = builder(options.keyspace).consistency(options.consistency);
+        let builder =
+            connect::builder(options.keyspace, options.consistency, options.request_timeout);
         let (session, access) = options.access.connect(builder, hosts).await?;
         access.warn_if_anonymous(&session);
         let screen = Screen::detect();
@@ -138,10 +140,12 @@ impl Shell {
             session,
             hosts: hosts.to_vec(),
             access,
+            request_timeout: options.request_timeout,
             version: options.version,
             format: options.format,
             output: Output::new(if options.has_colours { screen } else { screen.plain() }),
-            is_causal: true,
+            causal: None,
+            default_causal: CausalMode::On,
             is_traced: false,
             expand: Expand::Auto,
             paging: PageSize::UNASKED,
@@ -162,6 +166,15 @@ impl Shell {
     pub(crate) fn pause_with(&mut self, pause: Box<dyn Pause>) {
         self.pause = Some(pause);
         self.paging = PageSize::ASKED;
+    }
+
+    /// Says whether the next statements are typed at a prompt, or come from a script.
+    pub(crate) fn set_typed(&mut self, is_typed: bool) {
+        self.default_causal = if is_typed { CausalMode::Auto } else { CausalMode::On };
+    }
+
+    fn causal(&self) -> CausalMode {
+        self.causal.unwrap_or(self.default_causal)
     }
 
     /// Returns the startup banner.
@@ -203,41 +216,16 @@ impl Shell {
     /// Executes one command or statement.
     pub(crate) async fn run(&mut self, item: &str) -> Result<Next, ShellError> {
         let command = Command::parse(item);
-        self.is_running = !matches!(command, Some(Ok(Command::Node(_) | Command::Login { .. })));
+        self.is_running = !matches!(
+            command,
+            Some(Err(_) | Ok(Command::Node(_) | Command::Login { .. } | Command::Connect(_)))
+        );
         let next = match command {
             Some(command) => self.command(command?).await,
             None => self.statement(item).await.map(|()| Next::Go),
         };
-        self.is_running = false;
+        self.is_running = matches!(next, Err(ShellError::Execute(ExecuteError::Silent { .. })));
         next
-    }
-
-    /// Stops the read that an interrupted [`Self::run`] may have left on a node.
-    ///
-    /// The protocol cannot cancel a request, but a node stops the reads of a closed connection. So
-    /// this replaces the session, which needs neither a permission nor the admin port.
-    pub(crate) async fn cancel_abandoned(&mut self) {
-        if !std::mem::take(&mut self.is_running) {
-            return;
-        }
-        // The first contact point becomes the coordinator.
-        let home = self.home.map(|home| home.address.to_string());
-        let hosts: Vec<_> = home.into_iter().chain(self.hosts.clone()).collect();
-        let mut connecting = pin!(self.access.connect(self.same_settings(), &hosts));
-        let mut connected = timeout(RECONNECT_NOTICE, &mut connecting).await;
-        if connected.is_err() {
-            note("reconnecting, which stops a read on the node; Ctrl-C skips this");
-            connected = timeout(RECONNECT_LIMIT, connecting).await;
-        }
-        let why = match connected {
-            Ok(Ok((session, _))) => {
-                self.session = session;
-                return;
-            }
-            Ok(Err(error)) => error.to_string(),
-            Err(_) => "timed out".to_owned(),
-        };
-        warn(&format!("a read may continue until the shell exits: cannot reconnect: {why}"));
     }
 
     async fn command(&mut self, command: Command) -> Result<Next, ShellError> {
@@ -257,6 +245,7 @@ impl Shell {
             Command::Clear if self.output.screen.is_terminal() => data("\u{1b}[2J\u{1b}[H")?,
             Command::Clear => {}
             Command::Login { role, password } => self.log_in(role, password).await?,
+            Command::Connect(host) => self.connect_to(host).await?,
             Command::Source(path) => return Ok(Next::Source(path)),
             Command::History(entries) => return Ok(Next::History(entries)),
             Command::Watch(every) => {
@@ -272,28 +261,6 @@ impl Shell {
         Ok(Next::Go)
     }
 
-    /// Replaces the session with one of another role. After an error the old session remains.
-    async fn log_in(&mut self, role: String, password: Option<Password>) -> Result<(), ShellError> {
-        let password = match password {
-            Some(password) => password,
-            None => Password::ask(&role)?.ok_or(ShellError::LoginWithoutPassword)?,
-        };
-        // The shell stays with its coordinator.
-        let home = self.home.map(|home| vec![home.address.to_string()]);
-        let hosts = home.unwrap_or_else(|| self.hosts.clone());
-        let (session, access) =
-            self.access.as_role(role, password).connect(self.same_settings(), &hosts).await?;
-        let said = format!("logged in as {}", session.user().ok_or(ShellError::NoRoles)?);
-        (self.home, self.session, self.access) = (session.home(), session, access);
-        self.catalog.clear();
-        Ok(self.output.screen.say(&said)?)
-    }
-
-    /// Returns the settings of a session that replaces the current one.
-    fn same_settings(&self) -> Builder {
-        builder(self.session.keyspace()).consistency(self.session.consistency())
-    }
-
     /// Reserves standard input for statements, so that nothing else reads it.
     pub(crate) fn take_input(&mut self) {
         self.input_is_taken = true;
@@ -304,9 +271,4 @@ impl Shell {
         let said = copier.run(copy).await?;
         Ok(self.output.screen.say(&said)?)
     }
-}
-
-/// Returns the settings of a shell's session.
-fn builder(keyspace: Option<String>) -> Builder {
-    keyspace.into_iter().fold(Session::builder().stay(), Builder::keyspace)
 }

@@ -32,9 +32,10 @@ pub(crate) const COMMANDS: &[Topic] = &[
     ),
     topic(
         &["CAUSAL"],
-        "CAUSAL [ON|OFF]",
+        "CAUSAL [ON|OFF|AUTO]",
         "shows or sets whether writes carry the causal context of the row as this shell last saw \
-         it, so that they replace exactly the versions that you have seen",
+         it, so that they replace exactly the versions that you have seen; with AUTO, the default \
+         at a prompt, an UPDATE first reads a row that you have not seen",
     ),
     topic(&["CLEAR", "CLS"], "CLEAR", "clears the screen"),
     topic(
@@ -98,15 +99,15 @@ pub(crate) const COMMANDS: &[Topic] = &[
         "SHOW TABLES | KEYSPACES | VERSION | HOST | SESSION id | REPLICAS table key | REPLICAS \
          token [keyspace] | SIBLINGS table key | CONFLICTS [table [key]] | RING [ALL] | HINTS | \
          REPAIR [table] | STALENESS | INDEXES | STATEMENTS [BY TIME | P99 | CALLS | ERRORS | ROWS] \
-         | TABLE STATS | HOT KEYS [table] | EVENTS [kind]",
+         | TABLE STATS | HOT KEYS [table] | EVENTS [kind] | CREATE TABLE name",
         "shows, respectively: the tables, the keyspaces, the software versions, the coordinator, \
          a request trace, what each replica stores of a row, the replicas of a token, all versions \
          of a row with their dots, the rows with conflicts (with a key, the concurrent values of \
          that row), each node's share of the ring (with ALL, the owner of each ring \
          partition), the pending hints of all nodes, whether the replicas agree, how soon reads \
          at ONE see a write, how far each node has built each index, the most expensive statements \
-         of the last five minutes, the requests per table, the busiest partition keys, or what has \
-         recently happened in the cluster",
+         of the last five minutes, the requests per table, the busiest partition keys, what has \
+         recently happened in the cluster, or the definition of a table",
     ),
     topic(&["SOURCE", "\\I"], "SOURCE 'file'", "runs the statements and commands in a file"),
     topic(
@@ -123,6 +124,12 @@ pub(crate) const COMMANDS: &[Topic] = &[
          true; see HELP CHANGES",
     ),
     topic(
+        &["\\CONNECT", "\\C"],
+        "\\connect [HOST[:PORT]]",
+        "connects to another node, in a playground also by its number; the keyspace and the \
+         settings are kept, and the causal contexts are forgotten",
+    ),
+    topic(
         &["\\D", "\\DT", "\\L"],
         "\\d [name]",
         "lists the tables, or describes one; \\dt lists tables and \\l lists keyspaces, \
@@ -135,12 +142,15 @@ pub(crate) const COMMANDS: &[Topic] = &[
     ),
     topic(
         &["\\NODE"],
-        "\\node [add | stop|kill|pause|resume|start|wipe number]",
+        "\\node [add|heal|roots | cut numbers | stop|kill|pause|resume|start|wipe n]",
         "in a playground, lists the nodes or controls one, and waits until the cluster has \
          noticed\n\
          stop shuts a node down, kill crashes it, and start starts it again with its data. pause \
          freezes a node with its connections open, until resume. wipe erases a node's data and \
-         restarts it, so that anti-entropy refills it. add starts a new node, which joins the ring.",
+         restarts it, so that anti-entropy refills it. add starts a new node, which joins the \
+         ring.\n\
+         cut 4 5 makes a network partition between these nodes and the rest, until heal. roots \
+         lists the Merkle roots that differ, even across a cut.",
     ),
     topic(
         &["\\WATCH"],

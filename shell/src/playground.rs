@@ -3,7 +3,7 @@
 //! The nodes are child processes of this binary on 127.0.0.1, 127.0.0.2, and so on. Each has a
 //! separate process group, so that Ctrl-C at the terminal reaches only the shell.
 //!
-//! The shell's `\node` commands stop, start and add nodes ([`control`]).
+//! The shell's `\node` commands stop, start, add and cut off nodes ([`control`]).
 //!
 //! Invariant: unless `--detach` is given, the playground stops its nodes when it ends, whether by
 //! shell exit, error, SIGTERM or SIGHUP.
@@ -140,6 +140,7 @@ fn run(args: &PlaygroundArgs, version: &str) -> Result<(), PlaygroundError> {
         keyspace: None,
         consistency: Consistency::Quorum,
         contexts_max: CONTEXTS_MAX,
+        request_timeout: None,
     };
     let mut shell = runtime.block_on(interruptible(Shell::connect(&hosts, options)))?;
     shell.control(Arc::clone(&playground));

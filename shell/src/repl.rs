@@ -41,6 +41,9 @@ const LINES_MAX: usize = 2;
 /// The maximum nesting depth of SOURCE.
 const SOURCES_MAX: usize = 16;
 
+/// The default request timeout of a script. It is longer than the nodes' own timeouts.
+const SCRIPT_TIMEOUT_S: u32 = 30;
+
 /// How many entries HISTORY lists by default.
 const HISTORY: usize = 50;
 
@@ -68,6 +71,10 @@ pub struct ShellArgs {
     /// The initial consistency level.
     #[arg(long, value_name = "LEVEL", default_value = "QUORUM")]
     consistency: Consistency,
+    /// How long to wait for each response; 0 waits while the node is alive [default: 0 at a prompt,
+    /// otherwise 30].
+    #[arg(long, value_name = "SECONDS")]
+    request_timeout: Option<u32>,
     /// History file; `/dev/null` disables it [default: `~/.local/share/starling/history`].
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
@@ -89,6 +96,8 @@ pub fn shell(args: &ShellArgs, version: &str) -> Exit {
 
 fn run(args: &ShellArgs, version: &str) -> Result<(), ShellError> {
     let runtime = Runtime::new()?;
+    let is_prompt = args.file.is_none() && args.execute.is_empty() && io::stdin().is_terminal();
+    let timeout_s = args.request_timeout.unwrap_or(if is_prompt { 0 } else { SCRIPT_TIMEOUT_S });
     let options = Options {
         version: version.to_owned(),
         format: args.format,
@@ -97,6 +106,7 @@ fn run(args: &ShellArgs, version: &str) -> Result<(), ShellError> {
         keyspace: args.keyspace.clone(),
         consistency: args.consistency,
         contexts_max: args.contexts_max,
+        request_timeout: (timeout_s > 0).then(|| Duration::from_secs(timeout_s.into())),
     };
     let hosts = [args.host.as_ref().unwrap_or(&args.node).at(CQL_PORT)];
     let connected = runtime.block_on(interruptible(Shell::connect(&hosts, options)));
@@ -323,6 +333,7 @@ impl<'a> Repl<'a> {
 
     fn items(&mut self, items: Vec<String>) -> Result<Next, ShellError> {
         for item in items {
+            self.shell.set_typed(self.editor.is_some() && self.sources == 0);
             let done = self.runtime.block_on(interruptible(self.shell.run(&item)))?;
             match done {
                 Next::Go => {}

@@ -9,7 +9,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Basic commands", &["playground", "shell", "serve"]),
     ("Client commands", &["lock", "changes", "bench"]),
     ("Monitoring commands", &["status", "ring", "hints", "view", "cancel"]),
-    ("Data commands", &["backup", "restore", "import", "repair", "rolled-back"]),
+    ("Data commands", &["backup", "restore", "import", "repair", "rolled-back", "clone"]),
     ("Membership commands", &["leave", "remove", "stay", "seed"]),
     ("Security commands", &["secret", "secure", "sessions"]),
     ("Installation commands", &["completions", "man"]),
@@ -35,11 +35,16 @@ starling restore --from s3://backups/shop --table shop.carts --into shop.old_car
 starling import --from 10.0.1.1 --keyspace shop --dry-run
 starling repair --table shop.carts --dry-run --wait
 starling rolled-back /var/lib/starling
+starling clone plan /var/lib/starling --node 10.0.0.1=10.9.0.1 --seed 10.9.0.1 --output staging.plan
+starling clone apply /var/lib/starling --plan staging.plan
 starling leave --host 10.0.0.4 --wait
 starling remove 10.0.0.4 --dry-run
 starling stay 10.0.0.4
+starling seed set 10.0.0.1 10.0.0.2 10.0.0.3
 starling seed replace OLD_STORE NEW_STORE
 starling seed reform --force STORE_1 STORE_2 STORE_3
+starling seed adopt --force ID
+starling seed discard --force
 starling secret new new.secret
 starling secret ca /etc/starling/secret
 starling secret password /etc/starling/secret

@@ -2,8 +2,10 @@
 
 mod addresses;
 mod allocator;
+mod clone;
 mod generate;
 mod help;
+mod init;
 mod processor;
 mod restore;
 mod rolled_back;
@@ -19,6 +21,7 @@ use tools::{
     StatusArgs, StayArgs, ViewArgs,
 };
 
+use clone::CloneArgs;
 use generate::{CompletionsArgs, ManArgs};
 use rolled_back::RolledBackArgs;
 use serve::ServeArgs;
@@ -68,6 +71,8 @@ enum Command {
     Restore(RestoreArgs),
     /// Mark a data directory that was restored from a disk snapshot, before its node starts.
     RolledBack(RolledBackArgs),
+    /// Turn stopped copies of all data directories into a separate cluster, such as for staging.
+    Clone(CloneArgs),
     /// Decommission a node: it streams its data to the other nodes, leaves the cluster and exits.
     Leave(LeaveArgs),
     /// Remove a permanently lost node. The other nodes re-replicate its data.
@@ -111,6 +116,7 @@ fn main() -> ExitCode {
         Command::Backup(args) => tools::backup(&args),
         Command::Restore(args) => restore::restore(&args),
         Command::RolledBack(args) => rolled_back::rolled_back(&args),
+        Command::Clone(args) => clone::clone(&args),
         Command::Leave(args) => tools::leave(&args),
         Command::Remove(args) => tools::remove(&args),
         Command::Stay(args) => tools::stay(&args),

@@ -78,14 +78,19 @@ impl StoredRows for Backup {
             why: format!("the backup has no table {keyspace}.{name}"),
             damaged_part: None,
         })?;
-        let piece =
-            self.0.page(table, from, new_ids, lives_on).map_err(|error| unreadable(&error))?;
+        let piece = match self.0.page(table, from, new_ids, lives_on) {
+            Err(error @ PartsError::TableApart { .. }) => {
+                return Ok(StoredPiece::refused(error.to_string()));
+            }
+            page => page.map_err(|error| unreadable(&error))?,
+        };
         let mut rows = RowList::default();
         piece.rows.iter().for_each(|(key, row)| rows.push(key, row));
         Ok(StoredPiece {
             rows: rows.into_body().into(),
             count: piece.rows.len() as u64,
             rest: piece.rest.map(Into::into),
+            refusal: None,
         })
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use server::store::directory::DataDirectory;
-use server::store::identity::declare_rollback;
+use server::store::identity::{OldRows, declare_rollback};
 use shell::Exit;
 
 /// The arguments of `starling rolled-back`.
@@ -18,6 +18,9 @@ pub(crate) struct RolledBackArgs {
     /// Let the node start even if the copy may predate a purge. Deleted rows can return.
     #[arg(long)]
     keep_old_rows: bool,
+    /// Delete this node's rows of the tables that it has refused as too old, at its next start.
+    #[arg(long, conflicts_with = "keep_old_rows")]
+    drop_old_rows: bool,
 }
 
 /// Runs the command.
@@ -32,15 +35,22 @@ pub(crate) fn rolled_back(args: &RolledBackArgs) -> Exit {
 }
 
 #[expect(clippy::print_stdout, reason = "the output of the command")]
-fn declare(RolledBackArgs { data_dir, keep_old_rows }: &RolledBackArgs) -> Result<()> {
+fn declare(
+    RolledBackArgs { data_dir, keep_old_rows, drop_old_rows }: &RolledBackArgs,
+) -> Result<()> {
     let (identity, shown) = (data_dir.join("identity"), data_dir.display());
     // Locking would create a directory whose name is mistyped.
     let owner = identity.metadata().with_context(|| {
         format!("{shown} is not a usable data directory: cannot read its file `identity`")
     })?;
     let directory = DataDirectory::lock(data_dir)?;
-    let host = declare_rollback(&directory, *keep_old_rows)
-        .with_context(|| format!("cannot mark {shown}"))?;
+    let old_rows = match (keep_old_rows, drop_old_rows) {
+        (true, _) => OldRows::Keep,
+        (_, true) => OldRows::Drop,
+        _ => OldRows::Refuse,
+    };
+    let host =
+        declare_rollback(&directory, old_rows).with_context(|| format!("cannot mark {shown}"))?;
     // Root may run this command for the user of the service.
     for file in [identity, data_dir.join("lock")] {
         lchown(&file, Some(owner.uid()), None)
@@ -53,6 +63,8 @@ fn declare(RolledBackArgs { data_dir, keep_old_rows }: &RolledBackArgs) -> Resul
     );
     if *keep_old_rows {
         println!("It keeps its rows at any age, so rows that were deleted since can return.");
+    } else if *drop_old_rows {
+        println!("It deletes its rows of the tables that its last start has refused, if any.");
     }
     Ok(())
 }

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use server::config::{Config, ConfigError, Layers};
+use server::network::Cuts;
 use server::node::Ended;
 use server::store::directory::DataDirectory;
 use shell::Exit;
@@ -21,6 +22,7 @@ use tokio::sync::oneshot;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
+use crate::init::InitFiles;
 use crate::{addresses, processor};
 
 /// The stack size of the threads that serve clients. The planner recurses over expressions, and the
@@ -45,6 +47,12 @@ pub(crate) struct ServeArgs {
     /// The address to listen on, for all ports (`listen.address`).
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<IpAddr>,
+    /// The address that others connect to (`listen.advertise`).
+    #[arg(long, value_name = "ADDRESS")]
+    advertise: Option<String>,
+    /// Run this directory's `.cql` files once (`node.init_dir`).
+    #[arg(long, value_name = "DIR")]
+    init_dir: Option<PathBuf>,
     /// A seed node, which votes on membership and schema changes. Give 1, 3 or 5 (`cluster.seeds`).
     #[arg(long, value_name = "HOST:PORT")]
     seed: Vec<String>,
@@ -65,6 +73,9 @@ pub(crate) struct ServeArgs {
     /// Log format.
     #[arg(long, value_enum, default_value = "human")]
     log_format: LogFormat,
+    /// The parent process is a playground, which sends network partitions on standard input.
+    #[arg(long, hide = true)]
+    in_playground: bool,
 }
 
 /// The log format.
@@ -115,6 +126,7 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
     let mut config = Config::load(&args.layers(std::env::vars_os())?)?;
     config.look_up_advertised(addresses::of)?;
     args.log_to_stderr()?;
+    let cuts = args.in_playground.then(|| follow_playground(&config)).transpose()?;
     if let Some(warning) = processor::warning() {
         tracing::warn!("{warning}");
     }
@@ -137,7 +149,7 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
     let heavy = threads.thread_name("heavy").on_thread_start(server::heavy::lower_priority).build();
     let heavy = heavy.context("cannot start the threads for expensive requests")?;
     let runtimes = [&upkeep, &heavy].map(|runtime| runtime.handle().clone());
-    let outcome = runtime.block_on(run_node(config, version, runtimes));
+    let outcome = runtime.block_on(run_node(config, version, runtimes, cuts));
     // Threads that use the store must exit before it closes. A pending DNS lookup is not waited
     // for.
     upkeep.shutdown_timeout(SHUTDOWN_MAX);
@@ -151,13 +163,34 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
     Ok(next)
 }
 
-async fn run_node(config: Config, version: &'static str, runtimes: [Handle; 2]) -> Result<Next> {
+/// Starts the thread that reads the playground's cuts.
+fn follow_playground(config: &Config) -> Result<Cuts> {
+    ensure!(config.listen.address.is_loopback(), "a playground's node must listen on loopback");
+    let cuts = Cuts::default();
+    let followed = cuts.clone();
+    let thread = std::thread::Builder::new().name("cuts".to_owned());
+    thread.spawn(move || followed.follow(io::stdin().lock()))?;
+    Ok(cuts)
+}
+
+async fn run_node(
+    config: Config,
+    version: &'static str,
+    runtimes: [Handle; 2],
+    cuts: Option<Cuts>,
+) -> Result<Next> {
     let signals = Signals::new().context("cannot listen for signals")?;
     let (listen, has_moved) = (config.listen.clone(), Cell::new(false));
     let comes_and_goes = !config.node.leave_on_stop.is_zero();
     let (leave, asked_to_leave) = oneshot::channel();
+    let init_files = InitFiles::prepare(&config)?;
+    let (initializer, init_port) = oneshot::channel();
+    let initializer = init_files.is_some().then_some(initializer);
+    let initialize = async { init_files?.run(init_port.await.ok()?).await.err() };
+    let init_failure = Cell::new(None);
     let stop = async {
         tokio::select! {
+            Some(failure) = initialize => init_failure.set(Some(failure)),
             () = signals.ask_to_stop(comes_and_goes.then_some(leave)) => {}
             () = addresses::moved(&listen) => has_moved.set(true),
         }
@@ -167,7 +200,12 @@ async fn run_node(config: Config, version: &'static str, runtimes: [Handle; 2]) 
             std::future::pending::<()>().await; // No leave request will come.
         }
     };
-    Ok(match server::node::run(config, version, runtimes, stop, leave).await? {
+    let ended =
+        server::node::run(config, version, runtimes, cuts, initializer, stop, leave).await?;
+    if let Some(failure) = init_failure.take() {
+        return Err(failure);
+    }
+    Ok(match ended {
         Ended::Damaged => Next::Restart,
         Ended::Stopped if has_moved.get() => Next::Restart,
         Ended::Left if comes_and_goes => Next::EndAsNew,
@@ -195,6 +233,8 @@ impl ServeArgs {
         let named = [
             ("node.data_dir", self.data_dir.as_ref().map(|dir| dir.display().to_string())),
             ("listen.address", self.listen.map(|address| address.to_string())),
+            ("listen.advertise", self.advertise.clone()),
+            ("node.init_dir", self.init_dir.as_ref().map(|dir| dir.display().to_string())),
             ("cluster.seeds", seeds),
             ("security.secret_file", self.secret_file.as_ref().map(|it| it.display().to_string())),
             ("listen.insecure", self.insecure.then(|| "true".to_owned())),

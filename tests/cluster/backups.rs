@@ -67,11 +67,17 @@ fn a_backup_is_private_and_deletes_only_what_was_asked() -> Result<()> {
         assert_eq!((notes.matches(phrase).count(), stored), (times, left), "{options}: {notes}");
     }
     let archive = fs::File::create(home.path().join("all.tar"))?;
+    archive.set_permissions(fs::Permissions::from_mode(0o644))?;
     ensure!(command_on(node, &["backup", "-"])?.stdout(archive).status()?.success());
     let mut find = Command::new("find");
     let open = find.arg(home.path()).args(["-type", "f", "-perm", "/077"]).output()?;
     ensure!(open.status.success() && open.stdout.is_empty(), "{open:?}");
     assert_eq!(fs::metadata(home.path().join("nodes"))?.permissions().mode() & 0o777, 0o700);
+
+    let shared = fs::File::create(home.path().join("shared.tar"))?;
+    shared.set_permissions(fs::Permissions::from_mode(0o640))?;
+    ensure!(command_on(node, &["backup", "-"])?.stdout(shared.try_clone()?).status()?.success());
+    assert_eq!(shared.metadata()?.permissions().mode() & 0o777, 0o640);
     cluster.finish()
 }
 
@@ -98,8 +104,9 @@ fn a_backup_after_the_clock_went_back_warns_and_deletes_nothing() -> Result<()> 
 #[test]
 fn a_damaged_sstable_fails_the_backup() -> Result<()> {
     let builder = Cluster::builder("backups-damaged").nodes(1).without_anti_entropy();
-    let mut cluster = builder.set("gc.age=30s").start_app(TABLE)?;
-    // The purge job of a new store looks at the rows once, and would find the damage first.
+    let mut cluster = builder.set("gc.age=30s").start_app(&TABLE[..1])?;
+    // The purge job schedules a scan of the rows that precede its first round. That scan could find
+    // the damage before the backup does, so the table stays empty until then.
     settle("the first round of purging", || {
         ensure!(cluster.total("starling_purge_rounds_total")? > 0);
         Ok(())

@@ -1,7 +1,11 @@
 //! A cluster forms exactly once, in whatever order its nodes start.
 
+mod addresses;
 mod first;
+mod grown;
+mod init_files;
 mod lost_seed;
+mod racks;
 mod refused;
 
 use std::collections::{BTreeMap, BTreeSet};

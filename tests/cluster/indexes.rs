@@ -3,6 +3,7 @@
 mod applications;
 mod filtering;
 mod lifecycle;
+mod materialized_views;
 mod vectors;
 
 use anyhow::{Result, ensure};

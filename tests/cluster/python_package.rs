@@ -12,22 +12,37 @@ const LIMIT: Duration = Duration::from_mins(5);
 
 #[test]
 fn rows_are_merged_and_changed_in_every_conflict_mode() -> Result<()> {
-    run_class("Rows")
+    run_class("package.py", "Rows")
+}
+
+#[test]
+fn only_edits_are_written() -> Result<()> {
+    run_class("package_edits.py", "Edits")
+}
+
+#[test]
+fn edits_of_every_type_equal_those_of_plain_cql() -> Result<()> {
+    run_class("package_types.py", "Types")
+}
+
+#[test]
+fn a_connection_survives_a_fork_and_new_addresses() -> Result<()> {
+    run_class("package_connections.py", "Connections")
 }
 
 #[test]
 fn a_copy_follows_its_table() -> Result<()> {
-    run_class("Changes")
+    run_class("package.py", "Changes")
 }
 
 #[test]
 fn locks_are_renewed_and_shared_with_rust() -> Result<()> {
-    run_class("Locks")
+    run_class("package.py", "Locks")
 }
 
 #[test]
 fn a_write_whose_response_is_lost_is_applied_once() -> Result<()> {
-    run_class("Retries")
+    run_class("package.py", "Retries")
 }
 
 #[test]
@@ -58,13 +73,13 @@ fn a_role_logs_in_over_tls() -> Result<()> {
     cluster.finish()
 }
 
-/// Runs one class of tests in `tests/python/package.py`.
-fn run_class(class: &str) -> Result<()> {
+/// Runs one class of tests in a script of `tests/python/`.
+fn run_class(script: &str, class: &str) -> Result<()> {
     let python = Python::with_starling()?;
     let cluster = Cluster::builder("python-package").nodes(1).start()?;
     cluster.define_app(1, &[])?;
     let program = place::binary()?.display().to_string();
     let arguments = [cluster.addresses()[0].to_string(), program, class.to_owned()];
-    ensure!(python.run("package.py", &arguments, LIMIT)? != 0, "{class} has no tests");
+    ensure!(python.run(script, &arguments, LIMIT)? != 0, "{class} has no tests");
     cluster.finish()
 }

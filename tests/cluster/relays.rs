@@ -84,6 +84,8 @@ fn padded(statement: &str) -> String {
 fn two_data_centers(name: &str) -> Result<Cluster> {
     let builder = Cluster::builder(name).nodes(4).seeds(1).behind_proxies().listed(log::PEER_LOSS);
     let builder = builder.set("cluster.nodes_min=4").set("cluster.partitions=16");
+    // The tests count copies by their bytes.
+    let builder = builder.set("internode.compression=none");
     let builder = WEST.iter().fold(builder, |it, node| it.set_on(*node, "node.datacenter=west"));
     let mut cluster = builder.without_anti_entropy().without_lag().start()?;
     cluster.define(&[

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::commands::succeed_on;
-use harness::{Cluster, log, place, wait};
+use harness::{Cluster, Consistency, log, place, wait};
 
 #[test]
 fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<()> {
@@ -75,5 +75,38 @@ fn a_second_process_on_a_data_directory_reports_the_lock_holder() -> Result<()> 
     ensure!(last.contains(&holder), "it does not name process {holder}: {last}");
     ensure!(last.contains(&node.data_dir().display().to_string()), "no directory in: {last}");
     cluster.node(0).wait_ready(READY_LIMIT)?;
+    cluster.finish()
+}
+
+#[test]
+fn a_node_that_restarts_alone_takes_writes_except_keyed_increments() -> Result<()> {
+    let mut cluster = Cluster::builder("restart-alone").listed(log::PEER_LOSS).start_app(&[
+        "CREATE TABLE app.flock (k int PRIMARY KEY, n int)",
+        "CREATE TABLE app.merged (k int PRIMARY KEY, n int) WITH conflict = 'merge'",
+        "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)",
+    ])?;
+    let key = cluster.node(0).client()?.idempotency_key("app.hits", 1)?;
+    cluster.node(0).stop()?;
+    cluster.kill_all()?;
+    cluster.node(0).start()?;
+    let mut client = settle("the node to serve", || cluster.nodes()[0].client())?;
+    let writes = [("flock", "1"), ("merged", "1"), ("hits", "n + 1")];
+    for (table, value) in writes {
+        let update = format!("UPDATE app.{table} SET n = {value} WHERE k = 1");
+        client.run_at(&update, Consistency::One)?;
+        ensure!(client.warnings().iter().any(|it| it.contains("has reached no peer")));
+    }
+    let keyed = format!("UPDATE app.hits USING IDEMPOTENCY KEY {key} SET n = n + 1 WHERE k = 1");
+    client.refusal_at(&keyed, Consistency::One)?;
+
+    [1, 2].into_iter().try_for_each(|node| cluster.node(node).start())?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+    for (table, _) in writes {
+        let select = format!("SELECT n FROM app.{table}");
+        assert_eq!(client.rows_at(&select, Consistency::All)?.shown()?, ["1"]);
+    }
+    client.run_at(&keyed, Consistency::All)?;
+    ensure!(client.warnings().is_empty());
     cluster.finish()
 }

@@ -27,7 +27,7 @@ fn keys(node: &Node, level: Consistency) -> Result<Vec<String>> {
     Ok(keys)
 }
 
-fn declare(node: &Node, options: &[&str]) -> Result<String> {
+pub(crate) fn declare(node: &Node, options: &[&str]) -> Result<String> {
     succeed(&[&["rolled-back", &node.data_dir().to_string_lossy()], options].concat())
 }
 
@@ -101,7 +101,9 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
     std::fs::create_dir(node.data_dir())?;
     node.go_back()?;
     node.start()?;
-    settle("the copy to listen", || admin::readiness(node.address()))?;
+    let mut alone = settle("the copy to serve", || node.client())?;
+    alone.run_at("INSERT INTO app.t (k) VALUES (3)", Consistency::One)?;
+    drop(alone);
     node.stop()?;
     node.back_up()?;
     node.empty()?;
@@ -116,16 +118,75 @@ fn a_copy_from_before_a_purge_is_refused_until_the_operator_decides() -> Result<
     cluster.kill_all()?;
     // The directory remembers the refusal, so it needs no witness any more.
     expect_refusal(cluster.node(2))?;
+    assert_eq!(cluster.node(2).log()?.matches("holds acknowledged writes").count(), 2);
     std::fs::remove_dir_all(cluster.node(2).data_dir().join("rows"))?;
     cluster.node(1).go_back()?;
     cluster.node(0).start()?;
     settle("the witness to listen", || admin::readiness(cluster.addresses()[0]))?;
     expect_refusal(cluster.node(1))?;
+    ensure!(!cluster.node(1).log()?.contains("holds acknowledged writes"));
     assert_eq!(settle("a read", || keys(&cluster.nodes()[0], Consistency::One))?, ["2"]);
 
     declare(cluster.node(1), &["--keep-old-rows"])?;
     start(&mut cluster)?;
     assert_eq!(keys(cluster.node(0), Consistency::All)?, ["1", "2"]);
+    cluster.finish()
+}
+
+#[test]
+fn a_short_wait_refuses_only_a_copy_with_rows_of_its_table() -> Result<()> {
+    let short = format!("{TABLE} AND gc_grace_seconds = 10");
+    let empty = short.replace("app.t", "app.empty");
+    let builder = builder("rollback-short").seeds(1).with_test_clock().set("gc.age_min=1s");
+    let mut cluster = builder.listed(&[log::LOST_WRITES]).start_app(&[
+        &short,
+        &empty,
+        "CREATE KEYSPACE one WITH replication = \
+         {'class': 'SimpleStrategy', 'replication_factor': 1}",
+        "CREATE TABLE one.orders (k int PRIMARY KEY)",
+    ])?;
+    let mut client = cluster.node(0).client()?;
+    (0..20)
+        .try_for_each(|key| client.run(&format!("INSERT INTO one.orders (k) VALUES ({key})")))?;
+    // Only the copy of node 2 has a row of `app.t`.
+    for node in [1, 2] {
+        cluster.node(node).stop()?;
+        cluster.node(node).back_up()?;
+        start(&mut cluster)?;
+        client.run_at(&format!("INSERT INTO app.t (k) VALUES ({node})"), Consistency::All)?;
+    }
+    client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
+    cluster.skip_gc_ages(GC_AGE)?;
+    settle("the purge", || {
+        ensure!(cluster.total("starling_purged_rows_total")? >= 3);
+        Ok(())
+    })?;
+    cluster.node(1).kill()?;
+    cluster.node(1).go_back()?;
+    start(&mut cluster)?;
+
+    let node = cluster.node(2);
+    let store = admin::status(node.address())?.store;
+    let original = node.data_dir().with_extension("original");
+    node.kill()?;
+    std::fs::rename(node.data_dir(), &original)?;
+    std::fs::create_dir(node.data_dir())?;
+    node.go_back()?;
+    expect_refusal(node)?;
+    ensure!(node.log()?.contains("in: app.t. "), "the log does not name exactly that table");
+    node.back_up()?;
+    node.empty()?;
+    std::fs::rename(original, node.data_dir())?;
+    start(&mut cluster)?;
+
+    let node = cluster.node(2);
+    assert_eq!(admin::status(node.address())?.store, store, "the original counts as rolled back");
+    node.kill()?;
+    node.go_back()?;
+    declare(node, &["--drop-old-rows"])?;
+    start(&mut cluster)?;
+    assert_eq!(keys(cluster.node(2), Consistency::All)?, ["2"]);
+    assert_eq!(client.rows_at("SELECT k FROM one.orders", Consistency::One)?.shown()?.len(), 20);
     cluster.finish()
 }
 

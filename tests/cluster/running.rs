@@ -105,6 +105,33 @@ fn ctrl_c_in_the_shell_stops_a_scan_on_the_node() -> Result<()> {
 }
 
 #[test]
+fn a_prompt_shows_how_long_it_waits_and_a_script_has_a_timeout() -> Result<()> {
+    const COUNT: &str = "SELECT count(*) FROM app.t;";
+    let home = place::scratch("waiting")?;
+    let mut cluster = Cluster::builder("waiting").nodes(1).start()?;
+    cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let host = cluster.addresses()[0].to_string();
+    let mut patient = prompt::person(&host, home.path())?;
+    prompt::ask(&mut patient, COUNT)?;
+    let mut script = std::process::Command::new(place::binary()?);
+    script.args(["shell", &host, "--request-timeout", "2", "-f", "/dev/stdin"]);
+    let mut script = harness::Terminal::start(&script)?;
+    script.type_in("CAUSAL\n")?;
+    script.expect("CAUSAL is on")?;
+
+    cluster.node(0).pause()?;
+    script.type_in(&format!("{COUNT}\n"))?;
+    patient.type_in(COUNT)?;
+    patient.read_for(prompt::QUIET);
+    patient.type_in("\r")?;
+    patient.expect(" s; Ctrl-C cancels")?;
+    script.expect("within 2s: to wait longer, give --request-timeout")?;
+    cluster.node(0).resume()?;
+    assert_eq!(script.wait_end()?.code(), Some(1));
+    cluster.finish()
+}
+
+#[test]
 fn an_increment_whose_result_does_not_fit_is_not_reported_as_overloaded() -> Result<()> {
     const HELD_BYTES: usize = 400_000;
     let table = "CREATE TABLE app.t (k int PRIMARY KEY, n counter, v text)";

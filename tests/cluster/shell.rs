@@ -1,5 +1,6 @@
 //! The shell and the command-line tools as a user runs them.
 
+mod contexts;
 mod failover;
 mod layouts;
 mod materialized_views;
@@ -10,4 +11,5 @@ mod playground;
 mod results;
 mod tracing;
 mod transcripts;
+mod tunnels;
 mod tutorial;

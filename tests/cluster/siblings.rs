@@ -12,6 +12,7 @@ mod pages;
 mod partial_reads;
 mod returning;
 mod updates;
+mod warnings;
 
 use std::collections::BTreeSet;
 

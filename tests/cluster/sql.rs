@@ -15,13 +15,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
+use harness::cluster::READY_LIMIT;
 use harness::cql::blob_literal;
-use harness::{Client, Cluster, Node, Reply, place};
+use harness::{Client, Cluster, Node, Reply, commands, place, wait};
 
 use self::script::{Answer, Answers, Kind, Step, read, with_answers};
 
 /// The pages whose SQL blocks form a script.
-const PAGES: [&str; 2] = ["DIFFERENCES.md", "docs/reference/cql.md"];
+const PAGES: [&str; 3] = ["DIFFERENCES.md", "docs/from-sql.md", "docs/reference/cql.md"];
 
 /// Executes a statement after substituting the script's variables.
 fn execute(
@@ -58,7 +59,8 @@ fn keyspace_of(script: &Path) -> Result<String> {
         .file_stem()
         .and_then(|stem| stem.to_str())
         .context("the name is not UTF-8")?
-        .to_lowercase())
+        .to_lowercase()
+        .replace('-', "_"))
 }
 
 /// Reads a script. From a Markdown page, extracts the SQL blocks and keeps their line numbers.
@@ -87,6 +89,27 @@ fn scripts_return_their_expected_results() -> Result<()> {
 fn replicated_scripts_pass_through_changing_coordinators() -> Result<()> {
     let scripts = scripts_in(&folder().join("replicated"))?;
     check_scripts(Cluster::builder("sql-replicated").start()?, &scripts)
+}
+
+#[test]
+fn status_names_the_alter_that_gives_a_keyspace_the_default_replication() -> Result<()> {
+    let cluster = Cluster::builder("sql-advice").start()?;
+    cluster.define(&[
+        "CREATE DATABASE three",
+        "CREATE DATABASE one WITH replication = {'class': 'NetworkTopologyStrategy'}",
+    ])?;
+    let status = || commands::succeed_on(cluster.addresses()[0], &["status"]).map(|it| it.stdout);
+    let before = wait::until_ok("all nodes to be up", READY_LIMIT, status)?;
+    let alter = before.lines().find_map(|line| line.split_once("one has only one replica: "));
+    cluster.define(&[alter.with_context(|| before.clone())?.1])?;
+    let after = wait::until_ok("all nodes to be up", READY_LIMIT, status)?;
+    ensure!(!after.contains("only one replica"), "{after}");
+    let factors = cluster.nodes()[0].client()?.query(
+        "SELECT replication['datacenter1'] FROM system_schema.keyspaces \
+         WHERE keyspace_name IN ('one', 'three')",
+    )?;
+    Answer { rows: Some(vec!["3".to_owned(); 2]), refusal: None }.check(&factors)?;
+    cluster.finish()
 }
 
 /// Runs each script in a keyspace with a replica on every node. The nodes coordinate in turn.

@@ -1,7 +1,10 @@
 //! The client library on a real cluster: rows as values of Rust types.
 
+mod edits;
 mod merge;
 mod ranges;
+mod rediscovery;
+mod stalls;
 
 use std::collections::BTreeSet;
 use std::process::Command;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{run_on, succeed_on};
-use harness::{Cluster, place};
+use harness::{Cluster, Consistency, place};
 
 const TABLES: [(&str, &str); 3] = [
     ("short", "conflict = 'lww' AND gc_grace_seconds = 0"),
@@ -29,6 +29,10 @@ fn a_table_refuses_a_backup_from_before_its_purge_even_after_its_wait_is_raised(
         cluster.define(&[&format!("CREATE TABLE {table} AND {options}")])?;
         client.run(&format!("INSERT INTO app.{name} (k) VALUES (1)"))?;
     }
+    cluster
+        .define(&[&format!("CREATE TABLE app.empty (k int PRIMARY KEY) WITH {}", TABLES[0].1)])?;
+    cluster.define(&["CREATE TABLE app.orders (k int PRIMARY KEY)"])?;
+    client.run("INSERT INTO app.orders (k) VALUES (1)")?;
     cluster.wait_equal()?;
     succeed_on(address, &["backup", &old])?;
     for metric in ["starling_purge_waiting", "starling_purged_rows_total"] {
@@ -47,8 +51,11 @@ fn a_table_refuses_a_backup_from_before_its_purge_even_after_its_wait_is_raised(
         cluster.advance_clocks(WAIT)?;
         succeed_on(address, &["restore", &new, "--table", "app.short"]).map(drop)
     })?;
-    let refusal = run_on(address, &["restore", &old])?.stderr;
-    ensure!(refusal.contains("app.short is older than 30m"), "{refusal}");
+    client.run("TRUNCATE app.orders")?;
+    let partial = run_on(address, &["restore", &old])?;
+    ensure!(partial.stderr.contains("app.short is older than 30m"), "{partial:?}");
+    assert_eq!(partial.status.code(), Some(1));
+    assert_eq!(client.rows_at("SELECT k FROM app.orders", Consistency::All)?.shown()?, ["1"]);
     client.run("TRUNCATE app.short")?;
     succeed_on(address, &["restore", &old])?;
     cluster.finish()

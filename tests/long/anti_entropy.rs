@@ -2,6 +2,7 @@
 //!
 //! `ANTI_ENTROPY_ROWS` sets the number of rows; `make prove` uses a million.
 
+use std::fs;
 use std::net::IpAddr;
 use std::process::Command;
 use std::thread;
@@ -187,6 +188,36 @@ fn missed_rows_arrive_without_a_scan_after_a_kill_of_all_nodes() -> Result<()> {
 }
 
 #[test]
+fn idle_nodes_give_the_space_of_their_journals_back() -> Result<()> {
+    for nodes in [1, 2] {
+        let builder = Cluster::builder("idle-journal").nodes(nodes).set("repair.interval=1s");
+        let builder = builder.set(&format!("cluster.nodes_min={nodes}"));
+        let cluster = builder.set("store.memtable_bytes=2MiB").start()?;
+        let table = "CREATE TABLE app.t (p int, n int, v text, PRIMARY KEY (p, n))";
+        cluster.define_app(nodes, &[table])?;
+        let rows = cluster.nodes()[0].data_dir().join("rows");
+        let journal_bytes = || -> Result<usize> {
+            let paths = fs::read_dir(&rows)?.flatten().map(|entry| entry.path());
+            let tables = paths.filter(|path| path.extension().is_some_and(|it| it == "sst"));
+            // The property `rocksdb.column.family.name` is near the end.
+            let is_journal = |table: &Vec<u8>| {
+                table.windows(11).rev().take(4_000).any(|it| it == b"namejournal")
+            };
+            Ok(tables.flat_map(fs::read).filter(is_journal).map(|table| table.len()).sum())
+        };
+        wait::until("a flush of the journal", ROUND_LIMIT, || {
+            load(cluster.addresses()[0], 10_000)?;
+            Ok((journal_bytes()? > 200_000).then_some(()))
+        })?;
+        wait::until("the journal to shrink", Duration::from_mins(2), || {
+            Ok((journal_bytes()? < 80_000).then_some(()))
+        })?;
+        cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
 fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
     let builder = Cluster::builder("scrub").set("repair.interval=1s").set(FORGETS);
     let cluster = builder.set("repair.scrub_interval=4s").listed(&["testing.forgets"]).start()?;
@@ -222,7 +253,7 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
     cluster.wait_equal()?;
     cluster.node(2).stop()?;
     // Remove the rows but keep the identity, so the node still owns its ring partitions.
-    std::fs::remove_dir_all(cluster.nodes()[2].data_dir().join("rows"))?;
+    fs::remove_dir_all(cluster.nodes()[2].data_dir().join("rows"))?;
     cluster.node(2).start()?;
     cluster.wait_ready()?;
     let filled = cluster.addresses()[2];

@@ -4,8 +4,10 @@
 //!
 //! `CART_S` overrides the duration of 15 seconds. `CART_SEED` replays an earlier seed.
 
+mod clients;
 mod faults;
 mod ledger;
+mod races;
 mod shoppers;
 mod with_python;
 

@@ -4,6 +4,7 @@
 mod backup;
 mod load;
 mod page;
+mod published;
 mod secured;
 
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ use page::{Reader, SHELL};
 /// The limit for the shipped image, which `make prove-image` names in `CONTAINER_IMAGE`, and for
 /// that of the program under test, whose 16 codegen units have more code and symbols.
 const SHIPPED_BYTES_MAX: u64 = 60_000_000;
-const TESTED_BYTES_MAX: u64 = 74_000_000;
+const TESTED_BYTES_MAX: u64 = 77_000_000;
 
 const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = \
@@ -54,6 +55,7 @@ fn the_image_is_small_works_as_its_page_says_and_stops_in_order_under_load() -> 
     let mut reader = Reader::new(&compose)?;
     reader.follow("Five nodes")?;
     wait_members(&compose, NODES.len())?;
+    reader.choose_key()?;
     reader.follow("Stop a node")?;
     wait::until_ok("the hint", Duration::from_mins(1), || {
         let hints = reader.run(SHELL, "SHOW HINTS;")?;
@@ -89,6 +91,7 @@ fn the_image_is_small_works_as_its_page_says_and_stops_in_order_under_load() -> 
         })
     })?;
     find_all(&compose, &load)?;
+    published::reach_all_nodes(&mut reader)?;
     reader.follow("Shut down")?;
     reader.expect_readme_run()
 }

@@ -6,7 +6,7 @@ mod files;
 mod interrupted;
 mod modes;
 mod over;
-mod random;
+pub(crate) mod random;
 mod refused;
 mod round_trip;
 mod statics;

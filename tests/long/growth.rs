@@ -8,6 +8,7 @@ mod cost;
 mod departures;
 mod dropping;
 mod kills;
+mod volumes;
 
 use std::time::Duration;
 
@@ -208,12 +209,8 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
         );
         // Its directory may have rows that were deleted and purged since.
         cluster.node(3).start()?;
-        wait::until_ok("the old directory to be refused", ENDS_WITHIN, || {
-            let (_, why) = admin::readiness(cluster.nodes()[3].address())?;
-            ensure!(why.contains(NO_MEMBER), "{why}");
-            Ok(())
-        })?;
-        cluster.node(3).kill()?;
+        assert_eq!(cluster.node(3).wait_end(ENDS_WITHIN)?.code(), Some(1));
+        ensure!(log::tail(&cluster.node(3).log()?, 2).contains(NO_MEMBER));
         cluster.node(3).empty()?;
         cluster.node(3).start()?;
         cluster.wait_settled(4)

@@ -19,6 +19,7 @@ mod faults;
 mod jobs;
 mod load;
 mod operations;
+mod snapshots;
 mod tables;
 
 use std::time::Duration;
@@ -39,6 +40,9 @@ const OVERTIME: Duration = Duration::from_mins(7);
 /// The three seeds are always members. The other nodes join and leave.
 const SEEDS: usize = 3;
 const NODES: usize = 5;
+
+/// The seed whose disk can be full. The others keep a real file system.
+const FILLABLE: usize = 1;
 
 /// These make the work of days fit into minutes.
 const SETTINGS: [&str; 8] = [
@@ -111,7 +115,10 @@ fn start(setting: Option<&str>) -> Result<Cluster> {
         .without_lag()
         .nodes(NODES)
         .behind_proxies()
+        .with_sickness(FILLABLE)
         .under(&["env", jobs::LOG_LEVELS])
+        .listed(&snapshots::WARNINGS)
+        .listed(&["joined as an additional member"]) // A replaced disk.
         // Outages delay the background jobs.
         .listed(&["purging is behind", "anti-entropy is behind"])
         .listed(&["corrupted message from a peer", "testing.forgets"]);

@@ -88,6 +88,7 @@ impl Operator {
             let output = self.run(WORKSTATION, line)?;
             ensure!(output.contains(shown), "{line}: {output}");
         }
+        self.run(1, &self.manual.command("starling seed set")?)?;
         self.run(1, "starling repair --wait --host 10.0.0.1")?;
         self.refused(1, "starling status", "use --host")
     }
@@ -108,8 +109,11 @@ impl Operator {
                 "leave",
                 "remove 10.0.0.3",
                 "stay 10.0.0.3",
+                "seed set 10.0.0.1",
                 "seed replace 1 2",
                 "seed reform --force 1",
+                "seed adopt --force 1",
+                "seed discard --force",
                 "sessions end shop",
             ] {
                 let why = format!("only from the node's own machine, not from 10.0.0.{machine}");
@@ -210,6 +214,7 @@ impl Operator {
         let old = self.field(2, "store_id")?;
         self.machines.stop(2, Signal::KILL)?;
         self.run(2, "starling rolled-back /var/lib/starling --keep-old-rows")?;
+        self.run(2, "starling rolled-back /var/lib/starling --drop-old-rows")?;
         self.run(2, "starling rolled-back /var/lib/starling")?;
         self.run(2, "rm -r /var/lib/starling/rows")?;
         self.serve(2, "")?;

@@ -18,12 +18,6 @@ const LIMIT: Duration = Duration::from_mins(1);
 /// Timeout for a cold build of a crate that uses the driver, while other tests share the cores.
 const BUILD_LIMIT: Duration = Duration::from_mins(25);
 
-/// The keyspace and the table of the README.
-const SHOP: [&str; 2] = [
-    "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
-    "CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>)",
-];
-
 #[test]
 fn an_application_in_rust_connects_with_either_driver() -> Result<()> {
     let cluster = Cluster::builder("connect").start()?;
@@ -35,27 +29,29 @@ fn an_application_in_rust_connects_with_either_driver() -> Result<()> {
     // The driver re-exports `scylla`, which an application would depend on directly.
     let plain = here("docs/from-cassandra.md", "rust", &host)?;
     let plain = format!("use starling_driver::scylla;\n{plain}");
-    let siblings = here("README.md", "rust", &host)?;
-    make_crate(place.path(), &[("plain", &plain), ("siblings", &siblings)])?;
-    for name in ["plain", "siblings"] {
+    let basket = here("README.md", "rust", &host)?;
+    make_crate(place.path(), &[("plain", &plain), ("basket", &basket)])?;
+    for name in ["plain", "basket"] {
         printed(cargo(place.path())?.args(["run", "--bin", name]), BUILD_LIMIT)?;
     }
-    let items = shell("SELECT items FROM shop.carts WHERE who = 'alice'")?;
-    assert_eq!(rows(&items, "items"), [serde_json::json!(["butter", "milk", "tea"])]);
+    let items = shell("SELECT items FROM shop.baskets WHERE who = 'alice'")?;
+    assert_eq!(rows(&items, "items"), [serde_json::json!(["butter"])]);
     let seen = shell("CONSISTENCY ALL; SELECT seen FROM shop.visits WHERE page = '/'")?;
     assert_eq!(rows(&seen, "seen"), [serde_json::json!(3)]);
     cluster.finish()
 }
 
 #[test]
-fn with_sloppy_reads_the_carts_stay_writable_while_their_replicas_are_down() -> Result<()> {
+fn the_baskets_stay_writable_while_their_replicas_are_down() -> Result<()> {
     let mut cluster = Cluster::builder("sloppy-carts").nodes(5).listed(log::PEER_LOSS).start()?;
-    cluster.define(&[SHOP[0], &format!("{} WITH sloppy_reads = true", SHOP[1])])?;
+    let script = examples::readme_statements()?;
+    cluster
+        .define(&script.lines().filter(|line| line.starts_with("CREATE")).collect::<Vec<_>>())?;
     let owners = cluster.replicas_of(b"alice")?;
     let outside = (0..5).find(|node| !owners.contains(node)).context("all are replicas")?;
-    let (host, mut client) =
-        (cluster.addresses()[outside].to_string(), cluster.node(outside).client()?);
-    let tea = "INSERT INTO shop.carts (who, items) VALUES ('alice', {'tea'})";
+    let host = cluster.addresses()[outside].to_string();
+    let mut client = cluster.node(outside).client()?;
+    let tea = "INSERT INTO shop.baskets (who, items) VALUES ('alice', {'tea'})";
     client.run_at(tea, Consistency::All)?;
     let in_python = here("README.md", "python", &host)?;
     let in_rust = here("README.md", "rust", &host)?;
@@ -71,7 +67,7 @@ fn with_sloppy_reads_the_carts_stay_writable_while_their_replicas_are_down() -> 
     owners.iter().try_for_each(|node| cluster.node(*node).start())?;
     cluster.wait_ready()?;
     settle("all items", || {
-        let rows = client.rows("SELECT items FROM shop.carts WHERE who = 'alice'")?;
+        let rows = client.rows("SELECT items FROM shop.baskets WHERE who = 'alice'")?;
         let items = (0..rows.count()).map(|row| rows.text_set(row, "items"));
         let items: BTreeSet<_> = items.collect::<Result<Vec<_>>>()?.into_iter().flatten().collect();
         ensure!(items.iter().eq(["bread 2", "bread 3", "butter", "tea"]), "{items:?}");

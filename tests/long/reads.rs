@@ -120,8 +120,9 @@ fn among_many_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()> {
         let write = || moves(&cluster, ROWS_READ, || client.run(&update));
         let write = || moves(&cluster, admin::STORE_READS, write);
         let ((((), scanned), found), bytes) = moves(&cluster, BYTES_WRITTEN, write)?;
-        // After large writes, a stamp first checks the size of its row outside the commit loop.
-        assert_eq!((scanned, found), (0, 2 * reads), "rows scanned and looked up in {table}");
+        // An UPDATE without a context reads its row to compare it with the replicas, and again to
+        // stamp it. After large writes, both steps first check the size of the row.
+        assert_eq!((scanned, found), (0, 4 * reads), "rows scanned and looked up in {table}");
         ensure!((1..1_000).contains(&bytes), "{bytes} bytes written for one row of {table}");
         let mut all = |text: &str| Ok::<_, anyhow::Error>(pages(&mut clients, text, 100)?.concat());
         let found = all(&format!("SELECT c FROM {table} WHERE v = -7 ALLOW FILTERING"))?;

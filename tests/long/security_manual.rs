@@ -82,7 +82,8 @@ impl Operator {
     }
 
     fn connect(&self) -> Result<()> {
-        let (driver, cqlsh) = (Python::with(python::DRIVER)?, Python::with(python::CQLSH)?);
+        let driver = Python::with_starling()?;
+        let cqlsh = Python::with(python::CQLSH)?;
         let program = |python: &Python, name| {
             Path::new(python.command(name).get_program()).display().to_string()
         };

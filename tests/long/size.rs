@@ -21,6 +21,10 @@ use crate::soak::report::directory_bytes;
 /// Makes flushes and compactions frequent, so that five minutes show the trend of the disk usage.
 const SMALL_MEMTABLES: &str = "store.memtable_bytes=16MiB";
 
+/// Anti-entropy keeps a hash for at most a quarter of the wait. With longer rounds it reads every
+/// written row and falls behind, so that its journal grows up to `repair.journal_bytes`.
+const SHORT_ROUNDS: &str = "repair.interval=2s";
+
 /// How long a replica may lack a write.
 const COMPLETE_WITHIN: Duration = Duration::from_mins(1);
 
@@ -72,7 +76,7 @@ fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
     let builder = Cluster::builder("expiring")
         .shipped_timeouts()
         .listed(&["purging is behind", "anti-entropy is behind"]);
-    let cluster = builder.set("gc.age=30s").set(SMALL_MEMTABLES).start()?;
+    let cluster = builder.set("gc.age=30s").set(SMALL_MEMTABLES).set(SHORT_ROUNDS).start()?;
     cluster.define_app(3, &[&format!("{TABLE} AND default_time_to_live = 10")])?;
     levels_off(&cluster, |clients, watch| clients.inserting(10_000, watch))?;
     cluster.finish()
@@ -82,8 +86,7 @@ fn the_disk_usage_of_expiring_rows_levels_off() -> Result<()> {
 #[ignore = "runs for five minutes: make prove-size"]
 fn the_disk_usage_of_a_time_series_levels_off_without_throttling() -> Result<()> {
     let builder = Cluster::builder("series").shipped_timeouts().set(SMALL_MEMTABLES);
-    // Anti-entropy keeps a hash for at most a quarter of the wait, so its rounds are shortened too.
-    let cluster = builder.set("gc.age_min=30s").set("repair.interval=2s").start()?;
+    let cluster = builder.set("gc.age_min=30s").set(SHORT_ROUNDS).start()?;
     let options = "default_time_to_live = 10 AND gc_grace_seconds = 30";
     cluster.define_app(3, &[&format!("{TABLE} AND {options}")])?;
     levels_off(&cluster, |clients, watch| clients.appending(4_000, watch))?;

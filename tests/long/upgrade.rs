@@ -3,6 +3,7 @@
 //! The released programs are too large for the repository. `RELEASES` names their directory.
 //! Without it these tests fail, so `make test-long` skips them and says so.
 
+mod compression;
 mod full_stop;
 mod mixed;
 mod order;

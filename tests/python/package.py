@@ -68,7 +68,8 @@ class Rows(unittest.TestCase):
             self.assertEqual(carts.get("a").items, {"jam", "milk"})
             carts.change("a", lambda c: c.items.add("tea"))
             [stored] = db.execute(f"SELECT items FROM {name}")
-            self.assertEqual(stored.items, {"jam": 1, "milk": 1, "tea": 3})
+            tea = 1 if mode == "merge" else 3
+            self.assertEqual(stored.items, {"jam": 1, "milk": 1, "tea": tea})
             carts.delete("a")
             self.assertEqual((carts.versions("a"), list(carts.find(who="a"))), ([], []))
             self.assertEqual(carts.change("a", lambda c: c.items.add("egg")), carts.get("a"))
@@ -405,9 +406,15 @@ class Retries(unittest.TestCase):
         self.assertIsNone(locks.get("lossy").owner)
 
 
-if __name__ == "__main__":
+def main():
     assert "site-packages" in starling.__file__
-    with connect() as db:
+    with db:
         result = unittest.main(argv=["package", *sys.argv[3:]], exit=False).result
     print(result.testsRun)
     sys.exit(not result.wasSuccessful())
+
+
+db = connect()
+
+if __name__ == "__main__":
+    main()

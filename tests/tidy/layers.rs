@@ -20,6 +20,7 @@ const BASE: &[&str] = &[
     "clock",
     "cluster",
     "config",
+    "counter",
     "durations",
     "faults",
     "heavy",
@@ -55,7 +56,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("backup", &["coord", "peer", "replica", "register", "store"]),
     // Moves and the recovery of a store establish Paxos terms.
     ("upkeep", &["membership", "peer", "replica", "register", "serial", "store"]),
-    ("membership", &["peer", "replica", "register", "store"]),
+    ("membership", &["peer", "replica", "register", "reports", "store"]),
     ("serial", &["coord", "peer", "register", "replica"]),
     ("coord", &["peer", "replica", "register"]),
     ("register", &["peer", "store"]),
@@ -78,9 +79,9 @@ const SHELL: &[&str] = &[
     "complete",
     "help",
     "command",
-    "copy",
     "catalog",
     "causal",
+    "copy",
     "caret",
     "common",
 ];

@@ -32,7 +32,7 @@ use shell::common::access::{Access, AccessArgs};
 use shell::common::host::Host;
 use shell::common::screen::{data, note};
 
-pub(crate) use cpu::cpu_seconds;
+pub(crate) use cpu::{cpu_seconds, unreachable_nodes};
 use http::AdminError;
 pub(crate) use secure::cut_off_by;
 

@@ -31,7 +31,7 @@ use tokio::runtime::Runtime;
 use self::load::{Load, Pace};
 use self::report::{Outcome, Report};
 use self::workload::{Tables, Workload};
-use crate::admin::cpu_seconds;
+use crate::admin::{cpu_seconds, unreachable_nodes};
 
 /// `starling bench`.
 #[derive(Debug, Clone, clap::Args)]
@@ -147,8 +147,15 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
         [] => runtime.block_on(tables.nodes())?,
         pids => pids.iter().map(|pid| format!("process {pid}")).collect(),
     };
+    let unreachable =
+        if args.pid.is_empty() { runtime.block_on(unreachable_nodes(&nodes)) } else { Vec::new() };
+    if !unreachable.is_empty() {
+        let list = unreachable.join(", ");
+        note(&format!("warning: CPU time is not measured: cannot reach the admin port of {list}"));
+    }
     let spent = |node: &str| match node.strip_prefix("process ") {
         Some(pid) => process_cpu_seconds(pid),
+        None if unreachable.iter().any(|it| it == node) => None,
         None => cpu_seconds(node, &access),
     };
     let load = Arc::new(Load {

@@ -20,6 +20,7 @@ mod edits;
 mod error;
 mod key_forms;
 mod layout;
+mod marker;
 mod mirror;
 mod reader;
 mod row;
@@ -55,6 +56,7 @@ use self::connect::Connection;
 use self::edits::Stale;
 use self::error::ImportError;
 use self::layout::{Layout, Purpose};
+use self::marker::TtlGuess;
 use self::mirror::Mirror;
 use self::reader::{Endpoint, Reader};
 use self::schema::{Plan, SchemaArgs, Selection, TableCopy, TableName, keyspace_name};
@@ -105,13 +107,16 @@ pub struct ImportArgs {
     /// the source lacks. With --verify, only list the keys that it would change.
     #[arg(long, conflicts_with = "schema_only")]
     mirror: bool,
-    /// Do not ask in a terminal before changing a table that already has rows.
+    /// Do not wait in a terminal before changing a table that already has rows.
     #[arg(long)]
     yes: bool,
     /// Where the source reports no TTL, take the longest of the row's other columns, or else the
-    /// table's default. Without this option, such data never expires.
+    /// table's default. This can make existing rows expire.
     #[arg(long)]
     guess_ttl: bool,
+    /// Keep a row's key after its values have expired.
+    #[arg(long, conflicts_with = "guess_ttl")]
+    keep_rows: bool,
     /// Read at most this many rows per second from the source.
     #[arg(long, value_name = "ROWS")]
     rate: Option<NonZeroU64>,
@@ -176,7 +181,7 @@ async fn run(args: &ImportArgs) -> Result<(), ImportError> {
     };
     import.source.require_murmur3().await?;
     if args.dry_run {
-        data(&harmless_lines(&plan.report()))?;
+        data(&harmless_lines(&plan.report(args.mirror)))?;
     } else if args.verify {
         import.verify(&plan).await?;
     } else {
@@ -184,7 +189,9 @@ async fn run(args: &ImportArgs) -> Result<(), ImportError> {
         let keyspaces: BTreeSet<_> = args.keyspace.iter().collect();
         let levels = [args.from_level, args.level].map(|level| level.to_string());
         let datacenters = [&source.datacenter, &target.datacenter];
-        let options = serde_json::json!([keyspaces, levels, datacenters, args.guess_ttl]);
+        let ttls: serde_json::Value =
+            if args.keep_rows { "keep".into() } else { args.guess_ttl.into() };
+        let options = serde_json::json!([keyspaces, levels, datacenters, ttls]);
         let origin = Origin { source: source.nodes(), target: target.nodes(), began_us: wall_us() };
         let state = ImportState::open(&args.state_file, origin, options.to_string())?;
         import.write(&plan, state).await?;
@@ -243,8 +250,8 @@ impl Import<'_> {
         if differences > 0 { Err(ImportError::Differences { differences }) } else { Ok(()) }
     }
 
-    /// Returns the tables of the target that already have rows. It warns about them, and asks
-    /// before anything is written.
+    /// Returns the tables of the target that already have rows. It warns about them, and lets the
+    /// user cancel before anything is written.
     async fn confirm_filled<'t>(
         &self,
         tables: &'t [TableCopy],
@@ -264,7 +271,7 @@ impl Import<'_> {
             }
         }
         if is_destructive && !self.args.yes {
-            warnings::confirm()?;
+            warnings::confirm(self.args.mirror).await?;
         }
         Ok(filled)
     }
@@ -319,7 +326,12 @@ impl Import<'_> {
             ImportArgs { verify: true, .. } => Purpose::Verify,
             _ => Purpose::Copy,
         };
-        Ok(Layout::all(table, &target, purpose, self.args.guess_ttl))
+        let ttl_guess = match self.args {
+            ImportArgs { guess_ttl: true, .. } => TtlGuess::Expire,
+            ImportArgs { keep_rows: true, .. } => TtlGuess::Keep,
+            _ => TtlGuess::NewRows,
+        };
+        Ok(Layout::all(table, &target, purpose, ttl_guess))
     }
 
     async fn readers<'a>(

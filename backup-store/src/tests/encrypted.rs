@@ -7,7 +7,7 @@ const OTHER: EncryptionKey = EncryptionKey([2; 32]);
 
 fn encrypted() -> (TempDir, Repository) {
     let (home, repository) = repository();
-    repository.create_key(&KEY).unwrap();
+    repository.create_key(&KEY, || {}).unwrap();
     (home, repository.unlock(Some(&KEY)).unwrap())
 }
 
@@ -34,7 +34,7 @@ fn files_of_all_lengths_are_stored_once_under_names_that_need_the_key() {
 fn only_the_current_key_file_opens_a_repository() {
     let (home, repository) = encrypted();
     take(&repository, "1", &[("log", b"rows")]);
-    repository.create_key(&OTHER).unwrap();
+    repository.create_key(&OTHER, || {}).unwrap();
     assert!(matches!(reopen(&repository, None), Err(RepositoryError::Encrypted(_))));
     assert!(matches!(reopen(&repository, Some(&OTHER)), Err(RepositoryError::WrongKey(_))));
     repository.rewrap_key(&OTHER).unwrap();
@@ -44,7 +44,7 @@ fn only_the_current_key_file_opens_a_repository() {
     fs::write(home.path().join("key"), "{}").unwrap();
     assert!(matches!(reopen(&repository, Some(&OTHER)), Err(RepositoryError::Damaged(_))));
     fs::remove_file(home.path().join("key")).unwrap();
-    repository.create_key(&OTHER).unwrap();
+    repository.create_key(&OTHER, || {}).unwrap();
     assert!(matches!(reopen(&repository, Some(&OTHER)), Err(RepositoryError::NoKeyObject(_))));
     let swept = reopen(&repository, None).unwrap().prune(outdated(&[]));
     assert!(matches!(swept, Err(RepositoryError::Encrypted(_))));
@@ -65,6 +65,18 @@ fn plain_and_renamed_records_are_refused() {
     let racing = repository.with_key(None);
     let completed = racing.complete(&record("4", vec![]), racing.lock_for_backup(|| {}).unwrap());
     assert!(matches!(completed, Err(RepositoryError::KeyChanged(_))));
+}
+
+#[test]
+fn a_key_is_not_created_beside_a_plain_first_backup() {
+    let (_home, repository) = repository();
+    let lock = repository.lock_for_backup(|| {}).unwrap();
+    let finish = || {
+        let parts = vec![upload(&repository, &[("log", b"rows")])];
+        repository.complete(&record("1", parts), lock).unwrap();
+    };
+    repository.create_key(&KEY, finish).unwrap();
+    assert_eq!(content(&reopen(&repository, None).unwrap(), None).unwrap(), [b"rows"]);
 }
 
 /// `encrypted.json` has the path and the hexadecimal content of each object of a repository.

@@ -1,9 +1,11 @@
-//! Stores that protect their objects: with a retention policy, or with S3's Object Lock.
+//! Stores that protect their objects: with a retention policy, or with S3's Object Lock. The
+//! simulated store can also lack conditional writes.
 
 use std::fmt;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use futures::stream::{BoxStream, StreamExt as _};
 use object_store::path::Path;
@@ -15,13 +17,15 @@ use object_store::{
 
 use super::*;
 
-/// Refuses to replace or delete an object.
+/// Refuses to delete an object. Its function decides the mode of each write, or refuses it.
 #[derive(Debug)]
-struct WriteOnce(Arc<dyn ObjectStore>);
+struct Restricted(Arc<dyn ObjectStore>, WriteRule);
 
-impl fmt::Display for WriteOnce {
+type WriteRule = fn(&Path, PutMode) -> Result<PutMode>;
+
+impl fmt::Display for Restricted {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("WriteOnce")
+        f.write_str("Restricted")
     }
 }
 
@@ -30,9 +34,14 @@ fn refuse<T>(path: &Path) -> Result<T> {
 }
 
 #[async_trait::async_trait]
-impl ObjectStore for WriteOnce {
-    async fn put_opts(&self, path: &Path, content: PutPayload, _: PutOptions) -> Result<PutResult> {
-        self.0.put_opts(path, content, PutMode::Create.into()).await
+impl ObjectStore for Restricted {
+    async fn put_opts(
+        &self,
+        path: &Path,
+        content: PutPayload,
+        options: PutOptions,
+    ) -> Result<PutResult> {
+        self.0.put_opts(path, content, self.1(path, options.mode)?.into()).await
     }
 
     async fn put_multipart_opts(
@@ -71,7 +80,7 @@ impl ObjectStore for WriteOnce {
 fn under_a_retention_policy_backups_complete_locks_end_and_damage_is_avoided() {
     let (home, expired) = repository();
     let mut repository = expired.clone();
-    repository.store = Arc::new(WriteOnce(Arc::clone(&expired.store)));
+    repository.store = Arc::new(Restricted(Arc::clone(&expired.store), |_, _| Ok(PutMode::Create)));
     let files = [("1.sst", &b"one"[..]), ("twin", b"same"), ("other twin", b"same")];
     take(&repository, "1", &files);
     fs::write(object_with(&home, b"one"), "onE").unwrap();
@@ -94,6 +103,42 @@ fn under_a_retention_policy_backups_complete_locks_end_and_damage_is_avoided() {
     expired.prune(outdated(&[])).unwrap();
     assert_eq!(files_in(&home.path().join(format!("nodes/{HOST}"))).len(), 3);
     assert_eq!(content(&repository, None).unwrap(), files.map(|(_, content)| content));
+}
+
+#[test]
+fn first_backups_agree_on_a_key_without_conditional_writes() {
+    let refusing: WriteRule = |_, mode| match mode {
+        PutMode::Overwrite => Ok(mode),
+        _ => Err(Error::Generic { store: "S3", source: "501 Not Implemented".into() }),
+    };
+    // The writes of the key arrive far apart, so that a whole backup fits between two.
+    let ignoring: WriteRule = |path, _| {
+        static WRITES: AtomicU32 = AtomicU32::new(1);
+        if *path == Path::from("key") {
+            std::thread::sleep(Duration::from_millis(300) * WRITES.fetch_add(1, Ordering::Relaxed));
+        }
+        Ok(PutMode::Overwrite)
+    };
+    let key = EncryptionKey([1; 32]);
+    for rule in [refusing, ignoring] {
+        let (_home, mut repository) = repository();
+        repository.store = Arc::new(Restricted(Arc::clone(&repository.store), rule));
+        let open = || repository.clone().unlock(Some(&key)).unwrap();
+        let back_up = |name: &str| {
+            repository.create_key(&key, || {}).unwrap();
+            let unlocked = open();
+            let lock = unlocked.lock_for_backup(|| {}).unwrap();
+            let parts = vec![upload(&unlocked, &[("log", name.as_bytes())])];
+            unlocked.complete(&record(name, parts), lock).unwrap();
+        };
+        std::thread::scope(|scope| {
+            scope.spawn(|| back_up("1"));
+            back_up("2");
+        });
+        for name in ["1", "2"] {
+            assert_eq!(content(&open(), Some(name)).unwrap(), [name.as_bytes()]);
+        }
+    }
 }
 
 #[test]

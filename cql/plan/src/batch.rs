@@ -6,6 +6,8 @@
 //! one wins because it has the greater operation id. A batch with conditions addresses one CQL
 //! partition, and is applied entirely or not at all.
 
+use std::collections::BTreeMap;
+
 use sql::{BatchKind, BatchStatement};
 
 use super::bind::{BoundValues, Markers};
@@ -35,6 +37,8 @@ pub(super) struct BatchPlan {
     kind: BatchKind,
     using: UsingPlan,
     statements: Vec<Modification>,
+    /// Whether the statements are the rows of one INSERT.
+    pub(super) is_one_insert: bool,
 }
 
 impl BatchPlan {
@@ -70,7 +74,7 @@ impl BatchPlan {
                 return Err(PlanError::Timestamp { table: target.table.full_name() });
             }
         }
-        Ok(Self { kind: batch.kind, using, statements })
+        Ok(Self { kind: batch.kind, using, statements, is_one_insert: batch.is_one_insert })
     }
 
     /// The first statement.
@@ -101,7 +105,22 @@ impl BatchPlan {
             ..*request
         };
         let each = self.statements.iter().map(|statement| (statement, values));
-        together(self.kind, each, &request)
+        let plan = together(self.kind, each, &request)?;
+        if self.is_one_insert {
+            self.refuse_repeated_key(values)?;
+        }
+        Ok(plan)
+    }
+
+    /// In a batch, a later row would silently replace an earlier one with the same key.
+    fn refuse_repeated_key(&self, values: &BoundValues<'_>) -> Result<(), PlanError> {
+        let mut rows = BTreeMap::new();
+        for (second, target) in (1..).zip(self.targets()) {
+            if let Some(first) = rows.insert(target.key.bind_row(values)?, second) {
+                return Err(PlanError::KeyTwice { first, second });
+            }
+        }
+        Ok(())
     }
 }
 

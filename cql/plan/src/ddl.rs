@@ -6,6 +6,7 @@
 mod alter;
 mod compact;
 mod counters;
+mod default_replication;
 mod index;
 mod keyspace;
 mod kind;
@@ -23,6 +24,7 @@ use schema::{Conflict, MetadataChange};
 use sql::{Name, Statement};
 use wire::SchemaChange;
 
+pub use self::default_replication::replication_advice;
 use self::kind::TypeResolver;
 use super::catalog::{PrepareContext, refuse_system};
 use super::context::BindContext;
@@ -65,7 +67,7 @@ impl Definition {
     ) -> Result<Option<Self>, PlanError> {
         view::check_statement(statement, session)?;
         let is_secured = session.snapshot.value.access.stage != Stage::Open;
-        let plan = match statement {
+        let mut plan = match statement {
             Statement::AlterKeyspace(alter) if is_secured && alter.keyspace.text == AUTH => {
                 return Ok(Some(Self::AlterAuth));
             }
@@ -100,6 +102,7 @@ impl Definition {
             }
             _ => return Ok(None),
         };
+        plan.warnings.extend(kind::unenforced_sizes(statement));
         Ok(Some(Self::Schema(Box::new(plan))))
     }
 

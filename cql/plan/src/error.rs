@@ -12,6 +12,7 @@ mod definition;
 mod describe;
 mod filter;
 mod group;
+mod hint;
 mod index_definition;
 mod lookup;
 mod nearest;
@@ -301,6 +302,8 @@ pub enum PlanError {
     NoSiblings { clause: &'static str, table: String },
     #[error("List index {index} out of bound, list has size {len}")]
     ListIndex { index: i32, len: usize },
+    #[error("rows {first} and {second} of VALUES have the same primary key: nothing was written")]
+    KeyTwice { first: usize, second: usize },
     #[error("Global TTL on the BATCH statement is not supported.")]
     BatchTtl,
     #[error("USING CONTEXT belongs to one statement of the BATCH: a context covers one row")]
@@ -526,6 +529,11 @@ impl PlanError {
 
 impl From<PlanError> for wire::ErrorReply {
     fn from(error: PlanError) -> Self {
-        Self::new(error.kind(), error.to_string())
+        let mut message = error.to_string();
+        if let Some(hint) = error.hint() {
+            let label = if message.ends_with('.') { " Hint: " } else { "; hint: " };
+            message.extend([label, hint]);
+        }
+        Self::new(error.kind(), message)
     }
 }

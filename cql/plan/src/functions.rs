@@ -78,6 +78,8 @@ pub(super) struct Calls {
     operation: u64,
     /// The number of UUIDs generated so far.
     made: Cell<u64>,
+    /// Whether a call has read the clock. Random values are derived from it too.
+    has_read_clock: Cell<bool>,
     /// The budget for the values that are bound, copied or computed.
     budget: Budget,
 }
@@ -359,7 +361,7 @@ impl Calls {
 
     pub(super) fn new(now_us: i64, operation: u64, statement_bytes_max: usize) -> Self {
         let budget = Budget::of_values(statement_bytes_max);
-        Self { now_us, operation, made: Cell::new(0), budget }
+        Self { now_us, operation, made: Cell::new(0), has_read_clock: Cell::new(false), budget }
     }
 
     /// The budget for the values that are bound, copied or computed.
@@ -367,12 +369,22 @@ impl Calls {
         &self.budget
     }
 
+    /// Whether any call so far could have another result in another request.
+    pub(super) fn is_volatile(&self) -> bool {
+        self.has_read_clock.get()
+    }
+
+    fn now_us(&self) -> i64 {
+        self.has_read_clock.set(true);
+        self.now_us
+    }
+
     fn now_ms(&self) -> i64 {
-        self.now_us.div_euclid(US_PER_MS)
+        self.now_us().div_euclid(US_PER_MS)
     }
 
     fn nanos_of_day(&self) -> i64 {
-        self.now_us.rem_euclid(MS_PER_DAY * US_PER_MS) * NANOS_PER_US
+        self.now_us().rem_euclid(MS_PER_DAY * US_PER_MS) * NANOS_PER_US
     }
 
     /// Continues the UUID counter and the budget of an earlier statement in the same batch.
@@ -387,7 +399,7 @@ impl Calls {
         self.made.set(made.wrapping_add(1));
         let mut hasher = blake3::Hasher::new();
         hasher.update(&self.operation.to_be_bytes());
-        hasher.update(&self.now_us.to_be_bytes());
+        hasher.update(&self.now_us().to_be_bytes());
         hasher.update(&made.to_be_bytes());
         let mut bytes = [0; 16];
         hasher.finalize_xof().fill(&mut bytes);
@@ -400,7 +412,7 @@ impl Calls {
 
     /// Returns a timeuuid that sorts after the previous one.
     fn timeuuid(&self) -> [u8; 16] {
-        let ticks = self.now_us.wrapping_mul(TICKS_PER_US).wrapping_add_unsigned(self.made.get());
+        let ticks = self.now_us().wrapping_mul(TICKS_PER_US).wrapping_add_unsigned(self.made.get());
         let mut node = [0; 8];
         node.copy_from_slice(&self.fresh()[..8]);
         node[0] = node[0] & 0x3F | 0x80; // The variant of RFC 4122.

@@ -312,7 +312,7 @@ impl KeyPlan {
         values: &BoundValues<'_>,
         max: u32,
     ) -> Result<Vec<RowRange>, PlanError> {
-        let Some(tokens) = self.tokens.bind(values, self.is_scan())? else {
+        let Some(tokens) = self.tokens.bind(values, &self.table, self.is_scan())? else {
             return Ok(Vec::new());
         };
         if self.is_scan() {
@@ -373,7 +373,10 @@ impl KeyPlan {
     }
 
     fn locate<C: AsRef<[u8]>>(&self, columns: &[C]) -> Result<(Token, PartitionPrefix), PlanError> {
-        let key = serialized(columns)?;
+        let key = match serialized(columns) {
+            Err(PlanError::EmptyKey) if self.table.view_of.is_some() => Vec::new(),
+            key => key?,
+        };
         let token = Token::of_key(&key);
         Ok((token, PartitionPrefix::new(self.table_epoch(), token, &key)))
     }
@@ -498,12 +501,17 @@ impl TokenSlice {
     fn bind(
         &self,
         values: &BoundValues<'_>,
+        table: &Table,
         is_scan: bool,
     ) -> Result<Option<RangeInclusive<Token>>, PlanError> {
         let mut first = Token::MIN;
         if let Some(limit) = &self.lower {
             let token = limit.bind(values)?;
-            let Some(next) = token.value().checked_add(i64::from(!limit.is_inclusive)) else {
+            // Tools split the ring into ranges `(start, end]`, as if no row had the minimum
+            // token. The empty key of a view has it, so it belongs to the first range.
+            let is_first_range = token == Token::MIN && self.upper.is_some();
+            let is_inclusive = limit.is_inclusive || (is_first_range && table.view_of.is_some());
+            let Some(next) = token.value().checked_add(i64::from(!is_inclusive)) else {
                 return Ok(None);
             };
             first = Token::new(next);

@@ -69,6 +69,7 @@ mod total;
 mod update;
 mod using;
 mod view;
+mod view_filter;
 mod write;
 mod writers;
 
@@ -84,6 +85,7 @@ pub use change_stream::ChangeStreamPlan;
 pub use changes::{Changes, ChangesOp, ChangesRead};
 pub use conditional::{BindInputs, ConditionalPlan};
 pub use context::{BindContext, Limits, LocalNode, TypeNames};
+pub use ddl::replication_advice;
 pub use decision::{DecideError, Decision};
 pub use error::{
     ArithmeticError, ChangeStreamError, CompactError, ConditionError, CounterError, DamagedKey,
@@ -109,3 +111,4 @@ pub use system::{
 };
 pub use system::{CallStats, ChangeLogStats, Measured, UsageStats, partition_key_text};
 pub use system::{CopyContent, CopyEntry, LocalCopy, NodeCopy, RowLookup};
+pub use view_filter::view_filter;

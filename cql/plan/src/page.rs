@@ -45,6 +45,7 @@ use schema::{KeyRange, Order, PartitionPrefix, RowCopy, RowKey, Table};
 
 use self::group::Groups;
 use self::guard::PageGuard;
+pub(super) use self::joined::FirstRangeStreak;
 pub use self::joined::JoinedRound;
 use self::output::Output;
 pub(super) use self::output::Sort;
@@ -85,6 +86,8 @@ pub struct PageOp {
     row_ranges: VecDeque<RowRange>,
     /// The total number of ranges in the statement.
     ranges_max: usize,
+    /// `None` if the statement has only one range.
+    streak: Option<FirstRangeStreak>,
     /// The unread part of the first range.
     rest: KeyRange,
     /// The maximum number of result rows in the page.
@@ -163,6 +166,8 @@ pub(super) struct PageRequest<'a> {
     pub(super) statement: &'a [u8; 32],
     /// The ranges to read, in forward order.
     pub(super) row_ranges: Vec<RowRange>,
+    /// Where the statement's earlier pages have ended.
+    pub(super) streak: &'a FirstRangeStreak,
     /// The read direction.
     pub(super) order: Order,
     /// LIMIT.
@@ -209,6 +214,7 @@ impl PageOp {
             answer,
             order,
             ranges_max: row_ranges.len(),
+            streak: (row_ranges.len() > 1).then(|| asked.streak.clone()),
             row_ranges: in_order(row_ranges, order),
             rest: nothing(),
             page_rows: if is_whole { usize::MAX } else { page_rows },
@@ -394,6 +400,9 @@ impl PageOp {
 
     /// Returns the page and its paging state.
     pub fn finish(self) -> Page {
+        if let Some(streak) = &self.streak {
+            streak.record(self.is_in_first_range());
+        }
         let place = self.last.as_ref().filter(|_| self.state == State::Full);
         let carried = self.groups.as_ref().and_then(Groups::carried).unwrap_or_default();
         let paging_state = place.map(|place| self.paging.seal(place, self.left, &carried));
@@ -540,6 +549,7 @@ impl PageOp {
             limit.taken += self.answer.count(key, row)?.min(most);
         }
         self.guard.warn(self.answer.context_warning(key, row, most));
+        self.guard.warn(self.answer.aggregate_warning(key, row, most));
         self.answer.add(totals, key, row, most)
     }
 

@@ -4,7 +4,7 @@ use ring::{KeyError, Token};
 
 use super::error::PlanError;
 
-/// Returns the token of a partition key. The empty key, which no row has, gets the minimum token.
+/// Returns the token of a partition key. The empty key of a view has the minimum token.
 pub(super) fn token_of<C: AsRef<[u8]>>(columns: &[C]) -> Result<Token, PlanError> {
     match serialized(columns) {
         Ok(key) => Ok(Token::of_key(&key)),

@@ -358,6 +358,7 @@ impl Prepared {
                 return Ok((modification, values.calling(Calls::of(request))));
             }
             Kind::Select(_) | Kind::Key(_) | Kind::ChangeStream(_) | Kind::System(_) => "SELECT",
+            Kind::Batch(batch) if batch.is_one_insert => "an INSERT of several rows",
             Kind::Batch(_) => "BATCH",
             Kind::Use(_) => "USE",
             Kind::Role(_) => "a statement about roles",

@@ -17,7 +17,7 @@ use super::group::groups;
 use super::key::{FilterPlan, KeyPlan, RowRange};
 use super::limit::{bind_limit, limit, per_partition};
 use super::nearest::NearestPlan;
-use super::page::{PageOp, PageRequest, Sort, StaticRead};
+use super::page::{FirstRangeStreak, PageOp, PageRequest, Sort, StaticRead};
 use super::plan::{Plan, ReadPartitionPlan, ReadRowPlan};
 use super::project::{Projection, ValueSource};
 use super::seal::SealError;
@@ -46,6 +46,7 @@ pub(super) struct SelectPlan {
     statics: StaticRead,
     /// The statement's fingerprint, which paging states are sealed for.
     statement: [u8; 32],
+    streak: FirstRangeStreak,
 }
 
 impl SelectPlan {
@@ -96,6 +97,7 @@ impl SelectPlan {
             per_partition,
             statics,
             statement,
+            streak: FirstRangeStreak::default(),
         })
     }
 
@@ -163,6 +165,7 @@ impl SelectPlan {
                 table: &self.table,
                 statement: &self.subject(values),
                 row_ranges,
+                streak: &self.streak,
                 order: self.order,
                 limit,
                 per_partition,

@@ -1,6 +1,6 @@
 //! What a SELECT from a materialized view adds to one from a table.
 //!
-//! A view has entries for all rows of its base table. Its WHERE clause is tested when it is read.
+//! Each query tests the view's WHERE clause, because a replica may offer rows that fail it.
 
 use schema::{Table, ViewRelation, ViewSource};
 use sql::{Name, Relation, Select, Statement, Test};

@@ -5,7 +5,7 @@ mod error;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use ring::register::{Acceptors, ChangeId, Changes, ReplaceError};
+use ring::register::{Acceptors, ChangeId, Changes, ReplaceError, Stores};
 use ring::{HostId, StoreId, Strategy};
 use serde::{Deserialize, Serialize};
 use types::UserType;
@@ -17,6 +17,8 @@ use super::alter::{Alteration, truncate};
 use super::change_log::{self, ChangeLogs, LogId, LostEntries};
 use super::index_change::{self, IndexSpec};
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
+use super::moves::ClaimRule;
+use super::replacement::{ReplacementChange, Replacements};
 use super::size::{SchemaLimits, SizeError};
 use super::tables::{
     Column, ColumnId, Conflict, FIRST_COLUMN, Keyspace, Table, TableId, TableSpec,
@@ -25,7 +27,7 @@ use super::user_types::{self, TypeAlteration};
 use super::value::{ClusterMetadata, Member, Secrets};
 use super::view_change::{self, ViewChange};
 use super::wait::Waits;
-use super::{moves, restored};
+use super::{moves, replacement, restored};
 
 /// A change that can be proposed to the metadata register.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -254,6 +256,10 @@ pub enum MetadataChange {
         /// The new waits.
         waits: Waits,
     },
+    /// A step in the replacement of a member that has lost its disk.
+    Replacement(ReplacementChange),
+    /// Makes these stores the register's acceptors.
+    SetAcceptors(Stores),
 }
 
 /// The default weight of a member.
@@ -283,7 +289,7 @@ pub struct InitialMetadata {
     pub name: String,
     /// The number of equal-sized ring partitions.
     pub partitions: u32,
-    /// How many consecutive ring partitions should have distinct owners.
+    /// The replication factor that the ring is balanced for.
     pub claim_spread: u32,
     /// How many members must own ring partitions before a keyspace can be created.
     pub nodes_min: u32,
@@ -320,13 +326,15 @@ impl InitialMetadata {
             access: Arc::new(if self.is_secured { Access::secured() } else { Access::default() }),
             change_logs: ChangeLogs::default(),
             waits: Waits::default(),
+            replacements: Replacements::default(),
             changes: Changes::default(),
         }
     }
 }
 
 impl MetadataChange {
-    /// Returns the metadata after this change, with the next epoch and with `id` recorded.
+    /// Returns the metadata after this change, with the next epoch and with `id` recorded. Owners
+    /// are chosen by [`ClaimRule::Partitions`], which every release has.
     ///
     /// # Errors
     /// [`ChangeDeclined`] if the change is invalid, has no effect or exceeds
@@ -336,18 +344,20 @@ impl MetadataChange {
         current: &ClusterMetadata,
         id: ChangeId,
     ) -> Result<ClusterMetadata, ChangeDeclined> {
-        self.apply_within(current, id, SchemaLimits::STATEMENT)
+        self.apply_within(current, id, SchemaLimits::STATEMENT, ClaimRule::Partitions)
     }
 
-    /// Like [`Self::apply`], with other limits on the size of the schema.
+    /// Like [`Self::apply`], with other limits on the size of the schema, and the cluster's claim.
     pub fn apply_within(
         &self,
         current: &ClusterMetadata,
         id: ChangeId,
         limits: SchemaLimits,
+        rule: ClaimRule,
     ) -> Result<ClusterMetadata, ChangeDeclined> {
         let mut next = current.clone();
-        self.change(&mut next)?;
+        self.change(&mut next, rule)?;
+        replacement::forget_finished(&mut next);
         access::remove_dangling_grants(&mut next);
         change_log::follow(current, &mut next);
         if self.may_grow_schema() {
@@ -403,16 +413,23 @@ impl MetadataChange {
             | Self::ConfirmLog(_)
             | Self::LeftWithLogs { .. }
             | Self::SetWaits { .. }
+            | Self::Replacement(_)
+            | Self::SetAcceptors(_)
             | Self::RestoreRoles(_)
             | Self::Role(_) => false,
             Self::OnBehalfOf { change, .. } | Self::WithLog(change) => change.may_grow_schema(),
         }
     }
 
-    pub(crate) fn change(&self, next: &mut ClusterMetadata) -> Result<(), ChangeError> {
+    #[expect(clippy::too_many_lines, reason = "one arm for each change")]
+    pub(crate) fn change(
+        &self,
+        next: &mut ClusterMetadata,
+        rule: ClaimRule,
+    ) -> Result<(), ChangeError> {
         match self {
-            Self::Join(member) => moves::join(next, member),
-            Self::JoinInOrder(member) => moves::join_in_order(next, member),
+            Self::Join(member) => moves::join(next, member, rule),
+            Self::JoinInOrder(member) => moves::join_in_order(next, member, rule),
             Self::CreateKeyspace { keyspace, if_not_exists } => {
                 create_keyspace(next, keyspace, *if_not_exists)
             }
@@ -436,6 +453,8 @@ impl MetadataChange {
             Self::DropTable { keyspace, name, if_exists } => {
                 drop_table(next, keyspace, name, *if_exists)
             }
+            Self::Replacement(change) => change.apply(next, rule),
+            Self::SetAcceptors(stores) => set_acceptors(next, stores),
             Self::ReplaceAcceptor { old, new } => replace_acceptor(next, *old, *new),
             Self::AlterTable { keyspace, name, alteration, if_exists } => {
                 match table_mut(next, keyspace, name) {
@@ -446,9 +465,11 @@ impl MetadataChange {
                 keyspace.map_or(Ok(()), |keyspace| user_types::resolve_table(keyspace, name))
             }
             Self::Truncate { keyspace, name } => truncate(table_mut(next, keyspace, name)?),
-            Self::SetWeight { host, weight } => moves::weigh(next, *host, *weight),
-            Self::SetLeaving { host, leaving } => moves::stand(next, *host, *leaving),
-            Self::LeaveWithoutRebalance { host } => moves::leave_without_rebalance(next, *host),
+            Self::SetWeight { host, weight } => moves::weigh(next, *host, *weight, rule),
+            Self::SetLeaving { host, leaving } => moves::stand(next, *host, *leaving, rule),
+            Self::LeaveWithoutRebalance { host } => {
+                moves::leave_without_rebalance(next, *host, rule)
+            }
             Self::Ready { store, partitions } => {
                 moves::ready(next, *store, partitions);
                 Ok(())
@@ -462,7 +483,7 @@ impl MetadataChange {
                 Ok(())
             }
             Self::Left { host } => {
-                moves::left(next, *host);
+                moves::left(next, *host, rule);
                 Ok(())
             }
             Self::RestoreTable { table } => restored::restore(next, table),
@@ -489,12 +510,12 @@ impl MetadataChange {
             Self::Secure(step) => Ok(step.apply(next)?),
             Self::Role(change) => Ok(change.apply(next)?),
             Self::RestoreRoles(restored) => Ok(restored.apply(next)?),
-            Self::OnBehalfOf { actor, change } => access::apply_as(actor, change, next),
+            Self::OnBehalfOf { actor, change } => access::apply_as(actor, change, next, rule),
             Self::WithProof { actor, proof, change } => {
                 next.access.require_proof(actor, proof)?;
-                access::apply_as(actor, &Self::Role(change.clone()), next)
+                access::apply_as(actor, &Self::Role(change.clone()), next, rule)
             }
-            Self::WithLog(change) => change_log::start_with(next, change),
+            Self::WithLog(change) => change_log::start_with(next, change, rule),
             Self::SetWaits { epoch, .. } if *epoch != next.epoch => Ok(()),
             Self::SetWaits { waits, .. } => {
                 next.waits.clone_from(waits);
@@ -505,7 +526,7 @@ impl MetadataChange {
                 Ok(())
             }
             Self::LeftWithLogs { host, store, lost } => {
-                change_log::left(next, *host, *store, lost);
+                change_log::left(next, *host, *store, lost, rule);
                 Ok(())
             }
         }
@@ -652,6 +673,20 @@ fn replace_acceptor(
     }
     let why = |error: ReplaceError| ChangeError::Acceptors { why: error.to_string() };
     next.acceptors = next.acceptors.replaced(old, new, next.epoch + 1).map_err(why)?;
+    moves::advance_moves(next);
+    Ok(())
+}
+
+fn set_acceptors(next: &mut ClusterMetadata, stores: &Stores) -> Result<(), ChangeError> {
+    for &store in stores.as_slice() {
+        let member = next.members.iter().find(|member| member.store == store);
+        let member = member.ok_or(ChangeError::NoMember { store })?;
+        if next.leaving.contains_key(&member.host) {
+            let why = format!("{} is leaving the cluster", member.internode);
+            return Err(ChangeError::Acceptors { why });
+        }
+    }
+    next.acceptors = next.acceptors.changed_to(stores.clone(), next.epoch + 1);
     moves::advance_moves(next);
     Ok(())
 }

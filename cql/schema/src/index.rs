@@ -21,7 +21,7 @@ use types::CqlType;
 
 pub use self::term::{Indexer, TERM_VERSION};
 pub use self::vector::{Similarity, decode_vector};
-pub use self::view_key::{VIEW_TERM_VERSION, ViewKey};
+pub use self::view_key::{VIEW_TERM_VERSION, ViewFilter, ViewKey};
 use super::key_range::Order;
 use super::tables::ColumnId;
 

@@ -36,10 +36,12 @@ mod layout;
 mod moves;
 mod page_rows;
 mod pushdown;
+mod replacement;
 mod request;
 mod restored;
 mod row_copy;
 mod row_list;
+mod shares;
 mod size;
 mod snapshot;
 mod speculative;
@@ -63,19 +65,22 @@ pub use copy_change::{ReplicaMutation, removes_only};
 pub use encoded::EncodedMetadata;
 pub use index::{
     Analyzer, Index, IndexClass, IndexId, IndexSearch, IndexTarget, Indexer, NearestSearch,
-    Similarity, TERM_VERSION, TermRange, VIEW_TERM_VERSION, ViewKey, ViewSearch, decode_vector,
+    Similarity, TERM_VERSION, TermRange, VIEW_TERM_VERSION, ViewFilter, ViewKey, ViewSearch,
+    decode_vector,
 };
 pub use index_change::{INDEX_NAME_BYTES_MAX, INDEXES_MAX, IndexSpec};
 pub use key_range::{KeyRange, Order};
 pub use keys::{PartitionPrefix, RowKey, RowKeyError, TableEpoch};
 pub use layout::{DatacenterOwners, Layout, Leaving, PartitionState};
-pub use moves::LAYOUTS_MAX;
+pub use moves::{ClaimRule, LAYOUTS_MAX};
 pub use page_rows::{PagePart, PageRows};
 pub use pushdown::{Omitted, Pushdown, StoredRow};
+pub use replacement::{ReplacementChange, Replacements};
 pub use request::{LogRead, PartitionWrite, RangeRead, RowChange, RowRead};
 pub use restored::{ColumnIds, SchemaMismatch};
 pub use row_copy::{CopyError, FoldedRow, ReadDigest, RowCopy};
 pub use row_list::RowList;
+pub use shares::DataShares;
 pub use size::{SchemaLimits, SizeError, user_type_size};
 pub use snapshot::{Copies, EpochState, KeyspaceEntry, PeerMetadata, Snapshot};
 pub use speculative::{InvalidSpeculativeRetry, Percentile, SpeculativeRetry};

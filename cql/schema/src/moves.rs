@@ -16,14 +16,19 @@
 //! newest goal. Moves have no coordinator whose crash could stop them. This module is pure; the
 //! server's `upkeep/moves` streams the data.
 
+mod owners;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use ring::{HostId, Node, PartitionId, Placement, StoreId, Strategy};
+use ring::{HostId, Node, PartitionId, Placement, RingChange, StoreId, Strategy};
 use uuid::Uuid;
 
+pub use self::owners::ClaimRule;
+use self::owners::owners;
 use super::change::{ChangeError, WEIGHT};
-use super::layout::{DatacenterOwners, KeyspacePlacements, Layout, Leaving, PartitionState};
+use super::layout::{KeyspacePlacements, Layout, Leaving, PartitionState};
+use super::replacement;
 use super::value::{ClusterMetadata, Member};
 
 /// The maximum number of layouts in use at one time.
@@ -40,10 +45,12 @@ impl ClusterMetadata {
         self.weights.get(&host).copied().unwrap_or(WEIGHT)
     }
 
-    /// Returns whether a member should own ring partitions: it is not leaving and its weight is
-    /// not 0.
+    /// Returns whether a member should own ring partitions: it is neither leaving nor a standby,
+    /// and its weight is not 0.
     pub fn stays(&self, host: HostId) -> bool {
-        !self.leaving.contains_key(&host) && self.weights.get(&host) != Some(&0)
+        !self.leaving.contains_key(&host)
+            && self.weights.get(&host) != Some(&0)
+            && !self.is_standby(host)
     }
 
     /// Returns whether a member and its data are permanently lost.
@@ -127,9 +134,14 @@ impl ClusterMetadata {
 }
 
 /// Adds a goal layout that distributes the ring partitions of `datacenter` over its staying
-/// members.
-pub(super) fn plan(next: &mut ClusterMetadata, datacenter: &str) -> Result<(), ChangeError> {
-    let owners = owners(next, datacenter);
+/// members, after a change to the member `changed`.
+pub(super) fn plan(
+    next: &mut ClusterMetadata,
+    datacenter: &str,
+    changed: HostId,
+    rule: ClaimRule,
+) -> Result<(), ChangeError> {
+    let owners = owners(next, datacenter, changed, rule);
     if owners.is_empty() {
         return Err(ChangeError::NoOwnersLeft);
     }
@@ -160,43 +172,6 @@ pub(super) fn replicate(
 fn is_bounded(next: &ClusterMetadata) -> Result<(), ChangeError> {
     let under_way = next.layouts.len() - 1;
     if under_way < LAYOUTS_MAX { Ok(()) } else { Err(ChangeError::TooManyMoves { under_way }) }
-}
-
-/// Computes the owners for a new goal. Data centers other than `changed` keep their owners from the
-/// current goal, unless they still share one ring or an owner no longer stays in them.
-fn owners(next: &ClusterMetadata, changed: &str) -> Vec<DatacenterOwners> {
-    let goal = next.layouts.last().expect("there is always a goal layout");
-    let mut staying: BTreeMap<&str, Vec<Node>> = BTreeMap::new();
-    for member in next.members.iter().filter(|member| next.stays(member.host)) {
-        staying.entry(&member.datacenter).or_default().push(member.node());
-    }
-    let mut owners = Vec::new();
-    for known in &goal.owners {
-        let Some(name) = known.datacenter.as_deref() else { continue };
-        if let Some(nodes) = staying.remove(name) {
-            let hosts: BTreeSet<HostId> = nodes.iter().map(|node| node.host).collect();
-            // A node may change its data center before any rows exist.
-            let is_changed = name == changed || !known.hosts.iter().all(|it| hosts.contains(it));
-            owners.push(if is_changed { claim(next, name, &nodes) } else { known.clone() });
-        }
-    }
-    owners.extend(staying.into_iter().map(|(name, nodes)| claim(next, name, &nodes)));
-    owners
-}
-
-/// Assigns a data center's ring partitions to `nodes`, moving few of them from their current
-/// owners.
-fn claim(next: &ClusterMetadata, datacenter: &str, nodes: &[Node]) -> DatacenterOwners {
-    let is_in = |host| next.member(host).is_some_and(|member| member.datacenter == datacenter);
-    let current = next.partition_states.iter().enumerate().map(|(partition, state)| {
-        let layout = &next.layouts[usize::from(state.joint.unwrap_or(state.layout))];
-        layout.owner(datacenter, partition, is_in)
-    });
-    let current: Vec<_> = current.collect();
-    let weight = |host| next.weight_of(host);
-    let hosts = ring::claim_by_weight(nodes, weight, &current, next.claim_spread as usize);
-    let hosts = hosts.expect("the nodes are distinct, and nodes and partitions exist");
-    DatacenterOwners { datacenter: Some(datacenter.to_owned()), hosts }
 }
 
 /// Advances every move that has the reports it needs. Then removes unused layouts, and lost members
@@ -264,7 +239,7 @@ fn forget_layouts(next: &mut ClusterMetadata) {
     }
 }
 
-fn forget_member(next: &mut ClusterMetadata, host: HostId) {
+pub(super) fn forget_member(next: &mut ClusterMetadata, host: HostId) {
     next.members.retain(|member| member.host != host);
     next.leaving.remove(&host);
     next.weights.remove(&host);
@@ -275,6 +250,7 @@ pub(super) fn stand(
     next: &mut ClusterMetadata,
     host: HostId,
     leaving: Option<Leaving>,
+    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
     let datacenter = datacenter.ok_or(ChangeError::NoHost { host })?;
@@ -282,6 +258,7 @@ pub(super) fn stand(
         // The member is already gone, so ignore this late decommission request.
         return Ok(());
     }
+    let was_lost = next.is_lost(host);
     match leaving {
         Some(leaving) => next.leaving.insert(host, leaving),
         None => next.leaving.remove(&host),
@@ -294,7 +271,11 @@ pub(super) fn stand(
         Some(Leaving::Lost { accepts_loss: true }) => give_up_blocking_losses(next),
         Some(Leaving::Decommissioning) | None => {}
     }
-    plan_fewer(next, &datacenter)
+    if !was_lost && next.is_lost(host) && replacement::hand_over(next, host) {
+        advance_moves(next);
+        return is_bounded(next);
+    }
+    plan_fewer(next, &datacenter, host, rule)
 }
 
 /// Starts to decommission a member while another member may be down.
@@ -305,6 +286,7 @@ pub(super) fn stand(
 pub(super) fn leave_without_rebalance(
     next: &mut ClusterMetadata,
     host: HostId,
+    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     let leaving = Some(Leaving::Decommissioning);
     let datacenter = next.member(host).map(|member| member.datacenter.clone());
@@ -313,7 +295,7 @@ pub(super) fn leave_without_rebalance(
     let mut owners = goal.owners.clone();
     let own = owners.iter_mut().find(|owners| owners.datacenter.as_ref() == Some(&datacenter));
     let (Some(own), true) = (own, next.is_settled() && next.stays(host)) else {
-        return stand(next, host, leaving);
+        return stand(next, host, leaving, rule);
     };
     next.leaving.extend(leaving.map(|leaving| (host, leaving)));
     check_enough_nodes(next, &datacenter)?;
@@ -329,9 +311,14 @@ pub(super) fn leave_without_rebalance(
 }
 
 /// Like [`plan`], but allows fewer owners than the cluster needed in order to form.
-fn plan_fewer(next: &mut ClusterMetadata, datacenter: &str) -> Result<(), ChangeError> {
+fn plan_fewer(
+    next: &mut ClusterMetadata,
+    datacenter: &str,
+    changed: HostId,
+    rule: ClaimRule,
+) -> Result<(), ChangeError> {
     needs_fewer(next);
-    plan(next, datacenter)
+    plan(next, datacenter, changed, rule)
 }
 
 /// Lowers `nodes_min` to the number of staying members, so that the cluster still counts as formed.
@@ -345,6 +332,7 @@ pub(super) fn weigh(
     next: &mut ClusterMetadata,
     host: HostId,
     weight: u16,
+    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     if weight == WEIGHT {
         next.weights.remove(&host);
@@ -356,9 +344,9 @@ pub(super) fn weigh(
     let Some(datacenter) = datacenter else { return Ok(()) };
     if weight == 0 {
         check_enough_nodes(next, &datacenter)?;
-        return plan_fewer(next, &datacenter);
+        return plan_fewer(next, &datacenter, host, rule);
     }
-    plan(next, &datacenter)
+    plan(next, &datacenter, host, rule)
 }
 
 /// Checks that enough members stay for every replication factor and for the register's acceptors.
@@ -423,7 +411,7 @@ fn give_up_blocking_losses(next: &mut ClusterMetadata) {
 /// A layout can still refer to the member if a node that should replace it is down. The member is
 /// then marked as lost, provided that the other replicas are a majority. Those replicas have all of
 /// its data.
-pub(super) fn left(next: &mut ClusterMetadata, host: HostId) {
+pub(super) fn left(next: &mut ClusterMetadata, host: HostId, rule: ClaimRule) {
     let Some(member) = next.member(host).cloned() else { return };
     if next.leaving.get(&host) != Some(&Leaving::Decommissioning) {
         return;
@@ -438,7 +426,7 @@ pub(super) fn left(next: &mut ClusterMetadata, host: HostId) {
     }
     // After `leave_without_rebalance`, some members own more than their share, so rebalance.
     let mut even = next.clone();
-    if plan(&mut even, &member.datacenter).is_ok() {
+    if plan(&mut even, &member.datacenter, host, rule).is_ok() {
         *next = even;
     }
 }
@@ -548,12 +536,16 @@ fn note_report(state: &mut PartitionState, store: StoreId) {
 
 /// Registers a node, or updates its store id or addresses. A node that should own ring partitions
 /// but has none is assigned its share.
-pub(super) fn join(next: &mut ClusterMetadata, member: &Member) -> Result<(), ChangeError> {
+pub(super) fn join(
+    next: &mut ClusterMetadata,
+    member: &Member,
+    rule: ClaimRule,
+) -> Result<(), ChangeError> {
     let mut has_moved = false;
     match next.members.binary_search_by_key(&member.host, |known| known.host) {
         Ok(at) => {
             let known = std::mem::replace(&mut next.members[at], member.clone());
-            has_moved = known.datacenter != member.datacenter;
+            has_moved = known.node() != member.node();
             if known != *member && !has_moved {
                 // An address change must not wait for a plan. The node requests its share
                 // separately.
@@ -564,7 +556,7 @@ pub(super) fn join(next: &mut ClusterMetadata, member: &Member) -> Result<(), Ch
     }
     let owns = next.layouts[usize::from(next.goal())].names(member.host);
     if next.stays(member.host) && (!owns || has_moved) {
-        return plan(next, &member.datacenter);
+        return plan(next, &member.datacenter, member.host, rule);
     }
     Ok(())
 }
@@ -574,9 +566,10 @@ pub(super) fn join(next: &mut ClusterMetadata, member: &Member) -> Result<(), Ch
 pub(super) fn join_in_order(
     next: &mut ClusterMetadata,
     member: &Member,
+    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     let is_forming = !next.is_formed() && next.schema.keyspaces.is_empty();
-    join(next, member)?;
+    join(next, member, rule)?;
     if !is_forming || !next.stays(member.host) {
         return Ok(());
     }
@@ -590,8 +583,15 @@ pub(super) fn join_in_order(
         ranked.iter().map(|(&host, member)| Node { host, ..member.node() }).collect();
     let weight = |rank| next.weight_of(ranked[&rank].host);
     let unowned = vec![None; next.partition_states.len()];
-    let ranks = ring::claim_by_weight(&nodes, weight, &unowned, next.claim_spread as usize);
-    let ranks = ranks.expect("the nodes are distinct, and include the one that joined");
+    let change = RingChange {
+        nodes: &nodes,
+        changed: member.host,
+        current: &unowned,
+        planned: &unowned,
+        has_data: false,
+        factor: next.claim_spread as usize,
+    };
+    let ranks = rule.claim(&change, weight);
     let mut owners = next.layouts[usize::from(next.goal())].owners.clone();
     for known in owners.iter_mut().filter(|it| it.datacenter.as_ref() == Some(&member.datacenter)) {
         known.hosts = ranks.iter().map(|rank| ranked[rank].host).collect();

@@ -99,6 +99,12 @@ impl RowChange {
         Self { table, reads_first, change: ReplicaMutation::Versioned { key, write } }
     }
 
+    /// Whether the row is read only to find the base of an UPDATE, which replaces nothing.
+    pub fn reads_base(&self) -> bool {
+        let ReplicaMutation::Versioned { write, .. } = &self.change else { return false };
+        !self.reads_first && write.builds_on_newest()
+    }
+
     /// Cells and tombstones of a last-write-wins table, which replicas merge without a read.
     pub fn cells(table: Arc<Table>, key: impl Into<Bytes>, operand: Bytes) -> Self {
         Self {

@@ -1,6 +1,6 @@
 //! The metadata of one epoch, indexed for requests: the ring, replica sets and tables by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use ring::register::{RegisterValue as _, Version};
@@ -32,6 +32,9 @@ pub struct KeyspaceEntry {
 /// same snapshot from start to finish.
 #[derive(Debug)]
 pub struct Snapshot {
+    /// The table epochs that this node treats as unknown instead of ended. The value lacks them
+    /// because of a reform, and not because of a DROP or TRUNCATE.
+    pub kept: BTreeSet<crate::TableEpoch>,
     /// The register's chosen value.
     pub value: ClusterMetadata,
     /// The ring that drivers see, which is that of the oldest layout still in use.
@@ -108,7 +111,16 @@ impl Snapshot {
         let [ring, goal] = [rings.first(), rings.last()].map(|ring| ring.map(Arc::clone));
         let (ring, goal) = ring.zip(goal).expect("there is always a layout");
         let rights = RightsByRole::new(Arc::clone(&value.access));
-        Ok(Self { value, ring, goal, keyspaces, schema_version, rights, tables })
+        Ok(Self {
+            kept: BTreeSet::new(),
+            value,
+            ring,
+            goal,
+            keyspaces,
+            schema_version,
+            rights,
+            tables,
+        })
     }
 
     /// The epoch of the metadata.
@@ -134,6 +146,9 @@ impl Snapshot {
     pub fn epoch_state(&self, id: TableId, table_epoch: u32) -> EpochState {
         match self.tables.get(&id) {
             Some(table) if table.epoch == table_epoch => EpochState::Current,
+            _ if self.kept.contains(&crate::TableEpoch { table: id.0, epoch: table_epoch }) => {
+                EpochState::Future
+            }
             Some(table) if table.epoch > table_epoch => EpochState::Ended,
             None if id.0 < self.value.schema.next_table => EpochState::Ended,
             _ => EpochState::Future,
@@ -153,16 +168,20 @@ impl Snapshot {
     /// Counts each member's current and planned ring partitions over all keyspaces.
     pub fn copies(&self) -> BTreeMap<HostId, Copies> {
         let mut copies: BTreeMap<HostId, Copies> = BTreeMap::new();
-        for placement in self.keyspaces.values().map(|entry| &entry.placement) {
+        // Keyspaces with equal strategies share a placement, which is walked only once.
+        let mut placements: Vec<_> = self.keyspaces.values().map(|it| &it.placement).collect();
+        placements.sort_unstable_by_key(|placement| Arc::as_ptr(placement));
+        for shared in placements.chunk_by(|one, other| Arc::ptr_eq(one, other)) {
+            let placement = shared[0];
             for partition in self.ring.partitions().iter() {
                 let (old, goal) = (placement.old(partition), placement.goal(partition));
                 for host in old {
-                    copies.entry(*host).or_default().held += 1;
+                    copies.entry(*host).or_default().held += shared.len();
                 }
                 for host in goal {
                     let copies = copies.entry(*host).or_default();
-                    copies.planned += 1;
-                    copies.to_copy += usize::from(!old.contains(host));
+                    copies.planned += shared.len();
+                    copies.to_copy += shared.len() * usize::from(!old.contains(host));
                 }
             }
         }

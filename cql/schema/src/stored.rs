@@ -18,6 +18,8 @@
 //! 10 adds the permission BACKUP; the fields are those of version 9
 //! 11 adds materialized views and the tables' waits, after the fields of version 10, and
 //!    compact tables
+//! 12 adds the members' names and replacements, after the fields of version 11, and any change
+//!    of the acceptors
 //! ```
 //!
 //! Metadata is written in the oldest version, from 3 on, that can represent it. Nodes of earlier
@@ -35,6 +37,7 @@ use uuid::Uuid;
 use super::access::{Access, Stage};
 use super::change_log::ChangeLogs;
 use super::layout::{DatacenterOwners, Layout, Leaving, PartitionState};
+use super::replacement::Replacements;
 use super::speculative::SpeculativeRetry;
 use super::stored_indexes::StoredIndexes;
 use super::stored_third::SchemaV3;
@@ -44,7 +47,10 @@ use super::value::{ClusterMetadata, Member, Secrets};
 use super::wait::Waits;
 
 /// The newest format version.
-pub const FORMAT: u8 = 11;
+pub const FORMAT: u8 = 12;
+
+/// The newest format version without names and replacements.
+const WITHOUT_REPLACEMENTS: u8 = 11;
 
 /// The newest format version without materialized views, waits and compact tables.
 const WITHOUT_VIEWS: u8 = 10;
@@ -91,9 +97,11 @@ impl ClusterMetadata {
         let fourth = || self.stored(self.schema.as_ref(), Plans::of(self));
         let (indexes, identities) = (StoredIndexes::of(&self.schema), &self.access.identities);
         let eighth = || (fourth(), self.access.as_ref(), &indexes, identities);
-        let bytes = if self.needs_views_format() {
-            let views = StoredViews::of(&self.schema);
-            postcard::to_stdvec(&(FORMAT, eighth(), &self.change_logs, views, &self.waits))
+        let eleventh = || (eighth(), &self.change_logs, StoredViews::of(&self.schema), &self.waits);
+        let bytes = if self.needs_replacements_format() {
+            postcard::to_stdvec(&(FORMAT, eleventh(), &self.replacements))
+        } else if self.needs_views_format() {
+            postcard::to_stdvec(&(WITHOUT_REPLACEMENTS, eleventh()))
         } else if self.access.has_backup_grants() {
             postcard::to_stdvec(&(WITHOUT_VIEWS, eighth(), &self.change_logs))
         } else if !self.change_logs.is_empty() {
@@ -112,6 +120,11 @@ impl ClusterMetadata {
             postcard::to_stdvec(&(WITHOUT_ROLES, fourth()))
         };
         bytes.expect("serializing to a Vec cannot fail").into()
+    }
+
+    /// Whether the metadata needs format 12, which releases before 0.1.6 cannot read.
+    pub fn needs_replacements_format(&self) -> bool {
+        self.replacements != Replacements::default() || self.acceptors.is_wide_change()
     }
 
     /// Whether the metadata needs format 11, which release 0.1.4 cannot read.
@@ -155,10 +168,10 @@ impl ClusterMetadata {
         let malformed = || DecodeError::Malformed { len: bytes.len() };
         let (&format, rest) = bytes.split_first().ok_or_else(malformed)?;
         let value = match format {
-            FORMAT => whole(rest).and_then(|(eighth, change_logs, views, waits)| {
-                let mut value = Self { change_logs, waits, ..with_identities(eighth)? };
-                StoredViews::add_to(views, value.schema_mut()).map(|()| value)
+            FORMAT => whole(rest).and_then(|(eleventh, replacements)| {
+                Some(Self { replacements, ..with_views(eleventh)? })
             }),
+            WITHOUT_REPLACEMENTS => whole(rest).and_then(with_views),
             WITHOUT_BACKUP | WITHOUT_VIEWS => whole(rest).and_then(|(eighth, change_logs)| {
                 Some(Self { change_logs, ..with_identities(eighth)? })
             }),
@@ -177,6 +190,14 @@ impl ClusterMetadata {
         };
         value.ok_or_else(malformed)
     }
+}
+
+/// Builds the metadata from the fields of format 11. Returns `None` if they are inconsistent.
+fn with_views(
+    (eighth, change_logs, views, waits): (Eighth, ChangeLogs, StoredViews, Waits),
+) -> Option<ClusterMetadata> {
+    let mut value = ClusterMetadata { change_logs, waits, ..with_identities(eighth)? };
+    views.add_to(value.schema_mut()).map(|()| value)
 }
 
 /// The fields of format 8.
@@ -326,6 +347,7 @@ impl<S: Into<Schema>, O: Owners> From<Stored<S, O>> for ClusterMetadata {
             access: Arc::default(),
             change_logs: ChangeLogs::default(),
             waits: Waits::default(),
+            replacements: Replacements::default(),
             changes: stored.changes,
         }
     }

@@ -13,6 +13,7 @@ use super::access::Access;
 use super::change::ChangeDeclined;
 use super::change_log::ChangeLogs;
 use super::layout::{Layout, Leaving, PartitionState};
+use super::replacement::Replacements;
 use super::tables::Schema;
 use super::wait::Waits;
 
@@ -77,7 +78,7 @@ pub struct ClusterMetadata {
     pub acceptors: Acceptors,
     /// The number of equal-sized ring partitions.
     pub partitions: u32,
-    /// How many consecutive ring partitions should have distinct owners.
+    /// The replication factor that the ring is balanced for.
     pub claim_spread: u32,
     /// How many members must own ring partitions before a keyspace can be created.
     pub nodes_min: u32,
@@ -102,6 +103,8 @@ pub struct ClusterMetadata {
     pub change_logs: ChangeLogs,
     /// The tables that are purged sooner than `gc.age`.
     pub waits: Waits,
+    /// The members' names, and the new members that replace others.
+    pub replacements: Replacements,
     /// The ids of the most recent changes.
     pub changes: Changes,
 }

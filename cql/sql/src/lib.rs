@@ -4,6 +4,7 @@
 //! text. The grammar includes Starling's extensions `USING CONTEXT`, `USING CONSISTENCY`,
 //! `USING CHANGES AFTER` and `RETURNING`. Cassandra statements that Starling lacks are recognized
 //! by their first words ([`Statement::Unsupported`]), so that the server can reject them by name.
+//! SQL spellings such as `BETWEEN` become the tree of their CQL form. Other SQL gets a [`hint()`].
 //!
 //! For the shell, [`split`] divides a script into statements, [`complete`] provides tab completion,
 //! and [`tones`] provides syntax highlighting. [`mask_passwords`] makes any text safe to show.
@@ -23,6 +24,7 @@ mod constant;
 mod describe;
 mod error;
 mod function;
+mod hint;
 mod index;
 mod lex;
 mod markers;
@@ -49,6 +51,7 @@ pub use constant::ConstantError;
 pub use describe::{Describe, DescribeKind, DescribeSubject};
 pub use error::SyntaxError;
 pub use function::{FUNCTIONS, Form, Function, FunctionId, Parameter, ReturnType};
+pub use hint::hint;
 pub use index::{CollectionPart, CreateIndex, DropIndex, IndexedColumn};
 pub use mask::{mask_hashes, mask_passwords};
 pub use parser::{DEPTH_MAX, parse, parse_table_name, parse_values};
@@ -64,7 +67,9 @@ pub use statement::{
     CreateKeyspace, CreateTable, Delete, DropKeyspace, DropTable, Insert, Missing, PrimaryKey,
     Properties, Property, Select, Statement, Update,
 };
-pub use term::{Literal, Marker, Name, Operator, Qualified, Term, TermKind, TypeName};
+pub use term::{
+    Literal, Marker, Name, Operator, Qualified, Term, TermKind, TypeName, with_cql_types,
+};
 pub use tone::{Tone, tones};
 pub use user_type::{AlterType, CreateType, DropType, TypeAlteration};
 pub use view::{AlterView, CreateView, DropView};

@@ -107,6 +107,11 @@ impl<'a> MarkerCollector<'a> {
                 BatchStatement::Delete(delete) => self.in_delete(delete),
             }
         }
+        if batch.is_one_insert {
+            // All rows have the same markers for TTL and TIMESTAMP.
+            self.0.sort_by_key(|marker| marker.index);
+            self.0.dedup_by_key(|marker| marker.index);
+        }
     }
 
     fn in_using(&mut self, using: &'a Using) {

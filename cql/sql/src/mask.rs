@@ -56,7 +56,7 @@ impl SyntaxError {
             (start..=at).contains(&self.position())
         });
         if is_secret && self.found != "end of text" {
-            return Self { found: "text that may be a password".to_owned(), ..self };
+            return Self { found: "text that may be a password".to_owned(), hint: None, ..self };
         }
         self
     }

@@ -12,6 +12,7 @@ mod expression;
 mod index;
 mod query;
 mod role;
+mod rows;
 #[cfg(test)]
 mod strategy;
 mod term;
@@ -40,7 +41,7 @@ pub const DEPTH_MAX: usize = 64;
 /// A [`SyntaxError`] at the first token that cannot continue a valid statement. It never quotes a
 /// password.
 pub fn parse(text: &str) -> Result<Statement, SyntaxError> {
-    parse_whole(text).map_err(|error| error.masked(text))
+    parse_whole(text).map_err(|error| error.with_hint(text).masked(text))
 }
 
 /// Parses the name of a table, with or without its keyspace.
@@ -143,11 +144,14 @@ impl Parser {
         if self.takes_word("DESCRIBE") || self.takes_word("DESC") {
             return self.describe().map(Statement::Describe);
         }
+        if let Some(describe) = self.show()? {
+            return Ok(Statement::Describe(describe));
+        }
         if self.takes_word("SELECT") {
             return self.select().map(Statement::Select);
         }
         if self.takes_word("INSERT") {
-            return self.insert().map(Statement::Insert);
+            return self.insert_rows();
         }
         if self.takes_word("BEGIN") {
             return self.batch();

@@ -127,11 +127,33 @@ impl Display for BatchKind {
 
 impl Display for Batch {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.is_one_insert {
+            return write_rows(f, self);
+        }
         self.kind.fmt(f)?;
         self.using.fmt(f)?;
         self.statements.iter().try_for_each(|statement| write!(f, " {statement};"))?;
         f.write_str(" APPLY BATCH")
     }
+}
+
+/// Writes a batch as one INSERT of several rows.
+fn write_rows(f: &mut Formatter<'_>, batch: &Batch) -> fmt::Result {
+    for (place, statement) in batch.statements.iter().enumerate() {
+        let BatchStatement::Insert(row) = statement else { return Err(fmt::Error) };
+        if place == 0 {
+            write!(f, "INSERT INTO {} ({}) VALUES", row.table, Commas(&row.columns))?;
+        }
+        let mut using = row.using.clone();
+        let is_last = place + 1 == batch.statements.len();
+        if is_last {
+            using.attributes.extend_from_slice(&batch.using.attributes);
+        } else {
+            using.attributes.retain(|it| matches!(it, Attribute::Context(_)));
+        }
+        write!(f, " ({}){using}{}", Commas(&row.values), if_some(!is_last, ","))?;
+    }
+    Ok(())
 }
 
 impl Display for BatchStatement {
@@ -373,7 +395,7 @@ impl Display for TypeName {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Known(kind) => kind.fmt(f),
-            Self::Other { text, .. } => f.write_str(text),
+            Self::Sized { text, .. } | Self::Other { text, .. } => f.write_str(text),
         }
     }
 }

@@ -85,14 +85,14 @@ impl Statement {
     }
 }
 
-/// `CREATE KEYSPACE [IF NOT EXISTS] ks WITH …`.
+/// `CREATE KEYSPACE [IF NOT EXISTS] ks [WITH …]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreateKeyspace {
     /// Whether IF NOT EXISTS is present.
     pub if_not_exists: bool,
     /// The keyspace.
     pub keyspace: Name,
-    /// The options; not empty.
+    /// The options.
     pub properties: Properties,
 }
 
@@ -360,6 +360,9 @@ pub struct Batch {
     pub using: Using,
     /// The statements, possibly none.
     pub statements: Vec<BatchStatement>,
+    /// Whether the text is one INSERT of several rows, whose keys must differ. The statements are
+    /// then INSERTs that differ only in their values and contexts.
+    pub is_one_insert: bool,
 }
 
 /// The type of a batch, which determines its atomicity.

@@ -202,6 +202,13 @@ impl Term {
 pub enum TypeName {
     /// A type that can be resolved without the schema.
     Known(CqlType),
+    /// The type of a column or field with a size that is not enforced, such as `varchar(50)`.
+    Sized {
+        /// The type that is stored.
+        kind: CqlType,
+        /// The name with its size.
+        text: String,
+    },
     /// Any other type, such as `counter` or a user-defined type.
     Other {
         /// The type as CQL writes it.
@@ -221,8 +228,29 @@ impl TypeName {
     /// the schema. The value of a counter is a `bigint`.
     pub fn of_values(&self) -> Option<&CqlType> {
         match self {
-            Self::Known(kind) => Some(kind),
+            Self::Known(kind) | Self::Sized { kind, .. } => Some(kind),
             Self::Other { .. } => self.is_counter().then_some(&CqlType::Bigint),
         }
     }
+}
+
+/// SQL's names of CQL types.
+const SQL_TYPES: [(&str, &str); 6] = [
+    ("bool", "boolean"),
+    ("bytea", "blob"),
+    ("datetime", "timestamp"),
+    ("integer", "int"),
+    ("numeric", "decimal"),
+    ("real", "double"),
+];
+
+/// Replaces SQL's names in the text of a [`TypeName`], unless a user-defined type has that name.
+pub fn with_cql_types(text: &str, is_user_type: impl Fn(&str) -> bool) -> String {
+    const SEPARATORS: [char; 4] = ['<', '>', ',', ' '];
+    let pieces = text.split_inclusive(SEPARATORS).flat_map(|piece| {
+        let name = piece.trim_end_matches(SEPARATORS);
+        let known = SQL_TYPES.iter().find(|(sql, _)| *sql == name && !is_user_type(name));
+        [known.map_or(name, |(_, cql)| *cql), &piece[name.len()..]]
+    });
+    pieces.collect()
 }

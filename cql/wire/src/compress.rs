@@ -69,11 +69,7 @@ impl Compression {
     }
 
     /// Decompresses a block that must expand to exactly `bytes` bytes.
-    pub(crate) fn unpack_block(
-        self,
-        packed: &[u8],
-        bytes: usize,
-    ) -> Result<BytesMut, CompressionError> {
+    pub fn unpack_block(self, packed: &[u8], bytes: usize) -> Result<BytesMut, CompressionError> {
         let Self::Lz4 = self;
         if bytes > packed.len().saturating_mul(LZ4_RATIO_MAX) {
             return Err(CompressionError::Implausible { packed: packed.len(), bytes });
@@ -86,7 +82,7 @@ impl Compression {
     }
 
     /// Compresses `plain` into a block. Incompressible input grows by 1/255.
-    pub(crate) fn pack_block(self, plain: &[u8]) -> Vec<u8> {
+    pub fn pack_block(self, plain: &[u8]) -> Vec<u8> {
         let Self::Lz4 = self;
         block::compress(plain)
     }

@@ -1,13 +1,22 @@
 """A client for the Starling database that merges siblings and retries safely.
 
     db = starling.connect("127.0.0.1")
-    carts = db.table("shop.carts", items=starling.CausalSet)
+    carts = db.table("shop.baskets")
     carts.change("alice", lambda cart: cart.items.add("tea"))
 """
 
 from ._changes import Page
 from ._database import Database, connect, wrap
-from ._errors import Conflict, Error, LeaseLost, LockHeld, NotApplied, OutcomeUnknown, PositionLost
+from ._errors import (
+    Conflict,
+    Error,
+    InvalidContext,
+    LeaseLost,
+    LockHeld,
+    NotApplied,
+    OutcomeUnknown,
+    PositionLost,
+)
 from ._lock import Lease
 from ._table import Table
 from ._values import CausalSet, Row, Rule, newest, union
@@ -17,6 +26,7 @@ __all__ = [
     "Conflict",
     "Database",
     "Error",
+    "InvalidContext",
     "Lease",
     "LeaseLost",
     "LockHeld",

@@ -15,7 +15,7 @@ from typing import Any
 
 from ._errors import NotApplied, PositionLost
 from ._reader import Reader
-from ._requests import PAGE_ROWS, Request, is_invalid, log
+from ._requests import PAGE_ROWS, QUORUM_LEVELS, Request, is_invalid, log
 from ._schema import quoted
 from ._values import Row
 
@@ -49,8 +49,10 @@ class Page:
 
 
 def follow(reader: Reader, position: bytes | None, snapshot: bool) -> Iterator[Page]:
-    if reader.client.consistency not in ("QUORUM", "LOCAL_QUORUM", "EACH_QUORUM", "ALL"):
+    if reader.client.consistency not in QUORUM_LEVELS:
         raise ValueError(f"follow() could miss writes at {reader.client.consistency}: use QUORUM")
+    if reader.schema.is_static:
+        raise ValueError("follow() does not deliver static columns")
     cql = (
         f"SELECT change_kind(), change_position(), change_details(), {quoted(reader.schema.key)} "
         f"FROM {reader.schema.name} USING CHANGES AFTER ? LIMIT {PAGE_ROWS}"

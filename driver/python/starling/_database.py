@@ -4,15 +4,14 @@ import math
 import os
 import ssl
 from collections.abc import Sequence
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager
 from typing import Any
 
-from cassandra import DriverException
 from cassandra.auth import PlainTextAuthProvider
-from cassandra.cluster import Cluster, NoHostAvailable, Session
+from cassandra.cluster import Session
 from cassandra.policies import ExponentialReconnectionPolicy
 
-from ._errors import NotApplied
+from ._connection import Connection, contact_point, open_session
 from ._lock import DEFAULT_KEYSPACE, Claim, Lease
 from ._reader import Reader
 from ._requests import Client, Request
@@ -23,13 +22,16 @@ from ._values import Row, Rule
 class Database(AbstractContextManager["Database"]):
     """A connection to a cluster; see `connect` and `wrap`. Threads can share it and its tables."""
 
-    def __init__(self, client: Client, cleanup: ExitStack) -> None:
-        self.session = client.session
+    def __init__(self, client: Client) -> None:
         self._client = client
-        self._cleanup = cleanup
+
+    @property
+    def session(self) -> Session:
+        """The session of cassandra-driver. The child of a fork has its own."""
+        return self._client.session
 
     def table(self, name: str, /, **rules: Rule) -> Table:
-        """Reads the definition of a table. Each rule merges the siblings' values of one column."""
+        """Opens a table or a view. Each rule merges the concurrent values of one column."""
         return Table(Reader(self._client, name, rules))
 
     def lock(
@@ -46,17 +48,20 @@ class Database(AbstractContextManager["Database"]):
         """
         return Claim(self._client, table, name, ttl).hold(wait)
 
-    def execute(self, cql: str, values: Sequence[Any] = ()) -> list[Row]:
+    def execute(
+        self, cql: str, values: Sequence[Any] = (), *, consistency: str | None = None
+    ) -> list[Row]:
         """Executes a statement with `?` markers, and returns all its rows without merging them."""
-        request = Request(cql, values)
-        columns, rows, request.paging_state = self._client.run(request)
+        client = self._client.at(consistency)
+        request = Request(cql, list(values) if hasattr(values, "__array__") else values)
+        columns, rows, request.paging_state = client.run(request)
         if request.paging_state:
-            rows.extend(self._client.rows(request))
+            rows.extend(client.rows(request))
         return [Row(**dict(zip(columns, row, strict=True))) for row in rows]
 
     def close(self) -> None:
         """Closes the connections that `connect` has opened. A wrapped session stays open."""
-        self._cleanup.close()
+        self._client.connection.close()
 
     def __exit__(self, *_: object) -> None:
         self.close()
@@ -74,7 +79,7 @@ def connect(
     retry_for: float = 30,
     **options: Any,
 ) -> Database:
-    """Connects to a cluster through any of these nodes.
+    """Connects to a cluster through any of these nodes, each a `"host"` or a `"host:port"`.
 
     `tls` is the file of the trusted CAs, or a context. `timeout` limits one attempt in seconds, and
     `retry_for` the retries of a request. cassandra-driver's `Cluster` gets the other options.
@@ -92,19 +97,18 @@ def connect(
         "prepare_on_all_hosts": False,
         "reconnection_policy": ExponentialReconnectionPolicy(0.2, 5, max_attempts=None),
     }
-    with ExitStack() as cleanup:
-        try:
-            cluster = cleanup.enter_context(Cluster([host, *hosts], **defaults | options))
-            client = Client(cluster.connect(), consistency, timeout, retry_for)
-            if keyspace is not None:
-                client.session.set_keyspace(keyspace)
-        except (NoHostAvailable, DriverException) as cause:
-            raise NotApplied(f"cannot connect to {', '.join([host, *hosts])}: {cause!r}") from cause
-        return Database(client, cleanup.pop_all())
+    points = [contact_point(it) for it in (host, *hosts)]
+    options = defaults | options
+    connection = Connection(open_session(points, options, keyspace), options)
+    try:
+        return Database(Client(connection, consistency, timeout, retry_for))
+    except ValueError:
+        connection.close()
+        raise
 
 
 def wrap(
     session: Session, *, consistency: str = "QUORUM", timeout: float = 12, retry_for: float = 30
 ) -> Database:
     """Uses a session of cassandra-driver, but not its consistency level or retry policy."""
-    return Database(Client(session, consistency, timeout, retry_for), ExitStack())
+    return Database(Client(Connection(session), consistency, timeout, retry_for))

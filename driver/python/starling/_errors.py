@@ -13,6 +13,10 @@ class NotApplied(Error):
     """The call failed and wrote nothing, so it is safe to repeat."""
 
 
+class InvalidContext(NotApplied, ValueError):
+    """The context has expired, is damaged, or belongs to another row. Read the row again."""
+
+
 class OutcomeUnknown(Error):
     """The write may have been applied. Repeating the call may apply it twice."""
 

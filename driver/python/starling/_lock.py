@@ -43,7 +43,7 @@ class Claim:
         if not 2 <= ttl <= TTL_MAX_S:
             raise ValueError(f"invalid ttl {ttl}: a lease lasts from 2 seconds to 20 years")
         self._client = client
-        self._keyspace, table = parse_name(table, client.session.keyspace)
+        self._keyspace, table = parse_name(table, client.connection.keyspace)
         self._table = quoted([self._keyspace, table], ".")
         self._set_owner = f"UPDATE {self._table} USING TTL ? SET owner = ? WHERE name = ?"
         self._name = name

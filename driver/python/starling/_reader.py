@@ -2,14 +2,17 @@
 
 import re
 import time
-from collections.abc import Iterable, Iterator
-from itertools import chain, groupby, islice
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from copy import copy
+from dataclasses import dataclass
+from itertools import chain, groupby, islice, zip_longest
 from typing import Any, NamedTuple
 
 from ._errors import Conflict, NotApplied
-from ._requests import Client, Request, is_invalid
-from ._schema import Schema, parse_name, quoted, where
-from ._values import CausalSet, Row, Rule, merge, same, union
+from ._requests import Client, Request, is_invalid, is_unavailable
+from ._schema import Schema, parse_name, quote, quoted, where
+from ._serialized import fields, serialized
+from ._values import CausalSet, Row, Rule, merge, newest, union
 
 SCHEMA_AGE_MAX_S = 10
 
@@ -23,68 +26,131 @@ class StoredRow(NamedTuple):
     versions: list[Row]
     context: bytes | None = None
     is_partial: bool = False
+    write_times: Mapping[str, int] = {}
+    """The latest timestamp of each column that has a value, in a last-write-wins table."""
+    coordinator: Any = None
+    """The node that has responded, and so is the least likely to stall the next request."""
+
+
+@dataclass
+class _LoadedSchema:
+    schema: Schema
+    at: float
 
 
 class Reader:
     """A table's schema and rules."""
 
-    def __init__(self, client: Client, name: str, rules: dict[str, Rule]) -> None:
+    def __init__(self, client: Client, name: str, rules: dict[str, Rule], is_static: bool = False):
         self.client = client
         self.rules = rules
-        self._name = parse_name(name, client.session.keyspace)
-        self.reload()
+        self._name = parse_name(name, client.connection.keyspace)
+        self._loaded = _LoadedSchema(Schema.load(client, self._name, is_static), time.monotonic())
         for column, rule in rules.items():
             self._check(column, rule)
 
-    def reload(self) -> Schema:
-        self._loaded_at = time.monotonic()
-        self.schema = Schema.load(self.client, self._name)
+    @property
+    def schema(self) -> Schema:
+        return self._loaded.schema
+
+    def at(self, consistency: str | None) -> "Reader":
+        """Returns a reader with another level, which shares the schema."""
+        reader = copy(self)
+        reader.client = self.client.at(consistency)
+        return reader
+
+    def reload(self, coordinator: Any = None) -> Schema:
+        self._loaded.at = time.monotonic()
+        schema = Schema.load(self.client.through(coordinator), self._name, self.schema.is_static)
+        if schema != self.schema:
+            self._loaded.schema = schema
         return self.schema
 
-    def read(self, key: dict[str, Any], retry_for: float = 0) -> StoredRow:
-        return next(self.select(key, retry_for), None) or StoredRow(self.schema, [])
+    def read(self, key: dict[str, Any], retry_for: float = 0, **options: Any) -> StoredRow:
+        return next(self.select(key, retry_for, **options))
 
-    def select(self, equal: dict[str, Any], retry_for: float = 0) -> Iterator[StoredRow]:
-        """Reads the matching rows. A missing row may be returned without versions."""
+    def read_sloppily(self, key: dict[str, Any], since: bytes | None) -> StoredRow:
+        """Reads at the client's level, or else any replica, or else nothing and no context."""
+        if danger := self.sloppy_danger():
+            raise ValueError(f"sloppy could undo writes to {self.schema.name}: {danger}")
+        for level in dict.fromkeys([self.client.consistency, "ONE"]):
+            try:
+                return self.at(level).read(key, since=since, waits_for_nodes=False)
+            except NotApplied as error:
+                if not is_unavailable(error):
+                    raise
+                self.client.warn([f"a sloppy read of {self.schema.name} may be old or empty"])
+        return StoredRow(self.schema, [])
+
+    def sloppy_danger(self) -> str | None:
+        """Says why the edit of an empty row would replace values that it has not read."""
+        if not self.schema.has_contexts:
+            return "it needs a merge table or a siblings table"
+        unsafe = [c for c in self.schema.writable if self.rules.get(c) in (None, newest, CausalSet)]
+        if unsafe and self.schema.mode == "siblings":
+            return f"use a merge table, or rules such as union or max for {quoted(unsafe)}"
+        return None
+
+    def select(
+        self,
+        equal: dict[str, Any],
+        retry_for: float = 0,
+        since: bytes | None = None,
+        waits_for_nodes: bool = True,
+    ) -> Iterator[StoredRow]:
+        """Reads the matching rows. If there is none, it yields one without versions."""
         schema = self.schema
-        has_context = schema.mode != "lww" and equal.keys() == set(schema.key)
-        extra = ", context()" * has_context + ", sibling_count()" * (schema.mode != "lww")
-        cql = f"SELECT {quoted(schema.types)}{extra} FROM {schema.name} {where(equal)}"
-        rows = self.client.rows(Request(cql, [*equal.values()]), retry_for)
+        extras = self._extras(schema, is_by_key=equal.keys() == set(schema.key))
+        calls = (f"{function}({column and quote(column)})" for function, column in extras)
+        selectors = "DISTINCT " * schema.is_static + ", ".join([quoted(schema.types), *calls])
+        cql = f"SELECT {selectors} FROM {schema.name} {where(equal)}"
+        request = Request(cql, [*equal.values()], waits_for_nodes=waits_for_nodes)
+        if since:
+            request.cql += " USING CONTEXT ?"
+            request.values = [*request.values, since]
+        rows = self.client.rows(request, retry_for)
         try:
             first = list(islice(rows, 1))
         except NotApplied as error:
             if not is_invalid(error) or self.reload() == schema:
                 raise
-        if time.monotonic() - self._loaded_at > SCHEMA_AGE_MAX_S:
-            self.reload()
+        if time.monotonic() - self._loaded.at > SCHEMA_AGE_MAX_S:
+            self.reload(request.coordinator)
         if self.schema != schema:
-            yield from self.select(equal, retry_for)
+            yield from self.select(equal, retry_for, since, waits_for_nodes)
             return
-        for _, group in groupby(chain(first, rows), lambda row: repr(row[: len(schema.key)])):
+        schema.kinds.update(zip(schema.types, request.kinds, strict=False))
+
+        def row_id(row: tuple[Any, ...]) -> object:
+            return schema.row_id(dict(zip(schema.key, row, strict=False)))
+
+        for _, group in groupby(chain(first, rows), row_id):
             siblings = list(group)
-            head = siblings[0]
-            count = 1 if schema.mode == "lww" else head[-1]
-            # A CQL partition that has only static columns gives a row without a clustering key.
-            exists = count and all(part is not None for part in head[: len(schema.key)])
-            versions = [self.decode(schema, sibling) for sibling in siblings if exists]
-            context = head[-2] if has_context else None
-            yield StoredRow(schema, versions, context, bool(exists) and len(versions) < count)
+            results = dict(zip(extras, siblings[0][len(schema.types) :], strict=True))
+            found = self._stored_row(schema, siblings, results)
+            yield found._replace(coordinator=request.coordinator)
+        if not first:
+            yield StoredRow(schema, [], coordinator=request.coordinator)
+
+    def versions_or_empty(self, seen: StoredRow, key: dict[str, Any]) -> list[Row]:
+        return seen.versions or [self.decode(seen.schema, map(key.get, seen.schema.types))]
 
     def decode(self, schema: Schema, values: Iterable[Any]) -> Row:
         row = Row()
         for column, value in zip(schema.types, values, strict=False):
-            rule, kind = self.rules.get(column), schema.types[column].partition("<")[0]
+            rule = self.rules.get(column)
             if rule is CausalSet:
                 value = CausalSet.from_counts(value or {})
             elif value is None:
-                value = set() if rule is union else {"set": set(), "map": {}, "list": []}.get(kind)
+                value = set() if rule is union else schema.empty(column)
             row[column] = value
         return row
 
-    def resolve(self, versions: list[Row]) -> Row:
+    def resolve(self, versions: list[Row], replaced: Collection[str] = ()) -> Row:
+        """Merges versions. The `replaced` columns need no rule, but a `CausalSet` its counts."""
         row = Row(**vars(versions[0]))
-        columns = differing(row, versions[1:])
+        columns = self.schema.differing(row, versions[1:])
+        columns = [c for c in columns if c not in replaced or self.rules.get(c) is CausalSet]
         if unruled := [column for column in columns if column not in self.rules]:
             key = ", ".join(repr(row[column]) for column in self.schema.key)
             message = (
@@ -93,8 +159,51 @@ class Reader:
             )
             raise Conflict(message, unruled, versions)
         for column in columns:
-            row[column] = merge(self.rules[column], [version[column] for version in versions])
+            values = [version[column] for version in versions]
+            if self.schema.mode == "merge":
+                kind = self.schema.kinds.get(column)
+                values = [*{serialized(kind, value): value for value in values}.values()]
+            row[column] = merge(self.rules[column], values)
         return row
+
+    def _extras(self, schema: Schema, is_by_key: bool) -> list[tuple[str, str]]:
+        """Returns the functions to select beside the columns, each with its argument."""
+        if schema.mode == "lww" and is_by_key:
+            return [("max_writetime", column) for column in schema.writable]
+        if not schema.has_contexts:
+            return []
+        extras = [("context", "")] * is_by_key + [("sibling_count", "")]
+        for column in schema.writable if schema.mode == "merge" else ():
+            rule = self.rules.get(column, newest)
+            if rule is not newest and not (rule in _COLUMN_TYPES and schema.has_elements(column)):
+                extras.append(("conflicts", column))
+        return extras
+
+    def _stored_row(
+        self, schema: Schema, siblings: list[tuple[Any, ...]], extras: dict[tuple[str, str], Any]
+    ) -> StoredRow:
+        hidden, write_times = (
+            {column: it for (function, column), it in extras.items() if it and function == wanted}
+            for wanted in ("conflicts", "max_writetime")
+        )
+        context = extras.get(("context", ""))
+        count = extras.get(("sibling_count", ""), 1)
+        versions = [self.decode(schema, sibling) for sibling in siblings]
+        shown = versions[0]
+        # A row whose only value is hidden by a null counts 0. A CQL partition that has only static
+        # columns gives a row without a clustering key, and one that has none gives nulls for them.
+        has_key = all(shown[column] is not None for column in schema.key)
+        cells = (cell for row in siblings for cell in row[len(schema.key) : len(schema.types)])
+        exists = any(cell is not None for cell in cells) if schema.is_static else count
+        if not (has_key and (exists or hidden)):
+            return StoredRow(schema, [], context)
+        for values in zip_longest(*hidden.values()):
+            version = Row(**vars(shown))
+            for column, value in zip(hidden, values, strict=True):
+                if value is not None:
+                    version[column] = _overlaid(schema, column, shown[column], value)
+            versions.append(version)
+        return StoredRow(schema, versions, context, len(versions) < count, write_times)
 
     def _check(self, column: str, rule: Rule) -> None:
         schema = self.schema
@@ -105,10 +214,21 @@ class Reader:
         wanted, found = _COLUMN_TYPES.get(rule), schema.types[column]
         if wanted and not re.fullmatch(rf"(frozen<)?{wanted.replace('T', '.+')}(?(1)>)", found):
             raise ValueError(f"{rule.__name__} needs a {wanted}, but {column!r} is a {found}")
-        if schema.mode != "siblings" and not (wanted and schema.has_elements(column)):
+        if schema.mode in ("siblings", "view") or (wanted and schema.has_elements(column)):
+            return
+        if schema.mode == "lww" or rule is CausalSet or found.startswith(("set<", "counter")):
             raise ValueError(f"the rule for {column!r} needs a siblings table, not {schema.mode}")
 
 
-def differing(row: Row, versions: list[Row]) -> list[str]:
-    """Returns the columns in which any version differs from the row."""
-    return [c for c in vars(row) if not all(same(row[c], version[c]) for version in versions)]
+def _overlaid(schema: Schema, column: str, shown: Any, hidden: Any) -> Any:
+    """Completes a result of `conflicts()`, which has only the hidden entries or fields."""
+    if schema.has_elements(column):
+        return shown | hidden
+    if not schema.has_fields(column):
+        return hidden
+    kind = schema.kinds[column]
+    pairs = zip(fields(kind, shown), fields(kind, hidden), strict=True)
+    values = [below if above is None else above for below, above in pairs]
+    if isinstance(hidden, tuple):
+        return getattr(hidden, "_make", tuple)(values)
+    return type(hidden)(**dict(zip(kind.fieldnames, values, strict=True)))

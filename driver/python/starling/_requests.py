@@ -7,26 +7,29 @@ connection, which hides that the first attempt may have been applied.
 import logging
 import math
 import random
+import re
 import time
 from collections.abc import Iterator, Mapping, Sequence
+from copy import copy
 from dataclasses import dataclass
-from functools import lru_cache
 from typing import Any, NamedTuple
 
 import cassandra
 from cassandra import protocol
-from cassandra.cluster import EXEC_PROFILE_DEFAULT, NoHostAvailable, Session
+from cassandra.cluster import NoHostAvailable, Session
 from cassandra.connection import ConnectionException
 from cassandra.policies import FallthroughRetryPolicy
-from cassandra.query import SimpleStatement, tuple_factory
+from cassandra.query import SimpleStatement
 
-from ._errors import Error, NotApplied, OutcomeUnknown
+from ._connection import Connection
+from ._errors import Error, InvalidContext, NotApplied, OutcomeUnknown
+from ._history import History
 from ._values import decoded
 
 log = logging.getLogger("starling")
 
 PAGE_ROWS = 500
-AVOID_NODE_S = 30
+QUORUM_LEVELS = ("QUORUM", "LOCAL_QUORUM", "EACH_QUORUM", "ALL")
 
 _NOT_READY = (NoHostAvailable, protocol.IsBootstrappingErrorMessage)
 _BUSY = (
@@ -41,11 +44,13 @@ _TRANSIENT = (
     *_BUSY,
     cassandra.WriteTimeout,
     cassandra.OperationTimedOut,
+    cassandra.UnresolvableContactPoints,
     protocol.ServerError,
     ConnectionException,
 )
 # After these errors, another coordinator may succeed.
 _OF_NODE = (*_NOT_READY, cassandra.OperationTimedOut, cassandra.Unavailable)
+_BAD_CONTEXT = re.compile('message="(expired context|context not accepted)')
 
 
 @dataclass
@@ -57,6 +62,12 @@ class Request:
     consistency: str | None = None
     timeout: float | None = None
     paging_state: bytes | None = None
+    waits_for_nodes: bool = True
+    """Whether `Unavailable` is retried."""
+    kinds: Sequence[Any] = ()
+    """Receives the types of the result's columns."""
+    coordinator: Any = None
+    """Receives the node that has responded."""
 
 
 class Result(NamedTuple):
@@ -97,28 +108,43 @@ class Attempts:
 class Client:
     """Executes requests on a session, without changing the session's settings."""
 
-    def __init__(self, session: Session, consistency: str, timeout: float, retry_for: float):
-        if consistency not in cassandra.ConsistencyLevel.name_to_value:
-            raise ValueError(f"unknown consistency level {consistency!r}: use a name like 'QUORUM'")
+    def __init__(self, connection: Connection, consistency: str, timeout: float, retry_for: float):
         if not (timeout > 0 and retry_for >= 0):
             raise ValueError("timeout must be positive, and retry_for must not be negative")
-        self.session = session
-        self.consistency = consistency
+        self.connection = connection
+        self.consistency = _level(consistency)
         self.timeout = timeout
         self.retry_for = retry_for
-        self.prepare = lru_cache(1000)(lambda cql, _keyspace: session.prepare(cql))
         # The last known definition of each table. A change invalidates the prepared statements.
         self.definitions: dict[str, object] = {}
-        self._avoided_until: dict[object, float] = {}
+        self.warned_tables: set[str] = set()
+        self.written_ahead = History()
+        self._preferred: Any = None
         self._last_warnings: list[str] = []
-        self._profile = session.execution_profile_clone_update(
-            EXEC_PROFILE_DEFAULT, row_factory=tuple_factory
-        )
-        self._balancer = self._profile.load_balancing_policy
-        try:
-            session.execute_async("SELECT key FROM system.local", execution_profile=self._profile)
-        except ValueError:  # A session with legacy settings, such as cqlengine's, has no profiles.
-            self._profile = EXEC_PROFILE_DEFAULT
+
+    @property
+    def session(self) -> Session:
+        return self.connection.session
+
+    def at(self, consistency: str | None) -> "Client":
+        """Returns a client with another level, which shares everything else."""
+        if consistency is None:
+            return self
+        client = copy(self)
+        client.consistency = _level(consistency)
+        return client
+
+    def through(self, coordinator: Any) -> "Client":
+        """Returns a client that prefers this node until a request fails."""
+        client = copy(self)
+        client._preferred = coordinator
+        return client
+
+    def warn(self, warnings: list[str]) -> None:
+        """Logs warnings, unless they repeat the last ones."""
+        if warnings and warnings != self._last_warnings:
+            self._last_warnings[:] = warnings
+            log.warning("%s", "; ".join(warnings))
 
     def rows(self, request: Request, retry_for: float = 0) -> Iterator[tuple[Any, ...]]:
         """Reads page after page. `retry_for` extends the time for the retries of each."""
@@ -136,26 +162,30 @@ class Client:
             try:
                 return self.send(request)
             except Error as error:
+                if is_unavailable(error) and not request.waits_for_nodes:
+                    raise
                 attempts.failed(error)
 
     def send(self, request: Request) -> Result:
         """Sends a request once."""
         is_read = request.cql.lstrip().upper().startswith("SELECT")
         statement = self.statement(request)
-        host = self._coordinator(statement)
-        future = self.session.execute_async(
+        future = self.connection.execute(
             statement,
+            self._preferred,
             timeout=request.timeout or self.timeout,
-            execution_profile=self._profile,
             paging_state=request.paging_state,
-            host=host,
         )
         try:
             result = future.result()
         except Exception as cause:
+            self._preferred = None
             if isinstance(cause, _OF_NODE):
-                tried = [host] if host else future.attempted_hosts
-                self._avoided_until |= dict.fromkeys(tried, time.monotonic() + AVOID_NODE_S)
+                self.connection.redial()
+                for host in future.attempted_hosts:
+                    self.connection.router.avoid(host)
+            if isinstance(cause, cassandra.InvalidRequest) and _BAD_CONTEXT.search(str(cause)):
+                raise InvalidContext(str(cause)) from cause
             is_partial = "partitions are written)" in str(cause)
             if is_read or (isinstance(cause, _NOT_APPLIED) and not is_partial):
                 raise NotApplied(str(cause)) from cause
@@ -163,14 +193,14 @@ class Client:
         warnings = future.warnings or []
         if "USING CONTEXT" in request.cql:  # The next change merges the siblings.
             warnings = [warning for warning in warnings if "read context()" not in warning]
-        if warnings and warnings != self._last_warnings:
-            self._last_warnings = warnings
-            log.warning("%s", "; ".join(warnings))
+        self.warn(warnings)
+        request.coordinator = future.coordinator_host
+        request.kinds = result.column_types
         if request.values and is_read:
             # After ALTER TYPE, a write that was prepared earlier would drop the new fields.
             types = [kind.cass_parameterized_type() for kind in result.column_types]
             if vars(statement.prepared_statement).setdefault("first_types", types) != types:
-                self.prepare.cache_clear()
+                self.connection.prepare.cache_clear()
         rows = (row.values() if isinstance(row, Mapping) else row for row in result.current_rows)
         return Result(result.column_names, [decoded((*row,)) for row in rows], result.paging_state)
 
@@ -186,11 +216,16 @@ class Client:
         statement.fetch_size = PAGE_ROWS
         return statement
 
-    def _bind(self, request: Request) -> Any:
+    def prepare(self, cql: str) -> Any:
+        keyspace = self.session.keyspace
         try:
-            prepared = self.prepare(request.cql, self.session.keyspace)
+            return self.connection.prepare(cql, keyspace)
         except Exception as cause:
+            self.connection.redial()
             raise NotApplied(str(cause)) from cause
+
+    def _bind(self, request: Request) -> Any:
+        prepared = self.prepare(request.cql)
         # cassandra-driver would leave the remaining markers unset.
         if len(request.values) != len(prepared.column_metadata):
             raise ValueError(f"{request.cql} takes {len(prepared.column_metadata)} values")
@@ -199,18 +234,20 @@ class Client:
         except AttributeError as cause:
             raise TypeError(f"a value has the wrong type for {request.cql}: {cause}") from cause
 
-    def _coordinator(self, statement: Any) -> Any:
-        """Avoids nodes that have just failed. cassandra-driver uses a hung node for a minute."""
-        now = time.monotonic()
-        avoided = [host for host, until in self._avoided_until.copy().items() if until > now]
-        plan = self._balancer.make_query_plan(None, statement) if avoided else ()
-        host = next((host for host in plan if host not in avoided), None)
-        if avoided and host is None:
-            self._avoided_until.clear()
-        return host
-
 
 def is_invalid(error: Error, beginning: str = "") -> bool:
     """Whether a node refused a request as invalid, with a message that has this beginning."""
     cause = error.__cause__
     return isinstance(cause, cassandra.InvalidRequest) and f'message="{beginning}' in str(cause)
+
+
+def is_unavailable(error: Error) -> bool:
+    """Whether too few nodes are live, or none that has the history of the request's context."""
+    lacks_history = "no live replica has all writes" in str(error)
+    return lacks_history or isinstance(error.__cause__, cassandra.Unavailable)
+
+
+def _level(name: str) -> str:
+    if name not in cassandra.ConsistencyLevel.name_to_value:
+        raise ValueError(f"unknown consistency level {name!r}: use a name like 'QUORUM'")
+    return name

@@ -1,46 +1,79 @@
 """Names, and the definition of a table."""
 
 import re
-from collections.abc import Iterable
-from dataclasses import dataclass
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, field
 from typing import Any
 
+from cassandra.cqltypes import UserType
+
 from ._errors import NotApplied
-from ._requests import Client, Request
+from ._requests import Attempts, Client, Request
+from ._serialized import same, serialized
+from ._values import Row
 
 _IDENTIFIER = r'(\w+|"(?:[^"]|"")+")'
 
 
 @dataclass(frozen=True)
 class Schema:
-    """A table without its static columns, which have siblings and contexts of their own."""
+    """A table's rows, or else its static columns, which have siblings and contexts of their own."""
 
     name: str
     mode: str
+    """The conflict mode, or `view`."""
+    has_sloppy_quorum: bool
+    is_static: bool
     partition_key: list[str]
     key: list[str]
     types: dict[str, str]
+    kinds: dict[str, Any] = field(default_factory=dict, compare=False)
+    """cassandra-driver's types. Each read refreshes them, because of `ALTER TYPE`."""
 
     @classmethod
-    def load(cls, client: Client, name: tuple[str, str]) -> "Schema":
-        def select(what: str) -> list[tuple[Any, ...]]:
-            cql = f"SELECT {what} WHERE keyspace_name = ? AND table_name = ?"
+    def load(cls, client: Client, name: tuple[str, str], is_static: bool) -> "Schema":
+        def select(what: str, kind: str = "table") -> list[tuple[Any, ...]]:
+            cql = f"SELECT {what} WHERE keyspace_name = ? AND {kind}_name = ?"
             return list(client.rows(Request(cql, name, "ONE")))
 
-        modes = select("conflict FROM system_views.tables")
+        table = quoted(name, ".")
+        options = select("conflict, sloppy_quorum FROM system_views.tables")
+        if not options and select("view_name FROM system_schema.views", "view"):
+            options = [("view", False)]
         columns = sorted(select("position, column_name, kind, type FROM system_schema.columns"))
-        if not modes or not columns:
-            raise NotApplied(f"there is no table {quoted(name, '.')}")
-        partition_key, clustering, regular = (
+        if not options or not columns:
+            raise NotApplied(f"there is no table {table}")
+        if client.definitions.setdefault(table, (options, columns)) != (options, columns):
+            client.connection.prepare.cache_clear()
+            client.definitions[table] = (options, columns)
+        partition_key, clustering, others = (
             {column: cql_type for _, column, kind, cql_type in columns if kind == wanted}
-            for wanted in ("partition_key", "clustering", "regular")
+            for wanted in ("partition_key", "clustering", "static" if is_static else "regular")
         )
-        key = partition_key | clustering
-        schema = cls(quoted(name, "."), modes[0][0], [*partition_key], [*key], key | regular)
-        if client.definitions.setdefault(schema.name, schema) != schema:
-            client.prepare.cache_clear()
-            client.definitions[schema.name] = schema
+        if is_static and not others:
+            raise ValueError(f"{table} has no static columns")
+        key = partition_key if is_static else partition_key | clustering
+        mode, is_sloppy = options[0]
+        schema = cls(table, mode, is_sloppy, is_static, [*partition_key], [*key], key | others)
+        schema._load_kinds(client)
         return schema
+
+    def _load_kinds(self, client: Client) -> None:
+        attempts = Attempts(client.retry_for)
+        while not self.kinds:
+            try:
+                prepared = client.prepare(f"SELECT * FROM {self.name}")
+                self.kinds.update((name, kind) for *_, name, kind in prepared.result_metadata)
+            except NotApplied as error:
+                attempts.failed(error)
+
+    @property
+    def writable(self) -> list[str]:
+        return [c for c in self.types if c not in self.key and self.types[c] != "counter"]
+
+    @property
+    def has_contexts(self) -> bool:
+        return self.mode in ("siblings", "merge")
 
     def bind_key(self, key: Any) -> dict[str, Any]:
         """Names the parts of a primary key, which is a tuple if it has several columns."""
@@ -53,6 +86,21 @@ class Schema:
     def has_elements(self, column: str) -> bool:
         """Whether the nodes merge this column element by element."""
         return self.mode != "siblings" and self.types[column].startswith(("set<", "map<"))
+
+    def has_fields(self, column: str) -> bool:
+        """Whether this column is of a user-defined type whose fields can be written separately."""
+        return issubclass(self.kinds[column], UserType) and "frozen<" not in self.types[column]
+
+    def empty(self, column: str) -> Any:
+        """Returns what a null reads as, which is empty for a collection that is not frozen."""
+        return {"set": set(), "map": {}, "list": []}.get(self.types[column].partition("<")[0])
+
+    def differing(self, row: Row, versions: list[Row]) -> list[str]:
+        """Returns the columns in which any version differs from the row."""
+        return [c for c in row if not all(same(self.kinds.get(c), row[c], v[c]) for v in versions)]
+
+    def row_id(self, key: dict[str, Any]) -> Hashable:
+        return self.name, *(serialized(self.kinds[c], key[c], is_key=True) for c in key)
 
 
 def parse_name(name: str, keyspace: str | None) -> tuple[str, str]:

@@ -9,12 +9,29 @@ from cassandra.util import SortedSet
 
 T = TypeVar("T")
 
+_COUNT_MAX = 2**31 - 1
+
 Rule = Callable[[list[Any]], Any]
 """Merges a column's non-null values. Their order and duplicates must not affect the result."""
 
 
+@Mapping.register
 class Row(SimpleNamespace):
-    """The columns of a row, as `row.name` or `row["name"]`. `vars(row)` is their dictionary."""
+    """The columns of a row, as `row.name` or `row["name"]`. `vars(row)` is their dictionary.
+
+    A row is a mapping, but a column named `items`, `keys`, `values` or `get` hides that method.
+    """
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ("items", "keys", "values", "get"):
+            return getattr(vars(self), name)
+        raise AttributeError(f"the row has no column {name!r}")
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(vars(self))
+
+    def __len__(self) -> int:
+        return len(vars(self))
 
     def __getitem__(self, column: str) -> Any:
         return vars(self)[column]
@@ -43,8 +60,9 @@ class CausalSet(MutableSet[T]):
         return merged
 
     def add(self, value: T) -> None:
-        if value not in self:
-            self.counts[value] = self.counts.get(value, 0) + 1
+        # Adding a present element counts too, so that it outlives a concurrent removal.
+        count = self.counts.get(value, 0)
+        self.counts[value] = min(count + 1 + count % 2, _COUNT_MAX)
 
     def discard(self, value: T) -> None:
         if value in self:
@@ -78,7 +96,7 @@ def union(values: list[set[T]]) -> set[T]:
 
 
 def newest(values: list[T]) -> T:
-    """Keeps the latest value by the nodes' clocks, even if it is null. The others are lost."""
+    """Keeps the value of the latest version, even if it is null. The others are lost."""
     return values[0]
 
 
@@ -87,20 +105,6 @@ def merge(rule: Rule, values: list[Any]) -> Any:
     if rule is CausalSet:
         return CausalSet.from_counts(*(value.counts for value in values))
     return rule([value for value in values if value is not None or rule is newest])
-
-
-def assigned(old: CausalSet[T], new: Iterable[T] | None) -> CausalSet[T]:
-    """Returns the elements of `new` with counts that continue those of `old`.
-
-    If an assignment such as `cart.items = {"tea"}` dropped the counts, removed items would return.
-    """
-    if isinstance(new, str | bytes | Mapping):
-        raise TypeError(f"a CausalSet column needs a set, not {type(new).__name__}")
-    wanted = set(new or ())
-    result = CausalSet.from_counts(old.counts, new.counts if isinstance(new, CausalSet) else {})
-    result -= set(result) - wanted
-    result.update(wanted)
-    return result
 
 
 def decoded(value: Any, is_hashed: bool = False) -> Any:
@@ -122,12 +126,6 @@ def decoded(value: Any, is_hashed: bool = False) -> Any:
 def stored(value: Any) -> Any:
     """Returns a value as its column stores it."""
     return value.counts if isinstance(value, CausalSet) else value
-
-
-def same(first: Any, second: Any) -> bool:
-    """Compares two values of a column. Unlike with `==`, a NaN equals a NaN."""
-    first, second = stored(first), stored(second)
-    return bool(first == second) or ("nan" in repr(first) and repr(first) == repr(second))
 
 
 class _FrozenMap(dict[Any, Any]):

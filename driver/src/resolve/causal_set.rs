@@ -3,13 +3,13 @@
 //!
 //! Each element maps to the total number of times that it was added and removed. An odd count means
 //! present, and an even count means removed. A merge takes the larger count. So a removal wins over
-//! the addition that it has seen, an element can be added again, and no other element is lost.
+//! the addition that it has seen, and an element can be added again.
 //!
 //! Source: W. Yu and S. Rostad, *A low-cost set CRDT based on causal lengths*, 2020.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use scylla::cluster::metadata::ColumnType;
+use scylla::cluster::metadata::{CollectionType, ColumnType};
 use scylla::deserialize::value::DeserializeValue;
 use scylla::deserialize::{DeserializationError, FrameSlice, TypeCheckError};
 use scylla::serialize::SerializationError;
@@ -18,11 +18,14 @@ use scylla::serialize::writers::{CellWriter, WrittenCellProof};
 
 use super::Union;
 
-/// A set that can be merged in any order without losing additions or resurrecting removed elements.
-/// It is stored in a column of type `map<V, int>`.
+/// A set that records its edits, so that adding a present element outlives a concurrent removal.
 ///
-/// Removed elements stay in the map, so use it for sets that only ever hold a few distinct
-/// elements, such as a shopping cart.
+/// On a merge table with [`edits_only`](crate::TableRef::edits_only), it loses no addition. Its
+/// column is then a `set<V>` or a `map<V, int>`, and removed elements take no space.
+///
+/// Otherwise it needs a `map<V, int>`, in which removed elements stay. Siblings are merged by the
+/// greater count. An addition is therefore lost if a sibling has removed the element more often,
+/// for example because a delete or an expiry has restarted the counts.
 ///
 /// ```
 /// use starling_driver::resolve::{CausalSet, Union};
@@ -62,9 +65,8 @@ impl<V: Ord> CausalSet<V> {
     pub fn insert(&mut self, element: V) -> bool {
         let length = self.0.entry(element).or_default();
         let is_new = !is_in(*length);
-        if is_new {
-            *length = length.saturating_add(1);
-        }
+        // Adding a present element counts too, so that it outlives a concurrent removal.
+        *length = length.saturating_add(if is_new { 1 } else { 2 });
         is_new
     }
 
@@ -139,8 +141,13 @@ impl<V: Ord> CausalSet<V> {
     }
 }
 
-fn is_in(length: i32) -> bool {
+/// Whether an element with this count is present.
+pub(crate) fn is_in(length: i32) -> bool {
     length % 2 == 1
+}
+
+fn is_set(kind: &ColumnType<'_>) -> bool {
+    matches!(kind, ColumnType::Collection { typ: CollectionType::Set(_), .. })
 }
 
 impl<V> Default for CausalSet<V> {
@@ -167,6 +174,11 @@ impl<V: SerializeValue> SerializeValue for CausalSet<V> {
         kind: &ColumnType<'_>,
         writer: CellWriter<'b>,
     ) -> Result<WrittenCellProof<'b>, SerializationError> {
+        // `edits_only` asks for the counts even if the column is a set.
+        if is_set(kind) {
+            let why = "a CausalSet in a set column needs edits_only() and change()";
+            return Err(SerializationError::new(std::io::Error::other(why)));
+        }
         self.0.serialize(kind, writer)
     }
 }
@@ -176,7 +188,11 @@ where
     V: DeserializeValue<'frame, 'metadata> + Ord,
 {
     fn type_check(kind: &ColumnType<'_>) -> Result<(), TypeCheckError> {
-        BTreeMap::<V, i32>::type_check(kind)
+        if is_set(kind) {
+            BTreeSet::<V>::type_check(kind)
+        } else {
+            BTreeMap::<V, i32>::type_check(kind)
+        }
     }
 
     /// Null decodes as the empty set, as for any non-frozen collection.
@@ -184,6 +200,10 @@ where
         kind: &'metadata ColumnType<'metadata>,
         bytes: Option<FrameSlice<'frame>>,
     ) -> Result<Self, DeserializationError> {
+        if is_set(kind) {
+            let elements = Option::<BTreeSet<V>>::deserialize(kind, bytes)?;
+            return Ok(elements.into_iter().flatten().collect());
+        }
         Option::<BTreeMap<V, i32>>::deserialize(kind, bytes)
             .map(|map| Self(map.unwrap_or_default()))
     }

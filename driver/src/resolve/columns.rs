@@ -75,6 +75,10 @@ impl<T> Resolve<T> for Columns<T> {
         }
         newest
     }
+
+    fn merges_columns(&self, count: usize) -> bool {
+        self.0.len() >= count
+    }
 }
 
 /// A type whose values can be merged by set union.

@@ -2,15 +2,18 @@
 //!
 //! Used by programs that load tables, such as the shell's COPY.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::{Either, select};
 use scylla::policies::load_balancing::DefaultPolicy;
 use scylla::statement::batch::{Batch, BatchType};
 use uuid::Uuid;
 
 use super::{AttemptLog, Session};
 use crate::request::{What, theirs};
+use crate::stalls::Preference;
 use crate::{ExecuteError, Prepared, Request};
 
 impl Session {
@@ -83,7 +86,20 @@ impl Session {
             batch.append_statement(*statement);
             values.push(row);
         }
-        let answered = self.theirs.batch(&batch, values).await;
+        let route = self.stalls.as_ref().map(|stalls| stalls.route(None, Preference::Sound));
+        if let Some(route) = route.clone() {
+            batch.set_load_balancing_policy(Some(route));
+        }
+        let sent = pin!(self.theirs.batch(&batch, values));
+        let answered = match self.stalls.as_ref().zip(route.as_deref()) {
+            Some((stalls, route)) => {
+                match select(sent, pin!(stalls.stalled(route, || false))).await {
+                    Either::Left((answered, _)) => answered,
+                    Either::Right((_, sent)) => sent.await,
+                }
+            }
+            None => sent.await,
+        };
         answered.map(drop).map_err(|error| asked.explain(error))
     }
 

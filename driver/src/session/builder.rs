@@ -14,6 +14,7 @@ use crate::home::Home;
 use crate::login::Login;
 use crate::policies::Policies;
 use crate::request::theirs;
+use crate::routes::Routes;
 use crate::table::StatementCache;
 
 /// The default request timeout. It is longer than the nodes' own timeouts.
@@ -71,6 +72,7 @@ impl Builder {
     }
 
     /// Adds a contact point, as `host` or `host:port`. The other nodes are discovered from it.
+    /// It may be a forwarded port or a tunnel. The session uses all nodes that it can reach.
     ///
     /// ```
     /// use starling_driver::Session;
@@ -139,9 +141,8 @@ impl Builder {
         Self { request_limit: limit, ..self }
     }
 
-    /// Sends all requests to one coordinator, as a shell user expects. This is the first contact
-    /// point, if that is a cluster member. If the coordinator becomes unreachable, the session
-    /// switches to another node.
+    /// Sends all requests to one coordinator, as a shell user expects. This is the node behind
+    /// the first contact point. If it becomes unreachable, the session switches to another node.
     ///
     /// ```
     /// let builder = starling_driver::Session::builder().contact("db1.example").stay();
@@ -172,7 +173,7 @@ impl Builder {
     ///     Ok(())
     /// }
     /// ```
-    pub async fn connect(self) -> Result<Session, ConnectError> {
+    pub async fn connect(mut self) -> Result<Session, ConnectError> {
         let home = self.stays.then(|| Arc::new(Home::default()));
         let to_proposer = (!self.stays && !self.policies.has_load_balancing()).then(Arc::default);
         let profile = ExecutionProfile::builder().request_timeout(Some(self.request_limit));
@@ -181,6 +182,25 @@ impl Builder {
             profile = profile.load_balancing_policy(Arc::<Home>::clone(home));
         }
         let profile = profile.build();
+        let mut builder = SessionBuilder::new()
+            .connection_timeout(CONNECT_LIMIT)
+            .keepalive_interval(SIGN_INTERVAL)
+            .keepalive_timeout(SIGN_LIMIT)
+            .tls_context(self.policies.tls.clone());
+        let login = self.user.take().map(Arc::new);
+        if let Some(login) = &login {
+            builder = builder.authenticator_provider(Arc::<Login>::clone(login));
+        }
+        #[cfg(feature = "tls")]
+        if login.is_none() && self.policies.has_certificate() {
+            // A node that refuses the certificate asks for a password, and answers an empty one
+            // with the reason.
+            builder = builder.user("", "");
+        }
+        let translator = self.policies.translator.take();
+        let routes = Routes::new(self.contacts.clone(), builder.clone(), translator, self.stays);
+        let routes = Arc::new(routes);
+        self.policies.translator = Some(Arc::<Routes>::clone(&routes));
         #[cfg(feature = "tls")]
         let probe = self.policies.probe(CONNECT_LIMIT);
         #[cfg(not(feature = "tls"))]
@@ -195,44 +215,36 @@ impl Builder {
             })?,
             None => self.contacts.clone(),
         };
-        let mut builder = SessionBuilder::new()
+        builder = builder
             .known_nodes(contacts)
+            .host_filter(Arc::<Routes>::clone(&routes))
+            .address_translator(Arc::<Routes>::clone(&routes))
             .fetch_schema_metadata(self.caches_tables)
-            .connection_timeout(CONNECT_LIMIT)
-            .keepalive_interval(SIGN_INTERVAL)
-            .keepalive_timeout(SIGN_LIMIT)
             .schema_agreement_timeout(AGREEMENT_LIMIT)
             .default_execution_profile_handle(profile.into_handle());
         if self.stays {
             builder = builder.cluster_metadata_refresh_interval(LOOK_INTERVAL);
         }
-        let login = self.user.map(Arc::new);
-        if let Some(login) = &login {
-            builder = builder.authenticator_provider(Arc::<Login>::clone(login));
-        }
-        #[cfg(feature = "tls")]
-        if login.is_none() && self.policies.has_certificate() {
-            // A node that refuses the certificate asks for a password, and answers an empty one
-            // with the reason.
-            builder = builder.user("", "");
-        }
         if let Some(keyspace) = self.keyspace {
             builder = builder.use_keyspace(keyspace, true);
         }
-        builder = self.policies.of_connections(builder);
         #[cfg(feature = "tls")]
         if let Some(probe) = probe {
             builder = builder.address_translator(Arc::new(probe));
         }
         let session = builder.build().await;
         let session = session.map_err(|error| ConnectError::new(&self.contacts, error))?;
-        if let (Some(home), Some(contact)) = (&home, self.contacts.first()) {
-            home.begin_at(contact, &session.get_cluster_state());
+        if let Some(home) = &home {
+            home.begin_at(&routes.contacted(&session.get_cluster_state()).await);
         }
         let level = AtomicU16::new(self.level.code());
+        let session = Arc::new(session);
         Ok(Session {
+            stalls: self.policies.stall_detector(&session).filter(|_| !self.stays),
+            repeats_reads: !self.policies.has_retry(),
             theirs: session,
             home,
+            routes,
             to_proposer,
             login,
             level,

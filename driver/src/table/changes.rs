@@ -28,6 +28,33 @@ use crate::{ConflictMode, Row, RowStream};
 /// Its streams poll every 100 ms while nothing changes. They retry transient errors for about five
 /// minutes. They end with [`TableError::Position`] if the cluster cannot deliver every change after
 /// the position.
+///
+/// ```no_run
+/// use starling_driver::{
+///     Change, ChangePosition, DeserializeRow, Latest, SerializeRow, Session, TableError,
+/// };
+///
+/// // CREATE TABLE shop.prices (item text PRIMARY KEY, cents int) WITH cdc = true
+/// #[derive(Debug, DeserializeRow, SerializeRow)]
+/// #[scylla(crate = starling_driver::scylla)]
+/// struct Price {
+///     cents: Option<i32>,
+/// }
+///
+/// async fn mirror(session: &Session, stored: Option<ChangePosition>) -> Result<(), TableError> {
+///     let mut changes = session.table("shop.prices").changes(stored).latest::<Price>();
+///     while let Some(change) = changes.try_next().await? {
+///         match change {
+///             Change::Event(Latest::Row { key, versions }) => {
+///                 println!("{:?} is now {:?}", key.find("item"), versions.first());
+///             }
+///             Change::Position(position) => println!("store {:?}", position.as_bytes()),
+///             _ => {}
+///         }
+///     }
+///     Ok(())
+/// }
+/// ```
 #[must_use]
 #[derive(Clone)]
 pub struct ChangesRef<'s> {

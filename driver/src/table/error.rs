@@ -41,7 +41,7 @@ pub enum TableError {
         table: String,
     },
     /// The table is a last-write-wins table, so it has no siblings.
-    #[error("{table} is a last-write-wins table: it has no siblings")]
+    #[error("{table} is a last-write-wins table: it has no siblings; use edits_only()")]
     NoSiblings {
         /// The table.
         table: String,
@@ -131,6 +131,22 @@ pub enum TableError {
         /// The node's error, which names the cause.
         source: ExecuteError,
     },
+    /// The options of the handle do not suit this table or this call. Nothing was written.
+    #[error("{table}: {why}")]
+    Refused {
+        /// The table.
+        table: String,
+        /// The cause, and the way out.
+        why: &'static str,
+    },
+    /// A last-write-wins table has stored the write, but an earlier one may have a later timestamp.
+    #[error("writing {table}: the write is stored, but may have lost to an earlier one: {why}")]
+    Unconfirmed {
+        /// The table.
+        table: String,
+        /// Why the driver could not rule that out.
+        why: String,
+    },
 }
 
 /// Returns the "may have been applied" suffix, unless the text of `source` already has it.
@@ -159,6 +175,7 @@ impl TableError {
             Self::Write { source, .. } => source.may_have_applied(),
             Self::Increment { source, .. } => source.may_have_applied(),
             Self::Value { was_written, .. } => *was_written,
+            Self::Unconfirmed { .. } => true,
             _ => false,
         }
     }

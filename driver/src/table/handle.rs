@@ -3,6 +3,8 @@
 use scylla::serialize::row::SerializeRow;
 use types::Consistency;
 
+use super::edits::RowEditor;
+use super::options::WriteOptions;
 use super::place::RowAccess;
 use super::{RangeRef, TableError, TypedRow, update};
 use crate::causal::Memory;
@@ -12,7 +14,8 @@ use crate::{Context, Resolve, Session, Versions};
 /// [`CausalSession::table`](crate::CausalSession::table). No request is sent until a row is
 /// accessed.
 ///
-/// A row of a merge table has at most one version, because the server merges concurrent writes.
+/// Use [`TableRef::edits_only`] for rows whose columns or elements are edited separately. Without
+/// it, writes store whole rows, and a row of a merge table has at most one version.
 ///
 /// ```no_run
 /// use std::collections::BTreeSet;
@@ -38,12 +41,13 @@ pub struct TableRef<'s> {
     pub(super) session: &'s Session,
     pub(super) name: String,
     pub(super) level: Option<Consistency>,
+    pub(super) options: WriteOptions,
     pub(super) memory: Option<&'s Memory>,
 }
 
 impl<'s> TableRef<'s> {
     pub(crate) fn new(session: &'s Session, name: String, memory: Option<&'s Memory>) -> Self {
-        Self { session, name, level: None, memory }
+        Self { session, name, level: None, options: WriteOptions::default(), memory }
     }
 
     /// Overrides the session's consistency level for this handle.
@@ -158,6 +162,9 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// }
     /// ```
     pub async fn read<T: TypedRow>(&self) -> Result<Versions<T>, TableError> {
+        if self.table.options.is_edits_only {
+            return Box::pin(RowEditor::open::<T, K>(self).await?.read()).await;
+        }
         RowAccess::typed::<T, K>(self).await?.read().await
     }
 
@@ -198,6 +205,9 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// Deletes the versions covered by `seen`. With [`Context::nothing`] it deletes all versions
     /// that a read at the same consistency level finds.
     ///
+    /// [`TableRef::edits_only`] refuses the empty context, which a sloppy read can return. The
+    /// exception is a last-write-wins table, which has no other.
+    ///
     /// ```no_run
     /// use starling_driver::{Context, Session, TableError};
     ///
@@ -209,7 +219,12 @@ impl<K: SerializeRow> RowRef<'_, K> {
     /// }
     /// ```
     pub async fn delete(&self, seen: &Context) -> Result<Removal, TableError> {
-        let (context, left) = RowAccess::untyped(self).await?.delete(seen).await?;
+        let mut row = RowAccess::untyped(self).await?;
+        let (context, left) = if self.table.options.is_edits_only {
+            Box::pin(RowEditor::new::<()>(row).await?.delete(seen)).await?
+        } else {
+            row.delete(seen).await?
+        };
         Ok(Removal { context, left })
     }
 
@@ -291,46 +306,45 @@ impl<K: SerializeRow> RowRef<'_, K> {
         mut merge: impl FnMut(Versions<T>) -> T,
     ) -> Result<Versions<T>, TableError> {
         let mut place = RowAccess::typed::<T, K>(self).await?;
+        if self.table.options.is_edits_only {
+            return Err(
+                place.refused("update() writes whole rows: with edits_only(), use change()")
+            );
+        }
         let first = update::read(&mut place).await?;
         let context = first.context().clone();
         let value = merge(first);
         update::settle(&mut place, value, context, merge).await
     }
 
-    /// Reads the row, resolves its versions, applies `change` once, and writes the result in their
-    /// place. After a race, it resolves the current versions again but does not apply `change`
-    /// again.
+    /// Reads the row, resolves its versions, applies `change` once, and writes the result.
     ///
-    /// If the row is empty, `change` is applied to `T::default()`. On a merge table the resolver is
-    /// never called; see [`RowRef::update`].
+    /// With [`TableRef::edits_only`], it writes only the edit, and a missing row starts as nulls.
+    /// It retries transient errors, and repeats a write of unknown outcome where that is safe.
+    ///
+    /// Otherwise it writes all columns, which can undo a concurrent edit, and a missing row starts
+    /// as `T::default()`. After a race, it resolves the siblings again like [`RowRef::update`]. On
+    /// a merge table, it never calls the resolver.
     ///
     /// # Errors
-    /// Like [`RowRef::update`], except that calling this method again after a write that may have
-    /// been applied can apply the change twice.
+    /// After [`TableError::may_have_applied`], another call can apply the change twice.
     ///
     /// ```no_run
-    /// use std::collections::BTreeMap;
+    /// use starling_driver::{DeserializeRow, SerializeRow, Session, TableError, resolve};
     ///
-    /// use starling_driver::{CausalSession, DeserializeRow, SerializeRow, TableError, resolve};
-    ///
+    /// // CREATE TABLE shop.carts (who text PRIMARY KEY, items set<text>, address text)
+    /// //     WITH conflict = 'merge' AND sloppy_quorum = true
     /// #[derive(Default, DeserializeRow, SerializeRow)]
     /// #[scylla(crate = starling_driver::scylla)]
-    /// struct Visits {
-    ///     by_server: BTreeMap<String, i64>,
+    /// struct Cart {
+    ///     items: resolve::CausalSet<String>,
+    ///     address: Option<String>,
     /// }
     ///
-    /// async fn example(session: &CausalSession) -> Result<(), TableError> {
-    ///     let greatest_of_each = resolve::columns().column(
-    ///         |row: &mut Visits| &mut row.by_server,
-    ///         resolve::each_key(resolve::greatest),
-    ///     );
-    ///     session
-    ///         .table("site.visits")
-    ///         .key(("/",))
-    ///         .change(greatest_of_each, |visits| {
-    ///             *visits.by_server.entry("me".to_owned()).or_default() += 1
-    ///         })
-    ///         .await?;
+    /// async fn example(session: &Session) -> Result<(), TableError> {
+    ///     let cart = session.table("shop.carts").edits_only().sloppy().key(("alice",));
+    ///     let add = |cart: &mut Cart| cart.items.insert("tea".to_owned());
+    ///     cart.change(resolve::newest(), add).await?;
     ///     Ok(())
     /// }
     /// ```
@@ -339,6 +353,10 @@ impl<K: SerializeRow> RowRef<'_, K> {
         resolver: impl Resolve<T>,
         change: impl FnOnce(&mut T) -> R,
     ) -> Result<Versions<T>, TableError> {
+        if self.table.options.is_edits_only {
+            let editor = RowEditor::open::<T, K>(self).await?;
+            return Box::pin(editor.change(None, resolver, change)).await;
+        }
         let mut place = RowAccess::typed::<T, K>(self).await?;
         let first: Versions<T> = update::read(&mut place).await?;
         let context = first.context().clone();
@@ -346,5 +364,37 @@ impl<K: SerializeRow> RowRef<'_, K> {
         let mut value = resolve(first);
         change(&mut value);
         update::settle(&mut place, value, context, resolve).await
+    }
+
+    /// Like [`RowRef::change`] with [`TableRef::edits_only`], but replaces only the values that an
+    /// earlier read has returned with the context `seen`. Later values remain as concurrent ones.
+    ///
+    /// `change` gets the current row, so a web form must assign only what its user has changed.
+    ///
+    /// ```no_run
+    /// use starling_driver::{Context, DeserializeRow, SerializeRow, Session, resolve};
+    ///
+    /// #[derive(DeserializeRow, SerializeRow)]
+    /// #[scylla(crate = starling_driver::scylla)]
+    /// struct Cart {
+    ///     address: Option<String>,
+    /// }
+    ///
+    /// async fn submit(session: &Session, hidden: &str) -> Result<(), Box<dyn std::error::Error>> {
+    ///     let seen: Context = hidden.parse()?;
+    ///     let cart = session.table("shop.carts").edits_only().key(("alice",));
+    ///     let edit = |cart: &mut Cart| cart.address = Some("home".to_owned());
+    ///     cart.change_since(&seen, resolve::newest(), edit).await?;
+    ///     Ok(())
+    /// }
+    /// ```
+    pub async fn change_since<T: TypedRow, R>(
+        &self,
+        seen: &Context,
+        resolver: impl Resolve<T>,
+        change: impl FnOnce(&mut T) -> R,
+    ) -> Result<Versions<T>, TableError> {
+        let editor = RowEditor::open::<T, K>(self).await?;
+        Box::pin(editor.change(Some(seen), resolver, change)).await
     }
 }

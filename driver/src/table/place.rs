@@ -1,6 +1,6 @@
 //! Resolves a table name and a key to a row, and executes that row's reads and writes.
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use scylla::cluster::metadata;
@@ -8,11 +8,13 @@ use scylla::deserialize::TypeCheckError;
 use scylla::response::query_result::QueryResult;
 use scylla::serialize::row::SerializeRow;
 use types::Consistency;
+use uuid::Uuid;
 
 use super::cells::{Cells, cells, key_cells};
 use super::handle::{RowRef, TableRef};
+use super::options::WriteOptions;
 use super::shape::{Shape, short_name};
-use super::statements::{Statement, Statements, WriteForm};
+use super::statements::{Statement, Statements, WriteForm, write_text};
 use super::stored::{self, Unreadable};
 use super::{KeyCells, TableError, TypedRow};
 use crate::causal::RowGuard;
@@ -21,11 +23,14 @@ use crate::{Context, ExecuteError, Increment, IncrementError, Request, Session, 
 /// One row of one table, with the statements for one Rust type. In a causal session it also holds
 /// the row's lock and latest context.
 pub(super) struct RowAccess<'s> {
-    session: &'s Session,
-    statements: Arc<Statements>,
-    level: Option<Consistency>,
-    key: KeyCells,
-    seen: RowGuard,
+    pub(super) session: &'s Session,
+    pub(super) statements: Arc<Statements>,
+    pub(super) level: Option<Consistency>,
+    pub(super) options: WriteOptions,
+    pub(super) key: KeyCells,
+    pub(super) seen: RowGuard,
+    /// The node that has just responded, and so is the least likely to stall the next request.
+    coordinator: Mutex<Option<Uuid>>,
 }
 
 impl<'s> RowAccess<'s> {
@@ -54,7 +59,15 @@ impl<'s> RowAccess<'s> {
             Some(memory) => memory.hold(table, &key).await,
             None => RowGuard::nothing(),
         };
-        Ok(Self { session, statements, level: row.table.level, key, seen })
+        Ok(Self {
+            session,
+            statements,
+            level: row.table.level,
+            options: row.table.options,
+            key,
+            seen,
+            coordinator: Mutex::default(),
+        })
     }
 
     /// Reads the row. Never returns an older state than the session has seen.
@@ -84,9 +97,17 @@ impl<'s> RowAccess<'s> {
         seen: &Context,
     ) -> Result<Versions<T>, TableError> {
         self.check_current(seen)?;
-        let values = self.write_values(value, seen)?;
-        let Statements { write, write_over, .. } = self.statements.as_ref();
-        let statement = if seen.is_nothing() { write } else { write_over };
+        if self.options.is_sloppy && seen.is_nothing() {
+            return Err(self.refused("the context is empty: read the row without sloppy()"));
+        }
+        let context = (!seen.is_nothing()).then(|| ("CONTEXT", Some(seen.bytes())));
+        let (using, attributes) = self.options.using(context);
+        let values = self.write_values(value, attributes)?;
+        let Statements { write, write_over, shape, quoted_table, .. } = self.statements.as_ref();
+        let expiring = self.options.ttl_s.map(|_| write_text(shape, quoted_table, &using));
+        let expiring = expiring.map(|text| self.statements.cached(text));
+        let usual = if seen.is_nothing() { write } else { write_over };
+        let statement = expiring.as_deref().unwrap_or(usual);
         let answer = self.ask(statement, values, false).await;
         self.read_answer(answer.map_err(|source| self.write_failed(source))?, true)
     }
@@ -115,6 +136,9 @@ impl<'s> RowAccess<'s> {
         if !self.statements.shape.has_counter(counter) {
             return Err(TableError::NoCounter { table: table(), column: counter.to_owned() });
         }
+        if self.options.ttl_s.is_some() {
+            return Err(self.refused("a counter cannot have a TTL"));
+        }
         let failed = |source| TableError::Increment { table: table(), source };
         let unsent = |error| failed(IncrementError::NotApplied(error));
         let seen = self.seen.context();
@@ -136,14 +160,24 @@ impl<'s> RowAccess<'s> {
 
     /// A causal session may write only with its latest context. Otherwise the write would not cover
     /// what the session has seen since.
-    fn check_current(&self, seen: &Context) -> Result<(), TableError> {
+    pub(super) fn check_current(&self, seen: &Context) -> Result<(), TableError> {
         let is_current = self.seen.context().is_none_or(|newest| newest == *seen);
         let outdated = || TableError::Outdated { table: self.statements.table.clone() };
         is_current.then_some(()).ok_or_else(outdated)
     }
 
-    async fn ask(
+    pub(super) async fn ask(
         &self,
+        statement: &Statement,
+        values: Cells,
+        is_idempotent: bool,
+    ) -> Result<QueryResult, ExecuteError> {
+        self.ask_at(self.level, statement, values, is_idempotent).await
+    }
+
+    pub(super) async fn ask_at(
+        &self,
+        level: Option<Consistency>,
         statement: &Statement,
         values: Cells,
         is_idempotent: bool,
@@ -152,16 +186,24 @@ impl<'s> RowAccess<'s> {
         let request = prepared.bind_raw(values);
         let request = request.map_err(|error| ExecuteError::Unsent { why: error.to_string() })?;
         let request = if is_idempotent { request.idempotent() } else { request };
-        let request = self.level.into_iter().fold(request, Request::at);
-        self.session.ask(request).await
+        let mut request = level.into_iter().fold(request, Request::at);
+        // After an error, the next attempt may use any node.
+        request.coordinator = self.coordinator().take();
+        let answer = self.session.ask(request).await?;
+        *self.coordinator() = Some(answer.request_coordinator().node().host_id);
+        Ok(answer)
     }
 
-    fn key_values(&self) -> impl Iterator<Item = Option<Bytes>> + use<'_, 's> {
+    fn coordinator(&self) -> MutexGuard<'_, Option<Uuid>> {
+        self.coordinator.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn key_values(&self) -> impl Iterator<Item = Option<Bytes>> + use<'_, 's> {
         self.key.0.iter().cloned().map(Some)
     }
 
     /// Returns the bind values of a write, in the order that its [`WriteForm`] requires.
-    fn write_values<T: TypedRow>(&self, value: &T, seen: &Context) -> Result<Cells, TableError> {
+    fn write_values<T: TypedRow>(&self, value: &T, using: Cells) -> Result<Cells, TableError> {
         let shape = &self.statements.shape;
         let unfit = |why| self.unfit::<T>(why);
         if let Some(counter) = shape.mapped_counter() {
@@ -179,14 +221,13 @@ impl<'s> RowAccess<'s> {
                 }
             }
         }
-        let context = (!seen.is_nothing()).then(|| Some(seen.bytes()));
         Ok(match self.statements.form {
-            WriteForm::Insert => self.key_values().chain(regular).chain(context).collect(),
+            WriteForm::Insert => self.key_values().chain(regular).chain(using).collect(),
             WriteForm::Update if regular.is_empty() => {
                 return Err(unfit("it has no column to write".to_owned()));
             }
             WriteForm::Update => {
-                context.into_iter().chain(regular).chain(self.key_values()).collect()
+                using.into_iter().chain(regular).chain(self.key_values()).collect()
             }
         })
     }
@@ -202,20 +243,24 @@ impl<'s> RowAccess<'s> {
         Ok(versions)
     }
 
-    fn read_failed(&self, source: ExecuteError) -> TableError {
+    pub(super) fn read_failed(&self, source: ExecuteError) -> TableError {
         TableError::Read { table: self.statements.table.clone(), source }
     }
 
-    fn write_failed(&self, source: ExecuteError) -> TableError {
+    pub(super) fn write_failed(&self, source: ExecuteError) -> TableError {
         TableError::Write { table: self.statements.table.clone(), source }
     }
 
-    fn unfit<T>(&self, why: String) -> TableError {
+    pub(super) fn refused(&self, why: &'static str) -> TableError {
+        TableError::Refused { table: self.statements.table.clone(), why }
+    }
+
+    pub(super) fn unfit<T>(&self, why: String) -> TableError {
         let table = self.statements.table.clone();
         TableError::Type { table, type_name: short_name::<T>(), why }
     }
 
-    fn unreadable<T>(&self, error: Unreadable, was_written: bool) -> TableError {
+    pub(super) fn unreadable<T>(&self, error: Unreadable, was_written: bool) -> TableError {
         error.of_table::<T>(&self.statements.table, was_written)
     }
 }

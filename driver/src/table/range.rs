@@ -10,9 +10,10 @@ use scylla::response::query_result::QueryResult;
 use scylla::serialize::row::SerializeRow;
 
 use super::cells::key_cells;
+use super::edits::Layout;
 use super::place::statements_of;
 use super::shape::Shape;
-use super::statements::{Statements, quote};
+use super::statements::{Statements, quote, selectors};
 use super::stored::{self, Unreadable};
 use super::{TableError, TableRef, TypedRow};
 use crate::stream::decode_page;
@@ -57,6 +58,8 @@ pub struct RangeRef<'s> {
 }
 
 type Key<'s> = Box<dyn SerializeRow + Send + Sync + 's>;
+
+type Decode<V> = fn(QueryResult, Option<&Layout>) -> Result<Vec<V>, Unreadable>;
 
 struct Bound<'s> {
     operator: &'static str,
@@ -108,8 +111,11 @@ impl<'s> RangeRef<'s> {
     /// used to [write](crate::RowRef::write) the row. Give `T` fields for the key columns to tell
     /// the rows apart.
     pub fn versions<T: TypedRow>(self) -> RowStream<'s, Versions<T>> {
-        self.stream::<T, _>(&["context()", "sibling_count()"], |page| {
-            let mut rows = stored::rows(page)?;
+        self.stream::<T, _>(true, |page, layout| {
+            let mut rows = match layout {
+                Some(layout) => layout.page(page)?,
+                None => stored::rows(page)?,
+            };
             rows.retain(|versions| !versions.is_empty());
             Ok(rows)
         })
@@ -118,22 +124,32 @@ impl<'s> RangeRef<'s> {
     /// Reads the values without contexts, from a table of any conflict mode. Each sibling is a
     /// value of its own.
     pub fn values<T: TypedRow>(self) -> RowStream<'s, T> {
-        self.stream::<T, _>(&[], |page| decode_page(page).map_err(Unreadable::BadResponse))
+        self.stream::<T, _>(false, |page, _| decode_page(page).map_err(Unreadable::BadResponse))
     }
 
-    /// Selects `leading` and the columns of `T`, and decodes each page.
+    /// Selects the columns of `T`, and decodes each page.
     fn stream<T: TypedRow, V: Send + 's>(
         self,
-        leading: &'static [&'static str],
-        decode: fn(QueryResult) -> Result<Vec<V>, Unreadable>,
+        has_contexts: bool,
+        decode: Decode<V>,
     ) -> RowStream<'s, V> {
         let open = async move {
             let statements = statements_of::<T>(&self.table, Shape::of::<T>).await?;
-            let request = self.request(&statements, leading).await?;
+            let mut layout = None;
+            let selectors = if !has_contexts {
+                names(&statements.shape.named).collect::<Vec<_>>().join(", ")
+            } else if self.table.options.is_edits_only {
+                let loaded = Layout::of::<T>(self.table.session, &statements).await?;
+                layout.insert(loaded).selectors.clone()
+            } else {
+                selectors(&statements.shape)
+            };
+            let request = self.request(&statements, &selectors).await?;
             Ok::<_, TableError>(RowStream::paged(self.table.session.pages(request), move |page| {
                 let table = &statements.table;
                 let failed = |source| TableError::Read { table: table.clone(), source };
-                decode(page.map_err(failed)?).map_err(|error| error.of_table::<T>(table, false))
+                decode(page.map_err(failed)?, layout.as_deref())
+                    .map_err(|error| error.of_table::<T>(table, false))
             }))
         };
         RowStream::new(open.try_flatten_stream())
@@ -142,18 +158,15 @@ impl<'s> RangeRef<'s> {
     async fn request(
         &self,
         statements: &Statements,
-        leading: &[&str],
+        selectors: &str,
     ) -> Result<Request, TableError> {
         let table = || statements.table.clone();
         let failed = |source| TableError::Read { table: table(), source };
         let (clauses, values) = self
             .clauses(&statements.shape)
             .map_err(|why| TableError::Key { table: table(), why })?;
-        let leading = leading.iter().map(|selector| (*selector).to_owned());
-        let selectors: Vec<_> = leading.chain(names(&statements.shape.named)).collect();
-        let text =
-            format!("SELECT {} FROM {}{clauses}", selectors.join(", "), statements.quoted_table);
-        let statement = statements.range(text);
+        let text = format!("SELECT {selectors} FROM {}{clauses}", statements.quoted_table);
+        let statement = statements.cached(text);
         let prepared = statement.prepared(self.table.session).await.map_err(failed)?;
         let request = prepared.bind_raw(values.into_iter().map(Some).collect());
         let request = request.map_err(|it| failed(ExecuteError::Unsent { why: it.to_string() }))?;

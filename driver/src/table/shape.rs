@@ -66,6 +66,11 @@ impl Shape {
         self.named.iter().filter(|column| self.place_in_key(column.name()).is_none())
     }
 
+    /// Returns all columns of the table that are not part of the key, whether mapped or not.
+    pub(super) fn other_columns(&self) -> impl Iterator<Item = &(String, ColumnType<'static>)> {
+        self.all.iter().filter(|(name, _)| self.place_in_key(name).is_none())
+    }
+
     /// Returns the index of a column in the primary key.
     pub(super) fn place_in_key(&self, name: &str) -> Option<usize> {
         self.key.iter().position(|column| column.name() == name)

@@ -1,8 +1,8 @@
 //! The lazily prepared statements that read and write rows of one Rust type.
 //!
 //! A type that maps all columns is written with INSERT. Any other type is written with UPDATE,
-//! which leaves the remaining columns unchanged. A context cannot be null, so each write has two
-//! variants: with and without `USING CONTEXT`.
+//! which leaves the remaining columns unchanged. Each write has two variants: with and without
+//! `USING CONTEXT`.
 
 use std::any::TypeId;
 use std::collections::BTreeMap;
@@ -13,13 +13,14 @@ use scylla::deserialize::TypeCheckError;
 use scylla::frame::response::result::ColumnSpec;
 use tokio::sync::OnceCell;
 
+use super::edits::Layout;
 use super::shape::Shape;
 use crate::{ExecuteError, Prepared, PreparedIncrement, Session};
 
 /// The clause that passes a causal context.
 const USING: &str = " USING CONTEXT ?";
 
-/// How many row types a session caches statements for. When full, the cache is cleared.
+/// How many row types a session caches, and how many statements for each. A full cache is cleared.
 const REMEMBERED_MAX: usize = 1_000;
 
 /// The text of each statement.
@@ -34,25 +35,9 @@ struct Texts {
 
 impl Texts {
     fn new(shape: &Shape, table: &str) -> Self {
-        let quoted = |column: &ColumnSpec<'_>| quote(column.name());
-        let key: Vec<_> = shape.key.iter().map(quoted).collect();
-        let regular: Vec<_> = shape.regular().map(quoted).collect();
-        let shown: Vec<_> = shape.named.iter().map(|it| format!(", {}", quoted(it))).collect();
-        let is_key = key_relations(shape);
-        let shown = format!("context(), sibling_count(){}", shown.concat());
-        let read = format!("SELECT {shown} FROM {table} WHERE {is_key}");
-        let write = |using: &str| {
-            if shape.is_whole() {
-                let names: Vec<_> = key.iter().chain(&regular).cloned().collect();
-                let marks = vec!["?"; names.len()].join(", ");
-                let names = names.join(", ");
-                format!("INSERT INTO {table} ({names}) VALUES ({marks}){using} RETURNING {shown}")
-            } else {
-                let set = regular.iter().map(|name| format!("{name} = ?"));
-                let set = set.collect::<Vec<_>>().join(", ");
-                format!("UPDATE {table}{using} SET {set} WHERE {is_key} RETURNING {shown}")
-            }
-        };
+        let is_key = relations(&shape.key);
+        let read = format!("SELECT {} FROM {table} WHERE {is_key}", selectors(shape));
+        let write = |using: &str| write_text(shape, table, using);
         let delete = |using: &str| {
             format!(
                 "DELETE FROM {table}{using} WHERE {is_key} RETURNING context(), sibling_count()"
@@ -93,8 +78,10 @@ pub(super) struct Statements {
     pub(super) delete_over: Statement,
     /// The table name as CQL.
     pub(super) quoted_table: String,
-    /// The reads of ranges, by their text. The clustering key limits how many there can be.
-    ranges: Mutex<BTreeMap<String, Arc<Statement>>>,
+    /// What `edits_only` needs to know, once it has been used.
+    pub(super) layout: Mutex<Option<Arc<Layout>>>,
+    /// All other statements, by their text.
+    others: Mutex<BTreeMap<String, Arc<Statement>>>,
     /// The increments, by their text. Each counter has at most three.
     increments: Mutex<BTreeMap<String, Arc<OnceCell<PreparedIncrement>>>>,
 }
@@ -114,16 +101,20 @@ impl Statements {
             delete: Statement::new(texts.delete),
             delete_over: Statement::new(texts.delete_over),
             quoted_table,
-            ranges: Mutex::default(),
+            layout: Mutex::default(),
+            others: Mutex::default(),
             increments: Mutex::default(),
             shape,
         }
     }
 
-    /// Returns the statement that reads a range with this text.
-    pub(super) fn range(&self, text: String) -> Arc<Statement> {
-        let mut ranges = self.ranges.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(ranges.entry(text).or_insert_with_key(|it| Arc::new(Statement::new(it.clone()))))
+    /// Returns the statement with this text.
+    pub(super) fn cached(&self, text: String) -> Arc<Statement> {
+        let mut others = self.others.lock().unwrap_or_else(PoisonError::into_inner);
+        if others.len() >= REMEMBERED_MAX {
+            others.clear();
+        }
+        Arc::clone(others.entry(text).or_insert_with_key(|it| Arc::new(Statement::new(it.clone()))))
     }
 
     /// Returns the statement that adds to a counter. Its markers are the context if
@@ -141,7 +132,7 @@ impl Statements {
         let text = format!(
             "UPDATE {table} USING IDEMPOTENCY KEY ?{using} SET {counter} = {counter} + ? \
              WHERE {}{returning}",
-            key_relations(&self.shape)
+            relations(&self.shape.key)
         );
         let cell = {
             let mut increments = self.increments.lock().unwrap_or_else(PoisonError::into_inner);
@@ -161,6 +152,10 @@ pub(crate) struct Statement {
 impl Statement {
     pub(crate) fn new(text: String) -> Self {
         Self { text, prepared: OnceCell::new() }
+    }
+
+    pub(super) fn text(&self) -> &str {
+        &self.text
     }
 
     pub(crate) async fn prepared(&self, session: &Session) -> Result<&Prepared, ExecuteError> {
@@ -195,9 +190,31 @@ impl StatementCache {
     }
 }
 
-/// Returns the relations of a WHERE clause that selects one row.
-fn key_relations(shape: &Shape) -> String {
-    let relations = shape.key.iter().map(|column| format!("{} = ?", quote(column.name())));
+/// Returns the statement that writes all columns of a type, with this USING clause.
+pub(super) fn write_text(shape: &Shape, table: &str, using: &str) -> String {
+    let quoted = |column: &ColumnSpec<'_>| quote(column.name());
+    let shown = selectors(shape);
+    if shape.is_whole() {
+        let names: Vec<_> = shape.key.iter().chain(shape.regular()).map(quoted).collect();
+        let marks = vec!["?"; names.len()].join(", ");
+        let names = names.join(", ");
+        format!("INSERT INTO {table} ({names}) VALUES ({marks}){using} RETURNING {shown}")
+    } else {
+        let set = shape.regular().map(|column| quoted(column) + " = ?");
+        let set = set.collect::<Vec<_>>().join(", ");
+        format!("UPDATE {table}{using} SET {set} WHERE {} RETURNING {shown}", relations(&shape.key))
+    }
+}
+
+/// Returns the selectors of a row's versions.
+pub(super) fn selectors(shape: &Shape) -> String {
+    let shown: Vec<_> = shape.named.iter().map(|it| format!(", {}", quote(it.name()))).collect();
+    format!("context(), sibling_count(){}", shown.concat())
+}
+
+/// Returns the relations of a WHERE clause that gives a value for each column.
+pub(super) fn relations(key: &[ColumnSpec<'_>]) -> String {
+    let relations = key.iter().map(|column| format!("{} = ?", quote(column.name())));
     relations.collect::<Vec<_>>().join(" AND ")
 }
 

@@ -14,7 +14,7 @@ use crate::stream::decode_page;
 use crate::{Context, Versions};
 
 /// How many columns precede the type's columns.
-const BEFORE: usize = 2;
+pub(super) const BEFORE: usize = 2;
 
 /// The leading columns, which are the same for every sibling of a row.
 struct Whole {

@@ -15,16 +15,15 @@ use rustls::ClientConfig;
 use scylla::errors::TranslationError;
 use scylla::policies::address_translator::{AddressTranslator, UntranslatedPeer};
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// The port of a contact point that has none.
-const CQL_PORT: u16 = 9042;
+use crate::routes::resolve;
 
 /// Detects nodes that do not respond to a TLS handshake.
 pub(crate) struct Probe {
     pub(crate) config: Arc<ClientConfig>,
-    /// The application's translator, which is applied first.
+    /// The session's translator, which is applied first.
     pub(crate) translator: Option<Arc<dyn AddressTranslator>>,
     pub(crate) limit: Duration,
 }
@@ -37,12 +36,7 @@ impl Probe {
     pub(crate) async fn responsive(&self, contacts: &[String]) -> io::Result<Vec<String>> {
         let (mut kept, mut silence) = (Vec::new(), None);
         for contact in contacts {
-            let addresses: Vec<SocketAddr> = match lookup_host(contact).await {
-                Ok(found) => found.collect(),
-                Err(_) => {
-                    lookup_host((contact.as_str(), CQL_PORT)).await.into_iter().flatten().collect()
-                }
-            };
+            let addresses = resolve(contact).await;
             let mut responsive = Vec::new();
             for address in &addresses {
                 match self.check(*address).await {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ring::{Place, StoreId};
+use ring::{RunPosition, StoreId};
 use serde::{Deserialize, Serialize};
 
 /// The progress of one consumer in one table. Clients store it, so its encoding must not change.
@@ -17,7 +17,7 @@ pub struct ChangePosition {
     pub guessed: BTreeSet<StoreId>,
     /// The place of each store when its cursor was last read. A store that lacks it was rolled back.
     #[serde(deserialize_with = "super::appended", skip_serializing_if = "BTreeMap::is_empty")]
-    pub places: BTreeMap<StoreId, Place>,
+    pub places: BTreeMap<StoreId, RunPosition>,
 }
 
 /// The progress in the log of one store.

@@ -73,11 +73,11 @@ pub enum CellContent<'a> {
 }
 
 /// A column, or an element of it. Concurrent cells in one place compete, and one of them is shown.
-pub(super) type Place<'a> = (u32, Option<&'a [u8]>);
+pub(super) type CellPath<'a> = (u32, Option<&'a [u8]>);
 
 impl<'a> MergeCell<'a> {
     /// Returns the place of the cell. The parts of a counter have none, because they add up.
-    pub(super) fn place(&self) -> Option<Place<'a>> {
+    pub(super) fn place(&self) -> Option<CellPath<'a>> {
         match self.content {
             CellContent::Value(_) | CellContent::Null => Some((self.column, None)),
             CellContent::Element { path, .. } => Some((self.column, Some(path))),

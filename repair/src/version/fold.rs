@@ -10,7 +10,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cell::{CELL_MARKER, Place, decode};
+use super::cell::{CELL_MARKER, CellPath, decode};
 use super::codec::StoredVersion;
 use super::counter::Counters;
 use super::encoded::VersionCursor;
@@ -73,7 +73,7 @@ impl Siblings {
         let mut writes: BTreeMap<_, _> =
             hidden.iter().map(|((_, stamp), (version, _))| (*stamp, *version)).collect();
         let is_hidden = |column, stamp| hidden.contains_key(&(column, Reverse(stamp)));
-        let contested: BTreeSet<Place<'_>> = (self.cells())
+        let contested: BTreeSet<CellPath<'_>> = (self.cells())
             .filter(|(version, cell)| is_hidden(cell.column, self.stamp_of(version)))
             .filter_map(|(_, cell)| cell.place())
             .flat_map(|place| [place, (place.0, None)])
@@ -101,7 +101,7 @@ impl Siblings {
             return Vec::new();
         }
         // The row markers share the place `None`.
-        let mut places = BTreeMap::<Option<Place<'_>>, (Expiry, Vec<&Version>)>::new();
+        let mut places = BTreeMap::<Option<CellPath<'_>>, (Expiry, Vec<&Version>)>::new();
         for version in self.versions() {
             let Some(expiry) = expiring(version) else { continue };
             let place = version.cell().and_then(|cell| cell.place());

@@ -26,8 +26,8 @@ use twox_hash::XxHash3_64;
 use super::cell::CELL_MARKER;
 use super::columns::ColumnsWriter;
 use super::{
-    Actor, CellContent, ClientClock, ClientId, Columns, Doubts, Origin, RowEdit, Siblings, Version,
-    VersionColumn,
+    Actor, CellContent, ClientClock, ClientId, Columns, Origin, RowEdit, Siblings, Version,
+    VersionColumn, WriteWarnings,
 };
 use crate::codec::{Reader, put_number};
 
@@ -244,11 +244,12 @@ impl<'a> Records<'a> {
         ContestedPlaces(rivals.flat_map(|it| it.scope.places()).collect())
     }
 
-    /// Returns the doubts about the order of a statement and those in the same places.
-    pub(super) fn doubts(&self, origin: &Origin, scope: &Scope) -> Doubts {
-        let doubt =
-            |it: &Record<'_>| origin.doubt_after(&it.origin).filter(|_| scope.overlaps(&it.scope));
-        self.0.iter().filter_map(doubt).collect()
+    /// Returns the warnings about the order of a statement and those in the same places.
+    pub(super) fn warnings(&self, origin: &Origin, scope: &Scope) -> WriteWarnings {
+        let warning = |it: &Record<'_>| {
+            origin.warning_after(&it.origin).filter(|_| scope.overlaps(&it.scope))
+        };
+        self.0.iter().filter_map(warning).collect()
     }
 
     /// Whether a null from `origin` would hide elements of a statement that overtakes it.

@@ -9,7 +9,7 @@
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
 
-use super::Doubt;
+use super::WriteWarning;
 
 /// Writes that arrive further apart take effect in their order of arrival.
 pub const ORDER_WINDOW_US: u64 = 5_000_000;
@@ -47,7 +47,7 @@ pub struct ClientClock {
     pub behind_us: i64,
     /// How much later than that this request has arrived.
     pub delay_us: i64,
-    /// Whether a request has arrived alone. Until then, `behind_us` may be the delay of a queue.
+    /// Whether `behind_us` is certain. Otherwise it may be the delay of a queue or a busy client.
     pub is_measured: bool,
 }
 
@@ -76,16 +76,16 @@ impl Origin {
             && !other.overtakes(self)
     }
 
-    /// Returns a doubt if the clocks leave open whether this write was sent before `executed`.
-    pub fn doubt_after(&self, executed: &Self) -> Option<Doubt> {
+    /// Returns a warning if the clocks leave open whether this write was sent before `executed`.
+    pub fn warning_after(&self, executed: &Self) -> Option<WriteWarning> {
         let (own, other) =
             self.clock.zip(executed.clock).filter(|_| executed.has_later_timestamp(self))?;
         if !executed.overtakes(self) {
-            return Some(Doubt::ClockBehind);
+            return Some(WriteWarning::ClockBehind);
         }
         let sent_us = self.timestamp_us.saturating_add(own.behind_us);
         let other_sent_us = executed.timestamp_us.saturating_add(other.behind_us);
-        (sent_us >= other_sent_us.saturating_add(other.delay_us)).then_some(Doubt::Overtaken)
+        (sent_us >= other_sent_us.saturating_add(other.delay_us)).then_some(WriteWarning::Overtaken)
     }
 
     /// Like [`Self::overtakes`], but takes all connections of an address for one client.
@@ -137,15 +137,15 @@ mod tests {
             clock: Some(ClientClock { behind_us: behind_ms * 1_000, delay_us: 900, is_measured }),
         };
         let executed = origin(1_000, 0, true);
-        for (write, is_overtaken, doubt) in [
-            (origin(1_010, 51, true), false, Some(Doubt::ClockBehind)),
-            (origin(1_010, 50, true), true, Some(Doubt::Overtaken)),
-            (origin(1_010, 200, false), true, Some(Doubt::Overtaken)),
+        for (write, is_overtaken, warning) in [
+            (origin(1_010, 51, true), false, Some(WriteWarning::ClockBehind)),
+            (origin(1_010, 50, true), true, Some(WriteWarning::Overtaken)),
+            (origin(1_010, 200, false), true, Some(WriteWarning::Overtaken)),
             (origin(1_000, 2, true), true, None),
             (origin(1_300, 200, true), false, None),
         ] {
-            let found = (executed.overtakes(&write), write.doubt_after(&executed));
-            assert_eq!(found, (is_overtaken, doubt), "{write:?}");
+            let found = (executed.overtakes(&write), write.warning_after(&executed));
+            assert_eq!(found, (is_overtaken, warning), "{write:?}");
         }
     }
 

@@ -22,8 +22,8 @@ use types::ValueError;
 use super::stamp_cells::{CELLS_MAX, stamp_cells};
 use super::update::update;
 use super::{
-    ActorRule, Change, Columns, CounterOverflow, Dot, Doubts, EpochSource, Expiry, Minter,
-    Siblings, Version, VersionVector, Write,
+    ActorRule, Change, Columns, CounterOverflow, Dot, EpochSource, Expiry, Minter, Siblings,
+    Version, VersionVector, Write, WriteWarning, WriteWarnings,
 };
 
 /// A row after a client's write.
@@ -44,8 +44,8 @@ pub struct Stamped {
     pub is_crowded: bool,
     /// How many hidden values of a merge table the write replaced.
     pub hidden_replaced: usize,
-    /// What the client of a merge table should be warned of.
-    pub doubts: Doubts,
+    /// What else the client should be warned of.
+    pub warnings: WriteWarnings,
 }
 
 impl Stamped {
@@ -59,7 +59,7 @@ impl Stamped {
             has_equal_sibling: false,
             is_crowded: false,
             hidden_replaced: 0,
-            doubts: Doubts::default(),
+            warnings: WriteWarnings::default(),
         }
     }
 }
@@ -207,8 +207,18 @@ fn put<E: EpochSource, R: ActorRule>(
     let is_blind = write.context.is_empty() && own.is_empty();
     let warn = if is_blind { write.limits.warn.min(2) } else { write.limits.warn };
     let is_crowded = row.versions().len() >= warn;
-    let (changed, dot) = (true, Some(dot));
-    Ok(Stamped { changed, dot, replaced, has_equal_sibling, is_crowded, ..Stamped::unchanged(row) })
+    let warnings =
+        if has_content { WriteWarnings::default() } else { removal_warnings(before, write, own) };
+    let stamped = Stamped { changed: true, dot: Some(dot), ..Stamped::unchanged(row) };
+    Ok(Stamped { replaced, has_equal_sibling, is_crowded, warnings, ..stamped })
+}
+
+/// Returns the warnings about a write that adds no version. Without a context, it removes none
+/// either.
+fn removal_warnings(before: &Siblings, write: &Write, own: &[Dot]) -> WriteWarnings {
+    let is_blind = write.context.is_empty() && own.is_empty();
+    let has_no_effect = is_blind && before.living(write.now).next().is_some();
+    WriteWarnings::from_iter(has_no_effect.then_some(WriteWarning::NoEffect))
 }
 
 fn bytes_of(row: &Siblings) -> usize {
@@ -231,7 +241,8 @@ fn remove<E: EpochSource, R: ActorRule>(
         row.remove_at(write.write_time);
     }
     let is_crowded = row.versions().len() >= write.limits.warn;
-    Ok(Stamped { changed, dot, replaced, is_crowded, ..Stamped::unchanged(row) })
+    let warnings = removal_warnings(before, write, own);
+    Ok(Stamped { changed, dot, replaced, is_crowded, warnings, ..Stamped::unchanged(row) })
 }
 
 #[cfg(test)]

@@ -16,14 +16,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::cell::{CELL_MARKER, Place};
+use super::cell::{CELL_MARKER, CellPath};
 use super::counter::Counters;
 use super::list_position::list_stamp;
 use super::order::{ContestedPlaces, LastWrites, Records, Scope};
 use super::{
-    Actor, ActorRule, CellContent, CellEdit, CellWrite, Columns, Dot, Doubt, Doubts, EpochSource,
-    Expiry, ListEnd, MergeCell, Minter, Origin, RowEdit, Siblings, StampError, Stamped, Version,
-    Write, apply,
+    Actor, ActorRule, CellContent, CellEdit, CellWrite, Columns, Dot, EpochSource, Expiry, ListEnd,
+    MergeCell, Minter, Origin, RowEdit, Siblings, StampError, Stamped, Version, Write,
+    WriteWarning, WriteWarnings, apply,
 };
 use crate::cells::{self, Row, WriteStamp, list_path};
 
@@ -104,12 +104,12 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     let mut new = statement.new_versions(&replaced, first.actor, time)?;
     kept.retain(|version| !statement.replaces_shard(version, first.actor));
     kept.extend(&contested);
-    let mut doubts = Doubts::default();
+    let mut warnings = WriteWarnings::default();
     if !cells.is_removal() && check_size(before, &kept, &new, write).is_err() {
         // The values of other writes in flight must not make this one fail.
         replaced.extend(kept.drain(kept.len() - contested.len()..));
         check_size(before, &kept, &new, write)?;
-        doubts.insert(Doubt::Unconfirmed);
+        warnings.insert(WriteWarning::Unconfirmed);
     }
 
     let mut vector = before.vector().clone();
@@ -118,10 +118,10 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
     let ordered = cells.origin.as_ref().map(|origin| (origin, statement.scope()));
     if let Some((origin, scope)) = &ordered {
         new.push((CELL_MARKER, scope.record(origin, time)));
-        doubts.insert(statement.records.doubts(origin, scope));
+        warnings.insert(statement.records.warnings(origin, scope));
         let mut others = contested.iter().filter_map(|it| statement.records.origin_of(it));
         if others.any(|other| origin.has_later_timestamp(other)) {
-            doubts.insert(Doubt::ClockBehind);
+            warnings.insert(WriteWarning::ClockBehind);
         }
     }
     // A sweep leaves the cells of its own batch, which still need their records.
@@ -142,7 +142,7 @@ pub(super) fn stamp_cells<E: EpochSource, R: ActorRule>(
         dot: Some(first),
         replaced: replaced.len(),
         hidden_replaced: count_hidden(&replaced, write.now),
-        doubts,
+        warnings,
         ..Stamped::unchanged(row.expect("the versions are sorted, distinct and covered"))
     })
 }
@@ -316,7 +316,7 @@ impl<'a> Statement<'a> {
         if !self.cells.has_context {
             return Ok(());
         }
-        let is_written = |(column, path): &Place<'_>| {
+        let is_written = |(column, path): &CellPath<'_>| {
             self.effect(*column).is_some_and(|effect| match path {
                 Some(path) => effect.elements.get(*path).is_some_and(Option::is_some),
                 None => effect.cell.is_some(),

@@ -27,6 +27,12 @@ pub struct Write {
 }
 
 impl Write {
+    /// Whether this is an UPDATE of a siblings table without a context. It copies the other columns
+    /// from the newest version, so the stamping node must know whether that was deleted.
+    pub fn builds_on_newest(&self) -> bool {
+        self.context.is_empty() && matches!(self.change, Change::Update(_))
+    }
+
     /// Whether the client has read the version with this dot, or one that superseded it.
     pub(super) fn has_seen(&self, dot: Dot) -> bool {
         self.context.covers(dot) && !self.spared.contains(&dot)

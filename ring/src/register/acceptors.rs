@@ -4,14 +4,13 @@
 //! formed            now {1,2,3}
 //! replaced(3 -> 4)  now {1,2,4}   before {1,2,3}   this value needs a majority of both sets
 //! replaced(1 -> 5)  now {2,4,5}   before {1,2,4}
+//! changed_to({5})   now {5}       before {2,4,5}
 //! ```
 //!
 //! `before` stays in the value until the next replacement. A proposer that knows a *chosen* value
 //! with exactly these acceptors contacts only `now`. Any other proposer must also contact `before`,
 //! because it cannot tell whether the replacement was chosen. Source: arXiv:1802.07000 §2.3 (joint
 //! majorities).
-
-use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -122,8 +121,27 @@ impl Acceptors {
         }
         let kept = self.now.0.iter().copied().filter(|store| *store != old);
         let now = Stores::new(kept.chain([new])).expect("a replacement keeps the set valid");
+        Ok(self.changed_to(now, epoch))
+    }
+
+    /// Returns the acceptors `now` as the successors of these, for the value at metadata `epoch`.
+    /// Joint majorities make that safe for any two sets.
+    #[must_use]
+    pub fn changed_to(&self, now: Stores, epoch: u64) -> Self {
+        if now == self.now {
+            return self.clone();
+        }
         let since = Version { generation: self.since.generation, epoch };
-        Ok(Self { since, now, before: Some(self.now.clone()) })
+        Self { since, now, before: Some(self.now.clone()) }
+    }
+
+    /// Whether the last change did more than replace one store. Releases before 0.1.6 cannot read
+    /// such acceptors.
+    pub fn is_wide_change(&self) -> bool {
+        self.before.as_ref().is_some_and(|before| {
+            let added = self.now.0.iter().filter(|store| !before.contains(**store)).count();
+            added != 1 || before.0.len() != self.now.0.len()
+        })
     }
 
     /// The version of the value that installed these acceptors.
@@ -146,8 +164,8 @@ impl Acceptors {
         self.now.contains(store) || self.before.as_ref().is_some_and(|them| them.contains(store))
     }
 
-    /// Whether this set is `base` with one store replaced by the value at `version`.
-    pub(super) fn replace_one_of(&self, base: &Self, version: Version) -> bool {
+    /// Whether this set has replaced `base` in the value at `version`.
+    pub(super) fn follows(&self, base: &Self, version: Version) -> bool {
         self.since == version
             && self.since > base.since
             && self.since.generation == base.since.generation
@@ -168,11 +186,8 @@ pub enum ReplaceError {
 
 /// A deserialized acceptor set that no valid change can produce.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{differing} acceptors differ from the previous set: a replacement changes exactly one")]
-pub struct AcceptorsError {
-    /// The number of current acceptors that are not in the previous set.
-    pub differing: usize,
-}
+#[error("the acceptors equal the set that they have replaced")]
+pub struct AcceptorsError;
 
 /// Deserialized [`Acceptors`] before validation.
 #[derive(Deserialize)]
@@ -187,12 +202,8 @@ impl TryFrom<Unchecked> for Acceptors {
 
     fn try_from(read: Unchecked) -> Result<Self, AcceptorsError> {
         let Unchecked { since, now, before } = read;
-        if let Some(before) = &before {
-            let kept: BTreeSet<_> = before.0.iter().collect();
-            let differing = now.0.iter().filter(|store| !kept.contains(store)).count();
-            if differing != 1 || before.0.len() != now.0.len() {
-                return Err(AcceptorsError { differing });
-            }
+        if before.as_ref() == Some(&now) {
+            return Err(AcceptorsError);
         }
         Ok(Self { since, now, before })
     }
@@ -239,9 +250,9 @@ mod tests {
         assert_eq!(replaced.before(), Some(formed.now()));
         assert!(replaced.name(StoreId(3)) && replaced.name(StoreId(4)));
         assert!(!formed.name(StoreId(4)));
-        assert!(replaced.replace_one_of(&formed, replaced.since()));
-        assert!(!replaced.replace_one_of(&formed, formed.since()));
-        assert!(!replaced.replace_one_of(&replaced, replaced.since()));
+        assert!(replaced.follows(&formed, replaced.since()));
+        assert!(!replaced.follows(&formed, formed.since()));
+        assert!(!replaced.follows(&replaced, replaced.since()));
     }
 
     #[test]
@@ -259,10 +270,10 @@ mod tests {
             let before = Some(stores(before));
             Acceptors::try_from(Unchecked { since, now: stores(now), before })
         };
-        assert_eq!(read(&[1, 2, 3], &[1, 2, 3]), Err(AcceptorsError { differing: 0 }));
-        assert_eq!(read(&[1, 4, 5], &[1, 2, 3]), Err(AcceptorsError { differing: 2 }));
-        assert_eq!(read(&[1, 2, 4], &[1]), Err(AcceptorsError { differing: 2 }));
-        assert!(read(&[1, 2, 4], &[1, 2, 3]).is_ok());
+        assert_eq!(read(&[1, 2, 3], &[1, 2, 3]), Err(AcceptorsError));
+        assert!(read(&[1, 4, 5], &[1, 2, 3]).unwrap().is_wide_change());
+        assert!(read(&[4], &[1, 2, 3]).unwrap().is_wide_change());
+        assert!(!read(&[1, 2, 4], &[1, 2, 3]).unwrap().is_wide_change());
     }
 
     #[test]

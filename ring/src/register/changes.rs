@@ -18,7 +18,30 @@ pub const CHANGES_MAX: usize = 1_000;
 #[serde(transparent)]
 pub struct Changes(VecDeque<(ChangeId, u64)>);
 
+/// Whether one value has all changes of another.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Lineage {
+    /// It has them.
+    Descends,
+    /// It lacks at least the last one.
+    Diverged,
+    /// It no longer records the changes of that time.
+    Unknown,
+}
+
 impl Changes {
+    /// Returns whether the value with these changes derives from the value with `earlier`.
+    pub fn lineage(&self, earlier: &Self) -> Lineage {
+        let Some(last) = earlier.0.back() else { return Lineage::Descends };
+        if self.0.contains(last) {
+            Lineage::Descends
+        } else if self.len() >= CHANGES_MAX && self.0[0].1 > last.1 {
+            Lineage::Unknown
+        } else {
+            Lineage::Diverged
+        }
+    }
+
     /// Records that `change` produced `epoch`, and drops the oldest entry if the list is full.
     pub fn remember(&mut self, change: ChangeId, epoch: u64) {
         self.0.push_back((change, epoch));
@@ -47,6 +70,21 @@ impl Changes {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_fork_is_recognized_until_its_changes_are_forgotten() {
+        let mut copy = Changes::default();
+        copy.remember(ChangeId(1), 1);
+        let mut live = copy.clone();
+        live.remember(ChangeId(0), 2);
+        assert_eq!(live.lineage(&Changes::default()), Lineage::Descends);
+        assert_eq!(live.lineage(&copy), Lineage::Descends);
+        for epoch in 2..=1_002 {
+            assert_eq!(copy.lineage(&live), Lineage::Diverged);
+            copy.remember(ChangeId(u128::from(epoch)), epoch);
+        }
+        assert_eq!(copy.lineage(&live), Lineage::Unknown);
+    }
 
     #[test]
     fn the_last_thousand_changes_are_remembered() {

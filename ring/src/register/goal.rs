@@ -175,7 +175,7 @@ impl Goal {
             }
             Self::Read | Self::Change(_) => base.is_some_and(|base| {
                 let base = base.acceptors();
-                found == base || found.replace_one_of(base, next.version())
+                found == base || found.follows(base, next.version())
             }),
         };
         if !are_sound {

@@ -79,11 +79,22 @@ impl<V: RegisterValue> Proposer<V> {
         change: ChangeId,
         terms: ProposalParams,
     ) -> (Self, Vec<Step<V>>) {
+        Self::reform_above(Generation::FIRST, known, stores, change, terms)
+    }
+
+    /// Like [`Self::reform`], but the new generation also supersedes `other`.
+    pub fn reform_above(
+        other: Generation,
+        known: V,
+        stores: Stores,
+        change: ChangeId,
+        terms: ProposalParams,
+    ) -> (Self, Vec<Step<V>>) {
         let generation = known.version().generation;
         let goal = if generation.reform == change {
             Goal::Read
         } else {
-            Goal::Reform { generation: generation.next(change), stores }
+            Goal::Reform { generation: generation.max(other).next(change), stores }
         };
         Self::begin(goal, Some(known), terms)
     }

@@ -21,8 +21,8 @@ pub enum Step<V: RegisterValue> {
     /// with different values. Only the last result is used.
     ///
     /// The next value must have the metadata epoch after that of `current` (1 for the first value)
-    /// and must record the change id. It must keep the acceptors of `current` or have one of them
-    /// [replaced](Acceptors::replaced).
+    /// and must record the change id. It must keep the acceptors of `current` or
+    /// [change](Acceptors::changed_to) them once.
     Change {
         /// The value to change; `None` when a cluster is formed.
         current: Option<V>,

@@ -18,9 +18,12 @@ pub use backup::{
     FoundParts, NodeName, StoredPart, TakenBackup,
 };
 pub use hints::{ClusterHints, HintTarget, Hints, HintsResponse};
-pub use members::{MemberPlan, MemberRequest, MembershipPlan, ReformSeeds, ReplaceSeed};
+pub use members::{
+    AdoptMetadata, MemberPlan, MemberRequest, MembershipPlan, ReformSeeds, ReplaceSeed, SetSeeds,
+    names_member,
+};
 pub use repair::{PeerRound, RepairStatus, Round, RoundRequest, RoundStarted};
-pub use restore::{RestoreOutcome, RestoreTarget, RestoreTargets, RolesReport};
+pub use restore::{MAY_REAPPEAR, RestoreOutcome, RestoreTarget, RestoreTargets, RolesReport};
 pub use secure::{MemberSecurity, SecurityOverview};
 pub use sessions::{Cancelled, EndedSessions};
 pub use status::{MemberStatus, Ring, RingPartition, Status};

@@ -1,5 +1,7 @@
 //! `/api/members/…` and `/api/seed/…`.
 
+use std::net::SocketAddr;
+
 use serde::{Deserialize, Serialize};
 
 /// The body of a membership request.
@@ -15,6 +17,13 @@ pub struct MemberRequest {
     /// Whether to accept the loss of rows that have too few replicas left.
     #[serde(default)]
     pub accept_loss: bool,
+}
+
+/// Whether `named` is a member's host id, a prefix of it, or its address with or without a port.
+pub fn names_member(named: &str, host_id: &str, internode: &str, cql: &str) -> bool {
+    [internode, cql].contains(&named)
+        || internode.parse::<SocketAddr>().is_ok_and(|it| it.ip().to_string() == named)
+        || (named.len() >= 4 && host_id.starts_with(named))
 }
 
 /// The response to a membership request.
@@ -55,10 +64,26 @@ pub struct ReplaceSeed {
     pub new: String,
 }
 
+/// The body of `/api/seed/adopt`.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AdoptMetadata {
+    /// The id of the refused metadata, as the status shows it.
+    pub id: String,
+}
+
 /// The body of `/api/seed/reform`: the stores that are forced to be the new acceptors.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReformSeeds {
     /// Their ids.
     pub stores: Vec<String>,
+}
+
+/// The body of `/api/seed/set`: the members that are to vote.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SetSeeds {
+    /// Their host ids or addresses.
+    pub nodes: Vec<String>,
 }

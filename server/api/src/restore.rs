@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+/// The words by which a command recognizes that `/api/restore/rows` has found the backup too old
+/// for one table.
+pub const MAY_REAPPEAR: &str = "rows deleted from the table since then may reappear";
+
 /// The response of `/api/restore/tables`.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct RestoreTargets {

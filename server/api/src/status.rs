@@ -51,6 +51,9 @@ pub struct Status {
     pub acceptors: Vec<String>,
     /// The clock skew of each peer relative to this node, in milliseconds, by host id.
     pub clock_skew_ms: BTreeMap<String, f64>,
+    /// Recommended changes to a healthy cluster, such as more replicas, one sentence each.
+    #[serde(default)]
+    pub advice: Vec<String>,
 }
 
 /// A registered node.
@@ -82,6 +85,8 @@ pub struct MemberStatus {
     pub down_since_ms: Option<i64>,
     /// Its name. `None` if it has none, or if no running node has learned it.
     pub name: Option<String>,
+    /// The part of all rows that it stores, from 0 to 1. `None` if there is no keyspace.
+    pub data_share: Option<f64>,
 }
 
 impl MemberStatus {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::{ReformSeeds, ReplaceSeed, Ring, ViewList, ViewSummary};
+use api::{AdoptMetadata, ReformSeeds, ReplaceSeed, Ring, ViewList, ViewSummary};
 use axum::Extension;
 use axum::Json;
 use axum::Router;
@@ -22,7 +22,7 @@ use super::guard::guard_browsers;
 use super::metrics::render;
 use super::status::AdminState;
 use crate::clock::{Clock, SystemClock};
-use crate::register::{MetadataCache, ProposeFailure, Proposed};
+use crate::register::MetadataCache;
 
 /// The timeout for a metadata change that an operator requests.
 pub(super) const CHANGE_WAIT: Duration = Duration::from_secs(10);
@@ -44,6 +44,8 @@ pub(super) fn router(state: AdminState, console: Console) -> Router {
         .route("/api/cancel", post(super::cancel::serve))
         .route("/api/seed/replace", post(replace_seed))
         .route("/api/seed/reform", post(reform_seeds))
+        .route("/api/seed/adopt", post(adopt_metadata))
+        .route("/api/seed/discard", post(discard_kept_tables))
         .merge(super::repair::routes(&state))
         .merge(console.routes())
         .merge(super::members::routes())
@@ -155,12 +157,27 @@ async fn reform_seeds(State(state): State<AdminState>, Json(asked): Json<ReformS
     changed(&state, state.proposals.reform(&stores, deadline).await)
 }
 
+async fn adopt_metadata(
+    State(state): State<AdminState>,
+    Json(asked): Json<AdoptMetadata>,
+) -> Response {
+    changed(&state, state.proposals.metadata_cache().adopt(&asked.id).await)
+}
+
+async fn discard_kept_tables(State(state): State<AdminState>) -> Response {
+    let cache = Arc::clone(state.proposals.metadata_cache());
+    match state.upkeep.spawn(async move { cache.discard_kept() }).await {
+        Ok(outcome) => changed(&state, outcome),
+        failed => changed(&state, failed),
+    }
+}
+
 fn malformed() -> Response {
     let why = "a store id has 32 hexadecimal digits\n";
     (StatusCode::BAD_REQUEST, why).into_response()
 }
 
-fn changed(state: &AdminState, outcome: Result<Proposed, ProposeFailure>) -> Response {
+fn changed<T>(state: &AdminState, outcome: Result<T, impl std::fmt::Display>) -> Response {
     match outcome {
         Ok(_) => Json(state.status()).into_response(),
         Err(error) => (StatusCode::CONFLICT, format!("{error}\n")).into_response(),

@@ -1,17 +1,20 @@
-//! The membership endpoints: decommission a node, remove a lost node, or cancel either.
+//! The membership endpoints: decommission a node, remove a lost node, cancel either, or set the
+//! seeds.
 
-use api::{MemberPlan, MemberRequest, MembershipPlan};
+use api::{MemberPlan, MemberRequest, MembershipPlan, SetSeeds};
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
-use ring::register::ChangeId;
-use schema::{ChangeDeclined, Leaving, Member, MetadataChange, Snapshot};
+use ring::register::{ChangeId, Stores};
+use schema::{ChangeDeclined, Leaving, Member, MetadataChange, SchemaLimits, Snapshot};
 
 use super::http::CHANGE_WAIT;
 use super::status::AdminState;
 use crate::clock::{Clock, SystemClock};
+use crate::peer::Call;
+use crate::reports::REPORT_TIMEOUT;
 use crate::upkeep::moves::to_leave;
 
 /// Returns the membership routes.
@@ -20,6 +23,7 @@ pub(super) fn routes() -> Router<AdminState> {
         .route("/api/members/leave", post(leave))
         .route("/api/members/remove", post(remove))
         .route("/api/members/stay", post(stay))
+        .route("/api/seed/set", post(set_seeds))
 }
 
 async fn leave(State(state): State<AdminState>, Json(asked): Json<MemberRequest>) -> Response {
@@ -51,6 +55,37 @@ async fn stay(State(state): State<AdminState>, Json(asked): Json<MemberRequest>)
     set_leaving(&state, &asked, |_, _| Ok(None)).await
 }
 
+async fn set_seeds(State(state): State<AdminState>, Json(asked): Json<SetSeeds>) -> Response {
+    let change = match live_stores(&state, &asked.nodes).await {
+        Ok(stores) => MetadataChange::SetAcceptors(stores),
+        Err(why) => return refused(&why),
+    };
+    match state.proposals.propose(change, SystemClock.now() + CHANGE_WAIT).await {
+        Ok(_) => Json(state.status()).into_response(),
+        Err(error) => refused(&error.to_string()),
+    }
+}
+
+/// Returns the stores of the named members, if each responds now. Once the old seeds have accepted
+/// new ones, no change is possible without a majority of those.
+async fn live_stores(state: &AdminState, nodes: &[String]) -> Result<Stores, String> {
+    let snapshot = state.cluster.snapshot_with_liveness(&SystemClock).await;
+    let snapshot = snapshot.ok_or("this node has not joined a cluster yet")?;
+    let mut members = Vec::new();
+    for node in nodes {
+        members.push(find(state, &snapshot, Some(node))?);
+    }
+    let stores = Stores::new(members.iter().map(|it| it.store)).map_err(|it| it.to_string())?;
+    members.retain(|member| member.host != state.cluster.me());
+    let ping = Call::ping();
+    for member in members {
+        if state.peers.send(member, &ping, SystemClock.now() + REPORT_TIMEOUT).await.is_err() {
+            return Err(format!("{} is down: all new seeds must be up", member.internode));
+        }
+    }
+    Ok(stores)
+}
+
 /// Sets or clears the leaving state of a member, and responds with the resulting plan. A dry run
 /// only computes the plan.
 async fn set_leaving(
@@ -72,7 +107,9 @@ async fn set_leaving(
         Ok(change) => change,
         Err(why) => return refused(&why),
     };
-    let planned = match change.apply(&snapshot.value, ChangeId(0)) {
+    let rule = state.cluster.claim_rule(&snapshot.value);
+    let next = change.apply_within(&snapshot.value, ChangeId(0), SchemaLimits::STATEMENT, rule);
+    let planned = match next {
         Ok(next) => Snapshot::new(next),
         Err(ChangeDeclined::Nothing) => {
             return plan(state, &snapshot);
@@ -108,10 +145,8 @@ fn find<'a>(
         return me.ok_or_else(|| "this node is not a cluster member".to_owned());
     };
     let is_meant = |member: &&Member| {
-        let [internode, cql] = [member.internode, member.cql];
-        let addresses = [internode.to_string(), cql.to_string(), internode.ip().to_string()];
-        addresses.iter().any(|address| address == named)
-            || (named.len() >= 4 && member.host.to_string().starts_with(named))
+        let Member { host, internode, cql, .. } = member;
+        api::names_member(named, &host.to_string(), &internode.to_string(), &cql.to_string())
     };
     let mut found = snapshot.value.members.iter().filter(is_meant);
     match (found.next(), found.next()) {

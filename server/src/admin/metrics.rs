@@ -9,7 +9,7 @@ mod conditional;
 mod memory;
 mod staleness;
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use prometheus_client::encoding::text::encode;
@@ -22,6 +22,7 @@ use prometheus_client::registry::Registry;
 use super::status::AdminState;
 use crate::auth::Event;
 use crate::clock::cpu_time;
+use crate::counter::Counter;
 use crate::durations::DurationsSnapshot;
 use crate::front::{Operation, RequestOutcome, Series};
 use crate::store::commit::CommitCounters;
@@ -327,12 +328,12 @@ struct GroupSizes {
 impl GroupSizes {
     #[expect(clippy::cast_precision_loss, reason = "a sum in a histogram is a float")]
     fn of(counters: &CommitCounters) -> Self {
-        let sizes = counters.group_sizes.iter().map(|size| size.load(Ordering::Relaxed));
+        let sizes = counters.group_sizes.iter().map(Counter::get);
         // Bucket i counts groups of 2ⁱ to 2ⁱ⁺¹ - 1 changes. The last bucket is unbounded.
         let ends = (1..counters.group_sizes.len()).map(|bits| f64::from((1_u32 << bits) - 1));
         Self {
             buckets: ends.chain([f64::INFINITY]).zip(sizes).collect(),
-            changes: counters.mutations.load(Ordering::Relaxed) as f64,
+            changes: counters.mutations.get() as f64,
         }
     }
 }
@@ -395,8 +396,8 @@ fn durations(registry: &mut Registry, name: &str, help: &str, counted: Durations
     registry.register(name, help, ConstHistogram(counted));
 }
 
-fn counter(registry: &mut Registry, name: &str, help: &str, value: &AtomicU64) {
-    total(registry, name, help, value.load(Ordering::Relaxed));
+fn counter(registry: &mut Registry, name: &str, help: &str, value: &Counter) {
+    total(registry, name, help, value.get());
 }
 
 fn total(registry: &mut Registry, name: &str, help: &str, value: u64) {

@@ -18,6 +18,7 @@ use super::console::version_of;
 use super::events::changes;
 use super::status::AdminState;
 use crate::cluster::{Cluster, EventKind};
+use crate::membership::reports::{Downtime, Names};
 use crate::reports::{MissingReason, Report, Reporter};
 use crate::store::identity::{Origin, RenewalReason};
 
@@ -47,26 +48,11 @@ impl Reporter<Outages> for Cluster {
     }
 }
 
-/// The names of the requested members, as far as a node knows them.
-#[derive(Debug, Serialize, Deserialize)]
-struct Names(Vec<Option<String>>);
-
-impl Report for Names {
-    const NAME: &'static str = "names/1";
-    type Query = Vec<HostId>;
-}
-
-#[async_trait]
-impl Reporter<Names> for Cluster {
-    async fn report(&self, hosts: Vec<HostId>) -> Result<Names, String> {
-        Ok(Names(hosts.into_iter().map(|host| self.history_of(host).name).collect()))
-    }
-}
-
 /// Runs until the task is dropped. `address` is this node's internode address, and `name` its name.
 pub async fn observe(state: AdminState, address: String, name: Option<String>) {
     state.cluster.update_history(state.cluster.me(), |it| it.name = name);
     state.reports.register::<Names>(&state.cluster);
+    state.reports.register::<Downtime>(&state.cluster);
     state.reports.register::<Outages>(&state.cluster);
     let observer = Observer { state, address };
     let started = format!("started with release {}", observer.state.version);

@@ -65,7 +65,9 @@ pub(super) fn routes() -> Router<AdminState> {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Tables {
-    taken_us: i64,
+    /// Nodes of earlier releases need it. This one checks the age with each page of rows.
+    #[serde(rename = "taken_us")]
+    _taken_us: i64,
     keyspace: Option<String>,
     table: Option<String>,
     into: Option<String>,
@@ -81,11 +83,11 @@ async fn begin(
         Ok(stored) => stored,
         Err(error) => return (StatusCode::BAD_REQUEST, format!("{error}\n")).into_response(),
     };
-    let Tables { taken_us, keyspace, table, into } = wanted;
+    let Tables { keyspace, table, into, .. } = wanted;
     let selection = Selection { keyspace, table, into };
     let can_renumber = headers.contains_key(RENUMBERS);
     let first_new = state.cluster.snapshot().map_or(0, |it| it.value.schema.next_table);
-    match state.restore.begin(&stored, taken_us, &selection, can_renumber).await {
+    match state.restore.begin(&stored, &selection, can_renumber).await {
         Ok(RestorePlan { tables, warnings }) => {
             let cluster_id = state.status().cluster_id;
             let names =

@@ -1,11 +1,11 @@
 //! The node and cluster status that `/api/status`, `/api/ring` and `/ready` report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api::{MemberStatus, RingPartition, Status};
 use arc_swap::ArcSwap;
-use schema::{SchemaLimits, Snapshot};
+use schema::{DataShares, SchemaLimits, Snapshot};
 
 use super::guard::AllowedHosts;
 use super::moves;
@@ -49,7 +49,7 @@ pub struct AdminState {
     /// The storage engine.
     pub engine: Arc<dyn Engine>,
     /// The clock skew of each peer relative to this node.
-    pub skews: Skews,
+    pub skews: Arc<Skews>,
     /// The coordinator's counters.
     pub coordination: Arc<CoordCounters>,
     /// The progress of hinted handoff.
@@ -106,13 +106,16 @@ impl AdminState {
                 Some(format!("{have} of {need} nodes have registered"))
             }
             Some(_) if waits_for.is_some() => waits_for,
+            Some(_) if self.cluster.is_initializing() => {
+                Some("running the files of node.init_dir".to_owned())
+            }
             Some(_) if self.front.is_dismissed() => {
                 Some("this node is stopping or leaving the cluster".to_owned())
             }
             Some(_) if self.anti_entropy.fence().is_up() => {
                 Some("recovering rows from the other replicas".to_owned())
             }
-            Some(_) => None,
+            Some(_) => self.cluster.replacement_wait(),
         }
     }
 
@@ -147,6 +150,7 @@ impl AdminState {
             clock_skew_ms: skews
                 .map(|(host, skew_us)| (host.to_string(), skew_ms(skew_us)))
                 .collect(),
+            advice: snapshot.as_ref().map_or(Vec::new(), |s| plan::replication_advice(&s.value)),
         }
     }
 
@@ -175,8 +179,11 @@ impl AdminState {
         let (alive, me) = (self.cluster.alive(), self.cluster.me());
         let outage = outage(ClusterView { snapshot, alive: &alive, me });
         let settings = MembershipWarnings::of(&self.cluster, &snapshot.value).on_settings();
-        let remarks = self.remarks(snapshot).into_iter().chain(settings);
+        let remarks =
+            self.remarks(snapshot).into_iter().chain(settings).chain(small_racks(snapshot));
         let metadata = self.proposals.stall().into_iter().chain(oversized_schema(snapshot));
+        let metadata = metadata.chain(self.cluster.outsider_problems(self.clock.now()));
+        let metadata = metadata.chain(self.proposals.metadata_cache().kept_problem());
         let behind =
             self.anti_entropy.problems(snapshot).into_iter().chain(self.reclaimer.problem());
         let behind = self.late_batches().into_iter().chain(behind);
@@ -210,6 +217,7 @@ impl AdminState {
 
     fn members(&self, snapshot: &Snapshot) -> Vec<MemberStatus> {
         let alive = self.cluster.alive();
+        let shares = DataShares::of(snapshot);
         let mut members: Vec<_> = snapshot.value.members.iter().collect();
         members.sort_by_key(|member| member.internode);
         members
@@ -231,6 +239,7 @@ impl AdminState {
                     version,
                     down_since_ms,
                     name,
+                    data_share: shares.share_of(member.host),
                 }
             })
             .collect()
@@ -248,6 +257,11 @@ impl AdminState {
             })
             .collect()
     }
+}
+
+fn small_racks(snapshot: &Snapshot) -> BTreeSet<String> {
+    let shares = DataShares::of(snapshot);
+    snapshot.value.members.iter().filter_map(|member| shares.rack_warning(member)).collect()
 }
 
 /// Reports a schema that an earlier release or a restore has brought over the limit.

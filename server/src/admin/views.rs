@@ -133,8 +133,10 @@ impl NodeViews for Views {
         let Some(snapshot) = self.cluster.snapshot() else { return Vec::new() };
         let tables = snapshot.keyspaces.values().flat_map(|entry| entry.tables.values());
         let stats = |table: &Table, id: IndexId, name: &str, column: Option<String>| {
-            let state =
-                self.replica.index_state(TableEpoch { table: table.id.0, epoch: table.epoch }, id);
+            let state = self
+                .replica
+                .indexes()
+                .state(TableEpoch { table: table.id.0, epoch: table.epoch }, id);
             IndexStats {
                 keyspace: table.keyspace.clone(),
                 index: name.to_owned(),

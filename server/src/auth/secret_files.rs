@@ -278,8 +278,8 @@ pub(super) fn wall_time(clock: &dyn Clock) -> Duration {
 /// The addresses and names under which clients may reach the node.
 fn certificate_names(config: &Config, host_names: &[String]) -> Vec<String> {
     let addresses = [config.listen.advertised(), config.listen.address, config.admin_bind().ip()];
-    let addresses =
-        addresses.into_iter().filter(|it| !it.is_unspecified()).map(|it| it.to_string());
+    let addresses = addresses.into_iter().chain(config.cql.advertise);
+    let addresses = addresses.filter(|it| !it.is_unspecified()).map(|it| it.to_string());
     let host_names = host_names.iter().filter(|name| is_certificate_name(name));
     let names = host_names.chain(&config.cql.tls_names).cloned();
     let loopback = ["127.0.0.1", "::1"].map(str::to_owned);

@@ -19,6 +19,7 @@ use uuid::Uuid;
 use super::error::BackupError;
 use super::manifest::{Manifest, ManifestHeader, PartError, ROWS, failed, is_part_of, places};
 use crate::cluster::Cluster;
+use crate::durations::signed_micros;
 use crate::replica::Replica;
 use crate::store::engine::EngineError;
 
@@ -66,7 +67,7 @@ impl PartWriter {
             members,
             taken_us,
             epoch: snapshot.epoch(),
-            gc_age_us: i64::try_from(gc_age.as_micros()).unwrap_or(i64::MAX),
+            gc_age_us: signed_micros(gc_age),
         };
         let [part, partial] = places(&folder, &header.node.host);
         Ok(Self { header, resume, folder, part, partial, is_folder_new: false, earlier: None })

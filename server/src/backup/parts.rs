@@ -75,8 +75,7 @@ pub enum PartsError {
     Apart { hours: i64 },
     #[error(
         "the parts were made more than half of the gc_grace_seconds of {table} apart, so rows \
-         deleted in between may reappear: select only other tables, or omit the older parts and \
-         use --accept-missing"
+         deleted in between may reappear: omit the older parts and use --accept-missing"
     )]
     TableApart { table: String },
     /// Ring partitions moved during the backup, so rows may be missing from all parts.
@@ -255,9 +254,7 @@ impl BackupParts {
         lives_on: bool,
     ) -> Result<BackupPage, PartsError> {
         let last_us = self.opened.iter().map(|part| part.manifest.taken_us).max().unwrap_or(0);
-        if self.metadata.waits.of(table.id).is_stale(self.taken_us(), last_us, Duration::MAX) {
-            return Err(PartsError::TableApart { table: table.full_name() });
-        }
+        let wait = self.metadata.waits.of(table.id);
         let all = TableEpoch { table: table.id.0, epoch: table.epoch }.range();
         let start = [&all.start()[..], from.unwrap_or_default()].concat();
         let range = all.within(&KeyRange::from(start));
@@ -283,6 +280,9 @@ impl BackupParts {
             for (key, row) in rows {
                 copies.entry(key).or_default().push((at, row));
             }
+        }
+        if !copies.is_empty() && wait.is_stale(self.taken_us(), last_us, Duration::MAX) {
+            return Err(PartsError::TableApart { table: table.full_name() });
         }
         let rest = horizon.map(|last| range.after(&last).start().clone());
         if let Some(rest) = &rest {

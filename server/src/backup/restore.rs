@@ -14,7 +14,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api::RestoreTarget;
+use api::{MAY_REAPPEAR, RestoreTarget};
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use repair::cells::{Kind, kind_of};
@@ -108,8 +108,8 @@ pub enum RestoreError {
     OtherType { kind: String },
     #[error(
         "this backup of table {into} is older than {limit} (half of gc.age, or of its \
-         gc_grace_seconds), so rows deleted from the table since then may reappear. TRUNCATE it \
-         first, or restore into another table with --into"
+         gc_grace_seconds), so {MAY_REAPPEAR}. TRUNCATE it first, or restore into another table \
+         with --into"
     )]
     TooOld { into: String, limit: String },
     #[error("cannot create {what}: {why}")]
@@ -151,7 +151,6 @@ impl Restore {
     pub async fn begin(
         &self,
         stored: &ClusterMetadata,
-        taken_us: i64,
         selection: &Selection,
         can_renumber: bool,
     ) -> Result<RestorePlan, RestoreError> {
@@ -159,9 +158,6 @@ impl Restore {
         let target_in = |now: &Snapshot, (table, into): &(Table, Table)| {
             let Some(there) = now.table(&into.keyspace, &into.name) else { return Ok(None) };
             let target = target(now, stored, table, there, can_renumber)?;
-            if target.lives_on {
-                self.refuse_old(there, taken_us)?;
-            }
             let warning = lost_columns(table, there).filter(|_| target.columns.is_none());
             Ok::<_, RestoreError>(Some((target, warning)))
         };

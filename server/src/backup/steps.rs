@@ -86,7 +86,7 @@ pub(super) struct Participant {
 }
 
 /// The right to write into a part.
-type Turn = OwnedMutexGuard<()>;
+type WriteGuard = OwnedMutexGuard<()>;
 
 /// The state of a backup between its steps.
 struct Session {
@@ -131,10 +131,10 @@ impl Participant {
     /// Writes a whole part without a cut, for a coordinator of 0.1.4 without this node's gossip.
     pub(super) async fn copy_at_once(&self, order: CopyOrder) -> Result<Copied, BackupError> {
         let folder = checked(&order.folder)?;
-        let turn = Arc::clone(&self.writing).try_lock_owned().map_err(|_| BackupError::Busy)?;
-        let (part, turn) = self.checkpoint(turn, order, folder).await?;
+        let guard = Arc::clone(&self.writing).try_lock_owned().map_err(|_| BackupError::Busy)?;
+        let (part, guard) = self.checkpoint(guard, order, folder).await?;
         let cluster = Arc::clone(&self.cluster);
-        Ok(write(turn, move || part.finish(&cluster, None)).await?.0)
+        Ok(write(guard, move || part.finish(&cluster, None)).await?.0)
     }
 
     /// Ends the sessions that their coordinators have abandoned. Never returns.
@@ -168,14 +168,15 @@ impl Participant {
         order: CopyOrder,
         folder: Result<PathBuf, BackupError>,
     ) -> Result<(), BackupError> {
-        let (backup, turn) = (order.backup, self.turn().await?);
+        let backup = order.backup;
+        let guard = self.lock_for_writing().await?;
         // The rows of retained batches are as old as the session, like those of an earlier copy.
         let begun = self.with_session(backup, |session| session.begun)?;
         let wait = self.cluster.snapshot().map_or(self.gc_age, |it| it.shortest_wait(self.gc_age));
         if self.clock.now() > begun + wait / 2 {
             return Err(BackupError::Apart);
         }
-        let (part, _turn) = self.checkpoint(turn, order, folder?).await?;
+        let (part, _guard) = self.checkpoint(guard, order, folder?).await?;
         self.with_session(backup, |session| session.part = Some(part))
     }
 
@@ -185,13 +186,13 @@ impl Participant {
 
     async fn finish(&self, backup: u128) -> Result<(Copied, Coverage), BackupError> {
         self.with_session(backup, |session| session.retention.resume())?;
-        let turn = self.turn().await?;
+        let guard = self.lock_for_writing().await?;
         let session = self.sessions.lock().remove(&backup);
         let Some(Session { retention, part: Some(part), .. }) = session else {
             return Err(BackupError::Interrupted);
         };
         let cluster = Arc::clone(&self.cluster);
-        let finished = write(turn, move || {
+        let finished = write(guard, move || {
             if part.is_from_earlier_attempt() {
                 return Ok((part.finish(&cluster, None)?, Coverage::EarlierAttempt));
             }
@@ -204,10 +205,10 @@ impl Participant {
 
     async fn checkpoint(
         &self,
-        turn: Turn,
+        guard: WriteGuard,
         order: CopyOrder,
         folder: PathBuf,
-    ) -> Result<(PartWriter, Turn), BackupError> {
+    ) -> Result<(PartWriter, WriteGuard), BackupError> {
         if self.replica.is_fenced() {
             return Err(BackupError::Recovering);
         }
@@ -219,13 +220,13 @@ impl Participant {
         let mut part =
             PartWriter::new(order, folder, &self.cluster, self.clock.wall_us(), self.gc_age)?;
         let replica = Arc::clone(&self.replica);
-        write(turn, move || part.checkpoint(&replica).map(|()| part)).await
+        write(guard, move || part.checkpoint(&replica).map(|()| part)).await
     }
 
     /// Waits until no other backup writes.
-    async fn turn(&self) -> Result<Turn, BackupError> {
-        let turn = Arc::clone(&self.writing).lock_owned();
-        timeout(SESSION_MAX, turn).await.map_err(|_| BackupError::Busy)
+    async fn lock_for_writing(&self) -> Result<WriteGuard, BackupError> {
+        let guard = Arc::clone(&self.writing).lock_owned();
+        timeout(SESSION_MAX, guard).await.map_err(|_| BackupError::Busy)
     }
 
     fn with_session<T>(
@@ -237,13 +238,13 @@ impl Participant {
     }
 }
 
-/// Runs `work` on a thread that may block. It runs to completion and keeps the turn even if this
+/// Runs `work` on a thread that may block. It runs to completion and keeps the guard even if this
 /// future is dropped.
 async fn write<T: Send + 'static>(
-    turn: Turn,
+    guard: WriteGuard,
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
-) -> Result<(T, Turn), BackupError> {
-    let written = tokio::task::spawn_blocking(move || work().map(|written| (written, turn)));
+) -> Result<(T, WriteGuard), BackupError> {
+    let written = tokio::task::spawn_blocking(move || work().map(|written| (written, guard)));
     let written = written.await.map_err(|_| BackupError::Stopping)?;
     // Logged at info level, because the requester receives the error and handles it.
     written.inspect_err(|error| tracing::info!(%error, "could not copy the store for a backup"))

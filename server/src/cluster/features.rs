@@ -7,6 +7,7 @@
 //! To add a feature, add a variant to [`Feature`] with a new gossip key.
 
 use ring::HostId;
+use schema::{ClaimRule, ClusterMetadata, Member};
 
 use super::{Cluster, TRACKED_MAX};
 
@@ -69,6 +70,14 @@ pub enum Feature {
     TableWaits,
     /// Skipping a run of dead rows by its digest.
     DeadRuns,
+    /// Reading a peer's wall clock after the handshake.
+    ClockProbes,
+    /// The gossip about sick disks.
+    SickDisks,
+    /// The claim that balances replicas.
+    ReplicaClaim,
+    /// Metadata format 12: names, standbys, and any change of the acceptors.
+    Replacements,
 }
 
 /// The features of one node.
@@ -77,7 +86,7 @@ pub struct Features(u64);
 
 impl Feature {
     /// The features of this release.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 17] = [
         Self::SparedDots,
         Self::ClientClocks,
         Self::Slices,
@@ -91,6 +100,10 @@ impl Feature {
         Self::Views,
         Self::TableWaits,
         Self::DeadRuns,
+        Self::ClockProbes,
+        Self::SickDisks,
+        Self::ReplicaClaim,
+        Self::Replacements,
     ];
 
     /// The gossip entries that this release announces.
@@ -114,6 +127,10 @@ impl Feature {
             Self::Views => ("views", "1"),
             Self::TableWaits => ("waits", "1"),
             Self::DeadRuns => ("dead_runs", "1"),
+            Self::ClockProbes => ("clock_probes", "1"),
+            Self::SickDisks => ("sick_disks", "1"),
+            Self::ReplicaClaim => ("replica_claim", "1"),
+            Self::Replacements => ("replacements", "1"),
         }
     }
 }
@@ -149,6 +166,31 @@ impl Cluster {
         }
     }
 
+    /// Returns the claim for the next change of members. An earlier release can read every ring,
+    /// but would rearrange one that balances replicas when it plans a change.
+    ///
+    /// A member whose gossip has not arrived does not count. Otherwise one that is down or has just
+    /// joined would cause that rearrangement in an upgraded cluster.
+    pub fn claim_rule(&self, metadata: &ClusterMetadata) -> ClaimRule {
+        let mut hosts = metadata.members.iter().map(|member| member.host);
+        let is_old = |host| self.supports(host, Feature::ReplicaClaim) == Some(false);
+        if hosts.any(|host| is_old(host) && !metadata.is_lost(host)) {
+            ClaimRule::Partitions
+        } else {
+            ClaimRule::Replicas
+        }
+    }
+
+    /// Returns a member that is not lost, and is not known to support a feature.
+    pub fn member_without<'a>(
+        &self,
+        value: &'a ClusterMetadata,
+        feature: Feature,
+    ) -> Option<&'a Member> {
+        let mut members = value.members.iter().filter(|member| !value.is_lost(member.host));
+        members.find(|member| self.supports(member.host, feature) != Some(true))
+    }
+
     /// Whether a node supports a feature. Returns `None` if its gossip has not arrived.
     pub fn supports(&self, host: HostId, feature: Feature) -> Option<bool> {
         let known = self.features.lock();
@@ -158,9 +200,19 @@ impl Cluster {
 
 #[cfg(test)]
 mod tests {
-    use schema::testing::member;
+    use schema::testing::{founded, member};
 
     use super::*;
+
+    #[test]
+    fn replicas_are_balanced_unless_a_member_runs_an_earlier_release() {
+        let cluster = Cluster::new(member(2).host);
+        assert_eq!(cluster.claim_rule(&founded(1)), ClaimRule::Replicas);
+        cluster.note_features(member(1).host, [Feature::Views].into_iter().collect());
+        assert_eq!(cluster.claim_rule(&founded(1)), ClaimRule::Partitions);
+        cluster.note_features(member(1).host, Feature::ALL.into_iter().collect());
+        assert_eq!(cluster.claim_rule(&founded(1)), ClaimRule::Replicas);
+    }
 
     #[test]
     fn a_feature_is_supported_from_an_upgrade_until_a_downgrade() {

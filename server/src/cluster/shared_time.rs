@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use tokio::time::Instant;
 
 use crate::clock::Clock;
+use crate::durations::signed_micros;
 
 /// This node's view of the shared time.
 #[derive(Debug)]
@@ -25,7 +26,7 @@ impl SharedTime {
 
     /// Converts a reading of the monotonic clock to microseconds.
     pub fn local_us(&self, at: Instant) -> i64 {
-        i64::try_from(at.saturating_duration_since(self.started).as_micros()).unwrap_or(i64::MAX)
+        signed_micros(at.saturating_duration_since(self.started))
     }
 
     /// Converts such microseconds to the shared time.

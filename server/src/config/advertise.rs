@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -113,6 +113,13 @@ impl ListenConfig {
 }
 
 impl Config {
+    /// The address and port that drivers are given for this node.
+    pub fn cql_advertised(&self) -> SocketAddr {
+        let address = self.cql.advertise.unwrap_or_else(|| self.listen.advertised());
+        let port = Some(self.cql.advertise_port).filter(|port| *port != 0);
+        SocketAddr::new(address, port.unwrap_or(self.cql.port))
+    }
+
     /// Resolves a name in `listen.advertise`. `find` returns the addresses of an interface or host.
     /// An address in the IP family of `listen.address` is preferred.
     ///

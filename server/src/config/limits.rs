@@ -5,13 +5,14 @@ use repair::version::SiblingLimits;
 use schema::Conflict;
 
 use super::{ByteSize, Config, DefaultConflict, GuardrailConfig};
+use crate::durations::signed_micros;
 
 impl Config {
     /// Returns the limits for one statement.
     pub fn limits(&self) -> Limits {
         let sealed_age_max = self.gc.age / 2;
         Limits {
-            sealed_age_max_us: i64::try_from(sealed_age_max.as_micros()).unwrap_or(i64::MAX),
+            sealed_age_max_us: signed_micros(sealed_age_max),
             siblings: SiblingLimits {
                 warn: self.siblings.warn as usize,
                 max: self.siblings.max as usize,
@@ -23,7 +24,7 @@ impl Config {
             statement_bytes_max: self.guardrails.statement_bytes_max.as_len(),
             batch_statements_max: self.guardrails.batch_statements_max,
             batch_bytes_max: self.guardrails.batch_bytes_max.as_len(),
-            future_max_us: i64::try_from(self.clock.future_max.as_micros()).unwrap_or(i64::MAX),
+            future_max_us: signed_micros(self.clock.future_max),
             in_max: match self.guardrails.in_max {
                 0 => u32::MAX,
                 max => max,

@@ -133,6 +133,8 @@ fn a_validation_error_names_the_key() {
         (vec![("cql.tls_cert", "a.pem")], "together with cql.tls_key"),
         (vec![("cql.tls_cert", "a.pem"), ("cql.tls_key", "a.pem")], "security.secret_file"),
         (vec![("cql.tls_client_ca", "a.pem")], "security.secret_file"),
+        (vec![("cql.advertise", "0.0.0.0")], "cql.advertise"),
+        (vec![("node.init_dir", "init"), ("cluster.seeds", "a:1")], "node.init_dir"),
         (vec![("cql.tls_names", "db_1")], "cql.tls_names"),
         (vec![("siblings.warn", "101")], "siblings.warn"),
         (vec![("siblings.bytes_max", "61MiB")], "internode.frame_bytes_max"),

@@ -25,15 +25,13 @@ use bytes::Bytes;
 use futures::future::Either;
 use ring::HostId;
 use tokio::runtime::Handle;
-use tokio::sync::{OnceCell, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
 use self::allowance::Demand;
 pub use self::allowance::{ClientShare, RequestCoordinator};
 pub use self::counters::CoordCounters;
-use super::batch::batch_dots::BatchDots;
-use super::batch::drive::batch_turns::BatchTurns;
-use super::changes::drive::StreamHistory;
+use super::batch::drive::{BatchActors, LoggedBatches};
 use super::placement::drive::plan_cache::ReplicaPlanCache;
 use super::placement::drive::replica_plan::ReplicaPlan;
 use super::placement::latency::Latencies;
@@ -56,7 +54,7 @@ use crate::trace::{Component, Trace};
 pub struct Coordinator {
     parts: Arc<CoordinatorParts>,
     pub(super) writes: Arc<SharedWriteState>,
-    pub(super) batches: Arc<BatchActors>,
+    batches: Arc<BatchActors>,
     pub(super) runtime: Handle,
     /// The trace of the current request; see [`Coordinator::tracing`].
     pub(super) trace: Trace,
@@ -64,15 +62,6 @@ pub struct Coordinator {
     demand: Option<Arc<Demand>>,
     /// Set if the reads of this clone have a permit.
     limit: Option<usize>,
-}
-
-/// What logged batches need to mint their dots.
-#[derive(Debug, Default)]
-pub(super) struct BatchActors {
-    pub(super) dots: BatchDots,
-    /// Set when `dots` has taken over the actors of the last run.
-    pub(super) is_open: OnceCell<()>,
-    pub(super) turns: BatchTurns,
 }
 
 impl Deref for Coordinator {
@@ -110,8 +99,6 @@ pub struct CoordinatorParts {
     pub latencies: Arc<Latencies>,
     /// Cached replica plans.
     pub plans: ReplicaPlanCache,
-    /// What earlier reads of change streams have found.
-    pub streams: StreamHistory,
     /// The runtime for expensive requests, if that is not the current one.
     pub heavy: Option<Handle>,
     /// Injected faults.
@@ -136,8 +123,12 @@ impl Coordinator {
     /// Sets how many dots of finished batches are remembered.
     #[must_use]
     pub fn remembering_batch_dots(self, count: usize) -> Self {
-        let batches = BatchActors { dots: BatchDots::remembering(count), ..BatchActors::default() };
-        Self { batches: Arc::new(batches), ..self }
+        Self { batches: Arc::new(BatchActors::remembering(count)), ..self }
+    }
+
+    /// Returns the driver of logged batches.
+    pub fn logged_batches(&self) -> LoggedBatches<'_> {
+        LoggedBatches { coordinator: self, actors: &self.batches }
     }
 
     /// Spawns work that continues after the client is answered, or whose caller must not block.
@@ -198,7 +189,7 @@ impl Coordinator {
             let is_within = self.cluster.down_for(*host, now) < self.hint_window;
             if !is_within {
                 self.replica.missed_unhinted().note(*host);
-                CoordCounters::count(&self.counters.hints_past_window);
+                self.counters.hints_past_window.increment();
             }
             is_within
         };

@@ -27,7 +27,7 @@ pub enum WriteError {
     /// The stamping node, or every replica, is overloaded. Nothing was written.
     #[error("overloaded: too many writes are waiting")]
     Overloaded,
-    /// The disk of the stamping node, or of every replica, is nearly full. Nothing was written.
+    /// The disks of the replicas that could take the write are nearly full. Nothing was written.
     #[error("disk nearly full on a replica that the write needs")]
     NoSpace,
     /// The stamping node's store cannot issue an actor epoch: no peer has confirmed the store yet.
@@ -56,6 +56,10 @@ pub enum WriteError {
          counted"
     )]
     KeyReplicaDown { level: Consistency, node: String },
+    /// The request was received before a pause of this node. Nothing was written. This error is
+    /// never sent to another node.
+    #[error("the node was paused for longer than timeouts.write")]
+    Paused,
 }
 
 /// Why a statement cannot be applied to a row. This is [`StampError`] without the case that only
@@ -202,6 +206,9 @@ pub enum BatchError {
     /// Too many other batches are writing the same rows. Nothing was written.
     #[error("overloaded: too many logged batches are waiting for the same row")]
     Contended,
+    /// The request was received before a pause of this node. Nothing was written.
+    #[error("{}", WriteError::Paused)]
+    Paused,
     /// No node has the log. Nothing was written.
     #[error("too few nodes could store the batch log: nothing was written")]
     NotLogged { needed: usize },

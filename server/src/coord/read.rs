@@ -115,7 +115,7 @@ pub struct ReadOp {
     write_quorum: Option<Tally>,
     conflict: Conflict,
     at_least: Option<VersionVector>,
-    answers: SmallVec<[(HostId, RowResponse); HOSTS_INLINE]>,
+    responses: SmallVec<[(HostId, RowResponse); HOSTS_INLINE]>,
     stage: Stage,
 }
 
@@ -151,7 +151,7 @@ impl Repairing {
 
 impl ReadOp {
     /// Starts a read.
-    pub fn ask(asking: ReadTargets) -> (Self, ReadSteps) {
+    pub fn ask(targets: ReadTargets) -> (Self, ReadSteps) {
         let ReadTargets {
             mut replicas,
             stand_ins,
@@ -161,10 +161,11 @@ impl ReadOp {
             write_quorum,
             conflict,
             at_least,
-        } = asking;
+        } = targets;
         replicas.extend_from_slice(&stand_ins);
         let (gather, first) = ReplicaSelector::begin(&replicas, tally);
-        let (answers, stage) = (SmallVec::new(), Stage::Gathering);
+        let responses = SmallVec::new();
+        let stage = Stage::Gathering;
         let mut op = Self {
             gather,
             stand_ins,
@@ -174,11 +175,13 @@ impl ReadOp {
             write_quorum,
             conflict,
             at_least,
-            answers,
+            responses,
             stage,
         };
-        let ask = |(place, of)| {
-            let wants_row = place == 0 || op.stands_in(of);
+        let ask = |(index, of)| {
+            // A stand-in has only the writes since its replica went down, so its digest would
+            // rarely match.
+            let wants_row = index == 0 || op.stands_in(of);
             if wants_row { op.ask_row(of) } else { ReadStep::AskDigest { of } }
         };
         let mut steps = first.into_iter().enumerate().map(ask).collect();
@@ -188,6 +191,7 @@ impl ReadOp {
 
     /// A node has responded with its row, or with `None` if it has no such row.
     pub fn on_row(&mut self, from: HostId, row: Option<RowCopy>) -> ReadSteps {
+        // A stand-in without the row cannot tell whether its replica has one.
         if row.is_none() && self.stands_in(from) && !self.is_sloppy {
             self.countable.retain(|host| *host != from);
             return self.on_failed(from);
@@ -270,7 +274,7 @@ impl ReadOp {
 
     fn on_found(&mut self, from: HostId, found: RowResponse) -> ReadSteps {
         self.gather.on_answer(from);
-        self.answers.push((from, found));
+        self.responses.push((from, found));
         let mut steps = ReadSteps::new();
         self.settle(&mut steps);
         steps
@@ -296,20 +300,24 @@ impl ReadOp {
 
     fn settle_gathering(&mut self, steps: &mut ReadSteps) {
         if !self.gather.is_met() {
+            // No response is outstanding, so waiting for the deadline would change nothing.
             if !self.gather.is_waiting() {
                 steps.extend(self.on_deadline());
             }
             return;
         }
         let merged = self.merged();
-        let different = self.with_another_digest(&merged);
-        self.answers.retain(|(host, _)| !different.contains(host));
+        // A digest cannot be merged, so a replica with another one counts only once its row has
+        // arrived.
+        let different = self.digest_mismatches(&merged);
+        self.responses.retain(|(host, _)| !different.contains(host));
         let different = self.gather.on_different(different);
         if !different.is_empty() {
             steps.extend(different.into_iter().map(|of| self.ask_row(of)));
             return;
         }
-        if !self.has_seen_enough(&merged) {
+        if !self.covers_context(&merged) {
+            // The writes that the client has seen may still be on a former stand-in.
             self.stand_ins.extend_from_slice(&self.others);
             let unasked = self.gather.on_lacking(std::mem::take(&mut self.others));
             steps.extend(unasked.into_iter().map(|of| self.ask_row(of)));
@@ -328,7 +336,7 @@ impl ReadOp {
             |found: &RowResponse| matches!(found, RowResponse::Row(other) if other != row);
         let mut stale = Hosts::new();
         let mut tally = self.write_quorum.take().unwrap_or_else(|| self.gather.tally().clone());
-        for (host, found) in &self.answers {
+        for (host, found) in &self.responses {
             if !is_behind(found) {
                 tally.acknowledge(*host);
             } else if !self.stands_in(*host) {
@@ -337,6 +345,7 @@ impl ReadOp {
         }
         let ack_count = self.ack_count();
         let found = FoundRow { row: row.clone(), ack_count, stand_ins: StandInNames::default() };
+        // Until enough replicas have this row, the next read could return an older one.
         let waits = repairs_first(self.gather.tally().level()) && !tally.is_met();
         if stale.is_empty() || !waits {
             self.answer(Ok(found), steps);
@@ -354,7 +363,7 @@ impl ReadOp {
     /// Merges all rows received so far.
     fn merged(&self) -> RowCopy {
         let mut merged = RowCopy::new(self.conflict);
-        for (_, found) in &self.answers {
+        for (_, found) in &self.responses {
             if let RowResponse::Row(row) = found {
                 merged.merge(row);
             }
@@ -362,25 +371,29 @@ impl ReadOp {
         merged
     }
 
-    fn with_another_digest(&self, merged: &RowCopy) -> Hosts {
+    fn digest_mismatches(&self, merged: &RowCopy) -> Hosts {
         let is_digest =
             |(_, found): &(HostId, RowResponse)| matches!(found, RowResponse::Digest(_));
-        if !self.answers.iter().any(is_digest) {
+        // This saves encoding and hashing the merged row.
+        if !self.responses.iter().any(is_digest) {
             return Hosts::new();
         }
         let expected = merged.digest();
-        let differs = |found: &RowResponse| matches!(found, RowResponse::Digest(digest) if *digest != expected);
-        self.answers.iter().filter(|(_, found)| differs(found)).map(|(host, _)| *host).collect()
+        let differs = |found: &RowResponse| match found {
+            RowResponse::Digest(digest) => *digest != expected,
+            RowResponse::Row(_) => false,
+        };
+        self.responses.iter().filter(|(_, found)| differs(found)).map(|(host, _)| *host).collect()
     }
 
-    fn has_seen_enough(&self, merged: &RowCopy) -> bool {
+    fn covers_context(&self, merged: &RowCopy) -> bool {
         let seen = merged.as_siblings().map(Siblings::vector);
         let context = self.at_least.as_ref();
         context.is_none_or(|context| seen.is_some_and(|seen| seen.includes(context)))
     }
 
     fn ack_count(&self) -> AckCount {
-        let answered = self.answers.iter().map(|(host, _)| (*host, self.stands_in(*host)));
+        let answered = self.responses.iter().map(|(host, _)| (*host, self.stands_in(*host)));
         AckCount::of(self.gather.tally(), answered)
     }
 

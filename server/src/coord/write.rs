@@ -3,6 +3,7 @@
 //! ```text
 //! [read]  a DELETE without a context first reads at its level; the result becomes its context
 //!         so do most writes to a merge table; the result is merged before the stamp
+//!         so does an UPDATE without a context, which continues if that read fails
 //! stamp   this node mints the dots and commits the merged rows atomically
 //!         if they are large, it waits for memory and stamps once more
 //! [learn] if it lacks versions that a context covers, it fetches the rows and stamps once more
@@ -32,7 +33,7 @@ mod relay_paths;
 pub(super) mod staleness;
 
 use bytes::Bytes;
-use repair::version::{Doubts, Siblings, StampError, Stamped};
+use repair::version::{Siblings, StampError, Stamped, WriteWarnings};
 use ring::HostId;
 use smallvec::{SmallVec, smallvec};
 
@@ -74,7 +75,7 @@ pub struct WriteResult {
     /// The stand-ins, if any were needed.
     pub stand_ins: StandInNames,
     /// What the client should be warned of.
-    pub doubts: Doubts,
+    pub warnings: WriteWarnings,
 }
 
 impl WriteResult {
@@ -82,7 +83,7 @@ impl WriteResult {
     pub fn include(&mut self, other: Self) {
         self.ack_count = self.ack_count.and(other.ack_count);
         self.stand_ins.add(other.stand_ins);
-        self.doubts.insert(other.doubts);
+        self.warnings.insert(other.warnings);
     }
 }
 
@@ -105,10 +106,10 @@ impl RowState {
 
 impl WrittenRow {
     /// Returns the result of each change that a replica has stamped.
-    fn all_of(made: &StampedRows) -> Vec<Self> {
+    fn all_of(stamp: &StampedRows) -> Vec<Self> {
         let without_row = |it: &Stamped| Self::from(Stamped { row: Siblings::default(), ..*it });
-        let mut written: Vec<_> = made.stamped.iter().map(without_row).collect();
-        for (at, (_, stored)) in made.last_results.iter().zip(&made.rows) {
+        let mut written: Vec<_> = stamp.stamped.iter().map(without_row).collect();
+        for (at, (_, stored)) in stamp.last_results.iter().zip(&stamp.rows) {
             written[*at].row = RowState::Stored(stored.clone());
         }
         written
@@ -125,7 +126,7 @@ impl From<Stamped> for WrittenRow {
 /// What the driver must do next for one write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteStep {
-    /// Read the rows whose changes replace what a read finds.
+    /// Read the rows whose changes replace what a read finds, or build on it.
     Read,
     /// Read the rows again with their local copies, and decide which contested cells to replace.
     ReadContested,
@@ -206,6 +207,7 @@ impl WriteOp {
 
     /// The write was not stamped.
     pub fn on_stamp_failed(&mut self, failure: &WriteFailure) -> WriteSteps {
+        // Each of the two remedies is tried once, which bounds the number of stamps.
         let error = match failure {
             WriteFailure::Row(StampError::MissingHistory) if !self.has_learnt => {
                 return smallvec![WriteStep::Learn];
@@ -219,7 +221,7 @@ impl WriteOp {
                 None => return self.give_up(),
             },
             WriteFailure::Receipt(error) => WriteError::Invalid(RowError::Receipt(*error)),
-            WriteFailure::Epoch(_) | WriteFailure::Moved => WriteError::NotReady,
+            WriteFailure::Epoch(_) | WriteFailure::Withdrawn => WriteError::NotReady,
             WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => WriteError::Overloaded,
             WriteFailure::NoSpace => WriteError::NoSpace,
             // A timeout is how the protocol says that a write may have been applied.
@@ -301,6 +303,7 @@ impl WriteOp {
     fn steps_after(&mut self, answer: Option<WriteOutcome>) -> WriteSteps {
         let mut steps: WriteSteps = answer.into_iter().map(WriteStep::Answer).collect();
         match self.stage {
+            // The write has failed before it was sent, so it needs no hints.
             Stage::Stamping if !steps.is_empty() => self.stage = Stage::Finished,
             Stage::Sending if self.acks.is_over() => {
                 self.stage = Stage::Finished;

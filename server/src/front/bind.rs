@@ -21,7 +21,7 @@ use super::request::{InFlightRequest, RequestContext, StatementRequest};
 use super::statement::{KnownStatement, SentColumns, parse, unprepared};
 use super::statement_id::{Ids, StatementId, UnpreparedIds};
 use crate::cluster::{Cluster, Feature, Features};
-use crate::faults::Fault;
+use crate::faults::plant;
 
 /// How many prepared statements a connection caches.
 const RECENT_MAX: usize = 8;
@@ -44,6 +44,8 @@ impl Front {
         recent: &mut RecentStatements,
         memory: &ConnectionMemory,
     ) -> Result<Plan, ErrorReply> {
+        // The request itself is reserved first, so that an overloaded node refuses it before
+        // planning.
         request.reserve(0, memory)?;
         let texts = Budget::of_plan();
         let plan = self.plan(request, recent, &texts).inspect_err(|error| {
@@ -64,23 +66,31 @@ impl Front {
     ) -> Result<Plan, ErrorReply> {
         let InFlightRequest { statement, context, prepared: planned, known, shape, clock, .. } =
             request;
-        let (snapshot, peers) = (self.snapshot()?, self.parts.cluster.peer_metadata());
+        let snapshot = self.snapshot()?;
+        let peers = self.parts.cluster.peer_metadata();
+        // An earlier attempt of this request may have left its statements.
         planned.clear();
-        let keeps_rights = self.parts.config.faults().on(Fault::KeepRights);
-        let kept = keeps_rights.then(|| recent.first.get_or_insert(Arc::clone(&snapshot)).clone());
-        let rights = &kept.as_ref().unwrap_or(&snapshot).rights;
-        let rights = rights.of(&context.actor).map_err(PlanError::from)?;
-        let features = recent.features(&self.parts.cluster, &snapshot, context.begun);
-        let has = |feature| features.contains(feature);
         let faults = self.parts.config.faults();
-        let spares_unread = has(Feature::SparedDots) && !faults.on(Fault::WholeVector);
-        let clock =
-            clock.filter(|_| has(Feature::ClientClocks) && !faults.on(Fault::OneClockPerAddress));
+        let mut rights = &snapshot.rights;
+        let first_snapshot;
+        plant!(faults, KeepRights, {
+            first_snapshot = Arc::clone(recent.first.get_or_insert(Arc::clone(&snapshot)));
+            rights = &first_snapshot.rights;
+        });
+        let rights = rights.of(&context.actor).map_err(PlanError::from)?;
+        // During an upgrade, a plan may use only what the other members understand.
+        let features = recent.features(&self.parts.cluster, &snapshot, context.begun);
+        let mut spares_unread = features.contains(Feature::SparedDots);
+        plant!(faults, WholeVector, spares_unread = false);
+        let mut clock = clock.filter(|_| features.contains(Feature::ClientClocks));
+        plant!(faults, OneClockPerAddress, clock = None);
         let client = context.client.id.get().map(|id| (*id, clock));
         let (prepared, params) = match &*statement {
             StatementRequest::Query(query) => {
                 let keyspace = context.keyspace.as_deref();
                 let (of_text, prepared) = plan_text(&query.text, keyspace, &snapshot, texts);
+                // The shape is set before an error returns, because the statistics count failures
+                // too.
                 *shape = Some(of_text);
                 let prepared = prepared?;
                 context.note(|| "Parsed".to_owned());
@@ -137,7 +147,8 @@ impl Front {
         texts: &Budget,
         shapes: &mut BatchShape,
     ) -> Result<Vec<(Arc<Prepared>, Values)>, ErrorReply> {
-        let (count, max) = (batch.statements.len(), self.limits.batch_statements_max);
+        let count = batch.statements.len();
+        let max = self.limits.batch_statements_max;
         if count > max as usize {
             return Err(PlanError::BatchTooLong { count, max }.into());
         }
@@ -267,6 +278,7 @@ impl RecentStatements {
         let is_supported = |feature: &Feature| {
             snapshot.value.members.iter().all(|member| {
                 let supports = cluster.supports(member.host, *feature);
+                // That member may be upgraded soon, so the result must expire.
                 if supports != Some(true) {
                     until = Some(now + FEATURES_AGE_MAX);
                 }

@@ -15,7 +15,7 @@ use wire::{ErrorKind, ErrorReply};
 
 use super::request::{Done, InFlightRequest, Outcome};
 use super::{Front, errors};
-use crate::coord::{ChangesError, ChangesPage, Coordinator};
+use crate::coord::{ChangeReader, ChangesError, ChangesPage, Coordinator};
 use crate::faults::Fault;
 
 impl Front {
@@ -26,8 +26,9 @@ impl Front {
         request: &InFlightRequest,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
+        let reader = ChangeReader { coordinator, history: &self.streams };
         let (rows, unread) = loop {
-            let page = coordinator.read_changes(&plan.read).await;
+            let page = reader.read_page(&plan.read).await;
             let ChangesPage { events, position, is_pending, unread } =
                 page.map_err(|error| reply_of(&error))?;
             request.set_rows_read(events.len() as u64);

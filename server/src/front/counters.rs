@@ -1,60 +1,55 @@
 //! Metrics of client connections and requests.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::requests::Requests;
+use crate::counter::Counter;
 
 /// The counters of the CQL port.
 #[derive(Debug, Default)]
 pub struct FrontCounters {
     /// Connections that were accepted.
-    pub(super) connections: AtomicU64,
+    pub(super) connections: Counter,
     /// Connections that were refused because `cql.connections_max` was reached.
-    pub(super) connections_refused: AtomicU64,
+    pub(super) connections_refused: Counter,
     /// Requests that were received.
-    pub(super) requests: AtomicU64,
+    pub(super) requests: Counter,
     /// Events that were sent to clients.
-    pub(super) events: AtomicU64,
+    pub(super) events: Counter,
     /// Requests that were answered with an error.
-    pub(super) errors: AtomicU64,
+    pub(super) errors: Counter,
     /// Rows that were written.
-    pub(super) writes: AtomicU64,
+    pub(super) writes: Counter,
     /// Writes that warned their client about siblings.
-    pub(super) writes_leaving_siblings: AtomicU64,
+    pub(super) writes_leaving_siblings: Counter,
     /// Writes that may have lost to another clock at their address.
-    pub(super) writes_overtaken: AtomicU64,
+    pub(super) writes_overtaken: Counter,
     /// Writes that met a write with another clock at their address.
-    pub(super) writes_clock_behind: AtomicU64,
+    pub(super) writes_clock_behind: Counter,
     /// Writes whose read continued without a live replica.
-    pub(super) writes_incomplete_read: AtomicU64,
+    pub(super) writes_incomplete_read: Counter,
     /// Writes that replaced contested cells without a quorum.
-    pub(super) writes_unconfirmed: AtomicU64,
+    pub(super) writes_unconfirmed: Counter,
     /// Range deletes that may have missed a write in flight.
-    pub(super) deletes_unswept: AtomicU64,
+    pub(super) deletes_unswept: Counter,
+    /// Writes that a node stamped before it had reached a peer.
+    pub(super) writes_stamped_alone: Counter,
+    pub(super) writes_no_effect: Counter,
     /// Point reads.
-    pub(super) row_reads: AtomicU64,
+    pub(super) row_reads: Counter,
     /// Reads of a page of rows.
-    pub(super) page_reads: AtomicU64,
+    pub(super) page_reads: Counter,
     /// Deleted and expired rows that page reads have scanned.
-    pub(super) deleted_rows: AtomicU64,
+    pub(super) deleted_rows: Counter,
     /// Statements that were prepared.
-    pub(super) prepares: AtomicU64,
+    pub(super) prepares: Counter,
     /// Schema changes that were requested.
-    pub(super) schema_changes: AtomicU64,
+    pub(super) schema_changes: Counter,
     /// The outcomes and latencies of reads and writes.
     pub requests_for_rows: Arc<Requests>,
 }
 
 impl FrontCounters {
-    pub(super) fn count(counter: &AtomicU64) {
-        counter.fetch_add(1, Ordering::Relaxed);
-    }
-
-    pub(super) fn add(counter: &AtomicU64, count: usize) {
-        counter.fetch_add(count as u64, Ordering::Relaxed);
-    }
-
     /// Returns the name, help text and value of each counter.
     pub fn all(&self) -> Vec<(&'static str, &'static str, u64)> {
         [
@@ -98,6 +93,16 @@ impl FrontCounters {
                 "Range deletes that may have missed a write in flight",
                 &self.deletes_unswept,
             ),
+            (
+                "client_writes_stamped_alone",
+                "Writes that a restarted node took before it had reached a peer",
+                &self.writes_stamped_alone,
+            ),
+            (
+                "client_writes_no_effect",
+                "Writes that left a row unchanged for lack of a context",
+                &self.writes_no_effect,
+            ),
             ("client_row_reads", "Reads of one row", &self.row_reads),
             ("client_page_reads", "Reads of pages of rows", &self.page_reads),
             (
@@ -108,7 +113,7 @@ impl FrontCounters {
             ("client_prepares", "Statements prepared", &self.prepares),
             ("client_schema_changes", "Schema changes requested", &self.schema_changes),
         ]
-        .map(|(name, help, value)| (name, help, value.load(Ordering::Relaxed)))
+        .map(|(name, help, value)| (name, help, value.get()))
         .to_vec()
     }
 }

@@ -68,6 +68,10 @@ impl Front {
         if let Ok(plan @ (Plan::ReadRow(_) | Plan::Write(_) | Plan::Conditional(_))) = &plan {
             self.sample_keys(!matches!(plan, Plan::ReadRow(_)), || plan.partitions());
         }
+        if plan.as_ref().is_ok_and(changes_data) && request.context.client.pauses.was_paused() {
+            let error = errors::of_pause(request.level());
+            return Dispatch::Done((request, Err(error)));
+        }
         let outcome = match plan {
             Err(error) => return Dispatch::Done((request, Err(error))),
             Ok(Plan::Nothing) => Outcome::Void,
@@ -133,7 +137,7 @@ impl Front {
         }
         self.note_slow(took, &request);
         if let Ok(done) = &mut done {
-            self.warn_of_doubts(done, &request);
+            self.add_write_warnings(done, &request);
         }
         let has_written = done.is_ok() && is_write(&request);
         if let Ok(Done { outcome: Outcome::Row { row, .. }, .. }) = &done {
@@ -234,6 +238,13 @@ fn has_several_tables(statements: &[Arc<Prepared>]) -> bool {
 
 fn is_write(request: &InFlightRequest) -> bool {
     matches!(request.series, Some((Operation::Write, _)))
+}
+
+fn changes_data(plan: &Plan) -> bool {
+    matches!(
+        plan,
+        Plan::Write(_) | Plan::Conditional(_) | Plan::Schema(_) | Plan::Role(_) | Plan::Truncate(_)
+    )
 }
 
 fn series_of(plan: &Plan) -> Option<(Operation, types::Consistency)> {

@@ -62,7 +62,7 @@ pub(super) fn of_write(error: &WriteError, table: &Table, progress: Progress) ->
             ErrorKind::WriteTimeout { consistency, received, required, write_type }
         }
         WriteError::Invalid(_) => ErrorKind::Invalid,
-        WriteError::Store => {
+        WriteError::Store | WriteError::Paused => {
             ErrorKind::WriteTimeout { consistency: level, received: 0, required: 1, write_type }
         }
         // The error codes below imply that nothing was written, but some partitions were.
@@ -107,6 +107,15 @@ pub(super) fn of_unfinished_delete(
     );
     let kind = ErrorKind::WriteTimeout { consistency, received: 0, required: 1, write_type };
     ErrorReply::new(kind, text)
+}
+
+/// Returns the reply to a write that may have waited during a pause of this node. It is a timeout,
+/// because a driver repeats an `Overloaded` write even if a speculative copy of it has succeeded.
+pub(super) fn of_pause(consistency: Consistency) -> ErrorReply {
+    let is_conditional = consistency == Consistency::Serial;
+    let write_type = if is_conditional { WriteType::Cas } else { WriteType::Simple };
+    let kind = ErrorKind::WriteTimeout { consistency, received: 0, required: 1, write_type };
+    ErrorReply::new(kind, WriteError::Paused.to_string())
 }
 
 /// Returns the reply to a write that was applied, but whose result could not be read or sent.
@@ -156,6 +165,7 @@ pub(super) fn of_batch(error: &BatchError, level: Consistency, may_read: bool) -
             }
             return reply;
         }
+        BatchError::Paused => return of_pause(level),
         BatchError::Contended => ErrorKind::Overloaded,
         BatchError::NoLogHolder => {
             ErrorKind::Unavailable { consistency: Consistency::Two, required: 2, alive: 1 }
@@ -341,7 +351,7 @@ impl Front {
             let answers = |host| host == cluster.me() || serving.contains(&host);
             let alive = replicas.iter().copied().filter(|host| answers(*host));
             let members = alive.filter_map(|host| snapshot.member(host));
-            reasons.extend(members.map(|member| (member.cql.ip(), FailureReason::Unknown)));
+            reasons.extend(members.map(|member| (member.internode.ip(), FailureReason::Unknown)));
         }
         error
     }

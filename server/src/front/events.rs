@@ -34,12 +34,12 @@ pub(super) struct Subscription {
     kinds: BTreeSet<EventKind>,
     epochs: watch::Receiver<u64>,
     liveness: watch::Receiver<u64>,
-    announced: View,
+    announced: ClientTopology,
 }
 
 /// The cluster as a client knows it.
 #[derive(Debug, Clone)]
-struct View {
+struct ClientTopology {
     snapshot: Arc<Snapshot>,
     /// The other nodes that are live and serve clients.
     up: BTreeSet<HostId>,
@@ -51,7 +51,7 @@ impl Subscription {
     pub(super) fn new(cluster: &Arc<Cluster>) -> Option<Self> {
         // Subscribe before reading the state, so that no change is missed in between.
         let (epochs, liveness) = (cluster.watch_epoch(), cluster.watch_liveness());
-        let announced = View::now(cluster)?;
+        let announced = ClientTopology::now(cluster)?;
         let cluster = Arc::clone(cluster);
         Some(Self { cluster, kinds: BTreeSet::new(), epochs, liveness, announced })
     }
@@ -73,7 +73,7 @@ impl Subscription {
 
     /// Returns the events since the last call.
     pub(super) fn take(&mut self) -> Vec<Event> {
-        let Some(now) = View::now(&self.cluster) else { return Vec::new() };
+        let Some(now) = ClientTopology::now(&self.cluster) else { return Vec::new() };
         let mut events = difference::events(&self.announced, &now, self.cluster.me());
         self.announced = now;
         events.retain(|event| self.kinds.contains(&event.kind()));
@@ -81,7 +81,7 @@ impl Subscription {
     }
 }
 
-impl View {
+impl ClientTopology {
     fn now(cluster: &Cluster) -> Option<Self> {
         Some(Self { snapshot: cluster.snapshot()?, up: cluster.serving() })
     }

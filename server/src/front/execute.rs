@@ -19,7 +19,7 @@ use super::point_read::FirstRound;
 use super::request::{Done, InFlightRequest, Outcome, RequestContext};
 use super::slices::RoundJoiner;
 use super::write::ReadyWrites;
-use super::{Front, FrontCounters, errors};
+use super::{Front, errors};
 use crate::auth::Event;
 use crate::coord::{Coordinator, RangePage, ReadError};
 use crate::faults::Fault;
@@ -75,9 +75,12 @@ impl Front {
                 Box::pin(self.read_changes(*plan, request, coordinator)).await
             }
             Work::ReadAndWrite(it) => {
-                Box::pin(self.read_and_write(it.0, it.1, is_cancelled, coordinator)).await
+                let pauses = &context.client.pauses;
+                Box::pin(self.read_and_write(it.0, it.1, is_cancelled, pauses, coordinator)).await
             }
-            Work::Write(writes) => Box::pin(writes.execute(coordinator)).await,
+            Work::Write(writes) => {
+                Box::pin(writes.execute(&context.client.pauses, coordinator)).await
+            }
             Work::Conditional(plan) => Box::pin(self.write_conditional(plan.into(), request)).await,
             Work::Schema(plan) => match Box::pin(self.change_schema(*plan, context)).await {
                 unchanged @ Ok(Done { outcome: Outcome::Void, .. }) => unchanged,
@@ -126,10 +129,12 @@ impl Front {
         plan: SchemaPlan,
         context: &RequestContext,
     ) -> Result<Done, ErrorReply> {
-        FrontCounters::count(&self.counters.schema_changes);
+        self.counters.schema_changes.increment();
         let deadline = self.parts.clock.now() + self.parts.config.timeouts.metadata;
         let replicates =
             matches!(plan.change, MetadataChange::AlterKeyspace { strategy: Some(_), .. });
+        let sets_options =
+            matches!(plan.change, MetadataChange::AlterKeyspace { strategy: None, .. });
         let SchemaPlan { change, event, mut warnings } = plan;
         let logged =
             change.sets_cdc().map(|(keyspace, name)| (keyspace.to_owned(), name.to_owned()));
@@ -150,6 +155,8 @@ impl Front {
                 warnings.extend(self.parts.proposals.timeout_warning(timeout, deadline).await);
                 Ok(Done { warnings, ..Outcome::Schema(event).into() })
             }
+            // An option that has no effect changes nothing, and its warning says why.
+            Proposed::Nothing if sets_options => Ok(Done { warnings, ..Outcome::Void.into() }),
             Proposed::Nothing => Ok(Done { warnings: of_log, ..Outcome::Void.into() }),
         }
     }
@@ -160,12 +167,12 @@ impl Front {
         request: &InFlightRequest,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
-        FrontCounters::count(&self.counters.page_reads);
+        self.counters.page_reads.increment();
         let mut stood_in = None;
         let memory = self.read_rounds(&mut plan, &mut stood_in, coordinator).await;
         let page = plan.page;
         request.set_rows_read(page.rows_read());
-        FrontCounters::add(&self.counters.deleted_rows, page.deleted());
+        self.counters.deleted_rows.add(page.deleted() as u64);
         let (memory, page) = (memory?, page.finish());
         let warnings = page.warnings().iter().cloned().chain(stood_in).collect();
         Ok(Done { warnings, _memory: memory, ..Outcome::Page(page).into() })

@@ -9,22 +9,32 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::OwnedSemaphorePermit;
 use wire::{ErrorKind, ErrorReply, ReplyWriter};
 
+use super::Front;
 use super::session::{Arrival, Session};
-use super::{Front, FrontCounters};
 use crate::auth::{Accepted, PendingConnections, Security, Ticket};
-use crate::network::{Connection, ListenSocket};
+use crate::cluster::Phase;
+use crate::network::{Connection, ListenSocket, PauseWatch};
+
+/// How often a held connection checks whether the node serves clients.
+const HOLD_POLL: Duration = Duration::from_millis(20);
 
 impl Front {
-    /// Accepts connections until the node drains, and spawns one task for each.
+    /// Accepts connections until the node drains, and spawns one task for each. While the node
+    /// starts, each connection waits up to `hold` before it is served or refused.
     #[expect(clippy::disallowed_methods, reason = "one task per connection")]
-    pub async fn serve(self: Arc<Self>, port: Box<dyn ListenSocket>) {
+    pub async fn serve(
+        self: Arc<Self>,
+        port: Box<dyn ListenSocket>,
+        mut pauses: PauseWatch,
+        hold: Duration,
+    ) {
         let (pending_max, audit) = (self.parts.config.cql.pending_max, &self.parts.audit);
         let pending = PendingConnections::up_to(pending_max, "CQL", Arc::clone(audit));
         loop {
             let accepted = tokio::select! {
                 biased;
                 () = self.draining.cancelled() => return,
-                accepted = port.accept() => accepted,
+                accepted = pauses.accept(port.as_ref()) => accepted,
             };
             let Ok(mut connection) = accepted else {
                 // The process may be out of file descriptors. Wait for connections to close.
@@ -34,16 +44,22 @@ impl Front {
             if self.is_dismissed() {
                 continue;
             }
+            let pauses = pauses.clone();
+            let front = Arc::clone(&self);
             if let Some(security) = self.parts.security.clone() {
                 let ticket = pending.enter(connection.peer.ip());
-                tokio::spawn(Arc::clone(&self).serve_secured(security, connection, ticket));
+                tokio::spawn(front.serve_secured(security, connection, ticket, pauses, hold));
                 continue;
             }
             match self.take_place() {
                 Ok(place) => {
                     let Connection { reader, writer, peer, quick_ack } = connection;
-                    let arrival = Arrival { place: Some(place), quick_ack, ..Arrival::from(peer) };
-                    tokio::spawn(Session::new(Arc::clone(&self), reader, writer, arrival).run());
+                    let arrival =
+                        Arrival { place: Some(place), quick_ack, pauses, ..Arrival::from(peer) };
+                    tokio::spawn(async move {
+                        front.hold_while_starting(hold).await;
+                        Session::new(front, reader, writer, arrival).run().await;
+                    });
                 }
                 Err(error) => {
                     // No request has been read yet. Drivers expect their first reply on stream 0.
@@ -59,12 +75,26 @@ impl Front {
     /// Takes one of the `cql.connections_max` places.
     pub(super) fn take_place(&self) -> Result<OwnedSemaphorePermit, ErrorReply> {
         let Ok(place) = Arc::clone(&self.places).try_acquire_owned() else {
-            FrontCounters::count(&self.counters.connections_refused);
+            self.counters.connections_refused.increment();
             let text = "too many clients are connected to this node: see cql.connections_max";
             return Err(ErrorReply::new(ErrorKind::Overloaded, text));
         };
-        FrontCounters::count(&self.counters.connections);
+        self.counters.connections.increment();
         Ok(place)
+    }
+
+    /// Waits up to `limit` until the node serves clients. Many programs connect as soon as the port
+    /// is open, and drivers do not repeat a refused STARTUP.
+    async fn hold_while_starting(&self, limit: Duration) {
+        let is_starting = || {
+            let is_blocked =
+                matches!(**self.parts.phase.load(), Phase::Registering { obstacle: Some(_) });
+            self.serving().is_none() && !is_blocked && !self.is_dismissed()
+        };
+        let deadline = self.parts.clock.now() + limit;
+        while is_starting() && self.parts.clock.now() < deadline {
+            tokio::time::sleep(HOLD_POLL).await;
+        }
     }
 
     /// Serves a connection of a node with a secret. `ticket` limits it until it is admitted.
@@ -73,6 +103,8 @@ impl Front {
         security: Arc<Security>,
         connection: Connection,
         ticket: Arc<Ticket>,
+        pauses: PauseWatch,
+        hold: Duration,
     ) {
         let serve = async {
             let Some(Accepted { connection, is_tls, certificate }) =
@@ -82,7 +114,9 @@ impl Front {
             };
             let Connection { reader, writer, peer, quick_ack } = connection;
             let ticket = Some(Arc::clone(&ticket));
-            let arrival = Arrival { peer, is_tls, certificate, quick_ack, ticket, place: None };
+            let arrival =
+                Arrival { peer, is_tls, certificate, quick_ack, pauses, ticket, place: None };
+            self.hold_while_starting(hold).await;
             Box::pin(Session::new(self, reader, writer, arrival).run()).await;
         };
         ticket.limit(serve).await;

@@ -18,7 +18,7 @@ use super::dispatch::Dispatch;
 use super::execute::Work;
 use super::request::{Done, InFlightRequest, Outcome};
 use super::static_row::read_with_static_row;
-use super::{Front, FrontCounters, errors};
+use super::{Front, errors};
 use crate::coord::{Coordinator, DigestListener, DigestRequest, FoundRow, LocalRead};
 use crate::outbox::Outbox;
 
@@ -54,7 +54,7 @@ impl Front {
         plan: Box<ReadRowPlan>,
         outbox: &Arc<Outbox<Dispatch>>,
     ) -> Dispatch {
-        FrontCounters::count(&self.counters.row_reads);
+        self.counters.row_reads.increment();
         let traced = request.context.traced.clone();
         let coordinator = self.coordinator(traced.as_deref());
         let is_one_row = plan.at_least.is_none() && plan.answer.static_row_of(&plan.key).is_none();

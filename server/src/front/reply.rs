@@ -6,9 +6,9 @@ use bytes::BytesMut;
 use plan::PlanError;
 use wire::{ErrorReply, Prepare, ReplyWriter, RowsHead};
 
+use super::Front;
 use super::bind::RecentStatements;
 use super::request::{ClientReply, Done, Outcome, RequestContext};
-use super::{Front, FrontCounters};
 
 /// The usual size of a result without its rows. Reserving it saves growing the buffer.
 const HEAD_BYTES: usize = 256;
@@ -24,7 +24,7 @@ impl Front {
         context: &RequestContext,
         recent: &mut RecentStatements,
     ) -> ClientReply {
-        FrontCounters::count(&self.counters.prepares);
+        self.counters.prepares.increment();
         context.note_asked("Preparing CQL3 query", &prepare.text, None);
         let known = self.snapshot().and_then(|snapshot| {
             let keyspace = context.keyspace.as_ref();
@@ -46,7 +46,7 @@ impl Front {
                 columns: prepared.columns(),
             }),
             Err(error) => {
-                FrontCounters::count(&self.counters.errors);
+                self.counters.errors.increment();
                 writer.error(&error);
             }
         }
@@ -66,7 +66,7 @@ impl Front {
                 reply.keyspace = Some(keyspace.as_str().into());
             }
             if let Some(table) = &done.collects {
-                FrontCounters::count(&self.counters.writes_leaving_siblings);
+                self.counters.writes_leaving_siblings.increment();
                 self.collectors.name(table, self.parts.clock.now());
             }
             write_done(&done, &mut reply.bytes, context).map_err(|error| {
@@ -78,7 +78,7 @@ impl Front {
         });
         reply.rows = written.as_ref().ok().copied();
         if let Err(error) = written {
-            FrontCounters::count(&self.counters.errors);
+            self.counters.errors.increment();
             reply.bytes.clear();
             context.note(|| format!("Refused: {}", sql::mask_hashes(&error.message)));
             writer(&mut reply.bytes, context).error(&error);

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::BytesMut;
 use plan::{Prepared, TypeNames};
-use repair::version::{ClientClock, ClientId, Doubts};
+use repair::version::{ClientClock, ClientId, WriteWarnings};
 use schema::access::Actor;
 use schema::{RowCopy, Table};
 use smallvec::SmallVec;
@@ -23,6 +23,7 @@ use super::traced::RequestTrace;
 use crate::auth::Proofs;
 use crate::coord::ClientShare;
 use crate::memory::Reservation;
+use crate::network::PauseWatch;
 
 /// A request to execute CQL.
 #[derive(Debug)]
@@ -168,6 +169,7 @@ pub(super) struct ClientConnection {
     pub(super) share: Arc<ClientShare>,
     /// Cancelled when the client has closed the connection, or its sending side.
     pub(super) hung_up: CancellationToken,
+    pub(super) pauses: PauseWatch,
 }
 
 /// The connection state and options under which a request executes.
@@ -222,7 +224,7 @@ pub(super) struct Done {
     pub(super) outcome: Outcome,
     pub(super) warnings: Vec<String>,
     /// Further warnings of a write.
-    pub(super) doubts: Doubts,
+    pub(super) write_warnings: WriteWarnings,
     /// The written table, if the client is warned about siblings in it.
     pub(super) collects: Option<Arc<Table>>,
     /// Whether the request was a logged batch or an applied conditional statement, which must not
@@ -237,7 +239,7 @@ impl From<Outcome> for Done {
         Self {
             outcome,
             warnings: Vec::default(),
-            doubts: Doubts::default(),
+            write_warnings: WriteWarnings::default(),
             collects: None,
             is_final: false,
             _memory: None,

@@ -109,6 +109,9 @@ impl Front {
             biased;
             () = cancel.cancelled() => {}
             () = request.context.client.hung_up.cancelled(), if stop == Stop::AtOnce => {
+                if request.context.client.pauses.was_paused() {
+                    return super::write::paused();
+                }
                 return ErrorReply::new(ErrorKind::Invalid, "the client has closed the connection");
             }
         }

@@ -28,7 +28,7 @@ use plan::TypeNames;
 use repair::version::ClientClock;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::task::yield_now;
-use tokio::time::{Instant, sleep_until, timeout, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 use wire::{
     Compression, ErrorKind, ErrorReply, EventKind, Frame, FrameCodec, ReplyWriter, Request,
@@ -37,6 +37,7 @@ use wire::{
 
 pub(super) use self::admission::Arrival;
 use self::admission::{Entrance, Step};
+use super::Front;
 use super::bind::RecentStatements;
 use super::client_clock::ClockEstimate;
 use super::dispatch::{Attempt, Dispatch, Finish};
@@ -48,7 +49,6 @@ use super::request::{
     ClientConnection, ClientReply, InFlightRequest, RequestContext, StatementRequest,
 };
 use super::statement::unprepared;
-use super::{Front, FrontCounters};
 use crate::coord::ClientShare;
 use crate::heavy::{Workload, run_by_cost};
 use crate::memory::{LARGE_BYTES, SLOT_BYTES, Slots};
@@ -64,6 +64,10 @@ const LINGER: Duration = Duration::from_millis(200);
 /// connection. A request that it sends later causes a reset, and drivers then fail the requests
 /// whose replies they have not processed yet.
 const LINGER_BUSY: Duration = Duration::from_secs(2);
+
+/// How long a connection stays open after a pause of the node, to refuse the writes that have
+/// waited. If it closed at once, drivers would send them to another node.
+const REFUSE_AFTER_PAUSE: Duration = Duration::from_millis(500);
 
 /// A client that reads none of its pending replies for this long is disconnected.
 const STALL_MAX: Duration = Duration::from_secs(30);
@@ -156,6 +160,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
             proofs: Arc::default(),
             share: Arc::new(ClientShare::new(front.parts.coordinator.memory())),
             hung_up: CancellationToken::new(),
+            pauses: entrance.arrival.pauses.clone(),
         });
         Self {
             front,
@@ -211,7 +216,16 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     async fn serve(mut self) {
         let startup_by = self.front.parts.clock.now() + STARTUP_MAX;
         // Create this future once, because each new one registers itself under a lock.
-        let mut draining = pin!(self.entrance.close.clone().cancelled_owned());
+        let closed = self.entrance.close.clone().cancelled_owned();
+        let connection = Arc::clone(&self.connection);
+        let mut draining = pin!(async {
+            tokio::select! {
+                biased;
+                () = closed => {}
+                // A long read would keep the connection open.
+                () = connection.pauses.paused().then(|()| sleep(REFUSE_AFTER_PAUSE)) => connection.hung_up.cancel(),
+            }
+        });
         while self.has_work() {
             self.take_finished();
             if !self.out.is_empty() && self.in_flight() > 0 {
@@ -410,7 +424,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     }
 
     fn begin(&mut self, frame: Frame, bytes: usize, now: Instant) {
-        FrontCounters::count(&self.front.counters.requests);
+        self.front.counters.requests.increment();
         let (stream, is_traced) = (frame.stream, frame.is_traced);
         self.version = frame.version;
         let request = match frame.request {
@@ -521,7 +535,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     /// Appends the pending events to the output, as whole frames between two replies.
     fn tell(&mut self) {
         for event in self.subscription.iter_mut().flat_map(Subscription::take) {
-            FrontCounters::count(&self.front.counters.events);
+            self.front.counters.events.increment();
             ReplyWriter::event(&mut self.out, self.version, &event);
         }
     }
@@ -544,7 +558,7 @@ impl<R: AsyncRead + Unpin, W: AsyncWrite + Unpin> Session<R, W> {
     }
 
     fn refuse(&mut self, stream: i16, error: &ErrorReply) {
-        FrontCounters::count(&self.front.counters.errors);
+        self.front.counters.errors.increment();
         self.reply_to(stream).error(error);
     }
 

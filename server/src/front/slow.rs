@@ -11,6 +11,7 @@ use plan::SlowQuery;
 use super::Front;
 use super::request::InFlightRequest;
 use super::traced::shown;
+use crate::durations::signed_micros;
 
 /// How many slow requests are kept.
 const KEPT_MAX: usize = 100;
@@ -59,7 +60,7 @@ impl Front {
 
     /// Describes a request that has taken this long. The entry has no number yet.
     pub(super) fn log_entry(&self, took: Duration, request: &InFlightRequest) -> SlowQuery {
-        let ago_us = i64::try_from(took.as_micros()).unwrap_or(i64::MAX);
+        let ago_us = signed_micros(took);
         SlowQuery {
             number: 0,
             client: request.context.client.address,

@@ -32,6 +32,7 @@ use super::Front;
 use super::request::{ClientReply, InFlightRequest};
 use super::requests::SAMPLE_PAUSE;
 use crate::clock::Clock;
+use crate::durations::micros;
 
 const FIVE_MINUTES: Window = Window { slot_s: 60, slots: 5, keeps_idle: true };
 const ONE_MINUTE: Window = Window { slot_s: 10, slots: 6, keeps_idle: true };
@@ -70,7 +71,7 @@ impl Statistics {
             is_write: shape.is_write(),
             rows_read: request.rows_read(),
             rows_returned: reply.rows,
-            took_us: u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+            took_us: micros(took),
         };
         let actor = &request.context.actor;
         let subject =

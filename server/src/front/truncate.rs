@@ -19,8 +19,8 @@ use schema::{EpochState, Member, Snapshot};
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
 
+use super::Front;
 use super::request::RequestContext;
-use super::{Front, FrontCounters};
 use crate::register::Proposed;
 
 /// The maximum number of attempts for a statement whose table keeps being truncated.
@@ -33,7 +33,7 @@ impl Front {
         plan: TruncatePlan,
         context: &RequestContext,
     ) -> Result<(), ErrorReply> {
-        FrontCounters::count(&self.counters.schema_changes);
+        self.counters.schema_changes.increment();
         let serving = self.snapshot()?;
         let snapshot = self.parts.cluster.snapshot_with_liveness(self.parts.clock.as_ref()).await;
         let snapshot = snapshot.unwrap_or(serving);

@@ -145,7 +145,7 @@ impl Front {
         let (replica, config) = (&self.parts.coordinator.replica, &self.parts.config);
         let limit = config.node.memory_bytes.map_or(0, ByteSize::as_len);
         let process = resident_bytes().map(|used| MemoryUse::of_cache("process", used, limit));
-        let indexes = replica.indexes();
+        let indexes = replica.indexes().all();
         let vectors =
             indexes.iter().filter_map(|it| Some(it.vectors.load().as_ref()?.bytes())).sum();
         let vectors = MemoryUse::of_cache("vectors", vectors, self.parts.sizes.vectors);

@@ -25,9 +25,10 @@ use wire::{ErrorKind, ErrorReply};
 use super::request::{Done, Outcome};
 use super::running::cancelled;
 use super::static_row::Returning;
-use super::{Front, FrontCounters, errors};
+use super::{Front, errors};
 use crate::coord::{Coordinator, RangeDeleter, RowError, WriteError, WriteResult, WrittenRow};
 use crate::heavy::TimeSlice;
+use crate::network::PauseWatch;
 
 /// How many CQL partitions of one request are written at once.
 const WRITES_AT_ONCE: usize = 32;
@@ -77,8 +78,8 @@ impl Front {
         if has_counters && !may_read {
             Self::skip_range_checks(&mut writes);
         }
-        let rows = writes.iter().map(|write| write.changes.len()).sum();
-        FrontCounters::add(&self.counters.writes, rows);
+        let rows: usize = writes.iter().map(|write| write.changes.len()).sum();
+        self.counters.writes.add(rows as u64);
         let extra_rows = returning.as_ref().and_then(|shown| Returning::of(&writes, shown));
         let mut tables = writes.iter().flat_map(|write| &write.changes).map(|it| &it.table);
         let first = tables.next();
@@ -115,10 +116,12 @@ impl Front {
         first: ChangesRead,
         plan: WritePlan,
         is_cancelled: &AtomicBool,
+        pauses: &PauseWatch,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
         let (level, mut deleted) = (plan.changes.level(), 0);
-        let done = self.write_in_steps(first, plan, &mut deleted, is_cancelled, coordinator).await;
+        let done =
+            self.write_in_steps(first, plan, &mut deleted, is_cancelled, pauses, coordinator).await;
         done.map_err(|error| match deleted {
             0 => error,
             rows => errors::of_unfinished_delete(&error, rows, level),
@@ -133,6 +136,7 @@ impl Front {
         mut plan: WritePlan,
         deleted: &mut usize,
         is_cancelled: &AtomicBool,
+        pauses: &PauseWatch,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
         let until = self.parts.clock.now() + STEPS_TIME_MAX;
@@ -142,14 +146,18 @@ impl Front {
         while let Some(read) = next {
             slice.pause(self.parts.clock.as_ref()).await;
             stood_in = read_for(read, &mut plan, &mut ranges, coordinator).await?.or(stood_in);
+            // Each step has its own deadline, so the read may have found much later writes.
+            if pauses.was_paused() {
+                return Err(errors::of_pause(plan.changes.level()));
+            }
             if let Some(writes) = plan.changes.take_step() {
-                let rows = writes.iter().map(|write| write.changes.len()).sum();
-                FrontCounters::add(&self.counters.writes, rows);
+                let rows: usize = writes.iter().map(|write| write.changes.len()).sum();
+                self.counters.writes.add(rows as u64);
                 let changes = writes.iter().flat_map(|write| &write.changes);
                 let bytes = changes.map(|it| size_of_val(it) + it.change.size()).sum();
                 let _memory = self.memory.share(bytes)?;
                 let mut ignored = RowWarnings::new(plan.may_read);
-                steps.include(write_all(writes, &mut ignored, coordinator).await?);
+                steps.include(write_all(writes, &mut ignored, pauses, coordinator).await?);
                 *deleted += rows;
                 Box::pin(ranges.sweep()).await;
             }
@@ -163,9 +171,9 @@ impl Front {
                 return Err(ErrorReply::new(ErrorKind::Overloaded, text));
             }
         }
-        let mut done = self.ready_writes(plan).execute(coordinator).await?;
-        done.doubts.insert(steps.doubts);
-        done.doubts.insert(Box::pin(ranges.sweep()).await);
+        let mut done = self.ready_writes(plan).execute(pauses, coordinator).await?;
+        done.write_warnings.insert(steps.warnings);
+        done.write_warnings.insert(Box::pin(ranges.sweep()).await);
         let warning = steps.ack_count.warning(&steps.stand_ins).or(stood_in);
         done.warnings.extend(warning.filter(|it| !done.warnings.contains(it)));
         Ok(done)
@@ -176,8 +184,9 @@ impl ReadyWrites {
     /// Estimates the memory that the coordinator needs while it executes the writes.
     pub(super) fn working_bytes(&self) -> usize {
         let at_once = if self.is_logged { usize::MAX } else { WRITES_AT_ONCE };
-        let reads =
-            |write: &PartitionWrite| write.changes.iter().filter(|it| it.reads_first).count();
+        let reads = |write: &PartitionWrite| {
+            write.changes.iter().filter(|it| it.reads_first || it.reads_base()).count()
+        };
         self.writes.iter().take(at_once).map(|write| WRITE_BYTES + reads(write) * READ_BYTES).sum()
     }
 
@@ -204,15 +213,19 @@ impl ReadyWrites {
     }
 
     /// Writes all partitions and waits for them.
-    pub(super) async fn execute(mut self, coordinator: &Coordinator) -> Result<Done, ErrorReply> {
+    pub(super) async fn execute(
+        mut self,
+        pauses: &PauseWatch,
+        coordinator: &Coordinator,
+    ) -> Result<Done, ErrorReply> {
         let writes = std::mem::take(&mut self.writes);
         if self.is_logged {
-            let result = Box::pin(coordinator.write_logged(writes)).await;
+            let result = Box::pin(coordinator.logged_batches().write(writes, pauses)).await;
             let may_read = self.row_warnings.may_read;
             let result = result.map_err(|error| errors::of_batch(&error, self.level, may_read))?;
             return self.finish(result);
         }
-        let mut result = write_all(writes, &mut self.row_warnings, coordinator).await?;
+        let mut result = write_all(writes, &mut self.row_warnings, pauses, coordinator).await?;
         if let (Some(extra_rows), Some(shown)) = (self.extra_rows.take(), &mut self.returning) {
             let settled = Box::pin(extra_rows.settle(&mut result, shown, coordinator)).await;
             settled.map_err(|it| errors::of_unread_write(&it, self.level, self.has_counters))?;
@@ -221,7 +234,7 @@ impl ReadyWrites {
     }
 
     fn finish(self, result: WriteResult) -> Result<Done, ErrorReply> {
-        let WriteResult { written, ack_count, stand_ins, doubts } = result;
+        let WriteResult { written, ack_count, stand_ins, warnings: write_warnings } = result;
         let Self { returning, mut warnings, mut row_warnings, table, is_logged, .. } = self;
         warnings.extend(ack_count.warning(&stand_ins));
         row_warnings.add(&written);
@@ -237,8 +250,13 @@ impl ReadyWrites {
             }
             _ => Outcome::Void,
         };
-        Ok(Done { outcome, warnings, doubts, collects, is_final: is_logged, _memory: None })
+        Ok(Done { outcome, warnings, write_warnings, collects, is_final: is_logged, _memory: None })
     }
+}
+
+/// Returns the error of a long read that a pause of this node has stopped.
+pub(super) fn paused() -> ErrorReply {
+    ErrorReply::new(ErrorKind::Overloaded, WriteError::Paused.to_string())
 }
 
 /// Executes a read that the statements need before they can write. Returns a warning if a range was
@@ -288,10 +306,15 @@ async fn read_for(
 async fn write_all(
     writes: Vec<PartitionWrite>,
     warnings: &mut RowWarnings,
+    pauses: &PauseWatch,
     coordinator: &Coordinator,
 ) -> Result<WriteResult, ErrorReply> {
     let write = |write: PartitionWrite| async {
         let (level, table) = (write.level, Arc::clone(&write.changes[0].table));
+        // Each partition has its own deadline.
+        if pauses.was_paused() {
+            return Err((WriteError::Paused, (level, table)));
+        }
         coordinator.write(write).await.map_err(|error| (error, (level, table)))
     };
     let (partitions, has_counters) =

@@ -20,7 +20,7 @@
 mod dead_nodes;
 mod transport;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,8 +36,8 @@ use dead_nodes::DigestFilter;
 use futures::StreamExt;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
-use ring::register::{ChangeId, Generation, Version};
-use ring::{HostId, Place, PlaceReport, RunId, StoreId};
+use ring::register::{ChangeId, Generation, Lineage, Version};
+use ring::{HostId, PlaceReport, RunId, RunPosition, StoreId};
 use schema::PeerMetadata;
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
@@ -60,6 +60,16 @@ const CLIENTS_KEY: &str = "clients";
 
 /// The gossip key for the reason why a node cannot register. It is empty if there is none.
 const OBSTACLE_KEY: &str = "obstacle";
+
+/// The gossip key for the state of a node's disk. It is absent until the disk is first [`SICK`].
+const DISK_KEY: &str = "disk";
+const SICK: &str = "sick";
+
+/// The gossip key for the id of a reform that lacks changes which the node has.
+const REFUSED_KEY: &str = "refused";
+
+/// The pause before a refused metadata value is fetched and checked again.
+const RECHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// The gossip key for a node's `tables.default_conflict`.
 const CONFLICT_KEY: &str = "conflict";
@@ -245,12 +255,24 @@ async fn tell(handle: &ChitchatHandle, cluster: &Cluster, phase: &Phase) {
     let store = snapshot.member(cluster.me()).map(|member| member.store);
     let bound = store.and_then(|store| Some((store, cluster.clock_bound_of(store)?)));
     let conflict = cluster.default_conflict_of(cluster.me());
+    let refused = cluster.refused_metadata().filter(|refused| {
+        let is_reform = refused.value.acceptors.since().generation != announced.version.generation;
+        is_reform && refused.value.changes.lineage(&snapshot.value.changes) == Lineage::Diverged
+    });
+    let refused = refused.map_or(String::new(), |refused| refused.id());
     handle
         .with_chitchat(|chitchat| {
+            if !refused.is_empty() || chitchat.self_node_state().contains_key(REFUSED_KEY) {
+                chitchat.self_node_state().set(REFUSED_KEY, &refused);
+            }
             for (key, value) in write_metadata(&announced) {
                 chitchat.self_node_state().set(key, value);
             }
             chitchat.self_node_state().set(CLIENTS_KEY, clients);
+            let is_sick = cluster.has_sick_disk(cluster.me());
+            if is_sick || chitchat.self_node_state().contains_key(DISK_KEY) {
+                chitchat.self_node_state().set(DISK_KEY, if is_sick { SICK } else { "" });
+            }
             if phase.obstacle().is_some() || chitchat.self_node_state().contains_key(OBSTACLE_KEY) {
                 let obstacle = phase.obstacle().unwrap_or_default();
                 let obstacle: String = obstacle.chars().take(OBSTACLE_CHARS_MAX).collect();
@@ -297,7 +319,7 @@ fn write_place(PlaceReport { place, generation, time_us }: PlaceReport) -> Strin
 fn read_place(value: &str) -> Option<PlaceReport> {
     let mut parts = value.split('.');
     let mut next = || parts.next()?.parse::<u64>().ok();
-    let place = Place { run: RunId(next()?), sequence: next()? };
+    let place = RunPosition { run: RunId(next()?), sequence: next()? };
     Some(PlaceReport { place, generation: next()?, time_us: next()?.try_into().ok()? })
 }
 
@@ -328,33 +350,65 @@ impl Watcher {
         let mut news = BTreeMap::new();
         // A suspect node keeps its last reported state until it is marked down.
         let mut serving = self.cluster.serving();
+        let generation = self.cluster.version().map(|version| version.generation);
+        let reform = generation.unwrap_or_default().reform.to_string();
+        let refused = self.cluster.refused_metadata();
+        let mut estranged = BTreeSet::new();
+        let mut refused_by = None;
         // If a node appears in two generations, the later one is visited last and wins.
         for (node, state) in nodes {
             let Ok(host) = node.node_id.parse::<HostId>() else { continue };
+            let address = node.gossip_advertise_addr;
+            if self.cluster.is_barred(host, address) {
+                continue;
+            }
+            if state.get(REFUSED_KEY) == Some(&reform) {
+                refused_by = Some(address);
+            }
             heard.insert(host, node.generation_id);
             if state.get(CLIENTS_KEY) == Some(SERVED) {
                 serving.insert(host);
             } else {
                 serving.remove(&host);
             }
+            if host != self.cluster.me() {
+                self.cluster.note_disk(host, state.get(DISK_KEY) == Some(SICK));
+            }
             if let Some(conflict) = state.get(CONFLICT_KEY) {
                 self.cluster.note_default_conflict(host, conflict);
             }
             let obstacle = state.get(OBSTACLE_KEY).filter(|_| host != self.cluster.me());
-            self.note_obstacle(node.gossip_advertise_addr, obstacle.unwrap_or_default());
+            self.note_obstacle(address, obstacle.unwrap_or_default());
             self.cluster.note_features(host, Features::from_gossip(|key| state.get(key)));
             self.cluster.note_generation(host, node.generation_id);
-            if let Some((store, bound_us)) = state.get(BOUND_KEY).and_then(read_bound) {
+            // The bound or the place of a copy would make its original look rolled back.
+            let may_be_copy = self.cluster.registered_elsewhere(host, address).is_some();
+            if let Some((store, bound_us)) = state.get(BOUND_KEY).and_then(read_bound)
+                && !may_be_copy
+            {
                 self.cluster.note_clock_bound(store, bound_us);
             }
-            if let Some(report) = state.get(PLACE_KEY).and_then(read_place) {
+            if let Some(report) = state.get(PLACE_KEY).and_then(read_place)
+                && !may_be_copy
+            {
                 self.witness.hear(host, report);
             }
             if let Some(announced) = read_metadata(|key| state.get(key)) {
-                news.insert(host, announced);
-                self.note_version(node.gossip_advertise_addr, announced.version);
+                let refused = refused.as_ref().filter(|it| it.covers(announced.version));
+                if refused.is_some() && self.address_of(host) == Some(address) {
+                    estranged.insert(host);
+                }
+                // A recorded version never falls, so it must not be that of a copy's reform.
+                if generation.is_none_or(|own| announced.version.generation <= own) {
+                    news.insert(host, announced);
+                }
+                if refused.is_none_or(|it| it.at + RECHECK_PAUSE <= self.clock.now()) {
+                    self.note_version(address, announced.version);
+                }
             }
         }
+        self.cluster.set_estranged(estranged);
+        self.cluster.set_refused_by(refused_by);
         self.cluster.note_peer_metadata(&news);
         heard.remove(&self.cluster.me());
         let snapshot = self.cluster.snapshot();
@@ -531,7 +585,7 @@ mod tests {
 
     #[test]
     fn the_format_of_places_is_stable() {
-        let place = Place { run: RunId(7), sequence: 8 };
+        let place = RunPosition { run: RunId(7), sequence: 8 };
         let report = PlaceReport { place, generation: 1, time_us: 2 };
         assert_eq!(write_place(report), "7.8.1.2");
         assert_eq!((read_place("7.8.1.2"), read_place("7.8.1")), (Some(report), None));

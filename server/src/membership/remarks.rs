@@ -15,6 +15,8 @@ pub struct MembershipWarnings<'a> {
     value: &'a ClusterMetadata,
     me: HostId,
     alive: BTreeSet<HostId>,
+    /// The names that the members have reported.
+    names: BTreeMap<HostId, String>,
     /// The seeds in this node's configuration, by name.
     seeds: BTreeMap<String, Seed>,
 }
@@ -23,7 +25,9 @@ impl<'a> MembershipWarnings<'a> {
     /// Captures the state of `cluster` together with the metadata `value`.
     pub fn of(cluster: &Cluster, value: &'a ClusterMetadata) -> Self {
         let alive = BTreeSet::clone(&cluster.alive());
-        Self { value, me: cluster.me(), alive, seeds: cluster.seeds() }
+        let hosts = value.members.iter().map(|member| member.host);
+        let names = hosts.filter_map(|host| Some((host, cluster.history_of(host).name?))).collect();
+        Self { value, me: cluster.me(), alive, names, seeds: cluster.seeds() }
     }
 
     /// Returns warnings about members that lack ring partitions or a vote in the register.
@@ -45,7 +49,38 @@ impl<'a> MembershipWarnings<'a> {
 
     /// Returns warnings about seeds and keyspaces that no longer match the membership.
     pub fn on_settings(&self) -> Vec<String> {
-        self.former_seeds().into_iter().chain(self.simple_keyspaces()).collect()
+        let seeds = self.former_seeds().into_iter().chain(self.too_few_votes());
+        seeds.chain(self.simple_keyspaces()).chain(self.shared_client_address()).collect()
+    }
+
+    /// Warns if two running nodes give drivers the same address, as after copying a configuration.
+    fn shared_client_address(&self) -> Option<String> {
+        let mut seen = BTreeMap::new();
+        let mut live = self.value.members.iter().filter(|member| self.alive.contains(&member.host));
+        live.find_map(|Member { cql, internode, .. }| {
+            let other = seen.insert(*cql, *internode).filter(|other| other != internode)?;
+            Some(format!(
+                "{other} and {internode} both advertise {cql}, so drivers see one node: change \
+                 cql.advertise or cql.advertise_port"
+            ))
+        })
+    }
+
+    /// Warns if fewer nodes vote than are configured as seeds, as after growth from one node.
+    pub(super) fn too_few_votes(&self) -> Option<String> {
+        let is_seed = |it: &&Member| {
+            !self.value.leaving.contains_key(&it.host)
+                && self.seeds.values().any(|seed| is_at(seed, it))
+        };
+        let seeds = self.value.members.iter().filter(is_seed);
+        let seeds: BTreeSet<_> = seeds.map(|member| member.internode.to_string()).collect();
+        let voters = self.value.acceptors.now().as_slice().len();
+        let count = [5, 3].into_iter().find(|count| voters < *count && *count <= seeds.len())?;
+        let nodes = seeds.into_iter().take(count).collect::<Vec<_>>().join(" ");
+        Some(format!(
+            "only {voters} of {count} seeds can vote on schema and membership changes: run \
+             `starling seed set {nodes}`"
+        ))
     }
 
     fn own_share(&self) -> Option<String> {
@@ -54,13 +89,24 @@ impl<'a> MembershipWarnings<'a> {
         waits.then(|| "this node coordinates requests and owns no partitions yet".to_owned())
     }
 
-    /// Pairs each member that is down but not removed with a live member at the same address.
-    fn successors(&self) -> impl Iterator<Item = (&Member, &Member)> {
+    /// Pairs each member that is down but not removed with a live member that may be its new
+    /// identity: its standby, one at its address, or a joining one with its name.
+    pub(super) fn successors(&self) -> impl Iterator<Item = (&Member, &Member)> {
         let members = || self.value.members.iter();
         let is_down = |it: &&Member| !self.alive.contains(&it.host) && !self.value.is_lost(it.host);
         members().filter(is_down).filter_map(move |old| {
-            let is_there =
-                |new: &&Member| new.internode == old.internode && self.alive.contains(&new.host);
+            let name = self.names.get(&old.host);
+            let is_there = |new: &&Member| {
+                let has_name = name.is_some() && self.names.get(&new.host) == name;
+                self.alive.contains(&new.host)
+                    && match self.value.predecessor_of(new.host) {
+                        Some(predecessor) => predecessor == old.host,
+                        None => {
+                            new.internode == old.internode
+                                || (has_name && self.value.is_joining(new.host))
+                        }
+                    }
+            };
             Some((old, members().find(is_there)?))
         })
     }
@@ -148,8 +194,13 @@ mod tests {
     fn remarks(value: &ClusterMetadata, alive: &[u128]) -> Vec<String> {
         let seed = Seed { address: member(1).internode, host: None };
         let (alive, seeds) = (alive.iter().copied().map(host), [("one:7000".to_owned(), seed)]);
-        let remarks =
-            MembershipWarnings { value, me: host(2), alive: alive.collect(), seeds: seeds.into() };
+        let remarks = MembershipWarnings {
+            value,
+            me: host(2),
+            alive: alive.collect(),
+            names: BTreeMap::new(),
+            seeds: seeds.into(),
+        };
         [remarks.on_members(), remarks.on_settings()].concat()
     }
 
@@ -204,5 +255,14 @@ mod tests {
             said.len() == 1 && said[0].starts_with("keyspace app is replicated by"),
             "{said:?}"
         );
+    }
+
+    #[test]
+    fn live_members_with_one_client_address_are_reported() {
+        let value = cluster(&[MetadataChange::Join(Member { cql: member(1).cql, ..member(2) })]);
+        let mut warnings = MembershipWarnings::of(&Cluster::new(member(1).host), &value);
+        assert_eq!(warnings.shared_client_address(), None);
+        warnings.alive.insert(member(2).host);
+        assert!(warnings.on_settings().concat().contains("drivers see one node"));
     }
 }

@@ -4,7 +4,7 @@
 //! gossip, anti-entropy ─> the peer's latest place ─> disk
 //! every handshake      ─> present that place ─> the peer has it ─────────> requests may pass
 //!                                               it lacks it ─> new store id, behind the fence
-//!                                               by half of a wait ───────> the peer exits
+//!                                               by half of a wait ───────> see `old_copy`
 //! ```
 //!
 //! Invariant: a node exchanges no request with a peer's run before that run has checked the place
@@ -23,12 +23,14 @@ use tokio::sync::Notify;
 
 use crate::clock::{Clock, Random};
 use crate::cluster::{Cluster, Feature};
+use crate::durations::signed_micros;
 use crate::faults::{Fault, Faults};
 use crate::peer::{Call, Class, Hello, PeerAnswer, PeerRequest, Peers, PlaceExchange};
 use crate::replica::Fence;
-use crate::store::commit::{CommitError, CommitHandle, Mutation, View};
+use crate::store::commit::{CommitError, CommitHandle, Mutation, WriteTxn};
 use crate::store::engine::Engine;
 use crate::store::identity::IdentityError;
+use crate::store::records::old_copy::{LostTime, is_in_doubt};
 use crate::store::records::peer_places::PeerPlaces;
 use crate::store::runs::Runs;
 
@@ -69,8 +71,10 @@ pub struct WitnessState {
     unchecked: Mutex<BTreeSet<HostId>>,
     /// When each host was asked for a place that is now on disk, by this node's wall clock.
     refreshed_us: tokio::sync::Mutex<BTreeMap<HostId, i64>>,
-    /// Held during a renewal, so that several witnesses cause only one.
-    renewing: tokio::sync::Mutex<()>,
+    /// Held while a rollback is recorded or judged, so that several witnesses cause one renewal.
+    pub(super) recovering: tokio::sync::Mutex<()>,
+    /// The names of the tables that may predate a purge.
+    refused_tables: Mutex<String>,
     refusal: Notify,
 }
 
@@ -91,19 +95,36 @@ impl PlaceExchange for Witness {
         snapshot.map_or(Wait::FULL, |snapshot| snapshot.value.waits.of_all())
     }
 
-    async fn check(&self, presented: Option<PlaceReport>, wait: Wait) -> Option<PlaceReport> {
+    async fn check(
+        &self,
+        presented: Option<PlaceReport>,
+        wait: Wait,
+        epoch: u64,
+    ) -> Option<PlaceReport> {
         let runs = self.commits.runs();
         let is_skipped =
             self.faults.on(Fault::CheckOnlyAtStart) && self.commits.store_identity().is_confirmed;
         if let Some(report) = presented.filter(|_| !is_skipped)
             && runs.lacks(self.engine.as_ref(), &report, self.faults)
-            && let Err(error) = self.recover(&report, wait).await
+            && let Err(error) = self.recover(&report, wait, epoch).await
         {
-            tracing::error!(%error, "could not record a rollback of the data directory");
+            // A refused copy stops its store while its handshakes still run.
+            if !matches!(error.downcast_ref(), Some(CommitError::Stopped | CommitError::Lost)) {
+                tracing::error!(%error, "could not record a rollback of the data directory");
+            }
             return None;
         }
         self.advance();
-        (!runs.is_refused()).then(|| self.report())
+        let kept = presented.filter(|_| is_in_doubt(self.engine.as_ref()));
+        (!runs.is_refused()).then(|| kept.unwrap_or_else(|| self.report()))
+    }
+
+    fn doubts(&self, peer: &Hello, presented: &PlaceReport) -> bool {
+        let cluster = &self.cluster;
+        cluster.registered_elsewhere(peer.host, peer.internode).is_some()
+            && (cluster.alive().contains(&peer.host)
+                || cluster.is_barred(peer.host, peer.internode))
+            && self.commits.runs().lacks(self.engine.as_ref(), presented, self.faults)
     }
 
     fn checked(&self, peer: &Hello, presented: Option<PlaceReport>, report: PlaceReport) {
@@ -154,7 +175,14 @@ impl Witness {
     pub async fn save(&self) -> Result<(), CommitError> {
         self.advance();
         let (runs, places) = (self.commits.runs(), self.commits.peer_places());
-        self.commits.commit(Save(Arc::clone(runs), Arc::clone(places))).await
+        runs.note_stored(self.commits.commit(Save(Arc::clone(runs), Arc::clone(places))).await?);
+        Ok(())
+    }
+
+    /// Makes sure that the next report has the store's current time, on which a purge relies.
+    pub async fn update_time(&self) -> Result<(), CommitError> {
+        self.advance();
+        if self.commits.runs().is_report_behind() { self.save().await } else { Ok(()) }
     }
 
     /// Makes sure that all places on disk are younger than a quarter of `wait`. A member does this
@@ -200,23 +228,22 @@ impl Witness {
 
     /// Acts on a rollback by `lost` that a write time bound has revealed. No table has a shorter
     /// wait until all members have places, whose handshake comes first.
-    pub(super) async fn recover_by_bound(&self, lost: Duration) -> Result<(), CommitError> {
-        if self.refuse_if_old(lost, self.gc_age / 2) { Ok(()) } else { self.renew().await }
+    pub(super) async fn recover_by_bound(&self, gap: Duration) -> anyhow::Result<()> {
+        let _turn = self.state.recovering.lock().await;
+        self.renew().await?;
+        let lost = LostTime { copied_us: 0, gap, epoch: self.cluster.epoch() };
+        self.note_loss(lost, Wait::FULL).await
     }
 
-    fn refuse_if_old(&self, lost: Duration, limit: Duration) -> bool {
-        let is_old = lost > limit;
-        if is_old {
-            tracing::info!(?lost, ?limit, "the data directory has gone back too far");
-            self.commits.runs().refuse();
-            self.state.refusal.notify_one();
-        }
-        is_old
+    /// Makes the node exit, because its rows of these tables may predate a purge.
+    pub(super) fn refuse_tables(&self, tables: String) {
+        *self.state.refused_tables.lock() = tables;
+        self.commits.runs().refuse();
+        self.state.refusal.notify_one();
     }
 
     /// Takes a new store id after a rollback, unless this process has generated the current one.
     async fn renew(&self) -> Result<(), CommitError> {
-        let _only_one = self.state.renewing.lock().await;
         let old = self.commits.store_identity();
         if old.is_kept() {
             let new = StoreId(self.random.next_u128());
@@ -237,11 +264,13 @@ impl Witness {
         if let Err(error) = self.save().await {
             tracing::error!(%error, "could not mark the data directory as too old");
         }
-        IdentityError::PredatesPurge
+        IdentityError::PredatesPurge { tables: self.state.refused_tables.lock().clone() }
+            .with_lone_writes(self.engine.as_ref())
     }
 
     /// Acts on a place that this store lacks.
-    async fn recover(&self, lost: &PlaceReport, wait: Wait) -> Result<(), CommitError> {
+    async fn recover(&self, lost: &PlaceReport, wait: Wait, epoch: u64) -> anyhow::Result<()> {
+        let _turn = self.state.recovering.lock().await;
         let runs = self.commits.runs();
         let is_superseded = lost.generation < self.report().generation;
         let is_renewed = is_superseded || !self.commits.store_identity().is_kept();
@@ -249,14 +278,15 @@ impl Witness {
         let is_exempt =
             is_renewed && (self.fence.is_exchanged() || self.faults.on(Fault::RenewalSkipsAge));
         let gap = runs.gap_before(lost);
-        let gap_us = i64::try_from(gap.as_micros()).unwrap_or(i64::MAX);
+        let gap_us = signed_micros(gap);
         let copied_us = runs.wall_us_at(lost.time_us.saturating_sub(gap_us));
-        let limit = wait.age_max(copied_us, self.gc_age / 2);
-        let is_refused = !is_exempt && self.refuse_if_old(gap, limit);
-        if !is_refused && !is_superseded {
+        if !is_superseded {
             self.renew().await?;
             runs.supersede(lost.generation);
             self.save().await?;
+        }
+        if !is_exempt {
+            self.note_loss(LostTime { copied_us, gap, epoch }, wait).await?;
         }
         Ok(())
     }
@@ -282,8 +312,9 @@ impl Witness {
     ) -> bool {
         self.state.met.lock().insert(host);
         // A copy may run at another address. Its places would make the original look rolled back.
-        let registered = self.cluster.snapshot().and_then(|it| Some(it.member(host)?.internode));
-        let checked = checked.filter(|_| registered.is_none_or(|it| it == address));
+        if self.cluster.registered_elsewhere(host, address).is_some() {
+            return false;
+        }
         host != self.cluster.me() && self.commits.peer_places().replace(host, checked, report)
     }
 
@@ -300,11 +331,11 @@ impl Witness {
     }
 }
 
-/// Stores the current run and the places of the peers.
+/// Stores the current run and the places of the peers, and returns the stored time.
 struct Save(Arc<Runs>, Arc<PeerPlaces>);
 
 impl Mutation for Save {
-    type Answer = ();
+    type Answer = i64;
 
     fn size(&self) -> usize {
         size_of::<PlaceReport>()
@@ -314,8 +345,8 @@ impl Mutation for Save {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        self.0.stage(view);
-        self.1.stage(view);
+    fn run(self, txn: &mut WriteTxn<'_>) -> i64 {
+        self.1.stage(txn);
+        self.0.stage(txn)
     }
 }

@@ -6,11 +6,12 @@
 
 use std::fmt;
 use std::io;
-use std::net::IpAddr;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use ring::StoreId;
 use schema::MetadataChange;
 use security::password::Cost;
 use tokio::runtime::Handle;
@@ -19,6 +20,7 @@ use tokio::task::JoinHandle;
 
 use crate::auth::Credentials;
 use crate::clock::{Clock, Random, SystemClock};
+use crate::config::Config;
 use crate::coord::BATCH_DOTS_MAX;
 use crate::network::{Network, TcpNetwork};
 use crate::replica::DiskPool;
@@ -41,13 +43,19 @@ pub struct Environment {
 }
 
 impl Environment {
-    /// The operating system's environment, for a node that listens on `listen` and runs its bulk
-    /// work on `upkeep`, and its expensive requests on `heavy`.
-    pub fn system(listen: IpAddr, upkeep: Handle, heavy: Handle) -> Self {
+    /// The operating system's environment, for a node that runs its bulk work on `upkeep`, and its
+    /// expensive requests on `heavy`.
+    pub fn system(config: &Config, upkeep: Handle, heavy: Handle) -> Self {
+        let mut network = TcpNetwork::from_address(config.listen.address);
+        // With seeds, a node that advertises a seed's address by mistake would split the cluster.
+        if config.cluster.seeds.is_empty() {
+            let advertised = SocketAddr::new(config.listen.advertised(), config.internode.port);
+            network = network.reaching_itself(advertised, config.internode_bind());
+        }
         Self {
             clock: Arc::new(SystemClock),
             random: Random::system(),
-            network: Arc::new(TcpNetwork::from_address(listen)),
+            network: Arc::new(network),
             credentials: None,
             threads: Threads::Own { upkeep, heavy },
         }
@@ -117,8 +125,17 @@ impl Threads {
     }
 }
 
-/// Metadata changes that operators request. Each new value is proposed once.
-pub type Orders = watch::Receiver<Option<MetadataChange>>;
+/// The commands of operators. Each new value is executed once.
+pub type Orders = watch::Receiver<Option<Order>>;
+
+/// An operator's command.
+#[derive(Debug, Clone)]
+pub enum Order {
+    /// Proposes a metadata change.
+    Change(Box<MetadataChange>),
+    /// Forces these stores to be the acceptors.
+    Reform(Vec<StoreId>),
+}
 
 /// The latency of a simulated disk, sampled once per group commit.
 #[derive(Clone)]

@@ -34,6 +34,7 @@ use crate::coord::Coordinator;
 use crate::faults::{Fault, Faults};
 use crate::front::Front;
 use crate::membership::gossip::Heartbeat;
+use crate::membership::may_be_twin;
 use crate::membership::notary::Notary;
 use crate::membership::witness::Witness;
 use crate::peer::{
@@ -123,8 +124,14 @@ impl Handler for PeerHandler {
     async fn handle(
         &self,
         from: Arc<Hello>,
-        received: ReceivedRequest,
+        mut received: ReceivedRequest,
     ) -> Option<(PeerAnswer, Body)> {
+        let is_outsider = self.is_outsider(&from, &received).await;
+        if is_outsider && !is_open_to_outsiders(&received.request) {
+            let has_response =
+                !matches!(received.request, PeerRequest::Gossip | PeerRequest::RelayedRows { .. });
+            return has_response.then(|| response(Err(Refusal::NotReady)));
+        }
         if received.request == PeerRequest::Gossip {
             // A full inbox drops heartbeats. Later ones carry the same state.
             let _ = self.heartbeats.try_send((from.internode, received.body));
@@ -140,8 +147,10 @@ impl Handler for PeerHandler {
             format!("Asked by {}: {}", from.internode, work(&received))
         });
         // Pings wait for the catch-up too: the node that changed the metadata relies on that.
-        if !matches!(received.request, PeerRequest::Register | PeerRequest::RegisterDelta { .. }) {
-            self.catch_up(&from, &received).await;
+        let is_vote =
+            matches!(received.request, PeerRequest::Register | PeerRequest::RegisterDelta { .. });
+        if !is_vote && !is_outsider {
+            self.catch_up(&from, &mut received).await;
         }
         let (answer, body) = response(if self.may_serve(&from, &received) {
             self.execute(&from, received).await
@@ -165,20 +174,45 @@ type Outcome = Result<(PeerAnswer, Body), Refusal>;
 
 impl PeerHandler {
     /// A request about rows is served only under metadata at least as new as the sender's, and only
-    /// for a member. A former member may hold rows that were deleted and purged since it left.
+    /// for a member at its registered address. A former member or a copy may hold rows that were
+    /// deleted and purged since.
     fn may_serve(&self, from: &Hello, received: &ReceivedRequest) -> bool {
         let is_current_member = |snapshot: Arc<Snapshot>| {
-            snapshot.epoch() >= received.epoch && snapshot.member(from.host).is_some()
+            snapshot.epoch() >= received.epoch
+                && snapshot.member(from.host).is_some_and(|it| it.internode == from.internode)
+                && !self.cluster.is_estranged(from.host)
         };
         !needs_membership(&received.request)
             || self.cluster.snapshot().is_some_and(is_current_member)
     }
 
+    /// Whether the sender is estranged or may be a twin, as far as that matters for this request.
+    async fn is_outsider(&self, from: &Hello, received: &ReceivedRequest) -> bool {
+        if self.faults.on(Fault::AdmitTwin) {
+            return false;
+        }
+        // The probe for a twin is itself such a request, and must not cause another probe.
+        if is_open_to_outsiders(&received.request) && received.epoch <= self.cluster.epoch() {
+            return false;
+        }
+        if self.cluster.registered_elsewhere(from.host, from.internode).is_some() {
+            return from.internode != self.internode
+                && Box::pin(may_be_twin(&self.peers, from)).await;
+        }
+        // Gossip shows when an estranged member has other metadata again.
+        received.request != PeerRequest::Gossip && self.cluster.is_estranged(from.host)
+    }
+
     /// Fetches the sender's metadata if it is newer. [`Self::may_serve`] detects a failure.
-    async fn catch_up(&self, from: &Hello, received: &ReceivedRequest) {
+    async fn catch_up(&self, from: &Hello, received: &mut ReceivedRequest) {
         if received.epoch > self.cluster.epoch() {
             let deadline = self.clock.now() + Duration::from_millis(received.wait_ms.into());
             self.metadata_cache.catch_up(from.internode, received.epoch, deadline).await;
+            if matches!(received.request, PeerRequest::Write { .. }) {
+                // The write must not be stamped after its sender has reported a timeout.
+                let left = deadline.saturating_duration_since(self.clock.now());
+                received.wait_ms = left.as_millis().try_into().unwrap_or(received.wait_ms);
+            }
         }
     }
 
@@ -191,16 +225,22 @@ impl PeerHandler {
             PeerRequest::Ping | PeerRequest::Gossip | PeerRequest::RelayedRows { .. } => {
                 Ok((PeerAnswer::Pong, self.shared_time()))
             }
+            PeerRequest::ReadClock => {
+                Ok(with_body(PeerAnswer::Pong, encode(&self.clock.wall_us())))
+            }
             PeerRequest::Metadata => self.metadata(None),
             PeerRequest::MetadataDelta { base } => self.metadata(Some(base)),
-            PeerRequest::Register => self.vote(received.body, None).await,
-            PeerRequest::RegisterDelta { base } => self.vote(received.body, Some(base)).await,
+            PeerRequest::Register => self.vote(from.host, received.body, None).await,
+            PeerRequest::RegisterDelta { base } => {
+                self.vote(from.host, received.body, Some(base)).await
+            }
             PeerRequest::Propose => {
-                let outcome = self.proposals.propose_forwarded(&received.body, wait).await?;
+                let outcome =
+                    self.proposals.propose_forwarded(from.host, &received.body, wait).await?;
                 Ok(with_body(PeerAnswer::Proposed, encode(&outcome)))
             }
             PeerRequest::HighestEpoch { store } => self.highest_bound(store),
-            PeerRequest::CheckPlace => self.check_place(&received.body).await,
+            PeerRequest::CheckPlace => self.check_place(&received.body, received.epoch).await,
             PeerRequest::DepositTicket { number } => {
                 Ok(verdict(self.notary.accept(&self.cluster, from.host, number)))
             }
@@ -208,7 +248,7 @@ impl PeerHandler {
                 Ok(verdict(self.notary.approve(from.host, number)))
             }
             PeerRequest::Write { level, as_stand_in } => {
-                self.write(received.body, level, as_stand_in, wait, received.trace).await
+                self.write(from.host, received.body, level, as_stand_in, wait, received.trace).await
             }
             PeerRequest::ReadRow { .. }
             | PeerRequest::ReadNewer { .. }
@@ -238,7 +278,7 @@ impl PeerHandler {
             PeerRequest::InheritChanges => self.inherit_changes(&received.body).await,
             PeerRequest::AnnounceDelete => self.announce_delete(&received.body).await,
             PeerRequest::Search => self.search(&received.body, wait).await,
-            PeerRequest::Probe { host } => self.probe(host, wait).await,
+            PeerRequest::Probe { host } => self.probe(from, host, wait).await,
             PeerRequest::Hint { missed } => self.keep_hints(received.body, &missed).await,
             // 0.1.4 sends these while it has only a part of this node's gossip, and tries again.
             PeerRequest::Exchange { .. }
@@ -302,18 +342,31 @@ impl PeerHandler {
     }
 
     /// Pings a member on behalf of a node that gets no response from it.
-    async fn probe(&self, host: HostId, wait: Duration) -> Outcome {
+    async fn probe(&self, from: &Hello, host: HostId, wait: Duration) -> Outcome {
         let snapshot = self.cluster.snapshot().ok_or(Refusal::NotReady)?;
         let member = snapshot.member(host).ok_or(Refusal::NotReady)?;
         // Leave a quarter of the sender's timeout for the response.
-        let answers =
-            self.peers.call(member, &Call::ping().at_epoch(0), wait / 4 * 3).await.is_ok();
+        let deadline = self.clock.now() + wait / 4 * 3;
+        let reply = self.peers.send(member, &Call::ping().at_epoch(0), deadline).await;
+        // A node that looks for its twin may itself be reachable at its old address.
+        let answers = reply.is_ok_and(|reply| reply.from.internode != from.internode);
         Ok((if answers { PeerAnswer::Pong } else { PeerAnswer::NoResponse }, Body::new()))
     }
 }
 
 fn response(outcome: Outcome) -> (PeerAnswer, Body) {
     outcome.unwrap_or_else(|refusal| (PeerAnswer::Refused(refusal), Body::new()))
+}
+
+/// Whether a request changes nothing, and lets an outsider learn what the cluster has decided.
+fn is_open_to_outsiders(request: &PeerRequest) -> bool {
+    matches!(
+        request,
+        PeerRequest::Ping
+            | PeerRequest::Probe { .. }
+            | PeerRequest::Metadata
+            | PeerRequest::MetadataDelta { .. }
+    )
 }
 
 /// Whether a request reads or changes rows. The match has no wildcard, so that a new message cannot
@@ -364,6 +417,7 @@ fn needs_membership(request: &PeerRequest) -> bool {
         | PeerRequest::KeepBatch { .. }
         | PeerRequest::ForgetBatch { .. } => true,
         PeerRequest::Ping
+        | PeerRequest::ReadClock
         | PeerRequest::Metadata
         | PeerRequest::MetadataDelta { .. }
         | PeerRequest::Register
@@ -437,7 +491,7 @@ fn done(answer: &PeerAnswer, body: &Body) -> String {
 fn refusal(failure: &WriteFailure) -> Refusal {
     match failure {
         WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => Refusal::Damaged,
-        WriteFailure::Epoch(_) | WriteFailure::Moved => Refusal::NotReady,
+        WriteFailure::Epoch(_) | WriteFailure::Withdrawn => Refusal::NotReady,
         WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => Refusal::Overloaded,
         WriteFailure::NoSpace => Refusal::NoSpace,
         WriteFailure::Store | WriteFailure::NoSpaceAfterSending => Refusal::StoreFailed,

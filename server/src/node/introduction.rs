@@ -2,14 +2,13 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use crate::auth::Security;
 use crate::clock::Clock;
 use crate::cluster::{Cluster, RefusalKind, Skews};
 use crate::membership::witness::Witness;
-use crate::network::Network;
-use crate::peer::{Class, Handshake, Hello, PROTOCOL, PlaceExchange};
+use crate::network::{Network, PauseDetector, PauseWatch};
+use crate::peer::{Class, CompressionPolicy, Handshake, Hello, PROTOCOL, PlaceExchange};
 
 /// This node's identity, for handshakes.
 #[derive(Debug)]
@@ -18,14 +17,19 @@ pub(crate) struct NodeHandshake {
     pub(crate) witness: Arc<Witness>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) network: Arc<dyn Network>,
+    pub(crate) pauses: Arc<PauseDetector>,
     pub(crate) cluster_name: String,
     pub(crate) internode: SocketAddr,
-    pub(crate) skew_warn: Duration,
-    pub(crate) skews: Skews,
+    pub(crate) compression: CompressionPolicy,
+    pub(crate) skews: Arc<Skews>,
     pub(crate) security: Option<Arc<Security>>,
 }
 
 impl Handshake for NodeHandshake {
+    fn watch_pauses(&self) -> PauseWatch {
+        self.pauses.watch()
+    }
+
     fn hello(&self, class: Class) -> Hello {
         let snapshot = self.cluster.snapshot();
         Hello {
@@ -54,15 +58,15 @@ impl Handshake for NodeHandshake {
         self.cluster.refusals().clear(peer.internode, RefusalKind::ByThisNode);
         self.cluster.refusals().clear(peer.internode, RefusalKind::ByPeer);
         self.cluster.note_store_address(peer.store, peer.internode);
-        let skew_us = peer.wall_us.saturating_sub(self.clock.wall_us());
-        self.skews.note(peer.host, skew_us);
-        if u128::from(skew_us.unsigned_abs()) > self.skew_warn.as_micros() {
-            tracing::warn!(peer = %peer.host, skew_us, "the clocks of two nodes differ");
-        }
+        self.skews.note(peer.host, peer.wall_us, self.clock.now());
     }
 
     fn places(&self) -> Option<&dyn PlaceExchange> {
         Some(self.witness.as_ref())
+    }
+
+    fn compression(&self) -> Option<&CompressionPolicy> {
+        Some(&self.compression)
     }
 
     fn security(&self) -> Option<&Arc<Security>> {

@@ -21,18 +21,16 @@ use crate::backup::{BackupServiceParts, Backups, Restore, RestoreParts};
 use crate::clock::{Clock, HybridClock, LEASE_US, Random};
 use crate::cluster::{Cluster, Phase, Skews};
 use crate::config::{ByteSize, Config, Machine, MemorySizes};
-use crate::coord::{
-    BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, StreamHistory, Timeouts,
-};
+use crate::coord::{BACKGROUND_MAX, Coordinator, CoordinatorParts, ReplicaPlanCache, Timeouts};
 use crate::faults::Fault;
 use crate::front::{Front, FrontParts};
 use crate::membership::gossip::Heartbeat;
 use crate::membership::notary::Notary;
 use crate::membership::witness::{Witness, WitnessState};
-use crate::membership::{FormationSettings, MemberAddress, Membership};
+use crate::membership::{FormationSettings, MemberAddress, Membership, ReplacementSettings};
 use crate::memory::{LARGE_BYTES, Memory};
-use crate::network::Network;
-use crate::peer::{Peers, Pool, PoolOptions};
+use crate::network::{Network, PauseDetector};
+use crate::peer::{CompressionPolicy, Peers, Pool, PoolOptions};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::replica::{DigestOptions, Digests, Fence, Replica, StandInQuota};
 use crate::reports::Reports;
@@ -107,7 +105,8 @@ impl NodeParts {
         opened.add_cache(cache_bytes(&config) / ROW_CACHE_DIVISOR, config.faults());
         let engine = Arc::clone(&opened.engine);
         let start = clock_bound::boot(engine.as_ref(), clock.wall_us(), LEASE_US)?;
-        let write_clock = Arc::new(HybridClock::new(clock.clone(), start.floor_us, start.bound_us));
+        let write_clock = HybridClock::new(clock.clone(), start.floor_us, start.bound_us);
+        let write_clock = Arc::new(write_clock.with_faults(config.faults()));
         let (memory, limits) = memory_limits(&config, &threads);
         let faults = config.faults();
         faults.log();
@@ -115,16 +114,13 @@ impl NodeParts {
         commits.logs().follow(Arc::clone(&cluster), Arc::clone(&clock));
         let fence = Arc::new(Fence::load(engine.as_ref(), commits.clone())?.with_faults(faults));
         let witness = witness(&config, &cluster, &commits, &engine, &fence, &clock, &random);
-        let introduction = introduction(&config, &witness, &network, &auth);
+        let introduction = introduction(&config, &witness, &write_clock, &network, &auth);
         let pool = Pool::new(introduction.clone(), pool_options(&config, &clock, network));
         let pool = Arc::new(pool.with_large_rows(&memory, threads.heavy()));
         let peers = Peers { cluster: cluster.clone(), pool: pool.clone(), clock: clock.clone() };
-        let metadata_cache = Arc::new(MetadataCache::new(
-            Arc::clone(&cluster),
-            commits.clone(),
-            Arc::clone(&pool),
-            Arc::clone(&clock),
-        ));
+        let metadata_cache =
+            MetadataCache::new(cluster.clone(), commits.clone(), pool.clone(), clock.clone());
+        let metadata_cache = Arc::new(metadata_cache.with_faults(faults));
         let replica = replica(&config, &engine, &commits, &threads).with_memory(memory);
         let replica = Arc::new(replica.behind(fence.clone()));
         let coordinator = Coordinator::new(CoordinatorParts {
@@ -140,7 +136,6 @@ impl NodeParts {
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
-            streams: StreamHistory::default(),
             heavy: threads.heavy(),
             faults,
         });
@@ -254,7 +249,7 @@ impl NodeParts {
         let generation_s = self.clock.wall_us() / 1_000_000;
         LocalNode {
             host: self.cluster.me(),
-            cql: advertised(&self.config, self.config.cql.port),
+            cql: self.config.cql_advertised(),
             internode: advertised(&self.config, self.config.internode.port),
             listen: self.config.listen.address,
             datacenter: self.config.node.datacenter.clone(),
@@ -366,6 +361,8 @@ impl NodeParts {
             replica: Arc::clone(&self.replica),
             clock: Arc::clone(&self.clock),
             vector_bytes_max: memory_sizes(&self.config, &self.threads).vectors,
+            reclaimer: Arc::clone(&self.reclaimer),
+            view_filter: plan::view_filter,
         }
     }
 
@@ -423,9 +420,14 @@ impl NodeParts {
                 is_secured: self.auth.is_strict(),
             },
             weight: self.config.node.weight,
+            replacement: ReplacementSettings::new(
+                &self.config,
+                super::machine::node_name(&self.config),
+            ),
+            reports: Arc::clone(&self.reports),
             address: MemberAddress {
                 internode: advertised(&self.config, self.config.internode.port),
-                cql: advertised(&self.config, self.config.cql.port),
+                cql: self.config.cql_advertised(),
                 datacenter: self.config.node.datacenter.clone(),
                 rack: self.config.node.rack.clone(),
             },
@@ -548,6 +550,7 @@ fn witness(
 fn introduction(
     config: &Config,
     witness: &Arc<Witness>,
+    write_clock: &Arc<HybridClock>,
     network: &Arc<dyn Network>,
     auth: &AuthParts,
 ) -> Arc<NodeHandshake> {
@@ -556,10 +559,16 @@ fn introduction(
         witness: Arc::clone(witness),
         clock: Arc::clone(&witness.clock),
         network: Arc::clone(network),
+        pauses: PauseDetector::new(Arc::clone(&witness.clock), config.timeouts.write),
         cluster_name: config.cluster.name.clone(),
         internode: advertised(config, config.internode.port),
-        skew_warn: config.clock.skew_warn,
-        skews: Skews::default(),
+        compression: CompressionPolicy::new(config),
+        skews: Arc::new(Skews::new(
+            Arc::clone(&witness.cluster),
+            Arc::clone(&witness.clock),
+            Arc::clone(write_clock),
+            config.clock.skew_warn,
+        )),
         security: auth.security.clone(),
     })
 }

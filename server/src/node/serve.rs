@@ -12,7 +12,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{sleep, timeout, timeout_at};
 
 use super::auth_parts::credentials;
-use super::environment::{CommitLoopHandle, Environment, Orders, Threads};
+use super::client_port::{ClientPort, Initializer};
+use super::environment::{CommitLoopHandle, Environment, Order, Orders, Threads};
 use super::files::Files;
 use super::jobs::Jobs;
 use super::machine::{node_name, size_store};
@@ -20,10 +21,12 @@ use super::parts::{NodeParts, advertised, block_cache_bytes};
 use crate::auth::{PendingConnections, Security};
 use crate::clock::{Clock, Random};
 use crate::config::{Config, StoreSizes};
+use crate::faults::Fault;
 use crate::front::Front;
+use crate::membership::clock_probes;
 use crate::membership::gossip::{self, GossipOptions, Heartbeat, INBOX_MAX, PeerAhead};
-use crate::membership::notary;
-use crate::network::{ListenSocket, Purpose};
+use crate::membership::{DirectoryRefused, notary};
+use crate::network::{Cuts, ListenSocket, Purpose};
 use crate::peer::{Handshake, Listener};
 use crate::register::{MetadataCache, ProposalQueue, Proposals};
 use crate::store::engine::Engine;
@@ -67,7 +70,8 @@ pub enum Ended {
 /// the cluster within `node.leave_on_stop`.
 ///
 /// `version` names the release and the commit of this build. `upkeep` is the runtime for repair,
-/// streaming and purging, and `heavy` that for expensive requests.
+/// streaming and purging, and `heavy` that for expensive requests. Only the nodes of a playground
+/// have `cuts`. With an `initializer`, the CQL port opens only after that has succeeded.
 ///
 /// # Errors
 /// The configuration, the data directory or a port prevents the start, or a background job ends.
@@ -75,15 +79,21 @@ pub async fn run(
     mut config: Config,
     version: &'static str,
     [upkeep, heavy]: [Handle; 2],
+    cuts: Option<Cuts>,
+    initializer: Option<Initializer>,
     stop: impl Future<Output = ()>,
     leave: impl Future<Output = ()>,
 ) -> anyhow::Result<Ended> {
-    let mut environment = Environment::system(config.listen.address, upkeep, heavy);
+    let mut environment = Environment::system(&config, upkeep, heavy);
+    if let Some(cuts) = cuts {
+        environment.network = cuts.apply_to(environment.network);
+    }
     #[cfg(feature = "faults")]
     if let Some(file) = config.testing.clock_file.clone() {
         environment.clock = Arc::new(crate::clock::SkippingClock::new(file));
     }
     environment.credentials = credentials(&config, &environment.clock)?;
+    super::clone::check_start(&config).await?;
     let files = Files::take(&mut config);
     let sizes = size_store(&mut config);
     let stop = stop.shared();
@@ -99,7 +109,7 @@ pub async fn run(
     let Some(opened) = opened else { return Ok(restart()) };
     let engine = Arc::clone(&opened.engine);
     let damage = engine.maintenance().watch_damage();
-    let ended = serve(config, version, opened, environment, stop, leave).await;
+    let ended = serve(config, version, opened, environment, initializer, stop, leave).await;
     engine.maintenance().stop();
     // Damage may be detected before `serve` watches for it. It is the cause of any later error.
     match ended {
@@ -126,7 +136,7 @@ pub async fn run_on(
     environment: Environment,
     stop: impl Future<Output = ()>,
 ) -> anyhow::Result<()> {
-    serve(config, version, opened, environment, stop, std::future::pending()).await.map(drop)
+    serve(config, version, opened, environment, None, stop, std::future::pending()).await.map(drop)
 }
 
 async fn serve(
@@ -134,15 +144,19 @@ async fn serve(
     version: &'static str,
     opened: OpenStore,
     environment: Environment,
+    initializer: Option<Initializer>,
     stop: impl Future<Output = ()>,
     leave: impl Future<Output = ()>,
 ) -> anyhow::Result<Ended> {
-    let listeners = Listeners::bind(&config, &environment).await?;
+    let listeners = Listeners::bind(&config, &environment, initializer).await?;
     let (threads, first_sequence) = (environment.threads.clone(), opened.first_sequence);
     let (parts, queued, commit_loop) = NodeParts::new(config, version, opened, environment)?;
     let mut committing = CommitLoopHandle::start(commit_loop, Arc::clone(&parts.engine), threads)?;
-    parts.metadata_cache.load(parts.engine.as_ref()).context("cannot read the metadata on disk")?;
-    if let Err(refusal) = Security::check_start(parts.auth.security.as_deref(), &parts.cluster) {
+    parts.metadata_cache.load(&parts.engine).context("cannot read the metadata on disk")?;
+    let mark = parts.membership().check_mark().await;
+    if let Err(refusal) =
+        mark.and(Security::check_start(parts.auth.security.as_deref(), &parts.cluster))
+    {
         parts.commits.stop();
         committing.ended().await;
         return Err(refusal);
@@ -154,7 +168,15 @@ async fn serve(
     );
     parts.anti_entropy.resume(first_sequence);
     let front = parts.front();
-    let mut jobs = parts.start(&front, queued, listeners)?;
+    let (refuse, refused) = oneshot::channel();
+    let mut jobs = parts.start(&front, queued, listeners, refuse)?;
+    let refused = async {
+        tokio::select! {
+            biased;
+            too_old = parts.witness.refused() => anyhow::Error::from(too_old),
+            Ok(refusal) = refused => refusal.into(),
+        }
+    };
     let departure = parts.departure();
     let outcome = tokio::select! {
         biased;
@@ -164,12 +186,12 @@ async fn serve(
         ended = departure.begin_when(leave) => Ok(ended),
         failure = committing.failed() => return Err(failure.into()),
         reason = damaged(parts.engine.as_ref()) => bail!("the store is damaged: {reason}"),
-        refusal = parts.witness.refused() => {
+        refusal = refused => {
             // Draining would serve more of the old rows.
             drop(jobs);
             parts.commits.stop();
             _ = timeout(STORE_STOP_MAX, committing.ended()).await;
-            return Err(refusal.into());
+            return Err(refusal);
         }
         ended = jobs.ended() => Err(ended),
     };
@@ -188,7 +210,7 @@ async fn serve(
     let stop_store = async {
         // Without this, the stored places are only some seconds older.
         _ = parts.witness.save().await;
-        parts.coordinator.save_batch_actors().await;
+        parts.coordinator.logged_batches().save_actors().await;
         parts.replica.drain_prefetches().await;
         parts.anti_entropy.save_trust().await;
         parts.commits.stop();
@@ -264,19 +286,23 @@ async fn open(
 
 /// The listening sockets of a node.
 struct Listeners {
-    cql: Box<dyn ListenSocket>,
+    cql: ClientPort,
     internode: Listener,
     /// `None` in the simulation.
     admin: Option<Box<dyn ListenSocket>>,
 }
 
 impl Listeners {
-    async fn bind(config: &Config, environment: &Environment) -> anyhow::Result<Self> {
+    async fn bind(
+        config: &Config,
+        environment: &Environment,
+        initializer: Option<Initializer>,
+    ) -> anyhow::Result<Self> {
         let bound = |address: SocketAddr| move || format!("cannot listen on {address}");
         let internode = config.internode_bind();
         let frame_bytes_max = config.internode.frame_bytes_max.as_len();
         let network = environment.network.as_ref();
-        let cql = network.listen(config.cql_bind(), Purpose::Clients).await;
+        let cql = ClientPort::bind(network, config.cql_bind(), initializer).await;
         let peers = Listener::bind(network, internode, frame_bytes_max).await;
         let admin = match environment.threads {
             Threads::Own { .. } => {
@@ -285,11 +311,7 @@ impl Listeners {
             }
             Threads::None { .. } => None,
         };
-        Ok(Self {
-            cql: cql.with_context(bound(config.cql_bind()))?,
-            internode: peers.with_context(bound(internode))?,
-            admin,
-        })
+        Ok(Self { cql: cql?, internode: peers.with_context(bound(internode))?, admin })
     }
 }
 
@@ -300,8 +322,11 @@ impl NodeParts {
         front: &Arc<Front>,
         queued: ProposalQueue,
         listeners: Listeners,
+        refuse: oneshot::Sender<DirectoryRefused>,
     ) -> anyhow::Result<Jobs> {
+        self.cluster.set_initializing(listeners.cql.is_temporary());
         let mut jobs = Jobs::default();
+        self.detect_pauses(&mut jobs)?;
         let (heartbeats, inbox) = mpsc::channel(INBOX_MAX);
         let (ahead, announced_ahead) = watch::channel(None);
         let local: Arc<dyn Handshake> = self.introduction.clone();
@@ -319,7 +344,7 @@ impl NodeParts {
         let proposals = Arc::clone(&self.proposals);
         jobs.start("proposals", async move { proposals.work(queued).await });
         let membership = self.membership();
-        jobs.start("membership", async move { membership.run().await });
+        jobs.start("membership", async move { _ = refuse.send(membership.run().await) });
         let (witness, peers) = (Arc::clone(&self.witness), self.peers.clone());
         jobs.start("witness", async move { witness.run(&peers).await });
         let write_clock = Arc::clone(&self.write_clock);
@@ -328,12 +353,17 @@ impl NodeParts {
         let (cluster, engine) = (Arc::clone(&self.cluster), Arc::clone(&self.engine));
         let dropped_rows =
             DroppedRows { cluster, engine, garbage: Arc::clone(self.replica.garbage()) };
-        jobs.start_on(&bulk, "dropped rows", async move { dropped_rows.run().await });
+        jobs.start_on(&bulk, "dropped rows", dropped_rows.run_as_member(Arc::clone(&self.phase)));
         let handoff = self.handoff();
         jobs.start("handoff", async move { handoff.run().await });
         let coordinator = Arc::clone(&self.coordinator);
         let age_max = self.config.gc.age / 2;
-        jobs.start("logged batches", async move { coordinator.replay_batches(age_max).await });
+        jobs.start("logged batches", async move {
+            coordinator.logged_batches().run_replay(age_max).await;
+        });
+        let faults = self.config.faults();
+        let health = upkeep::disk_health::watch(self.replica.clone(), self.cluster.clone(), faults);
+        jobs.start("disk health", health);
         jobs.start("paxos", Arc::clone(&self.serial).run());
         let reclaimer = Arc::clone(&self.reclaimer);
         jobs.start_on(&bulk, "purge", async move { reclaimer.run().await });
@@ -355,7 +385,11 @@ impl NodeParts {
         jobs.start_on(&bulk, "anti-entropy", async move { anti_entropy.run().await });
         jobs.start("metadata", follow(Arc::clone(&self.metadata_cache), announced_ahead));
         if let Threads::Own { .. } = self.threads {
-            jobs.start("disk room", upkeep::reclaim::disk_room::keep(Arc::clone(&self.engine)));
+            let home = self.config.node.data_dir.clone();
+            jobs.start(
+                "disk room",
+                upkeep::reclaim::disk_room::keep(Arc::clone(&self.engine), home),
+            );
             let (replica, clock) = (Arc::clone(&self.replica), Arc::clone(&self.clock));
             jobs.start("compaction", upkeep::reclaim::compaction::run(replica, clock));
             let (engine, clock) = (Arc::clone(&self.engine), Arc::clone(&self.clock));
@@ -380,20 +414,30 @@ impl NodeParts {
         let time = Arc::clone(&front.time);
         jobs.start("shared time", upkeep::shared_time::keep(self.peers.clone(), time));
         jobs.start("request statistics", Arc::clone(front).keep_samples());
-        let front = Arc::clone(front);
-        let (cluster, clock) = (Arc::clone(&self.cluster), Arc::clone(&self.clock));
-        // Until the node has heard from its peers, it could only fail requests as unavailable.
-        // Correctness does not depend on this wait, so the simulation skips it to test the node in
-        // its most fragile state.
-        let waits = matches!(self.threads, Threads::Own { .. });
-        jobs.start("clients", async move {
-            if waits {
-                cluster.snapshot_with_liveness(clock.as_ref()).await;
-            }
-            front.serve(listeners.cql).await;
-        });
+        self.serve_clients(&mut jobs, Arc::clone(front), listeners.cql);
         self.gossip(&mut jobs, inbox, ahead)?;
         Ok(jobs)
+    }
+
+    /// Starts the heartbeat whose gaps show a pause. Its thread ends with the node.
+    fn detect_pauses(&self, jobs: &mut Jobs) -> std::io::Result<()> {
+        if self.config.faults().on(Fault::IgnorePause) {
+            return Ok(());
+        }
+        let detector = Arc::downgrade(&self.introduction.pauses);
+        let intervals = std::iter::from_fn(move || Some(detector.upgrade()?.beat()));
+        match self.threads {
+            Threads::Own { .. } => {
+                let thread = std::thread::Builder::new().name("pauses".to_owned());
+                thread.spawn(move || intervals.for_each(std::thread::sleep))?;
+            }
+            Threads::None { .. } => jobs.start("pauses", async move {
+                for interval in intervals {
+                    sleep(interval).await;
+                }
+            }),
+        }
+        Ok(())
     }
 
     /// Starts gossip. Its thread has no state on disk, so it simply ends with the process.
@@ -413,6 +457,14 @@ impl NodeParts {
         };
         let (peers, witness) = (self.peers.clone(), Arc::clone(&self.witness));
         let gossiping = gossip::run(options, peers, witness, self.phase.clone(), inbox, ahead);
+        let probing = clock_probes::run(self.peers.clone(), self.introduction.skews.clone());
+        let gossiping = async move {
+            tokio::select! {
+                biased;
+                ended = gossiping => ended,
+                () = probing => Ok(()),
+            }
+        };
         match self.threads {
             Threads::Own { .. } => {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -433,9 +485,13 @@ async fn execute(proposals: Arc<Proposals>, clock: Arc<dyn Clock>, mut orders: O
     orders.mark_unchanged();
     while orders.changed().await.is_ok() {
         let order = orders.borrow_and_update().clone();
-        if let Some(change) = order
-            && let Err(error) = proposals.propose(change, clock.now() + ORDER_MAX).await
-        {
+        let deadline = clock.now() + ORDER_MAX;
+        let outcome = match order {
+            Some(Order::Change(change)) => proposals.propose(*change, deadline).await,
+            Some(Order::Reform(stores)) => proposals.reform(&stores, deadline).await,
+            None => continue,
+        };
+        if let Err(error) = outcome {
             tracing::info!(%error, "an operator command failed");
         }
     }

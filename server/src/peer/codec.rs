@@ -2,13 +2,18 @@
 //!
 //! ```text
 //! [length u32][crc32 of length][crc32 u32][head length u32][head: postcard][body]      big endian
+//! [length u32][crc32 of length][crc32 u32][2^31 + plain length u32][LZ4 block]         compressed
 //! ```
 //! `length` counts everything after itself, and `crc32` covers everything after itself. The length
 //! has its own checksum, because a flipped bit in it could make the reader wait for bytes that
 //! never come. The buffer grows as bytes arrive, and is never allocated from the declared length.
+//!
+//! The LZ4 block holds everything that `crc32` covers in the plain frame, and `crc32` stays the
+//! same. The size limit applies to the plain frame, and is checked before the decompression.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio_util::codec::Decoder;
+use wire::Compression;
 
 use super::message::{Body, Head};
 
@@ -47,6 +52,12 @@ const LENGTH: usize = 4;
 const CHECKSUM: usize = 4;
 const HEAD_LENGTH: usize = 4;
 
+/// This bit, in the place of the head's length, marks a compressed frame.
+const COMPRESSED: usize = 1 << 31;
+
+/// The compression of shorter frames would save little.
+const COMPRESSED_BYTES_MIN: usize = 512;
+
 /// Reads frames of at most `bytes_max` bytes.
 #[derive(Debug, Clone)]
 pub(super) struct FrameDecoder {
@@ -61,7 +72,7 @@ impl Decoder for FrameDecoder {
         if bytes.len() < LENGTH + CHECKSUM {
             return Ok(None);
         }
-        let len = u32::from_be_bytes([bytes[0], bytes[1], bytes[2], bytes[3]]) as usize;
+        let len = peek_u32(bytes);
         if bytes[LENGTH..LENGTH + CHECKSUM] != length_checksum(&bytes[..LENGTH]) {
             return Err(CodecError::Checksum);
         }
@@ -76,7 +87,7 @@ impl Decoder for FrameDecoder {
             return Err(CodecError::Malformed);
         }
         frame.advance(LENGTH + CHECKSUM);
-        read(frame).map(Some)
+        read(frame, self.bytes_max).map(Some)
     }
 }
 
@@ -84,11 +95,15 @@ fn length_checksum(length: &[u8]) -> [u8; CHECKSUM] {
     crc32fast::hash(length).to_be_bytes()
 }
 
-fn read(mut frame: Bytes) -> Result<Frame, CodecError> {
+fn read(mut frame: Bytes, bytes_max: usize) -> Result<Frame, CodecError> {
     if frame.len() < CHECKSUM + HEAD_LENGTH {
         return Err(CodecError::Malformed);
     }
-    if frame.get_u32() != crc32fast::hash(&frame) {
+    let checksum = frame.get_u32();
+    if let Some(plain_len) = peek_u32(&frame).checked_sub(COMPRESSED) {
+        frame = decompress(&frame[HEAD_LENGTH..], plain_len, bytes_max)?;
+    }
+    if checksum != crc32fast::hash(&frame) {
         return Err(CodecError::Checksum);
     }
     let head_len = frame.get_u32() as usize;
@@ -98,6 +113,18 @@ fn read(mut frame: Bytes) -> Result<Frame, CodecError> {
     let head = frame.split_to(head_len);
     let (head, rest) = postcard::take_from_bytes(&head).map_err(|_| CodecError::Malformed)?;
     if rest.is_empty() { Ok(Frame { head, body: frame }) } else { Err(CodecError::Malformed) }
+}
+
+fn decompress(block: &[u8], plain_len: usize, bytes_max: usize) -> Result<Bytes, CodecError> {
+    let len = CHECKSUM + CHECKSUM + plain_len;
+    if len > bytes_max {
+        return Err(CodecError::TooLong { len, max: bytes_max });
+    }
+    if plain_len < HEAD_LENGTH {
+        return Err(CodecError::Malformed);
+    }
+    let plain = Compression::Lz4.unpack_block(block, plain_len);
+    plain.map(BytesMut::freeze).map_err(|_| CodecError::Checksum)
 }
 
 /// An upper bound on the encoded size of a head.
@@ -124,14 +151,55 @@ pub(super) fn write(head: &Head, body: &Body, out: &mut BytesMut) {
         out.put_slice(piece);
     }
     let frame = &mut out[start..];
-    let len = frame.len() - LENGTH;
-    put_u32(frame, len);
-    let (length, rest) = frame.split_at_mut(LENGTH);
-    rest[..CHECKSUM].copy_from_slice(&length_checksum(length));
-    let rest = &mut rest[CHECKSUM..];
+    put_length(frame);
+    let rest = &mut frame[LENGTH + CHECKSUM..];
     put_u32(&mut rest[CHECKSUM..], head_len);
     let checksum = crc32fast::hash(&rest[CHECKSUM..]);
     rest[..CHECKSUM].copy_from_slice(&checksum.to_be_bytes());
+}
+
+/// Compresses the large frames in `out[start..]`, which must consist of whole plain frames.
+pub(super) fn compress(out: &mut BytesMut, start: usize) {
+    let mut source = start;
+    let mut target = start;
+    while source < out.len() {
+        let end = source + LENGTH + peek_u32(&out[source..]);
+        let len = compress_frame(&mut out[source..end]);
+        out.copy_within(source..source + len, target);
+        source = end;
+        target += len;
+    }
+    out.truncate(target);
+}
+
+/// Compresses a frame in place, if that shortens it. Returns its new size.
+fn compress_frame(frame: &mut [u8]) -> usize {
+    let plain = &mut frame[LENGTH + CHECKSUM + CHECKSUM..];
+    let plain_len = plain.len();
+    if !(COMPRESSED_BYTES_MIN..COMPRESSED).contains(&plain_len) {
+        return frame.len();
+    }
+    let block = Compression::Lz4.pack_block(plain);
+    let packed_len = HEAD_LENGTH + block.len();
+    if packed_len >= plain_len {
+        return frame.len();
+    }
+    put_u32(plain, COMPRESSED + plain_len);
+    plain[HEAD_LENGTH..packed_len].copy_from_slice(&block);
+    let len = frame.len() - plain_len + packed_len;
+    put_length(&mut frame[..len]);
+    len
+}
+
+/// Fills in the length of a frame, and the checksum of that length.
+fn put_length(frame: &mut [u8]) {
+    let (length, rest) = frame.split_at_mut(LENGTH);
+    put_u32(length, rest.len());
+    rest[..CHECKSUM].copy_from_slice(&length_checksum(length));
+}
+
+fn peek_u32(mut bytes: &[u8]) -> usize {
+    bytes.get_u32() as usize
 }
 
 fn put_u32(out: &mut [u8], value: usize) {
@@ -187,7 +255,66 @@ mod tests {
         assert!(matches!(decoder().decode(&mut bytes), Err(CodecError::TooLong { .. })));
     }
 
+    #[test]
+    fn a_compressed_frame_keeps_its_format() {
+        let bytes: &[u8] = &[
+            0, 0, 0, 32, 26, 42, 255, 212, 185, 42, 114, 17, 128, 0, 2, 96, 143, 0, 0, 0, 4, 3, 1,
+            2, 5, 1, 0, 255, 255, 66, 80, 5, 5, 5, 5, 5,
+        ];
+        let mut bytes = BytesMut::from(bytes);
+        let head = Head::Answer { id: 1, epoch: 2, answer: PeerAnswer::Applied };
+        let body = Bytes::from(vec![5; 600]);
+        assert_eq!(decoder().decode(&mut bytes).unwrap(), Some(Frame { head, body }));
+    }
+
+    #[test]
+    fn the_limit_applies_to_the_decompressed_frame() {
+        let (_, mut bytes) = frame(1, &vec![7; 100_000]);
+        let len = bytes.len() - LENGTH;
+        compress(&mut bytes, 0);
+        assert!(bytes.len() < 1_000);
+        let decode = |bytes_max| FrameDecoder { bytes_max }.decode(&mut bytes.clone());
+        assert_eq!(decode(len).unwrap().unwrap().body.len(), 100_000);
+        assert!(matches!(decode(len - 1), Err(CodecError::TooLong { .. })));
+    }
+
+    #[test]
+    fn no_flipped_bit_changes_a_compressed_message() {
+        let (_, mut intact) = frame(1, &b"0123456789".repeat(99));
+        compress(&mut intact, 0);
+        let sent = decoder().decode(&mut intact.clone()).unwrap();
+        for bit in 0..intact.len() * 8 {
+            let mut bytes = intact.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            match decoder().decode(&mut bytes) {
+                // An LZ4 block has a few unused bits.
+                Ok(received) => assert_eq!(received, sent),
+                Err(error) => assert!(error.is_corruption()),
+            }
+        }
+    }
+
     proptest! {
+        #[test]
+        fn compression_keeps_all_frames_and_never_adds_bytes(
+            parts in prop::collection::vec(
+                (prop::collection::vec(any::<u8>(), 0..700), 1_usize..4),
+                1..5,
+            ),
+        ) {
+            let bodies: Vec<_> = parts.iter().map(|(part, times)| part.repeat(*times)).collect();
+            let mut bytes = BytesMut::from("unsent");
+            bytes.extend(bodies.iter().flat_map(|body| frame(1, body).1));
+            let plain_len = bytes.len();
+            compress(&mut bytes, 6);
+            prop_assert!(bytes.len() <= plain_len);
+            prop_assert_eq!(bytes.split_to(6), "unsent");
+            for body in bodies {
+                prop_assert_eq!(decoder().decode(&mut bytes).unwrap().unwrap().body, body);
+            }
+            prop_assert!(bytes.is_empty());
+        }
+
         #[test]
         fn frames_round_trip_with_any_fragmentation(
             ids in prop::collection::vec(any::<u64>(), 1..5),

@@ -1,9 +1,9 @@
 //! Counters of failed internode requests and connections.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::codec::CodecError;
+use crate::counter::Counter;
 
 /// Counts row requests that got no response, and connections that failed.
 ///
@@ -13,25 +13,21 @@ use super::codec::CodecError;
 pub struct PeerCounters {
     /// Requests that were never sent: the peer was unreachable, the deadline had passed, or the
     /// queue was full.
-    pub not_sent: AtomicU64,
+    pub not_sent: Counter,
     /// Requests whose connection broke while a caller was waiting for the response.
-    pub lost: AtomicU64,
+    pub lost: Counter,
     /// Connections of any class that were closed because of corrupted bytes.
-    pub corrupt: AtomicU64,
+    pub corrupt: Counter,
     /// Connections of any class that were closed because the peer stopped responding.
-    pub silent: AtomicU64,
+    pub silent: Counter,
     /// The bytes of this node's votes and metadata fetches, in requests and their responses.
-    pub metadata_bytes: AtomicU64,
+    pub metadata_bytes: Counter,
 }
 
 impl PeerCounters {
     /// Counts and logs a connection that is being closed because of corrupted bytes.
     pub(super) fn note_corrupt(&self, peer: SocketAddr, error: &CodecError) {
-        Self::count(&self.corrupt);
+        self.corrupt.increment();
         tracing::warn!(%peer, %error, "corrupted message from a peer: closing the connection");
-    }
-
-    pub(super) fn count(counter: &AtomicU64) {
-        counter.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -333,7 +333,7 @@ struct Shared {
 impl Shared {
     fn refuse(&self, refused: impl IntoIterator<Item = (Caller, SendFailure)>) {
         for (caller, why) in refused {
-            PeerCounters::count(&self.counters.not_sent);
+            self.counters.not_sent.increment();
             caller.tell(Err(why.into()));
         }
     }

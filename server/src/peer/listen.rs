@@ -8,11 +8,12 @@
 //! stamped write must still be sent to the other replicas.
 
 mod accept;
+mod backlog;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 
 use bytes::BytesMut;
@@ -23,9 +24,12 @@ use tokio::task::yield_now;
 use tokio_util::codec::FramedRead;
 
 pub use self::accept::Listener;
+use self::backlog::{Backlog, InputState};
 use super::codec::{self, CodecError, Frame, FrameDecoder};
 use super::counters::PeerCounters;
 use super::message::{Body, Class, Head, Hello, PeerAnswer, PeerRequest, ReceivedRequest};
+use crate::clock::SystemClock;
+use crate::network::PauseWatch;
 use crate::outbox::Outbox;
 use crate::trace::Trace;
 
@@ -120,6 +124,7 @@ struct InboundConnection<H> {
     handler: Arc<H>,
     counters: Arc<PeerCounters>,
     frame_bytes_max: usize,
+    compresses: bool,
     running: FuturesUnordered<Running>,
     running_bytes: usize,
     answers: Arc<Answers>,
@@ -128,20 +133,25 @@ struct InboundConnection<H> {
     writes: RememberedWrites,
     out: BytesMut,
     is_reading: bool,
+    backlog: Backlog,
+    pauses: PauseWatch,
 }
 
 impl<H: Handler> InboundConnection<H> {
     fn new(
         from: Hello,
+        compresses: bool,
         handler: Arc<H>,
         frame_bytes_max: usize,
         counters: Arc<PeerCounters>,
+        pauses: PauseWatch,
     ) -> Self {
         Self {
             from: Arc::new(from),
             handler,
             counters,
             frame_bytes_max,
+            compresses,
             running: FuturesUnordered::new(),
             running_bytes: 0,
             answers: Arc::default(),
@@ -149,6 +159,8 @@ impl<H: Handler> InboundConnection<H> {
             writes: RememberedWrites::default(),
             out: BytesMut::new(),
             is_reading: true,
+            backlog: Backlog::default(),
+            pauses,
         }
     }
 
@@ -158,6 +170,8 @@ impl<H: Handler> InboundConnection<H> {
         R: AsyncRead + Unpin,
         W: AsyncWrite + Unpin,
     {
+        let pauses = self.pauses.clone();
+        let mut paused = pin!(pauses.paused());
         while self.has_work() {
             self.take_finished();
             if !self.out.is_empty() && self.in_flight() > 0 {
@@ -175,6 +189,12 @@ impl<H: Handler> InboundConnection<H> {
             if !self.has_work() {
                 return;
             }
+            let input = match (self.has_room(), frames.read_buffer().is_empty()) {
+                (false, _) => InputState::Blocked,
+                (true, false) => InputState::Reading,
+                (true, true) => InputState::Idle,
+            };
+            self.backlog.note(input, &SystemClock);
             tokio::select! {
                 biased;
                 () = poll_fn(|cx| self.answers.0.poll(cx)), if self.under_way > 0 => {}
@@ -182,7 +202,9 @@ impl<H: Handler> InboundConnection<H> {
                 written = writer.write_buf(&mut self.out), if !self.out.is_empty() => {
                     self.after_write(written.is_ok_and(|count| count > 0));
                 }
+                () = &mut paused, if self.is_reading => self.is_reading = false,
                 frame = frames.next(), if self.is_reading && self.has_room() => {
+                    self.backlog.note(InputState::Reading, &SystemClock);
                     self.begin(frame);
                     self.begin_arrived(&mut frames);
                 }
@@ -264,6 +286,8 @@ impl<H: Handler> InboundConnection<H> {
             WriteStatus::Answered((answer, body)) => return self.answer(id, answer, body, &trace),
         }
         let len = body.len();
+        let is_write = matches!(request, PeerRequest::Write { .. });
+        let wait_ms = wait_ms.saturating_sub(if is_write { self.backlog.delay_ms() } else { 0 });
         let received = ReceivedRequest { id, epoch, wait_ms, request, body, trace: trace.clone() };
         let received = match self.handler.begin(&self.from, received, &self.answers) {
             HandlerStart::Done(answer, body) => return self.answer(id, answer, body, &trace),
@@ -275,7 +299,12 @@ impl<H: Handler> InboundConnection<H> {
         };
         let (from, handler) = (Arc::clone(&self.from), Arc::clone(&self.handler));
         self.running_bytes += len;
+        let pauses = is_write.then(|| self.pauses.clone());
         self.running.push(Box::pin(async move {
+            // The deadline of a forwarded write starts only now.
+            if pauses.is_some_and(|pauses| pauses.was_paused()) {
+                return Done { id, len, answer: None, trace };
+            }
             Done { id, len, answer: handler.handle(from, received).await, trace }
         }));
     }
@@ -310,7 +339,11 @@ impl<H: Handler> InboundConnection<H> {
             );
             return;
         }
+        let start = self.out.len();
         codec::write(&head, &body, &mut self.out);
+        if self.compresses {
+            codec::compress(&mut self.out, start);
+        }
     }
 
     fn after_write(&mut self, is_alive: bool) {

@@ -372,6 +372,8 @@ pub enum PeerRequest {
         /// The time of the read.
         now_us: i64,
     },
+    /// Reads the wall clock. The response is [`PeerAnswer::Pong`], with the microseconds.
+    ReadClock,
 }
 
 /// The parameter of [`PeerRequest::Turn`].

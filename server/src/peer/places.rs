@@ -26,8 +26,16 @@ pub trait PlaceExchange: Send + Sync {
     fn wait(&self) -> Wait;
 
     /// Checks a place that a peer knows of this store, and returns the current one. Returns `None`
-    /// if this node must not serve the peer.
-    async fn check(&self, presented: Option<PlaceReport>, wait: Wait) -> Option<PlaceReport>;
+    /// if this node must not serve the peer. `epoch` is the peer's metadata epoch.
+    async fn check(
+        &self,
+        presented: Option<PlaceReport>,
+        wait: Wait,
+        epoch: u64,
+    ) -> Option<PlaceReport>;
+
+    /// Whether a peer that may be a copy reports a rollback. It may know a place of another copy.
+    fn doubts(&self, peer: &Hello, presented: &PlaceReport) -> bool;
 
     /// Called when a peer has checked `presented`, and has responded with `report`.
     fn checked(&self, peer: &Hello, presented: Option<PlaceReport>, report: PlaceReport);
@@ -47,7 +55,11 @@ pub(super) async fn exchange(
     let known = places.known(peer.host);
     write_head(writer, &Head::KnownPlace(known, places.wait())).await.ok()?;
     let Head::KnownPlace(presented, wait) = frames.next().await?.ok()?.head else { return None };
-    write_head(writer, &Head::OwnPlace(places.check(presented, wait).await?)).await.ok()?;
+    if presented.is_some_and(|presented| places.doubts(peer, &presented)) {
+        return None;
+    }
+    let own = places.check(presented, wait, peer.epoch).await?;
+    write_head(writer, &Head::OwnPlace(own)).await.ok()?;
     let Head::OwnPlace(report) = frames.next().await?.ok()?.head else { return None };
     places.checked(peer, known, report);
     Some(())

@@ -15,6 +15,7 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
+use super::compression::CompressionPolicy;
 use super::counters::PeerCounters;
 use super::link::{CallError, Caller, Link, OnReply, Outgoing, PeerReply};
 use super::message::{Body, Class, Hello, PROTOCOL, PeerRequest};
@@ -22,7 +23,7 @@ use super::places::PlaceExchange;
 use crate::auth::Security;
 use crate::clock::Clock;
 use crate::memory::{Account, Memory};
-use crate::network::Network;
+use crate::network::{Network, PauseWatch};
 
 /// The local node's side of the handshake.
 pub trait Handshake: Send + Sync + 'static {
@@ -37,6 +38,11 @@ pub trait Handshake: Send + Sync + 'static {
         None
     }
 
+    /// The peers that get compressed frames. Without a policy, the node receives none either.
+    fn compression(&self) -> Option<&CompressionPolicy> {
+        None
+    }
+
     /// The node's TLS, if it has a secret.
     fn security(&self) -> Option<&Arc<Security>> {
         None
@@ -45,6 +51,11 @@ pub trait Handshake: Send + Sync + 'static {
     /// The network on which to probe a peer that does not name its release.
     fn network(&self) -> Option<&dyn Network> {
         None
+    }
+
+    /// Starts to watch for a pause of this node, which ends its connections.
+    fn watch_pauses(&self) -> PauseWatch {
+        PauseWatch::default()
     }
 
     /// Called once a peer's release is known, with the reason if it is refused.
@@ -132,6 +143,11 @@ impl Pool {
     #[must_use]
     pub fn with_large_rows(self, memory: &Memory, heavy: Option<Handle>) -> Self {
         Self { heavy, large_queues: Some(Arc::clone(&memory.peer_queues)), ..self }
+    }
+
+    /// The internode address that this node advertises.
+    pub fn local_address(&self) -> SocketAddr {
+        self.local.hello(Class::Control).internode
     }
 
     /// The longest row that can be sent whole.

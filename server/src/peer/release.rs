@@ -16,11 +16,12 @@ use futures::StreamExt;
 use tokio::io::AsyncWriteExt;
 
 use super::link::frames;
-use super::{Body, Class, CodecError, Frame, Handshake, Head, Hello, codec};
+use super::{Body, Class, CodecError, Frame, Handshake, Head, Hello, codec, encode};
 use crate::network::{Connection, Writer};
 
 /// The first byte of the body of this node's `Hello`: its release. 0.1.4 was the fourth. The second
 /// byte is 1 if the node exchanges [places](super::places).
+/// Its [site](super::compression) follows, if it reads compressed frames.
 const RELEASE: u8 = 6;
 
 /// The size limit of the response to a probe.
@@ -32,15 +33,23 @@ pub(super) async fn write_hello(
     local: &dyn Handshake,
     hello: Hello,
 ) -> io::Result<()> {
-    let body = Bytes::from(vec![RELEASE, local.places().is_some().into()]);
+    let flags = Bytes::from(vec![RELEASE, local.places().is_some().into()]);
+    let site = local.compression().map(|policy| encode(&policy.site)).unwrap_or_default();
     let mut out = BytesMut::new();
-    codec::write(&Head::Hello(hello), &Body::from_iter([body]), &mut out);
+    codec::write(&Head::Hello(hello), &Body::from_iter([flags, site]), &mut out);
     writer.write_all(&out).await
 }
 
 /// Whether the sender of a `Hello` with this body exchanges places.
 pub(super) fn has_places(body: &[u8]) -> bool {
     body.get(1) == Some(&1)
+}
+
+/// Whether this node compresses its frames to the sender of a `Hello` with this body.
+pub(super) fn compresses(local: &dyn Handshake, body: &[u8]) -> bool {
+    // This ignores what a later release may append.
+    let site = body.get(2..).and_then(|rest| postcard::from_bytes(rest).ok());
+    local.compression().zip(site).is_some_and(|(policy, site)| policy.covers(&site))
 }
 
 /// Checks the release of the peer at `address`, which has sent `hello` with `body`. The error is the

@@ -311,7 +311,7 @@ async fn a_flush_waits_until_the_peer_has_read_requests_without_callers() {
         (0..100).for_each(|_| leave(&pool, address, Bytes::from(vec![0; 100_000])));
         pool.flush(SystemClock.now() + Duration::from_secs(20)).await;
         assert_eq!(counting.0.load(Ordering::Relaxed) - before, 100);
-        assert_eq!(pool.counters().lost.load(Ordering::Relaxed), 0);
+        assert_eq!(pool.counters().lost.get(), 0);
     }
 }
 
@@ -325,7 +325,7 @@ async fn a_flush_skips_unreachable_peers_and_counts_their_requests() {
     let wait_max = Duration::from_secs(20);
     let flushed = pool.flush(SystemClock.now() + wait_max);
     tokio::time::timeout(wait_max / 2, flushed).await.unwrap();
-    assert!(pool.counters().not_sent.load(Ordering::Relaxed) >= 10);
+    assert!(pool.counters().not_sent.get() >= 10);
 }
 
 #[tokio::test]
@@ -382,7 +382,7 @@ async fn a_corrupted_request_is_counted_and_closes_the_connection_without_runnin
     let pool = pool(local("c", 1, None));
     assert_eq!(ask(&pool, to, READ, "secret").await.unwrap_err(), CallError::Lost);
     assert_eq!(handler.0.load(Ordering::Relaxed), 0);
-    assert_eq!(counters.corrupt.load(Ordering::Relaxed), 1);
+    assert_eq!(counters.corrupt.get(), 1);
     ask(&pool, to, READ, "public").await.unwrap();
     assert_eq!(handler.0.load(Ordering::Relaxed), 1);
 }
@@ -400,7 +400,7 @@ async fn an_unresponsive_connection_is_closed_and_redialled() {
         let (outcome, stream) = tokio::join!(asked, greeted(&far));
         kept.push(stream);
         assert_eq!(outcome.unwrap_err(), CallError::Lost);
-        assert_eq!(pool.counters().silent.load(Ordering::Relaxed), round);
+        assert_eq!(pool.counters().silent.get(), round);
     }
 }
 
@@ -419,7 +419,7 @@ async fn a_connection_to_a_slow_peer_stays_open() {
     };
     let (outcome, ()) = tokio::join!(asked, finishing);
     assert_eq!(outcome.unwrap().answer, PeerAnswer::Applied);
-    assert_eq!(pool.counters().silent.load(Ordering::Relaxed), 0);
+    assert_eq!(pool.counters().silent.get(), 0);
 }
 
 /// Responds to pings immediately, and blocks other requests until the test releases them.
@@ -496,4 +496,46 @@ async fn a_link_reconnects_after_a_response_callback_panics() {
     callback.0.notified().await;
     let reply = ask(&pool, Target { address, host: Some(host(2)) }, READ, "again").await;
     assert_eq!(reply.unwrap().body, "again");
+}
+
+/// Stalls on reads, and responds with the time that the request had left.
+struct Stalling;
+
+impl Handler for Stalling {
+    async fn handle(&self, _: Arc<Hello>, received: ReceivedRequest) -> Option<(PeerAnswer, Body)> {
+        if received.request == READ {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        Some((PeerAnswer::Row, Body::from_iter([Bytes::from(received.wait_ms.to_string())])))
+    }
+
+    fn epoch(&self) -> u64 {
+        42
+    }
+}
+
+#[tokio::test]
+async fn a_forwarded_write_loses_the_time_that_it_has_waited_in_the_socket() {
+    use futures::StreamExt;
+    use tokio::io::AsyncWriteExt;
+    let address = serve(local("c", 2, None), Arc::new(Stalling)).await;
+    let mut stream = tokio::net::TcpStream::connect(address).await.unwrap();
+    let mut out = bytes::BytesMut::new();
+    let hello = local("c", 1, None).hello(Class::LargeRows);
+    codec::write(&Head::Hello(hello), &Body::from_iter([Bytes::from_static(&[5])]), &mut out);
+    let write = PeerRequest::Write { level: types::Consistency::One, as_stand_in: false };
+    for (id, request) in (1..).zip([READ; 32].into_iter().chain([write])) {
+        let head = Head::Request { id, epoch: 0, wait_ms: 100, request };
+        codec::write(&head, &Body::new(), &mut out);
+    }
+    stream.write_all(&out).await.unwrap();
+    let decoder = codec::FrameDecoder { bytes_max: 1 << 20 };
+    let mut frames = tokio_util::codec::FramedRead::new(stream, decoder);
+    let left_ms = loop {
+        let frame = frames.next().await.unwrap().unwrap();
+        if matches!(frame.head, Head::Answer { id: 33, .. }) {
+            break frame.body;
+        }
+    };
+    assert_eq!(left_ms, "0");
 }

@@ -13,15 +13,16 @@
 use bytes::Bytes;
 use ring::StoreId;
 use ring::register::{
-    Acceptor, AcceptorState, Call, RegisterAnswer, RegisterRequest, RegisterValue, SeedList,
+    Acceptor, AcceptorState, Call, Generation, RegisterAnswer, RegisterRequest, RegisterValue,
+    SeedList,
 };
 use schema::{ClusterMetadata, EncodedMetadata, MetadataV1};
 
 use super::metadata_cache::CHOSEN;
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::Family;
 
-const ACCEPTOR: &[u8] = b"acceptor";
+pub(super) const ACCEPTOR: &[u8] = b"acceptor";
 const FORMAT: u8 = 2;
 
 /// A request to this store's acceptor.
@@ -60,28 +61,48 @@ impl Mutation for Vote {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let request: RegisterRequest<EncodedMetadata> =
             postcard::from_bytes(&self.request).map_err(|_| VoteError::Malformed)?;
         let unreadable = |_| VoteError::Unreadable;
-        let state = view.get(Family::Register, ACCEPTOR).map_err(unreadable)?;
+        let state = txn.get(Family::Register, ACCEPTOR).map_err(unreadable)?;
         let state = state.map_or(Some(AcceptorState::default()), |bytes| decode(&bytes));
-        let known = view.get(Family::Register, CHOSEN).map_err(unreadable)?;
+        let known = txn.get(Family::Register, CHOSEN).map_err(unreadable)?;
         let known = known.map(EncodedMetadata::new).transpose();
         let known = known.map_err(|_| VoteError::Unreadable)?;
         let state = state.ok_or(VoteError::Unreadable)?;
         // With several acceptors, the rest of any majority can also confirm this store.
         let has_others = known.as_ref().is_some_and(|it| it.acceptors().now().as_slice().len() > 1);
-        if has_others && !view.is_confirmed() && rests_on_promises(&request, &state) {
+        if has_others && !txn.is_confirmed() && rests_on_promises(&request, &state) {
             return Err(VoteError::Unconfirmed);
         }
-        let voter = self.voter.unwrap_or_else(|| view.store());
+        let voter = self.voter.unwrap_or_else(|| txn.store());
         let mut acceptor = Acceptor::new(voter, self.seeds, state, known);
         let reply = acceptor.on_request(&request);
         if reply.must_persist {
-            view.put(Family::Register, ACCEPTOR, encode(acceptor.state()));
+            txn.put(Family::Register, ACCEPTOR, encode(acceptor.state()));
         }
         Ok(reply.answer)
+    }
+}
+
+/// Reads the generation of the last value that this store has accepted.
+pub(super) struct AcceptedGeneration;
+
+impl Mutation for AcceptedGeneration {
+    type Answer = Option<Generation>;
+
+    fn size(&self) -> usize {
+        ACCEPTOR.len()
+    }
+
+    fn may_use_reserve(&self) -> bool {
+        true
+    }
+
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
+        let state = decode(&txn.get(Family::Register, ACCEPTOR).ok()??)?;
+        Some(state.accepted?.value.version().generation)
     }
 }
 
@@ -95,8 +116,8 @@ fn rests_on_promises<V>(request: &RegisterRequest<V>, state: &AcceptorState<V>) 
     }
 }
 
-fn encode(state: &AcceptorState<EncodedMetadata>) -> Bytes {
-    postcard::to_stdvec(&(FORMAT, state)).expect("serializing to memory cannot fail").into()
+pub(super) fn encode(state: &AcceptorState<EncodedMetadata>) -> Bytes {
+    crate::peer::encode(&(FORMAT, state))
 }
 
 fn decode(bytes: &[u8]) -> Option<AcceptorState<EncodedMetadata>> {

@@ -11,7 +11,6 @@
 use std::collections::VecDeque;
 use std::io::{Read, Write};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -174,10 +173,10 @@ impl Deltas {
         deadline: Instant,
     ) -> Result<PeerReply, CallError> {
         let counter = &self.pool.counters().metadata_bytes;
-        counter.fetch_add(body.len() as u64, Ordering::Relaxed);
+        counter.add(body.len() as u64);
         let (epoch, body) = (self.cluster.epoch(), Body::from_iter([body]));
         let reply = self.pool.call(to, Class::Control, epoch, request, body, deadline).await?;
-        counter.fetch_add(reply.body.len() as u64, Ordering::Relaxed);
+        counter.add(reply.body.len() as u64);
         Ok(reply)
     }
 

@@ -11,8 +11,8 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -23,16 +23,18 @@ use schema::{ClusterMetadata, DecodeError, EncodedMetadata, KeyRange, Order, Sna
 use tokio::time::{Instant, timeout_at};
 
 use super::delta::{Deltas, MetadataRequest};
+use super::kept_tables::KeptTables;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
-use crate::peer::{Pool, Target};
-use crate::store::commit::{CommitError, CommitHandle, Mutation, View};
+use crate::faults::Faults;
+use crate::peer::{Peers, Pool, Target};
+use crate::store::commit::{CommitError, CommitHandle, Mutation, WriteTxn};
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// The key of the newest chosen value. A restore reads it from the backups of all releases.
 pub(crate) const CHOSEN: &[u8] = b"chosen";
 
-const EPOCH_PREFIX: &[u8] = b"epoch/";
+pub(super) const EPOCH_PREFIX: &[u8] = b"epoch/";
 
 /// The number of metadata epochs whose digests are kept.
 const EPOCHS_KEPT: u64 = 10_000;
@@ -53,6 +55,8 @@ pub enum LoadError {
     Decode(#[from] DecodeError),
     #[error(transparent)]
     Ring(#[from] RingError),
+    #[error("the list of kept tables is damaged")]
+    KeptTables,
 }
 
 /// A metadata epoch and the digest of the value chosen for it.
@@ -67,17 +71,19 @@ pub struct EpochRecord {
 /// Caches the newest chosen value of the register.
 #[derive(Debug)]
 pub struct MetadataCache {
-    cluster: Arc<Cluster>,
-    commits: CommitHandle,
+    pub(super) peers: Peers,
+    pub(super) commits: CommitHandle,
+    pub(super) faults: Faults,
     deltas: Deltas,
-    clock: Arc<dyn Clock>,
+    /// Set by [`Self::load`].
+    kept: OnceLock<KeptTables>,
     /// The number of background fetches in a row that have timed out.
     fetch_timeouts: AtomicU32,
     /// One lock per peer, so that concurrent callers share the result of a single fetch.
-    fetching: Mutex<BTreeMap<SocketAddr, Turn>>,
+    fetching: Mutex<BTreeMap<SocketAddr, FetchLock>>,
 }
 
-type Turn = Arc<tokio::sync::Mutex<()>>;
+type FetchLock = Arc<tokio::sync::Mutex<()>>;
 
 impl MetadataCache {
     /// Creates an empty cache. Call [`MetadataCache::load`] to read the value on disk.
@@ -87,15 +93,22 @@ impl MetadataCache {
         pool: Arc<Pool>,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let deltas = Deltas::new(Arc::clone(&cluster), pool);
+        let deltas = Deltas::new(Arc::clone(&cluster), Arc::clone(&pool));
         Self {
-            cluster,
+            peers: Peers { cluster, pool, clock },
             commits,
+            faults: Faults::NONE,
             deltas,
-            clock,
+            kept: OnceLock::new(),
             fetch_timeouts: AtomicU32::default(),
             fetching: Mutex::default(),
         }
+    }
+
+    /// Injects faults.
+    #[must_use]
+    pub fn with_faults(self, faults: Faults) -> Self {
+        Self { faults, ..self }
     }
 
     /// Returns the recent values against which messages are compressed.
@@ -104,25 +117,53 @@ impl MetadataCache {
     }
 
     /// Installs the value on disk, if there is one.
-    pub fn load(&self, engine: &dyn Engine) -> Result<(), LoadError> {
+    pub fn load(&self, engine: &Arc<dyn Engine>) -> Result<(), LoadError> {
+        let kept = KeptTables::load(Arc::clone(engine))?;
+        let kept = self.kept.get_or_init(|| kept);
         if let Some(bytes) = engine.get(Family::Register, CHOSEN)? {
-            self.cluster.install(Snapshot::new(ClusterMetadata::decode(&bytes)?)?);
+            let mut snapshot = Snapshot::new(ClusterMetadata::decode(&bytes)?)?;
+            snapshot.kept = kept.table_epochs();
+            self.peers.cluster.install(snapshot);
         }
+        Ok(())
+    }
+
+    /// Describes the tables whose rows this node keeps although its metadata lacks them.
+    pub fn kept_problem(&self) -> Option<String> {
+        let names = self.kept.get()?.names(&*self.peers.cluster.snapshot()?);
+        (!names.is_empty()).then(|| {
+            format!(
+                "this node keeps rows of tables that the reformed metadata lacks ({}): `starling \
+                 seed discard --force` deletes them",
+                names.join(", ")
+            )
+        })
+    }
+
+    /// Deletes the rows of those tables.
+    pub fn discard_kept(&self) -> Result<(), LoadError> {
+        let Some((kept, known)) = self.kept.get().zip(self.peers.cluster.snapshot()) else {
+            return Ok(());
+        };
+        kept.discard(&known)?;
+        let mut snapshot = Snapshot::new(known.value.clone())?;
+        snapshot.kept = kept.table_epochs();
+        self.peers.cluster.install(snapshot);
         Ok(())
     }
 
     /// Writes a chosen value to disk and installs it, unless this node has it or a newer one.
     pub async fn learn(&self, value: ClusterMetadata) -> Result<(), CommitError> {
-        let known = self.cluster.snapshot();
+        let known = self.peers.cluster.snapshot();
         if known.as_ref().is_some_and(|known| known.value.version() >= value.version()) {
             return Ok(());
         }
-        if known.is_some_and(|known| known.value.access.stage > value.access.stage) {
+        if known.as_ref().is_some_and(|known| known.value.access.stage > value.access.stage) {
             let (epoch, stage) = (value.epoch, value.access.stage);
             tracing::error!(epoch, %stage, "ignored cluster metadata with a lower security stage");
             return Ok(());
         }
-        let snapshot = match Snapshot::new(value.clone()) {
+        let mut snapshot = match Snapshot::new(value.clone()) {
             Ok(snapshot) => snapshot,
             Err(error) => {
                 tracing::error!(
@@ -132,11 +173,15 @@ impl MetadataCache {
                 return Ok(());
             }
         };
+        if let Some((kept, known)) = self.kept.get().zip(known) {
+            kept.follow(&known, &snapshot).map_err(|source| CommitError::Failed { source })?;
+            snapshot.kept = kept.table_epochs();
+        }
         let value = EncodedMetadata::from(&value);
         self.commits.commit(Learn { value: value.clone() }).await?;
         self.deltas.note_chosen(&value);
-        if self.cluster.install(snapshot) {
-            tracing::info!(epoch = self.cluster.epoch(), "installed new cluster metadata");
+        if self.peers.cluster.install(snapshot) {
+            tracing::info!(epoch = self.peers.cluster.epoch(), "installed new cluster metadata");
         }
         Ok(())
     }
@@ -145,7 +190,7 @@ impl MetadataCache {
     ///
     /// Returns whether this node now has that metadata epoch or a later one.
     pub async fn catch_up(&self, from: SocketAddr, epoch: u64, deadline: Instant) -> bool {
-        let is_known = || self.cluster.epoch() >= epoch;
+        let is_known = || self.peers.cluster.epoch() >= epoch;
         // Boxed, because every request's future embeds this one and almost none needs it.
         is_known() || Box::pin(self.fetch(from, deadline, FETCH_WAIT, is_known)).await
     }
@@ -158,11 +203,11 @@ impl MetadataCache {
     pub async fn catch_up_with(&self, from: SocketAddr, version: Version) {
         let doublings = self.fetch_timeouts.load(Ordering::Relaxed).min(FETCH_DOUBLINGS_MAX);
         let wait = FETCH_WAIT * (1 << doublings);
-        let deadline = self.clock.now() + wait;
-        let is_known = || self.cluster.version() >= Some(version);
+        let deadline = self.peers.clock.now() + wait;
+        let is_known = || self.peers.cluster.version() >= Some(version);
         if self.fetch(from, deadline, wait, is_known).await {
             self.fetch_timeouts.store(0, Ordering::Relaxed);
-        } else if self.clock.now() >= deadline {
+        } else if self.peers.clock.now() >= deadline {
             self.fetch_timeouts.store(doublings + 1, Ordering::Relaxed);
         }
     }
@@ -177,12 +222,12 @@ impl MetadataCache {
         if is_known() {
             return true;
         }
-        let turn = self.turn(from);
-        let Ok(_turn) = timeout_at(deadline, turn.lock()).await else { return is_known() };
+        let lock = self.fetch_lock(from);
+        let Ok(_guard) = timeout_at(deadline, lock.lock()).await else { return is_known() };
         if is_known() {
             return true;
         }
-        let deadline = deadline.min(self.clock.now() + wait);
+        let deadline = deadline.min(self.peers.clock.now() + wait);
         let to = Target { address: from, host: None };
         match self.deltas.call(to, MetadataRequest::Fetch, Bytes::new(), deadline).await {
             Ok(Some(body)) if !body.is_empty() => self.take(from, &body).await,
@@ -192,14 +237,15 @@ impl MetadataCache {
         is_known()
     }
 
-    fn turn(&self, from: SocketAddr) -> Turn {
+    fn fetch_lock(&self, from: SocketAddr) -> FetchLock {
         let mut fetching = self.fetching.lock();
-        fetching.retain(|_, turn| Arc::strong_count(turn) > 1);
+        fetching.retain(|_, lock| Arc::strong_count(lock) > 1);
         Arc::clone(fetching.entry(from).or_default())
     }
 
     async fn take(&self, from: SocketAddr, body: &Bytes) {
         match ClusterMetadata::decode(body) {
+            Ok(value) if !self.admits(&value, from).await => {}
             Ok(value) => {
                 match self.learn(value).await {
                     // `Stopped`: the node is shutting down and will learn the value again.
@@ -248,19 +294,19 @@ impl Mutation for Learn {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        let known = view.get(Family::Register, CHOSEN).ok().flatten();
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        let known = txn.get(Family::Register, CHOSEN).ok().flatten();
         let known = known.and_then(|bytes| EncodedMetadata::new(bytes).ok());
         if known.is_some_and(|known| known.version() >= self.value.version()) {
             return;
         }
         let bytes = self.value.bytes().clone();
         let digest: [u8; 32] = blake3::hash(&bytes).into();
-        view.put(Family::Register, epoch_key(self.value.epoch()), Bytes::copy_from_slice(&digest));
+        txn.put(Family::Register, epoch_key(self.value.epoch()), Bytes::copy_from_slice(&digest));
         if let Some(forgotten) = self.value.epoch().checked_sub(EPOCHS_KEPT) {
-            view.delete(Family::Register, epoch_key(forgotten));
+            txn.delete(Family::Register, epoch_key(forgotten));
         }
-        view.put(Family::Register, CHOSEN, bytes);
+        txn.put(Family::Register, CHOSEN, bytes);
     }
 }
 

@@ -7,6 +7,7 @@
 //! recent changes.
 
 mod failure;
+mod reform;
 mod spread;
 mod stall;
 mod timeouts;
@@ -21,11 +22,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use parking_lot::Mutex;
-use ring::StoreId;
 use ring::register::{
-    Acceptors, ChangeId, ProposalParams, Proposer, RegisterAnswer, RegisterValue, RetrySchedule,
-    SeedList, Step, Stores,
+    Acceptors, ChangeId, ProposalParams, Proposer, RegisterAnswer, RetrySchedule, SeedList, Step,
+    Stores,
 };
+use ring::{HostId, StoreId};
 use schema::{
     ChangeDeclined, ChangeError, ClusterMetadata, InitialMetadata, Member, MetadataChange,
     SchemaLimits,
@@ -100,6 +101,12 @@ type Outcome = Result<Proposed, ProposeFailure>;
 struct IdentifiedChange {
     id: ChangeId,
     change: MetadataChange,
+    /// A member entry that the value must still have. Such a change is never forwarded.
+    #[serde(skip)]
+    replaces: Option<Member>,
+    /// The node that has asked for the change. The receiver of a forwarded change sets it.
+    #[serde(skip)]
+    author: Option<HostId>,
 }
 
 /// The result of forwarding a change to another node.
@@ -200,7 +207,7 @@ impl Proposals {
             // The proposer checks again, but an oversized change should not be sent to it.
             change.check_size(&snapshot.value).map_err(ChangeError::from)?;
         }
-        let named = IdentifiedChange { id: ChangeId(self.random.next_u128()), change };
+        let named = self.identify(change);
         let extension = self.proposal_extension();
         let forward_deadline = deadline.min(self.clock.now() + FORWARD_WAIT) + extension;
         let deadline = deadline + extension * 2;
@@ -225,13 +232,41 @@ impl Proposals {
     /// # Errors
     /// See [`ProposeFailure`].
     pub async fn propose_restored(&self, change: MetadataChange, deadline: Instant) -> Outcome {
-        let named = IdentifiedChange { id: ChangeId(self.random.next_u128()), change };
+        let named = self.identify(change);
         self.propose_here(named, SchemaLimits::RESTORE, deadline + self.proposal_extension()).await
     }
 
+    /// Like [`Self::propose`], but changes nothing unless the acceptors' value has the member
+    /// `entry`. This node then has their value. It proposes the change itself, so the condition
+    /// holds with acceptors of any release.
+    ///
+    /// # Errors
+    /// See [`ProposeFailure`].
+    pub async fn propose_replacing(
+        &self,
+        entry: Member,
+        change: MetadataChange,
+        deadline: Instant,
+    ) -> Outcome {
+        let named = IdentifiedChange { replaces: Some(entry), ..self.identify(change) };
+        self.propose_here(named, SchemaLimits::STATEMENT, deadline + self.proposal_extension())
+            .await
+    }
+
+    /// Returns the cache of the chosen values.
+    pub fn metadata_cache(&self) -> &Arc<MetadataCache> {
+        &self.metadata_cache
+    }
+
     /// Proposes a change that another node forwarded.
-    pub async fn propose_forwarded(&self, body: &[u8], wait: Duration) -> Result<Outcome, Refusal> {
-        Ok(self.propose_here(decode(body)?, SchemaLimits::STATEMENT, self.clock.now() + wait).await)
+    pub async fn propose_forwarded(
+        &self,
+        from: HostId,
+        body: &[u8],
+        wait: Duration,
+    ) -> Result<Outcome, Refusal> {
+        let named = IdentifiedChange { author: Some(from), ..decode(body)? };
+        Ok(self.propose_here(named, SchemaLimits::STATEMENT, self.clock.now() + wait).await)
     }
 
     /// Runs the queued proposals one at a time until the queue is closed.
@@ -275,45 +310,9 @@ impl Proposals {
         self.drive(proposer, steps, stores, make, deadline).await.map(|_| ())
     }
 
-    /// Forces a new register generation with `stores` as its acceptors. It starts from the newest
-    /// value known to this node or to one of them. Use it only if a majority of the acceptors is
-    /// permanently lost. If this store is the only new acceptor, it confirms itself, because no
-    /// peer is left that could have seen a newer state of it.
-    ///
-    /// The call is idempotent: the same stores and starting generation identify the same reform on
-    /// any node.
-    ///
-    /// # Errors
-    /// See [`ProposeFailure`].
-    pub async fn reform(&self, stores: &[StoreId], deadline: Instant) -> Outcome {
-        let known = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?.value.clone();
-        let mine = self.commits.store_identity().store;
-        // Allow this node's store even if it is not registered yet. If all acceptors are lost, a
-        // new store has no other way to become one.
-        let is_known =
-            |store| store == mine || known.members.iter().any(|member| member.store == store);
-        if let Some(store) = stores.iter().copied().find(|store| !is_known(*store)) {
-            return Err(ChangeError::NoMember { store }.into());
-        }
-        let stores = Stores::new(stores.iter().copied())
-            .map_err(|error| ChangeError::Acceptors { why: error.to_string() })?;
-        let is_alone = stores.as_slice() == [mine];
-        let id = reform_id(&known, &stores);
-        let (proposer, steps) = Proposer::reform(known, stores, id, self.terms());
-        let make = |current: Option<ClusterMetadata>, acceptors: Option<Acceptors>| {
-            let (Some(mut next), Some(acceptors)) = (current, acceptors) else {
-                return Err(ChangeDeclined::Nothing);
-            };
-            next.epoch = acceptors.since().epoch;
-            next.acceptors = acceptors;
-            Ok(next)
-        };
-        let outcome = self.drive(proposer, steps, &BTreeMap::new(), make, deadline).await?;
-        self.settle(deadline).await;
-        if is_alone && let Err(error) = self.commits.confirm().await {
-            tracing::warn!(%error, "could not confirm this store's identity yet");
-        }
-        Ok(outcome)
+    fn identify(&self, change: MetadataChange) -> IdentifiedChange {
+        let id = ChangeId(self.random.next_u128());
+        IdentifiedChange { id, change, replaces: None, author: Some(self.cluster.me()) }
     }
 
     /// Waits for the next queued change. Meanwhile, checks whether a stalled register has recovered.
@@ -343,8 +342,15 @@ impl Proposals {
 
     /// Forwards a change to the lowest live acceptor, unless that is this node.
     async fn forward(&self, named: &IdentifiedChange, deadline: Instant) -> Forwarded {
-        // The previous release would store a new kind of table in a format that ignores its kind.
-        let understands = |to: &Member| !named.change.may_grow_schema() || self.has_views(to);
+        let feature = match &named.change {
+            MetadataChange::Replacement(_) | MetadataChange::SetAcceptors(_) => {
+                Some(Feature::Replacements)
+            }
+            // 0.1.4 would store a new kind of table in a format that ignores its kind.
+            change => change.may_grow_schema().then_some(Feature::Views),
+        };
+        let understands =
+            |to: &Member| feature.is_none_or(|it| self.cluster.supports(to.host, it) == Some(true));
         let Some(to) = self.lowest_acceptor().filter(understands) else {
             return Forwarded::Open { may_have_applied: false };
         };
@@ -368,10 +374,6 @@ impl Proposals {
         Forwarded::Open { may_have_applied }
     }
 
-    fn has_views(&self, member: &Member) -> bool {
-        self.cluster.supports(member.host, Feature::Views) == Some(true)
-    }
-
     /// Fails if a change raises the metadata to a format that some node may not read.
     fn check_format(
         &self,
@@ -384,10 +386,20 @@ impl Proposals {
         {
             return Err(ChangeError::Unsupported { why });
         }
-        let may_be_old = |it: &&Member| !next.is_lost(it.host) && !self.has_views(it);
+        if next.needs_replacements_format()
+            && !current.needs_replacements_format()
+            && let Some(member) = self.cluster.member_without(next, Feature::Replacements)
+        {
+            let why = format!(
+                "the node at {} runs an earlier release or is down: upgrade and start all nodes \
+                 first",
+                member.internode
+            );
+            return Err(ChangeError::Unsupported { why });
+        }
         if next.needs_views_format()
             && !current.needs_views_format()
-            && let Some(member) = next.members.iter().find(may_be_old)
+            && let Some(member) = self.cluster.member_without(next, Feature::Views)
         {
             let why = format!(
                 "the node at {} runs an earlier release or is down: upgrade and start all nodes \
@@ -403,10 +415,11 @@ impl Proposals {
         let snapshot = self.cluster.snapshot()?;
         let alive = self.cluster.alive();
         let acceptors = snapshot.value.acceptors.now().as_slice();
-        let is_live = |member: &&Member| alive.contains(&member.host);
+        let is_healthy =
+            |it: &&Member| alive.contains(&it.host) && !self.cluster.has_sick_disk(it.host);
         let member_of =
             |store: &StoreId| snapshot.value.members.iter().find(|member| member.store == *store);
-        let lowest = acceptors.iter().filter_map(member_of).find(is_live)?;
+        let lowest = acceptors.iter().filter_map(member_of).find(is_healthy)?;
         (lowest.host != self.cluster.me()).then(|| lowest.clone())
     }
 
@@ -417,11 +430,20 @@ impl Proposals {
         deadline: Instant,
     ) -> Outcome {
         let snapshot = self.cluster.snapshot().ok_or(ProposeFailure::NotFormed)?;
-        let IdentifiedChange { id, change } = named;
+        let IdentifiedChange { id, change, replaces, author } = named;
+        let author = author.filter(|_| needs_membership(&change));
         let (proposer, steps) = Proposer::change(snapshot.value.clone(), id, self.terms());
         let make = |current: Option<ClusterMetadata>, _| match current {
+            Some(current) if replaces.as_ref().is_some_and(|it| !current.members.contains(it)) => {
+                Err(ChangeDeclined::Nothing)
+            }
             Some(current) => {
-                let next = change.apply_within(&current, id, limits)?;
+                // A removed node serves clients until it learns of its removal.
+                if let Some(host) = author.filter(|host| current.member(*host).is_none()) {
+                    return Err(ChangeDeclined::Refused(ChangeError::NoHost { host }));
+                }
+                let rule = self.cluster.claim_rule(&current);
+                let next = change.apply_within(&current, id, limits, rule)?;
                 self.check_format(&current, &next)?;
                 Ok(next)
             }
@@ -520,19 +542,10 @@ impl Proposals {
     }
 }
 
-/// Derives the id of a reform from the cluster id, the current generation and the new acceptors.
-fn reform_id(known: &ClusterMetadata, stores: &Stores) -> ChangeId {
-    let generation = known.version().generation;
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(known.cluster_id.as_bytes());
-    hasher.update(&generation.number.to_be_bytes());
-    hasher.update(&generation.reform.0.to_be_bytes());
-    for store in stores.as_slice() {
-        hasher.update(&store.0.to_be_bytes());
-    }
-    let mut half = [0; 16];
-    half.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
-    ChangeId(u128::from_be_bytes(half))
+/// Whether only a member may ask for a change. A node asks for the others as it joins or leaves.
+fn needs_membership(change: &MetadataChange) -> bool {
+    use MetadataChange::{Join, JoinInOrder, Left, Replacement, SetWeight};
+    !matches!(change, Join(_) | JoinInOrder(_) | Replacement(_) | SetWeight { .. } | Left { .. })
 }
 
 /// Waits for a response, newer metadata or the time `until`, whichever comes first.

@@ -31,7 +31,7 @@ use tokio::sync::Notify;
 use uuid::Uuid;
 
 use super::WriteFailure;
-use crate::store::commit::{CommitHandle, Mutation, View};
+use crate::store::commit::{CommitHandle, Mutation, WriteTxn};
 use crate::store::engine::{Engine, EngineError, Family};
 
 pub use retention::{BatchRecord, CutRecords, Retention};
@@ -147,14 +147,14 @@ impl Mutation for StoreBatch {
         PREFIX.len() + 16 + HEAD_BYTES + self.batch.len()
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let Self { id, batch, turn, state } = self;
         let mut kept = state.kept.lock();
-        if kept.withdrawn.contains(&id) || !view.is_open() {
+        if kept.withdrawn.contains(&id) || !txn.is_open() {
             return None;
         }
         let on_its_way = kept.insert(id, batch.len(), turn);
-        view.put(Family::Local, key(id), stored(view.store(), &batch));
+        txn.put(Family::Local, key(id), stored(txn.store(), &batch));
         state.came.notify_one();
         Some(on_its_way)
     }
@@ -179,7 +179,7 @@ impl Mutation for DeleteBatch {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> bool {
+    fn run(self, txn: &mut WriteTxn<'_>) -> bool {
         let Self { id, is_withdrawn, state } = self;
         let mut kept = state.kept.lock();
         if is_withdrawn {
@@ -192,7 +192,7 @@ impl Mutation for DeleteBatch {
             }
         }
         drop(kept);
-        view.delete(Family::Local, key(id));
+        txn.delete(Family::Local, key(id));
         true
     }
 }

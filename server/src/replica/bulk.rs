@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use super::Replica;
 use crate::clock::Stopwatch;
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, Mutation, WriteTxn};
 use crate::store::engine::EngineError;
 
 /// The approximate time that the commit loop needs to merge one row from another replica.
@@ -105,7 +105,7 @@ impl Mutation for Barrier {
         true
     }
 
-    fn run(self, _: &mut View<'_>) {}
+    fn run(self, _: &mut WriteTxn<'_>) {}
 }
 
 /// Sizes a piece to take as long as one fsync. Shorter pieces would waste disk time on fsyncs, and

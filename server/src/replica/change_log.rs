@@ -20,7 +20,7 @@ pub use self::trim::{LogStats, TrimPoint};
 use super::{Replica, WriteFailure};
 use crate::faults::Fault;
 use crate::store::change_log::LoggedRow;
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::identity::EpochError;
 
 /// Entries that a leaving node hands over.
@@ -36,21 +36,21 @@ pub struct HandedEntries {
 
 /// Logs a row that a mutation merges, if its table has a log and its cause calls for an entry.
 pub(super) fn log_row(
-    view: &mut View<'_>,
+    txn: &mut WriteTxn<'_>,
     cause: Cause,
     (key, value): (&[u8], &[u8]),
     is_changed: bool,
 ) {
-    let Some((log, snapshot)) = view.log_of(key) else { return };
-    let is_served = |token| serves_any(snapshot, view.host(), log.table, &(token..=token));
+    let Some((log, snapshot)) = txn.log_of(key) else { return };
+    let is_served = |token| serves_any(snapshot, txn.host(), log.table, &(token..=token));
     let is_logged = match cause {
-        Cause::Write => is_changed || !view.faults.on(Fault::LogOnlyChanges),
+        Cause::Write => is_changed || !txn.faults.on(Fault::LogOnlyChanges),
         Cause::Repair => is_changed,
         Cause::Copy => is_changed && RowKey::token_of(key).is_some_and(is_served),
         Cause::Upkeep => false,
     };
     if is_logged {
-        view.append(log, &LoggedRow { is_repair: cause != Cause::Write, origin: None, key, value });
+        txn.append(log, &LoggedRow { is_repair: cause != Cause::Write, origin: None, key, value });
     }
 }
 
@@ -96,14 +96,14 @@ impl Mutation for HandedEntries {
         self.entries.iter().map(|entry| entry.key.len() + entry.value.len()).sum()
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
-        if !view.is_open() {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
+        if !txn.is_open() {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
         }
         for LogEntry { number, is_repair, key, value, .. } in &self.entries {
-            if view.log_of(key).is_some_and(|(log, _)| log == self.log) {
+            if txn.log_of(key).is_some_and(|(log, _)| log == self.log) {
                 let (is_repair, origin) = (*is_repair, Some((self.store, *number)));
-                view.append(self.log, &LoggedRow { is_repair, origin, key, value });
+                txn.append(self.log, &LoggedRow { is_repair, origin, key, value });
             }
         }
         Ok(())

@@ -22,6 +22,7 @@ mod view;
 mod walk;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use schema::{IndexId, IndexSearch, KeyRange, NearestSearch, Order, TableEpoch, ViewSearch};
@@ -30,11 +31,11 @@ use serde::{Deserialize, Serialize};
 pub use self::build::IndexError;
 pub use self::sweep::Sweep;
 use self::walk::Walk;
-use super::{FetchFailure, Replica, ReplicaCounters};
+use super::{FetchFailure, Replica};
 use crate::faults::Fault;
-use crate::store::engine::{EngineError, Family, Tier};
+use crate::store::engine::{EngineError, Family, Seek, Tier};
 use crate::store::index::entry::{self, Entry};
-use crate::store::index::{LocalIndex, RowCheck, UnreadableRow};
+use crate::store::index::{GapMeter, LocalIndex, RowCheck, UnreadableRow};
 
 /// The maximum size of the keys that one search returns.
 pub const CANDIDATE_BYTES_MAX: usize = 1 << 20;
@@ -49,6 +50,11 @@ const CHEAP_KEYS_MAX: u32 = 256;
 /// A search examines this many rows for each key that it may return, because entries may be stale.
 const EXAMINED_PER_KEY: usize = 2;
 const EXAMINED_MIN: usize = 64;
+
+/// The operations on the secondary indexes and materialized views of one replica.
+pub struct ReplicaIndexes<'a> {
+    replica: &'a Arc<Replica>,
+}
 
 /// What a search looks for. Nodes exchange it, so variants may only be appended.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -118,15 +124,22 @@ impl SearchQuery {
 }
 
 impl Replica {
+    /// The secondary indexes and materialized views.
+    pub fn indexes(self: &Arc<Self>) -> ReplicaIndexes<'_> {
+        ReplicaIndexes { replica: self }
+    }
+}
+
+impl ReplicaIndexes<'_> {
     /// Returns the local indexes.
-    pub fn indexes(&self) -> Vec<Arc<LocalIndex>> {
-        self.commits.indexes().all()
+    pub fn all(&self) -> Vec<Arc<LocalIndex>> {
+        self.replica.commits.indexes().all()
     }
 
     /// Returns an index if it covers all rows of this store.
     fn built_index(&self, table_epoch: TableEpoch, id: IndexId) -> Option<Arc<LocalIndex>> {
-        let index = self.commits.indexes().get(table_epoch, id)?;
-        let is_built = index.unbuilt().is_none() || self.faults.on(Fault::SearchHalfBuilt);
+        let index = self.replica.commits.indexes().get(table_epoch, id)?;
+        let is_built = index.unbuilt().is_none() || self.replica.faults.on(Fault::SearchHalfBuilt);
         (is_built && self.is_of_this_store(&index)).then_some(index)
     }
 
@@ -135,32 +148,30 @@ impl Replica {
     ///
     /// # Errors
     /// The index is unreadable, or the replica is fenced.
-    pub async fn search(
-        self: &Arc<Self>,
-        search: LocalSearch,
-    ) -> Result<Option<Candidates>, FetchFailure> {
+    pub async fn search(&self, search: LocalSearch) -> Result<Option<Candidates>, FetchFailure> {
         let permit = match *search.query {
             SearchQuery::Terms(_) | SearchQuery::View(_) => None,
             SearchQuery::Nearest(_) => {
-                Some(Arc::clone(&self.vector_searches).acquire_owned().await)
+                Some(Arc::clone(&self.replica.vector_searches).acquire_owned().await)
             }
         };
         let is_expensive = permit.is_some() || search.keys_max > CHEAP_KEYS_MAX;
         // A scan stops when this future is dropped.
-        let (replica, caller) = (Arc::clone(self), Arc::new(()));
+        let caller = Arc::new(());
         let waiting = Arc::downgrade(&caller);
+        let replica = Arc::clone(self.replica);
         let run = move || {
             let _permit = permit;
-            replica.search_now(&search, &|| waiting.strong_count() > 0)
+            replica.indexes().search_now(&search, &|| waiting.strong_count() > 0)
         };
         // A search can take many milliseconds, so it does not run on a thread that serves requests.
-        let found = match &self.disk_pool {
+        let found = match &self.replica.disk_pool {
             Some(pool) if is_expensive => pool.run_scan(run).await,
-            _ => self.run_long(run).await,
+            _ => self.replica.run_long(run).await,
         };
         let found = found.ok_or(FetchFailure)??;
-        ReplicaCounters::count(&self.counters.index_searches, 1);
-        ReplicaCounters::count(&self.counters.index_searches_declined, found.is_none().into());
+        self.replica.counters.index_searches.increment();
+        self.replica.counters.index_searches_declined.add(found.is_none().into());
         Ok(found)
     }
 
@@ -169,7 +180,7 @@ impl Replica {
         search: &LocalSearch,
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<Option<Candidates>, FetchFailure> {
-        if self.is_fenced() {
+        if self.replica.is_fenced() {
             return Err(FetchFailure);
         }
         let Some(index) = self.built_index(search.table_epoch, search.query.index()) else {
@@ -201,10 +212,20 @@ impl Replica {
         let mut walk = Walk::new(index, search, ranges, examined_max);
         let range = walk.entry_range();
         // Without one snapshot, a row that is rewritten during the search could escape.
-        let snapshot = self.engine.snapshot(Tier::Disk);
-        let snapshot = snapshot.map_err(|error| self.counters.damaged(range.start(), &error))?;
-        let walked = snapshot.seek_keys(Family::Derived, &range, &mut |key| walk.visit(key));
-        walked.map_err(|error| self.counters.damaged(range.start(), &error))?;
+        let snapshot = self.replica.engine.snapshot(Tier::Disk);
+        let snapshot =
+            snapshot.map_err(|error| self.replica.counters.damaged(range.start(), &error))?;
+        let mut meter = GapMeter::new(snapshot.as_ref(), &range, Order::Forward);
+        let walked = snapshot.seek_keys(Family::Derived, &range, &mut |key| {
+            meter.move_to(key);
+            let seek = walk.visit(key);
+            if let Seek::To(target) = &seek {
+                meter.move_to(target);
+            }
+            seek
+        });
+        meter.finish(&self.replica.garbage.gaps);
+        walked.map_err(|error| self.replica.counters.damaged(range.start(), &error))?;
         let Some((entries, mut frontier)) = walk.finish() else { return Ok(None) };
         let mut check = RowCheck::new(index, |key| snapshot.get(key));
         let mut keys: Vec<Bytes> = Vec::new();
@@ -221,8 +242,8 @@ impl Replica {
     }
 
     /// Returns the state of an index. It is the initial one if the node has not begun the build.
-    pub fn index_state(&self, table_epoch: TableEpoch, id: IndexId) -> IndexState {
-        let index = self.commits.indexes().get(table_epoch, id);
+    pub fn state(&self, table_epoch: TableEpoch, id: IndexId) -> IndexState {
+        let index = self.replica.commits.indexes().get(table_epoch, id);
         let Some(index) = index.filter(|index| self.is_of_this_store(index)) else {
             return IndexState::default();
         };
@@ -239,28 +260,39 @@ impl Replica {
             is_built: unbuilt.is_none(),
             progress: unbuilt.map_or(1.0, share),
             entries: index.counts.entries(),
-            bytes: self.engine.maintenance().bytes_of(Family::Derived, &entry::range(id)),
+            bytes: self.replica.engine.maintenance().bytes_of(Family::Derived, &entry::range(id)),
             removed: index.counts.removed(),
         }
     }
 
     fn is_of_this_store(&self, index: &LocalIndex) -> bool {
-        index.definition.store == self.store_identity().store
+        index.definition.store == self.replica.store_identity().store
     }
 }
 
-/// Whether the row of an entry may still have a term that `is_wanted`. Queues a stale entry for
-/// cleanup.
+/// Whether the row of an entry may still have a term that `is_wanted`. Queues a stale or expired
+/// entry for cleanup.
 fn has_term(
     index: &LocalIndex,
     check: &mut RowCheck<'_, impl Fn(&[u8]) -> Result<Option<Bytes>, EngineError>>,
     (key, entry): (&Bytes, &[u8]),
     is_wanted: impl Fn(&[u8]) -> bool,
 ) -> bool {
-    let matches = |value: &Bytes| {
+    let matches_at = |value: &Bytes, now_us: i64| {
         let mut is_found = false;
         let visit = &mut |term: &[u8]| is_found |= is_wanted(term);
-        index.indexer.terms(key, value, visit).is_err() || is_found
+        index.indexer.unexpired_terms(key, value, now_us, visit).is_err() || is_found
+    };
+    let matches = |value: &Bytes| {
+        if matches_at(value, index.expired_us.load(Ordering::Relaxed)) {
+            return true;
+        }
+        // An expired value is still offered, because the coordinator's clock decides the result.
+        let is_expired = matches_at(value, i64::MIN);
+        if is_expired {
+            index.expired.push(entry);
+        }
+        is_expired
     };
     match check.stored(key) {
         // The read of an unreadable row fails here, and turns to another replica.
@@ -271,7 +303,7 @@ fn has_term(
         }
         Ok(_) => {
             if Entry::read(entry).is_some_and(|it| !it.is_for_any_term()) {
-                index.suspect(Bytes::copy_from_slice(entry));
+                index.suspects.push(entry);
             }
             false
         }

@@ -28,7 +28,7 @@ use super::faults::Rule;
 use super::{Apply, Replica, WriteFailure};
 use crate::faults::Fault;
 use crate::row_list::RowList;
-use crate::store::commit::{CommitError, Listener, Mutation, Route, View};
+use crate::store::commit::{CommitError, Listener, Mutation, Route, WriteTxn};
 use crate::store::engine::{EngineError, Family};
 
 const PREFIX: &[u8] = b"serial/";
@@ -240,21 +240,21 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
         is_recovery || self.apply.as_ref().is_none_or(Mutation::may_use_reserve)
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
-        if !view.is_confirmed() || !view.is_open() {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
+        if !txn.is_confirmed() || !txn.is_open() {
             return Err(VoteFailure::NotReady);
         }
-        if !(self.is_current)(view.store()) {
+        if !(self.is_current)(txn.store()) {
             return Err(VoteFailure::Outdated);
         }
-        let read = || decode(view.get(Family::Local, &self.group.key()).ok()?.as_deref());
+        let read = || decode(txn.get(Family::Local, &self.group.key()).ok()?.as_deref());
         let stored = self.cache.state(self.group).or_else(|| read().map(Arc::new));
         let mut state = match stored.as_deref() {
             Some(stored) => stored.clone(),
             None if self.replaces_damage => GroupState::default(),
             None => return Err(VoteFailure::Write(WriteFailure::Damaged)),
         };
-        let cancels = !view.faults.on(Fault::KeepOldProposals);
+        let cancels = !txn.faults.on(Fault::KeepOldProposals);
         match self.vote {
             Vote::Prepare(ballot) => state.prepare(ballot)?,
             Vote::Establish(ballot) => state.admit(ballot, cancels)?,
@@ -263,17 +263,17 @@ impl<F: FnOnce(StoreId) -> bool + Send + 'static> Mutation for Voting<F> {
                 state.release(proposal.ballot, &progress);
                 state.accept(proposal, is_established && cancels)?;
                 if let Some(apply) = self.apply.filter(|_| commits) {
-                    apply.run(view).map_err(VoteFailure::Write)?;
+                    apply.run(txn).map_err(VoteFailure::Write)?;
                 }
             }
         }
         let state = Arc::new(state);
         if state.promised().is_some() {
-            if state.proposals().is_empty() || !view.faults.on(Fault::KeepStaleVotes) {
+            if state.proposals().is_empty() || !txn.faults.on(Fault::KeepStaleVotes) {
                 self.cache.note_pending(self.group, &state);
             }
             if stored.as_ref() != Some(&state) {
-                view.put(Family::Local, self.group.key(), encode(&state));
+                txn.put(Family::Local, self.group.key(), encode(&state));
             }
         }
         Ok(state)
@@ -290,12 +290,12 @@ struct Voted {
 }
 
 impl Listener<VoteOutcome> for Voted {
-    fn on_made(&mut self, answer: &VoteOutcome) -> bool {
+    fn before_sync(&mut self, answer: &VoteOutcome) -> bool {
         let sender = self.sender.take_if(|_| self.is_early);
         sender.is_some_and(|sender| sender.send(answer.clone()).is_ok())
     }
 
-    fn on_ended(self, outcome: Result<VoteOutcome, CommitError>) {
+    fn on_complete(self, outcome: Result<VoteOutcome, CommitError>) {
         match &outcome {
             Ok(Ok(state)) => self.cache.note_synced(self.group, state),
             Ok(Err(_)) => {}
@@ -326,10 +326,10 @@ impl<F: Fn(GroupId) -> bool + Send + 'static> Mutation for Forget<F> {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
+    fn run(self, txn: &mut WriteTxn<'_>) {
         for group in self.groups.into_iter().filter(|group| (self.is_obsolete)(*group)) {
             self.cache.forget(group);
-            view.delete(Family::Local, group.key());
+            txn.delete(Family::Local, group.key());
         }
     }
 }
@@ -347,18 +347,15 @@ fn encode(state: &GroupState) -> Vec<u8> {
     record.push(VERSION);
     let record = postcard::to_extend(state, record);
     let mut record = record.expect("serializing to memory cannot fail");
-    record.put_u32(crc32fast::hash(&record));
+    repair::seal(&mut record);
     record
 }
 
 /// Decodes a record. A missing record is the initial state, and a damaged one gives `None`.
 fn decode(record: Option<&[u8]>) -> Option<GroupState> {
     let Some(record) = record else { return Some(GroupState::default()) };
-    let (body, checksum) = record.split_last_chunk()?;
-    let state = body.strip_prefix(&[VERSION])?;
-    (crc32fast::hash(body) == u32::from_be_bytes(*checksum))
-        .then(|| postcard::from_bytes(state).ok())
-        .flatten()
+    let state = repair::unseal(record).ok()?.strip_prefix(&[VERSION])?;
+    postcard::from_bytes(state).ok()
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use super::Serial;
 use super::group::{Group, GroupVersion};
 use super::message::{Failure, GroupList, Message, Reply, Request, encode};
 use crate::cluster::Cluster;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::{Body, Refusal, RowList};
 use crate::replica::{FetchFailure, GroupId, Reader, Vote};
 
@@ -27,12 +27,16 @@ impl Serial {
     /// The request cannot be decoded.
     pub async fn serve(&self, body: &[u8]) -> Result<Body, Refusal> {
         let message: Message = postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
-        let (table, now_us) = (TableId(message.group.table_epoch().table), self.clock.wall_us());
+        let table = TableId(message.group.table_epoch().table);
+        let now_us = self.clock.wall_us();
         let wait = self.cluster.snapshot().map_or(Wait::FULL, |it| it.value.waits.of(table));
+        // An old message could restore rows whose tombstones have been purged.
         if wait.is_stale(message.sent_us, now_us, self.limits.age_max) {
             return Err(Refusal::Stale { age_us: now_us.saturating_sub(message.sent_us) });
         }
-        let may_vote = !self.replica.is_fenced() || self.faults.on(Fault::AcceptWhileFenced);
+        // A fenced store may have lost its promises.
+        let mut may_vote = !self.replica.is_fenced();
+        plant!(self.faults, AcceptWhileFenced, may_vote = true);
         let reply =
             if may_vote { self.accept(message, usize::MAX).await } else { Err(Failure::NotReady) };
         let body = Body::from_iter([encode(&reply)]);
@@ -64,7 +68,8 @@ impl Serial {
         bytes_max: usize,
     ) -> Result<Reply, Failure> {
         let Message { group: id, membership, request, .. } = message;
-        let (cluster, replica) = (&self.cluster, &self.replica);
+        let cluster = &self.cluster;
+        let replica = &self.replica;
         let current = || as_member(cluster, id, membership, replica.store_identity().store);
         let group = current().ok_or(Failure::Outdated)?;
         let reply = match request {
@@ -75,6 +80,8 @@ impl Serial {
             Request::Commit(rows) => self.merge(rows, Cause::Write).await?,
             Request::Repair(rows) => self.merge(rows, Cause::Repair).await?,
         };
+        // The request has had its effect, but does not count if the replicas have changed
+        // meanwhile.
         current().map(|_| reply).ok_or(Failure::Uncertain)
     }
 
@@ -90,7 +97,10 @@ impl Serial {
             Vote::Accept { commits: false, .. } => Some(Reply::Accepted),
             Vote::Establish(_) | Vote::Release(..) => Some(Reply::Done),
         };
-        let (cluster, id, membership) = (Arc::clone(&self.cluster), group.id, group.membership);
+        let cluster = Arc::clone(&self.cluster);
+        let id = group.id;
+        let membership = group.membership;
+        // The commit loop checks again, because the replicas may change while the vote is queued.
         let is_current = move |store| as_member(&cluster, id, membership, store).is_some();
         let state = self.replica.vote(id, vote, is_current).await?;
         Ok(reply.unwrap_or_else(|| Reply::Promise(Arc::unwrap_or_clone(state))))
@@ -105,7 +115,8 @@ impl Serial {
         rows: Vec<(Bytes, Option<[u8; 16]>)>,
         bytes_max: usize,
     ) -> Result<Reply, Failure> {
-        let (replica, conflict) = (&self.replica, group.table.conflict);
+        let replica = &self.replica;
+        let conflict = group.table.conflict;
         let read = move |reader: &Reader<'_>| {
             let mut differing = Vec::new();
             for (key, known) in &rows {
@@ -121,6 +132,7 @@ impl Serial {
         let rows = replica.read(move |reader| reader.within(bytes_max, &read)).await;
         let rows =
             rows.map_err(|_| Failure::Damaged)?.map_err(|it| Failure::OverLimit(it.bytes))?;
+        // A known term needs no fsync. Otherwise the vote fails if a higher ballot was promised.
         if replica.current_term(group.id) != Some(ballot) || !replica.store_identity().is_confirmed
         {
             self.vote(group, Vote::Establish(ballot)).await?;
@@ -141,7 +153,8 @@ fn as_member(
     membership: GroupVersion,
     store: StoreId,
 ) -> Option<Group> {
-    let (group, me) = (Group::current(cluster, id)?, cluster.me());
+    let group = Group::current(cluster, id)?;
+    let me = cluster.me();
     let is_registered = group.snapshot.member(me).is_some_and(|member| member.store == store);
     (is_registered && group.membership == membership && group.replicas().contains(&me))
         .then_some(group)

@@ -8,7 +8,8 @@ use types::Consistency;
 use super::message::Failure;
 use crate::coord::RowError;
 
-/// Why a conditional statement has no result. Nothing was written, unless the variant says otherwise.
+/// Why a conditional statement has no result. Nothing was written, unless the variant says
+/// otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the errors")]
 pub enum SerialError {

@@ -27,7 +27,7 @@ use super::queue::{Statement, Waiting};
 use super::term::{Term, TermError};
 use super::{Serial, SerialError};
 use crate::coord::RowError;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::memory::Permit;
 use crate::peer::RowList;
 use crate::replica::ProposedRows;
@@ -57,7 +57,8 @@ pub enum SerialOutcome {
     NotApplied {
         /// The keys and the encoded rows that the statement has read.
         rows: Vec<(Bytes, Bytes)>,
-        /// The proposer's wall clock at the evaluation, in microseconds. It decides what has expired.
+        /// The proposer's wall clock at the evaluation, in microseconds. It decides what has
+        /// expired.
         now_us: i64,
     },
     /// The result of a SERIAL read.
@@ -85,15 +86,17 @@ impl Serial {
                 Ok(again) => return again,
                 Err(large) => large,
             };
-            let (serial, key) = (Arc::clone(self), key.clone());
+            // The rows are large, so the next attempt runs on the threads for expensive requests.
+            let serial = Arc::clone(self);
+            let key = key.clone();
             let large = async move { serial.execute_within(&key, statements, Some(bytes)).await };
             let large = self.coordinator.heavy.as_ref().unwrap_or(&self.runtime).spawn(large);
             outcome = large.await.unwrap_or(Ok(Vec::new()));
         }
     }
 
-    /// Like [`Self::execute`]. It reserves memory for rows of `large_bytes`. If they are larger, nothing
-    /// happens, and the error has the statements and the size to reserve.
+    /// Like [`Self::execute`]. It reserves memory for rows of `large_bytes`. If they are larger,
+    /// nothing happens, and the error has the statements and the size to reserve.
     async fn execute_within(
         self: &Arc<Self>,
         key: &RowKey,
@@ -104,6 +107,7 @@ impl Serial {
             Ok(group) => group,
             Err(error) => return Ok(refuse(statements, &error)),
         };
+        // The shared steps go on while any of the clients waits.
         let deadline = statements.iter().map(|it| it.statement.deadline).max();
         let deadline = deadline.unwrap_or_else(|| self.step_deadline());
         let term = match self.term(&group, deadline).await {
@@ -141,6 +145,7 @@ impl Serial {
             }
         };
         let (evaluated, rest) = self.evaluate(&group, statements, &mut found, page);
+        // Even a false condition waits for this, because it reveals the rows that were read.
         let mut again = match self.make_durable(&term, key, &found, &differing).await {
             Ok(commits) => {
                 for (waiting, verdict) in evaluated {
@@ -173,8 +178,8 @@ impl Serial {
         Ok(group)
     }
 
-    /// Returns the page that a statement selects, or merges the ranges that it deletes into `found`.
-    /// The read of single rows then confirms the term.
+    /// Returns the page that a statement selects, or merges the ranges that it deletes into
+    /// `found`. The read of single rows then confirms the term.
     async fn read_ranges_of(
         &self,
         group: &Group,
@@ -184,7 +189,8 @@ impl Serial {
         let Some(plan) = statement.plan() else {
             return self.read_selected_ranges(&group.table, statement).await;
         };
-        let (mut rows, mut bytes) = (0, 0);
+        let mut rows = 0;
+        let mut bytes = 0;
         for mut range in plan.ranges().iter().cloned() {
             loop {
                 let rest = range.clone();
@@ -192,10 +198,12 @@ impl Serial {
                     .read_page(&group.table, statement, rest, Order::Forward, RANGE_PAGE_ROWS)
                     .await?;
                 for (key, row) in page.rows {
-                    (rows, bytes) = (rows + 1, bytes + key.len() + row.bytes());
+                    rows += 1;
+                    bytes += key.len() + row.bytes();
                     found.merge(key, &row);
                 }
-                let (rows_max, bytes_max) = (self.limits.range_rows_max, self.proposal_bytes_max());
+                let rows_max = self.limits.range_rows_max;
+                let bytes_max = self.proposal_bytes_max();
                 if rows > rows_max || bytes > bytes_max {
                     return Err(SerialError::Invalid(format!(
                         "a conditional DELETE may cover at most {rows_max} rows and {bytes_max} \
@@ -209,8 +217,8 @@ impl Serial {
         Ok(None)
     }
 
-    /// Reads the rows at `keys`, and returns the keys whose copies differ. If these rows are too large
-    /// to be sent with a proposal, they are repaired now.
+    /// Reads the rows at `keys`, and returns the keys whose copies differ. If these rows are too
+    /// large to be sent with a proposal, they are repaired now.
     async fn read_for_proposal(
         self: &Arc<Self>,
         term: &Term,
@@ -235,13 +243,16 @@ impl Serial {
         found: &mut FoundRows,
         mut page: Option<SerialOutcome>,
     ) -> (Vec<Evaluated>, Vec<Waiting>) {
-        let (now, mut bytes) = (self.clock.now(), 0);
-        let (mut evaluated, mut rest) = (Vec::with_capacity(statements.len()), Vec::new());
+        let now = self.clock.now();
+        let mut bytes = 0;
+        let mut evaluated = Vec::with_capacity(statements.len());
+        let mut rest = Vec::new();
         let is_logged = group.snapshot.value.change_logs.of(group.table.id).is_some();
         for waiting in statements {
             // A proposal has one value for each row, and each write needs an event of its own.
             let plan = waiting.statement.plan().filter(|_| is_logged);
             let may_overwrite = plan.is_some_and(|plan| found.has_written_any(plan.rows()));
+            // Once a statement waits, all later ones do, which keeps their order.
             if bytes > SHARED_BYTES_MAX || may_overwrite || !rest.is_empty() {
                 rest.push(waiting);
             } else if waiting.claim(now) {
@@ -268,21 +279,18 @@ impl Serial {
     ) -> Result<SerialOutcome, SerialError> {
         let now_us = self.clock.wall_us();
         let clock_us = self.write_clock.tick_us();
-        let actor = if self.faults.on(Fault::ShareSerialActor) {
-            Actor::LEGACY_SERIAL
-        } else {
-            Actor::serial(group.snapshot.value.cluster_id, group.table.id.0, group.table.epoch)
-        };
+        let cluster_id = group.snapshot.value.cluster_id;
+        let mut actor = Actor::serial(cluster_id, group.table.id.0, group.table.epoch);
+        plant!(self.faults, ShareSerialActor, actor = Actor::LEGACY_SERIAL);
         match plan.decide(found, now_us, clock_us, actor)? {
             Decision::NotApplied => {
                 let rows = encode_rows(plan.rows().iter().map(RowKey::as_bytes), found, bytes);
                 Ok(SerialOutcome::NotApplied { rows, now_us })
             }
             Decision::Applied { mut rows, warnings, .. } => {
-                if self.faults.on(Fault::StampByClock) {
-                    stamp_by_clock(&mut rows, clock_us);
-                }
-                let (written, max) = (size(&rows), self.proposal_bytes_max());
+                plant!(self.faults, StampByClock, stamp_by_clock(&mut rows, clock_us));
+                let written = size(&rows);
+                let max = self.proposal_bytes_max();
                 if written > max {
                     return Err(SerialError::Invalid(format!(
                         "the conditional statement writes {written} bytes, and the limit is {max}: \
@@ -329,10 +337,12 @@ impl Serial {
         evaluated: Vec<Evaluated>,
         error: TermError,
     ) -> Vec<Waiting> {
-        let is_in_doubt =
-            matches!(error, TermError::InDoubt(_)) && !self.faults.on(Fault::EvaluateAgain);
+        let mut is_in_doubt = matches!(error, TermError::InDoubt(_));
+        plant!(self.faults, EvaluateAgain, is_in_doubt = false);
         let mut others = Vec::new();
         for (waiting, verdict) in evaluated {
+            // A later term may finish the proposal, so a second evaluation could apply the
+            // statement twice.
             if is_in_doubt && matches!(verdict, Ok(SerialOutcome::Applied { .. })) {
                 waiting.answer(Err(SerialError::Unknown { required: group.quorum() }));
             } else {

@@ -127,7 +127,7 @@ impl From<WriteFailure> for Failure {
             WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => {
                 Self::Damaged
             }
-            WriteFailure::Epoch(_) | WriteFailure::Moved => Self::NotReady,
+            WriteFailure::Epoch(_) | WriteFailure::Withdrawn => Self::NotReady,
             WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => Self::Overloaded,
             WriteFailure::NoSpace => Self::NoSpace,
             WriteFailure::Store | WriteFailure::NoSpaceAfterSending => Self::Uncertain,

@@ -21,12 +21,12 @@ use ring::HostId;
 use ring::serial::Proposal;
 use tokio::sync::watch;
 
+use super::Serial;
 use super::message::{Failure, Reply, Request};
 use super::send::Call;
 use super::term::{Term, TermError};
-use super::{Serial, count};
 use crate::coord::Hosts;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::RowList;
 use crate::replica::{ProposedRows, Vote};
 
@@ -61,6 +61,7 @@ impl Serial {
         let units = u32::try_from(value.rows.len().div_ceil(WINDOW_UNIT_BYTES));
         let units = units.unwrap_or(u32::MAX).clamp(1, IN_FLIGHT_MAX);
         let _permit = term.window.acquire_many(units).await.expect("the window is never closed");
+        // Another proposal may have failed while this one waited for the window.
         if term.is_ended() {
             return Err(TermError::NoQuorum(Failure::Outdated));
         }
@@ -68,14 +69,20 @@ impl Serial {
             let mut progress = term.progress.lock();
             (progress.begin(), progress.clone())
         };
-        let (me, rows, faults) = (term.ballot.host, value.rows.clone(), self.faults);
+        let me = term.ballot.host;
+        let rows = value.rows.clone();
         let proposal = Proposal { ballot: term.ballot, sequence, key, value };
         let accept = |commits| {
-            let (proposal, progress) = (proposal.clone(), progress.clone());
+            let proposal = proposal.clone();
+            let progress = progress.clone();
             Request::Vote(Vote::Accept { proposal, is_established, progress, commits })
         };
+        // If `host` and this node are a quorum, its acceptance chooses the value, so it can commit
+        // at once.
         let chooses = |host| term.voters.is_quorum(&[me, host]);
-        let own = accept(chooses(me) || faults.on(Fault::ProposalInRow));
+        let mut commits_here = chooses(me);
+        plant!(self.faults, ProposalInRow, commits_here = true);
+        let own = accept(commits_here);
         let own = self.ask_here(&term.group, own).await.map_err(|failure| match failure {
             Failure::Uncertain => TermError::InDoubt(failure),
             failure => TermError::Local(failure),
@@ -85,14 +92,17 @@ impl Serial {
         let mut round = Round::new(calls.collect());
         round.note(me, Ok(own));
         round.until(|it| term.voters.is_quorum(&it.accepted)).await?;
+        // The value is chosen. The acceptors that could not know that need a commit.
         for host in peers.into_iter().chain([me]).filter(|host| !chooses(*host)) {
             round.calls.push(self.ask(&term.group, host, Request::Commit(rows.clone())));
         }
-        if !faults.on(Fault::AnswerBeforeCommit) {
+        let is_committed = |round: &Round| {
+            plant!(self.faults, AnswerBeforeCommit, return true);
             // A recovering store does not count yet, but must have the rows before it does.
-            let has_own = |it: &Round| term.voters.contains(me) || it.committed.contains(&me);
-            round.until(|it| term.voters.is_quorum(&it.committed) && has_own(it)).await?;
-        }
+            let has_own = term.voters.contains(me) || round.committed.contains(&me);
+            term.voters.is_quorum(&round.committed) && has_own
+        };
+        round.until(is_committed).await?;
         term.progress.lock().finish(sequence);
         // These replicas have the rows, so the next read will not find them behind.
         term.responders.lock().clone_from(&round.committed);
@@ -131,10 +141,11 @@ impl Serial {
             return;
         }
         let keys = RowList::read(rows).into_iter().flatten().map(|(key, _)| key).collect();
+        // A hint only names a row, so this node must have that row.
         let is_kept = !missed.contains(&self.cluster.me())
             && self.replica.keep_hints(keys, &self.coordinator.hinted(&missed)).await.is_ok();
         if !is_kept {
-            count(&self.coordinator.counters.hints_forgone);
+            self.coordinator.counters.hints_forgone.increment();
         }
     }
 }

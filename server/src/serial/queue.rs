@@ -23,7 +23,7 @@ use super::execute::SerialOutcome;
 use super::group::Group;
 use super::propose::Commits;
 use super::select::Selection;
-use super::{Serial, SerialError, count};
+use super::{Serial, SerialError};
 
 /// The maximum number of waiting statements per key.
 const QUEUE_MAX: usize = 1_024;
@@ -142,7 +142,8 @@ impl Queues {
         let mut queues = self.0.lock();
         let Some(queue) = queues.get_mut(key) else { return Vec::new() };
         unanswered.into_iter().rev().for_each(|waiting| queue.push_front(waiting));
-        let (mut taken, mut rows) = (Vec::new(), Vec::new());
+        let mut taken = Vec::new();
+        let mut rows = Vec::new();
         while taken.len() < SHARED_STATEMENTS_MAX
             && rows.len() < SHARED_ROWS_MAX
             && let Some(waiting) = queue.pop_front()
@@ -187,15 +188,18 @@ impl Serial {
         group: &Group,
         statement: Statement,
     ) -> Result<SerialOutcome, SerialError> {
-        let (key, deadline) = (statement.key.clone(), statement.deadline);
+        let key = statement.key.clone();
+        let deadline = statement.deadline;
         let tally = statement.plan().map(|it| group.tally(it.level(), statement.origin));
-        let (is_taken, (sender, receiver)) = (Arc::<AtomicBool>::default(), oneshot::channel());
+        let is_taken = Arc::<AtomicBool>::default();
+        let (sender, receiver) = oneshot::channel();
         if self.queues.push(Waiting { statement, is_taken: Arc::clone(&is_taken), sender })? {
             self.runtime.spawn(Arc::clone(self).serve_key(key));
         } else {
-            count(&self.counters.contended);
+            self.counters.contended.increment();
         }
         let Ok(Ok(answer)) = timeout_at(deadline, receiver).await else {
+            // The swap withdraws the statement, unless the proposer has claimed it first.
             let may_be_proposed = is_taken.swap(true, Ordering::AcqRel);
             let unknown = SerialError::Unknown { required: group.quorum() };
             return Err(if may_be_proposed { unknown } else { SerialError::Timeout });
@@ -235,6 +239,8 @@ async fn wait_for_level(
     if timeout_at(deadline, met).await.is_ok_and(|met| met.is_ok()) {
         return Ok(());
     }
-    let (level, received, required) = (tally.level(), tally.received(), tally.required());
+    let level = tally.level();
+    let received = tally.received();
+    let required = tally.required();
     Err(SerialError::LevelNotMet { level, received, required })
 }

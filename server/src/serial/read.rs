@@ -12,7 +12,7 @@ use super::Serial;
 use super::acceptor::digest;
 use super::message::{Failure, Reply, Request};
 use super::term::{Term, TermError};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::peer::RowList;
 
 impl Serial {
@@ -25,7 +25,8 @@ impl Serial {
         found: &mut FoundRows,
         bytes_max: usize,
     ) -> Result<Vec<Bytes>, TermError> {
-        let (ballot, conflict) = (term.ballot, term.group.table.conflict);
+        let ballot = term.ballot;
+        let conflict = term.group.table.conflict;
         let mut merge = |reply: Reply| {
             let Reply::Rows(rows) = reply else { return Err(Failure::Damaged) };
             for (key, row) in &rows {
@@ -37,9 +38,8 @@ impl Serial {
         let all = Request::Read { ballot, rows: keys.map(|key| (key, None)).collect() };
         let own = self.accept(self.message(&term.group, all), bytes_max).await.and_then(&mut merge);
         let own = own.map_err(TermError::Local)?;
-        if self.faults.on(Fault::EvaluateOwnCopy) {
-            return Ok(Vec::new());
-        }
+        plant!(self.faults, EvaluateOwnCopy, return Ok(Vec::new()));
+        // With the digests, the other replicas send only the rows that differ.
         let rows = own.into_iter().map(|(key, row)| (key, Some(digest(&row)))).collect();
         let mut differing = Vec::new();
         for (_, reply) in self.ask_quorum(term, &Request::Read { ballot, rows }).await? {
@@ -63,7 +63,9 @@ impl Serial {
             rows.push(key, &row.encode());
         }
         let has_logs = !term.group.snapshot.value.change_logs.is_empty();
-        let commit = if has_logs { Request::Repair } else { Request::Commit }(rows.into_body());
+        let body = rows.into_body();
+        // A change log must tell a repair from a new write.
+        let commit = if has_logs { Request::Repair(body) } else { Request::Commit(body) };
         let here = async { self.ask_here(&term.group, commit.clone()).await };
         let (here, others) = tokio::join!(biased; here, self.ask_quorum(term, &commit));
         here.map_err(TermError::Local).and(others)?;

@@ -23,7 +23,8 @@ use super::execute::SerialOutcome;
 use super::group::Group;
 use super::message::{Failure, Forwarded, ForwardedAction, encode};
 use super::queue::{Action, Statement};
-use super::{Serial, SerialError, count};
+use super::{Serial, SerialError};
+use crate::coord::Hosts;
 use crate::peer::{Body, CallError, Class, PeerRequest, Refusal};
 
 /// How often a statement is routed. It is routed again if the replicas change meanwhile.
@@ -49,11 +50,12 @@ impl Serial {
         plan: Arc<ConditionalPlan>,
         encoded: Bytes,
     ) -> Result<SerialOutcome, SerialError> {
-        let (key, origin) = (plan.partition().row(&[]), self.cluster.me());
+        let key = plan.partition().row(&[]);
+        let origin = self.cluster.me();
         let statement =
             Statement { key, action: Action::Write(plan), origin, deadline: self.step_deadline() };
         let outcome = self.route(statement, &encoded).await;
-        count(match &outcome {
+        let counter = match &outcome {
             Ok(SerialOutcome::Applied { .. }) | Err(SerialError::LevelNotMet { .. }) => {
                 &self.counters.applied
             }
@@ -62,7 +64,8 @@ impl Serial {
                 &self.counters.unknown
             }
             Err(_) => &self.counters.refused,
-        });
+        };
+        counter.increment();
         outcome
     }
 
@@ -81,7 +84,8 @@ impl Serial {
         let Forwarded { key, sent_us, action } =
             postcard::from_bytes(body).map_err(|_| Refusal::Damaged)?;
         let key = RowKey::read(key).map_err(|_| Refusal::Damaged)?;
-        let (clock, me) = (&self.clock, self.cluster.me());
+        let clock = &self.clock;
+        let me = self.cluster.me();
         let (origin, proposer, action) = match action {
             ForwardedAction::Relayed { origin, proposer, action } => {
                 (origin, proposer, postcard::from_bytes(&action).map_err(|_| Refusal::Damaged)?)
@@ -102,8 +106,8 @@ impl Serial {
                 return self.send_forwarded(&group, proposer, body, is_write, deadline).await;
             }
             let action = match action {
-                ForwardedAction::Write(it) => {
-                    Action::Write(bind(&it).map_err(SerialError::Invalid)?.into())
+                ForwardedAction::Write(encoded) => {
+                    Action::Write(bind(&encoded).map_err(SerialError::Invalid)?.into())
                 }
                 ForwardedAction::Read(selection) => Action::Read(selection),
                 ForwardedAction::Relayed { .. } => {
@@ -111,6 +115,7 @@ impl Serial {
                 }
             };
             let statement = Statement { key, action, origin, deadline };
+            // The statement was bound again here, so a TRUNCATE may have changed its key.
             if statement.plan().is_some_and(|it| *it.partition() != statement.key.partition()) {
                 return Err(SerialError::TableEnded);
             }
@@ -131,7 +136,8 @@ impl Serial {
         group: &Group,
         level: Consistency,
     ) -> Result<(), SerialError> {
-        let (me, alive) = (self.cluster.me(), self.cluster.alive());
+        let me = self.cluster.me();
+        let alive = self.cluster.alive();
         Ok(group.tally(level, me).check_alive(|host| alive.contains(&host))?)
     }
 
@@ -149,7 +155,10 @@ impl Serial {
             if let Some(plan) = statement.plan() {
                 self.check_available(&group, plan.level())?;
             }
-            for host in group.proposers().iter().copied().filter(|it| self.is_reachable(*it)) {
+            let mut proposers = Hosts::from(group.proposers());
+            // Each proposal waits for its proposer's fsync, so sick disks come last.
+            proposers.sort_by_key(|host| cluster.has_sick_disk(*host));
+            for host in proposers.into_iter().filter(|it| self.is_reachable(*it)) {
                 if self.clock.now() >= statement.deadline {
                     return Err(SerialError::Timeout);
                 }
@@ -159,6 +168,8 @@ impl Serial {
                     self.forward(&group, host, &statement, encoded).await
                 };
                 match outcome {
+                    // Only these errors show that nothing was proposed and that another replica may
+                    // succeed.
                     Err(error @ (SerialError::Declined(_) | SerialError::Unavailable { .. })) => {
                         refusal = error;
                     }
@@ -182,14 +193,16 @@ impl Serial {
         statement: &Statement,
         encoded: &Bytes,
     ) -> Result<SerialOutcome, SerialError> {
-        let (key, sent_us) = (statement.key.as_bytes().clone(), self.clock.wall_us());
+        let key = statement.key.as_bytes().clone();
+        let sent_us = self.clock.wall_us();
         let mut action = match &statement.action {
             Action::Write(_) => ForwardedAction::Write(encoded.clone()),
             Action::Read(selection) => ForwardedAction::Read(selection.clone()),
         };
         let relay = self.cluster.relay_to(host).filter(|relay| self.is_reachable(*relay));
         if relay.is_some() {
-            let (origin, proposer) = (statement.origin, host);
+            let origin = statement.origin;
+            let proposer = host;
             action = ForwardedAction::Relayed { origin, proposer, action: encode(&action) };
         }
         let body = encode(&Forwarded { key, sent_us, action });
@@ -197,7 +210,8 @@ impl Serial {
             let text = "the conditional statement is larger than internode.frame_bytes_max";
             return Err(SerialError::Invalid(text.to_owned()));
         }
-        let (to, is_write) = (relay.unwrap_or(host), statement.plan().is_some());
+        let to = relay.unwrap_or(host);
+        let is_write = statement.plan().is_some();
         self.send_forwarded(group, to, body, is_write, statement.deadline).await
     }
 
@@ -214,6 +228,7 @@ impl Serial {
         match self.call((to, Class::Rows), PeerRequest::Conditional, body, deadline).await {
             Ok(Some(body)) => postcard::from_bytes(&body).unwrap_or(Err(unknown)),
             Ok(None) => Err(SerialError::Declined(Failure::NotReady)),
+            // A lost read can go to another proposer, but a lost write may have been applied.
             Err(CallError::Lost) if is_write => Err(unknown),
             Err(_) => Err(SerialError::Declined(Failure::Uncertain)),
         }

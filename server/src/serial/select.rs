@@ -85,17 +85,20 @@ impl Serial {
             let page = self.read_page(table, statement, range, Order::Forward, 1).await?;
             rows.extend(page.rows.into_iter().map(encode));
         }
-        let (mut left, mut bytes) = ((*rows_max).max(1), 0);
+        let mut left = (*rows_max).max(1);
+        let mut bytes = 0;
         for (number, (start, end)) in ranges.iter().enumerate() {
             let mut range = KeyRange::new(start.clone(), end.clone());
             while !range.is_empty() {
                 let page = self.read_page(table, statement, range.clone(), order, left).await?;
                 let is_last = page.resume_after.is_none() && number + 1 == ranges.len();
                 let mut regular = page.rows;
+                // The static row was read above, and does not count towards the limit.
                 regular.retain(|(key, _)| !RowKey::is_of_static_row(key));
                 let mut rest = regular.into_iter().map(encode);
                 while let Some((key, row)) = rest.next() {
-                    (left, bytes) = (left - 1, bytes + key.len() + row.len());
+                    left -= 1;
+                    bytes += key.len() + row.len();
                     rows.push((key.clone(), row));
                     if left == 0 || bytes >= VIEW_BYTES_MAX {
                         let resume_after = (!is_last || rest.len() > 0).then_some(key);
@@ -112,8 +115,8 @@ impl Serial {
         Ok(Some(SerialOutcome::Read { rows, resume_after: None }))
     }
 
-    /// Reads a page of a statement's CQL partition from a quorum, and repairs that quorum. It is current
-    /// only if the term is confirmed afterwards.
+    /// Reads a page of a statement's CQL partition from a quorum, and repairs that quorum. It is
+    /// current only if the term is confirmed afterwards.
     pub(super) async fn read_page(
         &self,
         table: &Arc<Table>,
@@ -122,7 +125,8 @@ impl Serial {
         order: Order,
         rows_max: u32,
     ) -> Result<MergedPage, SerialError> {
-        let (table, tokens) = (Arc::clone(table), key.token()..=key.token());
+        let table = Arc::clone(table);
+        let tokens = key.token()..=key.token();
         let read = RangeRead { table, tokens, range, rows_max, order, level: Consistency::Serial };
         Box::pin(self.coordinator.read_range(&read, *deadline)).await.map_err(|error| match error {
             ReadError::TooLarge { .. } => SerialError::Invalid(error.to_string()),
@@ -139,7 +143,8 @@ impl Serial {
         selection: Selection,
         deadline: Instant,
     ) -> Result<MergedPage, SerialError> {
-        let (key, origin) = (partition.row(&[]), self.cluster.me());
+        let key = partition.row(&[]);
+        let origin = self.cluster.me();
         let statement = Statement { key, action: Action::Read(selection), origin, deadline };
         let damaged = || SerialError::Declined(Failure::Damaged);
         let SerialOutcome::Read { rows, resume_after } =

@@ -37,7 +37,8 @@ impl Serial {
 
     /// Returns the other replicas that can be asked.
     pub(super) fn peers(&self, group: &Group) -> Hosts {
-        let (me, replicas) = (self.cluster.me(), group.replicas().iter().copied());
+        let me = self.cluster.me();
+        let replicas = group.replicas().iter().copied();
         replicas.filter(|host| *host != me && self.is_reachable(*host)).collect()
     }
 
@@ -53,7 +54,8 @@ impl Serial {
             let serial = Arc::clone(self);
             return async move { (host, serial.accept(message, usize::MAX).await) }.boxed();
         }
-        let (body, table) = (encode(&message), TableId(group.id.table_epoch().table));
+        let body = encode(&message);
+        let table = TableId(group.id.table_epoch().table);
         let is_large = body.len() > self.replica.memory().large_bytes
             || (matches!(message.request, Request::Read { .. })
                 && self.replica.expects_large_row(table));
@@ -76,7 +78,8 @@ impl Serial {
         request: &Request,
     ) -> Result<Vec<(HostId, Reply)>, TermError> {
         let ask = |host| self.ask(&term.group, host, request.clone());
-        let (mut first, mut spare) = (self.peers(&term.group), Hosts::new());
+        let mut first = self.peers(&term.group);
+        let mut spare = Hosts::new();
         if let Request::Read { .. } = request {
             let responders = term.responders.lock();
             (first, spare) = first.into_iter().partition(|host| responders.contains(host));
@@ -84,7 +87,8 @@ impl Serial {
         let mut calls: FuturesUnordered<_> = first.into_iter().map(ask).collect();
         let slow_at = self.clock.now() + SLOW_READ;
         let mut hosts = Hosts::from_iter([self.cluster.me()]);
-        let (mut replies, mut cause) = (Vec::new(), Failure::Uncertain);
+        let mut replies = Vec::new();
+        let mut cause = Failure::Uncertain;
         while !term.voters.is_quorum(&hosts) {
             let next = if spare.is_empty() {
                 calls.next().await
@@ -105,6 +109,7 @@ impl Serial {
                 None => calls.extend(spare.drain(..).map(ask)),
             }
         }
+        // The next read asks these replicas first. `hosts[0]` is this node.
         *term.responders.lock() = hosts[1..].into();
         Ok(replies)
     }
@@ -118,7 +123,8 @@ impl Serial {
         body: Bytes,
         deadline: Instant,
     ) -> impl Future<Output = Result<Option<Bytes>, CallError>> + Send + use<> {
-        let (pool, body) = (&self.pool, Body::from_iter([body]));
+        let pool = &self.pool;
+        let body = Body::from_iter([body]);
         let call = self.cluster.snapshot().and_then(|snapshot| {
             let target = Target { address: snapshot.member(host)?.internode, host: Some(host) };
             Some(pool.call(target, class, snapshot.epoch(), request, body, deadline))

@@ -5,9 +5,9 @@
 //! - Before a store that has lost its data votes, a term among the other replicas ends every term
 //!   that it may have promised. Otherwise it could help to choose a proposal that it had cancelled.
 //!
-//! Only groups with a ballot need a term, so the replicas first list theirs. Half of a replica list,
-//! rounded up, overlaps every quorum. The listing also installs the new metadata on those replicas,
-//! so no quorum can start a term under the earlier membership afterwards.
+//! Only groups with a ballot need a term, so the replicas first list theirs. Half of a replica
+//! list, rounded up, overlaps every quorum. The listing also installs the new metadata on those
+//! replicas, so no quorum can start a term under the earlier membership afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -146,7 +146,8 @@ impl Serial {
             if host == cluster.me() {
                 self.list_groups().await
             } else if self.is_reachable(host) {
-                let (request, deadline) = (PeerRequest::PaxosGroups, self.step_deadline());
+                let request = PeerRequest::PaxosGroups;
+                let deadline = self.step_deadline();
                 let body = self
                     .call((host, Class::Rows), request, Bytes::new(), deadline)
                     .await
@@ -169,7 +170,8 @@ impl Serial {
 
     /// Recovers groups among the replicas that still have their data, and returns which succeeded.
     async fn settle(self: &Arc<Self>, groups: Vec<Group>, survey: &Survey) -> Vec<(GroupId, bool)> {
-        let (me, replica) = (self.cluster.me(), &self.replica);
+        let me = self.cluster.me();
+        let replica = &self.replica;
         let recover = async |group: Group| {
             let is_lost = |host| {
                 group.snapshot.value.is_lost(host)

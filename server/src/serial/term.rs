@@ -1,7 +1,7 @@
 //! Starts terms, and keeps the current term of each group for later statements.
 //!
 //! ```text
-//! Prepare here, fsync ─> Prepare at a quorum ─> finish the proposals found ─> Establish at a quorum
+//! Prepare here, fsync ─> Prepare at a quorum ─> finish its proposals ─> Establish at a quorum
 //! ```
 //!
 //! Invariant: a term ends at its first failure. So a term never evaluates a statement while one of
@@ -18,12 +18,12 @@ use ring::serial::{Ballot, Progress, Voters, recover};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::Serial;
 use super::group::Group;
 use super::message::{Failure, Reply, Request};
 use super::propose::IN_FLIGHT_MAX;
-use super::{Serial, count};
 use crate::coord::Hosts;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{GroupId, GroupState, Vote};
 
 /// A preempted proposer waits at least this long, so that the other one can make progress.
@@ -142,7 +142,7 @@ impl Serial {
         if !term.is_ended.swap(true, Ordering::AcqRel)
             && let Failure::Rejected(ballot) = error.cause()
         {
-            count(&self.counters.preempted);
+            self.counters.preempted.increment();
             let slot = self.terms.slot(term.group.id);
             let mut rival = slot.rival.lock();
             *rival = (*rival).max(Some(ballot));
@@ -163,8 +163,10 @@ impl Serial {
         group: &Group,
         voters: Voters,
     ) -> Result<Term, TermError> {
-        let (replica, host) = (&self.replica, self.cluster.me());
+        let replica = &self.replica;
+        let host = self.cluster.me();
         let rival = slot.rival.lock().take();
+        // Two live proposers would otherwise preempt each other forever.
         if rival.is_some_and(|rival| rival.host != host && self.is_reachable(rival.host)) {
             sleep(BACKOFF_MIN + self.random.up_to(BACKOFF_JITTER)).await;
         }
@@ -194,18 +196,17 @@ impl Serial {
             });
         }
         tracing::debug!(group = ?group.id, counter, "established a Paxos term");
-        count(&self.counters.terms);
+        self.counters.terms.increment();
         Ok(term)
     }
 
     async fn establish(self: &Arc<Self>, term: &Term) -> Result<(), TermError> {
         let mut found = recover(self.prepare(term).await?);
-        if self.faults.on(Fault::ForgetProposals) {
-            found.clear();
-        }
+        plant!(self.faults, ForgetProposals, found.clear());
+        // Any of these proposals may have been chosen, so they precede all new statements.
         try_join_all(found.into_iter().map(async |proposal| {
             self.propose(term, proposal.key, proposal.value, false).await?;
-            count(&self.counters.recovered);
+            self.counters.recovered.increment();
             Ok::<(), TermError>(())
         }))
         .await?;

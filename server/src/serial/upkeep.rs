@@ -63,12 +63,15 @@ impl Serial {
 
     /// Deletes obsolete groups, and returns the proposals of the others.
     async fn scan(&self) -> BTreeSet<ProposalId> {
-        let (cluster, replica) = (Arc::clone(&self.cluster), &self.replica);
+        let cluster = Arc::clone(&self.cluster);
+        let replica = &self.replica;
         let was_fenced = replica.is_fenced();
         self.terms.retain(|id| !is_obsolete(&cluster, id));
         let known = Arc::clone(&cluster);
         let scanned = replica.read_in_pool(move |replica| {
-            let (mut proposals, mut obsolete, mut damaged) = (BTreeSet::new(), Vec::new(), None);
+            let mut proposals = BTreeSet::new();
+            let mut obsolete = Vec::new();
+            let mut damaged = None;
             let scanned = replica.visit_groups(|id, state| match state {
                 _ if is_obsolete(&known, id) => obsolete.push(id),
                 Some(state) => {

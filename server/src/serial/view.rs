@@ -89,7 +89,8 @@ mod tests {
     fn rounds_are_answered_up_to_the_cut_in_both_orders() {
         let partition = PartitionPrefix::new(TableEpoch { table: 1, epoch: 0 }, Token::MAX, b"p");
         let key = |clustering: u8| Bytes::from(partition.row(&[clustering]));
-        let (low, high) = (KeyRange::between(key(1), key(3)), KeyRange::between(key(5), key(9)));
+        let low = KeyRange::between(key(1), key(3));
+        let high = KeyRange::between(key(5), key(9));
         let cases = [
             (Order::Forward, [low.clone(), high.clone()], [1, 2, 5], high.after(&key(5))),
             (Order::Reverse, [high, low.clone()], [7, 5, 2], low.before(&key(2))),

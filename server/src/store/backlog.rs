@@ -30,17 +30,17 @@ const TABLES: &str = "backlog/1";
 const OUTLOOKS: &[u8] = b"outlook/1";
 
 /// The rows of one table in one ring partition.
-pub type Place = (TableEpoch, PartitionId);
+pub type TablePartition = (TableEpoch, PartitionId);
 
 /// What is known about each place.
-pub type Outlooks = BTreeMap<Place, Outlook>;
+pub type Outlooks = BTreeMap<TablePartition, Outlook>;
 
 /// The expected garbage of one store.
 #[derive(Debug, Default)]
 pub struct Backlog {
     ring: OnceLock<Partitions>,
     outlooks: Mutex<Outlooks>,
-    unsaved: Mutex<BTreeSet<Place>>,
+    unsaved: Mutex<BTreeSet<TablePartition>>,
 }
 
 /// What is known about one table in one ring partition.
@@ -60,6 +60,8 @@ pub struct Outlook {
     pub retry_at_us: i64,
     /// Since when garbage has waited for a successful scan.
     pub due_since_us: Option<i64>,
+    /// Whether the forecast may include garbage that the visits of another node have removed.
+    pub is_overcounted: bool,
     /// Whether a scan is running.
     pub is_visited: bool,
     /// Whether the stored record is open.
@@ -179,16 +181,16 @@ impl Backlog {
     }
 
     /// Records that the outlook of a place was changed or removed.
-    pub fn note_changed(&self, place: Place) {
+    pub fn note_changed(&self, place: TablePartition) {
         self.unsaved.lock().insert(place);
     }
 
     /// Returns the places that have changed since the last call. The caller must save them.
-    pub fn take_changed(&self) -> Vec<Place> {
+    pub fn take_changed(&self) -> Vec<TablePartition> {
         std::mem::take(&mut *self.unsaved.lock()).into_iter().collect()
     }
 
-    pub(super) fn save(&self, places: &[Place], batch: &mut Batch) {
+    pub(super) fn save(&self, places: &[TablePartition], batch: &mut Batch) {
         let mut outlooks = self.outlooks();
         for place in places {
             match outlooks.get_mut(place) {
@@ -204,7 +206,7 @@ impl Backlog {
     fn for_each(
         &self,
         written: &[WrittenGarbage],
-        mut visit: impl FnMut(Place, &mut Outlook, &WrittenGarbage),
+        mut visit: impl FnMut(TablePartition, &mut Outlook, &WrittenGarbage),
     ) {
         let Some(ring) = self.ring.get().filter(|_| !written.is_empty()) else { return };
         let mut outlooks = self.outlooks();
@@ -215,7 +217,7 @@ impl Backlog {
     }
 }
 
-fn key_of((TableEpoch { table, epoch }, partition): Place) -> Vec<u8> {
+fn key_of((TableEpoch { table, epoch }, partition): TablePartition) -> Vec<u8> {
     [OUTLOOKS, &table.to_be_bytes(), &epoch.to_be_bytes(), &partition.number().to_be_bytes()]
         .concat()
 }
@@ -230,7 +232,7 @@ fn encode(outlook: &Outlook) -> Vec<u8> {
     })
 }
 
-fn decode(ring: Partitions, key: &[u8], record: &[u8]) -> Option<(Place, Outlook)> {
+fn decode(ring: Partitions, key: &[u8], record: &[u8]) -> Option<(TablePartition, Outlook)> {
     let (table, number) = key.strip_prefix(OUTLOOKS)?.split_last_chunk()?;
     let place = (TableEpoch::of_key(table)?, ring.numbered(u16::from_be_bytes(*number))?);
     let Record { forecast, scan_at_us, waiting, is_open } = postcard::from_bytes(record).ok()?;

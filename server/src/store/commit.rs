@@ -6,17 +6,17 @@
 //!
 //! ```text
 //! submit ─> queue ─> group ─> run each: read through the batch, write to it ─> commit ─> results
-//!           bounded  bounded            View        └─> output may be sent     one fsync
+//!           bounded  bounded            WriteTxn    └─> output may be sent     one fsync
 //! ```
 //!
-//! On a large machine, several such loops run in parallel. Each of these *lanes* has its own tokens,
-//! and the engine shares an fsync among their batches. `lanes` decides when they may run.
+//! On a large machine, several such loops run in parallel. Each of these *lanes* has its own
+//! tokens, and the engine shares an fsync among their batches. `lanes` decides when they may run.
 //!
 //! Invariant: no mutation is acknowledged before its group's fsync. This includes a mutation that
 //! wrote nothing, because it may have read what the group is about to write.
 //!
-//! A mutation's output may be sent to other replicas before the fsync ([`Listener::on_made`]). Each
-//! of them acknowledges only its own disk. A crash therefore ends the writer id (`writer`).
+//! A mutation's output may be sent to other replicas before the fsync ([`Listener::before_sync`]).
+//! Each of them acknowledges only its own disk. A crash therefore ends the writer id (`writer`).
 //!
 //! After a failed fsync the state of the disk is unknown. The loop then acknowledges nothing more
 //! and ends with a [`CommitFailure`], and the process must exit. [`Committer`] is the synchronous
@@ -36,10 +36,9 @@ mod removal;
 mod request;
 mod schedule;
 mod stretch;
-mod view;
+mod txn;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
 use ring::StoreId;
@@ -56,7 +55,7 @@ pub use queue::QueueLimits;
 pub use removal::Removal;
 pub use request::Route;
 pub use stretch::{PurgeStretches, has_stretch};
-pub use view::View;
+pub use txn::WriteTxn;
 
 use super::OpenStore;
 use super::backlog::Backlog;
@@ -71,10 +70,11 @@ use super::marks::Marks;
 use super::records::peer_places::PeerPlaces;
 use super::runs::Runs;
 use super::writer::Writer;
-use crate::faults::{Fault, Faults};
+use crate::counter::Counter;
+use crate::faults::{Faults, plant};
 use crate::memory::LARGE_BYTES;
-use lanes::Turn;
-use view::{Effects, StampingState};
+use lanes::LaneMode;
+use txn::{Effects, StampingState};
 
 /// An atomic change to the store.
 pub trait Mutation: Send + 'static {
@@ -93,7 +93,7 @@ pub trait Mutation: Send + 'static {
     /// Applies the change to the pending batch. Must not block.
     ///
     /// Writes are not rolled back, whatever the result. So do all checks before the first write.
-    fn run(self, view: &mut View<'_>) -> Self::Answer;
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer;
 }
 
 /// Why a mutation has no result.
@@ -145,30 +145,26 @@ pub enum CommitFailure {
     Panicked,
 }
 
-/// With [`Fault::AcknowledgeBeforeSync`], the loop syncs once in this many groups.
+/// With the planted bug `AcknowledgeBeforeSync`, the loop syncs once in this many groups.
 const PLANTED_SYNC_EVERY: u64 = 8;
 
 /// Metrics of the commit loop.
 #[derive(Debug, Default)]
 pub struct CommitCounters {
     /// Groups that were run.
-    pub groups: AtomicU64,
+    pub groups: Counter,
     /// A histogram of group sizes: bucket `i` counts groups of 2ⁱ to 2ⁱ⁺¹ - 1 mutations.
-    pub group_sizes: [AtomicU64; 16],
+    pub group_sizes: [Counter; 16],
     /// Mutations that were run.
-    pub mutations: AtomicU64,
+    pub mutations: Counter,
     /// Mutations that were refused because the queue was full.
-    pub overloads: AtomicU64,
+    pub overloads: Counter,
     /// Mutations that were refused because the disk is nearly full.
-    pub refusals_for_space: AtomicU64,
+    pub refusals_for_space: Counter,
     /// WAL fsyncs that were requested. A group that wrote nothing needs none.
-    pub log_syncs: AtomicU64,
+    pub log_syncs: Counter,
     /// Bytes of keys and values written to the WAL.
-    pub bytes: AtomicU64,
-}
-
-fn count(counter: &AtomicU64, by: u64) {
-    counter.fetch_add(by, Ordering::Relaxed);
+    pub bytes: Counter,
 }
 
 /// Jobs that have run, and their pending batch.
@@ -250,8 +246,10 @@ impl Committer {
 
     /// Creates the committer of a lane of the same store.
     fn for_lane(&self, lane: u8) -> Self {
-        let (engine, shared) = (Arc::clone(&self.engine), Arc::clone(&self.shared));
-        let (identity, effects) = (self.identity.clone(), Effects::default());
+        let engine = Arc::clone(&self.engine);
+        let shared = Arc::clone(&self.shared);
+        let identity = self.identity.clone();
+        let effects = Effects::default();
         Self { engine, shared, identity, lane, effects, failure: None, ..*self }
     }
 
@@ -285,28 +283,31 @@ impl Committer {
     /// jobs are refused.
     pub fn run_group(&mut self, jobs: impl IntoIterator<Item = Job>) -> Result<(), EngineError> {
         let mut jobs = jobs.into_iter();
-        let group = self.make_group(Turn::Exclusive, |_| jobs.next())?;
+        let group = self.make_group(LaneMode::Exclusive, |_| jobs.next())?;
         self.commit_group(group)
     }
 
-    /// Runs jobs and collects their writes in a batch. `next` gets the cost of the last one in bytes.
+    /// Runs jobs and collects their writes in a batch. `next` gets the cost of the last one in
+    /// bytes.
     ///
     /// # Errors
     /// The WAL failed earlier: every job was refused.
     fn make_group(
         &mut self,
-        turn: Turn,
+        mode: LaneMode,
         mut next: impl FnMut(usize) -> Option<Job>,
     ) -> Result<Group, EngineError> {
         if let Some(failure) = &self.failure {
             std::iter::from_fn(|| next(0)).for_each(|job| job.refuse(CommitError::Stopped));
             return Err(failure.clone());
         }
+        // On a nearly full disk, only the mutations that may use its reserve still run.
         let shortage = self.engine.room().err();
         let mut batch = Batch::default();
-        let (mut done, mut was_sent_early) = (Vec::new(), false);
+        let mut done = Vec::new();
+        let mut was_sent_early = false;
         let stamping = StampingState::of(&self.identity.lock(), &mut self.shared.writer.lock());
-        let mut view = View {
+        let mut txn = WriteTxn {
             faults: self.faults,
             large_bytes: self.large_bytes,
             engine: self.engine.as_ref(),
@@ -314,30 +315,30 @@ impl Committer {
             shared: &self.shared,
             identity: &self.identity,
             stamping,
-            snapshot: self.shared.logs.snapshot().filter(|_| turn == Turn::Exclusive),
+            snapshot: self.shared.logs.snapshot().filter(|_| mode == LaneMode::Exclusive),
             effects: &mut self.effects,
             sequence: self.engine.sequence().saturating_add(1),
         };
         let mut size = 0;
-        while let Some(mut job) = next(size.max(std::mem::take(&mut view.effects.cost))) {
+        // A small mutation can rewrite a large row, so the greater of the two sizes counts.
+        while let Some(mut job) = next(size.max(std::mem::take(&mut txn.effects.cost))) {
             size = job.0.size();
             match &shortage {
                 Some(shortage) if !job.0.may_use_reserve() => {
-                    count(&self.shared.counters.refusals_for_space, 1);
+                    self.shared.counters.refusals_for_space.increment();
                     job.refuse(refusal(shortage));
                 }
                 _ => {
-                    was_sent_early |= job.0.run(&mut view);
+                    was_sent_early |= job.0.run(&mut txn);
                     done.push(job);
                 }
             }
         }
-        let is_late = self.faults.on(Fault::RecordAfterRows);
-        let record = if is_late {
-            None
-        } else {
-            self.shared.journal.open(&self.effects.changes, &mut batch)
-        };
+        plant!(self.faults, RecordAfterRows, {
+            return Ok(Group { batch, done, record: None, was_sent_early });
+        });
+        // The journal's record shares the batch, so anti-entropy misses no row after a crash.
+        let record = self.shared.journal.open(&self.effects.changes, &mut batch);
         Ok(Group { batch, done, record, was_sent_early })
     }
 
@@ -347,26 +348,27 @@ impl Committer {
     /// See [`Committer::run_group`].
     fn commit_group(&mut self, group: Group) -> Result<(), EngineError> {
         let Group { mut batch, done, mut record, was_sent_early } = group;
-        let made = self.make_durable(&mut batch);
-        if self.faults.on(Fault::RecordAfterRows) {
+        let outcome = self.make_durable(&mut batch);
+        plant!(self.faults, RecordAfterRows, {
             let mut late = Batch::default();
             record = self.shared.journal.open(&self.effects.changes, &mut late);
             _ = self.engine.commit(&late, Durability::Unsynced);
-        }
-        self.shared.journal.close(record, made.is_ok().then_some(&self.effects.changes));
+        });
+        self.shared.journal.close(record, outcome.is_ok().then_some(&self.effects.changes));
         self.effects.changes.clear();
         self.count_group(done.len(), &batch);
         for mut job in done {
-            job.0.end(made.as_ref().copied().map_err(|error| match error {
+            job.0.end(outcome.as_ref().copied().map_err(|error| match error {
                 // The batch is not stored here, but a row that was already sent may include another
                 // job's write.
                 lost if was_sent_early => CommitError::Failed { source: lost.clone() },
                 refused => refusal(refused),
             }));
         }
-        match made {
+        match outcome {
             Ok(()) => Ok(()),
             Err(EngineError::NoSpace { .. }) => {
+                // Peers may have dots that this store lacks, and it must not mint them again.
                 if was_sent_early {
                     self.shared.writer.lock().renew();
                 }
@@ -404,13 +406,14 @@ impl Committer {
     fn make_durable(&mut self, batch: &mut Batch) -> Result<(), EngineError> {
         let Shared { counters, marks, indexes, logs, backlog, hints, .. } = &*self.shared;
         let mut durability = Durability::Synced;
-        if self.faults.on(Fault::AcknowledgeBeforeSync) {
+        plant!(self.faults, AcknowledgeBeforeSync, {
             // This sync covers earlier groups, which were acknowledged long ago.
-            if counters.groups.load(Ordering::Relaxed).is_multiple_of(PLANTED_SYNC_EVERY) {
+            if counters.groups.get().is_multiple_of(PLANTED_SYNC_EVERY) {
                 self.engine.sync()?;
             }
             durability = Durability::Unsynced;
-        }
+        });
+        // Derived records share the batch, so no crash separates them from their rows.
         indexes.stage(batch, self.faults);
         self.effects.log_heads.stage(batch);
         backlog.stage(&self.effects.garbage, batch);
@@ -440,12 +443,12 @@ impl Committer {
         let counters = self.counters();
         if let Some(bucket) = size.checked_ilog2() {
             let last = counters.group_sizes.len() - 1;
-            count(&counters.groups, 1);
-            count(&counters.group_sizes[last.min(bucket as usize)], 1);
-            count(&counters.mutations, size as u64);
+            counters.groups.increment();
+            counters.group_sizes[last.min(bucket as usize)].increment();
+            counters.mutations.add(size as u64);
         }
-        count(&counters.log_syncs, u64::from(!batch.is_empty()));
-        count(&counters.bytes, batch.bytes() as u64);
+        counters.log_syncs.add(u64::from(!batch.is_empty()));
+        counters.bytes.add(batch.bytes() as u64);
     }
 }
 

@@ -10,7 +10,12 @@ use std::io::{self, Read, Seek, Write};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{FallocateFlags, fallocate};
+
 use super::engine::EngineError;
+
+/// The disk space that a start needs for its manifest, its first WAL records and small files.
+pub(super) const START_BYTES: u64 = 4 << 20;
 
 /// Stores small files that must never be seen half written.
 pub trait Directory: Send + 'static {
@@ -93,6 +98,15 @@ impl DataDirectory {
         self.path.join("rows")
     }
 
+    /// Whether the directory has any part of a store.
+    ///
+    /// # Errors
+    /// The directory cannot be listed.
+    pub fn has_store(&self) -> io::Result<bool> {
+        let entries = fs::read_dir(&self.path)?.collect::<io::Result<Vec<_>>>()?;
+        Ok(entries.iter().any(|entry| entry.file_name() == "identity" || has_rows_name(entry)))
+    }
+
     /// Deletes the store of a node that has left its cluster, so that it next starts as a new node.
     /// Files that do not belong to the store are kept.
     ///
@@ -113,6 +127,20 @@ impl DataDirectory {
         }
         File::open(&self.path)?.sync_all()
     }
+}
+
+/// Sets disk space aside, in case another program takes all the rest. It is allocated beyond the
+/// end of the lock file, which the next start truncates. Returns `false` if there is no room yet.
+pub(crate) fn keep_space_for_next_start(home: &Path, free_bytes: u64) -> bool {
+    if free_bytes <= 2 * START_BYTES {
+        return false;
+    }
+    let lock = OpenOptions::new().write(true).open(home.join("lock"));
+    let kept =
+        lock.and_then(|lock| Ok(fallocate(lock, FallocateFlags::KEEP_SIZE, 0, START_BYTES)?));
+    let Err(error) = kept else { return true };
+    tracing::debug!(%error, "could not set disk space aside for the next start");
+    error.kind() != io::ErrorKind::StorageFull
 }
 
 /// Creates a directory that only its owner can enter, unless it exists. The rows include password
@@ -170,7 +198,7 @@ impl Directory for DataDirectory {
 const SMALL_BYTES_MAX: u64 = 64 * 1024;
 
 /// Returns the content of a small file, or `None` if it does not exist.
-pub(super) fn read_small(path: &Path) -> Result<Option<Vec<u8>>, EngineError> {
+pub(crate) fn read_small(path: &Path) -> Result<Option<Vec<u8>>, EngineError> {
     let failed = |error: io::Error| EngineError::io(&error, &format!("read {}", path.display()));
     let file = match File::open(path) {
         Ok(file) => file,
@@ -234,6 +262,19 @@ mod tests {
         assert!(refused.to_string().ends_with(&format!("is in use by process {pid}")));
         drop(held);
         DataDirectory::lock(&path).unwrap();
+    }
+
+    #[test]
+    fn space_is_set_aside_once_there_is_room_and_the_lock_stays() {
+        use std::os::unix::fs::MetadataExt as _;
+        let home = tempfile::tempdir().unwrap();
+        let _held = DataDirectory::lock(home.path()).unwrap();
+        for (free_bytes, is_kept) in [(START_BYTES, false), (u64::MAX, true)] {
+            assert_eq!(keep_space_for_next_start(home.path(), free_bytes), is_kept);
+            let blocks = fs::metadata(home.path().join("lock")).unwrap().blocks();
+            assert_eq!(blocks * 512 >= START_BYTES, is_kept);
+        }
+        assert!(DataDirectory::lock(home.path()).is_err());
     }
 
     #[test]

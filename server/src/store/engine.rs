@@ -233,6 +233,11 @@ pub trait RowSnapshot {
     /// Like [`Engine::get_stored`].
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
+    /// A running count of the deleted keys that the scans of this thread have stepped over.
+    fn skipped_keys(&self) -> u64 {
+        0
+    }
+
     /// Scans [`Family::Derived`]. `visit` may read from this snapshot.
     fn scan_derived(
         &self,
@@ -338,12 +343,13 @@ pub trait Engine: Send + Sync + 'static {
         Ok(SortedFile { family, range, path: None, batch })
     }
 
-    /// Puts all rows of a file, atomically and durably.
+    /// Puts all rows of a file, atomically and durably. Returns `false` and puts none while a
+    /// checkpoint is being taken, because the commit loop must not wait for that.
     ///
     /// # Errors
     /// See [`Engine::commit`].
-    fn ingest(&self, file: &SortedFile) -> Result<(), EngineError> {
-        self.commit(&file.batch, Durability::Synced)
+    fn ingest(&self, file: &SortedFile) -> Result<bool, EngineError> {
+        self.commit(&file.batch, Durability::Synced).map(|()| true)
     }
 
     /// Applies all changes in `batch` atomically.

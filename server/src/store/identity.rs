@@ -24,7 +24,8 @@ use schema::KeyRange;
 
 use super::directory::Directory;
 use super::engine::{Batch, Durability, Engine, EngineError, Family, Recovery};
-use super::records::{recovered, suspect_ranges};
+use super::records::old_copy::OldCopy;
+use super::records::{lone_writes, recovered, suspect_ranges};
 use super::runs::{RunStart, Runs};
 
 /// The format of data directories that this release writes.
@@ -38,6 +39,21 @@ const RECORD_BYTES: usize = 8 + 4 + 16 + 16 + 8 + 4;
 /// the file and the rows differ, and generates a store id.
 const DECLARED: StoreId = StoreId(u128::MAX);
 const DECLARED_WITH_OLD_ROWS: StoreId = StoreId(u128::MAX - 1);
+const DECLARED_WITHOUT_OLD_ROWS: StoreId = StoreId(u128::MAX - 2);
+
+/// Release 0.1.5 has refused a store as a whole.
+const UNNAMED_TABLES: &str = "unknown tables (to drop all rows, remove the subdirectory `rows`)";
+
+/// What a rolled-back store does with rows that may predate a purge.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OldRows {
+    /// It refuses to run.
+    Refuse,
+    /// It runs with them.
+    Keep,
+    /// It deletes the rows of the tables that its last start has refused.
+    Drop,
+}
 
 /// Why the identity of a store cannot be determined.
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
@@ -54,13 +70,31 @@ pub enum IdentityError {
     #[error(
         "the data directory has gone back by more than half of gc.age, or of the \
          gc_grace_seconds of an lww table, so it may hold rows whose deletions the other replicas \
-         have purged: remove its subdirectory `rows`, and the next start recovers them from those \
-         replicas. If no replica has better rows, or if rows of such tables only expire and are \
-         never deleted or overwritten, run `starling rolled-back DIR --keep-old-rows` instead"
+         have purged, in: {tables}. Run `starling rolled-back DIR --drop-old-rows`, and the next \
+         start deletes this node's rows of the named tables and recovers them from those \
+         replicas. If no replica has better rows, or if these rows only expire and are never \
+         deleted or overwritten, use --keep-old-rows instead"
     )]
-    PredatesPurge,
+    PredatesPurge { tables: String },
+    #[error(
+        "{0}. Caution: this directory holds acknowledged writes that the node took while it \
+         reached no peer. Those in the named tables survive only with --keep-old-rows"
+    )]
+    WithLoneWrites(Box<Self>),
     #[error(transparent)]
     Engine(#[from] EngineError),
+}
+
+impl IdentityError {
+    /// Extends the refusal of an old copy, if the store has writes that no peer may have.
+    #[must_use]
+    pub fn with_lone_writes(self, engine: &dyn Engine) -> Self {
+        if lone_writes::has_lone_writes(engine) {
+            Self::WithLoneWrites(Box::new(self))
+        } else {
+            self
+        }
+    }
 }
 
 /// Why an epoch cannot be issued now. No dot was minted, and a retry may succeed.
@@ -163,11 +197,11 @@ pub struct Identity {
 
 /// The identity record on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Record {
-    host: HostId,
-    store: StoreId,
+pub(super) struct Record {
+    pub(super) host: HostId,
+    pub(super) store: StoreId,
     /// Rises with every start. Release 0.1.4 issues its actor epochs from this number on.
-    counter: u64,
+    pub(super) counter: u64,
 }
 
 /// The result of reading one of the two copies of the record.
@@ -190,26 +224,27 @@ pub fn refuse_newer_format(files: &dyn Directory) -> Result<(), IdentityError> {
 }
 
 /// Declares that a stopped node's directory is an older copy, so that its next start generates a
-/// store id. With `keep_old_rows`, it starts even if its rows may predate a purge.
+/// store id.
 ///
 /// # Errors
 /// [`IdentityError::NoIdentity`] if this may not be a data directory.
-pub fn declare_rollback(
-    files: &dyn Directory,
-    keep_old_rows: bool,
-) -> Result<HostId, IdentityError> {
+pub fn declare_rollback(files: &dyn Directory, old_rows: OldRows) -> Result<HostId, IdentityError> {
     refuse_newer_format(files)?;
     let RecordState::Record(record) = read(files.read(NAME)?.as_deref()) else {
         return Err(IdentityError::NoIdentity);
     };
-    let store = if keep_old_rows { DECLARED_WITH_OLD_ROWS } else { DECLARED };
+    let store = match old_rows {
+        OldRows::Refuse => DECLARED,
+        OldRows::Keep => DECLARED_WITH_OLD_ROWS,
+        OldRows::Drop => DECLARED_WITHOUT_OLD_ROWS,
+    };
     files.replace(NAME, &Record { store, ..record }.encode())?;
     Ok(record.host)
 }
 
 /// Returns the store id in an identity record, or `None` if the record is missing or unreadable.
 pub(super) fn store_in(record: Option<&[u8]>) -> Option<StoreId> {
-    read(record).record().map(|it| it.store)
+    Record::decode(record).map(|it| it.store)
 }
 
 impl StoreIdentity {
@@ -257,17 +292,27 @@ impl Identity {
         };
         let found_counter = rows.record().map(|it| it.counter);
         let counter = found_counter.unwrap_or(0) + 1;
+        let mark = file.record().map(|it| it.store);
+        let old_copy = OldCopy::load(engine)?;
+        let refused = old_copy.as_ref().and_then(OldCopy::refused_names);
         let start = RunStart {
             id: RunId(uuid::Uuid::from_u128(fresh()).as_u64_pair().1),
             store: current.store,
             found_counter,
             counter,
-            keeps_old_rows: file.record().is_some_and(|it| it.store == DECLARED_WITH_OLD_ROWS),
+            keeps_old_rows: mark == Some(DECLARED_WITH_OLD_ROWS),
+            drops_old_rows: mark == Some(DECLARED_WITHOUT_OLD_ROWS) && refused.is_some(),
         };
         let mut batch = Batch::default();
         let runs = Arc::new(Runs::begin(engine, start, &mut batch)?);
-        if runs.is_refused() {
-            return Err(IdentityError::PredatesPurge);
+        if start.keeps_old_rows {
+            OldCopy::forget(&mut batch);
+        } else if let Some(old_copy) = old_copy.filter(|_| start.drops_old_rows) {
+            tracing::info!(tables = refused, "deleting the rows that may predate a purge");
+            old_copy.drop_refused(current.store, &mut batch);
+        } else if runs.is_refused() || refused.is_some() {
+            let tables = refused.unwrap_or_else(|| UNNAMED_TABLES.to_owned());
+            return Err(IdentityError::PredatesPurge { tables }.with_lone_writes(engine));
         }
         if runs.follows_unlisted() {
             // The journal lacks the writes of that run.
@@ -352,7 +397,7 @@ fn judge(
         (Record(file), Record(rows)) => {
             if file.host != rows.host {
                 Err(IdentityError::TwoNodes { file: file.host, rows: rows.host })
-            } else if [DECLARED, DECLARED_WITH_OLD_ROWS].contains(&file.store) {
+            } else if (DECLARED_WITHOUT_OLD_ROWS..=DECLARED).contains(&file.store) {
                 draw(RenewalReason::Declared, Some(rows))
             } else if file.store != rows.store {
                 draw(RenewalReason::StoresDiffer, Some(rows))
@@ -392,14 +437,18 @@ impl RecordState {
 }
 
 impl Record {
-    fn encode(&self) -> Bytes {
+    pub(super) fn decode(bytes: Option<&[u8]>) -> Option<Self> {
+        read(bytes).record()
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
         let mut out = Vec::with_capacity(RECORD_BYTES);
         out.put_slice(MAGIC);
         out.put_u32(FORMAT);
         out.put_u128(self.host.0.as_u128());
         out.put_u128(self.store.0);
         out.put_u64(self.counter);
-        out.put_u32(crc32fast::hash(&out));
+        repair::seal(&mut out);
         out.into()
     }
 }
@@ -408,14 +457,8 @@ impl Record {
 /// a checksum of all preceding bytes.
 fn read(bytes: Option<&[u8]>) -> RecordState {
     let Some(bytes) = bytes else { return RecordState::Nothing };
-    let Some((mut body, mut checksum)) = bytes.split_at_checked(bytes.len().saturating_sub(4))
-    else {
-        return RecordState::Damage;
-    };
-    if checksum.try_get_u32() != Ok(crc32fast::hash(body)) || !body.starts_with(MAGIC) {
-        return RecordState::Damage;
-    }
-    body.advance(MAGIC.len());
+    let Ok(content) = repair::unseal(bytes) else { return RecordState::Damage };
+    let Some(mut body) = content.strip_prefix(MAGIC) else { return RecordState::Damage };
     match body.try_get_u32() {
         Ok(FORMAT) if bytes.len() == RECORD_BYTES => {
             let host = HostId(uuid::Uuid::from_u128(body.get_u128()));

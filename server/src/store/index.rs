@@ -6,34 +6,41 @@
 //! | `entry` | the keys of entries |
 //! | `record` | the stored definition of an index, and the progress of its build |
 //! | `check` | compares entries with the rows that are stored now |
+//! | `queue` | the entries that searches have found stale or expired |
+//! | `gaps` | compacts the deleted entries that searches step over |
 //! | `counts` | estimates the stale entries, and decides when a sweep is due |
 //! | `vector_cache`, `changed_rows`, `graph` | the vectors of a vector index in memory |
 //!
 //! Invariant: every term of a stored row has an entry, once the build has passed that row. The
 //! commit loop derives the entries from each batch, so no kind of write can bypass them. Extra
 //! entries are allowed, so a write never reads the row that it replaces.
+//! A row that a view's filter excludes has no term.
 
 mod changed_rows;
 mod check;
 mod counts;
 pub mod entry;
+mod gaps;
 mod graph;
+mod queue;
 mod record;
 mod vector_cache;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use schema::{CopyError, IndexId, Indexer, KeyRange, TableEpoch};
+use schema::{CopyError, IndexId, Indexer, KeyRange, RowKey, TableEpoch, ViewFilter};
 
 pub use self::changed_rows::ChangedRows;
 pub use self::check::{RowCheck, UnreadableRow};
 pub use self::counts::{EntryCounts, SweepStart};
+pub use self::gaps::{GapMeter, Gaps};
 pub use self::graph::{EXACT_VECTORS_MAX, GraphError};
+pub use self::queue::EntryQueue;
 pub use self::record::{Definition, IndexSubject, Progress, stored_ids};
 pub use self::vector_cache::VectorCache;
 use super::engine::{Batch, Engine, EngineError, Family, StoreOp};
@@ -46,9 +53,6 @@ const ROW_ENTRY_BYTES_MAX: usize = 1 << 20;
 /// Once the entries of a batch have this size, each further row gets only that entry. The limits of
 /// a batch count only the bytes of its rows, and a collection's entries can be many times larger.
 const BATCH_ENTRY_BYTES_MAX: usize = 32 << 20;
-
-/// The size of the stale entries that searches may queue for cleanup, per index.
-const SUSPECT_BYTES_MAX: usize = 1 << 20;
 
 /// See [`LocalIndex::is_clogged`].
 const CLOGGING_ENTRIES: usize = 256;
@@ -72,9 +76,15 @@ pub struct LocalIndex {
     pub needs_full_sweep: AtomicBool,
     /// The vectors of a vector index. Such an index has no entries.
     pub vectors: ArcSwapOption<VectorCache>,
+    /// The entries that searches have found stale.
+    pub suspects: EntryQueue,
+    /// The entries whose values searches have found expired.
+    pub expired: EntryQueue,
+    /// The time by which searches fill that queue. It has no effect on their results.
+    pub expired_us: AtomicI64,
+    /// The filter of a view. It is not stored, so excluded rows get extra entries until it is set.
+    filter: OnceLock<Box<dyn ViewFilter>>,
     progress: Mutex<Progress>,
-    /// Entries that searches have found stale, and their total size.
-    suspects: Mutex<(BTreeSet<Bytes>, usize)>,
     is_retired: AtomicBool,
     /// Whether the log has a warning about rows that a view lacks.
     has_warned: AtomicBool,
@@ -211,8 +221,11 @@ impl LocalIndex {
             counts: EntryCounts::new(progress.entries),
             needs_full_sweep: AtomicBool::new(false),
             vectors: ArcSwapOption::empty(),
+            filter: OnceLock::new(),
             progress: Mutex::new(progress),
-            suspects: Mutex::default(),
+            suspects: EntryQueue::default(),
+            expired: EntryQueue::default(),
+            expired_us: AtomicI64::new(i64::MIN),
             is_retired: AtomicBool::new(false),
             has_warned: AtomicBool::new(false),
         })
@@ -296,6 +309,19 @@ impl LocalIndex {
         matches!(self.definition.index, IndexSubject::View(..))
     }
 
+    /// Sets the filter of a view, unless it has one. A sweep deletes the entries that it excludes.
+    pub fn set_filter(&self, filter: Box<dyn ViewFilter>) {
+        if self.filter.set(filter).is_ok() {
+            self.counts.request_sweep();
+        }
+    }
+
+    /// Whether this is a view whose filter excludes the row.
+    pub fn excludes(&self, key: &Bytes) -> bool {
+        let Some(filter) = self.filter.get() else { return false };
+        RowKey::read(key.clone()).is_ok_and(|key| filter.excludes(&key))
+    }
+
     /// A row has at most one entry per version. These have no limit of their own, because the entry
     /// for any term has no place in a view's order.
     fn add_view_entries(
@@ -304,6 +330,9 @@ impl LocalIndex {
         value: &Bytes,
         entries: &mut Vec<Bytes>,
     ) -> Result<(), CopyError> {
+        if self.excludes(key) {
+            return Ok(());
+        }
         let read = self.indexer.terms(key, value, &mut |term| {
             if !term.is_empty() {
                 entries.push(entry::key_of_view(self.id(), Some(term), key));
@@ -317,23 +346,9 @@ impl LocalIndex {
         read.inspect_err(|_| entries.push(entry::key_of_view(self.id(), None, key)))
     }
 
-    /// Queues a stale entry for cleanup, unless the queue is full. A sweep finds it in any case.
-    pub fn suspect(&self, entry: Bytes) {
-        let (entries, bytes) = &mut *self.suspects.lock();
-        let len = entry.len();
-        if *bytes < SUSPECT_BYTES_MAX && entries.insert(entry) {
-            *bytes += len;
-        }
-    }
-
-    /// Whether the queries of a view pass so many stale entries that deleting them costs less. That
-    /// happens at the head of a view that is used as a queue.
+    /// Whether searches pass so many stale entries that deleting them costs less. That happens if
+    /// an index or a view is used as a queue.
     pub fn is_clogged(&self) -> bool {
-        self.is_view() && self.suspects.lock().0.len() >= CLOGGING_ENTRIES
-    }
-
-    /// Empties the queue of stale entries.
-    pub fn take_suspects(&self) -> Vec<Bytes> {
-        std::mem::take(&mut *self.suspects.lock()).0.into_iter().collect()
+        self.suspects.count() >= CLOGGING_ENTRIES
     }
 }

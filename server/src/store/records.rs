@@ -1,8 +1,11 @@
 //! The small records that a store keeps about itself, beside its rows.
 
 pub mod clock_bound;
+pub mod copy_mark;
 pub mod exchanged;
 pub mod joined;
+pub mod lone_writes;
+pub mod old_copy;
 pub mod peer_places;
 pub mod recovered;
 pub mod saved;

@@ -17,6 +17,8 @@
 
 mod chains;
 mod checkpoint;
+mod dictionary;
+mod full_start;
 mod headers;
 mod ingest;
 mod leave_out;
@@ -58,6 +60,7 @@ use crate::faults::Faults;
 use crate::memory::MemoryUse;
 use chains::Chains;
 pub use checkpoint::{CheckpointPage, CheckpointReader, FetchTable};
+use full_start::StartRecords;
 use open::ReplayMode;
 use pacing::Pacing;
 use read::RocksSnapshot;
@@ -115,16 +118,20 @@ pub struct RocksEngine {
     options: RocksOptions,
     recovery: Mutex<Recovery>,
     log: Mutex<Log>,
+    /// The counts of the commits. Their readers must not wait for `log`, which an fsync can hold.
+    written: Mutex<EngineStats>,
     /// A restart may not find the sequence numbers above this. `u64::MAX` if all are durable.
     unsynced_after: AtomicU64,
     /// Synced commits share this lock; see [`RocksEngine::pause_commits`].
     commits: RwLock<()>,
     /// A checkpoint lists the `SSTables` before it measures the WAL. It would lack a file that is
-    /// ingested in between, and yet have later writes. Both take this lock, before any other.
-    checkpoint_or_ingestion: Mutex<()>,
+    /// ingested in between, and yet have later writes. Ingestions share this lock, and never wait.
+    checkpoint_or_ingestion: RwLock<()>,
     pacing: Pacing,
     chains: Chains,
     room: FreeSpaceCheck,
+    /// Set if the store was opened with little free space.
+    start_records: Option<StartRecords>,
     reclaimed: ReclaimState,
     reads: ReadCounters,
     read_time: ReadTime,
@@ -155,7 +162,8 @@ impl RocksEngine {
         let mut watermark = Watermark::open(path, is_new)?;
         watermark.check_manifest(path)?;
         let merges = Arc::<MergeCounters>::default();
-        let db = open::open(path, &options, &merges, &mut watermark)?;
+        let mode = full_start::replay_mode(path, &options)?;
+        let db = open::open(path, &options, &merges, &mut watermark, mode)?;
         watermark.watch_manifest(path)?;
         let mut recovery = watermark.judge(db.latest_sequence_number());
         if recovery == Recovery::Damaged || ingest::has_lost_count(&db, path)? {
@@ -163,7 +171,9 @@ impl RocksEngine {
             recovery = Recovery::Damaged;
         }
         ingest::remove_count_file(path);
-        Ok(Self::new(db, path, options, merges, watermark, recovery))
+        let mut engine = Self::new(db, path, options, merges, watermark, recovery);
+        engine.start_records = (mode != ReplayMode::Strict).then(StartRecords::default);
+        Ok(engine)
     }
 
     /// Opens a damaged database read-only, so that none of its data is lost.
@@ -196,12 +206,14 @@ impl RocksEngine {
             options,
             recovery: Mutex::new(recovery),
             log: Mutex::new(Log::new(watermark)),
+            written: Mutex::default(),
             unsynced_after: AtomicU64::new(0),
             commits: RwLock::default(),
-            checkpoint_or_ingestion: Mutex::default(),
+            checkpoint_or_ingestion: RwLock::default(),
             pacing: Pacing::default(),
             chains: Chains::default(),
             room: FreeSpaceCheck::default(),
+            start_records: None,
             reclaimed: ReclaimState::default(),
             reads: ReadCounters::default(),
             read_time: ReadTime::default(),
@@ -314,7 +326,7 @@ impl Engine for RocksEngine {
         self.write_table(family, range, rows)
     }
 
-    fn ingest(&self, file: &SortedFile) -> Result<(), EngineError> {
+    fn ingest(&self, file: &SortedFile) -> Result<bool, EngineError> {
         self.ingest_table(file)
     }
 
@@ -346,7 +358,7 @@ impl Maintenance for RocksEngine {
     }
 
     fn stats(&self) -> EngineStats {
-        let mut stats = self.log().stats;
+        let mut stats = *self.written.lock();
         self.reads.add_to(&mut stats);
         self.merges.add_to(&mut stats);
         stats.salvages = self.salvages;
@@ -422,6 +434,10 @@ impl Maintenance for RocksEngine {
 
     fn compact(&self, range: &KeyRange) {
         self.compact_range(Family::Rows, range);
+    }
+
+    fn compact_entries(&self, range: &KeyRange) {
+        self.compact_range(Family::Derived, range);
     }
 
     fn fragmented_ranges(&self) -> Result<Vec<KeyRange>, EngineError> {

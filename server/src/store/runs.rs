@@ -1,8 +1,8 @@
 //! The runs of a store, which tell whether it still has a state that another node has seen.
 //!
-//! Each start draws a random run id. A [`Place`] is a run and a durable sequence number. The store
-//! *has* a place if it lists the run, and the run got that far. A sequence number alone would not
-//! do, because a store that was rolled back uses the same numbers again.
+//! Each start draws a random run id. A [`RunPosition`] is a run and a durable sequence number. The
+//! store *has* a place if it lists the run, and the run got that far. A sequence number alone would
+//! not do, because a store that was rolled back uses the same numbers again.
 //!
 //! Invariant: a store has every place that it has reported, unless it has lost synced writes. No
 //! clock takes part in that decision. Times only measure how much a store has lost.
@@ -13,13 +13,14 @@
 //! ```
 
 use std::collections::VecDeque;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use ring::{Place, PlaceReport, RunId, StoreId};
+use ring::{PlaceReport, RunId, RunPosition, StoreId};
 use serde::{Deserialize, Serialize};
 
-use super::commit::View;
+use super::commit::WriteTxn;
 use super::engine::{Batch, Engine, EngineError, Family, Recovery};
 use super::records::{self, clock_bound};
 use crate::faults::{Fault, Faults};
@@ -30,11 +31,16 @@ const EARLIER: &str = "runs/1";
 /// The number of earlier runs that a store lists. Older places are checked only by their numbers.
 const RUNS_MAX: usize = 1_024;
 
+/// How far a reported time may be ahead of the stored one. The time jumps after a downtime, and a
+/// store that is damaged before it has stored the jump would otherwise seem to have lost all of it.
+const UNSTORED_MAX_US: i64 = 60_000_000;
+
 /// The runs of an open store.
 #[derive(Debug)]
 pub struct Runs {
     earlier: EarlierRuns,
     current: Mutex<CurrentRun>,
+    stored_time_us: AtomicI64,
     follows_unlisted: bool,
 }
 
@@ -48,6 +54,8 @@ pub(super) struct RunStart {
     pub(super) counter: u64,
     /// Whether the operator has accepted rows that may predate a purge.
     pub(super) keeps_old_rows: bool,
+    /// Whether this start deletes such rows.
+    pub(super) drops_old_rows: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -104,6 +112,7 @@ impl Runs {
             earlier.push(current.run, 0);
         }
         let is_renewed = current.store != store;
+        current.is_refused &= !start.drops_old_rows;
         if start.keeps_old_rows {
             (earlier, current.is_refused) = (EarlierRuns::default(), false);
         } else if !is_whole {
@@ -115,7 +124,13 @@ impl Runs {
         let current = CurrentRun { run, store, counter, ..current };
         batch.put(Family::Local, CURRENT, records::encode(&current));
         batch.put(Family::Local, EARLIER, records::encode(&earlier));
-        Ok(Self { earlier, current: Mutex::new(current), follows_unlisted })
+        let stored_time_us = current.time_us.into();
+        Ok(Self { earlier, current: Mutex::new(current), stored_time_us, follows_unlisted })
+    }
+
+    pub(super) fn forget(batch: &mut Batch) {
+        batch.delete(Family::Local, CURRENT);
+        batch.delete(Family::Local, EARLIER);
     }
 
     /// Whether the previous start was that of a release which lists no runs.
@@ -123,15 +138,26 @@ impl Runs {
         self.follows_unlisted
     }
 
+    /// Whether the store has rows of a known age. It has none if it began empty, or if the operator
+    /// has accepted its old rows.
+    pub fn has_history(&self) -> bool {
+        self.earlier.listed.iter().any(|(run, _)| run.times_us.is_some())
+    }
+
     /// Returns a place that covers every synced write which is readable now.
     pub fn report(&self, engine: &dyn Engine) -> PlaceReport {
         let sequence = engine.maintenance().synced_sequence();
         let CurrentRun { run, time_us, .. } = *self.current.lock();
-        PlaceReport { place: Place { run: run.id, sequence }, generation: run.generation, time_us }
+        let time_us = time_us.min(self.report_max_us());
+        PlaceReport {
+            place: RunPosition { run: run.id, sequence },
+            generation: run.generation,
+            time_us,
+        }
     }
 
     /// Whether the store has all writes up to `place`.
-    pub fn has(&self, engine: &dyn Engine, place: Place, faults: Faults) -> bool {
+    pub fn has(&self, engine: &dyn Engine, place: RunPosition, faults: Faults) -> bool {
         if place.run == self.current.lock().run.id || faults.on(Fault::NumberWithoutRun) {
             return place.sequence <= engine.sequence();
         }
@@ -197,10 +223,25 @@ impl Runs {
         self.current.lock().is_refused
     }
 
-    /// Stores the current run.
-    pub fn stage(&self, view: &mut View<'_>) {
-        let record = records::encode(&*self.current.lock());
-        view.put(Family::Local, CURRENT, record);
+    /// Stores the current run, and returns its time for [`Self::note_stored`].
+    pub fn stage(&self, txn: &mut WriteTxn<'_>) -> i64 {
+        let current = *self.current.lock();
+        txn.put(Family::Local, CURRENT, records::encode(&current));
+        current.time_us
+    }
+
+    /// Called when the store's time is on disk.
+    pub fn note_stored(&self, time_us: i64) {
+        self.stored_time_us.fetch_max(time_us, Ordering::Relaxed);
+    }
+
+    /// Whether reports lack the store's time until it is stored again.
+    pub fn is_report_behind(&self) -> bool {
+        self.current.lock().time_us > self.report_max_us()
+    }
+
+    fn report_max_us(&self) -> i64 {
+        self.stored_time_us.load(Ordering::Relaxed).saturating_add(UNSTORED_MAX_US)
     }
 }
 

@@ -39,7 +39,7 @@ use super::rocks::{RocksEngine, RocksOptions};
 use copy::SalvageCopier;
 
 /// The file that marks a rows directory as damaged. It contains the reason.
-const NOTE: &str = "DAMAGED";
+pub(super) const NOTE: &str = "DAMAGED";
 
 /// A longer reason is truncated.
 const REASON_MAX: usize = 1_000;

@@ -26,7 +26,7 @@ use schema::{KeyRange, Order};
 use super::directory::Directory;
 use super::engine::{
     Batch, Durability, Engine, EngineError, EngineStats, Family, Maintenance, ReadCounters,
-    Recovery, RowSnapshot, RowSpan, Seek, Space, StoreOp, Tier, Visitor,
+    Recovery, RowSnapshot, RowSpan, Seek, SortedFile, Space, StoreOp, Tier, Visitor,
 };
 use super::merge::MergeCounters;
 use record::{decode, encode};
@@ -81,7 +81,9 @@ struct EngineFaults {
     reads_fail: bool,
     syncs_fail: bool,
     replaces_fail: bool,
+    refuses_files: bool,
     is_slow: bool,
+    is_congested: bool,
 }
 
 impl MemoryDisk {
@@ -141,6 +143,11 @@ impl MemoryDisk {
         self.0.write().faults.is_slow = is_slow;
     }
 
+    /// Sets whether the engine reports that its flushes are behind.
+    pub fn set_congested(&self, is_congested: bool) {
+        self.0.write().faults.is_congested = is_congested;
+    }
+
     /// Sets whether syncs fail. After a failed sync, its records stay unsynced in the WAL and the
     /// engine accepts no more commits.
     pub fn set_syncs_fail(&self, fail: bool) {
@@ -150,6 +157,11 @@ impl MemoryDisk {
     /// Sets whether replacing a file fails.
     pub fn set_replaces_fail(&self, fail: bool) {
         self.0.write().faults.replaces_fail = fail;
+    }
+
+    /// Sets whether ingestions are refused, as they are during a checkpoint.
+    pub fn set_refuses_files(&self, refuses: bool) {
+        self.0.write().faults.refuses_files = refuses;
     }
 
     /// Corrupts the synced part of the WAL. The next open reports [`Recovery::Damaged`].
@@ -325,6 +337,13 @@ impl Engine for MemoryEngine {
         Ok(())
     }
 
+    fn ingest(&self, file: &SortedFile) -> Result<bool, EngineError> {
+        if self.disk.0.read().faults.refuses_files {
+            return Ok(false);
+        }
+        self.commit(&file.batch, Durability::Synced).map(|()| true)
+    }
+
     fn sync(&self) -> Result<(), EngineError> {
         self.for_write()?.sync()
     }
@@ -361,6 +380,10 @@ impl Maintenance for MemoryEngine {
         let used_bytes = rows.map(|(key, value)| (key.len() + value.len()) as u64).sum();
         let free_bytes = if state.faults.room == Room::Ample { u64::MAX } else { 0 };
         Ok(Space { used_bytes, free_bytes, disk_bytes: u64::MAX })
+    }
+
+    fn is_congested(&self) -> bool {
+        self.disk.0.read().faults.is_congested
     }
 
     fn recovery(&self) -> Recovery {

@@ -238,15 +238,12 @@ fn encode(synced: u64, manifest: ManifestMark) -> Vec<u8> {
     note.put_u64(manifest.number);
     note.put_u64(manifest.len);
     note.put_u32(manifest.checksum);
-    note.put_u32(crc32fast::hash(&note));
+    repair::seal(&mut note);
     note
 }
 
 fn decode(note: &[u8]) -> Option<(u64, ManifestMark)> {
-    let (body, checksum) = note.split_last_chunk::<4>()?;
-    if crc32fast::hash(body).to_be_bytes() != *checksum {
-        return None;
-    }
+    let body = repair::unseal(note).ok()?;
     let (magic, mut numbers) = body.split_first_chunk::<4>()?;
     let synced = numbers.try_get_u64().ok()?;
     if OLD_MAGICS.contains(&magic) {

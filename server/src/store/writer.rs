@@ -42,6 +42,8 @@ pub struct Writer {
     unredeemed: Option<Ticket>,
     /// The ticket for the next start.
     deposited: Option<Ticket>,
+    /// Whether the store may mint dots although no peer has confirmed it.
+    pub(super) may_mint_alone: bool,
 }
 
 impl Writer {
@@ -65,6 +67,7 @@ impl Writer {
             next_epoch: stopped.map_or(sequence + 1, |it| it.next_epoch),
             unredeemed: stopped.map(|it| it.ticket),
             deposited: None,
+            may_mint_alone: false,
         })
     }
 
@@ -94,6 +97,15 @@ impl Writer {
         self.unredeemed = None;
     }
 
+    /// Lets an unconfirmed store mint dots. Another copy of the disk may have redeemed the ticket,
+    /// so the id of the last process ends.
+    pub fn mint_alone(&mut self) {
+        if self.unredeemed.is_some() {
+            self.renew();
+        }
+        self.may_mint_alone = true;
+    }
+
     /// Called when a notary has accepted a ticket for the next start.
     pub fn note_deposit(&mut self, ticket: Ticket) {
         self.deposited = Some(ticket);
@@ -101,7 +113,7 @@ impl Writer {
 
     /// Returns the writer id for a commit group that runs under `identity`.
     ///
-    /// An unconfirmed store mints nothing. It still merges rows under the id that it may keep, so
+    /// A store that may not mint yet still merges rows under the id that it may keep, so
     /// that a row which needs a fresh epoch is refused.
     pub(super) fn id_for(&mut self, identity: StoreIdentity) -> StoreId {
         if identity.store != self.store || (identity.is_confirmed && self.unredeemed.is_some()) {

@@ -43,7 +43,6 @@ mod verified;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use ring::HostId;
@@ -64,6 +63,7 @@ use self::turns::Turns;
 use self::verified::VerifiedRounds;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
+use crate::counter::Counter;
 use crate::faults::Faults;
 use crate::pacer::Pacer;
 use crate::peer::Peers;
@@ -171,21 +171,21 @@ pub struct AntiEntropy {
 #[derive(Debug, Default)]
 pub struct AntiEntropyCounters {
     /// Background rounds completed.
-    pub rounds: AtomicU64,
+    pub rounds: Counter,
     /// Sessions started by this node.
-    pub exchanges: AtomicU64,
+    pub exchanges: Counter,
     /// Sessions that failed.
-    pub failures: AtomicU64,
+    pub failures: Counter,
     /// Rows that were found to differ.
-    pub differences: AtomicU64,
+    pub differences: Counter,
     /// Rows received.
-    pub rows_received: AtomicU64,
+    pub rows_received: Counter,
     /// Rows sent.
-    pub rows_sent: AtomicU64,
+    pub rows_sent: Counter,
     /// Response bytes received, including rows.
-    pub bytes_received: AtomicU64,
+    pub bytes_received: Counter,
     /// Request bytes sent, including rows.
-    pub bytes_sent: AtomicU64,
+    pub bytes_sent: Counter,
 }
 
 impl std::fmt::Debug for AntiEntropy {

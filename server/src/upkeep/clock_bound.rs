@@ -1,9 +1,6 @@
-//! Keeps the persisted upper bound on write times ahead of the clock, so that writes never wait for
-//! its renewal.
+//! Keeps the persisted bound on write times just ahead of the clock. Writes never wait for it.
 //!
-//! See [`HybridClock`] for the rule and `store::records::clock_bound` for the record. The bound is checked
-//! several times per lease, even on an idle node, so that the first write after a long pause does
-//! not get an old timestamp. A forward jump of the wall clock wakes the loop immediately.
+//! See [`HybridClock`] for the rule and `store::records::clock_bound` for the record.
 //!
 //! Nodes gossip their persisted bounds and store those of their peers. Receipts and change log
 //! entries age only up to another member's bound. A starting node also detects a rollback by the
@@ -15,7 +12,7 @@ use std::time::Duration;
 use crate::clock::{HybridClock, LEASE_US};
 use crate::cluster::Cluster;
 use crate::store::commit::CommitHandle;
-use crate::store::records::clock_bound::RaiseBound;
+use crate::store::records::clock_bound::RenewBound;
 
 const PAUSE: Duration = Duration::from_micros(LEASE_US.unsigned_abs() / 8);
 
@@ -25,11 +22,11 @@ pub async fn keep(clock: Arc<HybridClock>, commits: CommitHandle, cluster: Arc<C
     loop {
         if let Some(bound_us) = clock.wanted_bound_us() {
             let others = cluster.clock_bounds();
-            match commits.commit(RaiseBound { bound_us, others }).await {
+            match commits.commit(RenewBound { bound_us, others }).await {
                 Ok(renewed) => {
-                    clock.raise_bound(bound_us);
-                    if let Some(store) = renewed {
-                        cluster.note_clock_bound(store, bound_us);
+                    clock.note_bound(bound_us);
+                    if let Some((store, announced_us)) = renewed {
+                        cluster.note_clock_bound(store, announced_us);
                     }
                     is_failing = false;
                 }
@@ -37,15 +34,9 @@ pub async fn keep(clock: Arc<HybridClock>, commits: CommitHandle, cluster: Arc<C
                     if !std::mem::replace(&mut is_failing, true) {
                         tracing::warn!(%error, "could not save the highest write time, will retry");
                     }
-                    tokio::time::sleep(PAUSE).await;
-                    continue;
                 }
             }
         }
-        tokio::select! {
-            biased;
-            () = clock.wait_held_back() => {}
-            () = tokio::time::sleep(PAUSE) => {}
-        }
+        tokio::time::sleep(PAUSE).await;
     }
 }

@@ -4,24 +4,30 @@
 //! | --- | --- | --- |
 //! | build | follows the schema, and indexes existing rows | without pauses |
 //! | cleanup | deletes the stale entries that searches have met, and sweeps whole indexes | a tenth of the time, or without pauses while a sweep is urgent |
+//! | expiry | drops the expired values that searches have met, and deletes their entries | after each pass of the cleanup |
 //! | vectors | loads the vectors, applies changed rows, and builds the graphs | without pauses |
 //!
 //! Queries are correct whatever these loops have done. They only become faster, but those of a
 //! materialized view wait for its build.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use schema::{IndexId, KeyRange};
+use bytes::Bytes;
+use schema::{IndexId, KeyRange, RowKey, Snapshot, Table, ViewFilter};
+use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 use types::CqlType;
 
+use super::reclaim::schedule::Reclaimer;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::pacer::Pacer;
 use crate::replica::{IndexError, Replica, Sweep};
+use crate::store::index::entry::{self, Entry};
 use crate::store::index::{LocalIndex, VectorCache};
 
 /// The pause of a loop that has found no work.
@@ -33,6 +39,9 @@ const ERROR_PAUSE: Duration = Duration::from_secs(5);
 /// The cleanup works for one part in this many of the time.
 const CLEANUP_DIVISOR: u32 = 10;
 
+/// The number of rows whose expired values are dropped in one step.
+const EXPIRED_ROWS: usize = 1_024;
+
 /// After a vector cache has exceeded the memory limit, it is not loaded again for this time.
 const LOAD_RETRY: Duration = Duration::from_hours(6);
 
@@ -42,10 +51,14 @@ pub struct IndexWorker {
     pub cluster: Arc<Cluster>,
     /// The local replica.
     pub replica: Arc<Replica>,
+    /// Drops expired values.
+    pub reclaimer: Arc<Reclaimer>,
     /// The clock.
     pub clock: Arc<dyn Clock>,
     /// The memory limit of all vector caches together.
     pub vector_bytes_max: usize,
+    /// Plans the filter of a materialized view.
+    pub view_filter: fn(&Table) -> Option<Box<dyn ViewFilter>>,
 }
 
 /// What the vector loop remembers of an index.
@@ -59,7 +72,14 @@ struct VectorLoad {
 impl IndexWorker {
     /// Runs until the task is dropped.
     pub async fn run(self) {
-        tokio::join!(biased; self.keep_building(), self.keep_cleaning(), self.keep_vectors());
+        let found_expired = Notify::new();
+        tokio::join!(
+            biased;
+            self.keep_building(),
+            self.keep_cleaning(&found_expired),
+            self.keep_expiring(&found_expired),
+            self.keep_vectors(),
+        );
     }
 
     async fn keep_building(&self) {
@@ -88,12 +108,13 @@ impl IndexWorker {
         let Some(snapshot) = self.cluster.snapshot() else { return Ok(false) };
         let state = Some((snapshot.epoch(), self.replica.store_identity().store));
         if *followed != state {
-            self.replica.follow_indexes(&snapshot).await?;
+            self.replica.indexes().follow(&snapshot).await?;
+            self.set_filters(&snapshot);
             *followed = state;
         }
         let mut has_worked = false;
-        for index in self.replica.indexes() {
-            if self.replica.build_piece(&index).await? {
+        for index in self.replica.indexes().all() {
+            if self.replica.indexes().build_piece(&index).await? {
                 has_worked = true;
                 if index.unbuilt().is_none() {
                     tracing::info!(index = index.definition.index.name(), "the index is built");
@@ -103,13 +124,27 @@ impl IndexWorker {
         Ok(has_worked)
     }
 
+    fn set_filters(&self, snapshot: &Snapshot) {
+        for index in self.replica.indexes().all().iter().filter(|index| index.is_view()) {
+            let base = snapshot.table_by_id(index.definition.table.id);
+            let view = base.and_then(|base| Some(base.view(index.id())?.table(base)));
+            if let Some(filter) = view.and_then(|view| (self.view_filter)(&view)) {
+                index.set_filter(filter);
+            }
+        }
+    }
+
     /// The indexes take turns, so that the sweep of a large one does not hold up the others.
-    async fn keep_cleaning(&self) {
+    async fn keep_cleaning(&self, found_expired: &Notify) {
         let (pacer, mut sweeps) = (Pacer::one_in(CLEANUP_DIVISOR), BTreeMap::new());
         loop {
             let (begun, was_urgent) = (self.clock.now(), self.is_sweep_urgent());
             let (mut earlier, mut cleaned) = (std::mem::take(&mut sweeps), Ok(()));
             for index in self.indexes_with_entries() {
+                index.expired_us.store(self.clock.wall_us(), Ordering::Relaxed);
+                if index.expired.count() > 0 {
+                    found_expired.notify_one();
+                }
                 let mut sweep = earlier.remove(&index.id());
                 cleaned = self.clean(&index, &mut sweep).await.and(cleaned);
                 sweeps.extend(sweep.map(|sweep| (index.id(), sweep)));
@@ -123,13 +158,36 @@ impl IndexWorker {
         }
     }
 
+    /// A few expired rows make no visit due, but every query would read them again. This work waits
+    /// for peers, so it has its own loop.
+    async fn keep_expiring(&self, found_expired: &Notify) {
+        loop {
+            found_expired.notified().await;
+            for index in self.indexes_with_entries() {
+                let expired = self.expire(&index).await;
+                pause_after("delete the entries of expired values", expired.map(|()| true)).await;
+            }
+        }
+    }
+
+    async fn expire(&self, index: &Arc<LocalIndex>) -> Result<(), IndexError> {
+        for entries in index.expired.take().chunks(EXPIRED_ROWS) {
+            let rows = rows_of(index, entries);
+            self.reclaimer.drop_expired_early(index.definition.table.id, rows).await;
+            self.replica.indexes().clean_entries(index, entries.to_vec()).await?;
+            yield_now().await;
+        }
+        Ok(())
+    }
+
     fn indexes_with_entries(&self) -> impl Iterator<Item = Arc<LocalIndex>> + use<> {
-        let indexes = self.replica.indexes().into_iter();
+        let indexes = self.replica.indexes().all().into_iter();
         indexes.filter(|it| it.unbuilt().is_none() && it.definition.index.similarity().is_none())
     }
 
     fn is_sweep_urgent(&self) -> bool {
-        self.indexes_with_entries().any(|it| it.is_clogged() || self.replica.is_sweep_urgent(&it))
+        self.indexes_with_entries()
+            .any(|it| it.is_clogged() || self.replica.indexes().is_sweep_urgent(&it))
     }
 
     /// Deletes the stale entries that searches have met, and runs a piece of a sweep that is due.
@@ -138,12 +196,12 @@ impl IndexWorker {
         index: &Arc<LocalIndex>,
         sweep: &mut Option<Sweep>,
     ) -> Result<(), IndexError> {
-        self.replica.clean_entries(index, index.take_suspects()).await?;
+        self.replica.indexes().clean_entries(index, index.suspects.take()).await?;
         if sweep.is_none() && index.counts.is_sweep_due() {
             *sweep = Some(Sweep::new(Arc::clone(index), false));
         }
         if let Some(running) = sweep
-            && !self.replica.sweep_piece(running).await?
+            && !self.replica.indexes().sweep_piece(running).await?
         {
             *sweep = None;
         }
@@ -154,7 +212,7 @@ impl IndexWorker {
         let mut loads: BTreeMap<_, VectorLoad> = BTreeMap::new();
         let name = |index: &LocalIndex| (index.table_epoch(), index.id());
         loop {
-            let mut indexes = self.replica.indexes();
+            let mut indexes = self.replica.indexes().all();
             indexes.retain(|index| index.definition.index.similarity().is_some());
             let unloaded = self.limit_memory(&indexes);
             let (mut earlier, mut worked) = (std::mem::take(&mut loads), Ok(false));
@@ -175,7 +233,7 @@ impl IndexWorker {
     fn feed(&self, index: &LocalIndex, load: &mut VectorLoad) -> Result<bool, IndexError> {
         let Some(cache) = index.vectors.load_full() else { return self.start_load(index, load) };
         if let Some(rest) = &load.rest {
-            load.rest = self.replica.load_vectors(index, &cache, rest)?;
+            load.rest = self.replica.indexes().load_vectors(index, &cache, rest)?;
             if load.rest.is_none() {
                 cache.set_loaded();
                 let (index, bytes) = (index.definition.index.name(), cache.bytes());
@@ -183,7 +241,7 @@ impl IndexWorker {
             }
             return Ok(true);
         }
-        let has_worked = self.replica.update_vectors(index, &cache)?;
+        let has_worked = self.replica.indexes().update_vectors(index, &cache)?;
         if has_worked.is_none() {
             index.vectors.store(None);
         }
@@ -232,6 +290,13 @@ impl IndexWorker {
         );
         Some(index.id())
     }
+}
+
+/// Returns the keys of the rows that have these entries, in order.
+fn rows_of(index: &LocalIndex, entries: &[Bytes]) -> Vec<RowKey> {
+    let tails: BTreeSet<_> = entries.iter().filter_map(|it| Some(Entry::read(it)?.tail)).collect();
+    let keys = tails.into_iter().map(|tail| entry::row_key(index.table_epoch(), tail));
+    keys.filter_map(|key| RowKey::read(key).ok()).collect()
 }
 
 /// Waits before a loop's next step. `worked` says whether the last one had any work.

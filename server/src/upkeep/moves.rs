@@ -37,13 +37,14 @@ use schema::{Layout, Leaving, MetadataChange, PartitionState, Snapshot};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::duties::{Source, Sources, View};
+use self::duties::{MoveInputs, Source, Sources};
 pub use self::faults::PastReports;
 pub use self::hand_over_logs::HandedLogs;
 pub use self::leave::{Clients, to_leave};
 pub use self::waits::{Wait, Waiting, waits};
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
+use crate::counter::Counter;
 use crate::faults::{Fault, Faults};
 use crate::peer::Peers;
 use crate::register::Proposals;
@@ -83,7 +84,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 const CLEAN_EVERY: Duration = Duration::from_secs(30);
 const CLEAN_EVERY_MAX: Duration = Duration::from_hours(1);
 
-/// The default for `View::lacking`: no peer is known to lack rows.
+/// The default for `MoveInputs::lacking`: no peer is known to lack rows.
 static NOBODY: BTreeSet<HostId> = BTreeSet::new();
 
 /// The timeout of a metadata change.
@@ -151,7 +152,7 @@ pub struct MoveProgress {
     /// Ring partitions still to copy.
     pub waiting: AtomicU64,
     /// Bytes copied since the node started.
-    pub bytes: AtomicU64,
+    pub bytes: Counter,
     /// Why the last pre-copy has not finished.
     copy_obstacle: ArcSwapOption<String>,
     /// Why the last attempt to catch up has not finished.
@@ -186,9 +187,9 @@ impl Moves {
     }
 
     /// Returns the view from which this node's duties are computed, given the live nodes.
-    fn view<'a>(&self, snapshot: &'a Snapshot, alive: &'a BTreeSet<HostId>) -> View<'a> {
+    fn inputs<'a>(&self, snapshot: &'a Snapshot, alive: &'a BTreeSet<HostId>) -> MoveInputs<'a> {
         let store = self.replica.store_identity().store;
-        View {
+        MoveInputs {
             snapshot,
             alive,
             me: self.cluster.me(),
@@ -234,8 +235,8 @@ impl Moves {
     /// reports completion. Returns `false` if the caller should retry soon.
     async fn complete(&self, snapshot: &Arc<Snapshot>, lacking: &mut BTreeSet<HostId>) -> bool {
         let alive = self.cluster.alive();
-        let view = View { lacking, ..self.view(snapshot, &alive) };
-        let wanted = view.to_complete();
+        let inputs = MoveInputs { lacking, ..self.inputs(snapshot, &alive) };
+        let wanted = inputs.to_complete();
         if wanted.is_empty() {
             self.progress.catch_up_obstacle.store(None);
             return true;
@@ -245,12 +246,12 @@ impl Moves {
         }
         let (mut asked, mut open) = (Sources::default(), BTreeMap::new());
         for (partition, since) in wanted {
-            if let Some(sources) = view.sources(partition, !self.replica.is_fenced()) {
+            if let Some(sources) = inputs.sources(partition, !self.replica.is_fenced()) {
                 open.insert(partition.number(), since);
-                asked.add(partition.number(), self.inject_into_sources(view, partition, sources));
+                asked.add(partition.number(), self.inject_into_sources(inputs, partition, sources));
             }
         }
-        let store = view.store;
+        let store = inputs.store;
         let (mut found_lacking, mut obstacle) = (BTreeSet::new(), None);
         self.copy_from(asked, SOURCES_MAX, |peer, partitions, copied| {
             if !copied.is_whole {
@@ -301,7 +302,7 @@ impl Moves {
         let now = self.clock.now();
         let alive = self.cluster.alive();
         let is_dead = |host: HostId| self.cluster.down_for(host, now) >= DEAD_MAX;
-        let partitions = self.view(snapshot, &alive).to_withdraw(is_dead);
+        let partitions = self.inputs(snapshot, &alive).to_withdraw(is_dead);
         if !partitions.is_empty() {
             tracing::info!(
                 count = partitions.len(),
@@ -313,7 +314,7 @@ impl Moves {
 
     /// Replaces an acceptor that is leaving with a member that stays.
     async fn replace_leaving_acceptor(&self, snapshot: &Snapshot) {
-        if let Some((old, new)) = self.view(snapshot, &self.cluster.alive()).seats() {
+        if let Some((old, new)) = self.inputs(snapshot, &self.cluster.alive()).seats() {
             tracing::info!(%old, %new, "moving a leaving node's metadata vote to another node");
             self.propose(MetadataChange::ReplaceAcceptor { old, new }).await;
         }
@@ -336,7 +337,7 @@ impl Moves {
                         now.saturating_duration_since(*since) < self.settle
                     });
                     let was_new = std::mem::replace(&mut is_settling, is_new);
-                    let work = self.view(&snapshot, &self.cluster.alive()).to_copy();
+                    let work = self.inputs(&snapshot, &self.cluster.alive()).to_copy();
                     self.progress.waiting.store(work.len() as u64, Ordering::Relaxed);
                     if work.is_empty() || (was_new && !is_new) {
                         self.progress.copy_obstacle.store(None);
@@ -391,11 +392,11 @@ impl Moves {
     /// Runs one pre-copy pass and returns the ring partitions that were copied completely.
     async fn copy_once(&self, snapshot: &Snapshot, partitions: &[PartitionId]) -> Vec<u16> {
         let alive = self.cluster.alive();
-        let view = self.view(snapshot, &alive);
+        let inputs = self.inputs(snapshot, &alive);
         let mut asked = Sources::default();
         let mut copied: Vec<u16> = Vec::new();
         for partition in partitions {
-            if let Some(source) = view.copy_sources(*partition) {
+            if let Some(source) = inputs.copy_sources(*partition) {
                 copied.push(partition.number());
                 let source = if self.faults.on(Fault::MoveAtOnce) { Vec::new() } else { source };
                 asked.add(partition.number(), source);
@@ -425,7 +426,7 @@ impl Moves {
         });
         let mut copies = stream::iter(copies).buffer_unordered(at_once);
         while let Some((copied, peer, partitions)) = copies.next().await {
-            self.progress.bytes.fetch_add(copied.bytes, Ordering::Relaxed);
+            self.progress.bytes.add(copied.bytes);
             note(peer, &partitions, copied);
         }
     }
@@ -458,7 +459,8 @@ impl Moves {
                     {
                         tracing::warn!(
                             "this node was removed from the cluster as lost: its data directory \
-                             may have rows that no other node has"
+                             may have rows that no other node has, such as the only copy of writes \
+                             at ONE. To join again, start with an empty one"
                         );
                         self.gone.given_up.notify_one();
                         return;
@@ -477,7 +479,9 @@ impl Moves {
                     stood = Some(now.value.leaving.get(&me).copied());
                 }
             }
-            if let Some(snapshot) = self.snapshot().filter(|_| !self.replica.is_fenced()) {
+            // The disk of a replaced node stays whole, in case its rows are needed.
+            let snapshot = self.snapshot().filter(|it| !it.value.is_being_replaced(me));
+            if let Some(snapshot) = snapshot.filter(|_| !self.replica.is_fenced()) {
                 let is_leaving = snapshot.value.leaving.contains_key(&me);
                 if !is_leaving {
                     // The decommission was cancelled, if there was one.

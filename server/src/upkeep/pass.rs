@@ -87,7 +87,11 @@ impl Pass {
                 }
                 (PassStage::Files(from), _) => {
                     self.scrub_files(from, progress).await;
-                    self.replica.indexes().iter().for_each(|index| index.request_full_sweep());
+                    self.replica
+                        .indexes()
+                        .all()
+                        .iter()
+                        .for_each(|index| index.request_full_sweep());
                     progress.send_modify(|progress| progress.stage = PassStage::Done);
                     let took_s = self.clock.wall_us().abs_diff(started_us) / 1_000_000;
                     tracing::debug!(took_s, "the daily pass has read all data");

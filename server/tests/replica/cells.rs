@@ -2,7 +2,6 @@
 //! atomic batches, including batches over both kinds of table.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use futures::executor::block_on;
@@ -280,7 +279,7 @@ fn a_damaged_row_or_range_tombstone_is_counted_and_never_served() {
     assert!(replica.reader().fetch(Lww, &rows[1]).unwrap().is_some());
     let page = replica.reader().fetch_range(Lww, &partition(1).range(), Order::Forward, 9);
     assert_eq!(page, Err(FetchFailure));
-    assert_eq!(replica.counters().damaged_rows.load(Ordering::Relaxed), 2);
+    assert_eq!(replica.counters().damaged_rows.get(), 2);
     // A later merge into a poisoned row is kept, and the row stays poisoned.
     let mut store = store.restarted();
     store.stamp_all(vec![cell(&rows[0], 2, "later")], SafeRule).unwrap();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use repair::version::{
@@ -47,7 +46,7 @@ fn writers_of_one_row_in_one_group_get_different_dots_and_one_fsync() {
             Job::new(Stamp {
                 bytes_max: usize::MAX,
                 range_deletes: Arc::default(),
-                is_placed: None,
+                may_run: None,
                 changes,
                 missed: Missed::new(),
                 rule: SafeRule,
@@ -95,7 +94,7 @@ fn an_unreadable_row_is_never_treated_as_missing() {
     store.plant(&key(1), Some(damaged(&row)));
     let refused = store.stamp(key(1), insert("y"), SafeRule);
     assert_eq!(refused, Err(Refused::Copy(WriteFailure::Damaged)));
-    assert_eq!(store.counters.damaged_rows.load(Ordering::Relaxed), 1);
+    assert_eq!(store.counters.damaged_rows.get(), 1);
     store.disk.set_reads_fail(true);
     let refused = store.stamp(key(2), insert("y"), SafeRule);
     assert_eq!(refused, Err(Refused::Copy(WriteFailure::Damaged)));
@@ -125,7 +124,7 @@ fn a_duplicate_dot_with_different_contents_is_counted() {
     let twin = Siblings::from_parts(row.vector().clone(), vec![version], 0).unwrap();
     store.apply(key(1), twin, SafeRule).unwrap();
     assert_eq!(store.row(&key(1)).unwrap().versions().len(), 2);
-    assert_eq!(store.counters.duplicate_dots.load(Ordering::Relaxed), 1);
+    assert_eq!(store.counters.duplicate_dots.get(), 1);
 }
 
 #[test]

@@ -41,7 +41,7 @@ fn job(store: &Store, row: u64) -> (Job, Pending<<Stamp as Mutation>::Answer>) {
         counters,
         bytes_max: usize::MAX,
         range_deletes: Arc::default(),
-        is_placed: None,
+        may_run: None,
     })
 }
 

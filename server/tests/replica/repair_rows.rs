@@ -1,7 +1,6 @@
 //! Tests the repair of unreadable rows with data from another replica.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use repair::cells::{self, Expiry, Ranges, WriteStamp, merge_encoded};
@@ -19,7 +18,7 @@ fn insert() -> Change {
 }
 
 fn repaired_count(store: &Store) -> u64 {
-    store.counters.repaired_rows.load(Ordering::Relaxed)
+    store.counters.repaired_rows.get()
 }
 
 #[test]

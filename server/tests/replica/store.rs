@@ -9,7 +9,7 @@ use ring::{StoreId, Token};
 use schema::{ReplicaMutation, RowKey, TableEpoch};
 use starling_server::faults::Faults;
 use starling_server::replica::{Apply, IncomingRow, Missed, ReplicaCounters, Stamp, WriteFailure};
-use starling_server::store::commit::{CommitError, Committer, Mutation, View};
+use starling_server::store::commit::{CommitError, Committer, Mutation, WriteTxn};
 use starling_server::store::engine::{Engine, Family};
 use starling_server::store::open_in_memory;
 use starling_server::store::simulated::MemoryDisk;
@@ -100,7 +100,7 @@ impl Store {
             changes,
             bytes_max: usize::MAX,
             range_deletes: Arc::default(),
-            is_placed: None,
+            may_run: None,
             missed: Missed::new(),
             rule,
             counters: Arc::clone(&self.counters),
@@ -172,10 +172,10 @@ impl Mutation for Plant {
         self.key.len()
     }
 
-    fn run(self, view: &mut View<'_>) {
+    fn run(self, txn: &mut WriteTxn<'_>) {
         match self.row {
-            Some(row) => view.put(Family::Rows, self.key, row),
-            None => view.delete(Family::Rows, self.key),
+            Some(row) => txn.put(Family::Rows, self.key, row),
+            None => txn.delete(Family::Rows, self.key),
         }
     }
 }

@@ -62,6 +62,21 @@ impl RewrittenSelect {
         shown
     }
 
+    /// Stores the context of the one row that was read, and returns its versions. `name` is the
+    /// key as the user spelled it, which may be 1.50 where the table has 1.5.
+    pub(crate) fn observe_row(
+        &self,
+        answer: &Answer,
+        name: &RowName,
+        contexts: &mut Contexts,
+    ) -> Vec<Read> {
+        contexts.forget(name);
+        if !answer.rows.is_empty() {
+            remember(&answer.rows, Some(name), contexts);
+        }
+        self.observe(answer, contexts)
+    }
+
     /// Returns the indexes of the key columns.
     fn key_places(&self, columns: &[Column]) -> Option<Vec<usize>> {
         let place = |place: &KeyPlace| match place {

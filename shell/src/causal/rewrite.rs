@@ -1,13 +1,18 @@
 //! Rewrites the user's statements so that they fetch and send causal contexts.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use driver::KeyColumn;
+use serde_json::{Map, Value as Json};
 use sql::{
     Attribute, Batch, BatchStatement, Comparison, Delete, InList, Insert, Literal, Name, Qualified,
-    Relation, Select, Selection, Selector, Statement, Subject, Term, Test, Update,
+    Relation, Select, Selection, Selector, Statement, Subject, Term, TermKind, Test, Update,
 };
+use types::{Consistency, Value};
 
 use super::{RowName, SiblingsTable, TableName};
+use crate::copy::json_value;
 
 /// The functions appended to every rewritten statement.
 pub(super) const APPENDED: [&str; 4] = ["writetime", "writenode", "context", "sibling_count"];
@@ -54,6 +59,8 @@ pub(crate) struct RewrittenWrite {
     pub(crate) is_removal: bool,
     /// Whether the shell may add a context, because the statement has none.
     pub(crate) takes_context: bool,
+    /// The consistency level that the statement names.
+    pub(crate) level: Option<Consistency>,
 }
 
 impl RewrittenSelect {
@@ -121,15 +128,15 @@ impl RewrittenWrite {
             return None;
         }
         let takes_context = using(&mut statement)?.context().is_none();
+        let level = level_of(using(&mut statement)?);
         let returning = returning(&mut statement)?;
         let is_shown = !returning.is_empty();
         returning.extend(asked());
         let row = RowName { table: table.name.clone(), key };
-        Some(Self { statement, row, is_shown, is_removal, takes_context })
+        Some(Self { statement, row, is_shown, is_removal, takes_context, level })
     }
 
-    /// Like [`Self::of`], for a statement in a batch. A batch returns no rows, so only the fields
-    /// `row` and `takes_context` are useful.
+    /// Like [`Self::of`], for a statement in a batch. The result is not for sending.
     pub(crate) fn in_batch(statement: &BatchStatement, table: &SiblingsTable) -> Option<Self> {
         let statement = match statement.clone() {
             BatchStatement::Insert(insert) => Statement::Insert(insert),
@@ -141,6 +148,32 @@ impl RewrittenWrite {
 
     /// How many columns were appended.
     pub(crate) const APPENDED: usize = APPENDED.len();
+
+    /// Returns the read of the row, if this write changes some of its columns and lacks a context.
+    /// `statics` names the table's static columns.
+    pub(crate) fn select(
+        &self,
+        table: &SiblingsTable,
+        statics: &BTreeSet<String>,
+    ) -> Option<RewrittenSelect> {
+        let (from, relations) = match &self.statement {
+            _ if self.is_removal || !self.takes_context => return None,
+            Statement::Update(update) => (&update.table, &update.relations),
+            Statement::Delete(delete) => (&delete.table, &delete.relations),
+            _ => return None,
+        };
+        let Ok(Statement::Select(mut select)) = sql::parse(&format!("SELECT * FROM {from}")) else {
+            return None;
+        };
+        select.relations.clone_from(relations);
+        if self.row.key.len() < table.key.len() {
+            let names = table.key[..table.partition].iter().map(|it| &it.name).chain(statics);
+            let columns = names.map(|name| Selector::Column(name.as_str().into()));
+            select.selections = columns.map(Selection::from).collect();
+            select.is_distinct = true;
+        }
+        RewrittenSelect::of(&select, table)
+    }
 
     /// Returns the same write without RETURNING, which needs the permission SELECT.
     pub(crate) fn without_returning(&self) -> Self {
@@ -179,6 +212,14 @@ pub(crate) fn is_conditional(batch: &Batch) -> bool {
         BatchStatement::Insert(insert) => insert.if_not_exists,
         BatchStatement::Update(update) => update.condition.is_some(),
         BatchStatement::Delete(delete) => delete.condition.is_some(),
+    })
+}
+
+/// Returns the level of USING CONSISTENCY.
+pub(crate) fn level_of(using: &sql::Using) -> Option<Consistency> {
+    using.attributes.iter().find_map(|attribute| match attribute {
+        Attribute::Consistency(level, _) => Some(*level),
+        _ => None,
     })
 }
 
@@ -270,6 +311,9 @@ fn names_context(selector: &Selector) -> bool {
 }
 
 fn key_of_insert(insert: &Insert, table: &SiblingsTable) -> Option<Vec<Bytes>> {
+    if insert.json.is_some() && !insert.if_not_exists {
+        return key_of_json(insert.values.first()?, table);
+    }
     if insert.if_not_exists || insert.columns.len() != insert.values.len() {
         return None;
     }
@@ -283,9 +327,34 @@ fn key_of_insert(insert: &Insert, table: &SiblingsTable) -> Option<Vec<Bytes>> {
     key.iter().map(value).collect()
 }
 
+/// Returns the key in the text of INSERT JSON.
+fn key_of_json(term: &Term, table: &SiblingsTable) -> Option<Vec<Bytes>> {
+    let TermKind::Literal(Literal::Text(text)) = &term.kind else { return None };
+    let object: Map<String, Json> = serde_json::from_str(text).ok()?;
+    let member = |column: &KeyColumn| {
+        let quoted = format!("\"{}\"", column.name);
+        let is_it = |name: &str| name == quoted || name.to_lowercase() == column.name;
+        object.iter().rfind(|(name, json)| is_it(name) && !json.is_null()).map(|(_, json)| json)
+    };
+    let value = |column: &KeyColumn| {
+        let value = match member(column)? {
+            Json::Number(number) => Value::parse(&column.kind, &number.to_string()).ok()?,
+            other => json_value(&column.kind, other)?,
+        };
+        value.encode(&column.kind).ok().map(Bytes::from)
+    };
+    let (partition, clustering) = table.key.split_at(table.partition);
+    let is_row = clustering.iter().any(|column| member(column).is_some());
+    let key = if is_row { &table.key[..] } else { partition };
+    key.iter().map(value).collect()
+}
+
 /// Returns the key if the relations restrict each key column once with `=`, and nothing else. The
 /// partition key alone identifies the static columns.
-fn key_of_relations(relations: &[Relation], table: &SiblingsTable) -> Option<Vec<Bytes>> {
+pub(super) fn key_of_relations(
+    relations: &[Relation],
+    table: &SiblingsTable,
+) -> Option<Vec<Bytes>> {
     if ![table.partition, table.key.len()].contains(&relations.len()) {
         return None;
     }

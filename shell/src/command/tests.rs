@@ -12,8 +12,8 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
             "SERIAL CONSISTENCY LOCAL_SERIAL",
             Command::SerialConsistency(Some(Consistency::LocalSerial)),
         ),
-        ("CAUSAL OFF", Command::Causal(Some(false))),
-        ("causal on;", Command::Causal(Some(true))),
+        ("CAUSAL OFF", Command::Causal(Some(CausalMode::Off))),
+        ("causal on;", Command::Causal(Some(CausalMode::On))),
         ("TRACING", Command::Tracing(None)),
         ("tracing on", Command::Tracing(Some(true))),
         ("tracing on -- it's slow", Command::Tracing(Some(true))),
@@ -94,7 +94,7 @@ fn commands_are_read_in_any_case_with_or_without_semicolon() {
 #[test]
 fn wrong_commands_say_what_was_expected() {
     let error = |text| Command::parse(text).unwrap().unwrap_err().to_string();
-    assert_eq!(error("CAUSAL MAYBE"), "expected CAUSAL [ON|OFF]");
+    assert_eq!(error("CAUSAL MAYBE"), "expected CAUSAL [ON|OFF|AUTO]");
     assert_eq!(error("PAGING 0"), "expected PAGING [ON|OFF|rows]");
     assert_eq!(error("\\watch -1"), "expected \\watch [seconds]");
     assert_eq!(error("SOURCE a b"), "expected SOURCE 'file'");

@@ -199,6 +199,11 @@ impl Access {
         }
     }
 
+    /// Returns the access for another address, which may not be on loopback.
+    pub(crate) fn for_other_node(&self) -> Self {
+        Self { sends_plain_password: false, ..self.clone() }
+    }
+
     /// The TLS settings, unless the connection is in plain text.
     pub fn tls(&self) -> Option<&Arc<ClientConfig>> {
         self.certified.as_ref().filter(|_| self.role.is_none()).or(self.tls.as_ref())

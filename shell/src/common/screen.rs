@@ -13,6 +13,7 @@ use crate::common::print::harmless_lines;
 pub struct Screen {
     is_terminal: bool,
     has_colours: bool,
+    can_redraw: bool,
 }
 
 impl Screen {
@@ -25,7 +26,8 @@ impl Screen {
         // https://no-color.org: set and not empty.
         let is_plain = has("NO_COLOR", |value| !value.is_empty());
         let is_dumb = has("TERM", |value| value == "dumb");
-        Self { is_terminal, has_colours: is_terminal && !is_plain && !is_dumb }
+        let can_redraw = is_terminal && !is_dumb;
+        Self { is_terminal, has_colours: can_redraw && !is_plain, can_redraw }
     }
 
     /// Disables colors.
@@ -36,6 +38,11 @@ impl Screen {
     /// Whether standard output is a terminal.
     pub fn is_terminal(self) -> bool {
         self.is_terminal
+    }
+
+    /// Whether a line can be erased.
+    pub(crate) fn can_redraw(self) -> bool {
+        self.can_redraw
     }
 
     /// Whether colors are enabled.

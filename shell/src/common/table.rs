@@ -171,7 +171,11 @@ impl Table {
         let inserted: Vec<_> = found.iter().filter(|it| !it.is_counter()).map(untyped).collect();
         let text = if inserted.len() < found.len() && inserted.iter().all(|it| it.role.is_key()) {
             // A table of counters refuses an INSERT, but its other columns can all be restricted.
-            Self { columns: inserted.clone(), ..self.clone() }.select_row(&inserted, Scope::Rows)
+            Self { columns: inserted.clone(), ..self.clone() }.select_row(
+                &inserted,
+                "",
+                Scope::Rows,
+            )
         } else {
             self.insert(&inserted, None, None)
         };
@@ -235,9 +239,10 @@ impl Table {
     }
 
     /// Builds a SELECT for the versions of one row or static row. Its markers are the key.
-    pub(crate) fn select_row(&self, columns: &[Column], scope: Scope) -> String {
+    /// `more` continues the list of the columns.
+    pub(crate) fn select_row(&self, columns: &[Column], more: &str, scope: Scope) -> String {
         let key = self.key_relations(scope);
-        format!("{} {} FROM {} WHERE {key}", scope.select(), list(columns), self.path())
+        format!("{} {}{more} FROM {} WHERE {key}", scope.select(), list(columns), self.path())
     }
 
     /// Builds an UPDATE that adds to counters. Its markers are the idempotency key, the amounts and
@@ -434,7 +439,7 @@ mod tests {
              WHERE token(\"a\") > ? AND token(\"a\") <= ?"
         );
         assert_eq!(
-            table.select_row(&columns, Scope::Rows),
+            table.select_row(&columns, "", Scope::Rows),
             "SELECT \"a\", \"b\", \"V w\" FROM \"k\".\"t\" WHERE \"a\" = ? AND \"b\" = ?"
         );
         assert_eq!(

@@ -35,6 +35,8 @@ pub(crate) enum CopyError {
     CountersResumed { table: String },
     #[error("{table} has counters, so its rows cannot have a TTL")]
     CountersExpire { table: String },
+    #[error("REPLACE does not apply to {table}: COPY adds to its counters, so truncate it first")]
+    CountersReplaced { table: String },
     #[error("SIBLINGS = true needs a file with a column context()")]
     NoContexts,
     #[error("{file} has no header")]

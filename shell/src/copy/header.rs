@@ -6,6 +6,7 @@ use super::form::CopyCommand;
 use super::input::Input;
 use super::options::{FileFormat, Options};
 use super::record::Layout;
+use crate::common::print::harmless_lines;
 use crate::common::screen::note;
 use crate::common::table::Table;
 
@@ -29,6 +30,13 @@ pub(super) async fn layout(
     let skipped = options.skip_rows;
     if !has_header {
         let layout = named(&options, copy, table)?;
+        if options.format == FileFormat::Csv && copy.columns.is_empty() {
+            let names: Vec<_> = table.columns.iter().map(|column| &*column.name).collect();
+            note(&harmless_lines(&format!(
+                "assuming the columns ({}): for another order, list them after the table's name",
+                names.join(", ")
+            )));
+        }
         // Only a regular file can be read ahead without waiting.
         let may_have = options.format == FileFormat::Csv && !options.is_given("HEADER");
         if may_have && skipped == 0 && input.len().is_some() {

@@ -26,9 +26,10 @@ use super::records::Records;
 use super::repeats::RepeatWarning;
 use super::target::Target;
 use super::writer::{PriorWrites, UnitOutcome};
+use crate::common::print::count_of_rows;
 use crate::common::progress::{Progress, Rate};
 use crate::common::retry::Retries;
-use crate::common::screen::note;
+use crate::common::screen::{note, warn};
 use crate::common::table::Table;
 
 /// How long to wait when the rate limit is reached or the input stalls.
@@ -88,6 +89,21 @@ pub(super) async fn import(
     let rate = Rate { rows, took: progress.took() };
     drop(progress);
     late.look(&target, &mut ledger.outcome).await;
+    if ledger.outcome.conflicts > 0 && !options.siblings {
+        let why = if is_empty || options.replaces {
+            "the file repeats their keys, or another client wrote them"
+        } else {
+            "to replace the old versions, import the file WITH REPLACE = true"
+        };
+        warn(&format!("COPY left siblings in {}: {why}", count_of_rows(ledger.outcome.conflicts)));
+    }
+    if ledger.outcome.without_statics > 0 && options.replaces {
+        warn(&format!(
+            "REPLACE kept any old static values for {} with only empty static fields: to clear \
+             them, DELETE those columns",
+            count_of_rows(ledger.outcome.without_statics)
+        ));
+    }
     Ok(Imported {
         rate,
         next_us: ledger.begin().time_us.saturating_add_unsigned(ledger.spot().rows),

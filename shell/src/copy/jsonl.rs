@@ -23,6 +23,11 @@ pub(super) enum JsonError {
     Field(#[from] FieldError),
 }
 
+/// Converts JSON to a value of `kind`, unless it is null or invalid.
+pub(crate) fn json_value(kind: &CqlType, json: &Json) -> Option<Value> {
+    read(kind, json, &Dialect::default()).ok()?
+}
+
 /// Converts JSON to a value of `kind`. Returns `None` for null.
 pub(super) fn read(
     kind: &CqlType,

@@ -40,6 +40,12 @@ pub(super) struct Outcome {
     pub(super) there: u64,
     /// Table rows whose imported versions became siblings because their context was rejected.
     pub(super) beside: u64,
+    /// Table rows that a write left with siblings.
+    #[serde(default)]
+    pub(super) conflicts: u64,
+    /// Rows whose static fields are all empty.
+    #[serde(default)]
+    pub(super) without_statics: u64,
     /// Rows that were rewritten while an earlier write might still arrive, and have not been
     /// [checked](super::late) since.
     pub(super) again: u64,
@@ -223,6 +229,8 @@ impl Ledger {
         self.outcome.written += written.rows as u64;
         self.outcome.there += written.there as u64;
         self.outcome.beside += u64::from(written.is_beside);
+        self.outcome.conflicts += u64::from(written.has_siblings);
+        self.outcome.without_statics += written.without_statics as u64;
         self.outcome.again += u64::from(written.is_again);
     }
 

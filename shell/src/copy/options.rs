@@ -39,6 +39,8 @@ pub(super) struct Options {
     pub(super) has_header: bool,
     /// Whether the file has the contexts of its rows.
     pub(super) siblings: bool,
+    /// Whether imported rows replace the versions that a siblings table has.
+    pub(super) replaces: bool,
     pub(super) versions: Versions,
     /// Whether to resume an interrupted COPY. `None` if the option was not given.
     pub(super) resume: Option<bool>,
@@ -115,7 +117,8 @@ const COMMON: [&str; 18] = [
     "REPORTFREQUENCY",
 ];
 const OF_TO: [&str; 5] = ["VERSIONS", "PAGESIZE", "PAGETIMEOUT", "BEGINTOKEN", "ENDTOKEN"];
-const OF_FROM: [&str; 14] = [
+const OF_FROM: [&str; 15] = [
+    "REPLACE",
     "TRIM",
     "COLLECTIONS",
     "CHUNKSIZE",
@@ -133,7 +136,8 @@ const OF_FROM: [&str; 14] = [
 ];
 /// Options that affect how rows are interpreted, and so also apply to the error file. FORMAT and
 /// ENCODING are handled separately.
-const OF_ROWS: [&str; 14] = [
+const OF_ROWS: [&str; 15] = [
+    "REPLACE",
     "TRIM",
     "DIALECT",
     "COLLECTIONS",
@@ -244,6 +248,7 @@ impl Options {
             encoding: None,
             has_header: false,
             siblings: false,
+            replaces: false,
             versions: Versions::All,
             resume: None,
             attempts_max: ATTEMPTS,
@@ -272,6 +277,7 @@ impl Options {
             "COLLECTIONS" => self.dialect.literals = Some(given.literals()?),
             "TRIM" => self.dialect.trims = given.boolean()?,
             "SIBLINGS" => self.siblings = given.boolean()?,
+            "REPLACE" => self.replaces = given.boolean()?,
             "VERSIONS" => self.versions = given.versions()?,
             "RESUME" => self.resume = Some(given.boolean()?),
             "HEADER" => self.has_header = given.boolean()?,
@@ -340,6 +346,8 @@ impl Options {
             "COPY TO writes UTF-8 only"
         } else if self.siblings && self.versions == Versions::Newest {
             "SIBLINGS = true exports all versions, so it excludes VERSIONS = 'newest'"
+        } else if self.siblings && self.replaces {
+            "SIBLINGS = true replaces only the exported versions, so it excludes REPLACE = true"
         } else if file.is_none() && self.resume == Some(true) {
             "RESUME needs a file"
         } else {

@@ -29,9 +29,11 @@ pub(super) struct Target<'a> {
     /// `None` if the file has no counter.
     counters: Option<CounterWriter<'a>>,
     mode: ConflictMode,
+    /// The option REPLACE.
+    replaces: bool,
     /// The indexes of the key columns in a row.
     key: Vec<usize>,
-    /// Orders the writes of each row of a merge table.
+    /// Orders the writes of each row.
     row_locks: KeyLocks<()>,
 }
 
@@ -55,7 +57,15 @@ impl<'a> Target<'a> {
         let scope = if has_rows { Scope::Rows } else { Scope::Statics };
         let counters = CounterWriter::new(session, table, layout, scope)?;
         let key = layout.key(table, scope)?;
-        Ok(Self { rows, statics, counters, mode: table.mode, key, row_locks: KeyLocks::new() })
+        Ok(Self {
+            rows,
+            statics,
+            counters,
+            mode: table.mode,
+            replaces: options.replaces,
+            key,
+            row_locks: KeyLocks::new(),
+        })
     }
 
     /// Returns the indexes of the key columns in a row.
@@ -96,11 +106,21 @@ impl<'a> Target<'a> {
 
     /// Writes a unit of a table that takes no batches.
     pub(super) async fn write(&self, lines: &[Line], doubt: PriorWrites) -> UnitOutcome {
-        if self.mode == ConflictMode::Siblings {
+        let mut outcome = if self.mode == ConflictMode::Siblings {
+            // With REPLACE, the later of two units with one key wins.
+            let _turn = if self.replaces {
+                Some(self.row_locks.lock(&lines[0], &self.key).await)
+            } else {
+                None
+            };
             self.write_versions(lines, doubt).await
         } else {
             self.write_merged(&lines[0]).await
+        };
+        if self.statics.is_some() && self.static_versions(lines).is_empty() {
+            outcome.without_statics = lines.len();
         }
+        outcome
     }
 
     /// Writes a row of a merge table. Its counters come last, so that a failed row can be imported
@@ -146,7 +166,8 @@ impl<'a> Target<'a> {
         let own = writer.write(lines, doubt).await;
         let (is_beside, is_again) =
             (own.is_beside || shared.is_beside, own.is_again || shared.is_again);
-        UnitOutcome { is_beside, is_again, ..own }
+        let has_siblings = own.has_siblings || shared.has_siblings;
+        UnitOutcome { is_beside, has_siblings, is_again, ..own }
     }
 
     /// Whether some row or static value of a unit has more live copies than the file has.

@@ -12,6 +12,9 @@
 //! With SIBLINGS = true, the first write carries the context from the file and replaces the
 //! versions that it covers. Newer versions remain as siblings. If the context is no longer valid or
 //! comes from another cluster, it is omitted, and all existing versions remain.
+//!
+//! With REPLACE = true, the first write carries the context of the live versions, if one of them is
+//! not in the file.
 
 use bytes::Bytes;
 use driver::{
@@ -48,6 +51,10 @@ pub(super) struct Writer<'a> {
 struct Siblings {
     insert_with_context: Prepared,
     select: Prepared,
+    /// The number of table columns in both. REPLACE appends those that the file lacks.
+    width: usize,
+    /// Whether the live versions are replaced. `select` then ends with their context and count.
+    replaces: bool,
 }
 
 /// Whether rows may already be in the table before they are written.
@@ -68,8 +75,12 @@ pub(super) struct UnitOutcome {
     pub(super) rows: usize,
     /// How many were already in the table.
     pub(super) there: usize,
+    /// How many have only empty static fields, which leave the static columns unchanged.
+    pub(super) without_statics: usize,
     /// Whether the rows became siblings of existing versions because their context was rejected.
     pub(super) is_beside: bool,
+    /// Whether a write left the row with siblings.
+    pub(super) has_siblings: bool,
     /// Whether rows were written after a write that got no response and may still be applied.
     pub(super) is_again: bool,
     /// The index in the unit and the reason for each failed row.
@@ -119,17 +130,28 @@ impl<'a> Writer<'a> {
         let columns = columns.filter(|(_, it)| is_written(it.role) && !table.is_counter(it));
         let columns: Vec<_> = columns.collect();
         let written: Vec<Column> = columns.iter().map(|(_, column)| column.clone()).collect();
-        let insert = |attribute| table.insert(&written, options.ttl, attribute);
         let siblings = if table.keeps_siblings() {
+            let replaces = options.replaces;
+            let is_kept = |column: &&Column| {
+                replaces
+                    && is_written(column.role)
+                    && written.iter().all(|it| it.name != column.name)
+            };
+            let kept = table.columns.iter().filter(is_kept);
+            let all: Vec<Column> = written.iter().chain(kept).cloned().collect();
+            let insert = table.insert(&all, options.ttl, Some("CONTEXT"));
+            let more = if replaces { ", context(), sibling_count()" } else { "" };
             Some(Siblings {
-                insert_with_context: session.prepare(&insert(Some("CONTEXT"))).await?.routed(),
-                select: session.prepare(&table.select_row(&written, scope)).await?.routed(),
+                insert_with_context: session.prepare(&insert).await?.routed(),
+                select: session.prepare(&table.select_row(&all, more, scope)).await?.routed(),
+                width: all.len(),
+                replaces,
             })
         } else {
             None
         };
         let time = has_timestamp.then_some("TIMESTAMP");
-        let insert = session.prepare(&insert(time)).await?.routed();
+        let insert = session.prepare(&table.insert(&written, options.ttl, time)).await?.routed();
         let retries = Retries::new(options.attempts_max);
         Ok(Self { session, name, insert, siblings, has_timestamp, columns, key, scope, retries })
     }
@@ -217,12 +239,17 @@ impl<'a> Writer<'a> {
             PriorWrites::Old | PriorWrites::None => request.at(seeing(self.session.consistency())),
         };
         let mut versions = self.session.execute(request).await?.rows;
+        if siblings.replaces {
+            // An absent row is returned too, for its context.
+            versions.retain(|it| !matches!(it.value(siblings.width + 1), Ok(Some(Value::Int(0)))));
+        }
         if self.scope == Scope::Statics {
             // A CQL partition without static values is returned with nulls.
             let is_value = |version: &Row, at: usize| {
-                self.columns[at].1.role == Role::Static && version.raw(at).is_some()
+                self.columns.get(at).is_none_or(|(_, it)| it.role == Role::Static)
+                    && version.raw(at).is_some()
             };
-            versions.retain(|version| (0..self.columns.len()).any(|at| is_value(version, at)));
+            versions.retain(|version| (0..siblings.width).any(|at| is_value(version, at)));
         }
         Ok(versions)
     }
@@ -263,10 +290,16 @@ impl<'a> Writer<'a> {
         Ok(left.iter().any(|version| rows.iter().any(|row| self.is_equal(version, row))))
     }
 
-    fn request(&self, row: &Line, context: Option<&Bytes>) -> Result<Request, ExecuteError> {
+    fn request(
+        &self,
+        row: &Line,
+        context: Option<&Bytes>,
+        kept: &[Option<Bytes>],
+    ) -> Result<Request, ExecuteError> {
         let mut values = self.values(row);
         let request = match (&self.siblings, context) {
             (Some(siblings), Some(context)) => {
+                values.extend_from_slice(kept);
                 values.push(Some(context.clone()));
                 siblings.insert_with_context.bind_raw(values)
             }
@@ -299,6 +332,12 @@ struct Work<'a> {
     doubt: PriorWrites,
     /// The context that the next write carries.
     context: Option<Bytes>,
+    /// Whether the live versions are still to be replaced. Later writes of other clients remain.
+    must_replace: bool,
+    /// The newest values of the columns that the file lacks, for the write that replaces.
+    kept: Vec<Option<Bytes>>,
+    /// Whether the row has live versions that are not in the file.
+    has_others: bool,
     /// Whether a write got no response and may still be applied.
     may_come_late: bool,
     written: UnitOutcome,
@@ -310,7 +349,19 @@ impl<'a> Work<'a> {
         let missing = (0..rows.len()).collect();
         let context = rows[0].context.clone().filter(|_| doubt > PriorWrites::None);
         let written = UnitOutcome::default();
-        Self { writer, rows, missing, doubt, context, may_come_late: false, written }
+        let must_replace = writer.siblings.as_ref().is_some_and(|it| it.replaces);
+        Self {
+            writer,
+            rows,
+            missing,
+            doubt,
+            context,
+            must_replace,
+            kept: Vec::new(),
+            has_others: false,
+            may_come_late: false,
+            written,
+        }
     }
 
     async fn run(&mut self) {
@@ -346,8 +397,15 @@ impl<'a> Work<'a> {
             return Ok(());
         }
         let living = self.writer.living(siblings, &self.rows[0], self.doubt).await?;
-        let open = (0..self.rows.len()).filter(|row| self.is_open(*row));
-        self.missing = self.writer.pair(self.rows, open, &living).0;
+        let open: Vec<_> = (0..self.rows.len()).filter(|row| self.is_open(*row)).collect();
+        let (missing, others) = self.writer.pair(self.rows, open.iter().copied(), &living);
+        self.has_others = !others.is_empty();
+        self.missing = if self.must_replace && self.has_others { open } else { missing };
+        if self.must_replace {
+            self.context = others.first().and_then(|it| it.raw(siblings.width).cloned());
+            let newest = |at: usize| living.iter().find_map(|version| version.raw(at).cloned());
+            self.kept = (self.writer.columns.len()..siblings.width).map(newest).collect();
+        }
         if living.is_empty() {
             self.context = None; // There is nothing to replace.
         }
@@ -363,23 +421,26 @@ impl<'a> Work<'a> {
     async fn write_missing(&mut self) -> Result<(), Halt> {
         while let Some(&place) = self.missing.last() {
             let context = self.context.take();
-            let sent = self.writer.request(&self.rows[place], context.as_ref());
+            let sent = self.writer.request(&self.rows[place], context.as_ref(), &self.kept);
             let done = match sent {
                 Ok(request) => self.writer.session.execute(request).await,
                 Err(error) => Err(error),
             };
             match done {
-                Ok(_) => {
+                Ok(answer) => {
+                    self.written.has_siblings |= (self.has_others && context.is_none())
+                        || answer.warnings.iter().any(|it| it.contains(" siblings"));
                     self.missing.pop();
                     self.written.rows += 1;
                     self.written.is_again |= self.may_come_late;
                     if context.is_some() {
+                        self.must_replace = false;
                         self.doubt = PriorWrites::Old;
                         return Err(Halt::Look);
                     }
                 }
                 // Retry without the context. If the row itself is invalid, the retry fails too.
-                Err(error) if context.is_some() && is_refused(&error) => {
+                Err(error) if context.is_some() && !self.must_replace && is_refused(&error) => {
                     self.written.is_beside = true;
                 }
                 Err(error) if is_transient(&error) || is_denied(&error) => {

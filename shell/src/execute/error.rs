@@ -18,7 +18,7 @@ use crate::playground::control::NodeError;
 pub(crate) enum ShellError {
     #[error(transparent)]
     Connect(#[from] AccessError),
-    #[error(transparent)]
+    #[error("{0}{hint}", hint = timeout_hint(.0))]
     Execute(#[from] ExecuteError),
     #[error(transparent)]
     Changes(#[from] TableError),
@@ -33,6 +33,13 @@ pub(crate) enum ShellError {
     Node(#[from] NodeError),
     #[error("the connected node keeps no statistics: upgrade it, or connect to an upgraded node")]
     NoStatistics,
+    #[error("there is no node {number}: give HOST[:PORT], or a number that \\node lists")]
+    UnknownNode { number: usize },
+    #[error(
+        "nothing was written, because of the siblings above: to replace them, SET each column \
+         in which they differ"
+    )]
+    UnseenSiblings,
     #[error("no help on {topic}; HELP lists all topics")]
     NoTopic { topic: String },
     /// LOGIN has no effect, because the node does not ask this client for a login.
@@ -124,6 +131,13 @@ impl ShellError {
             Self::At { error, .. } => error.is_end_of_output(),
             _ => false,
         }
+    }
+}
+
+fn timeout_hint(error: &ExecuteError) -> &'static str {
+    match error {
+        ExecuteError::Silent { .. } => ": to wait longer, give --request-timeout SECONDS",
+        _ => "",
     }
 }
 

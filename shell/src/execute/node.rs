@@ -12,7 +12,7 @@ use types::{CqlType, Value};
 use super::{Shell, ShellError};
 use crate::command::{NodeAction, NodeCommand};
 use crate::common::host::CQL_PORT;
-use crate::common::print::{Page, Printer};
+use crate::common::print::{DisplayOptions, Expand, Page, Printer};
 use crate::common::screen::note;
 use crate::playground::control::{NodeSummary, Playground};
 
@@ -27,7 +27,10 @@ impl Shell {
         let playground = self.playground.clone().ok_or(ShellError::NoPlayground)?;
         let outcome = match command {
             NodeCommand::List => return self.list_nodes(&playground),
+            NodeCommand::Roots => self.list_roots(&playground)?,
             NodeCommand::Add => playground.add().await?,
+            NodeCommand::Cut(numbers) => playground.cut(&numbers).await?,
+            NodeCommand::Heal => playground.heal().await?,
             NodeCommand::Act(action, number) => self.act(&playground, action, number).await?,
         };
         Ok(self.output.screen.say(&outcome)?)
@@ -45,7 +48,10 @@ impl Shell {
         let serving = playground.serving();
         let was_connected = home.is_some_and(|home| serving.contains(&home));
         if !comes_up && home.is_none_or(|home| home == node.address) {
-            let other = serving.into_iter().find(|other| *other != node.address);
+            // In a partition, the shell stays on its side if it can.
+            let cut = playground.cut_from(node);
+            let others = serving.into_iter().filter(|other| *other != node.address);
+            let other = others.min_by_key(|other| cut.iter().any(|it| it.address == *other));
             self.move_to(other.map(|other| (other, CQL_PORT).into())).await?;
         }
         let outcome = playground.act(action, node).await?;
@@ -70,6 +76,31 @@ impl Shell {
         Ok(())
     }
 
+    /// Prints the Merkle roots that differ, and returns a summary.
+    fn list_roots(&mut self, playground: &Playground) -> Result<String, ShellError> {
+        let differences = playground.root_differences()?;
+        if differences.is_empty() {
+            return Ok("the Merkle roots of all running replicas agree".to_owned());
+        }
+        let columns = [
+            ("table", CqlType::Text),
+            ("ring_partition", CqlType::Int),
+            ("nodes", CqlType::Text),
+            ("root", CqlType::Text),
+        ];
+        let mut rows = Vec::new();
+        for difference in differences {
+            for (root, nodes) in difference.roots {
+                let table = Value::Text(difference.table.clone());
+                let partition = Value::Int(difference.partition.into());
+                rows.push([table, partition, Value::Text(nodes), Value::Text(root)].map(Some));
+            }
+        }
+        let text = Printer::new(self.format, self.look()).page(&Page::computed(columns, rows));
+        self.output.data(&text)?;
+        Ok("these Merkle roots differ".to_owned())
+    }
+
     fn list_nodes(&mut self, playground: &Playground) -> Result<(), ShellError> {
         let home = self.home.map(|home| home.address.ip());
         let columns = [
@@ -80,6 +111,7 @@ impl Shell {
             ("partitions", CqlType::Int),
             ("pid", CqlType::Int),
             ("shell", CqlType::Text),
+            ("cut_from", CqlType::Text),
         ];
         let row = |summary: NodeSummary| {
             let is_home = home == Some(summary.node.address) && summary.state == "up";
@@ -91,10 +123,13 @@ impl Shell {
                 summary.partitions.map(Value::Int),
                 summary.pid.map(Value::Int),
                 Some(Value::Text(if is_home { "connected" } else { "" }.to_owned())),
+                Some(Value::Text(summary.cut_from)),
             ]
         };
         let page = Page::computed(columns, playground.list().into_iter().map(row));
-        let text = Printer::new(self.format, self.look()).page(&page);
+        // The list is about 80 columns wide, and should not change its layout with a longer pid.
+        let expand = if self.expand == Expand::On { Expand::On } else { Expand::Off };
+        let text = Printer::new(self.format, DisplayOptions { expand, ..self.look() }).page(&page);
         Ok(self.output.data(&text)?)
     }
 }

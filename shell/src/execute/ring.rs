@@ -1,6 +1,6 @@
 //! SHOW RING: the owners of the ring partitions, in full or summarized by node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 use driver::{Request, Row};
@@ -8,11 +8,14 @@ use types::Value;
 
 use super::statement::report_metadata;
 use super::{Shell, ShellError};
-use crate::common::print::{Format, Table, percentage};
+use crate::common::print::{Format, Table, harmless_lines, percentage};
 
 /// The owner of each ring partition, and the nodes that it is moving to.
 const RING: &str = "SELECT partition, end_token, address, port, data_center, rack, state, moves_to \
                     FROM system_views.ring";
+
+/// Names no columns, because earlier releases lack those about the data.
+const NODES: &str = "SELECT * FROM system_views.nodes";
 
 /// One node's part of the ring.
 #[derive(Debug, Default)]
@@ -24,6 +27,9 @@ struct Share {
     owned: usize,
     /// The number of ring partitions that are being streamed to it.
     incoming: usize,
+    /// The part of all rows that it stores.
+    data: Option<f64>,
+    rack_warning: Option<String>,
 }
 
 impl Shell {
@@ -35,7 +41,12 @@ impl Shell {
         self.last = Some("SHOW RING".to_owned());
         let answer = self.session.execute(Request::from(RING).idempotent()).await?;
         report_metadata(&answer, &mut self.home);
-        Ok(self.output.data(&summary(&shares(&answer.rows)))?)
+        let mut shares = shares(&answer.rows);
+        // A role may be allowed to read only the ring. The shares of the data are then unknown.
+        if let Ok(nodes) = self.session.execute(Request::from(NODES).idempotent()).await {
+            add_data(&mut shares, &nodes.rows);
+        }
+        Ok(self.output.data(&summary(&shares))?)
     }
 
     /// Prints a row for each ring partition.
@@ -47,15 +58,14 @@ impl Shell {
 fn shares(rows: &[Row]) -> BTreeMap<SocketAddr, Share> {
     let mut shares: BTreeMap<SocketAddr, Share> = BTreeMap::new();
     for row in rows {
-        let value = |column| row.find(column).ok().flatten();
-        let text = |column| value(column).map(|it| it.plain().to_string()).unwrap_or_default();
-        if let (Ok(ip), Ok(port)) = (text("address").parse(), text("port").parse()) {
-            let share = shares.entry(SocketAddr::new(ip, port)).or_default();
-            (share.datacenter, share.rack) = (text("data_center"), text("rack"));
-            share.state = text("state");
+        if let Some(address) = address(row) {
+            let share = shares.entry(address).or_default();
+            share.datacenter = text(row, "data_center").unwrap_or_default();
+            share.rack = text(row, "rack").unwrap_or_default();
+            share.state = text(row, "state").unwrap_or_default();
             share.owned += 1;
         }
-        if let Some(Value::Set(targets)) = value("moves_to") {
+        if let Ok(Some(Value::Set(targets))) = row.find("moves_to") {
             for target in targets.iter().filter_map(|it| it.plain().to_string().parse().ok()) {
                 shares.entry(target).or_default().incoming += 1;
             }
@@ -64,9 +74,27 @@ fn shares(rows: &[Row]) -> BTreeMap<SocketAddr, Share> {
     shares
 }
 
+fn add_data(shares: &mut BTreeMap<SocketAddr, Share>, nodes: &[Row]) {
+    for row in nodes {
+        if let Some(share) = address(row).and_then(|address| shares.get_mut(&address)) {
+            share.data = text(row, "data_share").and_then(|part| part.parse().ok());
+            share.rack_warning = text(row, "rack_warning");
+        }
+    }
+}
+
+fn text(row: &Row, column: &str) -> Option<String> {
+    row.find(column).ok().flatten().map(|value| value.plain().to_string())
+}
+
+fn address(row: &Row) -> Option<SocketAddr> {
+    Some(SocketAddr::new(text(row, "address")?.parse().ok()?, text(row, "port")?.parse().ok()?))
+}
+
 fn summary(shares: &BTreeMap<SocketAddr, Share>) -> String {
-    let mut table =
-        Table::new(["node", "data_center", "rack", "state", "partitions", "owns", "incoming"]);
+    let columns =
+        ["node", "data_center", "rack", "state", "partitions", "owns", "incoming", "data"];
+    let mut table = Table::new(columns);
     for (node, share) in shares {
         let near = shares.values().filter(|other| other.datacenter == share.datacenter);
         table.line([
@@ -78,10 +106,18 @@ fn summary(shares: &BTreeMap<SocketAddr, Share>) -> String {
             &share.owned.to_string(),
             &percentage(share.owned, near.map(|other| other.owned).sum()),
             &share.incoming.to_string(),
+            &share.data.map_or_else(|| "-".to_owned(), |part| format!("{:.1}%", 100.0 * part)),
         ]);
     }
-    (4..7).for_each(|column| table.align_right(column));
-    format!("{}(SHOW RING ALL lists every ring partition)\n", table.text())
+    (4..8).for_each(|column| table.align_right(column));
+    let warnings = shares.values().filter_map(|share| share.rack_warning.as_ref());
+    let warnings: BTreeSet<String> = warnings.map(|it| format!("warning: {it}\n")).collect();
+    let warnings: String = warnings.into_iter().collect();
+    format!(
+        "{}{}(SHOW RING ALL lists every ring partition)\n",
+        table.text(),
+        harmless_lines(&warnings)
+    )
 }
 
 #[cfg(test)]
@@ -121,9 +157,9 @@ mod tests {
         ];
         let text = summary(&shares(&rows));
         let expected = [
-            " 10.0.0.1:7000  | dc          | r    | up      |          1 | 33.3% |        1",
-            " 10.0.0.2:7000  | dc          | r    | up      |          2 | 66.7% |        0",
-            " 10.0.0.10:7000 |             |      | joining |          0 |  0.0% |        2",
+            " 10.0.0.1:7000  | dc          | r    | up      |          1 | 33.3% |        1 |    -",
+            " 10.0.0.2:7000  | dc          | r    | up      |          2 | 66.7% |        0 |    -",
+            " 10.0.0.10:7000 |             |      | joining |          0 |  0.0% |        2 |    -",
         ];
         assert_eq!(text.lines().collect::<Vec<_>>()[2..5], expected);
     }

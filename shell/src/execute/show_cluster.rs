@@ -1,7 +1,7 @@
-//! SHOW CONFLICTS, SHOW EVENTS, SHOW HINTS, SHOW INDEXES and SHOW REPAIR, which cover all nodes.
+//! SHOW EVENTS, SHOW HINTS, SHOW INDEXES and SHOW REPAIR, which cover all nodes.
 //!
-//! If the cluster-wide view cannot be read, they show the view of the connected node with a warning.
-//! That happens with an earlier release, and for a role that may read only the per-node view.
+//! If the cluster-wide view cannot be read, they show the view of the connected node with a
+//! warning. So they do with an earlier release, and for a role that may read only that view.
 
 use driver::{ExecuteError, Request, Row, ServerErrorKind};
 use serde_json::{Map, Value as Json};
@@ -27,17 +27,6 @@ const EVENTS: &str = "SELECT time, subject, description, seen_by FROM system_vie
 const PAIRS: &str = "SELECT * FROM system_views.repair_pairs";
 
 impl Shell {
-    /// Executes SHOW CONFLICTS, for the table with this name or for all.
-    pub(super) async fn show_conflicts(&mut self, table: Option<&str>) -> Result<(), ShellError> {
-        let clause = match table {
-            Some(table) => self.table_clause(table).await?,
-            None => String::new(),
-        };
-        let select = |view: &str| format!("SELECT * FROM system_views.{view}{clause}");
-        let shown = self.statement(&select("cluster_conflicts")).await;
-        self.or_of_node(shown, &select("conflicts")).await
-    }
-
     /// Executes SHOW EVENTS, for one kind or for all.
     pub(super) async fn show_events(&mut self, kind: Option<String>) -> Result<(), ShellError> {
         let clause =
@@ -87,7 +76,7 @@ impl Shell {
     }
 
     /// Runs `select` on a per-node view if the cluster-wide view was refused.
-    async fn or_of_node(
+    pub(super) async fn or_of_node(
         &mut self,
         shown: Result<(), ShellError>,
         select: &str,

@@ -1,20 +1,19 @@
 //! Executes CQL statements, prints their results and tracks their contexts.
 
 use std::num::NonZeroU16;
-use std::slice;
 use std::time::Duration;
 
 use bytes::Bytes;
 use driver::{Answer, Coordinator, ExecuteError, Request, ServerErrorKind};
-use sql::{Batch, Literal, Qualified, Statement};
+use sql::{Literal, Qualified, Statement};
 use types::Value;
 
 use super::paging::Reader;
 use super::{Shell, ShellError};
 use crate::causal::{
-    Read, Recall, RewrittenSelect, RewrittenWrite, RowName, Seen, add_context, context_marker,
-    is_conditional, table_in_batch,
+    Read, RewrittenSelect, RewrittenWrite, as_batch, context_marker, is_conditional,
 };
+use crate::command::CausalMode;
 use crate::common::clock::{HumanDuration, now};
 use crate::common::print::{
     Cell, DisplayOptions, Expand, Format, Line, Page, Printer, count_of_rows,
@@ -47,7 +46,7 @@ pub(super) struct Done {
 
 impl Done {
     /// Handles a response's metadata: its coordinator, warnings and trace id.
-    fn take(&mut self, answer: &Answer, home: &mut Option<Coordinator>) {
+    pub(super) fn take(&mut self, answer: &Answer, home: &mut Option<Coordinator>) {
         report_metadata(answer, home);
         if let Some(trace) = answer.trace.filter(|_| self.traces.len() < TRACES_MAX) {
             self.traces.push(trace.to_string());
@@ -55,7 +54,7 @@ impl Done {
     }
 
     /// Adds the number of printed rows.
-    fn with(self, printer: &Printer) -> Self {
+    pub(super) fn with(self, printer: &Printer) -> Self {
         Self { rows: printer.is_begun().then(|| printer.rows()), ..self }
     }
 }
@@ -89,11 +88,11 @@ impl Shell {
         let Ok(mut statement) = sql::parse(text) else { return self.send(text.into()).await };
         let bound = self.bind_context(&mut statement)?.then(|| statement.to_string());
         let text = bound.as_deref().unwrap_or(text);
-        let is_causal = self.is_causal || showing == Showing::Versions;
+        let is_causal = self.causal() != CausalMode::Off || showing == Showing::Versions;
         if let (Statement::Batch(batch), true) = (&statement, is_causal)
             && !is_conditional(batch)
         {
-            return self.batch(batch.clone()).await;
+            return self.batch(batch.clone(), text).await;
         }
         let table = match table_of(&statement) {
             Some(table) if is_causal => self.catalog.siblings_table(&self.session, table).await?,
@@ -106,7 +105,8 @@ impl Shell {
             },
             (Statement::Select(_), None) => self.send(Request::from(text).idempotent()).await,
             (_, Some(table)) => match RewrittenWrite::of(&statement, &table) {
-                Some(writing) => self.write(&writing).await,
+                Some(writing) => self.write(&writing, &table).await,
+                None if let Some(batch) = as_batch(&statement) => self.batch(batch, text).await,
                 None => self.send(text.into()).await,
             },
             (_, None) => {
@@ -143,11 +143,13 @@ impl Shell {
     }
 
     /// Sends a statement unchanged and prints the result.
-    async fn send(&mut self, request: Request) -> Result<Done, ShellError> {
+    pub(super) async fn send(&mut self, request: Request) -> Result<Done, ShellError> {
         let mut pages = self.session.pages(self.with_settings(request));
         let mut printer = Printer::new(self.format, self.look());
-        let (mut done, mut reader) = (Done::default(), Reader::default());
-        while let Some(answer) = pages.next().await? {
+        let mut done = Done::default();
+        let mut reader = Reader::default();
+        let mut timer = self.wait_timer();
+        while let Some(answer) = timer.next(&mut pages).await? {
             done.take(&answer, &mut self.home);
             if answer.is_rows {
                 let page = Page::of(&answer, answer.columns.len());
@@ -176,9 +178,11 @@ impl Shell {
         let request = self.with_settings(Request::from(reading.text.as_str()).idempotent());
         let mut pages = self.session.pages(request);
         let mut printer = Printer::new(self.format, DisplayOptions { expand, ..self.look() });
-        let (mut done, mut reader) = (Done::default(), Reader::default());
+        let mut done = Done::default();
+        let mut reader = Reader::default();
+        let mut timer = self.wait_timer();
         loop {
-            let mut answer = match pages.next().await {
+            let mut answer = match timer.next(&mut pages).await {
                 Ok(Some(answer)) => answer,
                 Ok(None) => break,
                 // The table may have changed. Send the original statement, so that any error refers
@@ -212,119 +216,8 @@ impl Shell {
         Ok(done.with(&printer))
     }
 
-    /// Sends a single-row write with its stored context, and reports the row's resulting siblings.
-    async fn write(&mut self, writing: &RewrittenWrite) -> Result<Done, ShellError> {
-        let used = self.recalled(writing);
-        let answer = match self.send_write(writing, used.as_ref()).await {
-            Ok(answer) => answer,
-            Err(error) => {
-                self.refused(&error, slice::from_ref(&writing.row));
-                return Err(error.into());
-            }
-        };
-        let mut done = Done::default();
-        done.take(&answer, &mut self.home);
-        if writing.is_shown {
-            let mut printer = Printer::new(self.format, self.look());
-            let page = cut(&answer, RewrittenWrite::shown(&answer), RewrittenWrite::APPENDED);
-            note_context(&page, &mut self.shown_context);
-            self.output.data(&printer.page(&page))?;
-            done = done.with(&printer);
-        }
-        let written = writing.observe(&answer, used.as_ref(), &mut self.contexts).to_string();
-        if !written.is_empty() {
-            self.output.screen.say(&written)?;
-        }
-        Ok(done)
-    }
-
-    /// Sends a rewritten write. If the role lacks SELECT, sends it without the shell's RETURNING.
-    async fn send_write(
-        &mut self,
-        writing: &RewrittenWrite,
-        used: Option<&Seen>,
-    ) -> Result<Answer, ExecuteError> {
-        let (table, context) = (&writing.row.table, used.map(|seen| &seen.context));
-        // A context shows that the role could read the table, so SELECT may have been granted.
-        if writing.is_shown || used.is_some() || !self.catalog.write_only.contains(table) {
-            match self.session.execute(self.with_settings(writing.text(context).into())).await {
-                Err(ExecuteError::Server(error))
-                    if error.kind == ServerErrorKind::Unauthorized && !writing.is_shown => {}
-                Ok(answer) => {
-                    self.catalog.write_only.remove(table);
-                    return Ok(answer);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        let plain = writing.without_returning().text(context);
-        let answer = self.session.execute(self.with_settings(plain.into())).await?;
-        self.catalog.write_only.insert(table.clone());
-        self.contexts.forget(&writing.row);
-        Ok(answer)
-    }
-
-    /// Sends a batch, adding the stored context of each statement's row.
-    ///
-    /// A batch does not return the rows' new state, so their contexts are discarded unless the
-    /// batch was rejected.
-    async fn batch(&mut self, mut batch: Batch) -> Result<Done, ShellError> {
-        let mut rows = Vec::new();
-        for statement in &mut batch.statements {
-            let table = table_in_batch(statement);
-            let table = self.catalog.siblings_table(&self.session, table).await?;
-            let Some(writing) = table.and_then(|it| RewrittenWrite::in_batch(statement, &it))
-            else {
-                continue;
-            };
-            if let Some(seen) = self.recalled(&writing) {
-                add_context(statement, &seen.context);
-            }
-            rows.push(writing.row);
-        }
-        let sent = self.send(Statement::Batch(batch).to_string().as_str().into()).await;
-        match &sent {
-            Err(ShellError::Execute(error)) if !error.may_have_applied() => {
-                self.refused(error, &rows);
-            }
-            _ => self.contexts.forget_all(&rows),
-        }
-        sent
-    }
-
-    /// Handles a rejected write of these rows. Their contexts are kept, so that a corrected write
-    /// still replaces the versions that were seen. They are discarded only if a context caused the
-    /// error.
-    fn refused(&mut self, error: &ExecuteError, rows: &[RowName]) {
-        if is_of_context(error) {
-            self.contexts.forget_all(rows);
-        }
-        if is_invalid(error) {
-            self.catalog.clear();
-        }
-    }
-
-    /// Returns the stored context to send with a write, if any.
-    fn recalled(&mut self, writing: &RewrittenWrite) -> Option<Seen> {
-        if !writing.takes_context {
-            return None;
-        }
-        match self.contexts.recall(&writing.row) {
-            Recall::Known(seen) => Some(seen),
-            Recall::Unknown => None,
-            Recall::Forgotten => {
-                note(&format!(
-                    "the context of this row was evicted, because the shell keeps only {} \
-                     contexts: the write is sent without it",
-                    self.contexts.max()
-                ));
-                None
-            }
-        }
-    }
-
     /// Applies the shell's paging, tracing and serial consistency settings to a request.
-    fn with_settings(&self, request: Request) -> Request {
+    pub(super) fn with_settings(&self, request: Request) -> Request {
         // The driver's page size is capped, but the prompt still follows the requested row count.
         let rows = NonZeroU16::try_from(self.paging.rows).unwrap_or(NonZeroU16::MAX);
         let request = request.page_rows(rows);
@@ -349,7 +242,7 @@ impl Shell {
 
     /// Prints the row count and elapsed time. In machine-readable formats, also warns about
     /// siblings, which are indistinguishable from separate rows there.
-    fn foot(&mut self, done: &Done, took: Duration) -> Result<(), ShellError> {
+    pub(super) fn foot(&mut self, done: &Done, took: Duration) -> Result<(), ShellError> {
         let is_for_people = matches!(self.format, Format::Table | Format::Vertical);
         if !is_for_people && done.conflicts > 0 {
             let have = if done.conflicts == 1 { "has" } else { "have" };
@@ -398,7 +291,7 @@ fn table_of(statement: &Statement) -> Option<&Qualified> {
 }
 
 /// Stores the last value of a page's column `context()` in `shown`, if the page has one.
-fn note_context(page: &Page, shown: &mut Option<Bytes>) {
+pub(super) fn note_context(page: &Page, shown: &mut Option<Bytes>) {
     let place = page.columns.iter().position(|column| column.name == "context()");
     let cell = place.and_then(|place| page.lines.last()?.cells.get(place));
     if let Some(Cell::Value(Value::Blob(context))) = cell {
@@ -407,7 +300,7 @@ fn note_context(page: &Page, shown: &mut Option<Bytes>) {
 }
 
 /// Returns the rows to show, without the appended columns.
-fn cut(answer: &Answer, shown: Vec<Read>, appended: usize) -> Page {
+pub(super) fn cut(answer: &Answer, shown: Vec<Read>, appended: usize) -> Page {
     let width = answer.columns.len().saturating_sub(appended);
     let line = |read: Read| Line::of(&answer.rows[read.place], width, read.sibling);
     Page {
@@ -418,30 +311,4 @@ fn cut(answer: &Answer, shown: Vec<Read>, appended: usize) -> Page {
 
 pub(super) fn is_invalid(error: &ExecuteError) -> bool {
     matches!(error, ExecuteError::Server(error) if error.kind == ServerErrorKind::Invalid)
-}
-
-/// Whether the server rejected a context because it has expired or its table no longer exists.
-fn is_of_context(error: &ExecuteError) -> bool {
-    let ExecuteError::Server(error) = error else { return false };
-    ["expired context", "context not accepted"].iter().any(|it| error.message.starts_with(it))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use driver::ServerError;
-
-    #[test]
-    fn only_a_refused_context_is_forgotten() {
-        let is_forgotten = |message: &str| {
-            let (kind, message) = (ServerErrorKind::Invalid, message.to_owned());
-            is_of_context(&Box::new(ServerError { node: None, kind, message }).into())
-        };
-        assert!(is_forgotten("expired context: read the row again"));
-        assert!(is_forgotten("context not accepted: malformed, forged or foreign"));
-        assert!(!is_forgotten(
-            "the versions that the context covers differ in v: set these columns"
-        ));
-        assert!(!is_forgotten("row has 100 siblings: read context(), then write USING CONTEXT"));
-    }
 }

@@ -94,10 +94,8 @@ pub(crate) const CONCEPTS: &[Topic] = &[
          wins, and the other value is lost. An application written for Cassandra needs 'merge', or \
          'lww' if it writes USING TIMESTAMP.\n\
          The mode of a table cannot be changed. To move the data to another mode, stop the \
-         writers, create a new table, and run:\n\
-         COPY old TO 'f.csv' WITH HEADER = true AND VERSIONS = 'newest';\n\
-         COPY new FROM 'f.csv' WITH HEADER = true;\n\
-         Each row keeps only its newest version. TTLs and write times are not copied.",
+         writers, and copy it into a new table with `starling import`, which keeps the TTLs \
+         (docs/how-to/change-conflict-mode.md).",
     ),
     topic(
         &["QUORUM", "QUORUMS", "SLOPPY QUORUM"],
@@ -124,7 +122,7 @@ pub(crate) const CONCEPTS: &[Topic] = &[
     ),
     topic(
         &["SIBLINGS", "SIBLING", "CONTEXT", "CONTEXTS"],
-        "SELECT context(), …;  … USING CONTEXT blob;  CAUSAL [ON|OFF];  SHOW SIBLINGS table key",
+        "SELECT context(), …;  … USING CONTEXT blob;  CAUSAL [ON|OFF|AUTO];  SHOW SIBLINGS table key",
         "Two writes of a row are concurrent if neither writer had read the other's value. A \
          siblings table keeps both versions, called siblings, and SELECT returns each as a row. A \
          version vector in the row records which writes it has seen.\n\

@@ -5,6 +5,8 @@
 //! is therefore read from its process, and no action leaves work that a later one cannot finish.
 
 mod error;
+mod partition;
+mod roots;
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -44,6 +46,8 @@ pub(crate) struct NodeSummary {
     /// The number of ring partitions that it owns.
     pub(crate) partitions: Option<i32>,
     pub(crate) pid: Option<i32>,
+    /// The numbers of the nodes that it cannot reach.
+    pub(crate) cut_from: String,
 }
 
 /// `Ok` if a wait is over, and otherwise what it is waiting for.
@@ -86,12 +90,14 @@ impl Playground {
                 ProcessState::Running => "not ready",
                 other => other.name(),
             };
+            let pid = self.nodes().pid(node.index);
             NodeSummary {
                 node,
                 state,
                 role: member.map(|member| member.role.clone()),
                 partitions: member.and_then(|member| member.partitions.try_into().ok()),
-                pid: self.nodes().pid(node.index).and_then(|pid| pid.try_into().ok()),
+                pid: pid.and_then(|pid| pid.try_into().ok()),
+                cut_from: partition::numbers(&self.cut_from(node)),
             }
         };
         self.all().map(summary).collect()
@@ -100,9 +106,7 @@ impl Playground {
     /// Returns the node with this number, if the action applies to it now.
     pub(crate) fn check(&self, action: NodeAction, number: usize) -> Result<NodeName, NodeError> {
         use {NodeAction as Do, ProcessState as Is};
-        let count = self.nodes().count();
-        let node = self.all().find(|node| node.number() == number);
-        let node = node.ok_or(NodeError::Unknown { number, count })?;
+        let node = self.find(number)?;
         match (action, self.state(node)) {
             (Do::Stop | Do::Kill, state @ Is::Stopped)
             | (Do::Pause, state @ Is::Paused)
@@ -136,6 +140,7 @@ impl Playground {
             }
             NodeAction::Resume => {
                 self.nodes().signal(node.index, Signal::CONT)?;
+                self.nodes().send_cuts(&self.plan)?;
                 return Ok(format!("resumed {node}; {}", self.wait_until_up(node).await?));
             }
             NodeAction::Start => return Ok(format!("started {node}; {}", self.start(node).await?)),
@@ -179,6 +184,11 @@ impl Playground {
         (0..count).map(|index| self.plan.node(index))
     }
 
+    fn find(&self, number: usize) -> Result<NodeName, NodeError> {
+        let count = self.nodes().count();
+        self.all().find(|node| node.number() == number).ok_or(NodeError::Unknown { number, count })
+    }
+
     fn state(&self, node: NodeName) -> ProcessState {
         self.nodes().state(node.index)
     }
@@ -193,7 +203,7 @@ impl Playground {
         Err(NodeError::Inactive { node, state: state.name(), remedy })
     }
 
-    /// Fails unless all nodes other than `except` are running.
+    /// Fails unless all nodes other than `except` are running, and no link is cut.
     fn require_others(
         &self,
         except: Option<NodeName>,
@@ -201,7 +211,8 @@ impl Playground {
     ) -> Result<(), NodeError> {
         let mut others = self.all().filter(|node| Some(*node) != except);
         let running = others.try_for_each(|node| self.require_running(node));
-        running.map_err(|cause| NodeError::Needs { purpose, cause: Box::new(cause) })
+        let linked = if self.is_partitioned() { Err(NodeError::Partitioned) } else { Ok(()) };
+        running.and(linked).map_err(|cause| NodeError::Needs { purpose, cause: Box::new(cause) })
     }
 
     /// Sends a signal, and waits for the process to exit.
@@ -218,7 +229,7 @@ impl Playground {
     async fn start(&self, node: NodeName) -> Result<&'static str, NodeError> {
         self.nodes().start(&self.plan, node.index)?;
         let state = self.wait_until_up(node).await?;
-        if self.all().all(|node| self.state(node) == ProcessState::Running) {
+        if self.reachable(node).len() == self.all().count() {
             self.wait(node, || Ok(self.restore_votes())).await?;
         }
         Ok(state)
@@ -228,14 +239,19 @@ impl Playground {
     /// state.
     async fn wait_until_up(&self, node: NodeName) -> Result<&'static str, NodeError> {
         // A restarted node is not ready until a peer has confirmed that it was not rolled back.
-        let is_alone = self.all().count() > 1 && self.running().iter().all(|it| *it == node);
+        let is_alone = self.all().count() > 1 && self.reachable(node) == [node];
         self.wait(node, || {
             self.nodes().check(&self.plan, node.index)?;
-            Ok(if is_alone { probe::view(node.address).map(drop) } else { self.is_seen_up(node) })
+            let sees = self.sees_only_its_side(node);
+            Ok(if is_alone { sees } else { sees.and_then(|()| self.is_seen_up(node)) })
         })
         .await?;
         let is_waiting = is_alone && probe::unready(node.address).is_some();
-        Ok(if is_waiting { "it is not ready until a second node runs" } else { "it is up" })
+        Ok(match (is_waiting, self.is_partitioned()) {
+            (false, _) => "it is up",
+            (true, false) => "it is not ready until a second node runs",
+            (true, true) => "it is not ready until it reaches a second node",
+        })
     }
 
     /// Polls until `progress` reports the end of the wait, fails, or the time is over.
@@ -262,19 +278,18 @@ impl Playground {
         })
     }
 
-    /// Checks that the node is ready, and that it and each running node see each other up.
+    /// Checks that the node is ready, and that each running node of its side sees it up.
     fn is_seen_up(&self, node: NodeName) -> Progress {
         let own = probe::view(node.address)?;
         if !own.ready {
             return Err(own.reason);
         }
-        self.running().into_iter().try_for_each(|other| {
+        self.reachable(node).into_iter().try_for_each(|other| {
             let theirs = probe::view(other.address)?;
             let is_current =
                 |member: &MemberStatus| member.is_up() && member.store_id == own.store_id;
-            let is_mutual = probe::member(&theirs, node.address).is_some_and(is_current)
-                && probe::member(&own, other.address).is_some_and(MemberStatus::is_up);
-            if is_mutual { Ok(()) } else { Err(format!("it has no contact with {other} yet")) }
+            let is_seen = probe::member(&theirs, node.address).is_some_and(is_current);
+            if is_seen { Ok(()) } else { Err(format!("{other} does not see it up yet")) }
         })
     }
 

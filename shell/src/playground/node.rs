@@ -1,7 +1,7 @@
 //! The processes of a playground.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::NodeError;
-use super::plan::Plan;
+use super::plan::{NodeName, Plan};
 use crate::common::screen::note;
 
 /// The settings whose defaults a playground needs. The environment may have them for another node.
@@ -59,6 +59,8 @@ impl ProcessState {
 struct Process {
     child: Child,
     is_paused: bool,
+    /// Nodes reach each other if this number is equal. It outlasts a restart.
+    side: usize,
 }
 
 impl Process {
@@ -104,11 +106,45 @@ impl Nodes {
         for setting in FIXED_SETTINGS {
             command.env_remove(format!("STARLING_{setting}"));
         }
-        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
-        let process = Process { child: command.spawn()?, is_paused: false };
+        command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
+        // A node is added only while all are on one side.
+        let side = self.0.get(index).or(self.0.first()).map_or(0, |process| process.side);
+        let process = Process { child: command.spawn()?, is_paused: false, side };
         match self.0.get_mut(index) {
             Some(stopped) => *stopped = process,
             None => self.0.push(process),
+        }
+        self.send_cuts(plan)
+    }
+
+    /// Records that these nodes reach only each other.
+    pub(super) fn move_to_new_side(&mut self, nodes: &[NodeName]) {
+        let side = self.0.iter().map(|process| process.side + 1).max().unwrap_or_default();
+        for node in nodes {
+            self.0[node.index].side = side;
+        }
+    }
+
+    /// Returns the nodes from which a node is cut off.
+    pub(super) fn cut_from(&self, plan: &Plan, index: usize) -> Vec<NodeName> {
+        let others = (0..self.count()).filter(|other| self.0[*other].side != self.0[index].side);
+        others.map(|other| plan.node(other)).collect()
+    }
+
+    /// Sends each running node the addresses that it cannot reach. A paused node gets none, because
+    /// its pipe could fill up.
+    pub(super) fn send_cuts(&mut self, plan: &Plan) -> io::Result<()> {
+        for index in 0..self.count() {
+            let cut = self.cut_from(plan, index);
+            let addresses: Vec<_> = cut.iter().map(|node| node.address.to_string()).collect();
+            if self.state(index) == ProcessState::Running
+                && let Some(input) = &mut self.0[index].child.stdin
+                && let Err(error) = writeln!(input, "{}", addresses.join(" "))
+                // The process may have just exited.
+                && error.kind() != io::ErrorKind::BrokenPipe
+            {
+                return Err(error);
+            }
         }
         Ok(())
     }
@@ -160,9 +196,13 @@ impl Nodes {
     }
 
     /// Leaves the nodes running, and returns instructions for stopping them. Paused nodes are
-    /// resumed, because no shell could resume them later.
+    /// resumed, because no shell could resume them later. Closing their input ends all cuts.
     pub(super) fn detach(&mut self, plan: &Plan) -> String {
-        let (mut ids, mut first) = (Vec::new(), None);
+        if !self.cut_from(plan, 0).is_empty() {
+            note("warning: the network heals now, because a cut ends with its playground's shell");
+        }
+        let mut ids = Vec::new();
+        let mut first = None;
         for (index, mut process) in self.0.drain(..).enumerate() {
             if process.state() == ProcessState::Stopped {
                 continue;
@@ -206,6 +246,7 @@ mod tests {
         let sleep = || Process {
             child: Command::new("sleep").arg("600").spawn().unwrap(),
             is_paused: false,
+            side: 0,
         };
         let mut nodes = Nodes(vec![sleep(), sleep()]);
         let ids: Vec<_> = nodes.0.iter().map(|it| Pid::from_child(&it.child)).collect();

@@ -67,6 +67,7 @@ impl Plan {
         };
         let mut arguments = vec![
             "serve".to_owned(),
+            "--in-playground".to_owned(),
             "--data-dir".to_owned(),
             self.data(index).display().to_string(),
             "--listen".to_owned(),
@@ -126,7 +127,7 @@ mod tests {
     #[test]
     fn an_added_node_has_the_settings_of_the_founders() {
         let arguments = plan(2).arguments(2).join(" ");
-        let expected = "serve --data-dir /play/node3/data --listen 127.0.0.3 \
+        let expected = "serve --in-playground --data-dir /play/node3/data --listen 127.0.0.3 \
                         --seed 127.0.0.1:7000 --set cluster.nodes_min=2 \
                         --set cluster.ordered_ring=true --set tables.default_conflict=lww \
                         --set node.threads=4 --set store.cache_bytes=256MiB \

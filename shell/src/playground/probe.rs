@@ -2,10 +2,12 @@
 //!
 //! The timeouts are short, because callers poll and Ctrl-C takes effect only between requests.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use api::{MemberStatus, ReplaceSeed, Status};
+use serde::Deserialize;
 use ureq::Agent;
 
 use crate::common::host::ADMIN_PORT;
@@ -14,6 +16,11 @@ use crate::common::host::ADMIN_PORT;
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 /// The timeout of a metadata change, which can take ten seconds on the node.
 const CHANGE_LIMIT: Duration = Duration::from_secs(15);
+/// How long a node may hash its rows. It caches the roots, so a second attempt gets further.
+const SCAN_LIMIT: Duration = Duration::from_secs(15);
+
+/// Merkle roots, by table and ring partition.
+type Roots = BTreeMap<String, BTreeMap<u16, String>>;
 
 /// Returns the member at this address. Prefers a live one to one that it has replaced.
 pub(super) fn member(view: &Status, address: IpAddr) -> Option<&MemberStatus> {
@@ -43,6 +50,17 @@ pub(super) fn unready(address: IpAddr) -> Option<String> {
         Ok(view) => (!view.ready).then(|| format!("{address}: {}", view.reason)),
         Err(why) => Some(why),
     }
+}
+
+/// Fetches a node's Merkle roots, or returns why that failed.
+pub(super) fn roots(address: IpAddr) -> Result<Roots, String> {
+    #[derive(Deserialize)]
+    struct Digests {
+        tables: Roots,
+    }
+    let response = agent(SCAN_LIMIT).get(url(address, "/api/digests")).call();
+    let digests = response.and_then(|mut response| response.body_mut().read_json::<Digests>());
+    digests.map(|digests| digests.tables).map_err(|error| error.to_string())
 }
 
 /// Gives the vote of the lost store `old` to the store `new`, as `starling seed replace` does.

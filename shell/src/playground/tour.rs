@@ -16,7 +16,7 @@ fn lines(nodes: usize) -> [String; 5] {
          WITH conflict = 'siblings';"
             .to_owned(),
         "CAUSAL OFF; INSERT INTO tour.cart (id, items) VALUES (1, {'milk'}); \
-         INSERT INTO tour.cart (id, items) VALUES (1, {'bread'}); CAUSAL ON;"
+         INSERT INTO tour.cart (id, items) VALUES (1, {'bread'}); CAUSAL AUTO;"
             .to_owned(),
         "SELECT * FROM tour.cart WHERE id = 1;".to_owned(),
         "INSERT INTO tour.cart (id, items) VALUES (1, {'bread', 'milk'});".to_owned(),
@@ -28,8 +28,8 @@ pub(super) fn banner(nodes: usize, first: Ipv4Addr) -> String {
     format!(
         "\n{nodes} real node{plural}. To create a conflict between two writes and resolve it, \
          paste these lines:\n\n  {tour}\n\nThe fourth line shows both carts, and the fifth \
-         resolves them.\n\\node lists the nodes, and \\node kill 1 crashes one; HELP \\node \
-         has the other actions.\ndocs/tutorial.md shows quorums, hinted handoff and repair in ten \
+         resolves them.\n\\node lists the nodes, \\node kill 1 crashes one, and \\node cut 1 cuts \
+         it off; see HELP \\node.\ndocs/tutorial.md shows quorums, partitions and repair in ten \
          minutes.\nhttp://{first}:{ADMIN_PORT} shows the cluster in a browser.\nLeaving the shell \
          stops the nodes; their data is kept.\n",
         plural = if nodes == 1 { "" } else { "s" },
@@ -48,6 +48,7 @@ mod tests {
         let mut pending = Pending::default();
         let items: Vec<_> = lines(3).iter().flat_map(|line| pending.push(line).unwrap()).collect();
         assert_eq!(items.len(), 8);
+        assert_eq!(items[5], "CAUSAL AUTO", "the tour restores the mode of a prompt");
         assert!(pending.is_empty());
         for item in items {
             match Command::parse(&item) {

@@ -34,6 +34,7 @@ fn the_command_and_watch_print_every_change() -> Result<()> {
     user.follow_the_manual().context("the manual")?;
     user.change_outputs().context("other outputs")?;
     user.outlive_a_kill().context("a command that outlives a kill")?;
+    user.skip_no_line_silently().context("skipped lines")?;
     user.kill_the_command().context("kills")?;
     user.read_debezium().context("Debezium")?;
     user.watch().context("WATCH")?;
@@ -126,6 +127,31 @@ impl User {
                    cat >> slow') 2> said";
         let lines = parse(&self.sh(&format!("{run}; {run} && cat slow"))?)?;
         assert_eq!(field(&lines, "key"), vec![json!({"who": "carol"}); 2]);
+        Ok(())
+    }
+
+    fn skip_no_line_silently(&self) -> Result<()> {
+        const WITHOUT_SH: &str = "PATH=/nonexistent";
+        self.sh("echo earlier > gap")?;
+        for (variable, options, status, message) in [
+            ("", "--output gap", 78, "the position file is missing"),
+            ("", "--output gap --new-output", 0, "the changes since those lines are skipped"),
+            ("", "--output gap --snapshot", 0, "the deletes since those lines are skipped"),
+            ("", ">> gap", 0, "the changes since those lines are skipped"),
+            ("", "--snapshot --exec true", 1, "has read only 0 of"),
+            ("", "--new-output --exec 'dd bs=5 count=1'", 1, "has read only 5 of"),
+            ("", "--new-output --exec 'cat /dev/stdin'", 0, "carol"),
+            (WITHOUT_SH, "--snapshot --exec '/bin/cat > sink'", 1, "there is no `sh`"),
+            (WITHOUT_SH, "--new-output --exec '/bin/cat \"-\"'", 0, "carol"),
+        ] {
+            // After a failure, the next run uses the same position file.
+            let said = self.sh(&format!(
+                "({variable} starling changes shop.carts --host 127.0.0.1 --until-idle \
+                 --position-file lost {options}) 2>&1 && rm lost; echo \"status $?\""
+            ))?;
+            let has_status = said.ends_with(&format!("status {status}\n"));
+            ensure!(has_status && said.contains(message), "{options}: {said}");
+        }
         Ok(())
     }
 

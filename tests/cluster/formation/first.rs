@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::BOOTSTRAPPING;
-use harness::{Client, Cluster, Reply, log, wait};
+use harness::cql::{frame_bytes, opcode, startup_body};
+use harness::{Client, Cluster, Node, Reply, log, wait};
 
 use super::assert_one_ring;
 
@@ -37,7 +38,7 @@ fn no_ring_forms_before_the_last_seed_starts() -> Result<()> {
         for node in (0..5).filter(|node| *node != late) {
             cluster.node(node).start()?;
         }
-        assert_bootstrapping(&cluster, Duration::from_secs(2))?;
+        assert_bootstrapping(&cluster)?;
         cluster.node(late).start()?;
         wait_formed(&mut cluster)?;
         cluster.finish()?;
@@ -45,22 +46,35 @@ fn no_ring_forms_before_the_last_seed_starts() -> Result<()> {
     Ok(())
 }
 
-/// Checks that every running node rejects clients for the duration `how_long`.
-fn assert_bootstrapping(cluster: &Cluster, how_long: Duration) -> Result<()> {
-    for node in cluster.running() {
-        settle("the port to open", || Client::dial(node.address()))?;
-    }
+/// Checks that every running node rejects a client, which it first holds for three seconds.
+fn assert_bootstrapping(cluster: &Cluster) -> Result<()> {
+    let dial = |node: &Node| settle("the port to open", || Client::dial(node.address()));
     let start = wait::now();
-    while start.elapsed() < how_long {
-        for node in cluster.running() {
-            match Client::dial(node.address())?.startup()? {
+    while start.elapsed() < Duration::from_secs(3) {
+        for mut client in cluster.running().map(dial).collect::<Result<Vec<_>>>()? {
+            match client.startup()? {
                 Reply::Refused(refusal) => assert_eq!(refusal.code, BOOTSTRAPPING),
-                reply => anyhow::bail!("{} let a client in: {reply:?}", node.address()),
+                reply => anyhow::bail!("a node let a client in: {reply:?}"),
             }
         }
         thread::sleep(Duration::from_millis(100));
     }
     Ok(())
+}
+
+#[test]
+fn a_client_of_a_starting_node_is_refused_only_after_three_seconds() -> Result<()> {
+    let mut cluster = Cluster::builder("held").nodes(2).listed(log::PEER_LOSS).build()?;
+    cluster.node(1).start()?;
+    let address = cluster.addresses()[1];
+    let (dialed_at, mut client) =
+        settle("the port to open", || Ok((wait::now(), Client::dial(address)?)))?;
+    client.send(&frame_bytes(4, 0, opcode::STARTUP, &startup_body()))?;
+    cluster.node(0).start()?;
+    let is_admitted = client.receive()?.opcode == opcode::READY;
+    ensure!(is_admitted || dialed_at.elapsed() >= Duration::from_secs(3), "refused at once");
+    cluster.wait_ready()?;
+    cluster.finish()
 }
 
 /// Two different but overlapping seed lists could form two clusters, so neither may form.
@@ -72,7 +86,7 @@ fn nodes_with_different_seed_lists_form_nothing() -> Result<()> {
     let stranger = format!("{}:{}", other.addresses()[0], harness::place::INTERNODE_PORT);
     cluster.node(2).replace_seed(0, &stranger);
     cluster.start_all()?;
-    assert_bootstrapping(&cluster, Duration::from_secs(3))?;
+    assert_bootstrapping(&cluster)?;
     other.finish()?;
     cluster.finish()
 }

@@ -88,6 +88,8 @@ fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result
         assert_eq!(after.cluster, before.cluster);
         assert_eq!(after.acceptors, std::slice::from_ref(&before.store));
     }
+    let problems = cluster.problems()?;
+    ensure!(problems.contains("only 1 of 3 seeds") && problems.contains("seed set"), "{problems}");
     cluster.finish()
 }
 

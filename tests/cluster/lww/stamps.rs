@@ -6,7 +6,9 @@ use anyhow::{Result, ensure};
 use harness::cluster::{rounds, settle};
 use harness::cql::code::INVALID;
 use harness::cql::{Batch, BatchStatement};
-use harness::{Client, Cluster, Consistency, Reply, wait};
+use harness::log::CLOCK_RETURNED;
+use harness::place::scratch;
+use harness::{Client, Cluster, Consistency, Reply, admin, wait};
 
 use super::{assert_shown, shown};
 
@@ -24,6 +26,44 @@ fn a_write_without_a_timestamp_is_later_than_what_its_writer_saw() -> Result<()>
         let wanted = [format!("again {round}")];
         assert_eq!(shown(client, "SELECT v FROM app.t WHERE k = 1")?, wanted);
     }
+    cluster.finish()
+}
+
+#[test]
+fn a_clock_that_is_ahead_shows_in_the_gauge_and_does_no_harm_once_corrected() -> Result<()> {
+    let home = scratch("clock-file")?;
+    let file = home.path().join("clock");
+    let builder = Cluster::builder("corrected").listed(&[CLOCK_RETURNED]);
+    let builder = builder.set_on(2, &format!("testing.clock_file={}", file.display()));
+    let mut cluster = builder.start_app(&[TABLE])?;
+    let nodes = cluster.addresses();
+    let wait_skew = |wanted_s: f64| {
+        settle("the skew gauge", || {
+            for node in &nodes {
+                let skew_s = admin::values(*node, "starling_clock_skew_seconds")?[0];
+                ensure!((skew_s - wanted_s).abs() < 5.0, "{node} shows {skew_s} s");
+            }
+            Ok(())
+        })
+    };
+    // The second step comes when the handshakes of the start are over.
+    for ahead_s in [100, 300] {
+        std::fs::write(&file, (ahead_s * 1_000).to_string())?;
+        wait_skew(f64::from(ahead_s))?;
+    }
+    // A start stores the clock bound, and the last one has the right time again.
+    for ahead_ms in ["300000", "0"] {
+        cluster.node(2).kill()?;
+        std::fs::write(&file, ahead_ms)?;
+        cluster.node(2).start()?;
+        cluster.wait_ready()?;
+    }
+    let [mut other, _, mut corrected] = cluster.clients()?;
+    corrected.run("INSERT INTO app.t (k, v) VALUES (1, 'earlier')")?;
+    other.run("DELETE FROM app.t WHERE k = 1")?;
+    ensure!(shown(&mut other, "SELECT v FROM app.t")?.is_empty());
+    ensure!(cluster.nodes()[2].log()?.contains(CLOCK_RETURNED));
+    wait_skew(0.0)?;
     cluster.finish()
 }
 

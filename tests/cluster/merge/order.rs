@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use harness::cluster::{rounds, settle};
 use harness::cql::{Ask, code, frame_bytes, named_startup_body, opcode, query_body, read_reply};
-use harness::{Client, Cluster, Consistency, Reply};
+use harness::{Client, Cluster, Consistency, Reply, wait};
 
 use super::{expect, start};
 
@@ -90,7 +90,7 @@ fn clients_whose_writes_cross_leave_the_last_write_of_one() -> Result<()> {
 }
 
 #[test]
-fn a_clock_that_is_behind_at_the_same_address_loses_no_write() -> Result<()> {
+fn clients_at_one_address_are_told_apart_and_none_is_split() -> Result<()> {
     let (cluster, mut clients) = start::<4>(Cluster::builder("merge-address"), &[TABLE])?;
     let mut write_twice = |k: i32| {
         send(&mut clients[0], 30_000_000 + i64::from(k), &set(k, 1))?;
@@ -104,6 +104,20 @@ fn a_clock_that_is_behind_at_the_same_address_loses_no_write() -> Result<()> {
     // The nodes begin to compare their clocks when the first merge table is created.
     settle("the nodes to share a time", || write_twice(0))?;
     (1..20).try_for_each(write_twice)?;
+
+    // One connection of a client has sent a future timestamp, and then the other one is delayed.
+    let mut links = [cluster.nodes()[1].client()?, cluster.nodes()[1].client()?];
+    for (link, shift_us, requests) in
+        [(0, 0, 10), (1, 0, 10), (0, 10_000_000, 1), (1, -300_000, 10)]
+    {
+        for _ in 0..requests {
+            send(&mut links[link], wait::wall_us() + shift_us, &set(20, 0))?;
+        }
+    }
+    let sent_us = wait::wall_us();
+    send(&mut links[0], sent_us, &set(21, 2))?;
+    send(&mut links[1], sent_us - 300_000, &set(21, 1))?;
+    expect(&mut links[0], "SELECT v FROM app.t WHERE k = 21", &["2"])?;
     cluster.finish()
 }
 

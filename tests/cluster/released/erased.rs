@@ -59,7 +59,11 @@ fn recover(is_backup_recent: bool) -> Result<()> {
 
     assert_eq!(totals(&cluster, "app")?, [ERASED; 3]);
     // The first node differs from both others in the four tables of `single`.
-    let pairs = run(0, compare)?;
+    let pairs = harness::cluster::settle("a busy node to compute all its roots", || {
+        let pairs = run(0, compare)?;
+        ensure!(!pairs.contains("| unknown |"), pairs);
+        Ok(pairs)
+    })?;
     let tables = pairs.split("\n\n").filter(|table| table.starts_with("single."));
     assert_eq!(tables.flat_map(|table| table.matches("| differ |")).count(), 8, "{pairs}");
     for keyspace in ["single", "app"] {

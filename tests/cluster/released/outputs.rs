@@ -31,11 +31,11 @@ const NOT_JSON: &str = "/ /live /ready /metrics /console/{*path} /api/backup/exp
 const PRINTED_BY_COMMANDS: &str = "/api/members/leave /api/members/remove /api/members/stay \
     /api/seed/replace /api/seed/reform /api/secure/nodes /api/secure/clients \
     /api/secure/reset-admin /api/cancel /api/backup /api/backup/list /api/backup/delete \
-    /api/sessions/end";
+    /api/sessions/end /api/seed/set";
 
 /// The routes whose response only a command reads. Other tests run those commands.
-const READ_BY_COMMANDS: &str =
-    "/api/backup/export/upload /api/backup/export/progress /api/restore/roles";
+const READ_BY_COMMANDS: &str = "/api/backup/export/upload /api/backup/export/progress /api/restore/roles \
+    /api/seed/adopt /api/seed/discard";
 
 /// The statements other than `SELECT *` that return rows with fixed columns.
 const STATEMENTS: [&str; 6] = [
@@ -95,6 +95,8 @@ fn released_columns_fields_and_exit_statuses_only_grow_at_the_end() -> Result<()
     let stores = stores.collect::<Result<Vec<_>>>()?;
     outputs.note_command_with("seed replace", &[&stores[2], &stores[3]])?;
     outputs.note_command_with("seed reform --force", &[&stores[0]])?;
+    outputs.note_command_with("seed set", &[&cluster.addresses()[0].to_string()])?;
+    outputs.note_command("seed discard --force")?;
     outputs.note_command("secure nodes")?;
     outputs.note_command("secure clients --force")?;
     outputs.note_command("secure reset-admin")?;
@@ -304,6 +306,8 @@ impl Outputs {
         let mut wanted: Vec<_> = routes.map(|route| route.replace("{name}", "")).collect();
         let has_json = |command: &Help| command.long_options().any(|it| it.ends_with("json"));
         wanted.extend(Help::of_all_commands()?.into_iter().filter(has_json).map(|it| it.name));
+        // It needs a refused reform, which `copies` has. It prints the status, like `seed reform`.
+        wanted.retain(|subject| subject != "starling seed adopt");
         wanted.retain(|subject| !self.items.keys().any(|it| it.starts_with(subject)));
         ensure!(wanted.is_empty(), "this test does not use {wanted:?}");
         Ok(())

@@ -16,12 +16,14 @@ fn a_view_of_a_siblings_table_is_read_and_exported() -> Result<()> {
         "CREATE MATERIALIZED VIEW shop.by_v AS SELECT k, v, s FROM shop.t \
          WHERE v IS NOT NULL AND k IS NOT NULL PRIMARY KEY (v, k)",
         "INSERT INTO shop.t (k, v, s) VALUES (1, 'a', {cm: 7})",
+        "INSERT INTO shop.t (k, v, s) VALUES (2, '', {cm: 8})",
     ])?;
     let host = cluster.addresses()[0].to_string();
     let shell = |text: &str| succeed(&["shell", &host, "--format", "json", "-e", text]);
     assert_eq!(rows(&shell("SELECT k FROM shop.by_v WHERE v = 'a'")?, "k"), [json!(1)]);
     let exported = shell("COPY shop.by_v TO STDOUT WITH HEADER = true")?;
-    assert_eq!(exported.lines().take(2).collect::<Vec<_>>(), ["v,k,s", "a,1,{cm: 7}"]);
+    let lines: Vec<_> = exported.lines().take(3).collect();
+    assert_eq!(lines, ["v,k,s", "\"\",2,{cm: 8}", "a,1,{cm: 7}"]);
     for rest in ["FROM STDIN", "TO STDOUT WITH VERSIONS = 'newest'"] {
         let outcome = format!("{:?}", shell(&format!("COPY shop.by_v {rest}")));
         ensure!(outcome.contains("shop.by_v is a materialized view"), "{outcome}");

@@ -64,6 +64,7 @@ impl Drop for Playground {
 
 const STATE: usize = 2;
 const PID: usize = 5;
+const CUT_FROM: usize = 7;
 
 fn command(directory: &Path, network: &Network) -> Result<Command> {
     let mut command = Command::new(place::binary()?);
@@ -133,6 +134,40 @@ fn nodes_are_stopped_paused_wiped_and_added_while_the_shell_keeps_working() -> R
     assert_eq!(rows(&outcome.stdout, "partitions"), [64; 4]);
     assert_eq!(rows(&outcome.stdout, "v"), ["third"]);
     Ok(())
+}
+
+#[test]
+fn a_cut_outlasts_a_restart_and_ends_with_heal() -> Result<()> {
+    let network = Network::take()?;
+    let directory = place::scratch("cuts")?;
+    let (mut shell, _) = Playground::open(&command(directory.path(), &network)?)?;
+    let keyspace = "CREATE KEYSPACE k WITH replication = \
+                    {'class': 'SimpleStrategy', 'replication_factor': 3};";
+    let moved = format!("connected to {}:9042", network.address(2));
+    let read_all = "SELECT * FROM k.t WHERE k = 1 USING CONSISTENCY ALL;";
+    for (line, wanted) in [
+        (keyspace, "(done"),
+        ("CREATE TABLE k.t (k int PRIMARY KEY);", "(done"),
+        ("\\node cut 1 4", "there is no node 4"),
+        ("\\node cut 1 2 3", "no node is left for the other side"),
+        ("\\node heal", "nothing was cut"),
+        ("\\node cut 3 1 3", "cut nodes 1, 3 off from node 2;"),
+        ("INSERT INTO k.t (k) VALUES (1);", "(done"),
+        ("\\node add", "run \\node heal"),
+        ("\\node wipe 2", "run \\node heal"),
+        ("\\node stop 1", &moved),
+        ("\\node start 1", "it is up"),
+        ("\\node roots", "these Merkle roots differ"),
+        (read_all, "3 replicas required, 2 alive"),
+    ] {
+        shell.expect(line, wanted)?;
+    }
+    assert_eq!(shell.column(CUT_FROM)?, ["2", "1, 3", "2"]);
+    shell.expect("\\node heal", "healed the network")?;
+    assert_eq!(shell.column(CUT_FROM)?, [""; 3]);
+    shell.expect(read_all, "(1 row")?;
+    wait::until_ok("equal roots", LIMIT, || shell.expect("\\node roots", "replicas agree"))?;
+    shell.close()
 }
 
 #[test]

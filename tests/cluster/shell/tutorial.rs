@@ -49,7 +49,8 @@ fn the_tutorial_prints_what_it_shows() -> Result<()> {
         let varying = varying_columns(between);
         let is_shown = |printed: &str| masked(printed, &varying) == masked(shown, &varying);
         // Handoff and repair run in the background, so a SHOW may have to wait for them.
-        let is_repeatable = input.lines().all(|line| line.starts_with("SHOW "));
+        let is_repeatable =
+            input.lines().all(|line| line.starts_with("SHOW ") || line == "\\node roots");
         let (begun, limit) = (wait::now(), if is_writing { WRITE_LIMIT } else { LIMIT });
         let mut printed = shell.enter(input)?;
         while !is_shown(&printed) && is_repeatable && begun.elapsed() < limit {
@@ -80,8 +81,8 @@ fn the_readme_prints_what_it_shows_in_the_shell_and_in_python() -> Result<()> {
     let outcome = wait::run(python.command("python").args(["-c", &program]), LIMIT)?;
     ensure!(outcome.status.success(), "{}", outcome.stderr);
     assert_eq!(program.rsplit("# ").next(), Some(outcome.stdout.as_str()));
-    let cart = shell.enter("SELECT * FROM shop.carts;")?;
-    ensure!(cart.contains("(1 row,"), "the siblings are not merged: {cart}");
+    let cart = shell.enter("SELECT * FROM shop.baskets;")?;
+    ensure!(cart.contains("{'bread'}"), "the item is not stored: {cart}");
     shell.playground.close()
 }
 

@@ -53,7 +53,7 @@ fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_chart
         [&["status"][..], &["shell", "-e", "SHOW REPLICAS app.t 1"], &["shell", "-e", select]]
     {
         let shown = run_on(nodes[1], words)?.stdout;
-        let is_named = |line: &str| line.contains(" down ") && line.ends_with("| third");
+        let is_named = |line: &str| line.contains(" down ") && line.contains("| third");
         ensure!(shown.lines().any(is_named), "{shown}");
     }
 

@@ -27,6 +27,9 @@ const START_LIMIT: Duration = Duration::from_mins(5);
 const FEATURES: [&str; 4] =
     ["dynamic_data_masking", "materialized_views", "sasi_indexes", "user_defined_functions"];
 
+/// The timeouts that a garbage collection on a busy machine can exceed.
+const TIMEOUTS: [&str; 3] = ["range_request", "read_request", "write_request"];
+
 /// Whether `make prove-import` runs the tests, and compares times.
 pub fn is_measured() -> bool {
     std::env::var_os("IMPORT_ROWS").is_some()
@@ -64,6 +67,11 @@ impl Cassandra {
         self.network.address(0)
     }
 
+    /// The id of the node's process.
+    pub fn process_id(&self) -> i32 {
+        self.process.as_raw_nonzero().get()
+    }
+
     /// Returns a connection with all rights.
     pub fn client(&self) -> Result<Client> {
         if self.is_secured {
@@ -82,14 +90,16 @@ impl Cassandra {
     fn launch(is_secured: bool) -> Result<Self> {
         let (network, home) = (Network::take()?, place::scratch("cassandra")?);
         let features = FEATURES.map(|name| format!("-Dcassandra.settings.{name}_enabled=true"));
+        let timeouts = TIMEOUTS.map(|name| format!("-Dcassandra.settings.{name}_timeout=25s"));
         // The optimizing compiler costs more time than it gains in a short test.
         let tier = if is_measured() { 4 } else { 1 };
         let options = format!(
             "-Dcassandra.skip_wait_for_gossip_to_settle=0 -Dcassandra.unsafesystem=true \
              -Dcassandra.config.allow_system_properties=true -XX:TieredStopAtLevel={tier} \
-             -Dcassandra.settings.tombstone_failure_threshold={} {}",
+             -Dcassandra.settings.tombstone_failure_threshold={} {} {}",
             Self::TOMBSTONES_MAX,
-            features.join(" ")
+            features.join(" "),
+            timeouts.join(" ")
         );
         let script = std::env::var_os("CASSANDRA_START");
         let mut start = Command::new(script.context("CASSANDRA_START is not set")?);

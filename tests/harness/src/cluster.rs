@@ -63,6 +63,8 @@ pub struct Builder {
     program: Option<PathBuf>,
     is_behind_proxies: bool,
     has_power_disks: bool,
+    /// See [`Builder::with_sickness`].
+    fillable: Option<usize>,
     is_secured: bool,
     has_long_timeouts: bool,
     has_lag: bool,
@@ -171,6 +173,12 @@ impl Builder {
         self
     }
 
+    /// Allows each [`crate::sickness::Sickness`]. Only the disk of the node `fillable` can be full.
+    pub fn with_sickness(mut self, fillable: usize) -> Self {
+        self.fillable = Some(fillable);
+        self.listed(crate::sickness::WARNINGS)
+    }
+
     /// Gives every node the cluster's secret. [`Node::client`] then logs in as `admin`.
     pub fn secured(mut self) -> Self {
         self.is_secured = true;
@@ -256,6 +264,11 @@ impl Builder {
                 node.use_secret(&secret);
             }
         }
+        if let Some(fillable) = self.fillable {
+            for (index, node) in nodes.iter_mut().enumerate() {
+                node.allow_sickness(index == fillable)?;
+            }
+        }
         if self.has_power_disks {
             let take = |node: &mut Node| node.take_disk(TestRng::new("a power disk"));
             nodes.iter_mut().try_for_each(take)?;
@@ -284,6 +297,7 @@ impl Cluster {
             program: None,
             is_behind_proxies: false,
             has_power_disks: false,
+            fillable: None,
             is_secured: false,
             has_long_timeouts: true,
             has_lag: is_lagging(),

@@ -13,6 +13,7 @@
 //!            \-> proxy: the internode network, with injected faults
 //!            \-> s3: an S3 server, with outages
 //!            \-> power: a disk that loses unsynced data
+//!            \-> sickness: a full disk, a hanging fsync, a pause or a wrong clock
 //! ```
 //!
 //! Invariants: every wait is bounded, and no process outlives its [`Cluster`]. A test fails if a
@@ -47,6 +48,7 @@ pub mod recorder;
 pub mod reorder;
 pub mod s3;
 pub mod secret;
+pub mod sickness;
 pub mod terminal;
 pub mod trace;
 pub mod trend;

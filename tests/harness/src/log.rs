@@ -25,6 +25,9 @@ pub const ROLLED_BACK: &str = "the data directory was rolled back";
 /// machine. The delay looks like clock skew, and can occur in any test.
 pub const LATE_GREETING: &str = "the clocks of two nodes differ";
 
+/// The phrase that a node logs after the correction of a clock that was ahead.
+pub const CLOCK_RETURNED: &str = "has returned to the wall clock";
+
 /// The warnings, errors and panics of a log that contain none of the listed phrases.
 pub fn unlisted<'log>(log: &'log str, listed: &[&str]) -> Vec<&'log str> {
     log.lines()

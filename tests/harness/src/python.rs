@@ -19,7 +19,7 @@ use crate::{place, wait};
 pub const DRIVER: &str = "cassandra-driver==3.30.1";
 
 /// The Python driver with LZ4 support.
-pub const DRIVER_WITH_LZ4: &str = "cassandra-driver==3.30.1 lz4==4.4.4";
+pub const DRIVER_WITH_LZ4: &str = "cassandra-driver==3.30.1 lz4==4.4.5";
 
 /// LangChain's integrations, and the library on which their Cassandra vector store builds.
 pub const LANGCHAIN: &str = "langchain-community==0.4.2 cassio==0.1.10";

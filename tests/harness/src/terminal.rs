@@ -198,6 +198,10 @@ pub fn plain(text: &str) -> String {
                 let is_sequence = chars.next() == Some('[');
                 while is_sequence && chars.next().is_some_and(|it| !matches!(it, '@'..='~')) {}
             }
+            // The shell erases this line, which it shows only if a statement is slow.
+            '\r' if plain.ends_with(" s; Ctrl-C cancels") => {
+                plain.truncate(plain.rfind('\n').map_or(0, |end| end + 1));
+            }
             '\r' => {}
             other => plain.push(other),
         }

@@ -27,8 +27,14 @@ pub fn ensure_flat(values: &[Option<u64>], tolerance: Tolerance) -> Result<()> {
     let middle = intervals / 2;
     let third = (intervals - middle) / 3;
     let samples = |first| (first..first + third).filter_map(|at: usize| Some((at, values[at]?)));
+    let mut levels: Vec<_> = samples(middle).map(|(_, value)| value).collect();
+    levels.sort_unstable();
+    let level = levels.get(levels.len() / 2).copied().unwrap_or(0);
+
     let mut rises = Vec::new();
     for (early_at, early) in samples(middle) {
+        // One early spike would otherwise flatten a quarter of the slopes, and hide any leak.
+        let early = early.min(level);
         for (late_at, late) in samples(intervals - third) {
             rises.push(late.saturating_sub(early) * intervals as u64 / (late_at - early_at) as u64);
         }
@@ -36,10 +42,6 @@ pub fn ensure_flat(values: &[Option<u64>], tolerance: Tolerance) -> Result<()> {
     ensure!(!rises.is_empty(), "has too few samples in the second half");
     rises.sort_unstable();
     let rise = rises[(rises.len() - 1) / 4];
-
-    let mut levels: Vec<_> = samples(middle).map(|(_, value)| value).collect();
-    levels.sort_unstable();
-    let level = levels[levels.len() / 2];
     let allowed = level * tolerance.percent / 100 + tolerance.slack;
     ensure!(
         rise <= allowed,
@@ -79,6 +81,11 @@ mod tests {
             ensure_flat(&values, Tolerance { percent: 20, slack: 8 }).is_ok()
         };
         assert_eq!([55, 88, 163].map(is_flat_up_to), [true, false, false]);
+    }
+
+    #[test]
+    fn an_early_spike_hides_no_growth() {
+        assert!(!is_flat(|interval| Some(if interval == 14 { 9_000 } else { interval * 100 })));
     }
 
     #[test]

@@ -10,10 +10,11 @@ use harness::place;
 
 use super::require_engine;
 
-/// A single node in a read-only container without a network. It is removed on drop.
-struct Container(String);
+/// The id of a container, which is removed on drop.
+pub(super) struct Container(pub(super) String);
 
 impl Container {
+    /// Starts a single node that is read-only and has no network.
     fn start() -> Result<Self> {
         let options = "run --detach --rm --read-only --network none --env \
                        STARLING_LISTEN__ADDRESS=127.0.0.1 --env STARLING_PORT=tcp://10.0.0.1:9042";
@@ -41,7 +42,7 @@ impl Drop for Container {
     }
 }
 
-fn output(command: &mut Command) -> Result<String> {
+pub(super) fn output(command: &mut Command) -> Result<String> {
     let output = command.output()?;
     ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)

@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use harness::compose::Compose;
+use harness::commands::succeed_on;
+use harness::compose::{Compose, NODES};
 use harness::manual::{Manual, command_lines};
-use harness::{place, wait};
+use harness::{admin, place, wait};
 use tempfile::TempDir;
 
-const PAGE: &str = "docs/how-to/containers.md";
+pub(super) const PAGE: &str = "docs/how-to/containers.md";
 
 /// The command that opens the shell for the `sql` blocks.
 pub(super) const SHELL: &str = "docker compose run --rm shell";
@@ -21,16 +22,34 @@ pub(super) struct Reader<'a> {
     checkout: TempDir,
     /// The commands that have run.
     commands: Vec<String>,
+    /// The key that replaces the page's `alice`.
+    key: String,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn new(compose: &'a Compose) -> Result<Self> {
         let checkout = place::scratch("compose-page")?;
         fs::create_dir_all(checkout.path().join("docker/files"))?;
-        for file in ["docker/compose.yaml", "docker/compose.secure.yaml"] {
+        for file in
+            ["docker/compose.yaml", "docker/compose.host.yaml", "docker/compose.secure.yaml"]
+        {
             fs::copy(place::repository().join(file), checkout.path().join(file))?;
         }
-        Ok(Self { compose, checkout, commands: Vec::new() })
+        Ok(Self { compose, checkout, commands: Vec::new(), key: "alice".to_owned() })
+    }
+
+    /// Finds a key of which `north1` is a replica. Each new cluster has another ring.
+    pub(super) fn choose_key(&mut self) -> Result<()> {
+        let node = self.compose.address("north1")?;
+        for number in 0..100 {
+            self.key = format!("alice{number}");
+            let show = format!("SHOW REPLICAS shop.carts '{}'", self.key);
+            let nodes = succeed_on(node, &["shell", "-e", &show])?.stdout;
+            if nodes.lines().any(|line| line.contains("| replica") && line.contains("north1")) {
+                return Ok(());
+            }
+        }
+        bail!("north1 has no replicas")
     }
 
     /// Returns a path in the reader's checkout.
@@ -41,7 +60,7 @@ impl<'a> Reader<'a> {
     /// Runs the blocks under a heading. The command before a `text` block is repeated until it
     /// prints those lines.
     pub(super) fn follow(&mut self, heading: &str) -> Result<()> {
-        let page = fs::read_to_string(place::repository().join(PAGE))?;
+        let page = fs::read_to_string(place::repository().join(PAGE))?.replace("alice", &self.key);
         let section =
             page.split("\n#").find(|it| it.trim_start_matches(['#', ' ']).starts_with(heading));
         let section = section.with_context(|| format!("{PAGE} has no section {heading}"))?;
@@ -78,6 +97,14 @@ impl<'a> Reader<'a> {
         if command.contains(" compose up ") || command.contains(" compose start ") {
             self.compose.wait_healthy()?;
         }
+        if let Some(stopped) = command.strip_prefix("docker compose stop ") {
+            for node in NODES.into_iter().filter(|node| *node != stopped) {
+                let address = self.compose.address(node)?;
+                wait::until("the stop to be noticed", Duration::from_mins(1), || {
+                    Ok(admin::states(address)?.into_values().find(|state| state == "down"))
+                })?;
+            }
+        }
         self.commands.push(command.to_owned());
         Ok(output)
     }
@@ -92,11 +119,13 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Whether `output` has each expected line. Addresses, column widths and the order may differ.
+/// Whether `output` has each expected line. Addresses, column widths, the order and the roles of
+/// `north2` and `north3` may differ.
 fn shows(output: &str, expected: &str) -> bool {
     let words = |line: &str| -> Vec<String> {
         let varies =
             |word: &&str| word.starts_with("--") || word.parse::<std::net::IpAddr>().is_ok();
+        let line = line.replace("north3", "north2");
         line.split_whitespace().filter(|word| !varies(word)).map(str::to_owned).collect()
     };
     let mut lines = expected.lines().map(words).filter(|line| !line.is_empty());

@@ -1,7 +1,7 @@
 //! Property: any table makes the round trip through every format. `COPY_SEED` selects other schemas
 //! and rows.
 
-mod schema;
+pub(crate) mod schema;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::random::TestRng;

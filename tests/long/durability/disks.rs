@@ -9,7 +9,8 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cql::blob_literal;
 use harness::cql::code::OVERLOADED;
 use harness::power::Mounted;
-use harness::{Client, Cluster, History, Reply, Tear, TestRng, admin, wait};
+use harness::sickness::Sickness;
+use harness::{Client, Cluster, Consistency, History, Reply, Tear, TestRng, admin, log, wait};
 
 use super::load::{define, verify, write_while};
 
@@ -202,6 +203,61 @@ fn a_node_recovers_under_load_after_another_program_has_filled_its_disk() -> Res
     ensure!(rows.integer_at(0, 0)? == i64::from(key) + 1, "{rows:?} instead of {key} + 1");
     cluster.node(0).stop()?;
     drop(mounted);
+    cluster.finish()
+}
+
+/// The WAL is larger than any space that a start can free.
+#[test]
+fn a_node_restarts_without_any_free_space_and_keeps_its_rows() -> Result<()> {
+    const ROWS: i32 = 256;
+    let builder = Cluster::builder("disk-restart").nodes(2).with_sickness(0);
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'";
+    let mut cluster = builder.without_lag().listed(log::PEER_LOSS).start_app(&[table])?;
+    let full = Sickness::FullDisk(0);
+    for (round, is_killed) in [(1, false), (2, true)] {
+        let mut client = cluster.node(0).client()?;
+        for key in (round - 1) * ROWS..round * ROWS {
+            ensure!(write_again(&mut client, key, 0)?);
+        }
+        if is_killed { cluster.node(0).kill() } else { cluster.node(0).stop() }?;
+        full.begin(cluster.node(0))?;
+        // The second start has space, and replays the WAL that the first one has kept.
+        for is_full in [true, false] {
+            cluster.node(0).start()?;
+            cluster.wait_ready()?;
+            let mut client = cluster.node(0).client()?;
+            let rows = client.rows_at("SELECT count(*) FROM app.t", Consistency::One)?;
+            ensure!(rows.integer_at(0, 0)? == i64::from(round * ROWS), "{rows:?}");
+            if is_full {
+                full.end(cluster.node(0))?;
+                wait::until_ok("a write", END_LIMIT * 3, || {
+                    client.run("INSERT INTO app.t (k) VALUES (0)")
+                })?;
+                cluster.node(0).kill()?;
+            }
+        }
+        cluster.wait_alive()?;
+    }
+    cluster.finish()
+}
+
+/// A replica is down, so no record is verified. Long keys make them twice as large as the disk.
+#[test]
+fn the_journal_does_not_fill_a_small_disk() -> Result<()> {
+    let builder = Cluster::builder("disk-journal").nodes(2).with_sickness(0);
+    let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=8MiB");
+    let table =
+        "CREATE TABLE app.t (p int, c text, v int, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
+    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[table])?;
+    cluster.node(1).kill()?;
+    Sickness::FullDisk(160 << 20).begin(cluster.node(0))?;
+    let keys: Vec<_> = (0..100).map(|key| format!("'{key:02000}'")).collect();
+    let update = format!("UPDATE app.t SET v = 1 WHERE p = 1 AND c IN ({})", keys.join(", "));
+    let mut client = cluster.node(0).client()?;
+    for round in 0..1_600 {
+        let reply = client.query_at(&update, Consistency::One)?;
+        ensure!(reply == Reply::Void, "write {round}: {reply:?}");
+    }
     cluster.finish()
 }
 

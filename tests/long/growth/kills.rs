@@ -75,11 +75,8 @@ fn resize<T>(
         super::wait_settled_at(cluster.nodes()[..3].iter(), 3)?;
         for node in MOVERS {
             // A node killed just after leaving has restarted, and reports that it is not a member.
-            if cluster.node(node).wait_end(Duration::from_secs(10)).is_err() {
-                let (_, why) = admin::readiness(cluster.addresses()[node])?;
-                ensure!(why.contains("has left the cluster"), "{why}");
-                cluster.node(node).kill()?;
-            }
+            let status = cluster.node(node).wait_end(Duration::from_secs(30))?;
+            ensure!(status.success() || cluster.node(node).log()?.contains("has left the cluster"));
             cluster.node(node).empty()?;
         }
     }

@@ -2,13 +2,11 @@
 //!
 //! `IMPORT_ROWS` sets the size of the large table, and adds a comparison with the time of cqlsh.
 
-use std::time::Duration;
-
 use anyhow::{Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use harness::cassandra::{Cassandra, is_measured};
 use harness::python::{CQLSH, Python};
-use harness::{Client, Cluster, commands, wait};
+use harness::{Client, Cluster, admin, commands, wait};
 use tokio::runtime::Runtime;
 
 use super::{Importer, LIMIT, MODES, all_rows, ensure_same, ensure_says, load};
@@ -58,6 +56,10 @@ const TTLS: &str = "SELECT ttl(n), ttl(b), ttl(sm), ttl(a), ttl(st) FROM kinds.t
 const ELEMENT_TTLS: &str = "SELECT ttl(s['a']), ttl(s['b']), ttl(m['c']), ttl(home.zip), \
     ttl(home.street) FROM kinds.t";
 
+/// Where the user and system times begin in `/proc/PID/stat`, counted after the program's name.
+const OWN_TIMES_AT: usize = 11;
+const CHILDREN_TIMES_AT: usize = 13;
+
 /// The clusters of the test.
 struct Sides {
     cassandra: Cassandra,
@@ -78,6 +80,7 @@ fn every_type_and_a_large_table_arrive_from_cassandra() -> Result<()> {
     for mode in MODES {
         sides.import_every_type(mode)?;
         sides.import_through_kills(mode, rows)?;
+        eprintln!("{mode}: {rows} rows have arrived through two kills");
     }
     if is_measured() {
         sides.compare_with_csv(rows)?;
@@ -145,7 +148,6 @@ impl Sides {
         self.importer.kill_after(&limited, rows / 8)?;
         self.importer.kill_after(&limited, rows / 2)?;
         ensure_says(&self.importer.succeed(&options)?, "in earlier runs")?;
-        eprint!("{mode}: {}", self.importer.succeed(&format!("{options} --verify"))?);
         assert_eq!(self.ensure_same("SELECT * FROM shop.orders")?, rows);
         if mode == "lww" {
             self.ensure_same("SELECT writetime(note), writetime(items) FROM shop.orders")?;
@@ -167,16 +169,22 @@ impl Sides {
         self.target.run("DROP KEYSPACE shop")
     }
 
-    /// Prints the time of an import, and that of an export with cqlsh and a `COPY FROM`.
+    /// Prints the CPU time of an import, and that of an export with cqlsh and a `COPY FROM`.
     fn compare_with_csv(&mut self, rows: usize) -> Result<()> {
-        let timed = |command: &mut std::process::Command| -> Result<Duration> {
-            let (home, began) = (self.importer.home.path(), wait::now());
+        let used_s = || -> Result<f64> {
+            let commands = cpu_seconds("self", CHILDREN_TIMES_AT)?;
+            let source = cpu_seconds(&self.cassandra.process_id().to_string(), OWN_TIMES_AT)?;
+            Ok(commands + source + admin::cpu_seconds(self.importer.target)?)
+        };
+        let timed = |command: &mut std::process::Command| -> Result<f64> {
+            let home = self.importer.home.path();
+            let before_s = used_s()?;
             let outcome = wait::run(command.current_dir(home).env("HOME", home), LIMIT)?;
             ensure!(outcome.status.success(), "{command:?}: {outcome:?}");
-            Ok(began.elapsed())
+            Ok(used_s()? - before_s)
         };
         let export = "COPY shop.orders TO 'orders.csv' WITH HEADER = true AND NULL = '<null>' \
-                      AND FLOATPRECISION = 20 AND DOUBLEPRECISION = 20";
+                      AND FLOATPRECISION = 20 AND DOUBLEPRECISION = 20 AND PAGETIMEOUT = 60";
         let copy = "COPY shop.orders FROM 'orders.csv' WITH HEADER = true AND NULL = '<null>' \
                     AND DIALECT = 'cqlsh'";
         let mut cqlsh = Python::with(CQLSH)?.cqlsh();
@@ -190,9 +198,9 @@ impl Sides {
             assert_eq!(ensure_same((&mut self.source, keys), (&mut self.target, keys))?, rows);
             self.target.run("DROP KEYSPACE shop")?;
             eprintln!(
-                "{rows} rows into a {mode} table: import {imported:.1?}; cqlsh {exported:.1?} and \
-                 COPY FROM {copied:.1?}; the import is {:.1} times as fast",
-                (exported + copied).div_duration_f64(imported)
+                "CPU seconds for {rows} rows, {mode}: import {imported:.1}; cqlsh {exported:.1} \
+                 and COPY FROM {copied:.1}, which is {:.1} times as much",
+                (exported + copied) / imported
             );
         }
         Ok(())
@@ -235,6 +243,13 @@ impl Sides {
         assert_eq!(self.importer.differences(&options)?, missing);
         Ok(())
     }
+}
+
+/// Adds two times of a process, which Linux reports in hundredths of a second.
+fn cpu_seconds(process: &str, at: usize) -> Result<f64> {
+    let stat = std::fs::read_to_string(format!("/proc/{process}/stat"))?;
+    let fields = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
+    Ok(fields.skip(at).take(2).map(str::parse::<f64>).sum::<Result<f64, _>>()? / 100.0)
 }
 
 /// Writes ten rows for each customer. Those of every third customer expire.

@@ -121,3 +121,48 @@ fn a_row_without_a_known_ttl_expires_only_on_request() -> Result<()> {
     }
     cluster.finish()
 }
+
+#[test]
+fn the_ttl_of_a_value_ends_an_existing_row_only_on_request() -> Result<()> {
+    // The options of the imports that follow the TTL, and the rows that outlive it.
+    const CASES: [(&str, &[&str], &[&str]); 4] = [
+        ("again", &[""], &["1 | null"]),
+        ("mirrored", &["--mirror"], &["1 | null"]),
+        ("guessed", &["", "--guess-ttl"], &[]),
+        ("kept", &["--guess-ttl", "--keep-rows"], &["1 | null", "2 | null"]),
+    ];
+    let cluster = Cluster::builder("import-markers").nodes(1).with_test_clock().start()?;
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'lww'";
+    cluster.define_app(1, &[table, "INSERT INTO app.t (k) VALUES (1)"])?;
+    let importer = Importer::new(cluster.addresses()[0])?;
+    let mut client = cluster.nodes()[0].client()?;
+    let cases = || MODES.into_iter().flat_map(|mode| CASES.map(|case| (mode, case)));
+    for (mode, (name, ..)) in cases() {
+        importer.succeed(&format!("--table app.t --into app.{mode}_{name} --conflict {mode}"))?;
+    }
+    client.run("UPDATE app.t USING TTL 900 SET v = 1 WHERE k IN (1, 2)")?;
+    ensure_says(&importer.succeed("--table app.t --into app.fresh")?, "with --keep-rows")?;
+    // Each import begins with a pause, so they run at once.
+    std::thread::scope(|scope| {
+        let run = |table: String, imports: &[&str]| {
+            let options = format!("--table app.t --into app.{table} --state-file {table}");
+            for more in imports {
+                let said = importer.succeed(&format!("{options} {more}"))?;
+                ensure_says(&said, "2 rows had values with a TTL")?;
+            }
+            importer.succeed(&format!("{options} --verify")).map(drop)
+        };
+        let mut threads = Vec::new();
+        for (mode, (name, imports, _)) in cases() {
+            threads.push(scope.spawn(move || run(format!("{mode}_{name}"), imports)));
+        }
+        threads.into_iter().try_for_each(|thread| thread.join().expect("no panic"))
+    })?;
+    cluster.advance_clocks(std::time::Duration::from_secs(1_000))?;
+    for (mode, (name, _, rows)) in cases() {
+        let select = format!("SELECT k, v FROM app.{mode}_{name}");
+        assert_eq!(client.rows(&select)?.shown()?, rows, "{select}");
+    }
+    assert_eq!(client.rows("SELECT k FROM app.fresh")?.cells.len(), 0);
+    cluster.finish()
+}

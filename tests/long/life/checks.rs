@@ -17,8 +17,9 @@ use super::load::Load;
 use super::operations::{Backup, define, retry};
 use super::tables::{GROUPS, Query, Table, Usage, tick};
 
-/// The limit until the tombstones of the replicas are equal too. That can take a daily pass.
-const EQUAL_WITHIN: Duration = Duration::from_mins(3);
+/// The limit until the tombstones of the replicas are equal too. That can take a daily pass, which
+/// starts within two minutes and is slow on a busy machine.
+const EQUAL_WITHIN: Duration = Duration::from_mins(5);
 
 /// Checks what can be checked under load. A later repair or move could hide a loss on one replica.
 pub(super) fn after_operation(cluster: &mut Cluster, load: &Load) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The faults of processes and links: how each is injected and healed.
+//! The faults of processes, machines and links: how each is injected and healed.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::thread;
@@ -7,13 +7,25 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::cluster::READY_LIMIT;
 use harness::proxy::Condition;
+use harness::sickness::Sickness;
 use harness::{Cluster, Node};
 use rustix::process::Signal;
 
-use super::NODES;
+use super::load::Load;
+use super::tables::tick;
+use super::{FILLABLE, NODES};
 
 /// How long a fault lasts. It exceeds `timeouts.write` and the time to detect a failure.
 pub(super) const FAULT_DURATION: Duration = Duration::from_secs(4);
+
+/// Every run has each of these.
+pub(super) const SICKNESSES: [Sickness; 4] = [
+    Sickness::FullDisk(8 << 20),
+    Sickness::HangingSync,
+    Sickness::Pause,
+    // The guarantees require less than half of the shortest `gc_grace_seconds`.
+    Sickness::ClockAhead(7),
+];
 
 /// A fault of a victim, or of its link to a second node.
 #[derive(Debug, Clone, Copy)]
@@ -21,7 +33,6 @@ pub(super) enum Fault {
     Restart,
     Kill,
     KillAll,
-    Pause,
     /// Both nodes are isolated from the others.
     Partition,
     DropOutgoing,
@@ -38,8 +49,8 @@ pub(super) enum Fault {
 
 impl Fault {
     /// Every run has each of these.
-    pub(super) const OUTAGES: [Self; 5] =
-        [Self::Restart, Self::Kill, Self::KillAll, Self::Pause, Self::Partition];
+    pub(super) const OUTAGES: [Self; 4] =
+        [Self::Restart, Self::Kill, Self::KillAll, Self::Partition];
 
     /// A short run has only some of these.
     pub(super) const OF_LINKS: [Self; 8] = [
@@ -61,7 +72,6 @@ impl Fault {
         match self {
             Self::Restart | Self::Kill => cluster.node(nodes[0]).start()?,
             Self::KillAll => nodes.iter().try_for_each(|node| cluster.node(*node).start())?,
-            Self::Pause => cluster.node(nodes[0]).resume()?,
             _ => cluster.links().heal(),
         }
         Ok(())
@@ -76,7 +86,6 @@ impl Fault {
             Self::Restart => cluster.node(victim).stop()?,
             Self::Kill => kill(cluster.node(victim))?,
             Self::KillAll => nodes.iter().try_for_each(|node| kill(cluster.node(*node)))?,
-            Self::Pause => cluster.node(victim).pause()?,
             Self::Partition => {
                 let rest: Vec<_> = others.filter(|other| *other != second).collect();
                 links.part(&[&[victim, second], &rest]);
@@ -100,6 +109,34 @@ impl Fault {
         }
         Ok(())
     }
+}
+
+/// Makes a node sick, waits, and heals it.
+pub(super) fn sicken(
+    cluster: &Cluster,
+    load: &Load,
+    sickness: Sickness,
+    node: usize,
+) -> Result<()> {
+    let node = if matches!(sickness, Sickness::FullDisk(_)) { FILLABLE } else { node };
+    eprintln!("         {sickness:?} of {node}");
+    let victim = &cluster.nodes()[node];
+    let began_us = tick();
+    let tell_models = |end_us| {
+        let Sickness::ClockAhead(by_s) = sickness else { return };
+        for table in &load.tables {
+            table.history.lock().note_clock_ahead(began_us..end_us, i64::from(by_s) * 1_000_000);
+        }
+    };
+    tell_models(i64::MAX);
+    let seconds = if sickness == Sickness::Pause { 10 } else { 6 };
+    for _ in 0..seconds {
+        sickness.begin(victim)?;
+        thread::sleep(Duration::from_secs(1));
+    }
+    sickness.end(victim)?;
+    tell_models(tick());
+    Ok(())
 }
 
 /// Kills a node. Fails if it had already exited, which the restart would hide.

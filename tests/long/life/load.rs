@@ -236,9 +236,7 @@ impl Load {
             Request::Update => self.update(writer, table, &[key], None),
             Request::UpdateExpiring => self.update(writer, table, &[key], Some(8)),
             Request::UpdateMany => self.update(writer, table, &range, None),
-            Request::LoggedBatch => {
-                batch(writer, table, [key, ((partition + 1) % PARTITIONS, row)])
-            }
+            Request::LoggedBatch => batch(table, key, |statement| writer.write(statement)),
             Request::ChangeRecent => {
                 let row = ROWS + 4 * self.phase.lock().number + random.below(16);
                 let keys = [(row % PARTITIONS, row)];
@@ -366,11 +364,13 @@ fn fill(client: &mut Client, table: &Table) -> Result<()> {
     Ok(())
 }
 
-fn batch(writer: &mut Writer<'_>, table: &Table, keys: [RowKey; 2]) -> bool {
+/// Has `send` execute a logged batch of two rows: `key`, and one in the next CQL partition.
+pub(super) fn batch(table: &Table, key: RowKey, send: impl FnOnce(&str) -> WriteOutcome) -> bool {
+    let keys = [key, ((key.0 + 1) % PARTITIONS, key.1)];
     let value = tick();
     let updates = keys.map(|key| table.update(&[key], value, &timestamp(table, value)));
     let statement = format!("BEGIN BATCH {}; APPLY BATCH", updates.join("; "));
-    table.record(&keys, RowChange::Set(value), value, || writer.write(&statement))
+    table.record(&keys, RowChange::Set(value), value, || send(&statement))
 }
 
 /// Deletes consecutive rows of one CQL partition.

@@ -7,22 +7,26 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::path::Path;
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::checkers::WriteOutcome;
+use harness::checkers::refusals::fate;
 use harness::checkers::table::RowChange;
 use harness::cluster::{MOVED_WITHIN, settle};
-use harness::commands::run_on;
-use harness::{Client, Cluster, Node, TestRng, admin, place, wait};
+use harness::commands::{LIMIT, run_on};
+use harness::proxy::Condition;
+use harness::sickness::Sickness;
+use harness::{Client, Cluster, Consistency, Node, TestRng, admin, place, wait};
 use tempfile::TempDir;
 
 use super::deck::Deck;
-use super::faults::{FAULT_DURATION, Fault};
-use super::load::Load;
+use super::faults::{FAULT_DURATION, Fault, SICKNESSES, sicken};
+use super::load::{Load, batch};
 use super::tables::{PARTITIONS, ROWS, Table, Usage, keys_of, tick};
-use super::{NODES, SEEDS};
+use super::{FILLABLE, NODES, SEEDS, snapshots};
 use crate::contended::ExpectedRows;
 
 /// The operations between two checkpoints, apart from the backup.
@@ -39,6 +43,8 @@ pub(super) enum Operation {
     /// Restores a table into itself, which must undo no later write.
     Restore,
     Repair,
+    /// Leaves a logged batch unfinished, which the faults do only by chance.
+    InterruptBatch,
     /// Drops a view, an index and a column, and creates them again.
     Alter,
     Truncate,
@@ -47,25 +53,33 @@ pub(super) enum Operation {
     Join,
     Leave,
     ReplaceDisk,
+    /// Starts a disk snapshot beside its original.
+    StartTwin,
+    /// Restarts a member from a disk snapshot.
+    RollBack,
 }
 
-const OPERATIONS: [Operation; 11] = [
+const OPERATIONS: [Operation; 14] = [
     Operation::Wait,
     Operation::Wait,
     Operation::Backup,
     Operation::Restore,
     Operation::Repair,
+    Operation::InterruptBatch,
     Operation::Alter,
     Operation::Truncate,
     Operation::Drop,
     Operation::Join,
     Operation::Leave,
     Operation::ReplaceDisk,
+    Operation::StartTwin,
+    Operation::RollBack,
 ];
 
 #[derive(Debug, Clone, Copy)]
 enum FaultKind {
     Outage,
+    Sickness,
     Link,
     None,
 }
@@ -74,7 +88,7 @@ enum FaultKind {
 pub(super) struct Backup {
     /// The arguments that name it to `starling restore`.
     source: Vec<String>,
-    /// Holds the backup, or the temporary files of its restore.
+    /// Holds the archive, and the temporary files of its restore.
     _directory: TempDir,
     pub(super) taken_us: Range<i64>,
     pub(super) contended: ExpectedRows,
@@ -86,6 +100,7 @@ pub(super) struct Operator<'a> {
     operations: Deck<Operation>,
     fault_kinds: Deck<FaultKind>,
     outages: Deck<Fault>,
+    sicknesses: Deck<Sickness>,
     link_faults: Deck<Fault>,
     /// The nodes that are members and not leaving.
     members: Vec<usize>,
@@ -103,10 +118,13 @@ impl<'a> Operator<'a> {
             fault_kinds: Deck::of(&[
                 FaultKind::Outage,
                 FaultKind::Outage,
+                FaultKind::Sickness,
+                FaultKind::Sickness,
                 FaultKind::Link,
                 FaultKind::None,
             ]),
             outages: Deck::of(&Fault::OUTAGES),
+            sicknesses: Deck::of(&SICKNESSES),
             link_faults: Deck::of(&Fault::OF_LINKS),
             members: (0..=SEEDS).collect(),
             object_store: place::scratch("life-objects")?,
@@ -125,9 +143,9 @@ impl<'a> Operator<'a> {
         self.last_backup.take().context("the round had no backup")
     }
 
-    /// Names the operations and outages that have not occurred.
+    /// Names the operations, outages and sicknesses that have not occurred.
     pub(super) fn unused(&self) -> Vec<String> {
-        [self.operations.unused(), self.outages.unused()].concat()
+        [self.operations.unused(), self.outages.unused(), self.sicknesses.unused()].concat()
     }
 
     pub(super) fn execute(&mut self, cluster: &mut Cluster, operation: Operation) -> Result<()> {
@@ -148,6 +166,7 @@ impl<'a> Operator<'a> {
             Operation::Repair => {
                 self.beside_fault(cluster, || retry(|| command(node, &["repair", "--wait"])))?;
             }
+            Operation::InterruptBatch => interrupt_batch(cluster, load)?,
             Operation::Alter => {
                 let table = self.table(&[Usage::Busy]);
                 self.beside_fault(cluster, || replace_column(node, table))?;
@@ -156,13 +175,34 @@ impl<'a> Operator<'a> {
             Operation::Drop => self.empty_table(cluster, node, "DROP TABLE IF EXISTS")?,
             Operation::Join => self.join(cluster)?,
             Operation::Leave => self.leave(cluster)?,
+            Operation::StartTwin => {
+                if self.members.len() == NODES {
+                    self.leave(cluster)?;
+                }
+                let spare = (SEEDS..NODES).find(|it| !self.members.contains(it));
+                let original = *self.random.of_these(&self.members);
+                snapshots::start_twin(cluster, original, spare.context("no spare machine")?)?;
+            }
+            Operation::RollBack => {
+                let mut victims = self.members.clone();
+                victims.retain(|member| *member != FILLABLE);
+                snapshots::roll_back(cluster, *self.random.of_these(&victims))?;
+                self.pass_lost_log(cluster)?;
+            }
             Operation::ReplaceDisk => {
                 let others: Vec<_> = self.members.iter().copied().filter(|it| *it > 0).collect();
                 cluster.replace_disk(*self.random.of_these(&others))?;
-                // A change position survives the next lost log only if it has passed this loss.
-                thread::sleep(FAULT_DURATION);
+                self.pass_lost_log(cluster)?;
             }
         }
+        Ok(())
+    }
+
+    /// A change position survives the next lost log only if it has passed this loss. That counts
+    /// three write timeouts after its coordinator's first read, so at the read of the next check.
+    fn pass_lost_log(&self, cluster: &Cluster) -> Result<()> {
+        self.load.follow_changes(&mut cluster.nodes()[0].client()?)?;
+        thread::sleep(2 * FAULT_DURATION);
         Ok(())
     }
 
@@ -172,17 +212,12 @@ impl<'a> Operator<'a> {
         tables[self.random.below(tables.len())]
     }
 
-    /// Runs `work`. Three times in four, a fault begins shortly before or after it does.
+    /// Runs `work`. Five times in six, a fault begins shortly before or after it does.
     fn beside_fault<T: Send>(
         &mut self,
         cluster: &mut Cluster,
         work: impl FnOnce() -> Result<T> + Send,
     ) -> Result<T> {
-        let fault = match self.fault_kinds.draw(&mut self.random) {
-            FaultKind::Outage => Some(self.outages.draw(&mut self.random)),
-            FaultKind::Link => Some(self.link_faults.draw(&mut self.random)),
-            FaultKind::None => None,
-        };
         let fault_delay = Duration::from_millis(4 << self.random.below(10));
         self.random.shuffle(&mut self.members);
         thread::scope(|scope| {
@@ -191,9 +226,14 @@ impl<'a> Operator<'a> {
                 work()
             });
             thread::sleep(fault_delay);
-            match fault {
-                Some(fault) => fault.run(cluster, &self.members)?,
-                None => thread::sleep(FAULT_DURATION),
+            let random = &mut self.random;
+            match self.fault_kinds.draw(random) {
+                FaultKind::Outage => self.outages.draw(random).run(cluster, &self.members)?,
+                FaultKind::Link => self.link_faults.draw(random).run(cluster, &self.members)?,
+                FaultKind::Sickness => {
+                    sicken(cluster, self.load, self.sicknesses.draw(random), self.members[0])?;
+                }
+                FaultKind::None => thread::sleep(FAULT_DURATION),
             }
             worker.join().expect("the operator does not panic")
         })
@@ -253,16 +293,14 @@ impl Backup {
         let directory = place::scratch("life-backup")?;
         let path = directory.path().display();
         let url = object_store.map(|store| format!("file://{}", store.display()));
-        let folder = format!("{path}/backup");
+        let archive = format!("{path}/backup.tar");
         let began_us = tick();
         let contended = load.contended.expected_after(|| match &url {
             Some(url) => command(node, &["backup", "--to", url, "--keep", "2"]),
-            None => command(node, &["backup", &folder]),
+            None => write_archive(node, &archive),
         })?;
-        let source = match url {
-            Some(url) => vec![format!("--from={url}"), format!("--work-dir={path}")],
-            None => vec![folder],
-        };
+        let source = url.map_or(archive, |url| format!("--from={url}"));
+        let source = vec![source, format!("--work-dir={path}")];
         Ok(Self { source, _directory: directory, taken_us: began_us..tick(), contended })
     }
 
@@ -287,9 +325,22 @@ pub(super) fn retry<T>(mut request: impl FnMut() -> Result<T>) -> Result<T> {
     })
 }
 
-/// Runs `starling WORDS`. No fault explains a crash of the command, so that is not retried.
+/// Runs `starling WORDS`.
 fn command(node: IpAddr, words: &[&str]) -> Result<()> {
-    let wait::Outcome { status, stderr, .. } = run_on(node, words)?;
+    check_outcome(words, run_on(node, words)?)
+}
+
+/// The nodes are on different mounts, so no directory could hold the hard links of all.
+fn write_archive(node: IpAddr, file: &str) -> Result<()> {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", r#"exec "$0" backup - --host "$1" > "$2""#]);
+    shell.arg(place::binary()?).arg(node.to_string()).arg(file);
+    check_outcome(&["backup", "-"], wait::run(&mut shell, LIMIT)?)
+}
+
+/// No fault explains a crash of a command, so that is not retried.
+fn check_outcome(words: &[&str], outcome: wait::Outcome) -> Result<()> {
+    let wait::Outcome { status, stderr, .. } = outcome;
     assert!(
         status.code().is_some() && !stderr.contains("panicked"),
         "{words:?}: {status}: {stderr}"
@@ -303,6 +354,34 @@ fn restore_in_place(node: IpAddr, load: &Load, table: &Table) -> Result<()> {
     // The clients overwrite and delete rows of the backup meanwhile.
     thread::sleep(RETRY_PAUSE);
     backup.restore(node, &["--table", &format!("app.{}", table.name)])
+}
+
+/// Sends a logged batch at `ALL` while its coordinator cannot reach one replica, and waits for a
+/// replay. That replica counts as live, because it responds to other nodes.
+fn interrupt_batch(cluster: &Cluster, load: &Load) -> Result<()> {
+    // In the other modes, a read could time out before the batch is logged.
+    let table = load.tables.iter().find(|it| it.usage == Usage::Busy && it.mode == "lww");
+    let table = table.context("no busy LWW table")?;
+    let replicas = retry(|| cluster.replicas_of(&0_i32.to_be_bytes()))?;
+    let replayed = || cluster.total("starling_logged_batches_replayed_total");
+    let before = retry(replayed)?;
+    retry(|| {
+        let mut client = cluster.nodes()[replicas[0]].client()?;
+        let mut outcome = WriteOutcome::Refused;
+        cluster.links().set(replicas[0], replicas[1], &Condition::cut());
+        batch(table, (0, 0), |statement| {
+            let reply = client.query_at(statement, Consistency::All);
+            outcome = reply.as_ref().map_or(WriteOutcome::Open, fate);
+            outcome
+        });
+        cluster.links().heal();
+        ensure!(outcome == WriteOutcome::Open, "the batch was not interrupted: {outcome:?}");
+        Ok(())
+    })?;
+    settle("the replay of a batch", || {
+        ensure!(replayed()? > before, "no node has replayed one");
+        Ok(())
+    })
 }
 
 /// Drops the column `extra` and adds it again. None of its values may return.

@@ -25,7 +25,7 @@ const MEMORY: Limit = Limit::Flat(Tolerance { percent: 10, slack: 4 << 10 });
 const CONTEXT: Limit = Limit::Flat(Tolerance { percent: 20, slack: 48 });
 
 /// In milliseconds. It varies widely with the machine's other work.
-const P99: Limit = Limit::Flat(Tolerance { percent: 90, slack: 30 });
+const P99: Limit = Limit::Flat(Tolerance { percent: 75, slack: 25 });
 
 /// In bytes. The slack is a few cells.
 const ROW: Limit = Limit::Flat(Tolerance { percent: 40, slack: 128 });

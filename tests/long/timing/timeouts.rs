@@ -4,6 +4,7 @@
 //! request takes. They do not measure speed.
 
 use std::fs;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -22,34 +23,35 @@ const TRACING_FLAG: u8 = 0x02;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[test]
-fn a_siblings_write_behind_a_stalled_fsync_times_out_in_time_and_is_replicated_later() -> Result<()>
-{
-    let builder =
-        Cluster::builder("stalled").set(ONE_LANE).set("timeouts.write=2s").without_anti_entropy();
-    let cluster = builder.start()?;
-    define(&cluster, 3)?;
-    let mut client = cluster.nodes()[0].client()?;
-    let stall = SlowFsync::attach(&cluster.nodes()[0], TIMEOUT * 4)?;
-    // The other two replicas are a quorum. The local merge occupies the commit loop.
-    client.run("INSERT INTO app.lww (k, c) VALUES (0, 0)")?;
-    for (key, is_traced) in [(1, false), (2, true)] {
-        let insert = format!("INSERT INTO app.siblings (k, c) VALUES ({key}, 0)");
-        let (error, took) = timed(&mut client, &insert, is_traced)?;
+fn a_siblings_write_behind_a_stalled_fsync_times_out_in_time_and_the_next_is_forwarded()
+-> Result<()> {
+    // Only the first write waits, so each kind needs a node whose disk is not yet known to be sick.
+    for is_traced in [false, true] {
+        let builder = Cluster::builder("stalled").set(ONE_LANE).set("timeouts.write=2s");
+        let cluster = builder.without_anti_entropy().start()?;
+        define(&cluster, 3)?;
+        let mut client = cluster.nodes()[0].client()?;
+        let insert = |key| format!("INSERT INTO app.siblings (k, c) VALUES ({key}, 0)");
+        let stall = SlowFsync::attach(&cluster.nodes()[0], TIMEOUT * 4)?;
+        // The other two replicas are a quorum. The local merge occupies the commit loop.
+        client.run("INSERT INTO app.lww (k, c) VALUES (0, 0)")?;
+        stall.wait_for_stall()?;
+        let (error, took) = timed(&mut client, &insert(1), is_traced)?;
         assert_eq!(error, Some(WRITE_TIMEOUT), "traced: {is_traced}");
         assert_eq!(delays(took, TIMEOUT), 1, "traced: {is_traced}, {took:?}");
+        let (error, took) = timed(&mut client, &insert(2), is_traced)?;
+        assert_eq!((error, delays(took, TIMEOUT)), (None, 0), "traced: {is_traced}, {took:?}");
+        drop(stall);
+        // The node has acknowledged this write only after the commits that were queued before it.
+        client.run("INSERT INTO app.lww (k, c) VALUES (3, 0) USING CONSISTENCY ALL")?;
+        // A stamp after the deadline could replace the client's next write.
+        for (key, rows) in [(1, 0), (2, 1)] {
+            let select = format!("SELECT k FROM app.siblings WHERE k = {key} AND c = 0");
+            assert_eq!(client.rows_at(&select, Consistency::All)?.count(), rows, "row {key}");
+        }
+        cluster.finish()?;
     }
-    drop(stall);
-    for node in &cluster.nodes()[1..] {
-        let mut client = node.client()?;
-        settle("the late writes", || {
-            for key in [1, 2] {
-                let select = format!("SELECT k FROM app.siblings WHERE k = {key} AND c = 0");
-                ensure!(client.rows_at(&select, Consistency::One)?.count() == 1, "no row {key}");
-            }
-            Ok(())
-        })?;
-    }
-    cluster.finish()
+    Ok(())
 }
 
 #[test]
@@ -139,7 +141,11 @@ fn delays(took: Duration, delay: Duration) -> u128 {
 }
 
 /// Delays every `fdatasync` of a node until it is dropped.
-struct SlowFsync(Child);
+struct SlowFsync {
+    strace: Child,
+    /// The status file of the commit thread.
+    status: PathBuf,
+}
 
 impl SlowFsync {
     fn attach(node: &Node, delay: Duration) -> Result<Self> {
@@ -152,19 +158,36 @@ impl SlowFsync {
         let mut strace = Command::new("strace");
         strace.args(["-qq", "-o", "/dev/null", "-e", "trace=fdatasync", "-e"]);
         strace.arg(format!("inject=fdatasync:delay_exit={}", delay.as_micros()));
-        let slow = Self(strace.arg("-p").arg(commit.file_name()).stdin(Stdio::null()).spawn()?);
+        let strace = strace.arg("-p").arg(commit.file_name()).stdin(Stdio::null()).spawn()?;
+        let slow = Self { strace, status: commit.path().join("status") };
         settle("strace to attach", || {
-            let status = fs::read_to_string(commit.path().join("status"))?;
-            ensure!(status.contains(&format!("TracerPid:\t{}\n", slow.0.id())), "not attached");
+            let status = fs::read_to_string(&slow.status)?;
+            ensure!(
+                status.contains(&format!("TracerPid:\t{}\n", slow.strace.id())),
+                "not attached"
+            );
             Ok(())
         })?;
         Ok(slow)
+    }
+
+    /// Waits until the commit thread is held. Other system calls stop it too, but only briefly.
+    fn wait_for_stall(&self) -> Result<()> {
+        let mut previous: Option<String> = None;
+        settle("the stall", || {
+            let status = fs::read_to_string(&self.status)?;
+            let switches = status.lines().find(|line| line.starts_with("voluntary_ctxt_switches"));
+            let is_still = previous.as_deref() == switches;
+            previous = switches.map(str::to_owned);
+            ensure!(is_still && status.contains("tracing stop"), "the commit thread runs");
+            Ok(())
+        })
     }
 }
 
 impl Drop for SlowFsync {
     fn drop(&mut self) {
         // The kernel detaches a tracer that dies, and the thread continues.
-        let _ = self.0.kill().and_then(|()| self.0.wait());
+        let _ = self.strace.kill().and_then(|()| self.strace.wait());
     }
 }

@@ -162,7 +162,7 @@ pub(crate) async fn lead(seed: u64, focus: ChangeFocus, testbed: Testbed) -> tur
     // A write that a TRUNCATE has removed is dispatched again, and may then be refused.
     if !workload.is_truncated.get() {
         for wrong in workload.history.borrow().phantoms() {
-            testbed.ledger.is_wrong(wrong);
+            testbed.ledger.record_violation(wrong);
         }
     }
     Ok(())

@@ -38,7 +38,7 @@ pub(crate) fn metadata(hosts: &[Rc<Host>]) -> Option<Snapshot> {
 }
 
 /// Returns the metadata stored on a node.
-fn chosen(host: &Host) -> Option<ClusterMetadata> {
+pub(crate) fn chosen(host: &Host) -> Option<ClusterMetadata> {
     ClusterMetadata::decode(&chosen_bytes(host)?).ok()
 }
 
@@ -167,8 +167,12 @@ pub(crate) fn check_metadata(hosts: &[Rc<Host>], ledger: &Ledger) {
     let Some(metadata) = metadata(hosts) else { return };
     for (name, fate) in ledger.definitions.borrow().iter() {
         match (fate, metadata.table(KEYSPACE, name).is_some()) {
-            (WriteOutcome::Acknowledged, false) => ledger.is_wrong(format!("lost table {name}")),
-            (WriteOutcome::Refused, true) => ledger.is_wrong(format!("phantom table {name}")),
+            (WriteOutcome::Acknowledged, false) => {
+                ledger.record_violation(format!("lost table {name}"));
+            }
+            (WriteOutcome::Refused, true) => {
+                ledger.record_violation(format!("phantom table {name}"));
+            }
             _ => {}
         }
     }

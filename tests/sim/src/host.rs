@@ -1,6 +1,6 @@
 //! A simulated host: a node and the state that survives its crashes.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use server::auth::Credentials;
 use server::clock::{Clock, Random};
 use server::config::{ByteSize, Config, Machine};
 use server::faults::Fault;
-use server::node::{Environment, Pace, Threads, run_on};
+use server::node::{Environment, Order, Pace, Threads, run_on};
 use server::store::directory::Directory as _;
 use server::store::engine::EngineError;
 use server::store::open_in_memory;
@@ -74,6 +74,9 @@ const FULL: &str = "the disk is full";
 /// A part of the error message of a node whose disk may predate a purge.
 const TOO_OLD: &str = "--keep-old-rows";
 
+/// A part of the error message of a node that starts after its removal.
+const FORMER_MEMBER: &str = "a node that has left the cluster";
+
 /// The supervisor's delay before it restarts a node.
 const RESTART: Duration = Duration::from_millis(500);
 
@@ -105,7 +108,9 @@ pub(crate) struct Host {
     /// Extra commit latency, much more than [`SYNC_MAX`] while the disk is slow.
     slowness: watch::Sender<Duration>,
     stop: watch::Sender<bool>,
-    orders: watch::Sender<Option<MetadataChange>>,
+    orders: watch::Sender<Option<Order>>,
+    /// Each new value advances the monotonic clock.
+    skips: watch::Sender<Duration>,
     /// The node's configured weight in the ring.
     weight: Cell<u16>,
     /// The removal that a scenario has requested, until the simulated operator begins it.
@@ -120,6 +125,10 @@ pub(crate) struct Host {
     intact_store: Cell<Option<StoreId>>,
     /// Whether the node has exited on its own since its last start.
     has_ended: Cell<bool>,
+    /// Whether the script has started the node, in the runs without a supervisor.
+    is_on: Cell<bool>,
+    /// The error with which such a node has last exited.
+    exit_error: RefCell<Option<String>>,
     /// Number of disk replacements.
     new_disks: Cell<u32>,
     /// The secret file, in the runs that secure the cluster.
@@ -151,6 +160,7 @@ impl Host {
             clock: Arc::new(HostClock { skew_us: AtomicI64::new(skew_us) }),
             slowness: watch::Sender::new(Duration::ZERO),
             stop: watch::Sender::new(false),
+            skips: watch::Sender::new(Duration::ZERO),
             orders: watch::Sender::new(None),
             weight: Cell::new(WEIGHT),
             removal: Cell::new(None),
@@ -159,6 +169,8 @@ impl Host {
             next_disk: Cell::new(None),
             intact_store: Cell::new(None),
             has_ended: Cell::new(false),
+            is_on: Cell::new(false),
+            exit_error: RefCell::default(),
             new_disks: Cell::new(0),
             tls: is_secured.then(|| SimulatedTls::new(&[0])),
         })
@@ -167,6 +179,9 @@ impl Host {
     /// Runs the node until it is stopped; called for each start. A start that fails on a full disk
     /// is retried, as a supervisor would do. The operator empties a copy that is too old to run.
     pub(crate) async fn run(self: Rc<Self>) -> turmoil::Result {
+        if matches!(Plan::of(self.seed), Plan::Twins(_)) {
+            return self.run_unsupervised().await;
+        }
         loop {
             match self.start().await {
                 Err(error) if error.to_string().contains(FULL) => tokio::time::sleep(RESTART).await,
@@ -178,6 +193,11 @@ impl Host {
                     self.is_restart_due.set(true);
                     return Ok(());
                 }
+                // The operator is about to replace a former member.
+                Err(error) if error.to_string().contains(FORMER_MEMBER) => {
+                    self.has_ended.set(true);
+                    return Ok(());
+                }
                 ended => {
                     self.has_ended.set(true);
                     return ended;
@@ -186,25 +206,48 @@ impl Host {
         }
     }
 
+    async fn run_unsupervised(&self) -> turmoil::Result {
+        // A pending restart would kill the node at once.
+        if !self.is_restart_due.get() && self.is_on.take() {
+            let outcome = self.start().await;
+            self.exit_error.replace(outcome.err().map(|error| error.to_string()));
+            self.has_ended.set(true);
+            // This ends the remaining tasks, and closes their sockets.
+            self.is_restart_due.set(true);
+        }
+        std::future::pending().await
+    }
+
     async fn start(&self) -> turmoil::Result {
         self.starts.set(self.starts.get() + 1);
         self.has_ended.set(false);
         let mut stop = self.stop.subscribe();
         stop.mark_unchanged();
         let random = self.random();
-        if let Some(copy) = self.next_disk.take() {
+        let copy = self.next_disk.take();
+        let is_new = self.starts.get() == 1 && copy.is_none();
+        if let Some(copy) = copy {
             self.disk.replace_with(&copy);
             self.intact_store.set(None);
         }
         self.disk.set_slow(Plan::of(self.seed).has_slow_reads(self.seed));
         let opened = open_in_memory(&self.disk, &mut || random.next_u128())?;
-        if self.starts.get() == 1 {
+        if is_new {
             self.intact_store.set(copies::store(&self.disk));
         }
         let environment = self.environment(random);
+        let mut skips = self.skips.subscribe();
         let stopped = async move {
-            // The sender lives as long as the host.
-            let _ = stop.changed().await;
+            // The senders live as long as the host.
+            loop {
+                tokio::select! {
+                    biased;
+                    _ = stop.changed() => return,
+                    _ = skips.changed() => {}
+                }
+                let skipped = *skips.borrow();
+                tokio::time::advance(skipped).await;
+            }
         };
         Ok(run_on(self.config(), "simulated", opened, environment, stopped).await?)
     }
@@ -223,6 +266,17 @@ impl Host {
     /// Returns how often the node has refused to run, because its disk may predate a purge.
     pub(crate) fn refusals(&self) -> u32 {
         self.refusals.get()
+    }
+
+    /// Kills a node that has no supervisor, and starts it again if `is_on`.
+    pub(crate) fn switch(&self, is_on: bool) {
+        self.is_on.set(is_on);
+        self.is_restart_due.set(true);
+    }
+
+    /// Returns the error with which a node without a supervisor has last exited.
+    pub(crate) fn exit_error(&self) -> Option<String> {
+        self.exit_error.borrow().clone()
     }
 
     /// Requests a graceful shutdown.
@@ -292,7 +346,12 @@ impl Host {
 
     /// Makes the node propose a metadata change, if it is running.
     pub(crate) fn order(&self, change: MetadataChange) {
-        self.orders.send_replace(Some(change));
+        self.orders.send_replace(Some(Order::Change(Box::new(change))));
+    }
+
+    /// Runs `starling seed reform` on the node, if it is running.
+    pub(crate) fn reform(&self, stores: Vec<StoreId>) {
+        self.orders.send_replace(Some(Order::Reform(stores)));
     }
 
     /// Replaces the lines of the node's secret file, if it has one.
@@ -332,6 +391,11 @@ impl Host {
     /// Moves the wall clock forward or back by `by_us`. The monotonic clock is not affected.
     pub(crate) fn jump(&self, by_us: i64) {
         self.clock.skew_us.fetch_add(by_us, Ordering::Relaxed);
+    }
+
+    /// Advances the monotonic clock without running any task, as a pause does.
+    pub(crate) fn skip_time(&self, by: Duration) {
+        self.skips.send_replace(by);
     }
 
     /// Reads the node's wall clock.
@@ -396,6 +460,9 @@ impl Host {
         }
         if plan == Plan::Purges && Plan::merges(self.seed) {
             config.counters.receipt_age = RECEIPT_AGE;
+        }
+        if let Plan::Twins(focus) = plan {
+            focus.configure(&mut config);
         }
         if let Plan::Changes(focus) = plan {
             config.cdc = focus.config();

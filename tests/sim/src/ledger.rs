@@ -159,11 +159,11 @@ impl Ledger {
 
     /// Records a violated guarantee for a row.
     pub(crate) fn wrong(&self, row: RowId, wrong: impl fmt::Display) {
-        self.is_wrong(format!("{} {}: {wrong}", row.0.name(), row.1));
+        self.record_violation(format!("{} {}: {wrong}", row.0.name(), row.1));
     }
 
     /// Records any other violation.
-    pub(crate) fn is_wrong(&self, wrong: String) {
+    pub(crate) fn record_violation(&self, wrong: String) {
         self.record.note(format_args!("wrong {wrong}"));
         self.wrong.borrow_mut().push(wrong);
     }

@@ -46,6 +46,10 @@
 //! Those from 4 000 001 roll disks back; see [`RollbackFocus`].
 //! Those from 5 000 001 purge time series; see [`ExpiryFocus`].
 //! Those from 6 000 001 test materialized views; see [`crate::indexed`].
+//! Those from 7 000 001 start copies beside a live cluster; see [`TwinFocus`].
+//! Those from 8 000 001 pause a replica, or make it stale; see [`StaleStamp`].
+//! Those from 9 000 001 run [`Scenario::SickDisk`].
+//! Those from 10 000 001 run [`Scenario::WriteClock`].
 
 use std::time::Duration;
 
@@ -57,6 +61,7 @@ use crate::host::NODES;
 use crate::indexed::{FIRST_VIEW_SEED, IndexFocus};
 use crate::scenarios::{
     ConditionalScenario, ExpiryFocus, PURGE_AGE, ROLLBACK_PURGE_AGE, RollbackFocus, Scenario,
+    StaleStamp, TwinFocus,
 };
 use crate::tables::Table;
 
@@ -94,6 +99,8 @@ pub(crate) enum Plan {
     Rollbacks(RollbackFocus),
     /// Time series in a table with a short wait.
     Expiry(ExpiryFocus),
+    /// Copies of data directories that run beside a live cluster.
+    Twins(TwinFocus),
 }
 
 /// The cause of a ring partition move.
@@ -112,6 +119,18 @@ pub(crate) enum MoveCause {
 impl Plan {
     /// The plan of a seed.
     pub(crate) fn of(seed: u64) -> Self {
+        if let Some(focus) = TwinFocus::of(seed) {
+            return Self::Twins(focus);
+        }
+        if let Some(kind) = StaleStamp::of(seed) {
+            return Self::Scenario(Scenario::StaleStamp(kind));
+        }
+        if (9_000_001..=10_000_000).contains(&seed) {
+            return Self::Scenario(Scenario::SickDisk);
+        }
+        if (10_000_001..=11_000_000).contains(&seed) {
+            return Self::Scenario(Scenario::WriteClock);
+        }
         if let Some(focus) = IndexFocus::of(seed).filter(|_| seed >= FIRST_VIEW_SEED) {
             return Self::Indexed(focus);
         }
@@ -240,6 +259,7 @@ impl Plan {
                 | Self::Conditional(Focus::Scenario(_))
                 | Self::Changes(ChangeFocus::Scenario(_))
                 | Self::Rollbacks(_)
+                | Self::Twins(_)
         ) || matches!(self, Self::Expiry(focus) if focus.is_scripted())
     }
 
@@ -251,6 +271,7 @@ impl Plan {
             | Self::StandIns
             | Self::Indexed(IndexFocus::Stable | IndexFocus::Purges)
             | Self::Changes(ChangeFocus::Stable)
+            | Self::Twins(_)
             | Self::Rollbacks(_)
             | Self::Scenario(
                 Scenario::SpareRepair
@@ -264,10 +285,13 @@ impl Plan {
                 | Scenario::ReusedCounter
                 | Scenario::UnseenWrites
                 | Scenario::ClockAhead
+                | Scenario::WriteClock
                 | Scenario::PartialReads
                 | Scenario::CrossingClients
                 | Scenario::SharedAddress
                 | Scenario::StalledDelete
+                | Scenario::StaleStamp(_)
+                | Scenario::SickDisk
                 | Scenario::WholeBatches
                 | Scenario::LostDots
                 | Scenario::BusyStandIn
@@ -324,6 +348,7 @@ impl Plan {
                 | Scenario::ReusedCounter,
             )
             | Self::Indexed(IndexFocus::Purges)
+            | Self::Twins(TwinFocus::Removed)
             | Self::Conditional(Focus::Purges) => Some(PURGE_AGE),
             Self::Rollbacks(RollbackFocus::BeforePurge) => Some(ROLLBACK_PURGE_AGE),
             Self::Expiry(_) => Some(Duration::from_hours(2)),
@@ -357,6 +382,7 @@ impl Plan {
     pub(crate) fn scrub_interval(self) -> Duration {
         match self {
             Self::Unhinted
+            | Self::Twins(_)
             | Self::Rollbacks(_)
             | Self::Expiry(ExpiryFocus::Outage)
             | Self::Scenario(Scenario::IdleTables | Scenario::StaleRelay) => {

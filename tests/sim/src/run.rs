@@ -55,7 +55,8 @@ const ROWS_PER_MIB: u64 = 200;
 const FAULTS_MIN: u32 = 5;
 
 /// Logged errors that the injected faults are expected to cause.
-const LISTED: [&str; 4] = [
+const LISTED: [&str; 5] = [
+    "one data directory is a copy",
     "no other replica has them",
     "testing.planted: this node has a deliberate bug",
     "testing.forget_hints: replicas will miss",
@@ -122,6 +123,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         Plan::Indexed(_) => sim.client(writer::ADDRESS, indexed::lead(seed, testbed)),
         Plan::Changes(focus) => sim.client(writer::ADDRESS, changes::lead(seed, focus, testbed)),
         Plan::Expiry(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
+        Plan::Twins(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
         Plan::Rollbacks(focus) => sim.client(writer::ADDRESS, focus.lead(testbed)),
         _ => {
             sim.client(
@@ -156,7 +158,7 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
                 }
             }
         }
-        let stepped = sim.step().map_err(|error| anyhow!("{error}"));
+        let stepped = sim.step().map_err(|error| with_violations(&*error, &hosts, &ledger));
         if stepped.with_context(|| format!("after {:?}", sim.elapsed()))? {
             break;
         }
@@ -166,10 +168,12 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         copies::check_counter_actors(&hosts, &ledger);
     }
     for (node, _) in hosts.iter().enumerate().filter(|(_, host)| host.has_renewed_needlessly()) {
-        ledger.is_wrong(format!("node {node} has a new store id, although its disk is intact"));
+        ledger.record_violation(format!(
+            "node {node} has a new store id, although its disk is intact"
+        ));
     }
     for excess in copies::excesses(&hosts) {
-        ledger.is_wrong(excess);
+        ledger.record_violation(excess);
     }
     let wrong = ledger.wrong.borrow();
     ensure!(wrong.is_empty(), "{} promises broken: {}", wrong.len(), wrong.join("; "));
@@ -184,6 +188,22 @@ fn simulate(options: &Options, record: &Tracer) -> Result<RunStats> {
         settled: settling.map(|settling| settling.took).unwrap_or_default(),
         ..RunStats::default()
     })
+}
+
+/// Adds the known violations to the error that has ended a run. For example, nodes with diverged
+/// metadata stay apart, so the final reads fail before the other checks run.
+fn with_violations(
+    error: &dyn std::error::Error,
+    hosts: &[Rc<Host>],
+    ledger: &Ledger,
+) -> anyhow::Error {
+    copies::check_metadata(hosts, ledger);
+    let wrong = ledger.wrong.borrow().join("; ");
+    if wrong.is_empty() {
+        anyhow!("{error}")
+    } else {
+        anyhow!("promises broken: {wrong}; then {error}")
+    }
 }
 
 /// The convergence phase after all faults are healed.
@@ -226,7 +246,7 @@ impl Settling {
         let is_late = self.took > SETTLE_MAX;
         if is_late {
             for open in &open {
-                ledger.is_wrong(format!("not converged: {open}"));
+                ledger.record_violation(format!("not converged: {open}"));
             }
         }
         is_late || open.is_empty()

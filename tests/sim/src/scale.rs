@@ -1,4 +1,4 @@
-//! Experiments on large clusters, which `make prove-scale` runs. `docs/scaling.md` has the results.
+//! Experiments on large clusters, which `make prove-scale` runs. `docs/scaling.md` sums them up.
 //!
 //! ```text
 //! balance   the claim algorithm and the metadata encoding, without nodes

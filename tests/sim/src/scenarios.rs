@@ -42,14 +42,18 @@ mod rollbacks;
 mod securing;
 mod shared_address;
 mod shown_once;
+mod sick_disk;
 mod spare_repair;
 mod stale_actor;
 mod stale_relay;
 mod stale_source;
+mod stale_stamps;
 mod stalled_delete;
+mod twins;
 mod two_sides;
 mod unseen_writes;
 mod whole_batches;
+mod write_clock;
 
 use std::cell::RefCell;
 use std::fmt;
@@ -115,6 +119,8 @@ pub(crate) use self::ended_logs::EndedLogs;
 pub(crate) use self::expiry::{ExpiryFocus, WAIT_MIN};
 pub(crate) use self::purged::PURGE_AGE;
 pub(crate) use self::rollbacks::{ROLLBACK_PURGE_AGE, RollbackFocus};
+pub(crate) use self::stale_stamps::StaleStamp;
+pub(crate) use self::twins::TwinFocus;
 
 /// A scripted fault sequence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -171,6 +177,8 @@ pub(crate) enum Scenario {
     ClientOrder,
     /// One node's clock is far ahead while rows are purged.
     ClockAhead,
+    /// A node gives timestamps with a full or stalled disk, and after steps of its clock.
+    WriteClock,
     /// Clients write with the contexts of reads that returned only some siblings.
     PartialReads,
     /// Several clients write the same cells without waiting.
@@ -179,6 +187,10 @@ pub(crate) enum Scenario {
     SharedAddress,
     /// Range deletes follow writes whose disks stall.
     StalledDelete,
+    /// A replica would stamp a write too late, or on an outdated row.
+    StaleStamp(StaleStamp),
+    /// The disks of replicas are full, hang, or are behind with their flushes.
+    SickDisk,
     /// Reads of several parts: of keys that a replica has missed, and of one CQL partition while
     /// batches change all its parts.
     WholeBatches,
@@ -291,10 +303,13 @@ impl Testbed {
                 .and(whole_batches::run(self).await)
                 .and(overlapping_batches::run(self).await),
             Scenario::ClockAhead => clock_ahead::run(self).await,
+            Scenario::WriteClock => write_clock::run(self).await,
             Scenario::PartialReads => partial_reads::run(self).await,
             Scenario::CrossingClients => crossing_clients::run(self).await,
             Scenario::SharedAddress => shared_address::run(self).await,
+            Scenario::StaleStamp(kind) => kind.run(self).await,
             Scenario::StalledDelete => stalled_delete::run(self).await,
+            Scenario::SickDisk => sick_disk::run(self).await,
             Scenario::FailingRelay => failing_relay::run(self).await,
             Scenario::LostDots => lost_dots::run(self, clients).await,
             Scenario::BusyStandIn => busy_stand_in::run(self, clients).await,
@@ -316,7 +331,7 @@ impl Testbed {
         let until = turmoil::elapsed() + Duration::from_secs(30) + PURGE_AGE * 10;
         while !is_purged() {
             if turmoil::elapsed() > until {
-                return self.ledger.is_wrong("range tombstones are not purged".to_owned());
+                return self.ledger.record_violation("range tombstones are not purged".to_owned());
             }
             sleep(PURGE_AGE / 8).await;
         }

@@ -108,14 +108,18 @@ impl Experiment {
             "CREATE KEYSPACE IF NOT EXISTS {KEYSPACE} WITH replication = \
              {{'class': 'SimpleStrategy', 'replication_factor': {REPLICATION_FACTOR}}}"
         );
-        insist(&network, 0, &keyspace).await?;
+        retry_until_ok(&network, 0, &keyspace).await?;
         for table in TABLES {
-            insist(&network, 0, &table.definition("k int PRIMARY KEY, v int")).await?;
+            retry_until_ok(&network, 0, &table.definition("k int PRIMARY KEY, v int")).await?;
         }
         for node in 0..NODES {
             for table in TABLES {
-                insist(&network, node, &format!("SELECT k FROM {KEYSPACE}.{}", table.name()))
-                    .await?;
+                retry_until_ok(
+                    &network,
+                    node,
+                    &format!("SELECT k FROM {KEYSPACE}.{}", table.name()),
+                )
+                .await?;
             }
         }
         hosts[SLOW_NODE].slow_down(SLOW_DISK);
@@ -206,7 +210,7 @@ fn skew_between_nodes_us() -> i64 {
 }
 
 /// Repeats a statement at ALL until it succeeds.
-async fn insist(network: &HostNetwork, node: u8, statement: &str) -> Result<()> {
+async fn retry_until_ok(network: &HostNetwork, node: u8, statement: &str) -> Result<()> {
     for _ in 0..POLLS_MAX {
         if let Ok(mut client) = Client::connect(network, address(node)).await
             && let Ok(reply) = client.query(statement, Consistency::All).await

@@ -121,15 +121,15 @@ impl Writer {
         let tables = Plan::tables(self.seed);
         let definitions: Vec<_> = tables.iter().map(|table| self.form.definition(*table)).collect();
         for statement in [keyspace].iter().chain(&wide).chain(&kept).chain(&definitions) {
-            self.insist(statement, Consistency::Quorum).await?;
+            self.retry_until_ok(statement, Consistency::Quorum).await?;
         }
         if self.plan.writes_batches(self.seed) {
             for statement in batches::definitions() {
-                self.insist(&statement, Consistency::Quorum).await?;
+                self.retry_until_ok(&statement, Consistency::Quorum).await?;
             }
         }
         if self.plan.writes_elements(self.seed) {
-            self.insist(&elements::definition(), Consistency::Quorum).await?;
+            self.retry_until_ok(&elements::definition(), Consistency::Quorum).await?;
         }
         self.await_tables().await?;
         let ledger = Rc::clone(&self.ledger);
@@ -458,7 +458,8 @@ impl Writer {
     }
 
     async fn check_row(&mut self, row: RowId) -> Result<()> {
-        let Reply::Rows(rows) = self.insist(&self.form.select(row, "v"), Consistency::All).await?
+        let Reply::Rows(rows) =
+            self.retry_until_ok(&self.form.select(row, "v"), Consistency::All).await?
         else {
             bail!("a SELECT did not return a row set");
         };
@@ -542,7 +543,7 @@ impl Writer {
     }
 
     /// Retries a statement on any node until it succeeds.
-    async fn insist(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
+    async fn retry_until_ok(&mut self, statement: &str, level: Consistency) -> Result<Reply> {
         let mut last = None;
         for _ in 0..TRIES_MAX {
             match self.ask(statement, level).await {

@@ -26,7 +26,11 @@ const INDEXED: Seeds = Seeds { first: 2_000_001, quick: 12, all: 60 };
 const CHANGES: Seeds = Seeds { first: 3_000_001, quick: 9, all: 54 };
 const ROLLBACKS: Seeds = Seeds { first: 4_000_001, quick: 8, all: 48 };
 const EXPIRY: Seeds = Seeds { first: 5_000_001, quick: 9, all: 45 };
+const SICK_DISKS: Seeds = Seeds { first: 9_000_001, quick: 2, all: 8 };
 const VIEWS: Seeds = Seeds { first: 6_000_001, quick: 6, all: 42 };
+const TWINS: Seeds = Seeds { first: 7_000_001, quick: 6, all: 48 };
+const STAMPS: Seeds = Seeds { first: 8_000_001, quick: 4, all: 16 };
+const WRITE_CLOCKS: Seeds = Seeds { first: 10_000_001, quick: 1, all: 6 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;
@@ -66,6 +70,11 @@ fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
 }
 
 #[test]
+fn a_sick_disk_fails_no_write() -> Result<()> {
+    SICK_DISKS.check_first()
+}
+
+#[test]
 fn views_equal_their_tables_under_all_faults() -> Result<()> {
     VIEWS.check_first()
 }
@@ -76,8 +85,23 @@ fn consumers_get_every_change_under_all_faults() -> Result<()> {
 }
 
 #[test]
+fn copies_do_not_harm_the_live_cluster() -> Result<()> {
+    TWINS.check_first()
+}
+
+#[test]
 fn rolled_back_disks_lose_no_write() -> Result<()> {
     ROLLBACKS.check_first()
+}
+
+#[test]
+fn paused_and_stale_replicas_undo_no_write() -> Result<()> {
+    STAMPS.check_first()
+}
+
+#[test]
+fn timestamps_neither_freeze_nor_stay_ahead() -> Result<()> {
+    WRITE_CLOCKS.check_first()
 }
 
 #[test]
@@ -122,6 +146,11 @@ mod long {
     }
 
     #[test]
+    fn a_sick_disk_fails_no_write() -> Result<()> {
+        SICK_DISKS.check_rest()
+    }
+
+    #[test]
     fn views_equal_their_tables_under_all_faults() -> Result<()> {
         VIEWS.check_rest()
     }
@@ -132,8 +161,23 @@ mod long {
     }
 
     #[test]
+    fn copies_do_not_harm_the_live_cluster() -> Result<()> {
+        TWINS.check_rest()
+    }
+
+    #[test]
     fn rolled_back_disks_lose_no_write() -> Result<()> {
         ROLLBACKS.check_rest()
+    }
+
+    #[test]
+    fn paused_and_stale_replicas_undo_no_write() -> Result<()> {
+        STAMPS.check_rest()
+    }
+
+    #[test]
+    fn timestamps_neither_freeze_nor_stay_ahead() -> Result<()> {
+        WRITE_CLOCKS.check_rest()
     }
 
     #[test]

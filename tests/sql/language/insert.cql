@@ -64,8 +64,11 @@ INSERT INTO t (k, c) VALUES (1, ?);
 --! 2200 Invalid amount of bind variables: 1 markers in the statement, 0 values
 INSERT INTO t (k, c) VALUES (:a, :b);
 --! 2200 Invalid amount of bind variables: 2 markers in the statement, 0 values
-INSERT INTO t (k, c) VALUES (1, 2), (3, 4);
---! 2000 line 1:35: expected the end of the statement, found `,`
+INSERT INTO t (k, c) VALUES (71, 2), (73, 4), (71, 1);
+SELECT k, c FROM t WHERE k IN (71, 73);
+--> 71 | 1
+--> 71 | 2
+--> 73 | 4
 INSERT INTO t (k, c) VALUES ((int) 5, (int) 6);
 SELECT * FROM t WHERE k = 5;
 --> 5 | 6 | null | null

@@ -19,10 +19,12 @@ SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = 'ks1';
 ALTER KEYSPACE IF EXISTS nowhere WITH durable_writes = true;
 ALTER KEYSPACE nowhere WITH durable_writes = true;
 --! 2200 Keyspace 'nowhere' doesn't exist
-CREATE KEYSPACE bad1;
---! 2000 line 1:21: expected WITH, found `;`
-CREATE KEYSPACE bad2 WITH durable_writes = true;
---! 2200 Missing mandatory option 'replication'
+CREATE KEYSPACE plain;
+DROP KEYSPACE plain;
+CREATE KEYSPACE plain WITH durable_writes = true;
+SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = 'plain';
+--> {'class': 'org.apache.cassandra.locator.NetworkTopologyStrategy', 'datacenter1': '1'}
+DROP KEYSPACE plain;
 CREATE KEYSPACE ks4 WITH replication = {'class': 'SimpleStrategy'};
 SELECT replication FROM system_schema.keyspaces WHERE keyspace_name = 'ks4';
 --> {'class': 'org.apache.cassandra.locator.SimpleStrategy', 'replication_factor': '1'}

@@ -127,3 +127,54 @@ SELECT count(*) FROM by_v;
 DROP MATERIALIZED VIEW some;
 DROP MATERIALIZED VIEW by_v;
 DROP TABLE t;
+-- The short forms of Cassandra 3 and ScyllaDB.
+CREATE TABLE items (k int, c int, city text, price decimal, PRIMARY KEY (k, c))
+    WITH CLUSTERING ORDER BY (c DESC);
+CREATE MATERIALIZED VIEW by_city AS SELECT price FROM items WHERE city IS NOT NULL
+    PRIMARY KEY (city, k, c) WITH CLUSTERING ORDER BY (k DESC);
+CREATE MATERIALIZED VIEW by_price AS SELECT * FROM items WHERE price IS NOT NULL
+    PRIMARY KEY (k, price, c) WITH CLUSTERING ORDER BY (c ASC, k DESC);
+CREATE MATERIALIZED VIEW swapped AS SELECT k FROM items PRIMARY KEY (c, k);
+INSERT INTO items (k, c, city, price) VALUES (1, 1, 'a', 19.90);
+INSERT INTO items (k, c, city, price) VALUES (1, 2, 'a', 19.9);
+INSERT INTO items (k, c, city, price) VALUES (2, 1, 'a', 0.00);
+INSERT INTO items (k, c, city, price) VALUES (1, 3, '', 100.00);
+SELECT * FROM by_city WHERE city = 'a';
+--> a | 2 | 1 | 0.00
+--> a | 1 | 2 | 19.9
+--> a | 1 | 1 | 19.90
+SELECT * FROM swapped WHERE c = 3;
+--> 3 | 1
+-- A decimal keeps its scale, but is sorted and grouped by its value.
+SELECT price, c FROM by_price WHERE k = 1;
+--> 19.90 | 1
+--> 19.9 | 2
+--> 100.00 | 3
+SELECT price, count(*), sum(price) FROM by_price WHERE k = 1 AND price <= 19.9 GROUP BY price;
+--> 19.90 | 2 | 39.80
+SELECT JSON price FROM by_price WHERE k = 2 AND price = 0;
+--> {"price": 0.00}
+-- The empty key has the minimum token. It is in the first range of the ring, and in no other.
+SELECT k, c FROM by_city WHERE city = '';
+--> 1 | 3
+SELECT c FROM by_city WHERE token(city) > -9223372036854775808 AND token(city) < token('a');
+--> 3
+SELECT count(*) FROM by_city WHERE token(city) > token('a') AND token(city) <= -9223372036854775808;
+--> 0
+SELECT DISTINCT city FROM by_city WHERE token(city) > token('');
+--> a
+-- Only a constant relation keeps rows out of the view's entries.
+CREATE TABLE log (day date, level text, id int, PRIMARY KEY (day, level, id))
+    WITH CLUSTERING ORDER BY (level DESC, id ASC);
+INSERT INTO log (day, level, id) VALUES ('2020-01-01', 'error', 1);
+CREATE MATERIALIZED VIEW past AS SELECT * FROM log WHERE day < toDate(now()) AND level LIKE 'err%'
+    AND (level, id) < ('error', 4) AND id != 2 PRIMARY KEY ((id, level), day);
+SELECT id FROM past;
+--> 1
+INSERT INTO log (day, level, id) VALUES ('2020-01-01', 'error', 2);
+INSERT INTO log (day, level, id) VALUES ('2020-01-01', 'error', 3);
+INSERT INTO log (day, level, id) VALUES ('2020-01-01', 'error', 4);
+INSERT INTO log (day, level, id) VALUES ('2020-01-01', 'debug', 3);
+INSERT INTO log (day, level, id) VALUES ('2999-01-01', 'error', 3);
+SELECT count(*), sum(id) FROM past;
+--> 2 | 4

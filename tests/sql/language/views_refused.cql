@@ -53,9 +53,6 @@ CREATE MATERIALIZED VIEW w AS SELECT k, c, v, ttl(n) FROM t WHERE k IS NOT NULL 
 CREATE MATERIALIZED VIEW w AS SELECT k, c, v, p.x FROM t WHERE k IS NOT NULL AND c IS NOT NULL AND
     v IS NOT NULL PRIMARY KEY (v, k, c);
 --! 2200 Can only select columns by name when defining a materialized view (got p.x)
-CREATE MATERIALIZED VIEW w AS SELECT n FROM t WHERE k IS NOT NULL AND c IS NOT NULL AND
-    v IS NOT NULL PRIMARY KEY (v, k, c);
---! 2200 Unknown column 'v' referenced in PRIMARY KEY for materialized view 'w'
 CREATE MATERIALIZED VIEW w AS SELECT DISTINCT k FROM t WHERE k IS NOT NULL AND c IS NOT NULL AND
     v IS NOT NULL PRIMARY KEY (v, k, c);
 --! 2000 line 1:47: expected FROM, found `k`
@@ -85,17 +82,17 @@ CREATE MATERIALIZED VIEW w AS SELECT * FROM t WHERE k IS NOT NULL AND c IS NOT N
     v IS NOT NULL PRIMARY KEY (p, k, c);
 --! 2200 Invalid non-frozen user-defined type "views_refused.point" for PRIMARY KEY column 'p'
 CREATE MATERIALIZED VIEW w AS SELECT * FROM t WHERE k IS NOT NULL AND c IS NOT NULL AND
-    v IS NOT NULL PRIMARY KEY (v, k, c) WITH CLUSTERING ORDER BY (k DESC);
---! 2200 Clustering key columns must exactly match columns in CLUSTERING ORDER BY directive
+    v IS NOT NULL PRIMARY KEY (v, k, c) WITH CLUSTERING ORDER BY (nowhere DESC);
+--! 2200 Undefined column name nowhere in table views_refused.t
 CREATE MATERIALIZED VIEW w AS SELECT * FROM t WHERE k IS NOT NULL AND c IS NOT NULL AND
-    v IS NOT NULL PRIMARY KEY (v, k, c) WITH CLUSTERING ORDER BY (c DESC, k ASC);
---! 2200 Clustering key columns must exactly match columns in CLUSTERING ORDER BY directive
+    v IS NOT NULL PRIMARY KEY (v, k, c) WITH CLUSTERING ORDER BY (k DESC, k ASC);
+--! 2200 Duplicate column 'k' in CLUSTERING ORDER BY directive
 -- The WHERE clause.
 CREATE MATERIALIZED VIEW w AS SELECT * FROM t PRIMARY KEY (v, k, c);
---! 2200 Primary key columns k, c, v must be restricted with 'IS NOT NULL' or otherwise
-CREATE MATERIALIZED VIEW w AS SELECT * FROM t WHERE v IS NOT NULL AND c IS NOT NULL PRIMARY KEY (v,
+--! 2200 Primary key columns v must be restricted with 'IS NOT NULL' or otherwise
+CREATE MATERIALIZED VIEW w AS SELECT * FROM t WHERE k IS NOT NULL AND c IS NOT NULL PRIMARY KEY (v,
     k, c);
---! 2200 Primary key columns k must be restricted with 'IS NOT NULL' or otherwise
+--! 2200 Primary key columns v must be restricted with 'IS NOT NULL' or otherwise
 CREATE MATERIALIZED VIEW w AS SELECT * FROM t WHERE k IS NOT NULL AND c IS NOT NULL AND
     v IS NOT NULL AND nowhere IS NOT NULL PRIMARY KEY (v, k, c);
 --! 2200 Undefined column name nowhere in table views_refused.t

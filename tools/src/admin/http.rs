@@ -245,6 +245,10 @@ impl Connection {
             let message = format!("TLS failed: {failure}{}", self.access.tls_hint(&failure));
             return AdminError::Refused { node, message };
         }
+        if matches!(error, ureq::Error::Protocol(_)) {
+            let why = format!("{error}. This command needs the admin port, usually {ADMIN_PORT}");
+            return AdminError::Unreachable { node, why };
+        }
         // A node that listens on its machine's own address does not listen on the default host.
         let is_default = node == format!("{DEFAULT_HOST}:{ADMIN_PORT}");
         let hint =
@@ -369,6 +373,13 @@ mod tests {
         let answer = Answer::get(&args, "/").unwrap();
         let error = answer.text(&args, |_: Vec<u8>| String::new()).unwrap_err();
         assert_eq!(error.exit(), Exit::Failed);
+    }
+
+    #[test]
+    fn a_port_of_another_protocol_is_explained() {
+        let (args, _asked) = node("this is not HTTP\r\n\r\n");
+        let error = Answer::get(&args, "/").err().unwrap();
+        assert!(error.to_string().ends_with("needs the admin port, usually 7080"), "{error}");
     }
 
     #[test]

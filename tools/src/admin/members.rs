@@ -1,10 +1,12 @@
 //! `starling leave`, `remove` and `stay`: change the membership and show the resulting data
 //! movement.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use api::{MemberRequest, MembershipPlan, Status};
 use shell::Exit;
+use shell::common::host::ADMIN_PORT;
 use shell::common::print::Table;
 use shell::common::screen::note;
 
@@ -13,6 +15,9 @@ use super::{AdminArgs, ended};
 
 /// The polling interval of `--wait`.
 const PAUSE: Duration = Duration::from_millis(500);
+
+/// How often another member is polled until it knows that the contacted node has left.
+const CONFIRM_POLLS: usize = 20;
 
 /// `starling leave`.
 #[derive(Debug, Clone, clap::Args)]
@@ -67,8 +72,15 @@ fn is_done(status: &Status, leaves: bool) -> bool {
 
 /// Runs `starling leave`.
 pub fn leave(args: &LeaveArgs) -> Exit {
-    let end = if args.node.is_some() { End::Gone } else { End::NoResponse };
-    run(&args.plan, "/api/members/leave", args.node.as_deref(), false, end)
+    // A node with little data may be gone before the first poll.
+    let before = match args.plan.wait.then(|| status(&args.plan.admin)).transpose() {
+        Ok(before) => before,
+        Err(error) => return ended(Err(error)),
+    };
+    let node = args.node.as_deref();
+    let own = before.filter(|status| node.is_none_or(|node| is_contacted(status, node)));
+    let end = own.as_ref().map_or(End::Gone, End::NoResponse);
+    run(&args.plan, "/api/members/leave", node, false, end)
 }
 
 /// Runs `starling remove`.
@@ -82,18 +94,18 @@ pub fn stay(args: &StayArgs) -> Exit {
 }
 
 /// What `--wait` waits for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+#[derive(Debug, Clone, Copy)]
+enum End<'a> {
     /// No moves remain.
     Still,
     /// No node is leaving.
     Gone,
     /// Like `Gone`, but the contacted node is the one that leaves, so the wait also ends when it
-    /// stops responding.
-    NoResponse,
+    /// stops responding. This is its status before the command.
+    NoResponse(&'a Status),
 }
 
-fn run(plan: &PlanArgs, path: &str, node: Option<&str>, accept_loss: bool, end: End) -> Exit {
+fn run(plan: &PlanArgs, path: &str, node: Option<&str>, accept_loss: bool, end: End<'_>) -> Exit {
     let request =
         MemberRequest { node: node.map(str::to_owned), dry_run: plan.dry_run, accept_loss };
     let answer = Answer::post(&plan.admin, path, &request);
@@ -108,21 +120,62 @@ fn run(plan: &PlanArgs, path: &str, node: Option<&str>, accept_loss: bool, end: 
     if plan.wait && exit == Exit::Done { wait(&plan.admin, end) } else { exit }
 }
 
-fn wait(admin: &AdminArgs, end: End) -> Exit {
+fn wait(admin: &AdminArgs, end: End<'_>) -> Exit {
     let mut reported = Vec::new();
     loop {
         std::thread::sleep(PAUSE);
-        match Answer::get(admin, "/api/status").and_then(Answer::read_as::<Status>) {
-            Ok((status, _)) if is_done(&status, end != End::Still) => return Exit::Done,
-            Ok((status, _)) if status.moves != reported => {
-                note(&status.moves.join("; "));
-                reported = status.moves;
+        let status = match (status(admin), end) {
+            (Ok(status), _) => status,
+            (Err(AdminError::Unreachable { .. }), End::NoResponse(before)) => {
+                return confirm_left(admin, before);
             }
-            Ok(_) => {}
-            Err(AdminError::Unreachable { .. }) if end == End::NoResponse => return Exit::Done,
-            Err(error) => return ended(Err(error)),
+            (Err(error), _) => return ended(Err(error)),
+        };
+        if is_done(&status, !matches!(end, End::Still)) {
+            return Exit::Done;
+        }
+        if status.moves != reported {
+            note(&status.moves.join("; "));
+            reported = status.moves;
         }
     }
+}
+
+fn status(admin: &AdminArgs) -> Result<Status, AdminError> {
+    Ok(Answer::get(admin, "/api/status")?.read_as()?.0)
+}
+
+/// Whether `node` names the member that has reported `status`.
+fn is_contacted(status: &Status, node: &str) -> bool {
+    let own = status.members.iter().find(|member| member.host_id == status.host_id);
+    own.is_some_and(|own| api::names_member(node, &own.host_id, &own.address, &own.cql))
+}
+
+/// Asks another member whether the contacted node has left, because a crash looks the same.
+fn confirm_left(admin: &AdminArgs, before: &Status) -> Exit {
+    let other = other_member(admin, before);
+    for _ in 0..CONFIRM_POLLS {
+        let now = other.as_ref().and_then(|other| status(other).ok());
+        let Some(now) = now.filter(|now| now.cluster_id == before.cluster_id) else {
+            note("warning: the node has stopped: check with `starling status` that it has left");
+            return Exit::Done;
+        };
+        if now.members.iter().all(|it| it.host_id != before.host_id || it.role == "lost") {
+            return Exit::Done;
+        }
+        std::thread::sleep(PAUSE);
+    }
+    note("the node has stopped before it has left: start it again to continue");
+    Exit::Unreachable
+}
+
+/// Returns the options for a live replica, which is assumed to have the same admin port.
+fn other_member(admin: &AdminArgs, status: &Status) -> Option<AdminArgs> {
+    let mut others = status.members.iter().filter(|member| member.host_id != status.host_id);
+    let other = others.find(|member| member.is_up() && member.role == "replica")?;
+    let mut address: SocketAddr = other.address.parse().ok()?;
+    address.set_port(admin.host.at(ADMIN_PORT).rsplit(':').next()?.parse().ok()?);
+    Some(AdminArgs { host: address.to_string().parse().ok()?, ..admin.clone() })
 }
 
 fn layout(plan: &MembershipPlan) -> String {

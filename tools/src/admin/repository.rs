@@ -29,7 +29,7 @@ impl KeyArgs {
         location.create_directory()?;
         let repository = connect(location)?;
         if let Some(key) = &key {
-            repository.create_key(key)?;
+            repository.create_key(key, note_waiting)?;
         }
         repository.unlock(key.as_ref())
     }
@@ -51,7 +51,7 @@ pub(super) fn protect(
 }
 
 pub(super) fn note_waiting() {
-    note("waiting for the deletion of other backups");
+    note("waiting for the deletion of other backups, or for another first backup");
 }
 
 pub(super) fn read_key(path: &Path) -> Result<EncryptionKey, RepositoryError> {

@@ -90,6 +90,8 @@ enum RestoreError {
     Node(#[from] AdminError),
     #[error("{0}. Run the same command again to finish the restore")]
     Interrupted(AdminError),
+    #[error("all tables were restored except these:\n{}", refusals.join("\n"))]
+    Partial { output: String, refusals: Vec<String> },
 }
 
 /// Runs `starling restore`.
@@ -123,6 +125,10 @@ pub fn restore(args: &RestoreArgs, open: OpenBackup) -> Exit {
         },
         Err(RestoreError::Node(error)) => ended(Err(error)),
         Err(error) => {
+            if let RestoreError::Partial { output, .. } = &error {
+                // The command fails in any case.
+                let _ = data(output);
+            }
             note(&error.to_string());
             match error {
                 RestoreError::Interrupted(error) => error.exit(),

@@ -93,7 +93,7 @@ fn head(status: &Status, width: usize, releases: Vec<String>) -> String {
     text
 }
 
-/// Returns the readiness line, followed by the problems and moves.
+/// Returns the readiness line, followed by the problems, moves and advice.
 fn findings(status: &Status) -> Vec<String> {
     let reason = Some(&status.reason).filter(|reason| !reason.is_empty());
     // For a ready node, the reason only summarizes some of the problems.
@@ -105,7 +105,7 @@ fn findings(status: &Status) -> Vec<String> {
         Some(format!("{} is down since {}", member.address, since.format("%F %T UTC")))
     });
     let lines = std::iter::once(first).chain(status.problems.iter().cloned()).chain(outages);
-    lines.chain(status.moves.iter().cloned()).collect()
+    lines.chain(status.moves.iter().chain(&status.advice).cloned()).collect()
 }
 
 /// Returns a line for each release with the nodes that run it. There are none if the contacted
@@ -124,30 +124,37 @@ fn releases(status: &Status) -> Vec<String> {
     lines.collect()
 }
 
-/// Returns an empty table with these columns, and with `name` if any member has one.
-fn member_table(status: &Status, columns: &[&str]) -> Table {
-    let has_names = status.members.iter().any(|member| member.name.is_some());
-    Table::new(columns.iter().copied().chain(has_names.then_some("name")))
+fn has_names(status: &Status) -> bool {
+    status.members.iter().any(|member| member.name.is_some())
+}
+
+fn has_data(status: &Status) -> bool {
+    status.members.iter().any(|member| member.data_share.is_some())
+}
+
+fn data_share(member: &MemberStatus) -> Option<String> {
+    member.data_share.map(|share| format!("{:.1}%", 100.0 * share))
 }
 
 fn members(status: &Status) -> String {
-    let mut table = member_table(
-        status,
-        &[
-            "state",
-            "address",
-            "cql",
-            "datacenter",
-            "rack",
-            "partitions",
-            "role",
-            "seed",
-            "clock ms",
-            "host id",
-            "store id",
-            "release",
-        ],
-    );
+    let has_names = has_names(status);
+    let mut columns = vec![
+        "state",
+        "address",
+        "cql",
+        "datacenter",
+        "rack",
+        "partitions",
+        "role",
+        "seed",
+        "clock ms",
+        "host id",
+        "store id",
+        "release",
+    ];
+    columns.extend(has_names.then_some("name"));
+    columns.extend(has_data(status).then_some("data"));
+    let mut table = Table::new(columns);
     for member in &status.members {
         let is_seed = status.acceptors.contains(&member.store_id);
         let cells = [
@@ -164,7 +171,8 @@ fn members(status: &Status) -> String {
             &member.store_id,
             member.version.as_deref().unwrap_or("unknown"),
         ];
-        table.line(cells.into_iter().chain(member.name.as_deref()));
+        let name = has_names.then(|| member.name.as_deref().unwrap_or_default());
+        table.line(cells.into_iter().chain(name).chain(data_share(member).as_deref()));
     }
     for numbers in [5, 8] {
         table.align_right(numbers);
@@ -172,19 +180,21 @@ fn members(status: &Status) -> String {
     table.text()
 }
 
-/// Lists the members under a heading for each rack, with their shares of their data center.
+/// Lists the members under a heading for each rack, with their shares of the data. Without a
+/// keyspace, it shows their shares of the ring.
 fn members_by_rack(status: &Status) -> String {
     let mut members: Vec<&MemberStatus> = status.members.iter().collect();
     members.sort_by_key(|member| (&member.datacenter, &member.rack));
-    let mut table =
-        member_table(status, &["state", "address", "owns", "role", "clock ms", "host id"]);
+    let share = if has_data(status) { "data" } else { "owns" };
+    let columns = ["state", "address", share, "role", "clock ms", "host id"];
+    let mut table = Table::new(columns.into_iter().chain(has_names(status).then_some("name")));
     for member in &members {
         let near = members.iter().filter(|other| other.datacenter == member.datacenter);
         let whole = near.map(|other| other.partitions).sum();
         let cells = [
             &member.state,
             &member.address,
-            &percentage(member.partitions, whole),
+            &data_share(member).unwrap_or_else(|| percentage(member.partitions, whole)),
             &member.role,
             &skew(status, member),
             &member.host_id,

@@ -2,6 +2,8 @@
 
 mod command;
 mod file;
+mod input_watch;
+mod spawn;
 mod stdout;
 
 use std::io;

@@ -4,7 +4,6 @@
 //! nodes in the data center of the first contact point coordinate requests.
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, ToSocketAddrs as _};
 
 use driver::scylla::policies::load_balancing::DefaultPolicy;
 use driver::{Builder, Session};
@@ -38,16 +37,11 @@ impl Connection {
         if !level.is_local() || nodes.iter().all(|node| node.datacenter == nodes[0].datacenter) {
             return Ok(Self { session, datacenter: None });
         }
-        let addresses = contacts.iter().filter_map(|it| it.to_socket_addrs().ok()).flatten();
-        let node_at = |address: SocketAddr| {
-            nodes.iter().find(|it| SocketAddr::new(it.address.ip(), it.address.port()) == address)
-        };
-        let names: Vec<_> = addresses.filter_map(|it| node_at(it)?.datacenter.clone()).collect();
+        let contacted = session.contacted().await;
+        let names: Vec<_> = contacted.iter().filter_map(|it| it.datacenter.clone()).collect();
         let shown = contacts.join(", ");
         let Some(name) = names.first().cloned() else {
-            warn(&format!(
-                "{level} uses any data center, because no node advertises the address {shown}"
-            ));
+            warn(&format!("{level} uses any data center, because the node at {shown} is unknown"));
             return Ok(Self { session, datacenter: None });
         };
         if names.iter().any(|other| *other != name) {

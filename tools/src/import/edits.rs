@@ -8,16 +8,17 @@
 //! | merge | The row is assigned. A counter is incremented by the difference, or deleted. |
 //! | siblings | Each version is inserted. The first replaces those that the target has. |
 //!
-//! The row marker has no time that CQL reports. It gets the stamp of the oldest cell, so a delete
-//! that covers any cell covers it too, and it does not outlive that cell.
+//! The columns that only the target has keep their values. [`marker`] decides the row marker.
 
 use std::collections::BTreeSet;
 
 use bytes::{BufMut as _, Bytes};
+use shell::common::table::Scope;
 use types::collection::elements;
 use types::{CqlType, ValueError};
 
 use super::layout::{Field, Layout};
+use super::marker;
 use super::row::{Cell, Row, Stamp, Version, normal};
 
 /// By how much an earlier import may have raised the write time of a list.
@@ -30,6 +31,8 @@ pub(super) enum Verb {
     Insert,
     /// Assigns columns.
     Set,
+    /// Writes a version of a siblings table, with the marker and other columns of an existing one.
+    Derive,
     /// Adds to sets and maps, prepends to lists, and assigns fields of user-defined types.
     Add,
     /// Removes elements from sets, and keys from maps.
@@ -84,14 +87,15 @@ pub(super) fn edits(
     is_batched: bool,
 ) -> Result<Vec<Edit>, ValueError> {
     if layout.target.keeps_siblings() {
-        return Ok(row.versions.iter().rev().flat_map(|it| of_sibling(it, row.marker)).collect());
+        return Ok(of_siblings(layout, row, present.is_some()));
     }
     let cells = || layout.fields.iter().zip(&row.versions[0]);
     let ordinary = || cells().filter(|(it, _)| !it.is_counter).filter_map(|(_, it)| it.as_ref());
-    let marker = Stamp::oldest(ordinary().map(|cell| cell.stamp)).unwrap_or(row.marker);
+    let oldest = marker::guess(layout, row);
     let mut edits = Edits { is_batched, ..Edits::default() };
     if ordinary().next().is_some() || (row.has_only_key() && layout.has_inserts()) {
-        edits.assigned.push(Edit { verb: Verb::Insert, stamp: marker, values: Vec::new() });
+        let insert = |stamp| Edit { verb: Verb::Insert, stamp, values: Vec::new() };
+        edits.assigned.extend(marker::choose(layout, row, present.is_some()).map(insert));
     }
     for (index, (field, cell)) in cells().enumerate() {
         let old = present.and_then(|row| row.versions[0][index].as_ref());
@@ -119,14 +123,14 @@ pub(super) fn edits(
             }
             Some(cell) if cell.elements.is_empty() => edits.assign(index, cell),
             Some(cell) => {
-                edits.clear(index, marker);
+                edits.clear(index, oldest);
                 edits.add((index, field), cell)?;
             }
             None => match old {
                 Some(_) if field.is_counter => {
                     edits.assigned.push(Edit::bare(Verb::Reset(index), 0));
                 }
-                Some(_) if !layout.is_lww() => edits.clear(index, marker),
+                Some(_) if !layout.is_lww() => edits.clear(index, oldest),
                 Some(old) if stale == Stale::Remove => edits.clear(index, above(old)),
                 _ => {}
             },
@@ -136,16 +140,39 @@ pub(super) fn edits(
     Ok(edits.assigned)
 }
 
-/// Inserts a whole version with its longest TTL, and then shortens the TTLs of some columns.
-fn of_sibling(version: &Version, marker: Stamp) -> Vec<Edit> {
-    let stamps = version.iter().flatten().map(|cell| cell.stamp);
-    let stamp = stamps.max_by_key(|stamp| stamp.expiry).unwrap_or(marker);
+/// Writes the versions of a row, from the oldest to the newest.
+fn of_siblings(layout: &Layout, row: &Row, is_present: bool) -> Vec<Edit> {
+    // Static columns count as absent if only the target's own ones have values.
+    let has_extras =
+        (is_present || layout.scope == Scope::Statics) && layout.extra_columns().next().is_some();
+    let mut edits = Vec::new();
+    for version in row.versions.iter().rev() {
+        let longest = version.iter().flatten().map(|it| it.stamp).max_by_key(|it| it.expiry);
+        let is_first = edits.is_empty();
+        let (verb, stamp) = match (longest, marker::choose(layout, row, is_present)) {
+            (None, _) => (Verb::Insert, row.marker),
+            // An INSERT keeps other columns only if it has a context.
+            (Some(longest), _) if has_extras && !(is_first && is_present) => {
+                (Verb::Derive, longest)
+            }
+            (Some(longest), None) if is_first => (Verb::Derive, longest),
+            (_, Some(chosen)) if is_first && chosen != marker::guess(layout, row) => {
+                (Verb::Insert, chosen)
+            }
+            (Some(longest), _) => (Verb::Insert, longest),
+        };
+        edits.extend(of_version(version, verb, stamp));
+    }
+    edits
+}
+
+/// Writes a whole version with one TTL, and then shortens the TTLs of some columns.
+fn of_version(version: &Version, verb: Verb, stamp: Stamp) -> Vec<Edit> {
     let value = |(index, cell): (usize, &Option<Cell>)| {
         ((index, 0), cell.as_ref().map(|cell| cell.value.clone()))
     };
     let values = version.iter().enumerate().map(value).collect();
-    let mut edits =
-        Edits { assigned: vec![Edit { verb: Verb::Insert, stamp, values }], ..Edits::default() };
+    let mut edits = Edits { assigned: vec![Edit { verb, stamp, values }], ..Edits::default() };
     for (index, cell) in version.iter().enumerate() {
         cell.as_ref().filter(|cell| cell.stamp != stamp).inspect(|cell| edits.assign(index, cell));
     }

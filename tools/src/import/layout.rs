@@ -6,6 +6,7 @@ use shell::common::table::{Column, Role, Scope, Table};
 use types::{CqlType, Value};
 
 use super::key_forms;
+use super::marker::TtlGuess;
 use super::schema::TableCopy;
 
 /// How many characters of a key's value are shown.
@@ -21,8 +22,7 @@ pub(super) struct Layout {
     pub(super) fields: Vec<Field>,
     pub(super) planned: TableCopy,
     pub(super) purpose: Purpose,
-    /// Whether data expires although the source reports no TTL for it.
-    pub(super) guesses_ttls: bool,
+    pub(super) ttl_guess: TtlGuess,
 }
 
 /// What a pass does, and so which differences between two rows count.
@@ -53,7 +53,7 @@ impl Layout {
         planned: &TableCopy,
         target: &Table,
         purpose: Purpose,
-        guesses_ttls: bool,
+        ttl_guess: TtlGuess,
     ) -> Vec<Self> {
         let mut source = Table {
             keyspace: planned.source.keyspace.clone(),
@@ -76,7 +76,7 @@ impl Layout {
             fields: source.columns.iter().filter(|it| it.role == role).map(field).collect(),
             planned: planned.clone(),
             purpose,
-            guesses_ttls,
+            ttl_guess,
         };
         let statics = Some(of(Scope::Statics, Role::Static)).filter(|it| !it.fields.is_empty());
         [of(Scope::Rows, Role::Regular)].into_iter().chain(statics).collect()
@@ -109,6 +109,23 @@ impl Layout {
     /// Whether a row is written with INSERT. A table of counters refuses that.
     pub(super) fn has_inserts(&self) -> bool {
         self.target.counters.is_empty() || self.fields.iter().any(|field| !field.is_counter)
+    }
+
+    /// Whether a row can outlive its values.
+    pub(super) fn has_markers(&self) -> bool {
+        self.scope == Scope::Rows && !self.planned.is_compact
+    }
+
+    /// Whether values and bare keys expire although the source reports no TTL for them.
+    pub(super) fn guesses_ttls(&self) -> bool {
+        self.ttl_guess == TtlGuess::Expire
+    }
+
+    /// Returns the columns of this pass that only the target has.
+    pub(super) fn extra_columns(&self) -> impl Iterator<Item = &Column> {
+        let role = if self.scope == Scope::Rows { Role::Regular } else { Role::Static };
+        let columns = self.target.columns.iter().filter(move |column| column.role == role);
+        columns.filter(|column| !self.planned.columns.contains(&column.name))
     }
 
     pub(super) fn is_lww(&self) -> bool {

@@ -293,7 +293,7 @@ impl<'a> Reader<'a> {
         let mut rows: Vec<Row> = Vec::with_capacity(results.len());
         let has_statics =
             self.endpoint.table(self.layout).columns.iter().any(|it| it.role == Role::Static);
-        let marker = guessed_stamp(&[], self.layout.guesses_ttls);
+        let marker = guessed_stamp(&[], self.layout.guesses_ttls());
         for result in results {
             let key: Vec<_> = (1..=key_len).map_while(|at| result.raw(at).cloned()).collect();
             // A partition with only static columns is returned without clustering columns.
@@ -357,7 +357,7 @@ impl<'a> Reader<'a> {
             version.push(Some(cell));
         }
         if version.iter().flatten().any(|cell| cell.is_guessed) {
-            let guess = guessed_stamp(&version, self.layout.guesses_ttls);
+            let guess = guessed_stamp(&version, self.layout.guesses_ttls());
             version.iter_mut().flatten().filter(|it| it.is_guessed).for_each(|it| it.stamp = guess);
         }
         Ok((version, at))

@@ -206,7 +206,7 @@ impl Row {
         (1 + columns) * overhead + self.cells().map(cell).sum::<usize>()
     }
 
-    fn cells(&self) -> impl Iterator<Item = &Cell> {
+    pub(super) fn cells(&self) -> impl Iterator<Item = &Cell> {
         self.versions.iter().flatten().flatten()
     }
 }

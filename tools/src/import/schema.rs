@@ -88,6 +88,8 @@ pub(super) struct TableCopy {
     pub(super) untimed: Vec<String>,
     /// Whether stand-ins can answer a read of the source.
     pub(super) has_sloppy_reads: bool,
+    /// Whether the source has COMPACT STORAGE.
+    pub(super) is_compact: bool,
     /// Whether the target table existed when the import was planned.
     pub(super) exists: bool,
     pub(super) size: Option<Size>,
@@ -120,14 +122,23 @@ pub(super) async fn plan(
 
 impl Plan {
     /// Returns the output of `--dry-run`.
-    pub(super) fn report(&self) -> String {
+    pub(super) fn report(&self, is_mirror: bool) -> String {
+        let mirrored = self.tables.iter().filter(|table| is_mirror && table.exists);
+        let deletion = |table: &TableCopy| {
+            format!(
+                "table {}: --mirror deletes the rows and values that the source lacks; \
+                 --mirror --verify lists their keys",
+                table.target
+            )
+        };
+        let deletions: Vec<_> = mirrored.map(deletion).collect();
         let rows = self.tables.iter().map(TableCopy::summary);
         let sizes: Vec<Size> = self.tables.iter().filter_map(|table| table.size).collect();
         let total = (sizes.len() > 1).then(|| format!("total: {}", Size::sum(&sizes)));
         let sections = [
             ("Statements to run", [self.script.statements(), self.views.statements()].concat()),
             ("Rows to copy", rows.chain(total).collect()),
-            ("Left out or changed", [self.warnings(), self.risks.clone()].concat()),
+            ("Left out or changed", [deletions, self.warnings(), self.risks.clone()].concat()),
         ];
         let section = |(title, mut lines): (&str, Vec<String>)| {
             if lines.is_empty() {

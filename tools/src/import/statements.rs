@@ -57,6 +57,7 @@ impl Statements {
         now_us: i64,
     ) -> Result<Request, BindError> {
         let Edit { verb, stamp, values } = edit;
+        let verb = if verb == Verb::Derive { Verb::Set } else { verb };
         let statement = self.0.iter().find(|it| it.verb == verb);
         let Statement { prepared, fields_at, key_at, using_at, attributes, .. } =
             statement.expect("an edit writes only columns that its verb can write");
@@ -93,7 +94,12 @@ impl Statement {
             fields_at.push(first_at + clauses.len());
             clauses.extend(field_clauses(verb, field));
         }
-        let (key_at, key) = (first_at + clauses.len(), layout.key());
+        if verb == Verb::Insert && layout.target.keeps_siblings() {
+            // Here an INSERT erases the columns that it omits, and keeps those that are unset.
+            clauses.extend(layout.extra_columns().map(|column| quoted(&column.name)));
+        }
+        let key_at = first_at + clauses.len();
+        let key = layout.key();
         let using = attributes.iter().map(|it| format!("{it:?} ?")).collect::<Vec<_>>();
         let using = if using.is_empty() { "" } else { &format!("USING {}", using.join(" AND ")) };
         let (table, row) = (layout.target.path(), layout.target.key_relations(layout.scope));

@@ -142,7 +142,7 @@ impl Comparison<'_> {
             let began = now();
             let (from, into) = futures::try_join!(source.next_page(), target.next_page())?;
             let read = from.rows.len();
-            self.tally.set(self.tally.get().plus(Tally::of(&from.rows)));
+            self.tally.set(self.tally.get().plus(Tally::of(&from.rows, self.layout)));
             for (cursor, page) in [(&mut source, from), (&mut target, into)] {
                 cursor.unmatched.extend(page.rows);
                 if let Some(unreadable) = page.unreadable {

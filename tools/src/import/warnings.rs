@@ -1,6 +1,7 @@
 //! What an import says about the rows: before it changes a table that has some, and after a pass.
 
 use std::io::{self, IsTerminal as _, Write as _};
+use std::time::Duration;
 
 use driver::ConflictMode;
 use shell::common::print::count_of_rows;
@@ -9,8 +10,12 @@ use shell::common::table::Scope;
 
 use super::error::ImportError;
 use super::layout::{Layout, Purpose};
+use super::marker::TtlGuess;
 use super::say;
 use super::state::Tally;
+
+/// How long a user has to cancel an import that can undo newer writes.
+const COUNTDOWN_S: u32 = 10;
 
 /// Warns about a table that already has rows. Returns whether newer writes to it can be lost.
 pub(super) fn warn_of_rows(passes: &[Layout]) -> bool {
@@ -46,10 +51,19 @@ pub(super) fn warn_of_dual_writes(passes: &[Layout]) {
     }
 }
 
-/// Asks whether to continue, if the command runs in a terminal.
-pub(super) fn confirm() -> Result<(), ImportError> {
+/// Lets a user in a terminal cancel. Only a mirror waits for an answer, because unattended jobs can
+/// have a terminal too.
+pub(super) async fn confirm(is_mirror: bool) -> Result<(), ImportError> {
     if !(io::stdin().is_terminal() && io::stderr().is_terminal()) {
         return Ok(());
+    }
+    if !is_mirror {
+        write!(io::stderr(), "Press Ctrl-C to cancel; --yes skips this wait. Continuing in")?;
+        for seconds in (1..=COUNTDOWN_S).rev() {
+            write!(io::stderr(), " {seconds}")?;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        return Ok(writeln!(io::stderr())?);
     }
     write!(io::stderr(), "Continue? [y/N] ")?;
     let mut reply = String::new();
@@ -64,7 +78,7 @@ pub(super) fn warn_of_untimed(layout: &Layout) {
     let names = untimed.map(|field| field.name.as_str()).collect::<Vec<_>>().join(", ");
     let effect = match layout.purpose {
         Purpose::Verify => "only their values are compared",
-        _ if layout.guesses_ttls => "they expire with the other columns of each row",
+        _ if layout.guesses_ttls() => "they expire with the other columns of each row",
         _ => "they never expire in the target, unless you give --guess-ttl",
     };
     if !names.is_empty() {
@@ -75,16 +89,18 @@ pub(super) fn warn_of_untimed(layout: &Layout) {
 
 /// Warns about the rows of a pass that did not arrive as they are in the source.
 pub(super) fn warn_of_losses(layout: &Layout, tally: &Tally) {
-    let only_keys = if layout.guesses_ttls {
+    let only_keys = if layout.guesses_ttls() {
         "had only a key, whose TTL cannot be read; the table's default applies"
     } else {
         "had only a key, whose TTL cannot be read; without --guess-ttl such a row never expires"
     };
+    let guessed = guess_warning(layout);
     for (rows, what) in [
         (tally.replaced, "had other values in the target, which were replaced"),
         (tally.had_siblings, "had siblings, of which only the newest was copied"),
         (tally.extended, "had TTLs that a siblings table cannot keep apart; the longest was kept"),
         (tally.only_keys, only_keys),
+        (tally.guessed, guessed.as_str()),
         (tally.partial_keys, "lacked clustering columns (COMPACT STORAGE), and cannot be imported"),
     ] {
         if rows > 0 {
@@ -98,4 +114,26 @@ pub(super) fn warn_of_losses(layout: &Layout, tally: &Tally) {
         let source = layout.source.shown();
         say(&format!("note: hidden values are not copied; SHOW CONFLICTS {source} lists them"));
     }
+}
+
+/// Says what happens to the rows whose values expire, and how to get the opposite.
+fn guess_warning(layout: &Layout) -> String {
+    let (effect, choice) = match layout.ttl_guess {
+        TtlGuess::NewRows if layout.planned.exists => (
+            "New rows expire with their values, and existing rows keep their own lifetime",
+            "--keep-rows to keep all their keys, or with --guess-ttl to let all expire",
+        ),
+        TtlGuess::NewRows | TtlGuess::Expire => {
+            ("The written rows expire with their values", "--keep-rows to keep their keys")
+        }
+        TtlGuess::Keep => (
+            "The keys of the written rows never expire",
+            "--guess-ttl into an empty table to let them expire",
+        ),
+    };
+    let how = if layout.purpose == Purpose::Mirror { " without --mirror and" } else { "" };
+    format!(
+        "had values with a TTL, and the source does not report the TTL of a row itself. {effect}. \
+         Import again{how} with {choice}"
+    )
 }

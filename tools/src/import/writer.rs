@@ -19,6 +19,7 @@ use types::Consistency;
 use super::edits::{Edit, Stale, Verb, edits};
 use super::error::ImportError;
 use super::layout::Layout;
+use super::marker::{self, TtlGuess};
 use super::reader::{Reader, is_invalid};
 use super::row::Row;
 use super::state::Tally;
@@ -90,7 +91,7 @@ impl<'a> Writer<'a> {
     /// Writes rows together. If the target refuses that, it finds and reports the invalid ones.
     async fn write_batch(&self, rows: &[Row], lookup: Lookup) -> Result<Tally, ImportError> {
         let why = match self.write_with_retries(rows, lookup).await {
-            Ok(replaced) => return Ok(Tally { replaced, ..Tally::of(rows) }),
+            Ok(replaced) => return Ok(Tally { replaced, ..Tally::of(rows, self.layout) }),
             Err(ImportError::Target(error)) if is_invalid(&error) => error.to_string(),
             Err(ImportError::Value(error)) => error.to_string(),
             Err(error) => return Err(error),
@@ -134,7 +135,11 @@ impl<'a> Writer<'a> {
         let (known, fresh) = rows.split_at(rows.partition_point(is_known));
         let found = try_join_all(known.iter().map(|row| self.look_up(row, lookup.level))).await?;
         let found = found.iter().flatten().map(|(row, present)| (row, present.as_ref()));
-        let replaced = found.clone().filter(|it| it.1.is_some() && !self.layout.is_lww()).count();
+        let is_replaced = |(row, present): &(&Row, Option<&Row>)| {
+            !self.layout.is_lww()
+                && present.is_some_and(|it| row.difference(it, self.layout).is_some())
+        };
+        let replaced = found.clone().filter(is_replaced).count();
         self.send_rows(found.chain(fresh.iter().map(|row| (row, None)))).await?;
         Ok(replaced as u64)
     }
@@ -186,7 +191,11 @@ impl<'a> Writer<'a> {
         let differs = |row: &Row| row.difference(&present, self.layout).is_some();
         // The application may have written to both sides since the source was read.
         let row = if differs(row) { self.source.row(&row.key).await? } else { Some(row.clone()) };
-        let row = row.filter(|row| self.layout.is_lww() || differs(row));
+        // Markers cannot be compared, so the user's choice is written to equal rows too.
+        let needs_marker = |row: &Row| {
+            self.layout.ttl_guess != TtlGuess::NewRows && marker::is_in_doubt(self.layout, row)
+        };
+        let row = row.filter(|row| self.layout.is_lww() || differs(row) || needs_marker(row));
         Ok(row.map(|row| (row, Some(present))))
     }
 

@@ -25,9 +25,25 @@ const UPGRADE_WARNING: &str = "context() also covers siblings that were not retu
     with it replaces them: read the whole row by its primary key until all nodes are upgraded";
 
 impl ResultFormat {
+    /// The warning for an aggregate of several versions of one row.
+    pub(crate) const AGGREGATE_WARNING: &str = "the aggregate includes each sibling as a row of its \
+        own: system_views.conflicts lists the rows with siblings";
+
     /// Returns the warning for the result of [`Self::write`], if any.
     pub fn warning(&self, key: &RowKey, row: &RowCopy) -> Option<&'static str> {
         self.context_warning(key.as_bytes(), row, self.limit)
+            .or_else(|| self.aggregate_warning(key.as_bytes(), row, self.limit))
+    }
+
+    /// Returns a warning if the aggregates take several siblings among `most` result rows.
+    pub(crate) fn aggregate_warning(
+        &self,
+        key: &Bytes,
+        row: &RowCopy,
+        most: usize,
+    ) -> Option<&'static str> {
+        let may_repeat = most > 1 && self.has_siblings(row) && self.has_aggregates();
+        (may_repeat && self.count(key, row).ok()? > 1).then_some(Self::AGGREGATE_WARNING)
     }
 
     /// Notes that the statement asks for at most `limit` versions of each row.
@@ -51,10 +67,12 @@ impl ResultFormat {
 
     /// Whether the result depends on which of the row's versions are returned together.
     pub(crate) fn may_spare(&self, row: &RowCopy) -> bool {
-        let projection = &self.execution.projection;
-        projection.table.conflict == Conflict::Siblings
+        self.has_siblings(row) && self.execution.projection.shows_context()
+    }
+
+    fn has_siblings(&self, row: &RowCopy) -> bool {
+        self.execution.projection.table.conflict == Conflict::Siblings
             && row.as_siblings().is_some_and(|row| row.versions().len() > 1)
-            && projection.shows_context()
     }
 
     /// Returns the newest `most` live siblings that pass the filter.

@@ -197,7 +197,7 @@ impl ResultRow<'_> {
         let known = |bytes: &'_ Vec<u8>| Cow::Owned(bytes.clone());
         Ok(match of {
             ValueSource::Partition(at) => self.cells.partition.get(*at).map(Cow::from),
-            ValueSource::Clustering(at) => self.cells.clustering.get(*at).map(Cow::from),
+            ValueSource::Clustering(at) => self.clustering(*at),
             ValueSource::Regular(id) if self.execution.projection.counters.contains(id) => {
                 self.counter(*id)?
             }
@@ -282,6 +282,17 @@ impl ResultRow<'_> {
             }
             ValueSource::Part(at) => self.cells.parts.get(*at).and_then(Option::as_ref).map(known),
         })
+    }
+
+    /// Returns a clustering value. A key has only the canonical form, such as 19.9 for 19.90, so a
+    /// materialized view takes a regular column of its base table from the row.
+    fn clustering(&self, at: usize) -> Option<Cow<'_, [u8]>> {
+        let table = &self.execution.projection.table;
+        let written = table.view_of.as_ref().and_then(|_| {
+            let id = table.clustering_key().nth(at)?.id;
+            self.column(self.version, id.0)
+        });
+        written.or_else(|| self.cells.clustering.get(at).map(Cow::from))
     }
 
     fn term(&self, at: usize) -> Option<&[u8]> {

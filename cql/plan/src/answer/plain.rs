@@ -44,6 +44,7 @@ impl ResultFormat {
             Item::Aggregate(..) | Item::Made(..) => false,
         };
         table.conflict != Conflict::Siblings
+            && table.view_of.is_none()
             && !self.is_filtered()
             && !self.is_grouped()
             && items.iter().all(is_plain)

@@ -147,6 +147,8 @@ impl Pushdown for SelectPushdown {
         let format = if counts || !tests.is_empty() { Some(self.counting_format()?) } else { None };
         let part = RowPart { unused: unused.clone(), now: now_us };
         let (mut kept, mut omitted) = (Vec::new(), Omitted::default());
+        // The sums of a filtered count do not reveal siblings, so one such row is sent.
+        let mut needs_example = !tests.is_empty();
         for StoredRow { key, value, deletion } in rows {
             let (mut row, skipped) =
                 RowCopy::decode_part(self.table.conflict, &value, &part).ok()?;
@@ -160,8 +162,9 @@ impl Pushdown for SelectPushdown {
                 format.fold(&mut row);
                 let count = format.count(key, &row).ok()?;
                 let is_deleted = count == 0 && format.living(&row) == 0;
+                let is_example = count > 1 && std::mem::take(&mut needs_example);
                 // A page may end within a round, and counts only the deleted rows before its end.
-                if counts || (count == 0 && !is_deleted) {
+                if (counts && !is_example) || (count == 0 && !is_deleted) {
                     omitted.rows += 1;
                     omitted.deleted += usize::from(is_deleted);
                     omitted.counted += count;

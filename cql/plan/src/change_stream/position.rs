@@ -49,7 +49,7 @@ impl ScopedPosition {
 #[cfg(test)]
 mod tests {
     use repair::changes::Cursor;
-    use ring::{Place, RunId, StoreId};
+    use ring::{RunId, RunPosition, StoreId};
     use schema::TableId;
 
     use super::*;
@@ -78,7 +78,7 @@ mod tests {
             [head, scope, cursors, "2f1c5c5646ee1d4883a28be941af6908"].concat()
         );
         assert_eq!(ScopedPosition::open(&secrets, &sealed).as_ref(), Ok(&scoped));
-        scoped.position.places.insert(StoreId(1), Place { run: RunId(6), sequence: 5 });
+        scoped.position.places.insert(StoreId(1), RunPosition { run: RunId(6), sequence: 5 });
         let sealed = scoped.seal(&secrets.current, 1_000_000);
         assert!(hex(&sealed).starts_with(&[head, scope, cursors, "01010605"].concat()));
         assert_eq!(ScopedPosition::open(&secrets, &sealed), Ok(scoped));

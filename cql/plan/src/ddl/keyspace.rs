@@ -6,11 +6,16 @@ use schema::{Conflict, Keyspace, MetadataChange, Snapshot};
 use sql::{AlterKeyspace, CreateKeyspace, DropKeyspace, Properties};
 
 use super::replication::Replication;
-use super::{created, dropped, new_keyspace_name, own_keyspace, property, updated};
+use super::{
+    created, default_replication, dropped, new_keyspace_name, own_keyspace, property, updated,
+};
 use crate::catalog::PrepareContext;
 use crate::error::DefinitionError;
 use crate::error::PlanError;
 use crate::plan::SchemaPlan;
+
+const TABLETS_WARNING: &str =
+    "ScyllaDB's option tablets has no effect: all keyspaces use the same ring partitions";
 
 /// The keyspace options that a statement specifies.
 #[derive(Debug, Default)]
@@ -19,6 +24,7 @@ struct Options {
     durable_writes: Option<bool>,
     conflict: Option<Conflict>,
     sloppy_quorum: Option<bool>,
+    warnings: Vec<String>,
 }
 
 pub(super) fn create(
@@ -27,10 +33,19 @@ pub(super) fn create(
 ) -> Result<SchemaPlan, PlanError> {
     let name = new_keyspace_name(&own_keyspace(&create.keyspace.text)?)?;
     let options = Options::read(&create.properties, session.snapshot)?;
-    let replication = options.replication.ok_or(DefinitionError::ReplicationMissing)?;
+    let metadata = &session.snapshot.value;
+    let mut warnings = options.warnings;
+    let strategy = if let Some(replication) = options.replication {
+        replication.of_new_keyspace(metadata)
+    } else {
+        let (strategy, warning) = default_replication::choose(&create.keyspace, metadata)
+            .ok_or(DefinitionError::ReplicationMissing)?;
+        warnings.push(warning);
+        strategy
+    };
     let keyspace = Keyspace {
         name,
-        strategy: replication.of_new_keyspace(&session.snapshot.value),
+        strategy,
         durable_writes: options.durable_writes.unwrap_or(true),
         conflict: options.conflict,
         sloppy_quorum: options.sloppy_quorum,
@@ -39,7 +54,8 @@ pub(super) fn create(
     };
     let schema = wire::Schema::Keyspace { keyspace: keyspace.name.clone() };
     let if_not_exists = create.if_not_exists;
-    Ok(created(schema, MetadataChange::CreateKeyspace { keyspace, if_not_exists }))
+    let change = MetadataChange::CreateKeyspace { keyspace, if_not_exists };
+    Ok(SchemaPlan { warnings, ..created(schema, change) })
 }
 
 /// Returns `None` if the statement has IF EXISTS and the keyspace does not exist.
@@ -48,7 +64,7 @@ pub(super) fn alter(
     session: PrepareContext<'_>,
 ) -> Result<Option<SchemaPlan>, PlanError> {
     let name = own_keyspace(&alter.keyspace.text)?;
-    let Options { replication, durable_writes, conflict, sloppy_quorum } =
+    let Options { replication, durable_writes, conflict, sloppy_quorum, warnings } =
         Options::read(&alter.properties, session.snapshot)?;
     if alter.if_exists && !session.snapshot.keyspaces.contains_key(&name) {
         return Ok(None);
@@ -66,7 +82,7 @@ pub(super) fn alter(
     let schema = wire::Schema::Keyspace { keyspace: name.clone() };
     let change =
         MetadataChange::AlterKeyspace { name, strategy, durable_writes, conflict, sloppy_quorum };
-    Ok(Some(updated(schema, change)))
+    Ok(Some(SchemaPlan { warnings, ..updated(schema, change) }))
 }
 
 pub(super) fn drop(drop: &DropKeyspace) -> Result<SchemaPlan, PlanError> {
@@ -87,6 +103,10 @@ impl Options {
                 "durable_writes" => options.durable_writes = Some(property::boolean(property)?),
                 "conflict" => options.conflict = Some(property::conflict(property)?),
                 "sloppy_quorum" => options.sloppy_quorum = Some(property::boolean(property)?),
+                "tablets" => {
+                    property::map(property)?;
+                    options.warnings.push(TABLETS_WARNING.to_owned());
+                }
                 _ => return Err(property::unknown(property).into()),
             }
         }

@@ -5,10 +5,10 @@
 //! is nested in a frozen type.
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use schema::{SchemaLimits, user_type_size};
-use sql::TypeName;
+use sql::{AlterTable, AlterType, Alteration, Statement, TypeAlteration, TypeName};
 use types::{CqlType, TypeError, UserType};
 
 use crate::error::{CounterError, DefinitionError, PlanError};
@@ -17,6 +17,9 @@ use crate::error::{CounterError, DefinitionError, PlanError};
 const TYPES_TO_COME: &[&str] = &["empty"];
 
 const COUNTER: &str = "counter";
+
+/// How many distinct types a warning names.
+const SHOWN_MAX: usize = 10;
 
 const EXPANDED_BYTES_MAX: usize = SchemaLimits::STATEMENT.definition_bytes;
 
@@ -52,7 +55,7 @@ impl<'a> TypeResolver<'a> {
     /// Resolves a column type and makes every implicit `frozen` explicit.
     pub(super) fn column_type(&self, kind: &TypeName) -> Result<CqlType, PlanError> {
         Ok(match kind {
-            TypeName::Known(kind) => resolved(kind, false)?,
+            TypeName::Known(kind) | TypeName::Sized { kind, .. } => resolved(kind, false)?,
             TypeName::Other { text, .. } => resolved(&self.named(text)?, false)?,
         })
     }
@@ -69,7 +72,8 @@ impl<'a> TypeResolver<'a> {
             self.expanded_bytes.set(self.expanded_bytes.get() + user_type_size(user));
             (self.expanded_bytes.get() <= EXPANDED_BYTES_MAX).then(|| user.clone())
         };
-        let refused = match CqlType::parse_with(text, &user_type) {
+        let in_cql = sql::with_cql_types(text, |name| self.find(name).is_some());
+        let refused = match CqlType::parse_with(&in_cql, &user_type) {
             Ok(kind) => return Ok(kind),
             Err(refused) => refused,
         };
@@ -101,6 +105,30 @@ impl<'a> TypeResolver<'a> {
     pub(super) fn find(&self, name: &str) -> Option<&'a UserType> {
         self.types?.get(name)
     }
+}
+
+/// Returns a warning if the statement declares types with a size, such as `varchar(50)`.
+pub(super) fn unenforced_sizes(statement: &Statement) -> Option<String> {
+    let kinds: Vec<&TypeName> = match statement {
+        Statement::CreateTable(create) => create.columns.iter().map(|it| &it.kind).collect(),
+        Statement::AlterTable(AlterTable {
+            alteration: Alteration::Add { columns, .. }, ..
+        }) => columns.iter().map(|it| &it.kind).collect(),
+        Statement::CreateType(create) => create.fields.iter().map(|(_, kind)| kind).collect(),
+        Statement::AlterType(AlterType {
+            alteration: TypeAlteration::Add { kind, .. }, ..
+        }) => {
+            vec![kind]
+        }
+        _ => return None,
+    };
+    let sized = kinds.into_iter().filter_map(|declared| match declared {
+        TypeName::Sized { kind, text } => Some(format!("{text} is {kind}")),
+        _ => None,
+    });
+    let shown: Vec<_> = sized.collect::<BTreeSet<_>>().into_iter().take(SHOWN_MAX).collect();
+    let warning = "sizes are not enforced, so no value is refused, cut or rounded";
+    (!shown.is_empty()).then(|| format!("{warning}: {}", shown.join(", ")))
 }
 
 /// Checks that the type is allowed in a primary key.

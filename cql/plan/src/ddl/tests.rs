@@ -56,6 +56,20 @@ fn columns_are_ordered_by_key_position_and_then_by_name() {
 }
 
 #[test]
+fn a_size_warns_wherever_it_is_declared() {
+    for text in [
+        "CREATE TABLE x (a varchar(50) PRIMARY KEY, b varchar(50)) WITH conflict = 'lww'",
+        "ALTER TABLE t ADD COLUMN a varchar(50)",
+        "CREATE TYPE u (a varchar(50))",
+        "ALTER TYPE u ADD a varchar(50)",
+    ] {
+        let wanted = "sizes are not enforced, so no value is refused, cut or rounded: varchar(50) \
+                      is text";
+        assert_eq!(change(&Fixture::new(), text).warnings, [wanted], "{text}");
+    }
+}
+
+#[test]
 fn every_primary_key_syntax_is_accepted() {
     let kinds = |text: &str| {
         let kinds = spec(text).columns.into_iter().map(|(name, kind, _)| (name, kind));
@@ -296,11 +310,6 @@ const CASES: &[(&str, ErrorCode, &str)] = &[
         "CREATE KEYSPACE \"a.b\" WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
         ErrorCode::Invalid,
         "Keyspace name must not be empty",
-    ),
-    (
-        "CREATE KEYSPACE x WITH durable_writes = true",
-        ErrorCode::Invalid,
-        "Missing mandatory option 'replication'",
     ),
     (
         "CREATE KEYSPACE x WITH replication = {'replication_factor': 1}",

@@ -142,22 +142,25 @@ fn define(create: &CreateView, base: &Table) -> Result<(MaterializedView, Vec<St
     }
     at_most_columns_max(create.selections.len().max(create.relations.len()))?;
     let (options, mut warnings) = options(&create.properties, &BTreeMap::new())?;
-    let selected = selected(create, base)?;
-    let key = key(create, base, selected.as_ref())?;
-    let relations = create.relations.iter().map(|it| relation(it, base));
+    let mut selected = selected(create, base)?;
+    let key = key(create, base)?;
+    warnings.extend(check_order(create, base)?);
+    if let Some(selected) = &mut selected {
+        selected.extend(key.iter().map(|(id, _)| *id));
+    }
     let view = MaterializedView {
         id: IndexId(0),
         name: create.view.name.text.clone(),
         key,
         selected,
-        relations: relations.collect::<Result<_, _>>()?,
+        relations: relations(create, base)?,
         comment: options.comment.unwrap_or_default(),
         speculative_retry: options.speculative_retry.unwrap_or_default(),
         options: options.others,
     };
     let restricted: BTreeSet<_> = view.relations.iter().flat_map(|it| it.columns.clone()).collect();
-    if let Some(columns) = names(base, |it| view.has_in_key(it.id) && !restricted.contains(&it.id))
-    {
+    let may_be_null = |column: &Column| !column.kind.is_key() && !restricted.contains(&column.id);
+    if let Some(columns) = names(base, |it| view.has_in_key(it.id) && may_be_null(it)) {
         return Err(ViewError::Unrestricted { columns }.into());
     }
     let ignored = names(base, |it| restricted.contains(&it.id) && !view.has_in_key(it.id));
@@ -184,18 +187,13 @@ fn selected(create: &CreateView, base: &Table) -> Result<Option<BTreeSet<ColumnI
     Ok((!ids.is_empty()).then_some(ids))
 }
 
-/// Resolves the primary key. Without CLUSTERING ORDER, a column has its order in the base table.
-fn key(
-    create: &CreateView,
-    base: &Table,
-    selected: Option<&BTreeSet<ColumnId>>,
-) -> Result<Vec<(ColumnId, ColumnKind)>, PlanError> {
+/// Resolves the primary key. A column that CLUSTERING ORDER omits has its order in the base table.
+fn key(create: &CreateView, base: &Table) -> Result<Vec<(ColumnId, ColumnKind)>, PlanError> {
     let PrimaryKey { partition, clustering } = &create.primary_key;
     let (view, orders) = (create.view.name.text.clone(), &create.clustering_order);
     let (mut columns, mut ids) = (Vec::new(), BTreeSet::new());
     for name in partition.iter().chain(clustering) {
-        let is_selected = |it: &&Column| selected.is_none_or(|listed| listed.contains(&it.id));
-        let Some(column) = base.column(&name.text).filter(is_selected) else {
+        let Some(column) = base.column(&name.text) else {
             return Err(ViewError::UnknownKeyColumn { column: name.text.clone(), view }.into());
         };
         if !ids.insert(column.id) {
@@ -203,10 +201,6 @@ fn key(
         }
         check_key(&column.name, &column.ty)?;
         columns.push(column);
-    }
-    let ordered = orders.iter().map(|(name, _)| &name.text);
-    if !orders.is_empty() && !ordered.eq(clustering.iter().map(|name| &name.text)) {
-        return Err(ViewError::Order.into());
     }
     if let Some(columns) = names(base, |it| it.kind.is_key() && !ids.contains(&it.id)) {
         return Err(ViewError::BaseKeyMissing { view, columns, table: base.name.clone() }.into());
@@ -227,14 +221,49 @@ fn key(
     }
     let partition = (0..).zip(partition).map(|(at, it)| (it.id, ColumnKind::Partition(at)));
     let clustering = (0_u16..).zip(clustering).map(|(at, it)| {
-        let order = orders.get(usize::from(at)).map_or(column::order_of(it), |(_, order)| *order);
+        let given = orders.iter().find(|(name, _)| name.text == it.name);
+        let order = given.map_or(column::order_of(it), |(_, order)| *order);
         (it.id, ColumnKind::Clustering(at, order))
     });
     Ok(partition.chain(clustering).collect())
 }
 
+/// Checks CLUSTERING ORDER, which may name any columns in any sequence, as in Cassandra 3. Returns
+/// a warning if it suggests another order than the view has.
+fn check_order(create: &CreateView, base: &Table) -> Result<Option<String>, PlanError> {
+    let mut named = BTreeSet::new();
+    for (name, _) in &create.clustering_order {
+        if !named.insert(column::named(base, name)?.id) {
+            return Err(ViewError::OrderedTwice { column: name.text.clone() }.into());
+        }
+    }
+    let ordered: Vec<_> = create.clustering_order.iter().map(|(it, _)| it.text.as_str()).collect();
+    let key: Vec<_> = create.primary_key.clustering.iter().map(|it| it.text.as_str()).collect();
+    Ok((!key.starts_with(&ordered)).then(|| {
+        format!(
+            "the view is sorted by its clustering columns ({}), and CLUSTERING ORDER BY sets only \
+             their directions: to sort by ({}), change the PRIMARY KEY",
+            key.join(", "),
+            ordered.join(", ")
+        )
+    }))
+}
+
 fn has_decimal(ty: &CqlType) -> bool {
     *ty == CqlType::Decimal || ty.parts().into_iter().any(has_decimal)
+}
+
+/// Resolves the WHERE clause. It is never empty, because drivers and release 0.1.5 parse its text.
+fn relations(create: &CreateView, base: &Table) -> Result<Vec<ViewRelation>, PlanError> {
+    if !create.relations.is_empty() {
+        return create.relations.iter().map(|it| relation(it, base)).collect();
+    }
+    let not_null = |column: &Column| ViewRelation {
+        columns: vec![column.id],
+        is_tuple: false,
+        test: Test::IsNotNull.to_string(),
+    };
+    Ok(base.partition_key().chain(base.clustering_key()).map(not_null).collect())
 }
 
 fn relation(relation: &Relation, base: &Table) -> Result<ViewRelation, PlanError> {

@@ -64,7 +64,7 @@ pub enum DefinitionError {
          values, then DROP this one"
     )]
     Retyped,
-    #[error("Missing mandatory option 'replication'")]
+    #[error("Missing mandatory option 'replication': all nodes that store data are leaving")]
     ReplicationMissing,
     #[error("Missing replication strategy class")]
     StrategyMissing,

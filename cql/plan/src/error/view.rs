@@ -40,8 +40,8 @@ pub enum ViewError {
          materialized view: the decimals 1.5 and 1.50 are two partition keys, but one clustering key"
     )]
     DecimalMoved { columns: String },
-    #[error("Clustering key columns must exactly match columns in CLUSTERING ORDER BY directive")]
-    Order,
+    #[error("Duplicate column '{column}' in CLUSTERING ORDER BY directive")]
+    OrderedTwice { column: String },
     #[error("Primary key columns {columns} must be restricted with 'IS NOT NULL' or otherwise")]
     Unrestricted { columns: String },
     #[error(

@@ -20,9 +20,11 @@ use super::index::{is_served, refusal};
 use super::relations::{Kind, Reader, columns_of_tuple};
 use super::{Choice, Limit};
 use crate::bind::{BoundValues, Expression, Markers};
+use crate::budget::PLAN_BYTES_MAX;
 use crate::column;
 use crate::error::{FilterError, PlanError};
 use crate::filter::{Filter, Predicate, RowTest, comparable};
+use crate::functions::Calls;
 use crate::key::KeyPlan;
 use crate::like::LikePattern;
 use crate::project::{Projection, ResolvedSelector, ValueSource};
@@ -331,6 +333,17 @@ impl FilterPlan {
     pub(crate) fn tests_static(&self, shown: &Projection) -> bool {
         let mut tested = self.tests.iter().flat_map(|test| &test.of);
         tested.any(|it| shown.is_of_static(&it.of))
+    }
+
+    /// Binds the predicates that are the same in every request. Returns `None` if there are none.
+    pub(crate) fn bind_constants(&self) -> Option<Filter> {
+        let constant = |test: &TestPlan| {
+            let values = BoundValues::default().calling(Calls::new(0, 0, PLAN_BYTES_MAX));
+            let bound = test.bind(&values).ok()?;
+            (!values.calls()?.is_volatile()).then_some(bound)
+        };
+        let tests: Vec<_> = self.tests.iter().filter_map(constant).collect();
+        (!tests.is_empty()).then(|| Filter::new(tests))
     }
 
     /// Binds the request's values. Returns `None` if there are no predicates.

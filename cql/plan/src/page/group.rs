@@ -59,6 +59,7 @@ impl PageOp {
             return Ok(RowOutcome::Passed);
         };
         self.guard.warn(self.answer.context_warning(key, row, most));
+        self.guard.warn(self.answer.aggregate_warning(key, row, most));
         self.answer.add_to(open, key, row, most)?;
         Ok(RowOutcome::Shown)
     }

@@ -120,7 +120,7 @@ impl Resolver<'_, '_> {
         let (shown, name) = self.each(selector, None)?;
         let is_counter = shown.is_counter(self.table, &self.parts);
         let kind = match to {
-            TypeName::Known(kind) => kind,
+            TypeName::Known(kind) | TypeName::Sized { kind, .. } => kind,
             TypeName::Other { .. } if is_counter => {
                 return Ok(Named { item: Item::Each(shown), name });
             }

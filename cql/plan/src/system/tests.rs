@@ -10,7 +10,7 @@ use uuid::Uuid;
 
 use super::table::{NodeTable, Part, Rows, View};
 use super::{tables, traces, views};
-use crate::fixture::{DecodedResult, Fixture, Sent, shown, specs, values};
+use crate::fixture::{DecodedResult, Fixture, Sent, member, shown, specs, values};
 use crate::{
     BindContext, HintStats, Plan, PlanError, Record, RepairStats, RequestStats, TypeNames, records,
 };
@@ -276,7 +276,7 @@ fn the_ring_view_shows_where_a_partition_is_moving() {
 #[test]
 fn a_node_without_partitions_has_no_tokens() {
     let mut fixture = Fixture::new();
-    let Member { host, internode, .. } = crate::fixture::member(4);
+    let Member { host, internode, .. } = member(4);
     (fixture.local.host, fixture.local.internode) = (host, internode);
     assert_eq!(texts(&fixture, "SELECT tokens FROM system.local"), ["null"]);
     assert_eq!(texts(&fixture, "SELECT peer FROM system.peers").len(), 3);
@@ -527,6 +527,14 @@ fn exchanges() -> RepairStats {
 #[test]
 fn node_records_match_the_columns_of_their_tables() {
     let Fixture { snapshot, .. } = Fixture::new();
+    // Only a rack that is too small has a warning.
+    let mut uneven = Fixture::new();
+    for host in [5, 6] {
+        uneven.change(&MetadataChange::Join(Member { rack: "r4".to_owned(), ..member(host) }));
+    }
+    uneven.define(
+        "CREATE KEYSPACE zones WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 3}",
+    );
     let (alive, kept) = (BTreeSet::new(), [kept(1, &[(0, "x")])]);
     let failed = RepairStats { failure: Some("silent".to_owned()), ..exchanges() };
     let history = |_| (Some("n".to_owned()), Some("v".to_owned()), Some(1));
@@ -534,7 +542,7 @@ fn node_records_match_the_columns_of_their_tables() {
         (NodeTable::TraceSessions, traces::sessions(&kept)),
         (NodeTable::TraceEvents, traces::events(&kept)),
         (NodeTable::Ring, views::ring(&snapshot, &alive)),
-        (NodeTable::Nodes, views::nodes(&snapshot, &alive, history)),
+        (NodeTable::Nodes, views::nodes(&uneven.snapshot, &alive, history)),
         (NodeTable::Hints, views::hints(&[hints()])),
         (NodeTable::Repair, views::repair(&[failed])),
     ];

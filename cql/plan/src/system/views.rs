@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use ring::{HostId, PartitionId, Token};
-use schema::{Member, Snapshot};
+use schema::{DataShares, Member, Snapshot};
 use types::Value;
 use uuid::Uuid;
 
@@ -72,6 +72,8 @@ pub(super) const TABLES: &[SystemTable] = &[
             regular("version", "text"),
             regular("went_down_at", "timestamp"),
             appended("name", "text"),
+            appended("data_share", "double"),
+            appended("rack_warning", "text"),
         ],
         rows: Rows::Node(NodeTable::Nodes),
     },
@@ -199,10 +201,10 @@ pub fn nodes(
     alive: &BTreeSet<HostId>,
     history: impl Fn(HostId) -> (Option<String>, Option<String>, Option<i64>),
 ) -> Vec<Record> {
-    let copies = snapshot.copies();
+    let shares = DataShares::of(snapshot);
     let record = |member: &Member| {
         let owned = snapshot.value.owned_by(member.host);
-        let copies = copies.get(&member.host).copied().unwrap_or_default();
+        let copies = shares.copies_of(member.host);
         let mut record = vec![
             ("host_id", Value::Uuid(member.host.0)),
             ("native_address", Value::Inet(member.cql.ip())),
@@ -217,6 +219,8 @@ pub fn nodes(
         ];
         record.extend(address(Some(member.internode)));
         record.extend(location(member));
+        record.extend(shares.share_of(member.host).map(|it| ("data_share", Value::Double(it))));
+        record.extend(shares.rack_warning(member).map(|it| ("rack_warning", text(it))));
         let (name, version, down_ms) = history(member.host);
         record.extend(name.map(|name| ("name", text(name))));
         record.extend(version.map(|version| ("version", text(version))));

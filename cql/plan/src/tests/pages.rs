@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use repair::version::{Expiry, Siblings};
 use schema::{KeyRange, Order, RowCopy};
 
-use crate::fixture::{Fixture, NOW_US, hex, one_write, row, shown, small, version};
+use crate::fixture::{Fixture, NOW_US, hex, one_write, row, shown, small, values, version};
 use crate::{
     BindContext, DamagedKey, Guardrail, Guardrails, Page, PageOp, Plan, PlanError,
     ReadPartitionPlan, SealError,
@@ -90,6 +90,33 @@ impl Stored {
             }
         }
     }
+}
+
+#[test]
+fn an_in_reads_its_first_partition_alone_while_that_fills_the_limit() {
+    let full = Stored::new(&[1, 1, 1]);
+    let short = Stored::new(&[1]);
+    let text = "SELECT v FROM lines WHERE p IN (1, 2, 3) LIMIT 2";
+    let prepared = full.fixture.prepare(text).unwrap();
+    // Returns the number of partitions that each round would be joined with, including its own.
+    let widths = |stored: &Stored| {
+        let plan = prepared.bind(&values(&[]), &stored.fixture.request());
+        let Ok(Plan::ReadPartition(plan)) = plan else { panic!("{text}") };
+        let mut page = plan.page;
+        let mut widths = Vec::new();
+        while let Some(round) = page.next_round() {
+            widths.push(page.joined_round(128).map_or(1, |it| it.partitions.len()));
+            let (rows, resume_after) = stored.answer(&round.range, Order::Forward, 2);
+            page.on_rows(rows, resume_after).unwrap();
+        }
+        assert_eq!(texts(&page.finish()).len(), stored.rows.len().min(2));
+        widths
+    };
+    for expected in [3, 3, 3, 1, 1] {
+        assert_eq!(widths(&full), [expected]);
+    }
+    assert_eq!(widths(&short), [1, 2, 1]);
+    assert_eq!(widths(&full), [3]);
 }
 
 fn texts(page: &Page) -> Vec<String> {

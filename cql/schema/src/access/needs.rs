@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::{Access, AccessError, Actor, Permission, Resource, Rights, RoleChange, Stage};
 use crate::change::{ChangeError, MetadataChange};
+use crate::moves::ClaimRule;
 use crate::value::ClusterMetadata;
 
 impl MetadataChange {
@@ -72,6 +73,8 @@ impl MetadataChange {
             | Self::ConfirmLog(_)
             | Self::LeftWithLogs { .. }
             | Self::SetWaits { .. }
+            | Self::Replacement(_)
+            | Self::SetAcceptors(_)
             | Self::RestoreRoles(_)
             | Self::OnBehalfOf { .. } => return None,
         })
@@ -95,10 +98,11 @@ pub(crate) fn apply_as(
     actor: &Actor,
     change: &MetadataChange,
     next: &mut ClusterMetadata,
+    rule: ClaimRule,
 ) -> Result<(), ChangeError> {
     change.authorize(&Rights::of(&next.access, actor)?, &next.access)?;
     let created = change.created().filter(|it| !next.access.has_resource(&next.schema, it));
-    change.change(next)?;
+    change.change(next, rule)?;
     if let (Some(resource), Some(creator)) = (created, actor.role()) {
         let access = Arc::make_mut(&mut next.access);
         match access.set_grant(&next.schema, creator, &resource, |_| resource.applicable()) {

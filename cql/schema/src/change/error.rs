@@ -44,7 +44,10 @@ pub enum ChangeError {
     NoColumn { column: String, table: String },
     #[error("Cannot drop PRIMARY KEY column {column}")]
     KeyColumnDropped { column: String },
-    #[error("Cannot rename non PRIMARY KEY column {column}")]
+    #[error(
+        "Cannot rename non PRIMARY KEY column {column}: ADD another, copy the values, then DROP \
+         this one"
+    )]
     RegularColumnRenamed { column: String },
     #[error(
         "Cannot rename column {from} to {to} in table '{table}'; another column with that name \

@@ -124,11 +124,25 @@ impl Indexer {
         value: &Bytes,
         visit: &mut dyn FnMut(&[u8]),
     ) -> Result<(), CopyError> {
+        self.unexpired_terms(key, value, BEFORE_EXPIRY, visit)
+    }
+
+    /// Like [`Self::terms`], without the values that have expired at `now_us`.
+    ///
+    /// # Errors
+    /// The value is damaged.
+    pub fn unexpired_terms(
+        &self,
+        key: &Bytes,
+        value: &Bytes,
+        now_us: i64,
+        visit: &mut dyn FnMut(&[u8]),
+    ) -> Result<(), CopyError> {
         if self.is_of_vectors {
             return Ok(());
         }
         if let Source::View(view) = &self.source {
-            return self.parts(key, value, &mut |part| {
+            return self.parts(key, value, now_us, &mut |part| {
                 if let (Part::Value(regular), Ok(key)) = (part, RowKey::read(key.clone())) {
                     visit(
                         view.key(&key, regular)
@@ -140,7 +154,7 @@ impl Indexer {
             });
         }
         let mut writer = TermWriter { indexer: self, term: Vec::new(), visit };
-        self.parts(key, value, &mut |part| writer.write_part(part))
+        self.parts(key, value, now_us, &mut |part| writer.write_part(part))
     }
 
     /// Passes every vector of a stored value to `visit`, if this is a vector index.
@@ -157,7 +171,7 @@ impl Indexer {
             return Ok(());
         };
         let mut vector = Vec::new();
-        self.parts(key, value, &mut |part| {
+        self.parts(key, value, BEFORE_EXPIRY, &mut |part| {
             if let Part::Value(value) = part {
                 decode_vector(value, &mut vector);
                 if vector.len() == usize::from(*dimensions) {
@@ -167,11 +181,12 @@ impl Indexer {
         })
     }
 
-    /// Passes all that a stored value holds of the indexed column to `visit`.
+    /// Passes all that a stored value holds of the indexed column at `now_us` to `visit`.
     fn parts(
         &self,
         key: &Bytes,
         value: &Bytes,
+        now_us: i64,
         visit: &mut impl FnMut(Part<'_>),
     ) -> Result<(), CopyError> {
         if self.conflict == Conflict::Lww && kind_of(value) == Some(Kind::Ranges) {
@@ -182,19 +197,22 @@ impl Indexer {
         let (Source::Column(id) | Source::View(ViewKey { regular: Some(ColumnId(id)), .. })) =
             self.source
         else {
-            if row.as_cells().is_some_and(|row| row.is_living(BEFORE_EXPIRY))
-                || versions.iter().any(|version| version.is_living(BEFORE_EXPIRY))
+            if row.as_cells().is_some_and(|row| row.is_living(now_us))
+                || versions.iter().any(|version| version.is_living(now_us))
             {
                 self.key_part(key, visit);
             }
             return Ok(());
         };
-        versions.iter().filter_map(|version| version_part(version, id)).for_each(&mut *visit);
+        versions
+            .iter()
+            .filter_map(|version| version_part(version, id, now_us))
+            .for_each(&mut *visit);
         if let Some(row) = row.as_cells() {
-            if let Some(value) = row.cell(id, BEFORE_EXPIRY).and_then(|it| it.value.as_deref()) {
+            if let Some(value) = row.cell(id, now_us).and_then(|it| it.value.as_deref()) {
                 visit(Part::Value(value));
             }
-            for (path, cell) in row.elements(id, BEFORE_EXPIRY) {
+            for (path, cell) in row.elements(id, now_us) {
                 visit(Part::Element { path, value: cell.value.as_deref().unwrap_or_default() });
             }
         }
@@ -333,11 +351,15 @@ pub(super) fn shorten_entry(encoded: &mut Vec<u8>) {
 }
 
 /// Returns what a sibling or a cell of a merge table holds of a column.
-fn version_part(version: &Version, id: u32) -> Option<Part<'_>> {
+fn version_part(version: &Version, id: u32, now_us: i64) -> Option<Part<'_>> {
     if !version.is_cell() {
-        return version.columns.get(id, BEFORE_EXPIRY).map(|column| Part::Value(column.value));
+        return version.columns.get(id, now_us).map(|column| Part::Value(column.value));
     }
-    match version.cell().filter(|cell| cell.column == id)?.content {
+    let cell = version.cell().filter(|cell| cell.column == id)?;
+    if now_us > BEFORE_EXPIRY && cell.expiry.is_over(now_us) {
+        return None;
+    }
+    match cell.content {
         CellContent::Value(value) => Some(Part::Value(value)),
         CellContent::Element { path, value } => Some(Part::Element { path, value }),
         CellContent::Null | CellContent::Shard { .. } | CellContent::Reset { .. } => None,

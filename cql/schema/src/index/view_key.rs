@@ -21,6 +21,12 @@ use crate::tables::{Column, ColumnId, ColumnKind, Conflict, Table};
 /// version does not depend on the Unicode tables.
 pub const VIEW_TERM_VERSION: u32 = 1;
 
+/// The relations of a view's WHERE clause whose result for a row never changes.
+pub trait ViewFilter: std::fmt::Debug + Send + Sync {
+    /// Whether no query of the view can ever return the base row with this key.
+    fn excludes(&self, key: &RowKey) -> bool;
+}
+
 /// Converts between the keys of a base table and those of one view.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ViewKey {
@@ -86,6 +92,17 @@ impl ViewKey {
         let values: Option<Vec<_>> =
             self.base.iter().filter(|it| is_partition(it)).map(value).collect();
         Some(Token::of_key(&ring::partition_key(&values?).ok()?))
+    }
+
+    /// Returns the values of a base row's key columns, each with its kind in the view.
+    pub fn base_values(&self, base: &RowKey) -> Vec<(ColumnKind, Vec<u8>)> {
+        let partition_key = base.partition_key();
+        let values = decode(&self.base, &partition_key, base.clustering(), |_| true);
+        let placed = self.base.iter().zip(values).filter_map(|(column, value)| {
+            let kind = self.view.iter().find(|it| it.id == column.id)?.kind;
+            Some((kind, value.into_owned()))
+        });
+        placed.collect()
     }
 
     /// Returns the view's key for a base row that has `regular` in the column outside its key.

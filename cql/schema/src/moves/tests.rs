@@ -1,3 +1,5 @@
+mod racks;
+
 use std::collections::BTreeMap;
 
 use proptest::collection::vec;
@@ -386,10 +388,18 @@ fn change(value: &ClusterMetadata, step: &Step) -> MetadataChange {
 
 proptest! {
     #[test]
-    fn partitions_always_have_replicas_and_moves_eventually_settle(steps in vec(steps(), 1..60)) {
+    fn partitions_always_have_replicas_and_moves_eventually_settle(
+        steps in vec((steps(), any::<bool>()), 1..60),
+    ) {
         let mut value = cluster(4);
-        for step in &steps {
-            if let Ok(next) = change(&value, step).apply(&value, ChangeId(u128::from(value.epoch))) {
+        for (step, is_upgraded) in &steps {
+            let change = change(&value, step);
+            let next = if *is_upgraded {
+                racks::in_racks(&value, &change)
+            } else {
+                change.apply(&value, ChangeId(u128::from(value.epoch)))
+            };
+            if let Ok(next) = next {
                 value = next;
             }
             let snapshot = Snapshot::new(value.clone()).unwrap();

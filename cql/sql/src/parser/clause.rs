@@ -7,6 +7,7 @@ use super::Parser;
 use crate::{
     Assignment, Attribute, Change, Comparison, Condition, InList, Literal, Name, OrderBy, Relation,
     Selection, Selector, Subject, SyntaxError, Target, Term, TermKind, Test, TypeName, Using,
+    with_cql_types,
 };
 use types::words::{is_duration, is_reserved};
 
@@ -80,7 +81,13 @@ impl Parser {
         let of = Box::new(of(self)?);
         self.expect_words(&["AS"])?;
         let start = self.index();
-        let kind = self.type_name()?;
+        let mut kind = self.type_name()?;
+        // Nothing can be cast to a user-defined type, so such a type cannot hide SQL's name.
+        if let TypeName::Other { text, .. } = &kind
+            && let Ok(known) = with_cql_types(text, |_| false).parse()
+        {
+            kind = TypeName::Known(known);
+        }
         if kind.of_values().is_none() {
             return self.refuse_since(start, "one of CQL's own types");
         }
@@ -206,7 +213,13 @@ impl Parser {
     /// Parses a required WHERE clause.
     pub(super) fn relations(&mut self) -> Result<Vec<Relation>, SyntaxError> {
         self.expect_words(&["WHERE"])?;
-        self.conjunction(Self::relation)
+        self.all_relations()
+    }
+
+    fn all_relations(&mut self) -> Result<Vec<Relation>, SyntaxError> {
+        let mut relations = Vec::with_capacity(1);
+        self.conjunction(|parser| parser.relation(&mut relations))?;
+        Ok(relations)
     }
 
     /// Parses an optional IF clause.
@@ -218,7 +231,7 @@ impl Parser {
             self.advance();
             return Ok(Some(Condition::Exists));
         }
-        self.conjunction(Self::relation).map(Condition::All).map(Some)
+        self.all_relations().map(Condition::All).map(Some)
     }
 
     /// Returns whether the `n`-th token ahead continues a relation, which makes the word before it
@@ -230,22 +243,35 @@ impl Parser {
         );
         is_sign
             || matches!(self.peek_nth(n), Token::LBracket | Token::Period)
-            || ["IN", "NOT", "CONTAINS", "LIKE", "IS"].iter().any(|word| self.is_word(n, word))
+            || ["IN", "NOT", "CONTAINS", "LIKE", "IS", "BETWEEN"]
+                .iter()
+                .any(|word| self.is_word(n, word))
     }
 
-    fn relation(&mut self) -> Result<Relation, SyntaxError> {
+    /// Adds the next relation to `relations`. BETWEEN adds one for each bound.
+    fn relation(&mut self, relations: &mut Vec<Relation>) -> Result<(), SyntaxError> {
         self.nested(|parser| {
             let at = parser.position().into();
             let is_tuple = matches!(parser.peek_nth(1), Token::Word(_))
                 && matches!(parser.peek_nth(2), Token::Comma | Token::RParen);
             if *parser.peek() == Token::LParen && !is_tuple {
                 parser.advance();
-                let relation = parser.relation()?;
-                parser.expect(&Token::RParen)?;
-                return Ok(relation);
+                parser.relation(relations)?;
+                return parser.expect(&Token::RParen);
             }
+            let markers = parser.markers;
             let subject = parser.subject()?;
-            Ok(Relation { subject, test: parser.test()?, at })
+            // A subject with a bind marker cannot be repeated.
+            let test = if parser.markers == markers && parser.takes_word("BETWEEN") {
+                let test = Test::Compare(Comparison::GreaterOrEqual, parser.term()?);
+                relations.push(Relation { subject: subject.clone(), test, at });
+                parser.expect_words(&["AND"])?;
+                Test::Compare(Comparison::LessOrEqual, parser.term()?)
+            } else {
+                parser.test()?
+            };
+            relations.push(Relation { subject, test, at });
+            Ok(())
         })
     }
 

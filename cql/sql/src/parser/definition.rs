@@ -1,5 +1,7 @@
 //! Parses CREATE, ALTER, TRUNCATE and DROP for keyspaces and tables.
 
+use std::collections::BTreeMap;
+
 use sqlparser::tokenizer::Token;
 use types::Order;
 
@@ -11,11 +13,14 @@ use crate::{
 };
 
 /// Synonymous keywords.
-const KEYSPACE: [&str; 2] = ["KEYSPACE", "SCHEMA"];
+pub(super) const KEYSPACE: [&str; 3] = ["KEYSPACE", "SCHEMA", "DATABASE"];
 const TABLE: [&str; 2] = ["TABLE", "COLUMNFAMILY"];
 
 /// More options than any valid definition has. The limit bounds the quadratic check for duplicates.
 const OPTIONS_MAX: usize = 100;
+
+/// The columns that are declared NOT NULL, each with the token index of that constraint.
+type NotNull = BTreeMap<String, usize>;
 
 impl Parser {
     /// Parses a schema statement, starting at its first keyword.
@@ -40,7 +45,8 @@ impl Parser {
         if self.takes_one_of(KEYSPACE) {
             let if_not_exists = self.takes_words(&["IF", "NOT", "EXISTS"]);
             let keyspace = self.name("a keyspace")?;
-            let properties = self.properties()?;
+            let properties =
+                if self.is_word(0, "WITH") { self.properties()? } else { Properties::default() };
             let create = CreateKeyspace { if_not_exists, keyspace, properties };
             return Ok(Statement::CreateKeyspace(create));
         }
@@ -113,6 +119,7 @@ impl Parser {
 
     fn alteration(&mut self) -> Result<Alteration, SyntaxError> {
         if self.takes_word("ADD") {
+            self.skip_column_keyword(self.is_typed_name(1));
             let if_not_exists = self.takes_words(&["IF", "NOT", "EXISTS"]);
             let columns = self.listed(Self::added_column)?;
             return Ok(Alteration::Add { if_not_exists, columns });
@@ -121,6 +128,7 @@ impl Parser {
             return Ok(Alteration::DropCompactStorage);
         }
         if self.takes_word("DROP") {
+            self.skip_column_keyword(self.is_name_at(1));
             let if_exists = self.takes_words(&["IF", "EXISTS"]);
             let columns = self.listed(|parser| parser.name("a column"))?;
             let has_timestamp = self.takes_words(&["USING", "TIMESTAMP"]);
@@ -128,6 +136,7 @@ impl Parser {
             return Ok(Alteration::Drop { if_exists, columns, timestamp });
         }
         if self.takes_word("RENAME") {
+            self.skip_column_keyword(self.is_name_at(1));
             let if_exists = self.takes_words(&["IF", "EXISTS"]);
             let columns = self.conjunction(Self::renaming)?;
             return Ok(Alteration::Rename { if_exists, columns });
@@ -135,12 +144,26 @@ impl Parser {
         if self.takes_word("ALTER") {
             let column = self.name("a column")?;
             self.expect_words(&["TYPE"])?;
-            return Ok(Alteration::Retype { column, kind: self.type_name()? });
+            return Ok(Alteration::Retype { column, kind: self.declared_type()? });
         }
         if self.is_word(0, "WITH") {
             return self.properties().map(Alteration::Options);
         }
         self.refuse("ADD, DROP, RENAME, ALTER or WITH")
+    }
+
+    /// Skips SQL's keyword COLUMN. Unless a column follows, the word is itself a column's name.
+    fn skip_column_keyword(&mut self, column_follows: bool) {
+        if column_follows || self.is_word(1, "IF") || *self.peek_nth(1) == Token::LParen {
+            self.takes_word("COLUMN");
+        }
+    }
+
+    /// Whether a name and a type begin at the `n`-th token ahead, rather than only a type.
+    fn is_typed_name(&self, n: usize) -> bool {
+        let is_type = self.is_name_at(n + 1) || self.is_word(n + 1, "SET");
+        let ends_type = self.is_word(n + 1, "STATIC") || self.is_word(n + 1, "PRECISION");
+        self.is_name_at(n) && is_type && !ends_type
     }
 
     /// One or more items, in parentheses or without.
@@ -153,7 +176,7 @@ impl Parser {
 
     fn added_column(&mut self) -> Result<ColumnDefinition, SyntaxError> {
         let name = self.name("a column")?;
-        let kind = self.type_name()?;
+        let kind = self.declared_type()?;
         Ok(ColumnDefinition { name, kind, is_static: self.takes_word("STATIC") })
     }
 
@@ -164,7 +187,7 @@ impl Parser {
         Ok((from, self.name("the new name of the column")?))
     }
 
-    pub(super) fn takes_one_of(&mut self, words: [&str; 2]) -> bool {
+    pub(super) fn takes_one_of<const N: usize>(&mut self, words: [&str; N]) -> bool {
         words.iter().any(|word| self.takes_word(word))
     }
 
@@ -215,12 +238,21 @@ impl Parser {
         let if_not_exists = self.takes_words(&["IF", "NOT", "EXISTS"]);
         let mut create = empty_table(if_not_exists, self.qualified("a table")?);
         self.expect(&Token::LParen)?;
-        self.definitions(|parser| parser.table_item(&mut create))?;
+        let mut not_null = NotNull::new();
+        self.definitions(|parser| parser.table_item(&mut create, &mut not_null))?;
         if create.columns.is_empty() {
             return self.refuse("a column");
         }
         if !self.takes(&Token::RParen) {
             return self.refuse("`,` or `)`");
+        }
+        for name in
+            create.primary_key.iter().flat_map(|it| it.partition.iter().chain(&it.clustering))
+        {
+            not_null.remove(&name.text);
+        }
+        if let Some(index) = not_null.into_values().min() {
+            return self.refuse_since(index, "NOT NULL only on a column of the primary key");
         }
         if self.takes_word("WITH") {
             self.table_option(&mut create)?;
@@ -246,11 +278,15 @@ impl Parser {
     }
 
     /// A column, or the primary key.
-    fn table_item(&mut self, create: &mut CreateTable) -> Result<(), SyntaxError> {
+    fn table_item(
+        &mut self,
+        create: &mut CreateTable,
+        not_null: &mut NotNull,
+    ) -> Result<(), SyntaxError> {
         let key = if self.takes_words(&["PRIMARY", "KEY"]) {
             Some(self.primary_key()?)
         } else {
-            self.column(create)?
+            self.column(create, not_null)?
         };
         if create.primary_key.is_some() {
             create.excess_keys.extend(key);
@@ -261,13 +297,24 @@ impl Parser {
     }
 
     /// Parses a column definition. Returns the key if PRIMARY KEY follows it.
-    fn column(&mut self, create: &mut CreateTable) -> Result<Option<PrimaryKey>, SyntaxError> {
+    fn column(
+        &mut self,
+        create: &mut CreateTable,
+        not_null: &mut NotNull,
+    ) -> Result<Option<PrimaryKey>, SyntaxError> {
         let name = self.name("a column or PRIMARY KEY")?;
-        let kind = self.type_name()?;
+        let kind = self.declared_type()?;
         let is_static = self.takes_word("STATIC");
+        let index = self.index();
+        if self.takes_words(&["NOT", "NULL"]) {
+            not_null.insert(name.text.clone(), index);
+        }
         let key = self
             .takes_words(&["PRIMARY", "KEY"])
             .then(|| PrimaryKey { partition: vec![name.clone()], clustering: Vec::new() });
+        if key.is_some() {
+            self.takes_words(&["NOT", "NULL"]);
+        }
         create.columns.push(ColumnDefinition { name, kind, is_static });
         Ok(key)
     }

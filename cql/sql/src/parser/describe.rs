@@ -1,8 +1,9 @@
-//! DESCRIBE.
+//! DESCRIBE, and SQL's SHOW for it.
 
 use sqlparser::tokenizer::Token;
 
 use super::Parser;
+use super::definition::KEYSPACE;
 use crate::describe::{KINDS, LISTS};
 use crate::{Describe, DescribeKind, DescribeSubject, SyntaxError};
 
@@ -15,6 +16,26 @@ impl Parser {
             self.expect_words(&["INTERNALS"])?;
         }
         Ok(Describe { subject, with_internals })
+    }
+
+    /// Parses a SHOW that means a DESCRIBE, if one comes next.
+    pub(super) fn show(&mut self) -> Result<Option<Describe>, SyntaxError> {
+        if !self.is_word(0, "SHOW") {
+            return Ok(None);
+        }
+        let keyspaces = ["DATABASES", "DATABASE", "SCHEMAS", "KEYSPACES"];
+        let subject = if keyspaces.into_iter().any(|word| self.takes_words(&["SHOW", word])) {
+            DescribeSubject::All(DescribeKind::Keyspace)
+        } else if self.takes_words(&["SHOW", "TABLES"]) {
+            DescribeSubject::All(DescribeKind::Table)
+        } else if self.takes_words(&["SHOW", "CREATE", "TABLE"]) {
+            DescribeSubject::One { kind: DescribeKind::Table, name: self.qualified("a table")? }
+        } else if KEYSPACE.into_iter().any(|word| self.takes_words(&["SHOW", "CREATE", word])) {
+            self.described_keyspace(true)?
+        } else {
+            return Ok(None);
+        };
+        Ok(Some(Describe { subject, with_internals: false }))
     }
 
     fn described(&mut self) -> Result<DescribeSubject, SyntaxError> {

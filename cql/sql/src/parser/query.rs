@@ -4,8 +4,8 @@ use sqlparser::tokenizer::Token;
 
 use super::Parser;
 use crate::{
-    Batch, BatchKind, BatchStatement, Delete, Insert, Missing, Select, Statement, SyntaxError,
-    Term, Update,
+    Batch, BatchKind, BatchStatement, Delete, Insert, Missing, Qualified, Select, Selection,
+    Selector, Statement, SyntaxError, Term, Update,
 };
 
 impl Parser {
@@ -13,8 +13,7 @@ impl Parser {
         let is_json = self.is_modifier("JSON") && self.takes_word("JSON");
         let is_distinct = self.is_modifier("DISTINCT") && self.takes_word("DISTINCT");
         let selections = self.selections()?;
-        self.expect_words(&["FROM"])?;
-        let table = self.qualified("a table")?;
+        let table = self.source(&selections)?;
         let mut select = Select { is_json, is_distinct, ..Select::new(selections, table) };
         select.using = self.using()?;
         if self.is_word(0, "WHERE") {
@@ -35,6 +34,18 @@ impl Parser {
         select.allow_filtering = self.takes_words(&["ALLOW", "FILTERING"]);
         self.using_at_the_end(&mut select)?;
         Ok(select)
+    }
+
+    /// Parses FROM. Values without it are selected from `system.local`, which has one row.
+    fn source(&mut self, selections: &[Selection]) -> Result<Qualified, SyntaxError> {
+        let is_column = |it: &Selector| matches!(it, Selector::All | Selector::Column(_));
+        if matches!(self.peek(), Token::EOF | Token::SemiColon)
+            && !selections.iter().any(|it| it.selector.has(&is_column))
+        {
+            return Ok(Qualified { keyspace: Some("system".into()), name: "local".into() });
+        }
+        self.expect_words(&["FROM"])?;
+        self.qualified("a table")
     }
 
     fn using_at_the_end(&mut self, select: &mut Select) -> Result<(), SyntaxError> {
@@ -113,7 +124,7 @@ impl Parser {
             self.takes(&Token::SemiColon);
         }
         self.expect_words(&["BATCH"])?;
-        Ok(Statement::Batch(Batch { kind, using, statements }))
+        Ok(Statement::Batch(Batch { kind, using, statements, is_one_insert: false }))
     }
 
     fn batch_kind(&mut self) -> Result<BatchKind, SyntaxError> {

@@ -184,6 +184,7 @@ fn batch() -> impl Strategy<Value = Batch> {
         kind,
         using,
         statements,
+        is_one_insert: false,
     })
 }
 

@@ -185,8 +185,41 @@ impl Parser {
 
     /// Whether a name comes next.
     pub(super) fn is_name(&self) -> bool {
-        matches!(self.peek(), Token::Word(word)
+        self.is_name_at(0)
+    }
+
+    /// Whether the `n`-th token ahead is a name.
+    pub(super) fn is_name_at(&self, n: usize) -> bool {
+        matches!(self.peek_nth(n), Token::Word(word)
             if word.quote_style.is_some() || !is_reserved(&word.value))
+    }
+
+    /// The type of a column or a field, which may have a size.
+    pub(super) fn declared_type(&mut self) -> Result<TypeName, SyntaxError> {
+        let is_text = self.is_word(0, "VARCHAR");
+        let is_decimal = self.is_word(0, "NUMERIC") || self.is_word(0, "DECIMAL");
+        if !(is_text || is_decimal) || *self.peek_nth(1) != Token::LParen {
+            return self.type_name();
+        }
+        let name = self.type_word()?;
+        self.advance();
+        let mut size = self.size()?.to_string();
+        if is_decimal && self.takes(&Token::Comma) {
+            size = format!("{size},{}", self.size()?);
+        }
+        self.expect(&Token::RParen)?;
+        let kind = if is_text { CqlType::Text } else { CqlType::Decimal };
+        Ok(TypeName::Sized { kind, text: format!("{name}({size})") })
+    }
+
+    fn size(&mut self) -> Result<u32, SyntaxError> {
+        if let Token::Number(digits, false) = self.peek()
+            && let Ok(size) = digits.parse()
+        {
+            self.advance();
+            return Ok(size);
+        }
+        self.refuse("a size")
     }
 
     /// A type.
@@ -221,6 +254,9 @@ impl Parser {
             let class = Literal::Text(class.clone()).to_string();
             self.advance();
             return Ok(class);
+        }
+        if self.takes_words(&["DOUBLE", "PRECISION"]) {
+            return Ok("double".to_owned());
         }
         let mut text = self.type_word()?;
         if self.takes(&Token::Period) {

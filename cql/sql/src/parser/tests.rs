@@ -79,6 +79,8 @@ const ACCEPTED: &[(&str, &str)] = &[
         "select after, change_kind() from changes using changes after ? where token(after) > ?",
         "SELECT after, change_kind() FROM changes USING CHANGES AFTER ? WHERE token(after) > ?",
     ),
+    ("create database d", "CREATE KEYSPACE d"),
+    ("ALTER TABLE t ADD COLUMN a Numeric(9, 2)", "ALTER TABLE t ADD a numeric(9,2)"),
     ("use Ks;;", "USE ks"),
     ("USE \"Ks\"", "USE \"Ks\""),
     (
@@ -436,7 +438,7 @@ const REFUSED: &[(&str, &str)] = &[
         "CREATE VIEW v",
         "line 1:8: expected KEYSPACE, TABLE, INDEX, TYPE, MATERIALIZED VIEW, FUNCTION, AGGREGATE, TRIGGER, ROLE or USER, found `VIEW`",
     ),
-    ("CREATE KEYSPACE ks", "line 1:19: expected WITH, found end of text"),
+    ("ALTER KEYSPACE ks", "line 1:18: expected WITH, found end of text"),
     (
         "CREATE KEYSPACE ks WITH a = 1 AND A = 2",
         "line 1:35: expected each option at most once, found `A`",
@@ -560,7 +562,9 @@ fn statements_that_are_not_supported_are_known_by_name() {
 fn refusals_say_where_and_what_was_expected() {
     for (text, refusal) in REFUSED {
         match parse(text) {
-            Err(error) => assert_eq!(error.to_string(), *refusal, "{text}"),
+            Err(error) => {
+                assert_eq!(SyntaxError { hint: None, ..error }.to_string(), *refusal, "{text}");
+            }
             Ok(statement) => panic!("{text} was read as {statement:?}"),
         }
     }

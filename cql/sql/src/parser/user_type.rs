@@ -52,7 +52,7 @@ impl Parser {
     }
 
     fn typed_field(&mut self) -> Result<(Name, TypeName), SyntaxError> {
-        Ok((self.name("a field")?, self.type_name()?))
+        Ok((self.name("a field")?, self.declared_type()?))
     }
 
     /// `a TO b`.

@@ -14,7 +14,8 @@ use crate::{
 impl Display for CreateKeyspace {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let exists = if_some(self.if_not_exists, "IF NOT EXISTS ");
-        write!(f, "CREATE KEYSPACE {exists}{} WITH {}", self.keyspace, self.properties)
+        write!(f, "CREATE KEYSPACE {exists}{}", self.keyspace)?;
+        write_options(f, &[], false, &self.properties)
     }
 }
 

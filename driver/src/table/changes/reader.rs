@@ -192,7 +192,7 @@ impl<'s> Reader<'s> {
         let pages = if let Some(pages) = &mut query.pages {
             pages
         } else {
-            let statement = self.statements.range(query.text.clone());
+            let statement = self.statements.cached(query.text.clone());
             let prepared = statement.prepared(table.session).await?;
             let request = prepared.request(query.values.clone().into()).idempotent();
             let level = table.level.unwrap_or(Consistency::Quorum);

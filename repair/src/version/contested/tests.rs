@@ -6,8 +6,8 @@ use proptest::test_runner::{RngAlgorithm, TestRng};
 
 use super::super::samples::minter;
 use super::super::{
-    CellEdit, CellWrite, Change, ClientClock, ClientId, Doubt, Origin, RowEdit, SiblingLimits,
-    Siblings, Stamped, Write, stamp,
+    CellEdit, CellWrite, Change, ClientClock, ClientId, Origin, RowEdit, SiblingLimits, Siblings,
+    Stamped, Write, WriteWarning, stamp,
 };
 use super::*;
 
@@ -112,7 +112,7 @@ fn a_hot_cell_keeps_few_values_and_refuses_no_write() {
             sent.stamp(&before.row, SiblingLimits { bytes_max, ..SiblingLimits::default() })
                 .unwrap()
         });
-        (last.row.cells().count(), last.doubts.contains(Doubt::Unconfirmed))
+        (last.row.cells().count(), last.warnings.contains(WriteWarning::Unconfirmed))
     };
     assert_eq!(after_hundred_clients(1 << 20), (KEPT_MAX + 1, false));
     assert_eq!(after_hundred_clients(15_000), (1, true));

@@ -20,6 +20,8 @@ struct Run {
     random: fastrand::Rng,
     handled: BTreeSet<u64>,
     changes: u128,
+    /// Whether clients also change the number of acceptors.
+    resizes: bool,
 }
 
 impl Run {
@@ -29,6 +31,7 @@ impl Run {
             random: fastrand::Rng::with_seed(seed),
             handled: BTreeSet::new(),
             changes: 1_000,
+            resizes: false,
         }
     }
 
@@ -110,6 +113,10 @@ impl Run {
             0..4 => Task::Add(change),
             4 => Task::AddUnless(change, id(change.0 - 3)),
             5 => Task::Read,
+            _ if self.resizes => {
+                let count = 1 + 2 * self.random.usize(..3);
+                Task::Set(change, stores(&self.random.choose_multiple(1..=7, count)))
+            }
             _ => match self.any_replacement() {
                 Some((old, new)) => Task::Replace(change, old, new),
                 None => Task::Add(change),
@@ -257,6 +264,17 @@ fn form_at_random(wipes: u32, seed: u64) -> Result<(), Violation> {
 #[test]
 fn five_acceptors_keep_every_invariant_in_random_schedules() {
     run_seeds(SEEDS, |seed| change_at_random(formed(), seed)).unwrap();
+}
+
+#[test]
+fn any_set_of_acceptors_may_follow_any_other() {
+    let resize = |seed| {
+        let mut run = Run { resizes: true, ..Run::new(formed(), seed) };
+        run.disturb()?;
+        run.settle()?;
+        run.must_do(&Task::Read).map(drop)
+    };
+    run_seeds(SEEDS, resize).unwrap();
 }
 
 #[test]

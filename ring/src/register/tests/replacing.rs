@@ -49,6 +49,21 @@ fn two_replacements_and_a_change_form_one_chain() {
     prove(two_replacements_and_change(), 2 * STATES_MAX);
 }
 
+/// One acceptor grows to three, while a client still knows only the first.
+fn growth_and_laggard() -> World {
+    let world = World::blank(1..=3, 1).holding(&first(id(1), &stores(&[1])), &[1]);
+    let growth = Task::Set(id(20), stores(&[1, 2, 3]));
+    world.client(1, [growth, Task::Add(id(11))]).client(1, [Task::Add(id(10))])
+}
+
+#[test]
+fn a_change_of_the_number_of_acceptors_forms_one_chain() {
+    prove(growth_and_laggard(), STATES_MAX);
+    let world = register().client(1, [Task::Set(id(20), stores(&[4])), Task::Add(id(11))]);
+    prove(world.client(1, [Task::Add(id(10))]), STATES_MAX);
+    plant(Flaw::NewMajorityAlone, || refute(growth_and_laggard(), STATES_MAX));
+}
+
 #[test]
 fn newer_acceptors_are_learned_from_older_ones() {
     let world = register().client(1, [replacement(), Task::Add(id(11))]);

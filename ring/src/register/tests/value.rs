@@ -66,6 +66,7 @@ pub(super) enum Task {
     Add(ChangeId),
     AddUnless(ChangeId, ChangeId),
     Replace(ChangeId, StoreId, StoreId),
+    Set(ChangeId, Stores),
     Reform(ChangeId, Stores),
     Read,
 }
@@ -76,6 +77,7 @@ impl Task {
             Self::Add(change)
             | Self::AddUnless(change, _)
             | Self::Replace(change, ..)
+            | Self::Set(change, _)
             | Self::Reform(change, _) => Some(*change),
             Self::Form(_) | Self::Read => None,
         }
@@ -102,6 +104,7 @@ impl Task {
                 let replaced = kept().replaced(*old, *new, epoch);
                 (*change, replaced.map_err(|_| Rejected::Acceptors)?)
             }
+            Self::Set(change, stores) => (*change, kept().changed_to(stores.clone(), epoch)),
             Self::Read => panic!("a read changes nothing"),
         };
         let mut changes = current.map_or(Vec::new(), |value| value.changes.clone());

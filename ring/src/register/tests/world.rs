@@ -238,9 +238,10 @@ impl World {
                 Task::Reform(change, stores) => {
                     Proposer::reform(known(), stores.clone(), *change, terms)
                 }
-                Task::Add(change) | Task::AddUnless(change, _) | Task::Replace(change, ..) => {
-                    Proposer::change(known(), *change, terms)
-                }
+                Task::Add(change)
+                | Task::AddUnless(change, _)
+                | Task::Replace(change, ..)
+                | Task::Set(change, _) => Proposer::change(known(), *change, terms),
             };
             client.task = Some(task);
             client.proposer = Some(proposer);

@@ -1,7 +1,5 @@
 //! The report from which the console's overview is built: a node's samples and its current state.
 
-use std::sync::atomic::Ordering;
-
 use async_trait::async_trait;
 use schema::Member;
 use serde::{Deserialize, Serialize};
@@ -71,11 +69,11 @@ impl Reporter<Activity> for ActivityReporter {
             disk_free_bytes: space.map(|space| space.free_bytes),
             hints: Some(self.sampler.hints()),
             hints_delivered: state.handoff.delivered().0,
-            sloppy_writes: state.coordination.sloppy_writes.load(Ordering::Relaxed),
-            repair_sessions: repair.exchanges.load(Ordering::Relaxed),
-            repair_failures: repair.failures.load(Ordering::Relaxed),
-            repair_differences: repair.differences.load(Ordering::Relaxed),
-            repair_rows_received: repair.rows_received.load(Ordering::Relaxed),
+            sloppy_writes: state.coordination.sloppy_writes.get(),
+            repair_sessions: repair.exchanges.get(),
+            repair_failures: repair.failures.get(),
+            repair_differences: repair.differences.get(),
+            repair_rows_received: repair.rows_received.get(),
         };
         Ok(Activity { samples, node })
     }

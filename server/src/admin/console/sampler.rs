@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::admin::status::AdminState;
 use crate::clock::{Clock, cpu_time};
-use crate::durations::{DurationsSnapshot, SparseDurations};
+use crate::durations::{DurationsSnapshot, SparseDurations, micros};
 use crate::front::{Operation, RequestOutcome};
 
 /// The time that one sample covers.
@@ -184,7 +184,7 @@ pub(super) fn until_next_sample(clock: &dyn Clock) -> Duration {
 }
 
 fn cpu_us() -> u64 {
-    u64::try_from(cpu_time().as_micros()).unwrap_or(u64::MAX)
+    micros(cpu_time())
 }
 
 #[cfg(test)]

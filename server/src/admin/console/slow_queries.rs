@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use super::cache::Cached;
 use crate::admin::status::AdminState;
+use crate::durations::micros;
 use crate::reports::{Report, Reporter};
 
 /// The number of entries that each node contributes.
@@ -72,7 +73,7 @@ impl Reporter<SlowReport> for SlowQueries {
         let latest = self.state.front.slow_queries().into_iter().rev().take(entries_max);
         let entries = latest.map(|query| Entry {
             started_ms: query.started_us / 1_000,
-            duration_us: u64::try_from(query.took.as_micros()).unwrap_or(u64::MAX),
+            duration_us: micros(query.took),
             level: query.level.to_string(),
             client: query.client.to_canonical().to_string(),
             statement: query.statement,

@@ -42,7 +42,7 @@ fn of_member(before: &ClusterMetadata, after: &ClusterMetadata, member: &Member)
         facts.push(format!("has the new store id {}", member.store));
     }
     if *known != (Member { store: known.store, ..member.clone() }) {
-        facts.push(format!("is now at {} in {datacenter}, {rack}", member.cql));
+        facts.push(format!("is now at {} in {datacenter}, {rack}", member.internode));
     }
     let leaving = after.leaving.get(host);
     if before.leaving.get(host) != leaving {

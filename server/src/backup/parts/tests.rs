@@ -205,10 +205,12 @@ fn copies_made_too_far_apart_are_rejected() {
 fn copies_too_far_apart_for_a_short_wait_are_rejected_only_for_that_table() {
     let home = tempfile::tempdir().unwrap();
     part(home.path(), "a", 0, &[]);
-    part(home.path(), "b", HOUR_US, &[]);
+    part(home.path(), "b", HOUR_US, &[("k", 1)]);
     let mut parts = BackupParts::open(&[home.path().to_owned()], false).unwrap();
     let options = [("gc_grace_seconds".to_owned(), "0".to_owned())].into();
-    let short = Table { id: schema::TableId(1), conflict: Conflict::Lww, options, ..table() };
+    let short = Table { conflict: Conflict::Lww, options, ..table() };
+    let empty = Table { epoch: 1, ..short.clone() };
+    parts.page(&short, None, None, false).unwrap();
     let strategy = ring::Strategy::Simple { replication_factor: 1 };
     let mut keyspace = schema::testing::keyspace("app", strategy);
     keyspace.tables.insert("t".to_owned(), short.clone());
@@ -217,7 +219,7 @@ fn copies_too_far_apart_for_a_short_wait_are_rejected_only_for_that_table() {
     value.waits = value.waits.next(&value.schema, &bounds, 0);
     let page = |table: &Table| parts.page(table, None, None, false);
     assert!(matches!(page(&short), Err(PartsError::TableApart { .. })));
-    page(&table()).unwrap();
+    page(&empty).unwrap();
 }
 
 #[test]

@@ -9,12 +9,11 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use repair::changes::{ChangePosition, Cursor, LogEntry, LogPage, cut};
-use ring::{HostId, Place, StoreId};
+use ring::{HostId, RunPosition, StoreId};
 use schema::{ChangeLog, LogRead, Member, RowKey, Snapshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -23,7 +22,7 @@ use crate::coord::Coordinator;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::error::ReadError;
 use crate::faults::Fault;
-use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Refusal, Target};
+use crate::peer::{Body, Class, PeerAnswer, PeerRequest, Refusal, Target, encode};
 use crate::replica::{LogAnswer, LogQuery};
 
 /// The pages of all members together have about this size, unless single entries are larger.
@@ -47,7 +46,16 @@ const LARGE_PAGES_MAX: usize = 3;
 /// avoids the connection and the threads for large rows, where it would wait behind aggregates.
 const LIGHT_PAGE_FACTOR: usize = 8;
 
-/// What a coordinator remembers between reads of change streams.
+/// Reads change streams for one request.
+#[derive(Debug)]
+pub struct ChangeReader<'a> {
+    /// The request's coordinator, which accounts for its memory.
+    pub coordinator: &'a Coordinator,
+    /// What earlier reads through this node have found.
+    pub history: &'a StreamHistory,
+}
+
+/// What a node remembers between reads of change streams.
 #[derive(Debug, Default)]
 pub struct StreamHistory {
     /// The metadata epoch in which a store last ended, and since when this node has known of that.
@@ -72,7 +80,7 @@ struct StreamRead<'a> {
 #[derive(Default)]
 struct Responses {
     pages: Vec<(StoreId, LogPage)>,
-    places: BTreeMap<StoreId, Place>,
+    places: BTreeMap<StoreId, RunPosition>,
     /// The members whose first entry did not fit, with its age and its size.
     blocked: Vec<(Reverse<u64>, HostId, usize)>,
     /// The limit with which all pages would be full, or 0 if they are.
@@ -88,28 +96,31 @@ struct PageLimits {
     large: BTreeMap<HostId, usize>,
 }
 
-impl Coordinator {
+impl ChangeReader<'_> {
     /// Reads a page of a table's change stream, or takes a new position.
     ///
     /// # Errors
     /// [`ChangesError`].
-    pub async fn read_changes(&self, read: &LogRead) -> Result<ChangesPage, ChangesError> {
-        let snapshot = self.cluster.snapshot().ok_or(ReadError::Outdated)?;
+    pub async fn read_page(&self, read: &LogRead) -> Result<ChangesPage, ChangesError> {
+        let snapshot = self.coordinator.cluster.snapshot().ok_or(ReadError::Outdated)?;
         let logs = &snapshot.value.change_logs;
         let log = logs.get(read.log).ok_or(ReadError::Outdated)?;
         let mut stream = self.begin_stream_read(read, &snapshot);
         let Some(position) = &read.position else {
             return self.take_position(stream, log).await;
         };
-        if logs.may_have_lost(log, position) && !self.faults.on(Fault::LossesNotCounted) {
+        if logs.may_have_lost(log, position) && !self.coordinator.faults.on(Fault::LossesNotCounted)
+        {
             return Err(ChangesError::LogsLost);
         }
         let are_losses_old = self.are_losses_old(logs.last_change());
-        let (mut position, until) = (position.clone(), self.clock.now() + SEARCH_MAX);
+        let mut position = position.clone();
+        let until = self.coordinator.clock.now() + SEARCH_MAX;
+        let deadline = self.coordinator.read_deadline();
         let mut allowance =
-            self.allowance(read.log.table, Reading::Page, self.read_deadline()).await?;
+            self.coordinator.allowance(read.log.table, Reading::Page, deadline).await?;
         let (members, mut may_grow, mut pause) = (stream.asked.len().max(1), true, PAUSES.0);
-        let sizes = &self.streams.page_bytes;
+        let sizes = &self.history.page_bytes;
         let expected = &sizes[read.log.table.0 as usize % sizes.len()];
         let expected_bytes = PAGES_BYTES_MAX.min(expected.load(Relaxed) * members);
         if expected_bytes > allowance.coordinator().bytes_max() {
@@ -139,7 +150,7 @@ impl Coordinator {
                 snapshot.value.forget_ended_stores(&mut position);
             }
             let is_over = page.is_at_end && !page.is_waiting;
-            if !page.events.is_empty() || is_over || self.clock.now() >= until {
+            if !page.events.is_empty() || is_over || self.coordinator.clock.now() >= until {
                 let (events, unread) = (page.events, stream.unread);
                 let is_caught_up = is_over && unread.len() < usize::from(log.copies);
                 let is_pending = events.is_empty() && !is_caught_up;
@@ -154,14 +165,17 @@ impl Coordinator {
     }
 
     fn begin_stream_read<'a>(&self, read: &'a LogRead, snapshot: &'a Snapshot) -> StreamRead<'a> {
-        let alive = self.cluster.alive();
+        let alive = self.coordinator.cluster.alive();
         let is_skipped = |member: &&Member| {
-            self.faults.on(Fault::AskReplicasOnly) && !replicates(snapshot, read, member.host)
+            self.coordinator.faults.on(Fault::AskReplicasOnly)
+                && !replicates(snapshot, read, member.host)
         };
         let members = snapshot.value.logging_members().filter(|it| !is_skipped(it));
         // Behind a cut link, a live member would make every page wait for its timeout.
-        let is_reachable = |host| alive.contains(&host) && self.cluster.relay_to(host).is_none();
-        let (mut slow, now) = (self.streams.skipped.lock(), self.clock.now());
+        let is_reachable =
+            |host| alive.contains(&host) && self.coordinator.cluster.relay_to(host).is_none();
+        let mut slow = self.history.skipped.lock();
+        let now = self.coordinator.clock.now();
         slow.retain(|_, until| now < *until);
         let is_slow = |host| read.position.is_some() && slow.contains_key(&host);
         let (asked, unread): (Vec<_>, Vec<_>) =
@@ -210,10 +224,11 @@ impl Coordinator {
         let cursors = || position.iter().flat_map(|it| &it.cursors);
         let exact = cursors().filter(|(_, cursor)| matches!(cursor, Cursor::After { .. }));
         let passed: BTreeMap<_, _> = exact.map(|(store, it)| (*store, it.number())).collect();
-        let latest = passed.values().max().filter(|_| self.faults.on(Fault::OneTimeAsPosition));
+        let latest =
+            passed.values().max().filter(|_| self.coordinator.faults.on(Fault::OneTimeAsPosition));
         // Replicas log writes in slightly different orders, so a page needs some entries beyond it.
         let entries_max = read.limit + read.limit / 4 + 64;
-        let deadline = self.clock.now() + self.timeouts.read / 3;
+        let deadline = self.coordinator.clock.now() + self.coordinator.timeouts.read / 3;
         let answers = stream.asked.iter().map(|member| {
             let cursor = position.map(|it| it.cursor(member.store).clone());
             let query = LogQuery {
@@ -229,8 +244,8 @@ impl Coordinator {
             };
             let answer = self.ask_log(snapshot, member, query, deadline);
             answer.inspect(move |answer| {
-                if matches!(answer, Ok(None)) && self.clock.now() >= deadline {
-                    self.streams.skipped.lock().insert(member.host, deadline + SKIP_FOR);
+                if matches!(answer, Ok(None)) && self.coordinator.clock.now() >= deadline {
+                    self.history.skipped.lock().insert(member.host, deadline + SKIP_FOR);
                 }
             })
         });
@@ -275,15 +290,16 @@ impl Coordinator {
         query: LogQuery,
         deadline: Instant,
     ) -> Result<Option<LogAnswer>, ReadError> {
-        if member.host == self.cluster.me() {
-            let answer = timeout_at(deadline, self.replica.read_log(query)).await;
+        if member.host == self.coordinator.cluster.me() {
+            let answer = timeout_at(deadline, self.coordinator.replica.read_log(query)).await;
             return Ok(answer.ok().and_then(Result::ok));
         }
         let class = Class::of_rows(query.bytes_max > self.light_page_bytes());
         let to = Target { address: member.internode, host: Some(member.host) };
-        let body = postcard::to_stdvec(&query).expect("serializing to memory cannot fail");
-        let (request, body) = (PeerRequest::ReadChanges, Body::from_iter([Bytes::from(body)]));
-        let reply = self.pool.call(to, class, snapshot.epoch(), request, body, deadline).await;
+        let request = PeerRequest::ReadChanges;
+        let body = Body::from_iter([encode(&query)]);
+        let reply =
+            self.coordinator.pool.call(to, class, snapshot.epoch(), request, body, deadline).await;
         let Ok(reply) = reply else { return Ok(None) };
         match reply.answer {
             PeerAnswer::Changes => Ok(postcard::from_bytes(&reply.body).ok()),
@@ -297,19 +313,19 @@ impl Coordinator {
     /// Whether every write that an ended store has acknowledged has reached its other replicas or
     /// timed out. Only then does reading all other logs to their end make up for that store.
     fn are_losses_old(&self, last_change: u64) -> bool {
-        let now = self.clock.now();
-        let mut known = self.streams.last_loss.lock();
+        let now = self.coordinator.clock.now();
+        let mut known = self.history.last_loss.lock();
         known.take_if(|(epoch, _)| *epoch < last_change);
         let (_, since) = *known.get_or_insert((last_change, now));
-        now >= since + 3 * self.timeouts.write
+        now >= since + 3 * self.coordinator.timeouts.write
     }
 
     fn light_page_bytes(&self) -> usize {
-        LIGHT_PAGE_FACTOR * self.memory().large_bytes
+        LIGHT_PAGE_FACTOR * self.coordinator.memory().large_bytes
     }
 
     fn now_us(&self) -> u64 {
-        self.clock.wall_us().try_into().unwrap_or(0)
+        self.coordinator.clock.wall_us().try_into().unwrap_or(0)
     }
 }
 

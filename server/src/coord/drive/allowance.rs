@@ -129,18 +129,19 @@ impl Coordinator {
         self.replica.memory()
     }
 
-    /// Waits for the memory and the store that a write of large rows needs, for at most half of the
-    /// time until `deadline`.
+    /// Waits for the store and then for the memory that a write of large rows needs, each for at
+    /// most half of the time that is left. Only a lack of memory refuses the write.
     pub async fn reserve_for_write(
         &self,
         table: TableId,
         bytes: usize,
         deadline: Instant,
     ) -> Option<Permit> {
+        // A write that held memory during this wait would make the next ones fail.
+        _ = timeout_at(self.halfway_to(deadline), self.replica.wait_for_flushes()).await;
         let (memory, until, bytes) = (self.memory(), self.halfway_to(deadline), with_margin(bytes));
         let of_share = async { Some(self.take_share(memory.share_of(table), bytes).await) };
-        let permit = memory.coordinator.reserve(of_share, bytes, until).await?;
-        timeout_at(until, self.replica.wait_for_flushes()).await.ok().map(|()| permit)
+        memory.coordinator.reserve(of_share, bytes, until).await
     }
 
     /// The limit of the reads of this clone.

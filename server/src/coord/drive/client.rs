@@ -23,7 +23,7 @@ use crate::coord::range::drive::{RangeRequestKind, SegmentRead};
 use crate::coord::range::page::PageResponse;
 use crate::coord::search::drive::search_codec::SearchRequest;
 use crate::coord::write::drive::in_flight::row_list;
-use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
+use crate::peer::{Body, CallError, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList, encode};
 use crate::replica::{Candidates, DeadRun, FetchFailure, OverLimit, RangeDelete, Reader, Replica};
 use crate::trace::Component;
 
@@ -172,8 +172,7 @@ impl ReplicaClient<'_> {
                 replica.announce_delete(delete.clone()).await.ok()?;
                 return Some(!replica.is_fenced());
             }
-            let body = postcard::to_stdvec(delete).expect("serializing to memory cannot fail");
-            let body = Body::from_iter([Bytes::from(body)]);
+            let body = Body::from_iter([encode(delete)]);
             match self.ask(PeerRequest::AnnounceDelete, body).await.ok()?.answer {
                 PeerAnswer::Applied => Some(true),
                 PeerAnswer::Refused(Refusal::Fenced) => Some(false),
@@ -345,12 +344,11 @@ impl ReplicaClient<'_> {
         let partitions = Span::of(snapshot.ring.partitions(), &tokens.ok_or(ReplicaError::Failed)?);
         let plan_epoch = PlanEpoch { snapshot, partitions };
         if let Some(replica) = self.here() {
-            let found = replica.search(request.into_local()).await;
+            let found = replica.indexes().search(request.into_local()).await;
             self.coordinator.check_local_epoch(plan_epoch)?;
             return found.map_err(|_| ReplicaError::Failed);
         }
-        let body = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
-        match self.ask(PeerRequest::Search, Body::from_iter([body.into()])).await {
+        match self.ask(PeerRequest::Search, Body::from_iter([encode(&request)])).await {
             Ok(reply) if reply.answer == PeerAnswer::Candidates => {
                 self.check_epoch(plan_epoch, &reply).await?;
                 postcard::from_bytes(&reply.body).map_err(|_| ReplicaError::Failed)

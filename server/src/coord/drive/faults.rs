@@ -9,23 +9,14 @@ use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::{ReadOp, ReadStep, ReadSteps};
 use crate::faults::Fault;
 
+/// Returns the plan's tally as if the new replicas of a moving ring partition had acknowledged.
+pub(in crate::coord) fn tally_of_old_list(plan: &ReplicaPlan) -> Tally {
+    let mut tally = plan.tally().clone();
+    plan.newcomers().for_each(|host| _ = tally.acknowledge(host));
+    tally
+}
+
 impl Coordinator {
-    /// Returns the plan's tally. If `bug` is on, the new replicas of a moving ring partition count
-    /// as having acknowledged already.
-    pub(in crate::coord) fn tally_unless(&self, bug: Fault, plan: &ReplicaPlan) -> Tally {
-        let mut tally = plan.tally().clone();
-        if self.faults.on(bug) {
-            plan.newcomers().for_each(|host| _ = tally.acknowledge(host));
-        }
-        tally
-    }
-
-    /// With [`Fault::RepairOldList`], returns a read repair tally that ignores the new replicas.
-    pub(in crate::coord) fn repaired_by_bug(&self, plan: &ReplicaPlan) -> Option<Tally> {
-        let bug = Fault::RepairOldList;
-        self.faults.on(bug).then(|| self.tally_unless(bug, plan))
-    }
-
     /// With [`Fault::CoverStatic`], a static column change that accompanies a row change replaces
     /// all siblings. With [`Fault::SkipReadFirst`], a write to a merge table reads nothing. With
     /// [`Fault::OrderByArrival`], it has no origin.

@@ -45,6 +45,7 @@ mod merge;
 mod ranges;
 mod repairs;
 mod rows;
+mod sick_disks;
 
 const WAIT: Duration = Duration::from_secs(20);
 
@@ -87,6 +88,8 @@ struct Peer {
     stored: Mutex<BTreeMap<Bytes, Bytes>>,
     /// If set, its response to merges and reads.
     refusal: OnceLock<Refusal>,
+    /// If set, the outcome of forwarded writes.
+    write_error: OnceLock<WriteError>,
     /// If set, its response to merges only.
     refusal_to_merge: OnceLock<Refusal>,
     /// The metadata epoch that it reports after it has received rows.
@@ -144,6 +147,10 @@ impl Handler for Peer {
             }
         }
         self.writes.fetch_add(1, Ordering::Relaxed);
+        if let Some(error) = self.write_error.get() {
+            let outcome = postcard::to_stdvec(&Err::<(), _>(error)).unwrap();
+            return Some((PeerAnswer::Written, Body::from_iter([outcome.into()])));
+        }
         if !self.is_ready {
             return Some((PeerAnswer::Refused(Refusal::NotReady), Body::new()));
         }
@@ -337,7 +344,6 @@ impl Restarted {
             background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
             latencies: Arc::default(),
             plans: ReplicaPlanCache::default(),
-            streams: StreamHistory::default(),
             heavy: None,
             faults: Faults::NONE,
         });
@@ -370,6 +376,18 @@ impl Restarted {
     /// node did.
     async fn replaced(&self) -> Result<usize, WriteError> {
         self.coordinator.write(self.write()).await.map(|done| replaced(&done.written))
+    }
+
+    /// Executes a write that the first peer has forwarded.
+    async fn receive(&self, wait: Duration) -> Result<(), Refusal> {
+        let rows = RowList::read(forwarded_body(&self.write())).unwrap();
+        let placed = |(key, body)| (Arc::clone(&self.table), RowKey::read(key).unwrap(), body);
+        let changes = rows.into_iter().map(placed).collect();
+        let limits = SiblingLimits::default();
+        self.coordinator
+            .write_forwarded(host(2), changes, Consistency::One, wait, limits)
+            .await
+            .map(drop)
     }
 
     /// How many writes were forwarded to each peer.
@@ -435,12 +453,7 @@ async fn a_write_fails_as_not_ready_if_no_replica_may_mint() {
 #[tokio::test]
 async fn a_forwarded_write_is_refused_instead_of_forwarded_again() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let rows = RowList::read(forwarded_body(&restarted.write())).unwrap();
-    let placed = |(key, body)| (Arc::clone(&restarted.table), RowKey::read(key).unwrap(), body);
-    let changes = rows.into_iter().map(placed).collect();
-    let (level, limits) = (Consistency::One, SiblingLimits::default());
-    let outcome = restarted.coordinator.write_forwarded(changes, level, WAIT, limits);
-    assert_eq!(outcome.await, Err(Refusal::NotReady));
+    assert_eq!(restarted.receive(WAIT).await, Err(Refusal::NotReady));
     assert_eq!(restarted.forwarded(), [0, 0]);
 }
 
@@ -453,7 +466,7 @@ async fn a_confirmed_replica_stamps_its_own_writes() {
 }
 
 #[tokio::test]
-async fn a_row_stamped_after_the_deadline_is_still_replicated() {
+async fn a_write_that_times_out_in_the_commit_queue_is_not_stamped() {
     let mut restarted = Restarted::on_a_hanging_disk([true, true], 1).await;
     restarted.coordinator.parts_mut().timeouts.write = Duration::from_millis(100);
     let handle = restarted.commits.clone();
@@ -468,9 +481,9 @@ async fn a_row_stamped_after_the_deadline_is_still_replicated() {
     assert_eq!(outcome, Err(WriteError::Timeout { level, received: 0, required: 1 }));
     restarted.may_commit.notify_one();
     confirming.await.unwrap();
-    for peer in &restarted.peers {
-        tokio::time::timeout(WAIT, peer.was_sent.notified()).await.expect("the row is sent");
-    }
+    let change = restarted.write().changes.remove(0).change;
+    let next = restarted.coordinator.replica.write(vec![change], &[]).await.unwrap();
+    assert_eq!(next.stamped[0].row.versions().len(), 1);
 }
 
 /// A coordinator that is itself a stand-in must ignore the hint window. Without the hint, it would

@@ -20,7 +20,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
@@ -30,6 +30,7 @@ use schema::{Percentile, SpeculativeRetry};
 use smallvec::SmallVec;
 
 use crate::coord::read::gather::Hosts;
+use crate::counter::Counter;
 use crate::durations::{BUCKETS, bucket_of, end_of, micros};
 
 /// The half-life of a latency sample.
@@ -85,9 +86,9 @@ pub struct Latencies {
     /// A token bucket. Each read adds one token, and a speculative request costs [`READS_PER_RETRY`].
     budget: AtomicI64,
     /// The number of speculative requests sent.
-    pub spares: AtomicU64,
+    pub spares: Counter,
     /// The number of speculative requests whose response arrived before their read finished.
-    pub spares_won: AtomicU64,
+    pub spares_won: Counter,
 }
 
 #[derive(Debug)]
@@ -156,8 +157,8 @@ impl Default for Latencies {
         Self {
             peers: ArcSwap::default(),
             budget: AtomicI64::new(SPARES_MAX * READS_PER_RETRY),
-            spares: AtomicU64::new(0),
-            spares_won: AtomicU64::new(0),
+            spares: Counter::default(),
+            spares_won: Counter::default(),
         }
     }
 }

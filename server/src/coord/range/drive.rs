@@ -29,6 +29,7 @@ use super::page::{
     missing_heads,
 };
 use super::scan::{ScanOp, ScanSegment, ScanStep, cut};
+use crate::coord::Coordinator;
 use crate::coord::ack_count::AckCount;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
@@ -38,7 +39,6 @@ use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of};
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::drive::encoded;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
-use crate::coord::{CoordCounters, Coordinator};
 use crate::faults::Fault;
 use crate::replica::{EncodedPage, ReplicaPage};
 
@@ -163,7 +163,7 @@ impl Coordinator {
         }
         let segment_read = SegmentRead { plan: Some(&counted), ..SegmentRead::of_partition(read) };
         let page = self.read_segment(&plan.snapshot, &segment_read, deadline).await?;
-        CoordCounters::count(&self.counters.sloppy_reads);
+        self.counters.sloppy_reads.increment();
         Ok((page, count.warning(&plan.stand_in_names(count))))
     }
 

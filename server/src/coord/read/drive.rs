@@ -19,17 +19,18 @@ use types::Consistency;
 use self::local_read::DigestRequest;
 use self::speculation::Speculation;
 use super::gather::Hosts;
+use crate::coord::Coordinator;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
-use crate::coord::drive::faults::as_if_repaired;
+use crate::coord::drive::faults::{as_if_repaired, tally_of_old_list};
 use crate::coord::drive::future_set::SmallFutureSet;
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::{PlacementError, ReadError};
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::{FoundRow, ReadOp, ReadStep, ReadSteps, ReadTargets};
-use crate::coord::{CoordCounters, Coordinator};
-use crate::faults::Fault;
+use crate::durations::signed_micros;
+use crate::faults::plant;
 
 /// The local row and the digest request with which `local_read` began a read.
 type FirstRound = (RowCopy, Arc<DigestRequest>);
@@ -70,7 +71,8 @@ impl Coordinator {
         row: RowCopy,
         request: Arc<DigestRequest>,
     ) -> Result<FoundRow, ReadError> {
-        let (plan, deadline) = (Arc::clone(&request.plan), request.timing.deadline);
+        let plan = Arc::clone(&request.plan);
+        let deadline = request.timing.deadline;
         self.read_with_retries(plan, &read, deadline, Some((row, request))).await
     }
 
@@ -97,6 +99,7 @@ impl Coordinator {
         deadline: Instant,
         first_round: Option<FirstRound>,
     ) -> Result<FoundRow, ReadError> {
+        // Only the first attempt uses these. A restart plans under the newer metadata.
         let mut first = Some((plan, first_round));
         let attempt = || {
             let first = first.take();
@@ -105,9 +108,12 @@ impl Coordinator {
                     Some(first) => first,
                     None => (self.plan_read(read)?, None),
                 };
+                // The row's size is unknown. If it exceeds the allowance, the read reserves more
+                // memory and repeats.
                 let mut allowance = self.allowance(read.table.id, Reading::Row, deadline).await?;
                 loop {
-                    let (limited, first) = (allowance.coordinator(), first_round.take());
+                    let limited = allowance.coordinator();
+                    let first = first_round.take();
                     match limited.read_row_at(&plan, read, deadline, first).await {
                         Err(AttemptError { error: ReadError::OverLimit { bytes }, .. }) => {
                             allowance.raise(bytes).await?;
@@ -129,15 +135,17 @@ impl Coordinator {
         deadline: Instant,
         sent: Option<&DigestRequest>,
     ) -> (Hosts, Speculation, i64) {
-        let (retry, mut replicas) = (self.retry_of(plan, &read.table), self.nearest(plan));
+        let retry = self.retry_of(plan, &read.table);
+        let mut replicas = self.nearest(plan);
         let Some(DigestRequest { timing, retry_delay, .. }) = sent else {
             let speculation = self.speculation(retry, &replicas, Kind::Row, deadline);
             return (replicas, speculation, self.clock.wall_us());
         };
+        // `ReadOp` must begin with the two requests that the first round has made.
         replicas.sort_by_key(|host| (*host != self.cluster.me(), *host != timing.host));
         let speculation = self.speculation_since(timing.begun, retry, *retry_delay, deadline);
         let elapsed = self.clock.now().saturating_duration_since(timing.begun);
-        let elapsed_us = i64::try_from(elapsed.as_micros()).unwrap_or(i64::MAX);
+        let elapsed_us = signed_micros(elapsed);
         (replicas, speculation, self.clock.wall_us().saturating_sub(elapsed_us))
     }
 
@@ -152,20 +160,25 @@ impl Coordinator {
         let (nearest, speculation, begun_us) =
             self.begin_read(plan, read, deadline, sent.as_deref());
         let mut wait = ReplicaWait::new(speculation);
-        let (mut op, mut steps) = ReadOp::ask(self.asking(plan, read, nearest));
-        let (mut asked, mut is_repairing) = (SmallFutureSet::new(), false);
+        let (mut op, mut steps) = ReadOp::ask(self.read_targets(plan, read, nearest));
+        let mut asked = SmallFutureSet::new();
+        let mut is_repairing = false;
         loop {
-            if is_repairing && self.faults.on(Fault::SkipSpareRow) {
-                steps = as_if_repaired(&mut op, steps);
-            }
+            plant!(self.faults, SkipSpareRow, {
+                if is_repairing {
+                    steps = as_if_repaired(&mut op, steps);
+                }
+            });
             if !is_repairing && op.is_repairing() {
                 is_repairing = true;
                 wait.speculation.on_repairs(self.clock.now());
             }
+            // Background repairs follow the answer among the steps, so it is returned after the
+            // loop.
             let mut outcome = None;
             for step in steps {
                 if matches!(step, ReadStep::Repair { .. }) {
-                    CoordCounters::count(&self.counters.repairs_awaited);
+                    self.counters.repairs_awaited.increment();
                 }
                 match step {
                     ReadStep::Answer(answer) => outcome = Some(answer),
@@ -180,9 +193,10 @@ impl Coordinator {
                         asked.push(Either::Left(ready(((of, RequestKind::Read), response))));
                     }
                     step => {
-                        let is_asked = |it: &mut Arc<DigestRequest>| {
-                            step == ReadStep::AskDigest { of: it.timing.host }
+                        let is_asked = |request: &mut Arc<DigestRequest>| {
+                            step == ReadStep::AskDigest { of: request.timing.host }
                         };
+                        // The digest request of the first round is awaited, not sent again.
                         let sent = sent.take_if(is_asked);
                         let step = self.execute(plan, read, step, sent, begun_us, deadline);
                         asked.push(Either::Right(step));
@@ -195,7 +209,7 @@ impl Coordinator {
                     self.note_merged(&found.row);
                 }
                 if outcome.as_ref().is_ok_and(|found| found.ack_count.stand_ins > 0) {
-                    CoordCounters::count(&self.counters.sloppy_reads);
+                    self.counters.sloppy_reads.increment();
                 }
                 return outcome.map_err(|error| wait.fail(error));
             }
@@ -219,17 +233,22 @@ impl Coordinator {
         }
     }
 
-    fn asking(&self, plan: &ReplicaPlan, read: &RowRead, replicas: Hosts) -> ReadTargets {
+    fn read_targets(&self, plan: &ReplicaPlan, read: &RowRead, replicas: Hosts) -> ReadTargets {
         let others = read.at_least.as_ref().map(|_| self.former_stand_ins(plan));
+        let mut tally = plan.tally().clone();
+        plant!(self.faults, AskOldList, tally = tally_of_old_list(plan));
+        let mut write_quorum =
+            (read.level == Consistency::All).then(|| Self::quorum_of(plan, &read.table));
+        plant!(self.faults, RepairOldList, {
+            write_quorum.get_or_insert_with(|| tally_of_old_list(plan));
+        });
         ReadTargets {
             replicas,
             stand_ins: plan.stand_ins(),
             is_sloppy: !plan.targets.stand_ins.is_empty() && read.table.has_sloppy_reads(),
             others: others.unwrap_or_default(),
-            tally: self.tally_unless(Fault::AskOldList, plan),
-            write_quorum: (read.level == Consistency::All)
-                .then(|| Self::quorum_of(plan, &read.table))
-                .or_else(|| self.repaired_by_bug(plan)),
+            tally,
+            write_quorum,
             conflict: read.table.conflict,
             at_least: read.at_least.clone(),
         }
@@ -261,7 +280,8 @@ impl Coordinator {
         created_us: i64,
         deadline: Instant,
     ) -> ((HostId, RequestKind), Result<ReplicaResponse, ReplicaError>) {
-        let (conflict, key) = (read.table.conflict, &read.key);
+        let conflict = read.table.conflict;
+        let key = &read.key;
         match step {
             ReadStep::AskRow { of, as_stand_in } => {
                 let row = self.client(plan, of, deadline).row(conflict, key, as_stand_in).await;
@@ -269,19 +289,22 @@ impl Coordinator {
             }
             ReadStep::AskDigest { of } => {
                 let client = self.client(plan, of, deadline);
-                let digest = match sent {
-                    Some(sent) if self.faults.on(Fault::IgnoreDigestMismatch) => {
-                        Ok(sent.local_digest)
+                plant!(self.faults, IgnoreDigestMismatch, {
+                    if let Some(sent) = &sent {
+                        let digest = ReplicaResponse::Digest(sent.local_digest);
+                        return ((of, RequestKind::Read), Ok(digest));
                     }
+                });
+                let digest = match sent {
                     Some(sent) => client.digest_of(sent.response().await).await,
                     None => client.digest(conflict, key).await,
                 };
                 ((of, RequestKind::Read), digest.map(ReplicaResponse::Digest))
             }
-            ReadStep::Repair { to, .. } if self.faults.on(Fault::SkipReadRepair) => {
-                ((to, RequestKind::Repair), Ok(ReplicaResponse::Repaired))
-            }
             ReadStep::Repair { to, row } => {
+                plant!(self.faults, SkipReadRepair, {
+                    return ((to, RequestKind::Repair), Ok(ReplicaResponse::Repaired));
+                });
                 let rows = encoded(&[(key.as_bytes().clone(), row)]);
                 let applied =
                     Box::pin(self.client(plan, to, deadline).apply(rows, created_us)).await;
@@ -301,7 +324,7 @@ impl Coordinator {
         rows: Vec<(Bytes, Bytes)>,
         created_us: i64,
     ) {
-        CoordCounters::count(&self.counters.repairs_behind);
+        self.counters.repairs_behind.increment();
         let deadline = self.clock.now() + self.timeouts.write;
         self.client(plan, to, deadline).apply_later(rows, created_us);
     }

@@ -82,6 +82,7 @@ impl ReplicaSelector {
     /// Records that a replica refused, failed or is unreachable. Returns its replacements.
     pub(in crate::coord) fn on_failed(&mut self, from: HostId) -> Hosts {
         self.asked.retain(|host| *host != from);
+        // Outstanding requests are assumed to succeed, so only the shortfall is replaced.
         let mut hoped_for = self.counted();
         for host in &self.asked {
             hoped_for.acknowledge(*host);

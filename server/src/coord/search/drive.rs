@@ -101,7 +101,7 @@ impl Coordinator {
             let rank = |found: Candidates| {
                 (found.frontier.is_some(), std::cmp::Reverse(found.frontier), found.keys.len())
             };
-            let found = timeout_at(slow_at, self.replica.search(sample)).await;
+            let found = timeout_at(slow_at, self.replica.indexes().search(sample)).await;
             let found = found.ok().and_then(Result::ok).flatten();
             ((found.is_none(), found.map(rank)), search)
         };

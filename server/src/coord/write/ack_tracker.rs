@@ -66,7 +66,7 @@ pub(super) type WriteOutcome = Result<AckCount, WriteError>;
 pub(super) struct AckTracker {
     tally: Tally,
     /// The tally before any acknowledgement.
-    none: Tally,
+    empty_tally: Tally,
     /// In preference order. A stand-in takes the position of its replica.
     targets: SmallVec<[Target; HOSTS_INLINE]>,
     /// Success is not reported until this node has responded or failed.
@@ -79,7 +79,7 @@ struct Target {
     send: SendTo,
     /// The replica that misses the write if this send fails.
     replica: HostId,
-    fate: SendState,
+    state: SendState,
     /// Whether [`AckTracker::take_response`] has returned this target.
     is_taken: bool,
 }
@@ -104,12 +104,12 @@ impl AckTracker {
             if let Some(StandIn { host, .. }) = stand_in {
                 let missed = Hosts::from_elem(replica, 1);
                 let send = SendTo { to: *host, as_stand_in: true, missed };
-                targets.push(Target { send, replica, fate: SendState::Open, is_taken: false });
+                targets.push(Target { send, replica, state: SendState::Open, is_taken: false });
             } else if write_targets.down.contains(&replica) {
                 unhinted.push(replica);
             } else {
                 let send = SendTo { to: replica, as_stand_in: false, missed: Hosts::new() };
-                targets.push(Target { send, replica, fate: SendState::Open, is_taken: false });
+                targets.push(Target { send, replica, state: SendState::Open, is_taken: false });
             }
         }
         let at = targets.iter().position(|target| target.send.to == keeper);
@@ -117,8 +117,14 @@ impl AckTracker {
         if let Some(target) = targets.get_mut(at.unwrap_or(0)) {
             target.send.missed.extend(unhinted);
         }
-        let none = write_targets.tally.clone();
-        Self { tally: none.clone(), none, targets, waits_for: None, is_answered: false }
+        let empty_tally = write_targets.tally.clone();
+        Self {
+            tally: empty_tally.clone(),
+            empty_tally,
+            targets,
+            waits_for: None,
+            is_answered: false,
+        }
     }
 
     /// Delays a successful answer until `host` has responded or failed.
@@ -154,8 +160,8 @@ impl AckTracker {
 
     /// Stops waiting. Every target that has not responded counts as having missed the write.
     pub(super) fn give_up(&mut self) -> Option<WriteOutcome> {
-        for target in self.targets.iter_mut().filter(|target| target.fate == SendState::Open) {
-            target.fate = SendState::Failed;
+        for target in self.targets.iter_mut().filter(|target| target.state == SendState::Open) {
+            target.state = SendState::Failed;
         }
         let outcome = if self.tally.is_met() {
             Ok(self.ack_count())
@@ -172,46 +178,48 @@ impl AckTracker {
 
     /// Whether every target has acknowledged or failed.
     pub(super) fn is_over(&self) -> bool {
-        self.targets.iter().all(|target| target.fate != SendState::Open)
+        self.targets.iter().all(|target| target.state != SendState::Open)
     }
 
     /// Returns a replica that has responded or failed, and whether it has the write. Each is
     /// returned once. Stand-ins and replicas that are down are never returned.
     pub(super) fn take_response(&mut self) -> Option<(HostId, bool)> {
         let is_new =
-            |it: &&mut Target| it.fate != SendState::Open && !it.is_taken && !it.send.as_stand_in;
+            |it: &&mut Target| it.state != SendState::Open && !it.is_taken && !it.send.as_stand_in;
         let target = self.targets.iter_mut().find(is_new)?;
         target.is_taken = true;
-        Some((target.replica, target.fate == SendState::Acknowledged))
+        Some((target.replica, target.state == SendState::Acknowledged))
     }
 
     /// Returns the hints that remain to be stored once the write has finished.
     pub(in crate::coord) fn hints(&self) -> SmallVec<[KeepHint; 2]> {
-        let has_it = |target: &&Target| target.fate == SendState::Acknowledged;
-        let true_replica = |target: &&Target| has_it(target) && !target.send.as_stand_in;
+        let has_write = |target: &&Target| target.state == SendState::Acknowledged;
+        // A stand-in deletes its rows after the handoff, so a replica is the better keeper.
+        let true_replica = |target: &&Target| has_write(target) && !target.send.as_stand_in;
         let keeper = self.targets.iter().find(true_replica);
-        let Some(keeper) = keeper.or_else(|| self.targets.iter().find(has_it)) else {
+        let Some(keeper) = keeper.or_else(|| self.targets.iter().find(has_write)) else {
             return SmallVec::new();
         };
-        let failed = self.targets.iter().filter(|target| target.fate != SendState::Acknowledged);
+        let failed = self.targets.iter().filter(|target| target.state != SendState::Acknowledged);
         let missed = failed.flat_map(|target| {
+            // The hints that a failed target should have stored with the row are missing too.
             let carried = target.send.missed.iter().filter(|host| **host != target.replica);
             [&target.replica].into_iter().chain(carried)
         });
         missed.map(|missed| KeepHint { missed: *missed, keeper: keeper.send.to }).collect()
     }
 
-    fn end(&mut self, host: HostId, fate: SendState) {
-        let open = |target: &&mut Target| target.send.to == host && target.fate == SendState::Open;
+    fn end(&mut self, host: HostId, state: SendState) {
+        let open = |target: &&mut Target| target.send.to == host && target.state == SendState::Open;
         if let Some(target) = self.targets.iter_mut().find(open) {
-            target.fate = fate;
+            target.state = state;
         }
     }
 
     /// Returns the answer if the level is met or no response is outstanding.
     fn settle(&mut self) -> Option<WriteOutcome> {
         let is_open =
-            |it: &Target| it.fate == SendState::Open && Some(it.send.to) == self.waits_for;
+            |it: &Target| it.state == SendState::Open && Some(it.send.to) == self.waits_for;
         if self.tally.is_met() && !self.targets.iter().any(is_open) {
             let ack_count = self.ack_count();
             self.answer(Ok(ack_count))
@@ -224,8 +232,8 @@ impl AckTracker {
 
     fn ack_count(&self) -> AckCount {
         let acknowledged =
-            self.targets.iter().filter(|target| target.fate == SendState::Acknowledged);
-        AckCount::of(&self.none, acknowledged.map(|it| (it.send.to, it.send.as_stand_in)))
+            self.targets.iter().filter(|target| target.state == SendState::Acknowledged);
+        AckCount::of(&self.empty_tally, acknowledged.map(|it| (it.send.to, it.send.as_stand_in)))
     }
 }
 

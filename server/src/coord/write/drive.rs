@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use repair::version::Doubts;
+use repair::version::WriteWarnings;
 use ring::Token;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, Table};
 use tokio::sync::oneshot;
@@ -40,12 +40,12 @@ use self::deadlines::Deadlines;
 use self::in_flight::WriteInFlight;
 use self::relay::Relays;
 use super::ack_tracker::WriteOutcome;
+use crate::coord::Coordinator;
 use crate::coord::ack_count::AckCount;
 use crate::coord::drive::replica_error::NewerEpoch;
 use crate::coord::error::{PlacementError, WriteError};
 use crate::coord::placement::drive::replica_plan::{ReplicaPlan, keyspace_of, no_live_replica};
 use crate::coord::write::{WriteResult, WrittenRow};
-use crate::coord::{CoordCounters, Coordinator};
 use crate::memory::{Permit, Reservation};
 use crate::replica::StampedRows;
 
@@ -82,8 +82,8 @@ pub(super) struct WriteRequest {
     permit: Option<Arc<Permit>>,
     /// The memory for the rows that were read first.
     found_memory: Option<Reservation>,
-    /// The doubts of those reads.
-    doubts: Doubts,
+    /// The warnings of those reads.
+    warnings: WriteWarnings,
     origin: WriteOrigin,
     /// The error of an earlier attempt that may have been applied.
     earlier_error: Option<WriteError>,
@@ -101,6 +101,7 @@ impl Coordinator {
         callback: impl FnOnce(Result<WriteResult, WriteError>) + Send + 'static,
     ) {
         let now = self.clock.now();
+        // The throttle delays only writes that leave garbage faster than it is purged.
         let delay =
             self.replica.throttle().delay(&write, now, self.timeouts.write / WAITING_DIVISOR);
         let deadline = now + self.timeouts.write;
@@ -164,6 +165,7 @@ impl Coordinator {
     }
 
     pub(super) fn attempt_with(&self, plan: Arc<ReplicaPlan>, request: WriteRequest) {
+        // LWW cells and rows that are already stamped can be sent from any node.
         if let Some(rows) = request.rows_to_merge() {
             let bytes: usize = rows.iter().map(|(key, row)| key.len() + row.len()).sum();
             if bytes > self.memory().large_bytes
@@ -175,15 +177,23 @@ impl Coordinator {
             return WriteInFlight::merge(self, plan, request, &rows);
         }
         let me = self.cluster.me();
-        let named = request.write.idempotency_key().map(|key| self.host_of_key(&plan, key.store));
-        let named = match named.transpose() {
-            Ok(named) => named,
+        // Only the replica that an idempotency key names has the receipt of an earlier attempt.
+        let key_replica =
+            request.write.idempotency_key().map(|key| self.host_of_key(&plan, key.store));
+        let key_replica = match key_replica.transpose() {
+            Ok(key_replica) => key_replica,
             Err(refusal) => return self.respond(request, Err(refusal)),
         };
-        if named.map_or_else(|| plan.may_stamp(me), |host| host == me) {
+        if self.has_healthier_stamper(&plan)
+            && key_replica.is_none()
+            && plan.may_stamp(me)
+            && request.origin == WriteOrigin::Client
+        {
+            self.stamp_elsewhere_or_here(plan, request);
+        } else if key_replica.map_or_else(|| plan.may_stamp(me), |host| host == me) {
             WriteInFlight::stamp(self, plan, request);
         } else {
-            let refusal = match named {
+            let refusal = match key_replica {
                 Some(host) => idempotency::key_replica_down(&plan, host),
                 None => no_live_replica(request.write.level, plan.tally().required()).into(),
             };
@@ -193,7 +203,8 @@ impl Coordinator {
 
     /// Waits for the memory of a large write that needs no stamp, and then makes its first attempt.
     fn attempt_with_memory(&self, mut request: WriteRequest, bytes: usize) {
-        let (coordinator, table) = (self.clone(), request.write.changes[0].table.id);
+        let coordinator = self.clone();
+        let table = request.write.changes[0].table.id;
         self.spawn_heavy(async move {
             let permit = coordinator.reserve_for_write(table, bytes, request.deadline).await;
             request.permit = permit.map(Arc::new);
@@ -219,16 +230,24 @@ impl Coordinator {
                     request.stamped.as_deref().map(WrittenRow::all_of).unwrap_or_default();
                 let stand_ins = plan.stand_in_names(ack_count);
                 let stamped = request.stamped.iter().flat_map(|it| &it.stamped);
-                let doubts = stamped.map(|it| it.doubts).chain([request.doubts]).collect();
-                let result = WriteResult { written, ack_count, stand_ins, doubts };
+                let warnings = stamped.map(|it| it.warnings).chain([request.warnings]).collect();
+                let result = WriteResult { written, ack_count, stand_ins, warnings };
                 return self.respond(request, Ok(result));
             }
+            // In these two cases nothing was stamped, so another replica may take the write.
             Err(error @ WriteError::NotReady) if request.needs_stamp() && newer.is_none() => {
                 return self.stamp_elsewhere(Arc::clone(plan), request, error);
             }
+            Err(error @ WriteError::NoSpace)
+                if request.needs_stamp() && request.origin == WriteOrigin::Client =>
+            {
+                return self.stamp_elsewhere(Arc::clone(plan), request, error);
+            }
             Err(error) if error.may_have_applied() => error,
+            // A refusal would deny what an earlier attempt may have written.
             Err(refusal) => request.earlier_error.take().unwrap_or(refusal),
         };
+        // Under the same metadata, another attempt would have the same targets.
         let Some(newer) = newer else { return self.respond(request, Err(error)) };
         let coordinator = self.clone();
         self.spawn(async move {
@@ -261,6 +280,7 @@ impl Coordinator {
         mut request: WriteRequest,
         refusal: WriteError,
     ) {
+        // The node that stamps reserves the memory for the rows.
         request.permit = None;
         if request.origin == WriteOrigin::Peer {
             // The write has made its one hop. Its sender tries the next replica.
@@ -275,10 +295,33 @@ impl Coordinator {
         });
     }
 
+    /// Forwards a write because this node's disk is sick. If no replica takes it, the write waits
+    /// for that disk after all.
+    fn stamp_elsewhere_or_here(&self, plan: Arc<ReplicaPlan>, mut request: WriteRequest) {
+        request.permit = None;
+        let coordinator = self.clone();
+        self.spawn(async move {
+            let refusal = WriteError::NotReady;
+            match coordinator.forward(&plan, &request.write, refusal, request.deadline).await {
+                // After a stamp, a replica reports each of these as a timeout.
+                Some(Err(
+                    WriteError::NotReady
+                    | WriteError::NoSpace
+                    | WriteError::Overloaded
+                    | WriteError::Unavailable { .. },
+                )) => {
+                    WriteInFlight::stamp(&coordinator, plan, request);
+                }
+                Some(result) => coordinator.respond(request, result),
+                None => coordinator.attempt(request),
+            }
+        });
+    }
+
     fn respond(&self, request: WriteRequest, result: Result<WriteResult, WriteError>) {
         let is_sloppy = result.as_ref().is_ok_and(|result| result.ack_count.stand_ins > 0);
         if is_sloppy && request.origin == WriteOrigin::Client {
-            CoordCounters::count(&self.counters.sloppy_writes);
+            self.counters.sloppy_writes.increment();
         }
         (request.callback)(result);
     }
@@ -297,7 +340,7 @@ impl WriteRequest {
             stamped: None,
             permit: None,
             found_memory: None,
-            doubts: Doubts::default(),
+            warnings: WriteWarnings::default(),
             origin,
             earlier_error: None,
             callback,

@@ -44,6 +44,7 @@ impl RelayPaths {
             };
             (relay, hosts.iter().copied().filter(is_reached).collect::<Hosts>())
         };
+        // `max_by_key` returns the last of equal elements, so the order is reversed.
         let best = hosts.iter().rev().map(with_receivers).max_by_key(|(_, it)| it.len());
         best.filter(|(_, receivers)| !receivers.is_empty())
     }

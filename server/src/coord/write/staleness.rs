@@ -216,7 +216,8 @@ mod tests {
 
     #[test]
     fn recent_histograms_cover_the_last_minute_and_totals_cover_everything() {
-        let (delays, start) = (ReplicationDelays::default(), SystemClock.now().into_std());
+        let delays = ReplicationDelays::default();
+        let start = SystemClock.now().into_std();
         let at = |seconds| start + Duration::from_secs(seconds);
         let record =
             |delay, seconds| delays.record(host(1), Consistency::One, delay, at(seconds), |_| true);
@@ -238,7 +239,8 @@ mod tests {
 
     #[test]
     fn replicas_that_have_left_do_not_accumulate() {
-        let (delays, now) = (ReplicationDelays::default(), SystemClock.now().into_std());
+        let delays = ReplicationDelays::default();
+        let now = SystemClock.now().into_std();
         for number in 2..100 {
             let is_member = |it| it == host(1) || it == host(number);
             for replica in [1, number, 500] {

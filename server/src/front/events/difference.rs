@@ -12,10 +12,10 @@ use schema::{Column, IndexId, Keyspace, Leaving, MaterializedView, Snapshot, Tab
 use types::UserType;
 use wire::{Event, Schema, SchemaChange, StatusChange, TopologyChange};
 
-use super::View;
+use super::ClientTopology;
 
 /// Returns the events that lead from `before` to `after`, for clients of the node `me`.
-pub(super) fn events(before: &View, after: &View, me: HostId) -> Vec<Event> {
+pub(super) fn events(before: &ClientTopology, after: &ClientTopology, me: HostId) -> Vec<Event> {
     let mut events = Vec::new();
     let (old, new) = (nodes(&before.snapshot, me), nodes(&after.snapshot, me));
     let (old_open, new_open) = (open_nodes(&before.snapshot, me), open_nodes(&after.snapshot, me));

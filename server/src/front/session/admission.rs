@@ -26,7 +26,7 @@ use wire::{AuthToken, Compression, ErrorKind, ErrorReply, SegmentReader, Startup
 use super::Session;
 use crate::auth::{Admission, Event, Login, LoginError, Presented, Registration, Ticket};
 use crate::front::framing::SegmentedOutput;
-use crate::network::QuickAck;
+use crate::network::{PauseWatch, QuickAck};
 
 /// The maximum length of a driver's name and of its version in `system_views.clients`.
 const DRIVER_CHARS_MAX: usize = 100;
@@ -38,6 +38,7 @@ pub(in crate::front) struct Arrival {
     pub(in crate::front) is_tls: bool,
     pub(in crate::front) certificate: Option<Presented>,
     pub(in crate::front) quick_ack: QuickAck,
+    pub(in crate::front) pauses: PauseWatch,
     /// Its place among the connections that have not logged in, on a node with a secret.
     pub(in crate::front) ticket: Option<Arc<Ticket>>,
     /// Its place among all connections, if it has one already.
@@ -51,6 +52,7 @@ impl From<SocketAddr> for Arrival {
             is_tls: false,
             certificate: None,
             quick_ack: QuickAck::default(),
+            pauses: PauseWatch::default(),
             ticket: None,
             place: None,
         }

@@ -151,7 +151,6 @@ fn front() -> Arc<Front> {
         background: Arc::new(Semaphore::new(BACKGROUND_MAX)),
         latencies: Arc::default(),
         plans: ReplicaPlanCache::default(),
-        streams: crate::coord::StreamHistory::default(),
         heavy: None,
         faults: config.faults(),
     });
@@ -312,7 +311,7 @@ async fn only_input_that_ends_inside_a_request_is_acknowledged_at_once() {
                     client.quick_ack.take();
                     client.writer.write_all(part).await.unwrap();
                     // The paused clock advances only when the session waits.
-                    tokio::time::sleep(Duration::from_millis(1)).await;
+                    sleep(Duration::from_millis(1)).await;
                 }
                 let case = format!("v{version}, {left} of {} bytes left", request.len());
                 assert_eq!(client.quick_ack.take(), left > 0, "{case}");
@@ -387,7 +386,7 @@ async fn without_a_free_slot_a_statement_waits_and_is_then_refused() {
     for _ in 0..2_000 {
         client.send(5, QUERY, query).await;
     }
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    sleep(Duration::from_secs(1)).await;
     assert!(!pool.empty().take(1), "an unsent reply keeps its slot");
 }
 

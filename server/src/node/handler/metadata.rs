@@ -1,6 +1,9 @@
 //! Serves metadata fetches and votes, whole or compressed against a base value.
 
 use bytes::Bytes;
+use ring::HostId;
+use ring::register::{Call, Prepare, RegisterRequest};
+use schema::EncodedMetadata;
 
 use super::{Outcome, PeerHandler};
 use crate::peer::{Body, PeerAnswer, Refusal};
@@ -15,12 +18,22 @@ impl PeerHandler {
     }
 
     /// Passes a request to this store's acceptor.
-    pub(super) async fn vote(&self, request: Bytes, base: Option<[u8; 16]>) -> Outcome {
+    pub(super) async fn vote(
+        &self,
+        from: HostId,
+        request: Bytes,
+        base: Option<[u8; 16]>,
+    ) -> Outcome {
         let base = self.delta_base(base)?;
         let request = match &base {
             Some(base) => base.expand(&request).ok_or(Refusal::Damaged)?,
             None => request,
         };
+        // A promise to the reform of a removed node would block the working acceptors for good.
+        let is_member = self.cluster.snapshot().is_some_and(|it| it.member(from).is_some());
+        if !is_member && begins_reform(&request) && self.cluster.has_live_majority() {
+            return Err(Refusal::NotReady);
+        }
         let answer = self.proposals.vote(request).await.ok_or(Refusal::StoreFailed)?;
         Ok(respond(PeerAnswer::Register, answer, base.as_ref()))
     }
@@ -29,6 +42,11 @@ impl PeerHandler {
         let find = |digest| self.metadata_cache.deltas().find(digest).ok_or(Refusal::NotReady);
         digest.map(find).transpose()
     }
+}
+
+fn begins_reform(request: &[u8]) -> bool {
+    let request = postcard::from_bytes::<RegisterRequest<EncodedMetadata>>(request);
+    matches!(request, Ok(RegisterRequest::Prepare(Prepare { call: Call::Reform { .. }, .. })))
 }
 
 fn respond(answer: PeerAnswer, body: Bytes, base: Option<&DeltaBase>) -> (PeerAnswer, Body) {

@@ -17,7 +17,7 @@ use super::{Outcome, PeerHandler};
 use crate::coord::{PageForm, SlicesQuery, evaluated_answer, page_answer, selected_ranges};
 use crate::node::table_epoch::current_table;
 use crate::peer::{
-    Body, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest, Refusal, SlicesRequest,
+    Body, PeerAnswer, PeerRequest, RangeRequest, ReceivedRequest, Refusal, SlicesRequest, encode,
 };
 use crate::replica::{FetchFailure, OverLimit, PageQuery, Reader};
 use crate::row_list::RowList;
@@ -249,8 +249,7 @@ impl Read {
             }
             Self::DeadRun { query, now_us } => {
                 let run = reader.dead_run(&query.range, query.order, *now_us)?;
-                let body = postcard::to_stdvec(&run).expect("serializing to memory cannot fail");
-                (PeerAnswer::DeadRun, Body::from_iter([body.into()]))
+                (PeerAnswer::DeadRun, Body::from_iter([encode(&run)]))
             }
             Self::Page { query, form, digest, pushdown } => {
                 let page = reader.page(query)?;

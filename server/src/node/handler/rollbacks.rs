@@ -8,9 +8,10 @@ use crate::store::records::clock_bound::peer_bound;
 
 impl PeerHandler {
     /// Checks a place that a peer knows of this store, and returns the current one.
-    pub(super) async fn check_place(&self, body: &[u8]) -> Outcome {
+    pub(super) async fn check_place(&self, body: &[u8], epoch: u64) -> Outcome {
         let (presented, wait) = decode(body)?;
-        let report = self.witness.check(presented, wait).await.ok_or(Refusal::NotReady)?;
+        self.witness.update_time().await.map_err(|_| Refusal::StoreFailed)?;
+        let report = self.witness.check(presented, wait, epoch).await.ok_or(Refusal::NotReady)?;
         Ok(with_body(PeerAnswer::Applied, encode(&report)))
     }
 

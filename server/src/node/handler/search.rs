@@ -6,7 +6,7 @@ use tokio::time::timeout;
 
 use super::{Outcome, PeerHandler};
 use crate::coord::SearchRequest;
-use crate::peer::{Body, PeerAnswer, Refusal};
+use crate::peer::{Body, PeerAnswer, Refusal, encode};
 
 impl PeerHandler {
     pub(super) async fn search(&self, body: &[u8], wait: Duration) -> Outcome {
@@ -18,12 +18,11 @@ impl PeerHandler {
             self.table(request.table_epoch(), &tokens, request.as_stand_in)?;
         }
         let found = if request.is_compatible() {
-            let found = timeout(wait, self.replica.search(request.into_local())).await;
+            let found = timeout(wait, self.replica.indexes().search(request.into_local())).await;
             found.map_err(|_| Refusal::Overloaded)?.map_err(|_| Refusal::StoreFailed)?
         } else {
             None
         };
-        let body = postcard::to_stdvec(&found).expect("serializing to memory cannot fail");
-        Ok((PeerAnswer::Candidates, Body::from_iter([body.into()])))
+        Ok((PeerAnswer::Candidates, Body::from_iter([encode(&found)])))
     }
 }

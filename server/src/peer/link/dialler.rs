@@ -24,7 +24,7 @@ use tokio_util::codec::FramedRead;
 use super::{CallError, Caller, PING_ID, PeerReply, SendFailure, Shared, frames, write_head};
 use crate::auth::{DialError, Dialed};
 use crate::network::{self, Reader, Writer};
-use crate::peer::codec::{CodecError, Frame, FrameDecoder};
+use crate::peer::codec::{self, CodecError, Frame, FrameDecoder};
 use crate::peer::counters::PeerCounters;
 use crate::peer::message::{Class, Head, Hello, PeerRequest};
 use crate::peer::pool::{Handshake, check_welcome};
@@ -128,7 +128,9 @@ impl Dialler {
                 let welcome = check_welcome(&mine, &theirs);
                 self.local.dialed(self.address, welcome.as_ref().err().map(String::as_str));
                 welcome?;
-                Ok((Connection { frames, writer, heard, peer: Arc::new(theirs), renewal }, body))
+                let peer = Arc::new(theirs);
+                let compresses = release::compresses(self.local.as_ref(), &body);
+                Ok((Connection { frames, writer, heard, peer, compresses, renewal }, body))
             }
             Some(Ok(Frame { head: Head::Unwelcome(why), .. })) => {
                 self.local.dialed(self.address, Some(&why));
@@ -175,20 +177,23 @@ impl Dialler {
     }
 
     async fn serve(&self, mut connection: Connection) {
+        let pauses = self.local.watch_pauses();
         let refused = self.shared.line.lock().connect(connection.peer.host, &self.shared.options);
         self.shared.refuse(refused);
         let check_interval = self.shared.options.check_interval;
         let (mut replaced, mut first_id) = (FuturesUnordered::new(), PING_ID);
         loop {
-            let Connection { frames, mut writer, heard, peer, renewal } = connection;
+            let Connection { frames, mut writer, heard, peer, compresses, renewal } = connection;
             let (exchange, renewed) = (Keepalive::new(heard), self.renew(renewal, peer.host));
             let mut reading = Box::pin(self.read(frames, peer));
             let next = tokio::select! {
                 biased;
+                // A queued write carries the time that it had left before the pause.
+                () = pauses.paused(), if self.class.is_for_clients() => None,
                 () = &mut reading => None,
-                next = self.write(&mut writer, &exchange, renewed) => next,
+                next = self.write(&mut writer, compresses, &exchange, renewed) => next,
                 () = exchange.wait_for_timeout(check_interval, || self.is_awaited()) => {
-                    PeerCounters::count(&self.faults.silent);
+                    self.faults.silent.increment();
                     let (peer, class) = (self.address, self.class.name());
                     tracing::info!(%peer, class, "peer connection timed out, closing it");
                     None
@@ -218,7 +223,7 @@ impl Dialler {
     fn tell_lost(&self, callers: Vec<Caller>) {
         let now = self.shared.options.clock.now();
         for caller in callers.into_iter().filter(|caller| caller.is_waiting(now)) {
-            PeerCounters::count(&self.shared.counters.lost);
+            self.shared.counters.lost.increment();
             caller.tell(Err(CallError::Lost));
         }
     }
@@ -257,6 +262,7 @@ impl Dialler {
     async fn write(
         &self,
         writer: &mut Writer,
+        compresses: bool,
         exchange: &Keepalive,
         renewed: impl Future<Output = Connection>,
     ) -> Option<Connection> {
@@ -268,6 +274,10 @@ impl Dialler {
                 (line.out_count, line.writing_bytes) = (0, out.len());
                 line.is_closed
             };
+            if compresses {
+                // The senders must not wait for this, so it happens outside of the queue's lock.
+                codec::compress(&mut out, 0);
+            }
             if !out.is_empty() {
                 tokio::select! {
                     biased;
@@ -322,6 +332,7 @@ struct Connection {
     writer: Writer,
     heard: Arc<AtomicU64>,
     peer: Arc<Hello>,
+    compresses: bool,
     /// Completes when the connection should be replaced.
     renewal: BoxFuture<'static, ()>,
 }

@@ -83,15 +83,17 @@ impl Listener {
         counters: Arc<PeerCounters>,
     ) {
         let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+        let mut pauses = local.watch_pauses();
         loop {
             let place = Arc::clone(&places).acquire_owned().await;
-            let Ok(connection) = self.port.accept().await else {
+            let Ok(connection) = pauses.accept(self.port.as_ref()).await else {
                 // Probably out of file descriptors. Wait for other connections to close.
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             };
             let (local, handler) = (Arc::clone(&local), Arc::clone(&handler));
             let counters = Arc::clone(&counters);
+            let pauses = pauses.clone();
             let (bytes_max, upkeep, heavy) =
                 (self.frame_bytes_max, self.upkeep.clone(), self.heavy.clone());
             let ticket = self.pending.as_ref().map(|pending| pending.enter(connection.peer.ip()));
@@ -102,7 +104,9 @@ impl Listener {
                     Some(ticket) => ticket.limit(welcomed).await,
                     None => Some(welcomed.await),
                 };
-                let Some(Ok(Some((from, frames, writer)))) = welcomed else { return };
+                let Some(Ok(Some(Welcomed { from, compresses, frames, writer }))) = welcomed else {
+                    return;
+                };
                 let runtime = match from.class {
                     Class::Upkeep => upkeep,
                     Class::LargeRows => heavy,
@@ -110,7 +114,7 @@ impl Listener {
                 };
                 runtime.spawn(async move {
                     let _place = place;
-                    InboundConnection::new(from, handler, bytes_max, counters)
+                    InboundConnection::new(from, compresses, handler, bytes_max, counters, pauses)
                         .run(frames, writer)
                         .await;
                 });
@@ -119,14 +123,20 @@ impl Listener {
     }
 }
 
-type Frames = FramedRead<Reader, FrameDecoder>;
+/// A connection after the handshake.
+struct Welcomed {
+    from: Hello,
+    compresses: bool,
+    frames: FramedRead<Reader, FrameDecoder>,
+    writer: Writer,
+}
 
 async fn welcome(
     connection: Connection,
     local: &dyn Handshake,
     bytes_max: usize,
     counters: &PeerCounters,
-) -> Option<(Hello, Frames, Writer)> {
+) -> Option<Welcomed> {
     let Connection { reader, mut writer, .. } = match local.security() {
         Some(security) => secure(connection, local, security).await?,
         None => connection,
@@ -138,7 +148,7 @@ async fn welcome(
         Err(_) if frames.read_buffer().first() == Some(&TLS_FIRST_BYTE) => return None,
         // The remote end may not be a Starling node at all, so this is not logged.
         Err(error) if error.is_corruption() => {
-            PeerCounters::count(&counters.corrupt);
+            counters.corrupt.increment();
             return None;
         }
         Ok(_) | Err(_) => return None,
@@ -162,7 +172,7 @@ async fn welcome(
     release::write_hello(&mut writer, local, mine).await.ok()?;
     local.met(&theirs);
     places::exchange(local, (&theirs, &body), &mut frames, &mut writer).await?;
-    Some((theirs, frames, writer))
+    Some(Welcomed { from: theirs, compresses: release::compresses(local, &body), frames, writer })
 }
 
 /// Completes the TLS handshake, if the connection begins one or the cluster requires it.

@@ -140,6 +140,7 @@ fn requests_keep_their_bytes() {
         (R::HoldingStretches, ""),
         (R::PurgeStretches { created_us }, "08"),
         (R::SkipDead { range, now_us: 3 }, "01 02 01 06 04 05 01 00 00 06"),
+        (R::ReadClock, ""),
     ]);
 }
 
@@ -271,7 +272,7 @@ fn frame_heads_keep_their_bytes() {
         class: Class::Gossip,
     };
     let (id, epoch, wait_ms) = (1, 2, 3);
-    let place = ring::Place { run: ring::RunId(7), sequence: 8 };
+    let place = ring::RunPosition { run: ring::RunId(7), sequence: 8 };
     let report = ring::PlaceReport { place, generation: 1, time_us: 2 };
     assert_variants(&[
         (Head::Hello(hello), "06 01 61 01 ID ID 07 00 0a 00 00 01 09 05 08 02"),
@@ -307,6 +308,7 @@ fn results_of_forwarded_writes_keep_their_bytes() {
         (WriteError::Outdated, ""),
         (WriteError::Throttled, ""),
         (WriteError::KeyReplicaDown { level, node: "a".to_owned() }, "04 01 61"),
+        (WriteError::Paused, ""),
     ]);
     assert_variants(&[
         (RowError::BasesDiffer { columns: vec![7] }, "01 07"),

@@ -115,8 +115,8 @@ impl Mutation for Plant {
         self.0.len()
     }
 
-    fn run(self, view: &mut View<'_>) {
-        view.put(Family::Register, ACCEPTOR, self.0);
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        txn.put(Family::Register, ACCEPTOR, self.0);
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ring::register::Proposer;
-use schema::{ChangeDeclined, ClusterMetadata};
+use schema::ChangeDeclined;
 
 use super::{Proposals, ProposeFailure, Proposed};
 
@@ -44,7 +44,7 @@ impl Proposals {
         while self.stall.lock().is_some() {
             tokio::time::sleep(RETRY_PAUSE + self.random.up_to(RETRY_PAUSE)).await;
             // Every ballot costs each live acceptor an fsync, so wait until a read can succeed.
-            let snapshot = self.cluster.snapshot().filter(|it| self.has_live_majority(&it.value));
+            let snapshot = self.cluster.snapshot().filter(|_| self.cluster.has_live_majority());
             let Some(snapshot) = snapshot else { continue };
             let (proposer, steps) = Proposer::read(snapshot.value.clone(), self.terms());
             let deadline = self.clock.now() + READ_WAIT + self.proposal_extension();
@@ -52,11 +52,5 @@ impl Proposals {
             let outcome = self.drive(proposer, steps, &BTreeMap::new(), unchanged, deadline).await;
             self.note_outcome(&outcome);
         }
-    }
-
-    fn has_live_majority(&self, value: &ClusterMetadata) -> bool {
-        let (alive, acceptors) = (self.cluster.alive(), value.acceptors.now().as_slice());
-        let live = value.members.iter().filter(|member| alive.contains(&member.host));
-        live.filter(|member| acceptors.contains(&member.store)).count() > acceptors.len() / 2
     }
 }

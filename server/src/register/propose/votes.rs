@@ -4,12 +4,12 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use ring::StoreId;
-use ring::register::{RegisterAnswer, RegisterRequest};
+use ring::register::{Refusal, RegisterAnswer, RegisterRequest, Verdict};
 use schema::{ClusterMetadata, EncodedMetadata};
 use tokio::time::Instant;
 
 use super::Proposals;
-use crate::peer::{Body, CallError, Target};
+use crate::peer::{Body, CallError, Target, encode};
 use crate::register::acceptor::{Vote, VoteError};
 use crate::register::delta::MetadataRequest;
 use crate::store::commit::CommitError;
@@ -25,9 +25,7 @@ impl Proposals {
         }
         let vote = Vote { request, seeds: self.seeds.clone(), voter: self.voter };
         match self.commits.commit(vote).await {
-            Ok(Ok(answer)) => Some(
-                postcard::to_stdvec(&answer).expect("serializing to memory cannot fail").into(),
-            ),
+            Ok(Ok(answer)) => Some(encode(&answer)),
             Ok(Err(error @ VoteError::Unconfirmed)) => {
                 tracing::debug!(%error, "cannot vote on cluster metadata yet");
                 None
@@ -56,8 +54,7 @@ impl Proposals {
         request: RegisterRequest<ClusterMetadata>,
         deadline: Instant,
     ) -> Option<RegisterAnswer<ClusterMetadata>> {
-        let request = postcard::to_stdvec(&request).expect("serializing to memory cannot fail");
-        let request = Bytes::from(request);
+        let request = encode(&request);
         if to == self.commits.store_identity().store {
             let answer = self.vote(request).await.filter(|answer| self.is_usable(answer))?;
             return postcard::from_bytes(&answer).ok();
@@ -65,13 +62,28 @@ impl Proposals {
         let deltas = self.metadata_cache.deltas();
         for target in self.targets_of(to, address) {
             match deltas.call(target, MetadataRequest::Vote, request.clone(), deadline).await {
-                Ok(answer) => return postcard::from_bytes(&answer?).ok(),
+                Ok(answer) => return self.admitted(&answer?, target.address).await,
                 // The node may have changed its address, so try the next one.
                 Err(CallError::NotSent { .. }) => {}
                 Err(CallError::Lost) => return None,
             }
         }
         None
+    }
+
+    /// Decodes a peer's response. It is ignored if it brings a value that this node must not adopt.
+    async fn admitted(
+        &self,
+        answer: &[u8],
+        from: SocketAddr,
+    ) -> Option<RegisterAnswer<ClusterMetadata>> {
+        let answer: RegisterAnswer<ClusterMetadata> = postcard::from_bytes(answer).ok()?;
+        if let Verdict::Refused(Refusal::Behind { value }) = &answer.verdict
+            && !Box::pin(self.metadata_cache.admits(value, from)).await
+        {
+            return None;
+        }
+        Some(answer)
     }
 
     /// Returns whether the proposer can build on a response of its own acceptor.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use repair::changes::{ChangeId, Cursor, LogEntry, LogPage, appended};
-use ring::{Place, StoreId};
+use ring::{RunPosition, StoreId};
 use schema::{LogId, RowKey};
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +49,7 @@ pub struct LogQuery {
     pub now_us: u64,
     /// The place of the page that the cursor comes from.
     #[serde(deserialize_with = "appended")]
-    pub place: Option<Place>,
+    pub place: Option<RunPosition>,
 }
 
 /// The response to a [`LogQuery`].
@@ -63,7 +63,7 @@ pub enum LogAnswer {
         next_bytes: usize,
         /// A place of the store that covers the page.
         #[serde(deserialize_with = "appended")]
-        place: Option<Place>,
+        place: Option<RunPosition>,
     },
     /// Retention has removed entries after the cursor.
     Trimmed,

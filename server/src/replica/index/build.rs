@@ -11,8 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use schema::{IndexId, KeyRange, Order, Snapshot, Table};
 
+use super::ReplicaIndexes;
 use crate::faults::Fault;
-use crate::replica::{FILE_BYTES_MIN, Replica, yield_between_rows};
+use crate::replica::{FILE_BYTES_MIN, yield_between_rows};
 use crate::store::commit::{BuildIndex, CommitError, CreateIndex, DropIndex, IngestEntries};
 use crate::store::engine::{Engine, EngineError, Family, SortedFile};
 use crate::store::index::{
@@ -23,6 +24,9 @@ use crate::store::index::{
 /// the entries are sorted once in memory instead of one by one in the memtable.
 const PIECE_ENTRY_BYTES: usize = 16 << 20;
 const PIECE_ROW_BYTES: usize = 128 << 20;
+
+/// How often a build offers its file while a checkpoint is being taken.
+const CHECKPOINT_POLL: Duration = Duration::from_millis(100);
 
 /// Why a step of an index's upkeep failed. It can be tried again.
 #[derive(Debug, thiserror::Error)]
@@ -36,19 +40,19 @@ pub enum IndexError {
     Graph(#[from] GraphError),
 }
 
-impl Replica {
+impl ReplicaIndexes<'_> {
     /// Drops the local indexes that `snapshot` does not have, and creates those that are missing. An
     /// index of an ended table epoch or of another store id is created again.
-    pub async fn follow_indexes(&self, snapshot: &Snapshot) -> Result<(), IndexError> {
+    pub async fn follow(&self, snapshot: &Snapshot) -> Result<(), IndexError> {
         let tables = snapshot.keyspaces.values().flat_map(|keyspace| keyspace.tables.values());
         let mut missing: BTreeMap<IndexId, (&Table, IndexSubject)> = tables
             .flat_map(|table| {
                 IndexSubject::all_of(table).map(move |it| (it.id(), (table.as_ref(), it)))
             })
             .collect();
-        let mut obsolete = stored_ids(self.engine.as_ref())?;
+        let mut obsolete = stored_ids(self.replica.engine.as_ref())?;
         // These references keep the commit loop from freeing the graph of a dropped index.
-        let locals = self.indexes();
+        let locals = self.all();
         for local in &locals {
             let Definition { table: built, index: known, .. } = &local.definition;
             let is_current = missing.get(&local.id()).is_some_and(|(table, index)| {
@@ -62,9 +66,9 @@ impl Replica {
             }
         }
         for id in obsolete {
-            self.commits.commit(DropIndex(id)).await?;
-            self.engine.maintenance().reclaim_range(Family::Derived, &entry::range(id))?;
-            self.garbage.add_emptied(Family::Derived, entry::range(id));
+            self.replica.commits.commit(DropIndex(id)).await?;
+            self.replica.engine.maintenance().reclaim_range(Family::Derived, &entry::range(id))?;
+            self.replica.garbage.add_emptied(Family::Derived, entry::range(id));
         }
         for (table, index) in missing.into_values() {
             self.create_index(table, index).await?;
@@ -80,7 +84,7 @@ impl Replica {
     }
 
     async fn create_index(&self, table: &Table, index: IndexSubject) -> Result<(), IndexError> {
-        let store = self.store_identity().store;
+        let store = self.replica.store_identity().store;
         // A vector index has no entries to build.
         let progress =
             Progress { cursor: index.similarity().is_none().then(Bytes::new), entries: 0 };
@@ -88,7 +92,7 @@ impl Replica {
         let Some(index) = LocalIndex::new(definition, progress.clone()).map(Arc::new) else {
             return Ok(());
         };
-        let early = index.unbuilt().filter(|_| self.faults.on(Fault::BuildFirst));
+        let early = index.unbuilt().filter(|_| self.replica.faults.on(Fault::BuildFirst));
         let early = match early {
             Some(rest) => Some(self.index_piece(&index, rest).await?),
             None => None,
@@ -97,8 +101,8 @@ impl Replica {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         // After a failure the commit loop may know the index, although its record is not stored.
-        let created = self.commits.commit(CreateIndex(Arc::clone(&index), progress)).await;
-        if created.is_err() && !self.faults.on(Fault::KeepFailedIndex) {
+        let created = self.replica.commits.commit(CreateIndex(Arc::clone(&index), progress)).await;
+        if created.is_err() && !self.replica.faults.on(Fault::KeepFailedIndex) {
             index.retire();
         }
         created?;
@@ -114,18 +118,21 @@ impl Replica {
         rest: KeyRange,
     ) -> Result<IndexPiece, EngineError> {
         let (engine, index, rows_max) =
-            (Arc::clone(&self.engine), Arc::clone(index), self.piece_rows);
+            (Arc::clone(&self.replica.engine), Arc::clone(index), self.replica.piece_rows);
         let read = move || IndexPiece::read(engine.as_ref(), index, &rest, rows_max);
-        self.run_long(read).await.unwrap_or(Err(EngineError::Closed))
+        self.replica.run_long(read).await.unwrap_or(Err(EngineError::Closed))
     }
 
     async fn store_piece(&self, piece: IndexPiece) -> Result<(), IndexError> {
         let IndexPiece { build, file, count } = piece;
         let (index, progress) = (Arc::clone(&build.index), build.progress.clone());
-        if let Some(file) = file {
-            self.commits.commit(IngestEntries(Arc::clone(&index), file)).await??;
+        if let Some(file) = file.map(Arc::new) {
+            let ingest = || IngestEntries(Arc::clone(&index), Arc::clone(&file));
+            while !self.replica.commits.commit(ingest()).await?? {
+                tokio::time::sleep(CHECKPOINT_POLL).await;
+            }
         }
-        self.commits.commit(build).await?;
+        self.replica.commits.commit(build).await?;
         index.counts.add_written(count);
         index.set_progress(progress);
         Ok(())

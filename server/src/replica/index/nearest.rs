@@ -14,10 +14,10 @@ use bytes::Bytes;
 use schema::{KeyRange, NearestSearch, Order, Similarity};
 
 use super::vectors::vector_reader;
-use super::{CANDIDATE_BYTES_MAX, Candidates};
+use super::{CANDIDATE_BYTES_MAX, Candidates, ReplicaIndexes};
 use crate::clock::Stopwatch;
 use crate::faults::Fault;
-use crate::replica::{FetchFailure, Replica};
+use crate::replica::FetchFailure;
 use crate::store::engine::Tier;
 use crate::store::index::LocalIndex;
 
@@ -40,7 +40,7 @@ struct Ranking<'a> {
 
 struct ScoredRow(f32, Bytes);
 
-impl Replica {
+impl ReplicaIndexes<'_> {
     /// Returns `None` if `index` is not a vector index, or the table is too large to scan.
     pub(super) fn find_nearest(
         &self,
@@ -79,7 +79,7 @@ impl Replica {
         // The commit loop does not report changes to a cache that was discarded meanwhile.
         let is_current = index.vectors.load().as_ref().is_some_and(|it| Arc::ptr_eq(it, &cache));
         let Some(changes) = changes.filter(|_| is_current) else { return Ok(false) };
-        if !self.faults.on(Fault::SkipUnlinked) {
+        if !self.replica.faults.on(Fault::SkipUnlinked) {
             cache.search_unlinked(query, |score, key| ranking.offer(score, key));
         }
         // One more vector than is kept gives the next score.
@@ -87,14 +87,19 @@ impl Replica {
         {
             return Ok(false);
         }
-        let snapshot = self.engine.snapshot(Tier::Disk);
-        let snapshot = snapshot.map_err(|error| self.counters.damaged(&[], &error))?;
+        let snapshot = self.replica.engine.snapshot(Tier::Disk);
+        let snapshot = snapshot.map_err(|error| self.replica.counters.damaged(&[], &error))?;
         let mut reader = vector_reader(snapshot.as_ref(), index);
         for (key, _) in changes {
             let value = snapshot.get(&key);
-            if let Some(value) = value.map_err(|error| self.counters.damaged(&key, &error))? {
+            if let Some(value) =
+                value.map_err(|error| self.replica.counters.damaged(&key, &error))?
+            {
                 let vectors = reader(&key, value);
-                ranking.score(&key, &vectors.map_err(|error| self.counters.damaged(&key, &error))?);
+                ranking.score(
+                    &key,
+                    &vectors.map_err(|error| self.replica.counters.damaged(&key, &error))?,
+                );
             }
         }
         Ok(true)
@@ -108,8 +113,8 @@ impl Replica {
         is_wanted: &dyn Fn() -> bool,
     ) -> Result<bool, FetchFailure> {
         let (stopwatch, mut is_whole) = (Stopwatch::start(), Ok(true));
-        let snapshot = self.engine.snapshot(Tier::Disk);
-        let snapshot = snapshot.map_err(|error| self.counters.damaged(&[], &error))?;
+        let snapshot = self.replica.engine.snapshot(Tier::Disk);
+        let snapshot = snapshot.map_err(|error| self.replica.counters.damaged(&[], &error))?;
         let mut reader = vector_reader(snapshot.as_ref(), ranking.index);
         for range in ranges {
             let scanned = snapshot.scan(range, Order::Forward, &mut |key, value| {
@@ -123,8 +128,8 @@ impl Replica {
                     ControlFlow::Break(())
                 }
             });
-            scanned.map_err(|error| self.counters.damaged(range.start(), &error))?;
-            if !is_whole.map_err(|error| self.counters.damaged(range.start(), &error))? {
+            scanned.map_err(|error| self.replica.counters.damaged(range.start(), &error))?;
+            if !is_whole.map_err(|error| self.replica.counters.damaged(range.start(), &error))? {
                 return Ok(false);
             }
         }

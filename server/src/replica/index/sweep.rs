@@ -13,9 +13,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use schema::{KeyRange, Order};
 
-use super::IndexError;
+use super::{IndexError, ReplicaIndexes};
 use crate::replica::bulk::REMOVE_COST;
-use crate::replica::{Replica, yield_between_rows};
+use crate::replica::yield_between_rows;
 use crate::store::commit::{BuildIndex, CleanIndex};
 use crate::store::engine::Family;
 use crate::store::index::entry::{self, Entry};
@@ -84,11 +84,12 @@ impl Sweep {
     }
 }
 
-impl Replica {
+impl ReplicaIndexes<'_> {
     /// Whether an index has so many stale entries that its sweep must not pause. A retired index is
     /// never swept, so it would stay urgent and keep the cleanup spinning.
     pub fn is_sweep_urgent(&self, index: &LocalIndex) -> bool {
-        let stale_min = self.piece_rows.map_or(URGENT_STALE_MIN, |_| URGENT_STALE_MIN_SIMULATED);
+        let stale_min =
+            self.replica.piece_rows.map_or(URGENT_STALE_MIN, |_| URGENT_STALE_MIN_SIMULATED);
         !index.is_retired() && index.counts.is_mostly_stale(stale_min)
     }
 
@@ -98,22 +99,27 @@ impl Replica {
         let is_hurried = self.is_sweep_urgent(&sweep.index);
         let count = if is_hurried { HURRIED_PIECE_ENTRIES } else { PIECE_ENTRIES };
         let (mut entries, mut bytes, mut seen, mut last) = (Vec::new(), 0, sweep.seen, None);
-        self.engine.scan_once(Family::Derived, &sweep.rest, Order::Forward, &mut |key, _| {
-            seen += 1;
-            if seen.is_multiple_of(sweep.stride) {
-                bytes += key.len();
-                entries.push(Bytes::copy_from_slice(key));
-            }
-            if !is_hurried {
-                yield_between_rows();
-            }
-            let is_at_limit = seen - sweep.seen >= HURRIED_PIECE_ENTRIES as u64;
-            if entries.len() < count && bytes < PIECE_ENTRY_BYTES_MAX && !is_at_limit {
-                return ControlFlow::Continue(());
-            }
-            last = Some(Bytes::copy_from_slice(key));
-            ControlFlow::Break(())
-        })?;
+        self.replica.engine.scan_once(
+            Family::Derived,
+            &sweep.rest,
+            Order::Forward,
+            &mut |key, _| {
+                seen += 1;
+                if seen.is_multiple_of(sweep.stride) {
+                    bytes += key.len();
+                    entries.push(Bytes::copy_from_slice(key));
+                }
+                if !is_hurried {
+                    yield_between_rows();
+                }
+                let is_at_limit = seen - sweep.seen >= HURRIED_PIECE_ENTRIES as u64;
+                if entries.len() < count && bytes < PIECE_ENTRY_BYTES_MAX && !is_at_limit {
+                    return ControlFlow::Continue(());
+                }
+                last = Some(Bytes::copy_from_slice(key));
+                ControlFlow::Break(())
+            },
+        )?;
         sweep.stale += self.clean_entries(&sweep.index, entries).await?;
         sweep.seen = seen;
         let index = Arc::clone(&sweep.index);
@@ -132,13 +138,13 @@ impl Replica {
         index.counts.end_sweep(sweep.start);
         if sweep.stale * STALE_DIVISOR > sweep.seen {
             // Searches would have to step over the deleted entries.
-            self.garbage.add_emptied(Family::Derived, entry::range(index.id()));
+            self.replica.garbage.add_emptied(Family::Derived, entry::range(index.id()));
         }
         let name = index.definition.index.name();
         tracing::debug!(index = name, sweep.seen, sweep.stale, is_hurried, "swept the index");
         let progress = Progress { cursor: None, entries: index.counts.entries() };
         // The count is only an estimate for the next start, so a failure needs no retry.
-        _ = self.commits.commit(BuildIndex { index, entries: Vec::new(), progress }).await;
+        _ = self.replica.commits.commit(BuildIndex { index, entries: Vec::new(), progress }).await;
         Ok(false)
     }
 
@@ -151,15 +157,14 @@ impl Replica {
         let tail = |key: &Bytes| Entry::read(key).map(|entry| key.slice_ref(entry.tail));
         entries.sort_by_cached_key(tail);
         // This also loads the rows, so that the commit loop does not wait for the disk.
-        let check = RowCheck::new(index, |key| self.engine.get_stored(Family::Rows, key));
-        let mut check = check.with_faults(self.faults);
-        // Only the queries of a view that is clogged find more entries than a piece has.
-        let is_hurried =
-            self.is_sweep_urgent(index) || (index.is_view() && entries.len() > PIECE_ENTRIES);
+        let check = RowCheck::new(index, |key| self.replica.engine.get_stored(Family::Rows, key));
+        let mut check = check.with_faults(self.replica.faults);
+        // Only the searches of a clogged index find more entries than a piece has.
+        let is_hurried = self.is_sweep_urgent(index) || entries.len() > PIECE_ENTRIES;
         let (stale_max, row_bytes_max) = if is_hurried {
             (HURRIED_COMMIT_ENTRIES, HURRIED_COMMIT_ROW_BYTES)
         } else {
-            (self.piece_rows(REMOVE_COST), COMMIT_ROW_BYTES)
+            (self.replica.piece_rows(REMOVE_COST), COMMIT_ROW_BYTES)
         };
         let (mut stale, mut row_bytes, mut count) = (Vec::new(), 0, 0);
         let mut turn_end = ROW_BYTES_PER_TURN;
@@ -195,7 +200,8 @@ impl Replica {
         if entries.is_empty() {
             return Ok(0);
         }
-        let removed = self.commits.commit(CleanIndex { index: Arc::clone(index), entries }).await?;
+        let removed =
+            self.replica.commits.commit(CleanIndex { index: Arc::clone(index), entries }).await?;
         index.counts.add_removed(removed);
         Ok(removed)
     }

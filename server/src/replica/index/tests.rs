@@ -16,6 +16,7 @@ use super::*;
 use crate::clock::Random;
 use crate::faults::Faults;
 use crate::replica::StandInQuota;
+use crate::row_list::RowList;
 use crate::store::commit::{CleanIndex, QueueLimits, queue};
 use crate::store::open_in_memory;
 use crate::store::simulated::{MemoryDisk, Room};
@@ -48,17 +49,17 @@ impl Lab {
     }
 
     fn index(&self) -> Arc<LocalIndex> {
-        self.replica.indexes().remove(0)
+        self.replica.indexes().all().remove(0)
     }
 
     async fn build(&self) {
-        self.replica.follow_indexes(&self.snapshot).await.unwrap();
-        while self.replica.build_piece(&self.index()).await.unwrap() {}
+        self.replica.indexes().follow(&self.snapshot).await.unwrap();
+        while self.replica.indexes().build_piece(&self.index()).await.unwrap() {}
     }
 
     async fn sweep(&self) {
         let mut sweep = Sweep::new(self.index(), false);
-        while self.replica.sweep_piece(&mut sweep).await.unwrap() {}
+        while self.replica.indexes().sweep_piece(&mut sweep).await.unwrap() {}
     }
 
     /// Returns the operand that replaces the set.
@@ -97,7 +98,7 @@ impl Lab {
         loop {
             let (ranges, query) = (vec![range.clone()], Arc::clone(&query));
             let search = LocalSearch { table_epoch: TABLE_EPOCH, ranges, query, keys_max };
-            let found = self.replica.search(search).await.unwrap()?;
+            let found = self.replica.indexes().search(search).await.unwrap()?;
             assert!(found.keys.len() <= keys_max as usize);
             keys.extend(found.keys);
             let Some(frontier) = found.frontier else { return Some(keys) };
@@ -167,8 +168,8 @@ async fn searches_find_exactly_the_matching_rows_and_a_sweep_leaves_exactly_thei
         rows.insert(key(row), elements);
         match step {
             ..500 => {}
-            500 => lab.replica.follow_indexes(&lab.snapshot).await.unwrap(),
-            _ if lab.replica.build_piece(&lab.index()).await.unwrap() => {}
+            500 => lab.replica.indexes().follow(&lab.snapshot).await.unwrap(),
+            _ if lab.replica.indexes().build_piece(&lab.index()).await.unwrap() => {}
             _ if step % 40 == 0 => {
                 let low = i32::from(below(12));
                 let high = low + i32::from(below(3));
@@ -179,7 +180,7 @@ async fn searches_find_exactly_the_matching_rows_and_a_sweep_leaves_exactly_thei
             _ => {}
         }
     }
-    assert!(lab.index().counts.is_sweep_due() && !lab.index().take_suspects().is_empty());
+    assert!(lab.index().counts.is_sweep_due() && !lab.index().suspects.take().is_empty());
     lab.sweep().await;
     let terms: usize = rows.values().map(BTreeSet::len).sum();
     assert_eq!(lab.entries().len(), terms);
@@ -195,7 +196,7 @@ async fn a_sweep_keeps_up_with_overwrites_between_its_pieces() {
         lab.replica.apply(rows, Cause::Write, &[]).await.unwrap();
         assert!(lab.entries().len() <= 3 * ROWS as usize, "round {value}");
         let running = sweep.get_or_insert_with(|| Sweep::new(lab.index(), true));
-        if !lab.replica.sweep_piece(running).await.unwrap() {
+        if !lab.replica.indexes().sweep_piece(running).await.unwrap() {
             sweep = None;
         }
     }
@@ -207,9 +208,9 @@ async fn an_index_that_is_being_dropped_needs_no_urgent_sweep() {
     for value in 0..100 {
         lab.write(0, [value]).await;
     }
-    assert!(lab.replica.is_sweep_urgent(&lab.index()));
+    assert!(lab.replica.indexes().is_sweep_urgent(&lab.index()));
     lab.index().retire();
-    assert!(!lab.replica.is_sweep_urgent(&lab.index()));
+    assert!(!lab.replica.indexes().is_sweep_urgent(&lab.index()));
 }
 
 #[tokio::test]
@@ -220,7 +221,7 @@ async fn the_number_of_entries_falls_during_a_sweep() {
         lab.replica.apply(rows, Cause::Write, &[]).await.unwrap();
     }
     let mut sweep = Sweep::new(lab.index(), true);
-    assert!(lab.replica.sweep_piece(&mut sweep).await.unwrap());
+    assert!(lab.replica.indexes().sweep_piece(&mut sweep).await.unwrap());
     assert!(lab.entries().len() < 34_000);
     assert_eq!(lab.index().counts.entries(), lab.entries().len() as u64);
 }
@@ -232,8 +233,8 @@ async fn a_build_resumes_after_a_crash_and_starts_again_under_a_new_store_id() {
     for row in 0..9 {
         lab.write(row, [1]).await;
     }
-    lab.replica.follow_indexes(&lab.snapshot).await.unwrap();
-    lab.replica.build_piece(&lab.index()).await.unwrap();
+    lab.replica.indexes().follow(&lab.snapshot).await.unwrap();
+    lab.replica.indexes().build_piece(&lab.index()).await.unwrap();
     let rest = lab.index().unbuilt();
     assert_eq!(lab.find((1, 1), 99).await, None);
     disk.crash(0);
@@ -250,7 +251,7 @@ async fn a_build_resumes_after_a_crash_and_starts_again_under_a_new_store_id() {
     assert_eq!(lab.find((2, 2), 99).await, None);
     lab.build().await;
     assert_eq!(lab.entries().len(), 9);
-    lab.replica.follow_indexes(&snapshot(false)).await.unwrap();
+    lab.replica.indexes().follow(&snapshot(false)).await.unwrap();
     assert_eq!(
         lab.replica.engine.rows(Family::Derived, &KeyRange::all(), Order::Forward, 1),
         Ok(Vec::new())
@@ -271,7 +272,7 @@ async fn an_entry_stays_if_its_value_has_returned_or_is_only_under_a_range_tombs
     let prefix = RowKey::read(key(1)).unwrap().partition().as_bytes().clone();
     lab.replica.apply(vec![(prefix, ranges.encode().into())], Cause::Write, &[]).await.unwrap();
     assert_eq!(lab.find((1, 1), 9).await, Some(Vec::new()));
-    assert_eq!(lab.index().take_suspects(), [] as [Bytes; 0]);
+    assert_eq!(lab.index().suspects.take(), [] as [Bytes; 0]);
     lab.sweep().await;
     assert_eq!(lab.entries().len(), 1);
 
@@ -288,17 +289,17 @@ async fn an_index_whose_record_was_refused_is_created_again_or_leaves_no_entries
         let disk = MemoryDisk::new();
         let mut lab = Lab::open(&disk);
         disk.set_room(Room::None);
-        lab.replica.follow_indexes(&lab.snapshot).await.unwrap_err();
+        lab.replica.indexes().follow(&lab.snapshot).await.unwrap_err();
         disk.set_room(Room::Ample);
         lab.write(1, [1]).await;
         assert_eq!(lab.entries().len(), 1);
         if !is_dropped {
-            lab.replica.follow_indexes(&lab.snapshot).await.unwrap();
+            lab.replica.indexes().follow(&lab.snapshot).await.unwrap();
         }
         disk.crash(0);
         let lab = Lab::open(&disk);
-        assert_eq!(lab.replica.indexes().is_empty(), is_dropped);
-        lab.replica.follow_indexes(&snapshot(false)).await.unwrap();
+        assert_eq!(lab.replica.indexes().all().is_empty(), is_dropped);
+        lab.replica.indexes().follow(&snapshot(false)).await.unwrap();
         assert_eq!(lab.entries(), [] as [Bytes; 0]);
     }
 }
@@ -348,4 +349,21 @@ async fn a_range_with_very_many_entries_is_searched_by_buckets() {
     expected.sort();
     assert_eq!(lab.find((0, 499), 1_000).await, Some(expected));
     assert_eq!(lab.find((0, 999), 1).await, None, "a scan finds one such row faster");
+}
+
+#[tokio::test(start_paused = true)]
+async fn during_a_checkpoint_a_load_merges_its_rows_and_a_build_waits() {
+    let disk = MemoryDisk::new();
+    let mut lab = Lab::open(&disk);
+    disk.set_refuses_files(true);
+    let page = RowList::from_iter([(key(1), lab.operand([7]))]).into_body();
+    let span = RowList::span(&page).unwrap();
+    assert!(!lab.replica.load(&span, vec![page]).await.unwrap());
+    let end_checkpoint = async {
+        tokio::time::sleep(std::time::Duration::from_secs(5)).await;
+        assert!(lab.index().unbuilt().is_some());
+        disk.set_refuses_files(false);
+    };
+    futures::future::join(lab.build(), end_checkpoint).await;
+    assert_eq!(lab.find((7, 7), 10).await, Some(vec![key(1)]));
 }

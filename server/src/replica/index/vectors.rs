@@ -6,8 +6,8 @@ use bytes::Bytes;
 use repair::cells::{Kind, Ranges, kind_of};
 use schema::{Conflict, CopyError, KeyRange, Order};
 
-use super::{IndexError, IndexState};
-use crate::replica::{Replica, yield_between_rows};
+use super::{IndexError, IndexState, ReplicaIndexes};
+use crate::replica::yield_between_rows;
 use crate::store::engine::{Family, RowSnapshot, Tier};
 use crate::store::index::{EXACT_VECTORS_MAX, GraphError, LocalIndex, RowCheck, VectorCache};
 
@@ -17,7 +17,7 @@ const COPIED_ROWS: usize = 128;
 /// The number of rows that one piece links. Each takes about a millisecond.
 const LINKED_ROWS: usize = 2;
 
-impl Replica {
+impl ReplicaIndexes<'_> {
     /// Adds the first rows of `range` to the cache. Returns the rest of the range, if there is one.
     pub fn load_vectors(
         &self,
@@ -25,10 +25,11 @@ impl Replica {
         cache: &VectorCache,
         range: &KeyRange,
     ) -> Result<Option<KeyRange>, IndexError> {
-        let (mut left, mut rest) = (self.piece_rows.unwrap_or(COPIED_ROWS), Ok(None));
-        let snapshot = self.engine.snapshot(Tier::Disk)?;
+        let mut left = self.replica.piece_rows.unwrap_or(COPIED_ROWS);
+        let mut rest = Ok(None);
+        let snapshot = self.replica.engine.snapshot(Tier::Disk)?;
         let mut reader = vector_reader(snapshot.as_ref(), index);
-        self.engine.scan_once(Family::Rows, range, Order::Forward, &mut |key, value| {
+        self.replica.engine.scan_once(Family::Rows, range, Order::Forward, &mut |key, value| {
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             left = left.saturating_sub(1);
             let copied = self.set_vectors(cache, &key, reader(&key, value));
@@ -46,7 +47,7 @@ impl Replica {
         cache: &VectorCache,
     ) -> Result<Option<bool>, IndexError> {
         let Some(changes) = cache.changed().first(COPIED_ROWS) else { return Ok(None) };
-        let snapshot = self.engine.snapshot(Tier::Disk)?;
+        let snapshot = self.replica.engine.snapshot(Tier::Disk)?;
         let mut reader = vector_reader(snapshot.as_ref(), index);
         for (key, number) in &changes {
             let value = snapshot.get(key)?;
@@ -87,8 +88,8 @@ impl Replica {
     /// An index that is searched exactly needs no graph. The simulation has only a few rows, so it
     /// lowers that limit. Linking takes no simulated time, so it also leaves some rows unlinked.
     fn rows_to_link(&self, cache: &VectorCache) -> usize {
-        let needs_graph = cache.vectors() > self.piece_rows.unwrap_or(EXACT_VECTORS_MAX);
-        let unlinked = cache.unlinked_rows().saturating_sub(self.piece_rows.unwrap_or(0));
+        let needs_graph = cache.vectors() > self.replica.piece_rows.unwrap_or(EXACT_VECTORS_MAX);
+        let unlinked = cache.unlinked_rows().saturating_sub(self.replica.piece_rows.unwrap_or(0));
         if needs_graph || cache.has_graph() { unlinked } else { 0 }
     }
 
@@ -99,7 +100,7 @@ impl Replica {
         vectors: Result<Vec<Vec<f32>>, CopyError>,
     ) -> Result<(), GraphError> {
         // The repair of a damaged row is a change, which adds its vectors.
-        let vectors = vectors.map_err(|error| self.counters.damaged(key, &error));
+        let vectors = vectors.map_err(|error| self.replica.counters.damaged(key, &error));
         yield_between_rows();
         cache.set(key, &vectors.unwrap_or_default())
     }

@@ -7,11 +7,11 @@ use std::ops::ControlFlow;
 use bytes::Bytes;
 use schema::{KeyRange, Order, TableEpoch, ViewSearch};
 
-use super::{CANDIDATE_BYTES_MAX, Candidates, has_term};
-use crate::replica::{FetchFailure, Replica};
+use super::{CANDIDATE_BYTES_MAX, Candidates, ReplicaIndexes, has_term};
+use crate::replica::FetchFailure;
 use crate::store::engine::{EngineError, Tier, Visitor};
 use crate::store::index::entry::{self, Entry, TABLE_EPOCH_LEN};
-use crate::store::index::{LocalIndex, RowCheck};
+use crate::store::index::{GapMeter, LocalIndex, RowCheck};
 
 /// A walk ends with a frontier after this many entries, even if all are stale or of other segments.
 const VISITS_MAX: usize = 4_096;
@@ -27,7 +27,7 @@ impl Candidates {
     }
 }
 
-impl Replica {
+impl ReplicaIndexes<'_> {
     /// Returns the first entries of `search` whose rows are in `ranges` and still have their term.
     pub(super) fn find_in_view(
         &self,
@@ -37,9 +37,9 @@ impl Replica {
         keys_max: usize,
     ) -> Result<Candidates, FetchFailure> {
         let [of_damaged, of_terms] = entry::view_ranges(index.id(), &search.terms);
-        let failed = |error: EngineError| self.counters.damaged(of_terms.start(), &error);
+        let failed = |error: EngineError| self.replica.counters.damaged(of_terms.start(), &error);
         // Without one snapshot, a row that is rewritten during the walk could escape.
-        let snapshot = self.engine.snapshot(Tier::Disk).map_err(failed)?;
+        let snapshot = self.replica.engine.snapshot(Tier::Disk).map_err(failed)?;
         let walk = |range: &KeyRange, order: Order, visit: &mut Visitor<'_>| {
             snapshot.scan_derived(range, order, visit).map_err(failed)
         };
@@ -50,20 +50,23 @@ impl Replica {
         // A damaged row could be anywhere in the order, so another replica must search.
         let mut damaged: Option<Bytes> = None;
         walk(&of_damaged, Order::Forward, &mut |key, _| {
-            index.suspect(Bytes::copy_from_slice(key));
+            index.suspects.push(key);
             let row = Entry::read(key).map(|it| entry::row_key(index.table_epoch(), it.tail));
             damaged = damaged.take().or(row.filter(is_asked));
             ControlFlow::Continue(())
         })?;
         if let Some(row) = damaged {
             let cause = format!("the view {} cannot index it", index.definition.index.name());
-            return Err(self.counters.damaged(&row, &cause));
+            return Err(self.replica.counters.damaged(&row, &cause));
         }
-        let visits_max = if self.is_simulated() { VISITS_MAX_SIMULATED } else { VISITS_MAX };
+        let visits_max =
+            if self.replica.is_simulated() { VISITS_MAX_SIMULATED } else { VISITS_MAX };
         let mut check = RowCheck::new(index, |key| snapshot.get(key));
         let (mut found, mut last) = (Candidates::default(), Bytes::new());
         let (mut visits, mut bytes) = (0, 0);
+        let mut meter = GapMeter::new(snapshot.as_ref(), &of_terms, search.order());
         walk(&of_terms, search.order(), &mut |key, _| {
+            meter.move_to(key);
             let Some((view_key, row)) = entry::view_and_row_key(index.table_epoch(), key) else {
                 return ControlFlow::Continue(());
             };
@@ -77,13 +80,16 @@ impl Replica {
                 return ControlFlow::Break(());
             }
             let is_own = |term: &[u8]| *term == view_key[TABLE_EPOCH_LEN..];
-            if is_asked(&row) && has_term(index, &mut check, (&row, key), is_own) {
+            if index.excludes(&row) {
+                index.suspects.push(key);
+            } else if is_asked(&row) && has_term(index, &mut check, (&row, key), is_own) {
                 bytes += key.len();
                 found.keys.push(Bytes::copy_from_slice(key));
             }
             (visits, last) = (visits + 1, view_key);
             ControlFlow::Continue(())
         })?;
+        meter.finish(&self.replica.garbage.gaps);
         Ok(found)
     }
 }

@@ -22,7 +22,7 @@ use schema::{Conflict, KeyRange, Order};
 use self::update::{PageUpdate, RowChange, update};
 use super::seek::can_seek;
 use crate::memory::MemoryUse;
-use crate::replica::{EncodedPage, FetchFailure, Reader, ReplicaCounters};
+use crate::replica::{EncodedPage, FetchFailure, Reader};
 use crate::store::cache::write_tracker::{CommitObserver, KeyHead, ReadPoint, WriteTracker};
 use crate::store::engine::{Batch, Family};
 
@@ -100,7 +100,7 @@ impl Reader<'_> {
             return read().map(Arc::new);
         };
         if let Some(page) = cache.get(head, query, tracker) {
-            ReplicaCounters::count(&replica.counters.partition_cache_hits, 1);
+            replica.counters.partition_cache_hits.increment();
             return Ok(page);
         }
         let mut page = read()?;

@@ -18,7 +18,7 @@ use schema::{KeyRange, Order, RowKey};
 
 use super::page::PAGE_BYTES_MAX;
 use crate::faults::Fault;
-use crate::replica::{DiskPool, FetchFailure, Replica, ReplicaCounters};
+use crate::replica::{DiskPool, FetchFailure, Replica};
 use crate::row_list::RowList;
 use crate::store::cache::range_index::{IndexedSnapshot, RangeIndex};
 use crate::store::engine::{EngineError, Family, Tier, Visitor};
@@ -60,7 +60,7 @@ impl Prefetch<'_> {
     /// Loads the rows, and then calls `submit`, which queues a write of `bytes`.
     pub(in crate::replica) fn then(self, bytes: usize, submit: impl FnOnce() + Send + 'static) {
         let (engine, keys) = (Arc::clone(&self.replica.engine), self.keys);
-        ReplicaCounters::count(&self.replica.counters.pooled_reads, 1);
+        self.replica.counters.pooled_reads.increment();
         // After an error the commit loop fails in the same way, and reports it.
         let load =
             move || _ = keys.iter().try_for_each(|it| engine.get(Family::Rows, it).map(drop));
@@ -229,7 +229,7 @@ impl Replica {
         if let Some(found) = self.read_now(&read) {
             return found;
         }
-        ReplicaCounters::count(&self.counters.pooled_reads, 1);
+        self.counters.pooled_reads.increment();
         let (pool, replica) = (self.disk_pool.as_ref().ok_or(FetchFailure)?, Arc::clone(self));
         Box::pin(pool.run(move || read(&replica.reader()))).await.ok_or(FetchFailure)?
     }

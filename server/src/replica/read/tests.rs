@@ -233,7 +233,9 @@ impl Partition<'_> {
     }
 
     fn search(&self) {
-        let (index, mut terms, rows) = (self.replica.indexes().remove(0), Vec::new(), 1..4);
+        let index = self.replica.indexes().all().remove(0);
+        let mut terms = Vec::new();
+        let rows = 1..4;
         let visit = &mut |term: &[u8]| terms.push(TermRange::of_term(term));
         index.indexer.terms(self.key(1).as_bytes(), &self.row(1).encode().into(), visit).unwrap();
         let query = Arc::new(SearchQuery::Terms(IndexSearch { index: index.id(), terms }));
@@ -243,7 +245,7 @@ impl Partition<'_> {
             query,
             keys_max: 9,
         };
-        let read = || block_on(self.replica.search(search)).unwrap().unwrap().keys;
+        let read = || block_on(self.replica.indexes().search(search)).unwrap().unwrap().keys;
         self.check("search", read, |model, _| {
             let matches = model.live(rows.clone()).into_iter().filter(|(_, it)| is_match(*it));
             matches.map(|(row, _)| self.key(row).into()).collect()
@@ -319,9 +321,9 @@ fn run(seed: u64, cache_bytes: usize) {
     let lanes = lanes.spawn(|failure| panic!("{failure}")).unwrap();
     let replica = Replica::new(engine, commits, StandInQuota::up_to(0));
     let replica = &Arc::new(replica.in_pieces_of(Some(100)).with_partition_cache(4 * cache_bytes));
-    block_on(replica.follow_indexes(&snapshot(true))).unwrap();
-    let index = replica.indexes().remove(0);
-    while block_on(replica.build_piece(&index)).unwrap() {}
+    block_on(replica.indexes().follow(&snapshot(true))).unwrap();
+    let index = replica.indexes().all().remove(0);
+    while block_on(replica.indexes().build_piece(&index)).unwrap() {}
     let partitions = [(INDEXED, 0), (PLAIN, 1), (PLAIN, 2)].map(|(table, token)| Partition {
         replica,
         table,

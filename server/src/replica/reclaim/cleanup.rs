@@ -19,8 +19,8 @@ use ring::{HostId, Token};
 use schema::{KeyRange, Order, TableEpoch};
 
 use super::purge::PIECE;
+use crate::replica::Replica;
 use crate::replica::bulk::yield_between_rows;
-use crate::replica::{Replica, ReplicaCounters};
 use crate::store::commit::{CommitError, Removal};
 use crate::store::engine::{EngineError, Family};
 
@@ -94,8 +94,7 @@ impl Replica {
     ) -> Result<bool, CommitError> {
         let are_gone = self.commits.commit(removal).await?;
         if are_gone {
-            let count = usize::try_from(count).unwrap_or(usize::MAX);
-            ReplicaCounters::count(&self.counters.cleaned_up_rows, count);
+            self.counters.cleaned_up_rows.add(count);
         }
         Ok(are_gone)
     }

@@ -90,8 +90,8 @@ impl Replica {
         let (cells, ranges): (Vec<_>, Vec<_>) =
             rows.into_iter().partition(|(_, part)| matches!(**part, ConfirmedPart::Cells(_)));
         let ReplicaCounters { purged_cells, purged_rows, .. } = self.counters.as_ref();
-        ReplicaCounters::count(purged_cells, self.rewrite(&cells, without, true).await?);
-        ReplicaCounters::count(purged_rows, self.rewrite(&ranges, without, true).await?);
+        purged_cells.add(self.rewrite(&cells, without, true).await? as u64);
+        purged_rows.add(self.rewrite(&ranges, without, true).await? as u64);
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use schema::Table;
 
 use super::rewrite::{Rule, Shrunk};
 use crate::faults::Fault;
-use crate::replica::{Replica, ReplicaCounters};
+use crate::replica::Replica;
 use crate::store::commit::CommitError;
 
 /// A time, and the ids of the dropped columns.
@@ -44,7 +44,7 @@ impl Replica {
         let expired: Expired = (now, dropped.into());
         let rows: Vec<_> = keys.into_iter().map(|key| (key, expired.clone())).collect();
         let dropped = self.rewrite(&rows, rule, true).await?;
-        ReplicaCounters::count(&self.counters.expired_bytes, dropped);
+        self.counters.expired_bytes.add(dropped as u64);
         Ok(())
     }
 }

@@ -12,6 +12,7 @@ use schema::KeyRange;
 use tokio::sync::Notify;
 
 use crate::store::engine::Family;
+use crate::store::index::Gaps;
 
 /// The keys of a region share their table id, their table epoch and the first byte of their token.
 const PREFIX_LEN: usize = 9;
@@ -23,6 +24,8 @@ const REGIONS_MAX: usize = 16_384;
 /// The regions that have garbage.
 #[derive(Default)]
 pub struct Garbage {
+    /// The deleted index entries that searches step over.
+    pub gaps: Gaps,
     regions: Mutex<BTreeMap<[u8; PREFIX_LEN], GarbageRegion>>,
     /// Ranges that have lost most of their keys.
     emptied: Mutex<Vec<(Family, KeyRange)>>,

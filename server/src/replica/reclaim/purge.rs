@@ -23,7 +23,7 @@ use super::rewrite::{REST, Shrunk};
 use crate::faults::Fault;
 use crate::replica::{Replica, ReplicaCounters};
 use crate::row_list::chunked;
-use crate::store::commit::{CommitError, Mutation, PurgeStretches, View, has_stretch};
+use crate::store::commit::{CommitError, Mutation, PurgeStretches, WriteTxn, has_stretch};
 use crate::store::engine::{EngineError, Family};
 
 /// The number of rows read between two yields, and the maximum number of confirmations or
@@ -62,11 +62,11 @@ impl Mutation for StoreConfirmations {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
+    fn run(self, txn: &mut WriteTxn<'_>) {
         for (key, confirmed) in self.0 {
             match confirmed {
-                Some(confirmed) => view.put(Family::Derived, key, confirmed),
-                None => view.delete(Family::Derived, key),
+                Some(confirmed) => txn.put(Family::Derived, key, confirmed),
+                None => txn.delete(Family::Derived, key),
             }
         }
     }
@@ -120,8 +120,8 @@ impl Replica {
             for (stretch, is_range) in self.commits.commit(PurgeStretches(stretches)).await? {
                 let garbage = if is_range { &self.range_garbage } else { &*self.garbage };
                 garbage.add_stretch(&stretch, is_range);
-                ReplicaCounters::count(&self.counters.purged_rows, stretch.rows);
-                ReplicaCounters::count(&self.counters.purged_stretches, 1);
+                self.counters.purged_rows.add(stretch.rows as u64);
+                self.counters.purged_stretches.increment();
             }
         }
         Ok(())
@@ -274,7 +274,8 @@ impl Replica {
         };
         let gone = self.rewrite(rows, if_unchanged, serves_clients).await?;
         let ReplicaCounters { cleaned_up_rows, purged_rows, .. } = self.counters.as_ref();
-        ReplicaCounters::count(if are_given { cleaned_up_rows } else { purged_rows }, gone);
+        let counter = if are_given { cleaned_up_rows } else { purged_rows };
+        counter.add(gone as u64);
         Ok(gone)
     }
 }

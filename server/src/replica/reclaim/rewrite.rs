@@ -13,7 +13,7 @@ use super::purge::PIECE;
 use crate::replica::bulk::REMOVE_COST;
 use crate::replica::{Replica, ReplicaCounters};
 use crate::store::cache::write_tracker::WriteTracker;
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, Mutation, WriteTxn};
 use crate::store::engine::Family;
 
 /// The pause between two commits, which leaves the commit loop to clients. It lasts until the next
@@ -67,20 +67,20 @@ impl<A: Send + 'static> Mutation for Rewrite<A> {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let Self { rows, prepared, finished, rule, counters } = self;
         let rewrite = |((key, argument), prepared): ((Bytes, A), Option<Change>)| {
-            let current = prepared.filter(|_| view.is_unwritten_since(&key, finished));
+            let current = prepared.filter(|_| txn.is_unwritten_since(&key, finished));
             let (Shrunk { value, count }, stored_len) = current.or_else(|| {
-                let stored = view.get(Family::Rows, &key);
+                let stored = txn.get(Family::Rows, &key);
                 let stored = stored.map_err(|error| counters.damaged(&key, &error)).ok()??;
                 Some((rule(&key, &stored, &argument)?, stored.len()))
             })?;
             let freed_bytes = stored_len.saturating_sub(value.as_ref().map_or(0, Vec::len));
             let is_deleted = value.is_none();
             match value {
-                Some(value) => view.put(Family::Rows, key.clone(), value),
-                None => view.delete(Family::Rows, key.clone()),
+                Some(value) => txn.put(Family::Rows, key.clone(), value),
+                None => txn.delete(Family::Rows, key.clone()),
             }
             Some(Rewritten { key, freed_bytes, is_deleted, count })
         };

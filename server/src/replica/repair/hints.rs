@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 
 use crate::faults::{Fault, Faults};
 use crate::replica::{FetchFailure, Replica, ReplicaCounters};
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, Mutation, WriteTxn};
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// The number of rows that one call checks for missing hints.
@@ -27,18 +27,18 @@ pub type Missed = SmallVec<[HostId; 2]>;
 
 /// Stores a hint for each row and each `missed` replica.
 pub(in crate::replica) fn put_hints<'a>(
-    view: &mut View<'_>,
+    txn: &mut WriteTxn<'_>,
     rows: impl IntoIterator<Item = &'a [u8]>,
     missed: &[HostId],
 ) {
     if missed.is_empty() {
         return;
     }
-    let sequence = view.sequence();
+    let sequence = txn.sequence();
     for row in rows {
         for host in missed {
             let hint = Hint { host: *host, row, sequence };
-            view.put(Family::Hints, hint.key(), hint.value().to_vec());
+            txn.put(Family::Hints, hint.key(), hint.value().to_vec());
         }
     }
 }
@@ -57,8 +57,8 @@ impl Mutation for KeepHints {
         self.rows.iter().map(|row| (row.len() + 32) * self.missed.len()).sum()
     }
 
-    fn run(self, view: &mut View<'_>) {
-        put_hints(view, self.rows.iter().map(AsRef::as_ref), &self.missed);
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        put_hints(txn, self.rows.iter().map(AsRef::as_ref), &self.missed);
     }
 }
 
@@ -95,28 +95,28 @@ impl Mutation for DeleteDelivered {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let Self { delivered, counters, faults } = self;
         let mut forgotten = 0;
         for DeliveredHint { hint, hint_value, row, held } in delivered {
             if faults.on(Fault::DeleteHintUncompared) {
                 if held.is_some() {
-                    view.delete(Family::Rows, row);
+                    txn.delete(Family::Rows, row);
                 }
-                view.delete(Family::Hints, hint);
+                txn.delete(Family::Hints, hint);
                 continue;
             }
             let damaged = |key: &[u8], error| counters.damaged(key, &error);
             let forgets_row = match held {
                 Some(held) => {
-                    let removed = view.delete_if(Family::Rows, row.clone(), &held);
+                    let removed = txn.delete_if(Family::Rows, row.clone(), &held);
                     removed.map_err(|error| damaged(&row, error))?
                 }
                 None => true,
             };
             // If a stand-in row has been written again since the delivery, its hint must stay too.
             if forgets_row {
-                let removed = view.delete_if(Family::Hints, hint.clone(), &hint_value);
+                let removed = txn.delete_if(Family::Hints, hint.clone(), &hint_value);
                 forgotten += usize::from(removed.map_err(|error| damaged(&hint, error))?);
             }
         }
@@ -225,9 +225,9 @@ mod tests {
             self.0.len()
         }
 
-        fn run(self, view: &mut View<'_>) {
-            view.put(Family::Rows, ROW, self.0);
-            put_hints(view, [ROW], &[host()]);
+        fn run(self, txn: &mut WriteTxn<'_>) {
+            txn.put(Family::Rows, ROW, self.0);
+            put_hints(txn, [ROW], &[host()]);
         }
     }
 
@@ -241,9 +241,9 @@ mod tests {
             0
         }
 
-        fn run(self, view: &mut View<'_>) -> Self::Answer {
+        fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
             let hint = Hint { host: host(), row: ROW, sequence: 0 }.key();
-            (view.get(Family::Rows, ROW).unwrap(), view.get(Family::Hints, &hint).unwrap())
+            (txn.get(Family::Rows, ROW).unwrap(), txn.get(Family::Hints, &hint).unwrap())
         }
     }
 

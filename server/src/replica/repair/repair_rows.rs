@@ -24,7 +24,7 @@ use crate::replica::change_log::log_row;
 use crate::replica::{
     Apply, FetchFailure, IncomingRow, Missed, Replica, ReplicaCounters, WriteFailure,
 };
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::{EngineError, Family};
 
 /// The local state of a row that another replica's row is merged into.
@@ -40,11 +40,11 @@ pub(in crate::replica) struct Local {
 /// # Errors
 /// [`FetchFailure`] on an I/O error.
 pub(in crate::replica) fn local_row(
-    view: &View<'_>,
+    txn: &WriteTxn<'_>,
     key: &RowKey,
     counters: &ReplicaCounters,
 ) -> Result<Local, FetchFailure> {
-    local(view.get(Family::Rows, key.as_ref()), key, counters)
+    local(txn.get(Family::Rows, key.as_ref()), key, counters)
 }
 
 /// Like [`local_row`], but bypasses the row cache.
@@ -52,11 +52,11 @@ pub(in crate::replica) fn local_row(
 /// # Errors
 /// [`FetchFailure`] on an I/O error.
 pub(in crate::replica) fn stored_row(
-    view: &View<'_>,
+    txn: &WriteTxn<'_>,
     key: &RowKey,
     counters: &ReplicaCounters,
 ) -> Result<Local, FetchFailure> {
-    local(view.get_stored(Family::Rows, key.as_ref()), key, counters)
+    local(txn.get_stored(Family::Rows, key.as_ref()), key, counters)
 }
 
 fn local(
@@ -82,7 +82,7 @@ pub(in crate::replica) fn damaged_row(
 }
 
 fn note(counters: &ReplicaCounters, key: &[u8], why: &dyn std::fmt::Display) {
-    ReplicaCounters::count(&counters.repaired_rows, 1);
+    counters.repaired_rows.increment();
     tracing::warn!(key_len = key.len(), %why, "repaired a stored row that could not be read");
 }
 
@@ -105,7 +105,7 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
         self.apply.may_use_reserve()
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let Self { apply: Apply { rows, cause, missed, rule, counters } } = self;
         let (mut merged, mut values) = (Vec::new(), BTreeMap::<Bytes, Bytes>::new());
         for incoming in rows {
@@ -113,28 +113,29 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
                 merged.push(incoming);
                 continue;
             };
-            view.note_garbage(&key, operand.len(), garbage);
+            txn.note_garbage(&key, operand.len(), garbage);
             match values.entry(key) {
                 // A long row arrives in pieces.
                 Entry::Occupied(mut value) => {
                     value.insert(cells::merge_encoded(Some(value.get()), [&operand[..]]).into());
                 }
-                Entry::Vacant(place) => match value_to_put(view, place.key(), &operand, &counters)?
-                {
-                    Some(value) => drop(place.insert(value)),
-                    None if view.faults.on(Fault::OverwriteCells) => drop(place.insert(operand)),
-                    None => merged.push(IncomingRow::Cells {
-                        key: place.into_key(),
-                        operand,
-                        garbage: None,
-                    }),
-                },
+                Entry::Vacant(place) => {
+                    match value_to_put(txn, place.key(), &operand, &counters)? {
+                        Some(value) => drop(place.insert(value)),
+                        None if txn.faults.on(Fault::OverwriteCells) => drop(place.insert(operand)),
+                        None => merged.push(IncomingRow::Cells {
+                            key: place.into_key(),
+                            operand,
+                            garbage: None,
+                        }),
+                    }
+                }
             }
         }
-        Apply { rows: merged, cause, missed, rule, counters }.run(view)?;
+        Apply { rows: merged, cause, missed, rule, counters }.run(txn)?;
         for (key, value) in values {
-            log_row(view, cause, (&key, &value), true);
-            view.put(Family::Rows, key, value);
+            log_row(txn, cause, (&key, &value), true);
+            txn.put(Family::Rows, key, value);
         }
         Ok(())
     }
@@ -143,12 +144,12 @@ impl<R: ActorRule + Send + 'static> Mutation for RepairRows<R> {
 /// Returns the value to store if the key is missing or its value is unreadable. Returns `None` if
 /// the operand can be merged normally.
 fn value_to_put(
-    view: &View<'_>,
+    txn: &WriteTxn<'_>,
     key: &Bytes,
     operand: &Bytes,
     counters: &ReplicaCounters,
 ) -> Result<Option<Bytes>, FetchFailure> {
-    match view.get_stored(Family::Rows, key) {
+    match txn.get_stored(Family::Rows, key) {
         Ok(None) => Ok(Some(operand.clone())),
         Ok(Some(value)) if is_sound(&value) => Ok(None),
         Ok(Some(value)) => {

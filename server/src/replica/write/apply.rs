@@ -13,15 +13,16 @@ use schema::{RowKey, removes_only};
 use tokio::sync::oneshot;
 
 use super::stamp::{Epochs, NewRow};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::change_log::log_row;
 use crate::replica::faults::{Rule, is_unlucky, static_row_tombstones};
 use crate::replica::repair::hints::{Missed, put_hints};
 use crate::replica::repair::repair_rows::{Local, damaged_row, local_row, stored_row};
 use crate::replica::{Replica, ReplicaCounters, WriteFailure};
-use crate::store::commit::{CommitError, Mutation, Route, View};
+use crate::store::commit::{CommitError, Mutation, Route, WriteTxn};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
+use crate::store::records::lone_writes;
 
 /// Another replica's value for one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,39 +71,45 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         self.rows.iter().all(IncomingRow::is_removal)
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
-        if !view.is_open() {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
+        if !txn.is_open() {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
         }
-        let Self { rows, cause, missed, rule, counters } = self;
-        let is_unlogged = cause == Cause::Write && view.faults.on(Fault::OnlyStamperLogs);
-        let cause = if is_unlogged { Cause::Upkeep } else { cause };
-        view.charge_rows(rows.len());
+        let Self { rows, mut cause, missed, rule, counters } = self;
+        plant!(txn.faults, OnlyStamperLogs, {
+            if cause == Cause::Write {
+                cause = Cause::Upkeep;
+            }
+        });
+        txn.charge_rows(rows.len());
         let hinted = rows.iter().filter(|_| !missed.is_empty());
         let keys: Vec<Bytes> = hinted.map(|row| row.key().clone()).collect();
         let mut merged: BTreeMap<RowKey, NewRow> = BTreeMap::new();
-        let (mut operands, mut logged) = (Vec::new(), Vec::new());
-        let are_new = view.are_absent(keys_to_read(&rows));
+        let mut operands = Vec::new();
+        let mut logged = Vec::new();
+        // One seek may show that no row exists, which saves a read of each.
+        let are_new = txn.are_absent(keys_to_read(&rows));
         for incoming in rows {
             match incoming {
                 IncomingRow::Cells { key, operand, garbage } => {
                     operands.push((key, operand, garbage));
                 }
                 IncomingRow::Siblings { key, row } => {
+                    // A message may have a key twice, and the first result is not in the batch yet.
                     let local = match merged.get(&key) {
                         Some(row) => Local { row: Some(row.encoded.clone()), is_damaged: false },
                         None if are_new => Local { row: None, is_damaged: false },
-                        None => local_row(view, &key, &counters)?,
+                        None => local_row(txn, &key, &counters)?,
                     };
-                    let mut changed = merge(view, &key, &local, &row, &rule, &counters)?;
+                    let mut changed = merge(txn, &key, &local, &row, &rule, &counters)?;
                     if changed.is_none() && !merged.contains_key(&key) {
                         // The row cache may hold a row that is no longer on disk.
-                        let stored = stored_row(view, &key, &counters)?;
+                        let stored = stored_row(txn, &key, &counters)?;
                         if stored.row != local.row {
-                            changed = merge(view, &key, &stored, &row, &rule, &counters)?;
+                            changed = merge(txn, &key, &stored, &row, &rule, &counters)?;
                         }
                     }
-                    if view.log_of(key.as_ref()).is_some() {
+                    if txn.log_of(key.as_ref()).is_some() {
                         logged.push((key.clone(), row.as_bytes().clone(), changed.is_some()));
                     }
                     if let Some(row) = changed {
@@ -113,17 +120,20 @@ impl<R: ActorRule + Send + 'static> Mutation for Apply<R> {
         }
         // Nothing can fail after this point, so the mutation is atomic.
         for (key, row) in merged {
-            row.put(view, key, &counters);
+            row.put(txn, key, &counters);
         }
         for (key, encoded, is_changed) in logged {
-            log_row(view, cause, (key.as_ref(), &encoded), is_changed);
+            log_row(txn, cause, (key.as_ref(), &encoded), is_changed);
         }
         for (key, operand, garbage) in operands {
-            log_row(view, cause, (&key, &operand), true);
-            view.note_garbage(&key, operand.len(), garbage);
-            view.merge(Family::Rows, key, operand);
+            log_row(txn, cause, (&key, &operand), true);
+            txn.note_garbage(&key, operand.len(), garbage);
+            txn.merge(Family::Rows, key, operand);
         }
-        put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
+        if cause == Cause::Write {
+            lone_writes::note_write(txn);
+        }
+        put_hints(txn, keys.iter().map(AsRef::as_ref), &missed);
         Ok(())
     }
 }
@@ -135,28 +145,30 @@ fn keys_to_read(rows: &[IncomingRow]) -> impl Iterator<Item = &Bytes> {
 
 /// Merges `incoming` into the local row. Returns `None` if that changes nothing.
 fn merge<R: ActorRule>(
-    view: &mut View<'_>,
+    txn: &mut WriteTxn<'_>,
     key: &RowKey,
     local: &Local,
     incoming: &EncodedRow,
     rule: &R,
     counters: &ReplicaCounters,
 ) -> Result<Option<NewRow>, WriteFailure> {
+    // Cells that the merge cannot affect stay encoded.
     let parts = Skipped::for_merge(local.row.as_ref(), incoming);
     let (own, theirs, skipped) = match &parts {
         Ok(parts) => parts,
         Err(error) => {
-            return merge(view, key, &damaged_row(key, counters, error), incoming, rule, counters);
+            // The incoming row replaces a local one that is unreadable.
+            return merge(txn, key, &damaged_row(key, counters, error), incoming, rule, counters);
         }
     };
-    let store = view.writer_id();
-    let mut minter = Minter { store, epochs: Epochs::of(view), rule };
+    let store = txn.writer_id();
+    let mut minter = Minter { store, epochs: Epochs::of(txn), rule };
     let applied = apply(own.as_ref(), theirs, local.is_damaged, &mut minter);
     if let Some(error) = minter.epochs.failure {
         return Err(WriteFailure::Epoch(error));
     }
     if applied.duplicate_dots > 0 {
-        ReplicaCounters::count(&counters.duplicate_dots, applied.duplicate_dots);
+        counters.duplicate_dots.add(applied.duplicate_dots as u64);
         tracing::error!(
             count = applied.duplicate_dots,
             "same dot with different contents: kept both versions"
@@ -166,14 +178,16 @@ fn merge<R: ActorRule>(
         return Ok(None);
     }
     let row = rule.kept(applied.row);
-    Ok(Some(if view.faults.on(Fault::DropSkipped) {
-        NewRow::of(&row, &Skipped::default())
-    } else if row == *theirs || view.faults.on(Fault::StoreIncomingBytes) {
-        let (encoded, garbage) = (incoming.as_bytes().clone(), incoming.garbage());
-        NewRow { encoded, garbage, has_long_vector: row.vector().is_long() }
-    } else {
-        NewRow::of(&row, skipped)
-    }))
+    plant!(txn.faults, DropSkipped, return Ok(Some(NewRow::of(&row, &Skipped::default()))));
+    let mut equals_incoming = row == *theirs;
+    plant!(txn.faults, StoreIncomingBytes, equals_incoming = true);
+    if !equals_incoming {
+        return Ok(Some(NewRow::of(&row, skipped)));
+    }
+    // This is the usual case, and it needs no new encoding.
+    let encoded = incoming.as_bytes().clone();
+    let garbage = incoming.garbage();
+    Ok(Some(NewRow { encoded, garbage, has_long_vector: row.vector().is_long() }))
 }
 
 impl IncomingRow {
@@ -268,6 +282,7 @@ impl Replica {
         let listener = move |applied: Result<_, CommitError>| {
             then(applied.unwrap_or_else(|error| Err(error.into())));
         };
+        // A read from disk inside the commit loop would hold up the other writes.
         let Some(prefetch) = self.prefetch(keys_to_read(&apply.rows)) else {
             return self.commits.submit_with_callback(route, apply, listener);
         };
@@ -283,16 +298,18 @@ impl Replica {
         cause: Cause,
         missed: &[HostId],
     ) -> Result<Option<Apply<Rule>>, WriteFailure> {
-        if self.faults.on(Fault::AcknowledgeUnmade) && is_unlucky(&rows) {
-            return Ok(None);
-        }
-        if self.faults.on(Fault::RangeTakesStatic) {
-            rows.extend(static_row_tombstones(&rows));
-        }
+        plant!(self.faults, AcknowledgeUnmade, {
+            if is_unlucky(&rows) {
+                return Ok(None);
+            }
+        });
+        plant!(self.faults, RangeTakesStatic, rows.extend(static_row_tombstones(&rows)));
+        // A peer that has not purged yet would otherwise bring the garbage back.
         self.recent_purges.strip(&mut rows);
         let rows = rows.into_iter().map(|(key, value)| IncomingRow::read(key, value));
         let rows = rows.collect::<Result<Vec<_>, _>>()?;
-        let (missed, counters) = (missed.into(), Arc::clone(&self.counters));
+        let missed = missed.into();
+        let counters = Arc::clone(&self.counters);
         Ok(Some(Apply { rows, cause, missed, rule: Rule(self.faults), counters }))
     }
 }

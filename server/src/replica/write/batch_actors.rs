@@ -8,7 +8,7 @@ use bytes::Bytes;
 use ring::StoreId;
 
 use crate::replica::Replica;
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, Mutation, WriteTxn};
 use crate::store::engine::Family;
 
 const KEY: &str = "batch-actors";
@@ -27,11 +27,11 @@ impl Mutation for Swap {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
-        let before = view.get(Family::Local, KEY.as_bytes()).ok().flatten();
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
+        let before = txn.get(Family::Local, KEY.as_bytes()).ok().flatten();
         match self.0 {
-            Some(saved) => view.put(Family::Local, KEY, saved),
-            None => view.delete(Family::Local, KEY),
+            Some(saved) => txn.put(Family::Local, KEY, saved),
+            None => txn.delete(Family::Local, KEY),
         }
         before
     }

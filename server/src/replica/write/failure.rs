@@ -13,8 +13,8 @@ pub enum WriteFailure {
     Row(StampError),
     /// The store may not mint a dot now, or may not issue the actor epoch that a merged row needs.
     Epoch(EpochError),
-    /// The replica set has changed since the read that preceded the write.
-    Moved,
+    /// The deadline has passed, or the replica set has changed since the read before the write.
+    Withdrawn,
     /// The write's idempotency key cannot be used.
     Receipt(ReceiptError),
     /// Too many writes are waiting.

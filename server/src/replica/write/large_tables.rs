@@ -1,8 +1,8 @@
 //! Keeps the writes of large rows from holding up the others.
 //!
-//! A stamp learns in the commit loop that its row is large, and all writes wait while the loop reads
-//! that row. So after one such stamp, the next ones of its table read their rows beforehand. The
-//! reads before these stamps also move to the threads for expensive requests.
+//! A stamp learns in the commit loop that its row is large, and all writes wait while the loop
+//! reads that row. So after one such stamp, the next ones of its table read their rows beforehand.
+//! The reads before these stamps also move to the threads for expensive requests.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Duration;

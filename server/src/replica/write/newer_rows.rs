@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use repair::version::{Siblings, VersionVector};
 
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::{FetchFailure, Reader, Replica};
 use crate::row_list::RowList;
 use crate::store::engine::RowSpan;
@@ -50,11 +50,14 @@ impl Reader<'_> {
             let found = if are_new { None } else { self.row_and_vector(key)? };
             let Some((row, vector)) = found else { continue };
             let is_known = VersionVector::decode(known).is_ok_and(|known| {
-                known.includes(&vector)
-                    || (self.replica.faults.on(Fault::CompareActorsOnly)
-                        && vector.actors().all(|it| known.counter(it) > 0))
+                let mut is_included = known.includes(&vector);
+                plant!(self.replica.faults, CompareActorsOnly, {
+                    is_included |= vector.actors().all(|actor| known.counter(actor) > 0);
+                });
+                is_included
             });
             if is_known {
+                // A row that is not sent no longer counts against the limit.
                 self.release(row.len());
             } else {
                 newer.push(key, &row);

@@ -1,24 +1,24 @@
 //! The range deletes in merge tables that clients have sent most recently.
 //!
 //! A range delete reads its rows and deletes each. An earlier write of the same client may still be
-//! on its way, and its row has no order record yet. The coordinator therefore announces the range to
-//! the replicas before its sweep, and the stamp skips the writes that the delete overtakes.
+//! on its way, and its row has no order record yet. The coordinator therefore announces the range
+//! to the replicas before its sweep, and the stamp skips the writes that the delete overtakes.
 //!
-//! Invariant: an announcement goes through the commit loop. Every write is thus either stamped after
-//! it, or visible to the read that follows it.
+//! Invariant: an announcement goes through the commit loop. Every write is thus either stamped
+//! after it, or visible to the read that follows it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use repair::version::{ClientClock, ClientId, Doubts, Origin, Write};
+use repair::version::{ClientClock, ClientId, Origin, Write, WriteWarnings};
 use ring::Token;
 use schema::{KeyRange, RowKey};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::replica::Replica;
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, Mutation, WriteTxn};
 
 /// The memory for announcements. That is about 16 000 with short keys. The oldest go first. None
 /// goes by its age, because its time is that of another node, and a DELETE can run for minutes.
@@ -89,7 +89,7 @@ impl Mutation for Announce {
         true
     }
 
-    fn run(self, _: &mut View<'_>) {
+    fn run(self, _: &mut WriteTxn<'_>) {
         self.0.add(self.1);
     }
 }
@@ -97,7 +97,8 @@ impl Mutation for Announce {
 impl RangeDelete {
     /// Returns the announcement of a DELETE of `range`.
     pub fn new(origin: Origin, token: Token, range: &KeyRange) -> Self {
-        let (start, end) = (range.start().clone(), range.end().cloned());
+        let start = range.start().clone();
+        let end = range.end().cloned();
         Self { origin, token: token.value(), start, end, clock: origin.clock }
     }
 
@@ -108,8 +109,8 @@ impl RangeDelete {
 
 impl RangeDeletes {
     /// Returns whether a later range delete of the same client removes all that `write` would add,
-    /// and the doubts about that order. Removals and increments are executed anyway.
-    pub(super) fn overtake(&self, key: &RowKey, write: &Write) -> (bool, Doubts) {
+    /// and the warnings about that order. Removals and increments are executed anyway.
+    pub(super) fn overtake(&self, key: &RowKey, write: &Write) -> (bool, WriteWarnings) {
         let Some((cells, own)) = write.change.as_cells().and_then(|it| Some((it, it.origin?)))
         else {
             return Default::default();
@@ -120,12 +121,14 @@ impl RangeDeletes {
         let mut later = later.filter_map(|(_, (origin, range))| {
             (range.contains(key.as_ref()) && !cells.is_removal()).then_some(origin)
         });
-        let doubts = later.clone().filter_map(|origin| own.doubt_after(origin)).collect();
-        (later.any(|origin| origin.overtakes(&own)) && cells.increments().next().is_none(), doubts)
+        let warnings = later.clone().filter_map(|origin| own.warning_after(origin)).collect();
+        let is_overtaken = later.any(|origin| origin.overtakes(&own));
+        (is_overtaken && cells.increments().next().is_none(), warnings)
     }
 
     fn add(&self, delete: RangeDelete) {
-        let (bytes, RangeDelete { origin, token, start, end, clock }) = (delete.bytes(), delete);
+        let bytes = delete.bytes();
+        let RangeDelete { origin, token, start, end, clock } = delete;
         let origin = Origin { clock, ..origin };
         let Announced { ranges, queue, bytes: held, count, evicted } = &mut *self.0.lock();
         *held += bytes;

@@ -10,8 +10,8 @@
 //! A receipt is committed in the same batch as its row. Receipts are deleted oldest first, and
 //! `receipts-from` is raised beforehand.
 //!
-//! Invariant: a key without a receipt is stamped only if it is at or above `receipts-from`. No clock
-//! decides that, so a clock that jumps cannot make an increment count twice.
+//! Invariant: a key without a receipt is stamped only if it is at or above `receipts-from`. No
+//! clock decides that, so a clock that jumps cannot make an increment count twice.
 
 use std::ops::ControlFlow;
 
@@ -21,10 +21,10 @@ use ring::StoreId;
 use schema::{KeyRange, Order, RowKey};
 use serde::{Deserialize, Serialize};
 
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::reclaim::purge::PIECE;
-use crate::replica::{Replica, ReplicaCounters, WriteFailure};
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::replica::{Replica, WriteFailure};
+use crate::store::commit::{CommitError, Mutation, WriteTxn};
 use crate::store::engine::{EngineError, Family};
 
 const PREFIX: &[u8] = b"receipt/";
@@ -66,20 +66,18 @@ impl Receipt {
     /// # Errors
     /// The key names another store.
     pub(in crate::replica) fn of(
-        view: &View<'_>,
+        txn: &WriteTxn<'_>,
         key: IdempotencyKey,
         row: &RowKey,
         cells: &CellWrite,
     ) -> Result<Self, WriteFailure> {
-        if key.store != view.store() {
+        if key.store != txn.store() {
             return Err(WriteFailure::Receipt(ReceiptError::StoreGone));
         }
         let mut stored = start_of(key.issued_us);
         stored.put_u64(key.nonce);
         stored.extend_from_slice(&blake3::hash(row.as_bytes()).as_bytes()[..16]);
-        if view.faults.on(Fault::ReceiptInMemory) {
-            stored.put_u128(view.writer_id().0);
-        }
+        plant!(txn.faults, ReceiptInMemory, stored.put_u128(txn.writer_id().0));
         let mut amounts = crc32fast::Hasher::new();
         for (column, delta) in cells.increments() {
             amounts.update(&column.to_be_bytes());
@@ -94,16 +92,17 @@ impl Receipt {
     /// That cannot be known, or the key was used for other amounts.
     pub(super) fn exists(
         &self,
-        view: &View<'_>,
+        txn: &WriteTxn<'_>,
         row: Option<&Siblings>,
     ) -> Result<bool, WriteFailure> {
         let refused = |error| Err(WriteFailure::Receipt(error));
-        let Some(stored) = view.get(Family::Local, &self.key).map_err(|_| WriteFailure::Damaged)?
+        let Some(stored) = txn.get(Family::Local, &self.key).map_err(|_| WriteFailure::Damaged)?
         else {
-            let from = receipts_from(view).ok_or(WriteFailure::Damaged)?;
+            // The receipt of an older key may have been deleted, so its absence proves nothing.
+            let from = receipts_from(txn).ok_or(WriteFailure::Damaged)?;
             return if self.issued_us < from { refused(ReceiptError::Expired) } else { Ok(false) };
         };
-        let (amounts, dot) = decode(&stored, view.store()).ok_or(WriteFailure::Damaged)?;
+        let (amounts, dot) = decode(&stored, txn.store()).ok_or(WriteFailure::Damaged)?;
         if amounts != self.amounts {
             return refused(ReceiptError::Reused);
         }
@@ -116,13 +115,13 @@ impl Receipt {
     }
 
     /// Stores the receipt of the increment that got `dot`.
-    pub(in crate::replica) fn put(self, view: &mut View<'_>, dot: Dot) {
+    pub(in crate::replica) fn put(self, txn: &mut WriteTxn<'_>, dot: Dot) {
         let mut value = vec![VERSION];
         value.put_u32(self.amounts);
         value.put_u64(dot.actor.epoch);
         value.put_u64(dot.counter.get());
         value.put_u128(dot.actor.store.0);
-        view.put(Family::Local, self.key, value);
+        txn.put(Family::Local, self.key, value);
     }
 }
 
@@ -173,7 +172,7 @@ impl Replica {
     async fn delete_receipt_keys(&self, keys: Vec<Bytes>) -> Result<(), CommitError> {
         let count = keys.len();
         self.commits.commit(Delete(keys)).await?;
-        ReplicaCounters::count(&self.counters.receipts_deleted, count);
+        self.counters.receipts_deleted.add(count as u64);
         Ok(())
     }
 }
@@ -192,9 +191,9 @@ impl Mutation for RaiseFrom {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        if receipts_from(view).is_none_or(|from| from < self.0) {
-            view.put(Family::Local, FROM, [&[VERSION][..], &self.0.to_be_bytes()].concat());
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        if receipts_from(txn).is_none_or(|from| from < self.0) {
+            txn.put(Family::Local, FROM, [&[VERSION][..], &self.0.to_be_bytes()].concat());
         }
     }
 }
@@ -213,14 +212,14 @@ impl Mutation for Delete {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        self.0.into_iter().for_each(|key| view.delete(Family::Local, key));
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        self.0.into_iter().for_each(|key| txn.delete(Family::Local, key));
     }
 }
 
 /// Reads `receipts-from`. Returns `None` if it is unreadable.
-fn receipts_from(view: &View<'_>) -> Option<i64> {
-    let Some(stored) = view.get(Family::Local, FROM.as_bytes()).ok()? else {
+fn receipts_from(txn: &WriteTxn<'_>) -> Option<i64> {
+    let Some(stored) = txn.get(Family::Local, FROM.as_bytes()).ok()? else {
         return Some(i64::MIN);
     };
     decode_from(&stored)
@@ -242,7 +241,8 @@ fn issued_of(key: &[u8]) -> Option<i64> {
 /// Decodes the checksum of the amounts and the dot of a receipt in `store`.
 fn decode(value: &[u8], store: StoreId) -> Option<(u32, Dot)> {
     let mut rest = value.strip_prefix(&[VERSION])?;
-    let (amounts, epoch) = (rest.try_get_u32().ok()?, rest.try_get_u64().ok()?);
+    let amounts = rest.try_get_u32().ok()?;
+    let epoch = rest.try_get_u64().ok()?;
     let counter = rest.try_get_u64().ok()?.try_into().ok()?;
     let store = if rest.is_empty() { store } else { StoreId(rest.try_get_u128().ok()?) };
     Some((amounts, Dot { actor: Actor { store, epoch }, counter }))

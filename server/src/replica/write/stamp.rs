@@ -9,7 +9,7 @@ use repair::changes::Cause;
 use repair::forecast::Garbage;
 use repair::version::{
     ActorRule, CellWrite, Change, Dot, EpochSource, Minter, RewrittenBytes, RowEdit, SafeRule,
-    Siblings, Skipped, Stamped, Write, stamp_after,
+    Siblings, Skipped, Stamped, Write, WriteWarning, stamp_after,
 };
 use ring::HostId;
 use schema::{ReplicaMutation, RowKey};
@@ -17,14 +17,15 @@ use schema::{ReplicaMutation, RowKey};
 use super::large_tables::{LargeTables, table_of};
 use super::range_deletes::RangeDeletes;
 use super::receipts::Receipt;
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::change_log::log_row;
 use crate::replica::faults::{Rule, with_stamp_bugs, without_found_cells};
 use crate::replica::repair::hints::{Missed, put_hints};
 use crate::replica::{FetchFailure, IncomingRow, Replica, ReplicaCounters, WriteFailure};
-use crate::store::commit::{CommitError, Listener, Mutation, Route, View};
+use crate::store::commit::{CommitError, Listener, Mutation, Route, WriteTxn};
 use crate::store::engine::Family;
 use crate::store::identity::EpochError;
+use crate::store::records::lone_writes;
 
 /// A mutation that atomically executes a client's write to one CQL partition.
 pub struct Stamp<R = SafeRule> {
@@ -41,12 +42,12 @@ pub struct Stamp<R = SafeRule> {
     /// The range deletes that may overtake the changes.
     pub range_deletes: Arc<RangeDeletes>,
     /// The stamp fails if this returns `false`.
-    pub is_placed: Option<PlacementCheck>,
+    pub may_run: Option<StampCheck>,
 }
 
-/// Returns whether the replica set of a write is unchanged. It runs in the commit loop, so no
+/// Returns whether a write may still be stamped. It runs in the commit loop, so no
 /// cleanup can remove the write's rows between the check and the stamp.
-pub type PlacementCheck = Box<dyn FnOnce() -> bool + Send>;
+pub type StampCheck = Box<dyn FnOnce() -> bool + Send>;
 
 /// The result of a write on the replica that stamped it.
 #[derive(Debug, PartialEq)]
@@ -63,17 +64,18 @@ pub struct StampedRows {
 
 /// Callbacks for the progress of a write. They run in the commit loop, so they must be fast.
 pub trait StampListener: Send + 'static {
-    /// Returns the check for a write that relies on the local rows being those of a replica.
-    fn placement_check(&self) -> Option<PlacementCheck>;
+    /// Returns the check that precedes the stamp.
+    fn stamp_check(&self) -> StampCheck;
 
     /// The rows are stamped, and may be sent to other replicas during the fsync. Not always called.
-    fn on_made(&mut self, made: &Arc<StampedRows>);
+    fn before_sync(&mut self, rows: &Arc<StampedRows>);
 
     /// The rows are on disk, or the write has failed.
-    fn on_ended(self, outcome: Result<Arc<StampedRows>, WriteFailure>);
+    fn on_complete(self, outcome: Result<Arc<StampedRows>, WriteFailure>);
 }
 
-struct Writer<T> {
+/// Adapts a [`StampListener`] to the commit loop.
+struct StampProgress<T> {
     listener: T,
     /// Whether the rows may be sent during their fsync.
     sends_early: bool,
@@ -82,21 +84,22 @@ struct Writer<T> {
     large_tables: Option<Arc<LargeTables>>,
 }
 
-impl<T: StampListener> Listener<Result<Arc<StampedRows>, WriteFailure>> for Writer<T> {
-    fn on_made(&mut self, answer: &Result<Arc<StampedRows>, WriteFailure>) -> bool {
-        answer.as_ref().ok().filter(|_| self.sends_early).is_some_and(|made| {
-            self.listener.on_made(made);
-            true
-        })
+impl<T: StampListener> Listener<Result<Arc<StampedRows>, WriteFailure>> for StampProgress<T> {
+    fn before_sync(&mut self, answer: &Result<Arc<StampedRows>, WriteFailure>) -> bool {
+        let Ok(rows) = answer else { return false };
+        if self.sends_early {
+            self.listener.before_sync(rows);
+        }
+        self.sends_early
     }
 
-    fn on_ended(self, outcome: Result<Result<Arc<StampedRows>, WriteFailure>, CommitError>) {
-        if let (Ok(Err(WriteFailure::OverLimit { .. })), Some(tables)) =
-            (&outcome, &self.large_tables)
+    fn on_complete(self, outcome: Result<Result<Arc<StampedRows>, WriteFailure>, CommitError>) {
+        if let Ok(Err(WriteFailure::OverLimit { .. })) = &outcome
+            && let Some(tables) = &self.large_tables
         {
             tables.note(self.table);
         }
-        self.listener.on_ended(outcome.unwrap_or_else(|error| Err(error.into())));
+        self.listener.on_complete(outcome.unwrap_or_else(|error| Err(error.into())));
     }
 }
 
@@ -111,66 +114,72 @@ impl<R: ActorRule + Send + 'static> Mutation for Stamp<R> {
         self.changes.iter().all(ReplicaMutation::is_removal)
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
-        if !view.is_open() {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
+        if !txn.is_open() {
             return Err(WriteFailure::Epoch(EpochError::Leaving));
         }
-        if self.is_placed.is_some_and(|is_placed| !is_placed()) {
-            return Err(WriteFailure::Moved);
+        // The deadline may have passed, or the replicas changed, while the write was queued.
+        if self.may_run.is_some_and(|may_run| !may_run()) {
+            return Err(WriteFailure::Withdrawn);
         }
         let size = RowsSize::new(&self.changes, self.bytes_max)?;
         let Self { changes, missed, rule, counters, range_deletes, .. } = self;
-        view.charge_rows(changes.len());
+        txn.charge_rows(changes.len());
         let keys: Vec<_> = hinted_keys(&changes, &missed);
         let stamped = Vec::with_capacity(changes.len());
-        let are_new = view.are_absent(keys_to_read(&changes));
+        // One seek may show that no row exists, which saves a read of each.
+        let are_new = txn.are_absent(keys_to_read(&changes));
         let mut stamping = Stamping { stamped, size, are_new, ..Stamping::default() };
         let mut operands = Vec::new();
         for change in changes {
             match change {
                 ReplicaMutation::Cells { key, operand } => operands.push((key, operand)),
                 ReplicaMutation::Versioned { key, mut write } => {
-                    if view.faults.on(Fault::VectorWithoutCells) {
-                        without_found_cells(&mut write, read_row(view, &key, &counters)?.as_ref());
-                    }
-                    let (is_overtaken, doubts) = range_deletes.overtake(&key, &write);
-                    if let (true, Change::Cells(cells)) = (is_overtaken, &mut write.change) {
+                    plant!(txn.faults, VectorWithoutCells, {
+                        without_found_cells(&mut write, read_row(txn, &key, &counters)?.as_ref());
+                    });
+                    // A later range delete of this client may have run first. It must still win.
+                    let (is_overtaken, warnings) = range_deletes.overtake(&key, &write);
+                    if is_overtaken && let Change::Cells(cells) = &mut write.change {
                         // The later statements of a batch need the row that was read.
                         let found = cells.found.take();
                         **cells = CellWrite { found, ..CellWrite::new(RowEdit::Update, false) };
                     }
-                    stamping.stamp(view, key, &mut write, &rule, &counters)?;
+                    stamping.stamp(txn, key, &mut write, &rule, &counters)?;
                     if let Some(stamped) = stamping.stamped.last_mut() {
-                        stamped.doubts.insert(doubts);
+                        stamped.warnings.insert(warnings);
                     }
                 }
             }
         }
         // Nothing can fail after this point, so the mutation is atomic.
         let mut rows = Vec::with_capacity(stamping.rows.len() + operands.len());
-        let last_results = stamping.rows.values().map(|row| row.last).collect();
+        let last_results = stamping.rows.values().map(|row| row.result_index).collect();
         for (key, StampedRow { row, changed, .. }) in stamping.rows {
+            // An unchanged row is sent too, because the other replicas may lack it.
             rows.push((key.as_bytes().clone(), row.encoded.clone()));
             if changed {
-                row.put(view, key, &counters);
+                row.put(txn, key, &counters);
             }
         }
         for (key, operand) in operands {
             let read = IncomingRow::read(key.clone(), operand.clone());
-            view.note_garbage(&key, operand.len(), read.ok().and_then(|it| it.garbage()));
-            view.merge(Family::Rows, key.clone(), operand.clone());
+            txn.note_garbage(&key, operand.len(), read.ok().and_then(|it| it.garbage()));
+            txn.merge(Family::Rows, key.clone(), operand.clone());
             rows.push((key, operand));
         }
         for (key, value) in &rows {
-            log_row(view, Cause::Write, (key, value), true);
+            log_row(txn, Cause::Write, (key, value), true);
         }
-        ReplicaCounters::count(&counters.receipts_stored, stamping.receipts.len());
+        counters.receipts_stored.add(stamping.receipts.len() as u64);
         for (receipt, dot) in stamping.receipts {
-            receipt.put(view, dot);
+            receipt.put(txn, dot);
         }
-        let hidden = stamping.stamped.iter().map(|stamped| stamped.hidden_replaced).sum();
-        ReplicaCounters::count(&counters.hidden_values_overwritten, hidden);
-        put_hints(view, keys.iter().map(AsRef::as_ref), &missed);
+        let hidden: usize = stamping.stamped.iter().map(|stamped| stamped.hidden_replaced).sum();
+        counters.hidden_values_overwritten.add(hidden as u64);
+        lone_writes::note_write(txn);
+        // The hints share the batch, so no crash leaves the rows without them.
+        put_hints(txn, keys.iter().map(AsRef::as_ref), &missed);
         Ok(Arc::new(StampedRows { stamped: stamping.stamped, rows, last_results }))
     }
 }
@@ -224,7 +233,8 @@ impl RowsSize {
 
     /// The estimate in the error assumes that the unread rows are like the others.
     fn add(&mut self, stored: Option<&Bytes>) -> Result<(), WriteFailure> {
-        (self.rows, self.of_rows) = (self.rows + 1, self.of_rows + stored.map_or(0, Bytes::len));
+        self.rows += 1;
+        self.of_rows += stored.map_or(0, Bytes::len);
         if self.of_changes + self.of_rows > self.bytes_max {
             let bytes = self.of_changes + self.of_rows * self.changes / self.rows;
             return Err(WriteFailure::OverLimit { bytes });
@@ -238,71 +248,118 @@ struct StampedRow {
     row: NewRow,
     /// Whether the row was stored, or the write has created it.
     exists: bool,
-    own: Vec<Dot>,
+    own_dots: Vec<Dot>,
     changed: bool,
     /// The index of its last result in [`Stamping::stamped`].
-    last: usize,
+    result_index: usize,
+}
+
+/// The row that a change builds on, including the earlier changes of the same write.
+#[derive(Default)]
+struct BaseRow {
+    stored: Option<Bytes>,
+    own_dots: Vec<Dot>,
+    changed: bool,
+    /// The index of the result of the previous change to this row.
+    earlier_result: Option<usize>,
 }
 
 impl Stamping {
+    /// Stamps one change. It writes nothing to `txn`, because a later change may still fail.
     fn stamp<R: ActorRule>(
         &mut self,
-        view: &mut View<'_>,
+        txn: &mut WriteTxn<'_>,
         key: RowKey,
         write: &mut Write,
         rule: &R,
         counters: &ReplicaCounters,
     ) -> Result<(), WriteFailure> {
-        if !view.is_confirmed() {
+        let keyed = write.change.as_cells().and_then(|cells| Some((cells.idempotency_key?, cells)));
+        // An old copy lacks receipts, so it could count a repeated increment twice.
+        let may_stamp = txn.is_confirmed() || (txn.is_alone() && keyed.is_none());
+        if !may_stamp {
             return Err(WriteFailure::Epoch(EpochError::Unconfirmed));
         }
-        let keyed = write.change.as_cells().and_then(|it| Some((it.idempotency_key?, it)));
-        let receipt = keyed.map(|(it, cells)| Receipt::of(view, it, &key, cells)).transpose()?;
-        let (stored, mut own, changed, last) = if let Some(it) = self.rows.remove(&key) {
-            (it.exists.then_some(it.row.encoded), it.own, it.changed, Some(it.last))
-        } else {
-            let stored = if self.are_new { None } else { read_stored(view, &key, counters)? };
-            let len = stored.as_ref().map_or(0, Bytes::len);
-            view.charge(if len > view.large_bytes { len } else { 0 });
-            self.size.add(stored.as_ref())?;
-            (stored, Vec::new(), false, None)
-        };
+        let receipt = keyed
+            .map(|(idempotency_key, cells)| Receipt::of(txn, idempotency_key, &key, cells))
+            .transpose()?;
+
+        let BaseRow { stored, mut own_dots, changed, earlier_result } =
+            self.take_base(txn, &key, counters)?;
+        // Cells that the write cannot affect stay encoded, which keeps wide rows cheap.
         let (before, skipped) = match stored.as_ref().map(|it| Skipped::for_stamp(it, write)) {
             Some(Ok((part, skipped))) => (Some(part), skipped),
             Some(Err(error)) => return Err(counters.damaged(key.as_ref(), &error).into()),
             None => (None, Skipped::default()),
         };
         let mut stamped = if let Some(receipt) = &receipt
-            && receipt.exists(view, before.as_ref())?
+            && receipt.exists(txn, before.as_ref())?
         {
             // The row is sent again, so that the write reaches its consistency level.
-            ReplicaCounters::count(&counters.increments_repeated, 1);
+            counters.increments_repeated.increment();
             Stamped::unchanged(before.unwrap_or_default())
         } else {
             skipped.precede(write);
-            let (store, faults) = (view.writer_id(), view.faults);
-            let mut minter = Minter { store, epochs: Epochs::of(view), rule };
-            let stamped = stamp_after(before.as_ref(), write, &own, &mut minter);
+            let store = txn.writer_id();
+            let faults = txn.faults;
+            let mut minter = Minter { store, epochs: Epochs::of(txn), rule };
+            let stamped = stamp_after(before.as_ref(), write, &own_dots, &mut minter);
+            // The pure rule cannot see this failure, so its result must be discarded.
             if let Some(error) = minter.epochs.failure {
                 return Err(WriteFailure::Epoch(error));
             }
             with_stamp_bugs(faults, stamped.map_err(WriteFailure::Row)?)
         };
+
+        if txn.is_alone() {
+            stamped.warnings.insert(WriteWarning::StampedAlone);
+        }
         self.receipts.extend(receipt.zip(stamped.dot));
+        // Each change encodes its row again, so a batch's total work needs a limit.
         self.rewritten.count_parts(write, &stamped, &skipped).map_err(WriteFailure::Row)?;
-        if let Some(at) = last {
+        if let Some(index) = earlier_result {
             // Free the intermediate row. Its warning moves to this result if siblings remain.
-            let earlier = &mut self.stamped[at];
+            let earlier = &mut self.stamped[index];
             earlier.row = Siblings::default();
             let was_crowded = std::mem::take(&mut earlier.is_crowded);
             stamped.is_crowded |= was_crowded && stamped.row.versions().len() > 1;
         }
-        own.extend(stamped.dot);
-        let (row, changed) = (NewRow::of(&stamped.row, &skipped), changed || stamped.changed);
-        let (exists, last) = (changed || stored.is_some(), self.stamped.len());
-        self.rows.insert(key, StampedRow { row, exists, own, changed, last });
+
+        // The next change to this row has these dots in its context, so a batch does not conflict
+        // with itself.
+        own_dots.extend(stamped.dot);
+        let row = NewRow::of(&stamped.row, &skipped);
+        let changed = changed || stamped.changed;
+        let exists = changed || stored.is_some();
+        let result_index = self.stamped.len();
+        self.rows.insert(key, StampedRow { row, exists, own_dots, changed, result_index });
         self.stamped.push(stamped);
         Ok(())
+    }
+
+    /// Takes the row that an earlier change has left, or reads the stored one.
+    fn take_base(
+        &mut self,
+        txn: &mut WriteTxn<'_>,
+        key: &RowKey,
+        counters: &ReplicaCounters,
+    ) -> Result<BaseRow, WriteFailure> {
+        if let Some(earlier) = self.rows.remove(key) {
+            return Ok(BaseRow {
+                stored: earlier.exists.then_some(earlier.row.encoded),
+                own_dots: earlier.own_dots,
+                changed: earlier.changed,
+                earlier_result: Some(earlier.result_index),
+            });
+        }
+        let stored = if self.are_new { None } else { read_stored(txn, key, counters)? };
+        let len = stored.as_ref().map_or(0, Bytes::len);
+        // Reading a large row takes the group's time even if the stamp then fails.
+        if len > txn.large_bytes {
+            txn.charge(len);
+        }
+        self.size.add(stored.as_ref())?;
+        Ok(BaseRow { stored, ..BaseRow::default() })
     }
 }
 
@@ -322,7 +379,8 @@ impl Replica {
     }
 
     /// Like [`Self::write`], but reports to `listener`. The callbacks run on the commit loop's
-    /// thread, unless the write is rejected before it is queued. See [`Stamp::bytes_max`] for the limit.
+    /// thread, unless the write is rejected before it is queued. See [`Stamp::bytes_max`] for the
+    /// limit.
     pub fn write_with_callback(
         self: &Arc<Self>,
         changes: Vec<ReplicaMutation>,
@@ -330,10 +388,12 @@ impl Replica {
         bytes_max: usize,
         listener: impl StampListener,
     ) {
+        // A read from disk inside the commit loop would hold up the other writes.
         let Some(prefetch) = self.prefetch(keys_to_read(&changes)) else {
             return self.submit_stamp(changes, missed, bytes_max, listener);
         };
-        let (replica, missed) = (Arc::clone(self), missed.to_vec());
+        let replica = Arc::clone(self);
+        let missed = missed.to_vec();
         let bytes = changes.iter().map(ReplicaMutation::size).sum();
         prefetch.then(bytes, move || replica.submit_stamp(changes, &missed, bytes_max, listener));
     }
@@ -346,22 +406,25 @@ impl Replica {
         listener: impl StampListener,
     ) {
         // An increment that is sent early could outlive its receipt.
-        let has_counters = |it: &ReplicaMutation| it.cell_write().is_some_and(|it| it.has_counters);
-        let sends_early =
-            !changes.iter().any(has_counters) || self.faults.on(Fault::SendBeforeFsync);
+        let has_counters =
+            |change: &ReplicaMutation| change.cell_write().is_some_and(|cells| cells.has_counters);
+        let mut sends_early = !changes.iter().any(has_counters);
+        plant!(self.faults, SendBeforeFsync, sends_early = true);
         let table = table_of(changes.first().map(ReplicaMutation::key));
         let is_large = bytes_max > self.memory.large_bytes;
         let route = Route::of_rows(changes.iter().map(ReplicaMutation::key), is_large);
         let large_tables = (!is_large).then(|| Arc::clone(&self.large_tables));
+        // After one large row, the table's next rows are measured before they can stall the commit
+        // loop.
         let checks = large_tables.as_ref().is_some_and(|tables| tables.take_check(table));
         let checked = if checks { self.check_size(&changes, bytes_max) } else { Ok(()) };
-        let is_placed = listener.placement_check();
-        let writer = Writer { listener, sends_early, table, large_tables };
+        let may_run = Some(listener.stamp_check());
+        let progress = StampProgress { listener, sends_early, table, large_tables };
         match checked.and_then(|()| self.to_stamp(changes, missed, bytes_max)) {
             Ok(stamp) => {
-                self.commits.submit_with_callback(route, Stamp { is_placed, ..stamp }, writer);
+                self.commits.submit_with_callback(route, Stamp { may_run, ..stamp }, progress);
             }
-            Err(refused) => writer.on_ended(Ok(Err(refused))),
+            Err(refused) => progress.on_complete(Ok(Err(refused))),
         }
     }
 
@@ -374,7 +437,7 @@ impl Replica {
         let mut size = RowsSize::new(changes, bytes_max)?;
         let checked = self.read_now(|reader| {
             keys_to_read(changes)
-                .try_for_each(|it| size.add(reader.get(it).ok().flatten().as_ref()))
+                .try_for_each(|key| size.add(reader.get(key).ok().flatten().as_ref()))
         });
         checked.unwrap_or(Ok(()))
     }
@@ -389,14 +452,17 @@ impl Replica {
         if !changes.iter().all(ReplicaMutation::is_readable) {
             return Err(WriteFailure::Damaged);
         }
-        let (missed, counters) = (missed.into(), Arc::clone(&self.counters));
+        let missed = missed.into();
+        let counters = Arc::clone(&self.counters);
         let mints =
             changes.iter().any(|change| matches!(change, ReplicaMutation::Versioned { .. }));
+        // A fenced store may lack the versions that the write builds on. LWW cells need none.
         if mints && self.is_fenced() {
             return Err(WriteFailure::Epoch(EpochError::Fenced));
         }
-        let (rule, range_deletes) = (Rule(self.faults), Arc::clone(&self.range_deletes));
-        Ok(Stamp { changes, missed, rule, counters, bytes_max, range_deletes, is_placed: None })
+        let rule = Rule(self.faults);
+        let range_deletes = Arc::clone(&self.range_deletes);
+        Ok(Stamp { changes, missed, rule, counters, bytes_max, range_deletes, may_run: None })
     }
 }
 
@@ -405,20 +471,20 @@ impl Replica {
 /// # Errors
 /// [`FetchFailure`] if the row is unreadable.
 pub(super) fn read_row(
-    view: &View<'_>,
+    txn: &WriteTxn<'_>,
     key: &RowKey,
     counters: &ReplicaCounters,
 ) -> Result<Option<Siblings>, FetchFailure> {
-    let row = read_stored(view, key, counters)?.as_ref().map(Siblings::decode).transpose();
+    let row = read_stored(txn, key, counters)?.as_ref().map(Siblings::decode).transpose();
     row.map_err(|error| counters.damaged(key.as_ref(), &error))
 }
 
 fn read_stored(
-    view: &View<'_>,
+    txn: &WriteTxn<'_>,
     key: &RowKey,
     counters: &ReplicaCounters,
 ) -> Result<Option<Bytes>, FetchFailure> {
-    view.get(Family::Rows, key.as_ref()).map_err(|error| counters.damaged(key.as_ref(), &error))
+    txn.get(Family::Rows, key.as_ref()).map_err(|error| counters.damaged(key.as_ref(), &error))
 }
 
 /// The result of a stamp or a merge, ready to be stored.
@@ -430,35 +496,36 @@ pub(super) struct NewRow {
 
 impl NewRow {
     pub(super) fn of(part: &Siblings, skipped: &Skipped<'_>) -> Self {
-        let (encoded, garbage) = (skipped.encode(part).into(), skipped.garbage(part));
+        let encoded = skipped.encode(part).into();
+        let garbage = skipped.garbage(part);
         Self { encoded, garbage, has_long_vector: part.vector().is_long() }
     }
 
-    pub(super) fn put(self, view: &mut View<'_>, key: RowKey, counters: &ReplicaCounters) {
+    pub(super) fn put(self, txn: &mut WriteTxn<'_>, key: RowKey, counters: &ReplicaCounters) {
         if self.has_long_vector {
-            ReplicaCounters::count(&counters.long_vectors, 1);
+            counters.long_vectors.increment();
         }
-        view.note_garbage(key.as_ref(), self.encoded.len(), self.garbage);
-        view.put(Family::Rows, key, self.encoded);
+        txn.note_garbage(key.as_ref(), self.encoded.len(), self.garbage);
+        txn.put(Family::Rows, key, self.encoded);
     }
 }
 
 /// An [`EpochSource`] backed by the store, which records a failure to issue an actor epoch.
 pub(super) struct Epochs<'a, 'v> {
-    view: &'a mut View<'v>,
+    txn: &'a mut WriteTxn<'v>,
     pub(super) failure: Option<EpochError>,
 }
 
 impl<'a, 'v> Epochs<'a, 'v> {
-    pub(in crate::replica) fn of(view: &'a mut View<'v>) -> Self {
-        Self { view, failure: None }
+    pub(in crate::replica) fn of(txn: &'a mut WriteTxn<'v>) -> Self {
+        Self { txn, failure: None }
     }
 }
 
 impl EpochSource for Epochs<'_, '_> {
     /// Returns 0 on a failure. The caller must check `failure` and discard the result.
     fn next_epoch(&mut self) -> u64 {
-        match self.view.next_epoch() {
+        match self.txn.next_epoch() {
             Ok(epoch) => epoch,
             Err(error) => {
                 self.failure = Some(error);

@@ -5,7 +5,7 @@
 //! block purging.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use repair::version::{Change, ColumnChange, Expiry};
 use schema::{PartitionWrite, ReplicaMutation, RowChange, TableId};
 use tokio::time::Instant;
 
+use crate::counter::Counter;
 use crate::pacer::Pacer;
 use crate::replica::IncomingRow;
 
@@ -31,7 +32,7 @@ pub struct GarbageThrottle {
     is_on: AtomicBool,
     state: Mutex<State>,
     /// The writes that were delayed or refused.
-    pub delayed: AtomicU64,
+    pub delayed: Counter,
 }
 
 #[derive(Debug, Default)]
@@ -74,6 +75,7 @@ impl GarbageThrottle {
         now: Instant,
         wait_max: Duration,
     ) -> Option<Duration> {
+        // The throttle is usually off, and then costs no lock.
         if !self.is_on.load(Ordering::Relaxed) {
             return Some(Duration::ZERO);
         }
@@ -88,7 +90,7 @@ impl GarbageThrottle {
         let wait = pacer.delay(now);
         if !wait.is_zero() {
             *has_delayed = true;
-            self.delayed.fetch_add(1, Ordering::Relaxed);
+            self.delayed.increment();
         }
         (wait <= wait_max).then(|| {
             pacer.charge(rows, now);
@@ -121,7 +123,8 @@ mod tests {
 
     #[test]
     fn writes_wait_for_the_rate_and_are_refused_beyond_their_patience() {
-        let (throttle, now) = (GarbageThrottle::default(), SystemClock.now());
+        let throttle = GarbageThrottle::default();
+        let now = SystemClock.now();
         let wait_ms = |rows| {
             let wait = throttle.delay_rows(rows, now, Duration::from_millis(250));
             wait.map(|wait| wait.as_millis())

@@ -5,7 +5,7 @@
 //! node has acknowledged. The commit loop guarantees this order.
 
 use crate::replica::Replica;
-use crate::store::commit::{CommitError, Mutation, View};
+use crate::store::commit::{CommitError, Mutation, WriteTxn};
 
 /// A mutation that opens or closes the store for row writes.
 struct WriteGate {
@@ -23,8 +23,8 @@ impl Mutation for WriteGate {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        view.set_open(self.is_open);
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        txn.set_open(self.is_open);
     }
 }
 
@@ -67,7 +67,7 @@ mod tests {
             changes: vec![],
             bytes_max: usize::MAX,
             range_deletes: Arc::default(),
-            is_placed: None,
+            may_run: None,
             missed: Missed::new(),
             rule: SafeRule,
             counters: Arc::default(),

@@ -386,11 +386,13 @@ impl Engine for RowCache {
         self.engine.write_sorted(family, range, rows)
     }
 
-    fn ingest(&self, file: &SortedFile) -> Result<(), EngineError> {
+    fn ingest(&self, file: &SortedFile) -> Result<bool, EngineError> {
         // The caches forget the range, as they do after its deletion.
         let mut outdated = Batch::default();
         outdated.remove_range(file.family, file.range.clone());
-        self.change(&outdated, || self.engine.ingest(file))
+        let mut is_ingested = false;
+        self.change(&outdated, || self.engine.ingest(file).map(|it| is_ingested = it))?;
+        Ok(is_ingested)
     }
 
     fn sync(&self) -> Result<(), EngineError> {

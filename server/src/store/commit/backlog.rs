@@ -1,7 +1,7 @@
 //! The mutation that stores the [expected garbage](crate::store::backlog).
 
-use super::{Mutation, View};
-use crate::store::backlog::{CountedTables, Place};
+use super::{Mutation, WriteTxn};
+use crate::store::backlog::{CountedTables, TablePartition};
 
 /// The approximate size of the record of a place or a table.
 const RECORD_BYTES: usize = 256;
@@ -10,7 +10,7 @@ const RECORD_BYTES: usize = 256;
 #[derive(Debug)]
 pub struct SaveBacklog {
     /// The places.
-    pub places: Vec<Place>,
+    pub places: Vec<TablePartition>,
     /// The tables, if they have changed and all scans that the change requires are stored.
     pub tables: Option<CountedTables>,
 }
@@ -22,10 +22,10 @@ impl Mutation for SaveBacklog {
         RECORD_BYTES * (self.places.len() + self.tables.as_ref().map_or(0, |it| it.tables.len()))
     }
 
-    fn run(self, view: &mut View<'_>) {
-        view.shared.backlog.save(&self.places, view.batch);
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        txn.shared.backlog.save(&self.places, txn.batch);
         if let Some(tables) = self.tables {
-            tables.save(view.batch);
+            tables.save(txn.batch);
         }
     }
 }

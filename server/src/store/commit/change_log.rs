@@ -2,7 +2,7 @@
 
 use schema::{LogId, Snapshot, TableEpoch, TableId};
 
-use super::{Mutation, View};
+use super::{Mutation, WriteTxn};
 use crate::store::change_log::{LocalLogId, LoggedRow};
 
 /// Removes the oldest entries of a log.
@@ -25,16 +25,16 @@ impl Mutation for TrimLog {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        let pending = (&mut view.effects.log_heads, &mut *view.batch);
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        let pending = (&mut txn.effects.log_heads, &mut *txn.batch);
         match self.through {
-            Some(through) => view.shared.logs.trim(pending, self.id, through),
-            None => view.shared.logs.remove(pending, self.id),
+            Some(through) => txn.shared.logs.trim(pending, self.id, through),
+            None => txn.shared.logs.remove(pending, self.id),
         }
     }
 }
 
-impl View<'_> {
+impl WriteTxn<'_> {
     /// Returns the log of a row's table, if it has one, and the metadata that says so.
     ///
     /// The metadata is read after all mutations of the group were queued. After a barrier that

@@ -1,7 +1,7 @@
 //! The loops that drain the queue, one for each lane.
 //!
-//! A lane runs the queued mutations that its `schedule` chooses. So mutations that arrive during one
-//! fsync share the next. On a real disk each lane has a thread ([`CommitLoop::spawn`]). On a
+//! A lane runs the queued mutations that its `schedule` chooses. So mutations that arrive during
+//! one fsync share the next. On a real disk each lane has a thread ([`CommitLoop::spawn`]). On a
 //! simulated disk all lanes share a task ([`CommitLoop::run_paced`]).
 
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ use futures::future::join_all;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
-use super::lanes::Turn;
+use super::lanes::LaneMode;
 use super::queue::{Load, Queue, QueueLimits};
 use super::request::{Control, Request};
 use super::schedule::Schedule;
@@ -49,7 +49,7 @@ struct LaneLoop {
 }
 
 /// A group whose mutations have run, and the control request that follows them.
-type Made = (Result<Group, EngineError>, Option<Control>);
+type PendingGroup = (Result<Group, EngineError>, Option<Control>);
 
 /// Creates a commit loop for a store that was just opened, and a handle to it.
 pub fn queue(
@@ -58,7 +58,7 @@ pub fn queue(
     faults: Faults,
 ) -> Result<(CommitHandle, CommitLoop), EngineError> {
     let first = Committer { large_bytes: limits.large_bytes, ..Committer::new(opened, faults)? };
-    let (tell, store_identity) = watch::channel(first.store_identity());
+    let (identity_sender, store_identity) = watch::channel(first.store_identity());
     let queue = Arc::new(Queue::new(limits, Arc::clone(&first.shared.logs), faults));
     let lanes = (0..queue.limits.lanes.max(1)).map(|lane| LaneLoop {
         committer: first.for_lane(lane),
@@ -66,15 +66,15 @@ pub fn queue(
         schedule: Schedule::default(),
         taken: VecDeque::new(),
         groups: 0,
-        store_identity: tell.clone(),
+        store_identity: identity_sender.clone(),
     });
     let commit_loop = CommitLoop { lanes: lanes.collect() };
     Ok((CommitHandle::new(queue, first.shared, store_identity), commit_loop))
 }
 
 impl CommitLoop {
-    /// Runs each lane on a thread until the loop is stopped or all handles are dropped. The returned
-    /// thread ends last.
+    /// Runs each lane on a thread until the loop is stopped or all handles are dropped. The
+    /// returned thread ends last.
     ///
     /// If the loop ends for another reason, `on_failure` is called on that thread. The process must
     /// then exit, because unacknowledged writes may be lost.
@@ -110,9 +110,9 @@ impl CommitLoop {
     /// Commits one group if any lane has one. Returns whether it did.
     pub fn step(&mut self) -> Result<bool, CommitFailure> {
         for lane in &mut self.lanes {
-            if let Poll::Ready(Some(turn)) = lane.poll_turn(&Context::from_waker(Waker::noop())) {
-                let made = lane.make_group(turn);
-                return lane.end_turn(made).map(|_| true);
+            if let Poll::Ready(Some(mode)) = lane.poll_turn(&Context::from_waker(Waker::noop())) {
+                let pending = lane.make_group(mode);
+                return lane.end_turn(pending).map(|_| true);
             }
         }
         Ok(false)
@@ -127,12 +127,12 @@ impl LaneLoop {
         move || {
             let _within = runtime.as_ref().map(Handle::enter);
             let run = AssertUnwindSafe(move || {
-                while let Some(turn) = block_on(poll_fn(|context| self.poll_turn(context))) {
-                    let made = self.make_group(turn);
+                while let Some(mode) = block_on(poll_fn(|context| self.poll_turn(context))) {
+                    let pending = self.make_group(mode);
                     if !self.queue.limits.delay.is_zero() {
                         thread::sleep(self.queue.limits.delay);
                     }
-                    if self.end_turn(made)?.is_break() {
+                    if self.end_turn(pending)?.is_break() {
                         break;
                     }
                 }
@@ -143,42 +143,43 @@ impl LaneLoop {
     }
 
     async fn run_paced(mut self, pace: impl Fn() -> Duration) -> Result<(), CommitFailure> {
-        while let Some(turn) = poll_fn(|context| self.poll_turn(context)).await {
-            let made = self.make_group(turn);
+        while let Some(mode) = poll_fn(|context| self.poll_turn(context)).await {
+            let pending = self.make_group(mode);
             let wait = pace();
             if !wait.is_zero() {
                 tokio::time::sleep(wait).await;
             }
-            if self.end_turn(made)?.is_break() {
+            if self.end_turn(pending)?.is_break() {
                 break;
             }
         }
         Ok(())
     }
 
-    fn poll_turn(&mut self, context: &Context<'_>) -> Poll<Option<Turn>> {
+    fn poll_turn(&mut self, context: &Context<'_>) -> Poll<Option<LaneMode>> {
         self.queue.poll_turn(self.committer.lane.into(), &mut self.taken, context)
     }
 
     /// Runs the mutations of the next group.
-    fn make_group(&mut self, turn: Turn) -> Made {
+    fn make_group(&mut self, mode: LaneMode) -> PendingGroup {
         let Self { committer, queue, schedule, taken, groups, .. } = self;
         if groups.is_multiple_of(SYNC_TIME_EVERY) {
-            let quick = committer
-                .engine
-                .maintenance()
-                .sync_times()
-                .and_then(|it| it.counted().quantile(0.1));
+            // The quickest fsyncs show the disk's fixed cost, without the time for the data.
+            let sync_times = committer.engine.maintenance().sync_times();
+            let quick = sync_times.and_then(|times| times.counted().quantile(0.1));
             schedule.set_sync_time(quick.unwrap_or_default());
         }
         *groups += 1;
-        if turn == Turn::Exclusive && queue.limits.lanes > 1 {
+        if mode == LaneMode::Exclusive && queue.limits.lanes > 1 {
+            // The requests come from several queues, and the schedule needs their order of arrival.
             taken.make_contiguous().sort_by_key(|it| it.number);
         }
-        let (mut choice, mut run) = (schedule.choose(taken, &queue.limits), Load::default());
-        let group = committer.make_group(turn, |cost| {
+        let mut choice = schedule.choose(taken, &queue.limits);
+        let mut run = Load::default();
+        let group = committer.make_group(mode, |cost| {
             let job = choice.next_job(cost)?;
-            run = Load { count: run.count + 1, bytes: run.bytes + job.0.size() };
+            run.count += 1;
+            run.bytes += job.0.size();
             Some(job)
         });
         let control = choice.finish();
@@ -187,7 +188,10 @@ impl LaneLoop {
     }
 
     /// Commits a group, and executes its control request. Returns whether the loop continues.
-    fn end_turn(&mut self, (group, control): Made) -> Result<ControlFlow<()>, CommitFailure> {
+    fn end_turn(
+        &mut self,
+        (group, control): PendingGroup,
+    ) -> Result<ControlFlow<()>, CommitFailure> {
         let done = group.and_then(|group| self.committer.commit_group(group));
         let next = done.and_then(|()| self.handle_control(control));
         if matches!(next, Ok(ControlFlow::Continue(()))) {

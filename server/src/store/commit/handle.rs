@@ -1,5 +1,6 @@
 //! The handle through which a node submits mutations and reads the state that commits maintain.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::MutexGuard;
@@ -8,7 +9,7 @@ use tokio::sync::{oneshot, watch};
 
 use super::queue::Queue;
 use super::request::{Control, Reply, Route};
-use super::{CommitCounters, CommitError, Job, Listener, Mutation, Pending, Shared, count};
+use super::{CommitCounters, CommitError, Job, Listener, Mutation, Pending, Shared};
 use crate::store::backlog::Backlog;
 use crate::store::cache::row_cache::RowCache;
 use crate::store::change_log::LocalLogs;
@@ -89,7 +90,7 @@ impl CommitHandle {
     }
 
     /// Records that a peer has had the chance to report a rollback, or that there is no peer. A
-    /// store that kept its id across a restart mints no dots before this.
+    /// store that kept its id across a restart does not vote before this.
     pub async fn confirm(&self) -> Result<StoreIdentity, CommitError> {
         self.control(|reply| Control::Confirm { reply }).await
     }
@@ -169,10 +170,15 @@ impl CommitHandle {
         self.queue.0.count()
     }
 
+    /// Requests are numbered as they arrive. Returns the numbers from the oldest unfinished one on.
+    pub fn unfinished(&self) -> Range<u64> {
+        self.queue.0.unfinished()
+    }
+
     fn push(&self, job: Job, route: Route) -> Result<(), (Job, CommitError)> {
         self.queue.0.push(job, route).inspect_err(|(_, refused)| {
             let is_overload = matches!(refused, CommitError::Overloaded { .. });
-            count(&self.shared.counters.overloads, is_overload.into());
+            self.shared.counters.overloads.add(is_overload.into());
         })
     }
 

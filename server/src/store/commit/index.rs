@@ -5,8 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use schema::{IndexId, KeyRange};
 
-use super::{Mutation, View};
-use crate::faults::Fault;
+use super::{Mutation, WriteTxn};
+use crate::faults::plant;
 use crate::store::engine::Family;
 use crate::store::index::{Definition, LocalIndex, Progress, RowCheck, entry};
 
@@ -53,10 +53,10 @@ impl Mutation for CreateIndex {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
+    fn run(self, txn: &mut WriteTxn<'_>) {
         let Self(index, progress) = self;
-        view.put(Family::Derived, Definition::key(index.id()), index.definition.encode(&progress));
-        view.shared.indexes.add(index);
+        txn.put(Family::Derived, Definition::key(index.id()), index.definition.encode(&progress));
+        txn.shared.indexes.add(index);
     }
 }
 
@@ -71,11 +71,11 @@ impl Mutation for DropIndex {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
+    fn run(self, txn: &mut WriteTxn<'_>) {
         // A batch of only range deletions is accepted on a full disk.
-        view.batch.remove_range(Family::Derived, KeyRange::single(&Definition::key(self.0)));
-        view.batch.remove_range(Family::Derived, entry::range(self.0));
-        view.shared.indexes.retire(self.0);
+        txn.batch.remove_range(Family::Derived, KeyRange::single(&Definition::key(self.0)));
+        txn.batch.remove_range(Family::Derived, entry::range(self.0));
+        txn.shared.indexes.retire(self.0);
     }
 }
 
@@ -90,14 +90,14 @@ impl Mutation for BuildIndex {
         self.entries.is_empty()
     }
 
-    fn run(self, view: &mut View<'_>) {
+    fn run(self, txn: &mut WriteTxn<'_>) {
         let Self { index, entries, progress } = self;
         if index.is_retired() {
             return;
         }
-        view.put(Family::Derived, Definition::key(index.id()), index.definition.encode(&progress));
+        txn.put(Family::Derived, Definition::key(index.id()), index.definition.encode(&progress));
         for entry in entries {
-            view.put(Family::Derived, entry, Bytes::new());
+            txn.put(Family::Derived, entry, Bytes::new());
         }
     }
 }
@@ -114,24 +114,24 @@ impl Mutation for CleanIndex {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> u64 {
+    fn run(self, txn: &mut WriteTxn<'_>) -> u64 {
         if self.index.is_retired() {
             return 0;
         }
-        let is_unchecked = view.faults.on(Fault::CleanUnchecked);
-        let check = RowCheck::new(&self.index, |key| view.get_stored(Family::Rows, key));
-        let mut check = check.with_faults(view.faults);
+        let faults = txn.faults;
+        let check = RowCheck::new(&self.index, |key| txn.get_stored(Family::Rows, key));
+        let mut check = check.with_faults(faults);
         let with_replacements = |entry: Bytes| {
-            let replacements =
-                if is_unchecked { Vec::new() } else { check.replacements(&entry)? };
+            plant!(faults, CleanUnchecked, return Some((entry, Vec::new())));
+            let replacements = check.replacements(&entry)?;
             Some((entry, replacements))
         };
         let stale: Vec<_> = self.entries.into_iter().filter_map(with_replacements).collect();
         let count = stale.len() as u64;
         for (entry, replacements) in stale {
-            view.delete(Family::Derived, entry);
+            txn.delete(Family::Derived, entry);
             for entry in replacements {
-                view.put(Family::Derived, entry, Bytes::new());
+                txn.put(Family::Derived, entry, Bytes::new());
             }
         }
         count

@@ -1,7 +1,7 @@
 //! The mutations that add sorted files to the store. A file is durable before its group's fsync.
 //!
-//! Invariant: a file never replaces a row. It is refused if its range has any row, stored or pending,
-//! and the caller then merges the rows one by one.
+//! Invariant: a file never replaces a row. It is refused if its range has any row, stored or
+//! pending, and the caller then merges the rows one by one.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -12,7 +12,7 @@ use repair::journal::Changes;
 use ring::{StoreId, Token};
 use schema::{Order, TableEpoch};
 
-use super::{Mutation, View};
+use super::{Mutation, WriteTxn};
 use crate::store::engine::{Batch, Durability, EngineError, Family, SortedFile};
 use crate::store::index::LocalIndex;
 
@@ -33,7 +33,7 @@ pub struct IngestRows {
 
 /// Adds entries to an index.
 #[derive(Debug)]
-pub struct IngestEntries(pub Arc<LocalIndex>, pub SortedFile);
+pub struct IngestEntries(pub Arc<LocalIndex>, pub Arc<SortedFile>);
 
 impl Mutation for IngestRows {
     /// Whether the rows were added.
@@ -43,44 +43,48 @@ impl Mutation for IngestRows {
         size_of::<Self>()
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let Self { file, table_epoch, tokens, writers, changes } = self;
-        let has_rows = view.batch.has_key_in(Family::Rows, &file.range)
-            || !view.engine.rows(Family::Rows, &file.range, Order::Forward, 1)?.is_empty();
+        let has_rows = txn.batch.has_key_in(Family::Rows, &file.range)
+            || !txn.engine.rows(Family::Rows, &file.range, Order::Forward, 1)?.is_empty();
         // Only a merge gives the rows their index entries, or a fresh actor epoch of this store.
         let needs_merge =
-            view.shared.indexes.has_table(table_epoch) || writers.contains(&view.writer_id());
-        let is_removing = view
+            txn.shared.indexes.has_table(table_epoch) || writers.contains(&txn.writer_id());
+        // A pending range deletion is committed after the file, and could delete its rows.
+        let is_removing = txn
             .batch
             .removed()
-            .chain(view.batch.emptied())
+            .chain(txn.batch.emptied())
             .any(|(family, _)| family == Family::Rows);
-        if has_rows || needs_merge || is_removing || !view.is_open() {
+        if has_rows || needs_merge || is_removing || !txn.is_open() {
             return Ok(false);
         }
         // The file is not part of any batch, so its record must be durable first.
         let mut record = Batch::default();
-        let number = view.shared.journal.open(&changes, &mut record);
-        let recorded = view.engine.commit(&record, Durability::Synced);
-        let ingested = recorded.and_then(|()| view.engine.ingest(&file));
-        view.shared.journal.close(number, ingested.is_ok().then_some(&changes));
-        ingested?;
-        view.sequence = view.engine.sequence() + 1;
+        let number = txn.shared.journal.open(&changes, &mut record);
+        let recorded = txn.engine.commit(&record, Durability::Synced);
+        let ingested = recorded.and_then(|()| txn.engine.ingest(&file));
+        txn.shared.journal.close(number, (ingested == Ok(true)).then_some(&changes));
+        if !ingested? {
+            return Ok(false);
+        }
+        txn.sequence = txn.engine.sequence() + 1;
         let slices = slices_of(&tokens).map(|slice| (table_epoch, slice));
-        view.shared.marks.raise(&Batch::default(), slices, view.sequence);
+        txn.shared.marks.raise(&Batch::default(), slices, txn.sequence);
         Ok(true)
     }
 }
 
 impl Mutation for IngestEntries {
-    type Answer = Result<(), EngineError>;
+    /// `false` if a checkpoint is being taken, so that the caller must try again.
+    type Answer = Result<bool, EngineError>;
 
     fn size(&self) -> usize {
         size_of::<Self>()
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let Self(index, file) = self;
-        if index.is_retired() { Ok(()) } else { view.engine.ingest(&file) }
+        if index.is_retired() { Ok(true) } else { txn.engine.ingest(&file) }
     }
 }

@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 
 use tokio::sync::oneshot;
 
-use super::{CommitError, Mutation, View};
+use super::{CommitError, Mutation, WriteTxn};
 
 /// Callbacks for a mutation. They run in the commit loop, so they must be fast and must not block
 /// or panic.
@@ -20,16 +20,16 @@ pub trait Listener<A>: Send + 'static {
     ///
     /// Returns whether the change was sent. If so, any write of the group may survive a failed
     /// commit, because the sent rows may build on it.
-    fn on_made(&mut self, _answer: &A) -> bool {
+    fn before_sync(&mut self, _answer: &A) -> bool {
         false
     }
 
     /// Called when the change is durable or has failed.
-    fn on_ended(self, outcome: Result<A, CommitError>);
+    fn on_complete(self, outcome: Result<A, CommitError>);
 }
 
 impl<A, T: FnOnce(Result<A, CommitError>) + Send + 'static> Listener<A> for T {
-    fn on_ended(self, outcome: Result<A, CommitError>) {
+    fn on_complete(self, outcome: Result<A, CommitError>) {
         self(outcome);
     }
 }
@@ -67,7 +67,7 @@ pub(super) trait ErasedJob: Send {
     fn size(&self) -> usize;
     fn may_use_reserve(&self) -> bool;
     /// Returns whether the output was sent to other nodes before it is durable.
-    fn run(&mut self, view: &mut View<'_>) -> bool;
+    fn run(&mut self, txn: &mut WriteTxn<'_>) -> bool;
     fn end(&mut self, outcome: Result<(), CommitError>);
 }
 
@@ -87,17 +87,18 @@ impl<M: Mutation, T: Listener<M::Answer>> ErasedJob for TypedJob<M, T> {
         self.mutation.as_ref().is_some_and(Mutation::may_use_reserve)
     }
 
-    fn run(&mut self, view: &mut View<'_>) -> bool {
-        self.answer = self.mutation.take().map(|mutation| mutation.run(view));
+    fn run(&mut self, txn: &mut WriteTxn<'_>) -> bool {
+        self.answer = self.mutation.take().map(|mutation| mutation.run(txn));
         match (&mut self.listener, &self.answer) {
-            (Some(listener), Some(answer)) => listener.on_made(answer),
+            (Some(listener), Some(answer)) => listener.before_sync(answer),
             _ => false,
         }
     }
 
     fn end(&mut self, outcome: Result<(), CommitError>) {
         if let Some(listener) = self.listener.take() {
-            listener.on_ended(outcome.and_then(|()| self.answer.take().ok_or(CommitError::Lost)));
+            listener
+                .on_complete(outcome.and_then(|()| self.answer.take().ok_or(CommitError::Lost)));
         }
     }
 }
@@ -106,7 +107,7 @@ impl<M: Mutation, T: Listener<M::Answer>> Drop for TypedJob<M, T> {
     /// Reports [`CommitError::Lost`] if the job is dropped without an outcome.
     fn drop(&mut self) {
         if let Some(listener) = self.listener.take() {
-            listener.on_ended(Err(CommitError::Lost));
+            listener.on_complete(Err(CommitError::Lost));
         }
     }
 }
@@ -115,18 +116,18 @@ impl<M: Mutation, T: Listener<M::Answer>> Drop for TypedJob<M, T> {
 struct PanicGuard<T>(T);
 
 impl<A, T: Listener<A>> Listener<A> for PanicGuard<T> {
-    fn on_made(&mut self, answer: &A) -> bool {
+    fn before_sync(&mut self, answer: &A) -> bool {
         // The listener may have sent the change before it panicked.
-        guarded(|| self.0.on_made(answer)).unwrap_or(true)
+        guarded(|| self.0.before_sync(answer)).unwrap_or(true)
     }
 
-    fn on_ended(self, outcome: Result<A, CommitError>) {
-        guarded(|| self.0.on_ended(outcome));
+    fn on_complete(self, outcome: Result<A, CommitError>) {
+        guarded(|| self.0.on_complete(outcome));
     }
 }
 
-fn guarded<T>(tell: impl FnOnce() -> T) -> Option<T> {
-    let returned = catch_unwind(AssertUnwindSafe(tell)).ok();
+fn guarded<T>(callback: impl FnOnce() -> T) -> Option<T> {
+    let returned = catch_unwind(AssertUnwindSafe(callback)).ok();
     if returned.is_none() {
         tracing::error!("panicked while reporting the outcome of a write");
     }
@@ -146,7 +147,8 @@ impl Job {
 
     /// Creates a job that reports to `listener`.
     pub fn with_callback<M: Mutation>(mutation: M, listener: impl Listener<M::Answer>) -> Self {
-        let (mutation, listener) = (Some(mutation), Some(PanicGuard(listener)));
+        let mutation = Some(mutation);
+        let listener = Some(PanicGuard(listener));
         Self(Box::new(TypedJob { mutation, answer: None, listener }))
     }
 

@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-use super::{Mutation, View};
-use crate::faults::Fault;
+use super::{Mutation, WriteTxn};
+use crate::faults::plant;
 use crate::store::engine::Family;
 use crate::store::journal::{TRUST, TrustRecord, range_of};
 
@@ -36,14 +36,17 @@ impl Mutation for SaveTrust {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        view.put(Family::Local, TRUST, self.record);
-        if !view.faults.on(Fault::TrustWithoutPlace) {
-            let shared = view.shared;
-            shared.peer_places.stage(view);
-        }
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        txn.put(Family::Local, TRUST, self.record);
+        stage_peer_places(txn);
         if let Some(removed) = self.removed {
-            view.batch.remove_range(Family::Journal, range_of(&removed));
+            txn.batch.remove_range(Family::Journal, range_of(&removed));
         }
     }
+}
+
+fn stage_peer_places(txn: &mut WriteTxn<'_>) {
+    plant!(txn.faults, TrustWithoutPlace, return);
+    let shared = txn.shared;
+    shared.peer_places.stage(txn);
 }

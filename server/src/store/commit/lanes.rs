@@ -12,11 +12,12 @@
 //! change of its CQL partition, in its own batch or in the engine.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
 use ring::Token;
 
 use super::request::{Request, Work};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 
 /// The lanes stop for an exclusive request once at most this many writes are ahead of it. Until
 /// then, running these writes in parallel serves it sooner.
@@ -24,7 +25,7 @@ const AHEAD_MAX: usize = 128;
 
 /// What a lane may run next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Turn {
+pub(super) enum LaneMode {
     /// The writes in its own queue.
     Own,
     /// The requests in all queues, while no other lane runs.
@@ -47,7 +48,9 @@ struct LaneState {
     /// exclusive request.
     taken_ahead: usize,
     /// Set from the start of a group until its commit has ended.
-    turn: Option<Turn>,
+    mode: Option<LaneMode>,
+    /// The number of the oldest request that the lane has taken for that turn.
+    oldest_taken: Option<u64>,
 }
 
 impl Lanes {
@@ -64,8 +67,8 @@ impl Lanes {
     pub(super) fn push(&mut self, work: Work, token: Option<Token>) -> usize {
         self.arrived += 1;
         let lane = token.map(|token| {
-            let is_scattered = self.faults.on(Fault::LaneByArrival);
-            let hash = if is_scattered { self.arrived } else { token.value().cast_unsigned() };
+            let mut hash = token.value().cast_unsigned();
+            plant!(self.faults, LaneByArrival, hash = self.arrived);
             usize::try_from(hash % self.states.len() as u64).expect("it is below a length")
         });
         let request = Request { number: self.arrived, lane, work };
@@ -74,35 +77,40 @@ impl Lanes {
     }
 
     /// Returns what a lane may run now.
-    pub(super) fn turn_of(&self, lane: usize) -> Option<Turn> {
+    pub(super) fn next_mode(&self, lane: usize) -> Option<LaneMode> {
         let own = &self.states[lane];
-        if own.turn.is_some() || self.states.iter().any(|it| it.turn == Some(Turn::Exclusive)) {
+        if own.mode.is_some() || self.states.iter().any(|it| it.mode == Some(LaneMode::Exclusive)) {
             return None;
         }
         if self.is_exclusive_due() {
-            let are_idle = self.states.iter().all(|it| it.turn.is_none());
-            return (are_idle || self.faults.on(Fault::ExclusiveBesideLanes))
-                .then_some(Turn::Exclusive);
+            // No lane starts its own writes now, so the exclusive request cannot starve.
+            let mut are_idle = self.states.iter().all(|it| it.mode.is_none());
+            plant!(self.faults, ExclusiveBesideLanes, are_idle = true);
+            return are_idle.then_some(LaneMode::Exclusive);
         }
-        (!own.waiting.is_empty()).then_some(Turn::Own)
+        (!own.waiting.is_empty()).then_some(LaneMode::Own)
     }
 
     /// Starts a lane's turn if it has one, and moves the requests of that turn to `taken`. They are
     /// not in order of arrival if they come from several queues.
-    pub(super) fn start(&mut self, lane: usize, taken: &mut VecDeque<Request>) -> Option<Turn> {
-        let turn = self.turn_of(lane)?;
-        self.states[lane].turn = Some(turn);
-        match turn {
-            Turn::Own => {
+    pub(super) fn start(&mut self, lane: usize, taken: &mut VecDeque<Request>) -> Option<LaneMode> {
+        let mode = self.next_mode(lane)?;
+        self.states[lane].mode = Some(mode);
+        self.states[lane].oldest_taken = match mode {
+            LaneMode::Own => self.states[lane].waiting.front().map(|it| it.number),
+            LaneMode::Exclusive => self.oldest_waiting(),
+        };
+        match mode {
+            LaneMode::Own => {
                 self.states[lane].taken_ahead = self.ahead_in(&self.states[lane]);
                 taken.append(&mut self.states[lane].waiting);
             }
-            Turn::Exclusive => {
+            LaneMode::Exclusive => {
                 taken.append(&mut self.exclusive);
                 self.states.iter_mut().for_each(|it| taken.append(&mut it.waiting));
             }
         }
-        Some(turn)
+        Some(mode)
     }
 
     /// Takes back the requests that a lane's group had no room for. They are in order of arrival.
@@ -115,13 +123,26 @@ impl Lanes {
 
     /// Ends a lane's turn.
     pub(super) fn end(&mut self, lane: usize) {
-        self.states[lane].turn = None;
+        self.states[lane].mode = None;
+        self.states[lane].oldest_taken = None;
+    }
+
+    /// The numbers from the oldest unfinished request up to the next one that will arrive.
+    pub(super) fn unfinished(&self) -> Range<u64> {
+        let next = self.arrived + 1;
+        let taken = self.states.iter().filter_map(|it| it.oldest_taken);
+        taken.chain(self.oldest_waiting()).min().unwrap_or(next)..next
     }
 
     /// Removes all waiting requests.
     pub(super) fn take_all(&mut self) -> Vec<Request> {
         let own = self.states.iter_mut().flat_map(|it| it.waiting.drain(..));
         self.exclusive.drain(..).chain(own).collect()
+    }
+
+    fn oldest_waiting(&self) -> Option<u64> {
+        let queues = self.states.iter().map(|it| &it.waiting).chain([&self.exclusive]);
+        queues.filter_map(VecDeque::front).map(|it| it.number).min()
     }
 
     fn is_exclusive_due(&self) -> bool {
@@ -173,15 +194,15 @@ mod tests {
         push(&mut lanes, None);
         (0..400).for_each(|token| push(&mut lanes, Some(token)));
         for lane in [0, 1] {
-            assert_eq!(lanes.turn_of(lane), Some(Turn::Own));
+            assert_eq!(lanes.next_mode(lane), Some(LaneMode::Own));
             start(&mut lanes, lane, 150);
         }
         lanes.end(0);
-        assert_eq!(lanes.turn_of(0), None);
+        assert_eq!(lanes.next_mode(0), None);
         lanes.end(1);
         assert_eq!(start(&mut lanes, 1, usize::MAX).map(|it| it.len()), Some(501));
         push(&mut lanes, Some(0));
-        assert_eq!(lanes.turn_of(0), None);
+        assert_eq!(lanes.next_mode(0), None);
     }
 
     proptest! {

@@ -3,6 +3,7 @@
 //! Listeners may submit mutations, so no job is ended or dropped while the queue is locked.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
@@ -11,7 +12,7 @@ use parking_lot::{Mutex, MutexGuard};
 use schema::TableId;
 use smallvec::SmallVec;
 
-use super::lanes::{Lanes, Turn};
+use super::lanes::{LaneMode, Lanes};
 use super::request::{Class, Control, Request, Route, Work};
 use super::{CommitError, Job};
 use crate::faults::Faults;
@@ -25,14 +26,14 @@ pub struct QueueLimits {
     pub lanes: u8,
     /// The maximum number of queued mutations. Further ones are refused.
     pub queue_max: usize,
-    /// The maximum size of all queued mutations; see [`super::Mutation::size`]. It does not apply to
-    /// the smallest, whose number bounds them, and one write of large rows may exceed it.
+    /// The maximum size of all queued mutations; see [`super::Mutation::size`]. It does not apply
+    /// to the smallest, whose number bounds them, and one write of large rows may exceed it.
     pub queue_bytes_max: usize,
     /// The maximum number of mutations in a group.
     pub group_max: usize,
     /// The maximum size of a group, not counting its last mutation.
     pub group_bytes_max: usize,
-    /// See [`super::View::large_bytes`].
+    /// See [`super::WriteTxn::large_bytes`].
     pub large_bytes: usize,
     /// How long a lane's thread sleeps before each commit, for tests of a lagging replica.
     pub delay: Duration,
@@ -125,23 +126,28 @@ impl Queue {
         self.state.lock().queued.count
     }
 
-    /// Waits for a lane's next turn, and moves its requests to `taken`. Returns `None` once the queue
-    /// is closed.
+    /// See [`Lanes::unfinished`].
+    pub(super) fn unfinished(&self) -> Range<u64> {
+        self.state.lock().lanes.unfinished()
+    }
+
+    /// Waits for a lane's next turn, and moves its requests to `taken`. Returns `None` once the
+    /// queue is closed.
     pub(super) fn poll_turn(
         &self,
         lane: usize,
         taken: &mut VecDeque<Request>,
         context: &Context<'_>,
-    ) -> Poll<Option<Turn>> {
+    ) -> Poll<Option<LaneMode>> {
         let mut state = self.state.lock();
         if state.is_closed {
             return Poll::Ready(None);
         }
-        let Some(turn) = state.lanes.start(lane, taken) else {
+        let Some(mode) = state.lanes.start(lane, taken) else {
             state.wakers[lane] = Some(context.waker().clone());
             return Poll::Pending;
         };
-        Poll::Ready(Some(turn))
+        Poll::Ready(Some(mode))
     }
 
     /// Records the mutations that a lane has run, and takes back the `rest` of its requests.
@@ -175,18 +181,20 @@ impl Queue {
 
     fn has_room(&self, queued: Load, size: usize, class: Class) -> bool {
         let QueueLimits { queue_max, queue_bytes_max, .. } = self.limits;
-        let fits = queued.bytes + size <= queue_bytes_max
-            || size.saturating_mul(queue_max) <= queue_bytes_max
-            || (queued.bytes < queue_bytes_max
-                && (class == Class::Large || size > queue_bytes_max));
-        fits && queued.count < queue_max
+        let fits = queued.bytes + size <= queue_bytes_max;
+        // Large writes must not lock out the smallest, whose number bounds their total size.
+        let is_tiny = size.saturating_mul(queue_max) <= queue_bytes_max;
+        // A large write might never fit, so one may exceed the limit.
+        let is_large = class == Class::Large || size > queue_bytes_max;
+        let may_exceed = is_large && queued.bytes < queue_bytes_max;
+        (fits || is_tiny || may_exceed) && queued.count < queue_max
     }
 }
 
 /// Wakes the lane of a new request, if it waits and may run.
 fn wake_for_arrival(mut state: MutexGuard<'_, State>, lane: usize) {
     let State { lanes, wakers, .. } = &mut *state;
-    let waker = wakers[lane].take_if(|_| lanes.turn_of(lane).is_some());
+    let waker = wakers[lane].take_if(|_| lanes.next_mode(lane).is_some());
     drop(state);
     if let Some(waker) = waker {
         waker.wake();
@@ -196,9 +204,9 @@ fn wake_for_arrival(mut state: MutexGuard<'_, State>, lane: usize) {
 /// Wakes the lanes that may run their own writes, or all lanes if the queue is closed.
 fn wake_lanes(mut state: MutexGuard<'_, State>) {
     let State { lanes, wakers, is_closed, .. } = &mut *state;
-    let is_ready = |lane| *is_closed || lanes.turn_of(lane) == Some(Turn::Own);
+    let is_ready = |lane| *is_closed || lanes.next_mode(lane) == Some(LaneMode::Own);
     let ready =
-        wakers.iter_mut().enumerate().filter_map(|(lane, it)| it.take_if(|_| is_ready(lane)));
+        wakers.iter_mut().enumerate().filter_map(|(lane, waker)| waker.take_if(|_| is_ready(lane)));
     let ready: SmallVec<[Waker; 8]> = ready.collect();
     drop(state);
     ready.into_iter().for_each(Waker::wake);

@@ -10,7 +10,7 @@ use repair::bucket::slices_of;
 use ring::Token;
 use schema::TableEpoch;
 
-use super::{Mutation, View};
+use super::{Mutation, WriteTxn};
 use crate::store::engine::Family;
 
 /// A conditional deletion of a table's rows in a token range.
@@ -37,16 +37,16 @@ impl Mutation for Removal {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let Self { table_epoch, tokens, mark } = self;
         let range = table_epoch.range_of_tokens(&tokens);
         // The writes of the pending group have not raised their marks yet.
-        let is_being_written = view.batch.has_key_in(Family::Rows, &range);
-        if is_being_written || view.shared.marks.total(table_epoch, &tokens) != mark {
+        let is_being_written = txn.batch.has_key_in(Family::Rows, &range);
+        if is_being_written || txn.shared.marks.total(table_epoch, &tokens) != mark {
             return false;
         }
-        view.batch.remove_range(Family::Rows, range);
-        view.effects.emptied.extend(slices_of(&tokens).map(|slice| (table_epoch, slice)));
+        txn.batch.remove_range(Family::Rows, range);
+        txn.effects.emptied.extend(slices_of(&tokens).map(|slice| (table_epoch, slice)));
         true
     }
 }
@@ -83,8 +83,8 @@ mod tests {
             1
         }
 
-        fn run(self, view: &mut View<'_>) {
-            view.put(Family::Rows, key(self.0), "row");
+        fn run(self, txn: &mut WriteTxn<'_>) {
+            txn.put(Family::Rows, key(self.0), "row");
         }
     }
 
@@ -129,7 +129,8 @@ mod tests {
     fn a_write_in_the_same_group_stays_whether_it_comes_before_or_after() {
         for is_before in [true, false] {
             let (mut committer, removal) = filled(&MemoryDisk::new());
-            let ((put, _), (removal, answer)) = (Job::new(Put(7)), Job::new(removal));
+            let (put, _) = Job::new(Put(7));
+            let (removal, answer) = Job::new(removal);
             committer.run_group(if is_before { [put, removal] } else { [removal, put] }).unwrap();
             assert_eq!(answer.into_ready(), Ok(!is_before));
             let keys = keys(committer.engine.as_ref());

@@ -63,10 +63,12 @@ impl Schedule {
         waiting: &'a mut VecDeque<Request>,
         limits: &'a QueueLimits,
     ) -> Choice<'a> {
-        let (mut has_small, mut has_large) = (false, false);
+        let mut has_small = false;
+        let mut has_large = false;
         for request in waiting.iter().filter(|it| it.work.class() != Class::Ordered) {
             let class = request.work.class();
-            *(if class == Class::Large { &mut has_large } else { &mut has_small }) = true;
+            has_large |= class == Class::Large;
+            has_small |= class != Class::Large;
             if request.number > self.newest {
                 self.newest = request.number;
                 if self.last_write.replace(class).is_some_and(|last| last != class) {
@@ -75,6 +77,7 @@ impl Schedule {
             }
         }
         let is_first_large = waiting.front().is_some_and(|it| it.work.class() == Class::Large);
+        // Large and other groups alternate, so that neither kind starves.
         self.was_large = has_large && (!self.was_large || (!has_small && is_first_large));
         self.shared_groups = self.shared_groups.saturating_sub(1);
         Choice {
@@ -109,7 +112,8 @@ impl Choice<'_> {
             }
             match request.work {
                 Work::Run(job, class) => {
-                    (self.class, self.jobs) = (class, self.jobs + 1);
+                    self.class = class;
+                    self.jobs += 1;
                     return Some(job);
                 }
                 Work::Control(control) => {
@@ -132,6 +136,7 @@ impl Choice<'_> {
     fn admits(&self, class: Class) -> bool {
         let quantum = self.schedule.quantum.max(QUANTUM_MIN);
         match class {
+            // It must not overtake a request that was passed over.
             Class::Ordered => self.passed.is_empty(),
             Class::Table(_) | Class::Large => {
                 (class == Class::Large) == self.schedule.was_large
@@ -144,7 +149,7 @@ impl Choice<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::commit::{Mutation, View};
+    use crate::store::commit::{Mutation, WriteTxn};
 
     /// A mutation whose size is its name.
     struct Named(u8);
@@ -156,13 +161,14 @@ mod tests {
             self.0.into()
         }
 
-        fn run(self, _: &mut View<'_>) {}
+        fn run(self, _: &mut WriteTxn<'_>) {}
     }
 
-    /// Returns the groups of some mutations. `L` is large, `|` is ordered, and the others are tables.
-    /// Table `b` writes half a quantum each time.
+    /// Returns the groups of some mutations. `L` is large, `|` is ordered, and the others are
+    /// tables. Table `b` writes half a quantum each time.
     fn groups(arrived: &str) -> String {
-        let (mut schedule, limits) = (Schedule::default(), QueueLimits::default());
+        let mut schedule = Schedule::default();
+        let limits = QueueLimits::default();
         let mut waiting = VecDeque::new();
         for (name, number) in arrived.bytes().zip(1..) {
             let class = match name {
@@ -176,7 +182,8 @@ mod tests {
         let mut groups = Vec::new();
         while !waiting.is_empty() {
             let mut choice = schedule.choose(&mut waiting, &limits);
-            let (mut group, mut cost) = (String::new(), 0);
+            let mut group = String::new();
+            let mut cost = 0;
             while let Some(job) = choice.next_job(cost) {
                 let name = u8::try_from(job.0.size()).unwrap();
                 group.push(name.into());

@@ -14,8 +14,8 @@ use repair::merkle::{BucketDigest, Digest};
 use repair::tombstone::Stretch;
 use schema::{KeyRange, Order};
 
-use super::{Mutation, View};
-use crate::faults::Fault;
+use super::{Mutation, WriteTxn};
+use crate::faults::plant;
 use crate::store::engine::{Engine, EngineError, Family};
 
 /// Deletes those of some stretches that have not changed.
@@ -34,26 +34,27 @@ impl Mutation for PurgeStretches {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
         let purge = |stretch: Stretch| {
             let range = KeyRange::between(stretch.span.start.clone(), stretch.span.end.clone());
             let mut keys = Vec::with_capacity(stretch.rows);
             let keep = |key: &[u8], _: &[u8]| keys.push(Bytes::copy_from_slice(key));
             // The engine reports damage itself.
-            let is_stored = has_stretch(view.engine, &stretch, keep).ok()?;
-            let is_unchanged = is_stored && !view.batch.has_key_in(Family::Rows, &range);
-            if !is_unchanged && !view.faults.on(Fault::PurgeUnhashed) {
+            let is_stored = has_stretch(txn.engine, &stretch, keep).ok()?;
+            let mut is_unchanged = is_stored && !txn.batch.has_key_in(Family::Rows, &range);
+            plant!(txn.faults, PurgeUnhashed, is_unchanged = true);
+            if !is_unchanged {
                 return None;
             }
             for key in keys {
-                view.batch.delete(Family::Rows, key);
+                txn.batch.delete(Family::Rows, key);
             }
-            let is_range = view.engine.maintenance().admits_range_deletion(stretch.rows);
+            let is_range = txn.engine.maintenance().admits_range_deletion(stretch.rows);
             if is_range {
-                view.batch.note_emptied(range);
+                txn.batch.note_emptied(range);
             }
             let hash = hash_of(&stretch.span.start, stretch.digest.as_bytes());
-            view.effects.changes.push_load(stretch.span.clone(), hash);
+            txn.effects.changes.push_load(stretch.span.clone(), hash);
             Some((stretch, is_range))
         };
         self.0.into_iter().filter_map(purge).collect()
@@ -71,11 +72,14 @@ pub fn has_stretch(
     mut visit: impl FnMut(&[u8], &[u8]),
 ) -> Result<bool, EngineError> {
     let range = KeyRange::between(stretch.span.start.clone(), stretch.span.end.clone());
-    let (mut digest, mut rows, mut bytes) = (BucketDigest::default(), 0, 0);
+    let mut digest = BucketDigest::default();
+    let mut rows = 0;
+    let mut bytes = 0;
     engine.scan_once(Family::Rows, &range, Order::Forward, &mut |key, value| {
         digest.push(Digest::of_row(key, value));
         visit(key, value);
-        (rows, bytes) = (rows + 1, bytes + key.len() + value.len());
+        rows += 1;
+        bytes += key.len() + value.len();
         let fits = rows <= stretch.rows && bytes <= stretch.bytes;
         if fits { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     })?;
@@ -109,8 +113,8 @@ mod tests {
             1
         }
 
-        fn run(self, view: &mut View<'_>) {
-            view.put(Family::Rows, key(self.0), self.1);
+        fn run(self, txn: &mut WriteTxn<'_>) {
+            txn.put(Family::Rows, key(self.0), self.1);
         }
     }
 
@@ -121,7 +125,8 @@ mod tests {
         let mut committer = Committer::new(opened, Faults::NONE).unwrap();
         committer.run_group([1, 2, 4, 5].map(|number| Job::new(Put(number, "dead")).0)).unwrap();
         assert_eq!(stored(&committer), [1, 2, 4, 5]);
-        let (digest, bytes) = (|number| Digest::of_row(&key(number), b"dead"), key(2).len() + 4);
+        let digest = |number| Digest::of_row(&key(number), b"dead");
+        let bytes = key(2).len() + 4;
         let mut dead = DeadRows::new(key(2), digest(2), bytes);
         assert!(dead.push(b"", &key(4), digest(4), bytes));
         (committer, Job::new(PurgeStretches(vec![dead.stretch()])).0)
@@ -137,7 +142,8 @@ mod tests {
     fn a_purge_reaches_the_cache_and_the_marks_and_is_one_change_in_the_journal() {
         let (mut committer, purge) = filled();
         let mark = |it: &Committer| it.marks().total(TABLE, &(Token::MIN..=Token::MAX));
-        let (before, (end, _)) = (mark(&committer), committer.shared.journal.take());
+        let before = mark(&committer);
+        let (end, _) = committer.shared.journal.take();
         committer.run_group([purge]).unwrap();
         assert_eq!((stored(&committer), committer.shared.journal.take().0), (vec![1, 5], end + 1));
         assert!(mark(&committer) > before);
@@ -146,7 +152,8 @@ mod tests {
     #[test]
     fn a_write_into_the_span_survives_in_an_earlier_group_and_in_the_same() {
         for (number, order) in [3, 4].into_iter().flat_map(|it| [(it, 0), (it, 1), (it, 2)]) {
-            let ((mut committer, purge), put) = (filled(), Job::new(Put(number, "live")).0);
+            let (mut committer, purge) = filled();
+            let put = Job::new(Put(number, "live")).0;
             let groups = match order {
                 0 => vec![vec![put], vec![purge]],
                 1 => vec![vec![put, purge]],

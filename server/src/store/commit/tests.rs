@@ -13,6 +13,7 @@ use super::super::simulated::{MemoryDisk, Room};
 use super::super::suite::row_key;
 use super::super::{open, open_in_memory};
 use super::*;
+use crate::faults::Fault;
 
 const K: &[u8] = b"k";
 
@@ -47,31 +48,31 @@ impl Mutation for Op {
         matches!(self, Self::DeleteIf(..) | Self::Forget(_))
     }
 
-    fn run(self, view: &mut View<'_>) -> u64 {
+    fn run(self, txn: &mut WriteTxn<'_>) -> u64 {
         match self {
             Self::Add(key) => {
-                let sum = number(view, key) + 1;
-                view.put(Family::Rows, key, sum.to_be_bytes().to_vec());
+                let sum = number(txn, key) + 1;
+                txn.put(Family::Rows, key, sum.to_be_bytes().to_vec());
                 sum
             }
-            Self::Read(key) => number(view, key),
+            Self::Read(key) => number(txn, key),
             Self::DeleteIf(key, seen) => {
-                view.delete_if(Family::Rows, key, &seen.to_be_bytes()).unwrap().into()
+                txn.delete_if(Family::Rows, key, &seen.to_be_bytes()).unwrap().into()
             }
             Self::Forget(key) => {
-                view.delete(Family::Rows, key);
+                txn.delete(Family::Rows, key);
                 0
             }
-            Self::Mint => view.next_epoch().unwrap_or_default(),
+            Self::Mint => txn.next_epoch().unwrap_or_default(),
             Self::Sequence(key) => {
-                view.put(Family::Derived, key, view.sequence().to_be_bytes().to_vec());
-                view.sequence()
+                txn.put(Family::Derived, key, txn.sequence().to_be_bytes().to_vec());
+                txn.sequence()
             }
             Self::Append(rows) => {
                 let keys = rows.map(row_key);
-                let are_absent = view.are_absent(keys.iter());
+                let are_absent = txn.are_absent(keys.iter());
                 for key in keys {
-                    view.put(Family::Rows, key, "row");
+                    txn.put(Family::Rows, key, "row");
                 }
                 are_absent.into()
             }
@@ -80,8 +81,8 @@ impl Mutation for Op {
     }
 }
 
-fn number(view: &View<'_>, key: &[u8]) -> u64 {
-    view.get(Family::Rows, key).unwrap().map_or(0, |value| read_number(&value))
+fn number(txn: &WriteTxn<'_>, key: &[u8]) -> u64 {
+    txn.get(Family::Rows, key).unwrap().map_or(0, |value| read_number(&value))
 }
 
 fn read_number(value: &[u8]) -> u64 {
@@ -128,7 +129,7 @@ fn writers_of_one_row_in_one_group_see_one_another_and_share_an_fsync() {
     committer.run_group(group).unwrap();
     assert_eq!(answers.map(|answer| answer.into_ready().unwrap()), [1, 2, 3, 4, 5]);
     assert_eq!(syncs(&committer), before + 1);
-    assert_eq!(committer.counters().group_sizes[2].load(Ordering::Relaxed), 1);
+    assert_eq!(committer.counters().group_sizes[2].get(), 1);
 }
 
 #[test]
@@ -144,12 +145,12 @@ fn a_store_on_a_full_disk_is_stopped_without_a_failure() {
 struct Witness(mpsc::Sender<(&'static str, u64)>, Arc<dyn Engine>);
 
 impl Listener<u64> for Witness {
-    fn on_made(&mut self, _: &u64) -> bool {
+    fn before_sync(&mut self, _: &u64) -> bool {
         self.0.send(("made", self.1.maintenance().stats().log_syncs)).unwrap();
         true
     }
 
-    fn on_ended(self, outcome: Result<u64, CommitError>) {
+    fn on_complete(self, outcome: Result<u64, CommitError>) {
         let with_callback = if outcome.is_ok() { "durable" } else { "refused" };
         self.0.send((with_callback, self.1.maintenance().stats().log_syncs)).unwrap();
     }
@@ -163,7 +164,7 @@ fn writes_grouped_with_an_early_send_may_survive_a_full_disk() {
     let with_callback = Job::with_callback(Op::Mint, Witness(tell, Arc::clone(&committer.engine)));
     let (other, answer) = Job::new(Op::Add(K));
     let mut jobs = [with_callback, other].into_iter();
-    let group = committer.make_group(Turn::Exclusive, |_| jobs.next()).unwrap();
+    let group = committer.make_group(LaneMode::Exclusive, |_| jobs.next()).unwrap();
     disk.set_room(Room::None);
     committer.commit_group(group).unwrap();
     assert_eq!(
@@ -249,7 +250,7 @@ fn full_disk_refuses_its_group_and_writing_resumes_when_there_is_room() {
     assert!(matches!(refused, CommitError::NoSpace { .. }));
     disk.set_room(Room::Ample);
     assert_eq!(committer.run(Op::Add(K)), Ok(2), "what was refused left no trace");
-    assert_eq!(committer.counters().refusals_for_space.load(Ordering::Relaxed), 1);
+    assert_eq!(committer.counters().refusals_for_space.get(), 1);
 }
 
 #[test]
@@ -298,7 +299,7 @@ fn loop_commits_all_queued_mutations_as_one_group() {
     assert_eq!(handle.queued(), 10);
     assert_eq!(commit_loop.step(), Ok(true));
     assert_eq!(commit_loop.step(), Ok(false));
-    assert_eq!((handle.queued(), handle.counters().groups.load(Ordering::Relaxed)), (0, 1));
+    assert_eq!((handle.queued(), handle.counters().groups.get()), (0, 1));
     let answers: Vec<_> = answers.into_iter().map(|answer| answer.into_ready().unwrap()).collect();
     assert_eq!(answers, (1..=10).collect::<Vec<_>>());
 }
@@ -310,7 +311,7 @@ fn groups_are_bounded_by_count_and_by_bytes() {
         let (handle, mut commit_loop) = running(&MemoryDisk::new(), limits);
         let _answers: Vec<_> = (0..10).map(|_| handle.submit(Op::Add(K)).unwrap()).collect();
         while commit_loop.step().unwrap() {}
-        assert_eq!(handle.counters().groups.load(Ordering::Relaxed), 3);
+        assert_eq!(handle.counters().groups.get(), 3);
     }
 }
 
@@ -353,7 +354,7 @@ fn full_queue_refuses_at_once_and_takes_more_when_it_was_emptied() {
             assert_eq!(commit_loop.step(), Ok(true));
             assert!(waiting.into_iter().all(|answer| answer.into_ready().is_ok()));
         }
-        assert_eq!(handle.counters().overloads.load(Ordering::Relaxed), 2);
+        assert_eq!(handle.counters().overloads.get(), 2);
     }
 }
 

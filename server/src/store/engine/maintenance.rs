@@ -81,6 +81,9 @@ pub trait Maintenance: Send + Sync {
     /// removes their keys from scans. This is slow.
     fn compact(&self, _range: &KeyRange) {}
 
+    /// Like [`Self::compact`], for index entries.
+    fn compact_entries(&self, _range: &KeyRange) {}
+
     /// Returns the ranges whose rows are in many small ingested files, which [`Self::compact`] joins.
     ///
     /// # Errors

@@ -101,7 +101,7 @@ fn any_inconsistency_of_the_two_records_changes_the_store_id() {
     type Spoil = fn(&Lab, Record);
     let cases: [(RenewalReason, Spoil); 8] = [
         (RenewalReason::Declared, |lab, record| {
-            assert_eq!(declare_rollback(&lab.disk, false), Ok(record.host));
+            assert_eq!(declare_rollback(&lab.disk, OldRows::Refuse), Ok(record.host));
         }),
         (RenewalReason::FileMissing, |lab, _| lab.disk.remove_file(NAME)),
         (RenewalReason::FileDamaged, |lab, _| lab.disk.replace(NAME, b"").unwrap()),

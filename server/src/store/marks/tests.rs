@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use ring::Token;
 use schema::{Order, RowKey};
 
-use super::super::commit::{Committer, Mutation, View};
+use super::super::commit::{Committer, Mutation, WriteTxn};
 use super::super::engine::Engine;
 use super::super::rocks::RocksOptions;
 use super::super::simulated::{MemoryDisk, Room};
@@ -62,8 +62,8 @@ impl Mutation for Write {
         1
     }
 
-    fn run(self, view: &mut View<'_>) {
-        view.put(Family::Rows, self.key, self.number.to_be_bytes().to_vec());
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        txn.put(Family::Rows, self.key, self.number.to_be_bytes().to_vec());
     }
 }
 

@@ -1,16 +1,18 @@
 //! A durable upper bound on this node's write timestamps, which keeps its clock monotonic across
 //! restarts.
 //!
-//! The bound is on disk before the clock issues a timestamp near it. So a restarted node that
-//! issues only timestamps above the bound repeats none, whatever the wall clock says. But the bound
-//! is up to one lease in the future, and a write with such a timestamp would win against later
-//! writes on other nodes. So a node starts at the bound only if the wall clock is behind the time
-//! at which the bound was written. The cost is that a clock that was set back by less than a lease
-//! is trusted, as another node's clock would be.
+//! The bound is up to one lease in the future, and a write with such a timestamp would win against
+//! later writes on other nodes. So a node starts at the bound only if the wall clock is behind the
+//! time at which the bound was written. The cost is that a clock that was set back by less than a
+//! lease is trusted, as another node's clock would be.
 //!
-//! The bound is announced to other nodes, once it is on disk as "told-bound". If a store's record is
-//! below the bound that its peers remember, the store was rolled back. Startup does not change that
-//! record.
+//! Timestamps pass the bound while the disk cannot renew it. The bound falls when a clock that was
+//! ahead has been corrected.
+//!
+//! The highest bound so far is announced to other nodes, once it is on disk as "told-bound". If a
+//! store's record is below the bound that its peers remember, the store was rolled back.
+//!
+//! Invariant: the announced bound never falls, and a start does not raise it.
 //!
 //! ```text
 //! local: "clock-bound"          -> version 1 (u8), Unix time in microseconds i64, crc32 u32
@@ -23,7 +25,7 @@
 use bytes::Bytes;
 use ring::StoreId;
 
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
 
 const KEY: &str = "clock-bound";
@@ -39,7 +41,7 @@ const VERSION: u8 = 1;
 pub struct ClockStart {
     /// The clock issues only timestamps above this.
     pub floor_us: i64,
-    /// The clock issues no timestamp above this until the bound is renewed.
+    /// The bound on disk.
     pub bound_us: i64,
     /// The highest bound that may have been announced to peers.
     pub announced_us: i64,
@@ -83,19 +85,18 @@ pub fn peer_bound(engine: &dyn Engine, store: StoreId) -> Result<Option<i64>, En
     Ok(engine.get(Family::Local, &peer_key(store))?.and_then(|bytes| decode(&bytes)))
 }
 
-/// Writes a higher bound. The bound may be used once the commit is acknowledged.
+/// Writes a new bound.
 #[derive(Debug, Clone)]
-pub struct RaiseBound {
+pub struct RenewBound {
     /// The bound.
     pub bound_us: i64,
     /// The latest known bounds of other stores.
     pub others: Vec<(StoreId, i64)>,
 }
 
-impl Mutation for RaiseBound {
-    /// The store id under which the bound may now be announced. `None` until a peer has confirmed
-    /// the store.
-    type Answer = Option<StoreId>;
+impl Mutation for RenewBound {
+    /// The store id and the bound to announce. `None` until a peer has confirmed the store.
+    type Answer = Option<(StoreId, i64)>;
 
     fn size(&self) -> usize {
         (2 + self.others.len()) * (KEY.len() + RECORD_BYTES)
@@ -105,24 +106,24 @@ impl Mutation for RaiseBound {
         true
     }
 
-    fn run(self, view: &mut View<'_>) -> Self::Answer {
-        view.put(Family::Local, KEY, encode(self.bound_us));
+    fn run(self, txn: &mut WriteTxn<'_>) -> Self::Answer {
+        let read = |key: &str| txn.get(Family::Local, key.as_bytes()).ok();
+        // Without a record of its own, the announced bound is the one that is replaced here.
+        let announced = read(ANNOUNCED)?.or(read(KEY)?);
+        let mut announced_us = announced.and_then(|it| decode(&it)).unwrap_or(i64::MIN);
+        if txn.is_confirmed() {
+            announced_us = announced_us.max(self.bound_us);
+        }
+        txn.put(Family::Local, ANNOUNCED, encode(announced_us));
+        txn.put(Family::Local, KEY, encode(self.bound_us));
         for (store, bound_us) in self.others {
             let key = peer_key(store);
-            let kept = view.get(Family::Local, &key).ok().flatten().and_then(|it| decode(&it));
+            let kept = txn.get(Family::Local, &key).ok().flatten().and_then(|it| decode(&it));
             if kept.is_none_or(|kept| bound_us.saturating_sub(kept) >= PEER_STEP_US) {
-                view.put(Family::Local, key, encode(bound_us));
+                txn.put(Family::Local, key, encode(bound_us));
             }
         }
-        if !view.is_confirmed() {
-            return None;
-        }
-        // Peers remember the highest bound, even if the clock has been set back since.
-        let before = view.get(Family::Local, ANNOUNCED.as_bytes()).ok().flatten();
-        if before.and_then(|it| decode(&it)) < Some(self.bound_us) {
-            view.put(Family::Local, ANNOUNCED, encode(self.bound_us));
-        }
-        Some(view.store())
+        txn.is_confirmed().then(|| (txn.store(), announced_us))
     }
 }
 
@@ -136,16 +137,12 @@ fn encode(bound_us: i64) -> Bytes {
     let mut bytes = Vec::with_capacity(RECORD_BYTES);
     bytes.push(VERSION);
     bytes.extend_from_slice(&bound_us.to_be_bytes());
-    let checksum = crc32fast::hash(&bytes);
-    bytes.extend_from_slice(&checksum.to_be_bytes());
+    repair::seal(&mut bytes);
     bytes.into()
 }
 
 fn decode(bytes: &[u8]) -> Option<i64> {
-    let (content, checksum) = bytes.split_last_chunk()?;
-    if crc32fast::hash(content) != u32::from_be_bytes(*checksum) {
-        return None;
-    }
+    let content = repair::unseal(bytes).ok()?;
     let (&[VERSION], bound) = content.split_first_chunk()? else { return None };
     Some(i64::from_be_bytes(bound.try_into().ok()?))
 }
@@ -158,7 +155,7 @@ mod tests {
     use rand::{Rng, SeedableRng};
 
     use super::*;
-    use crate::clock::{Clock, HybridClock, LEASE_US, ManualClock};
+    use crate::clock::{Clock, ClockReading, HybridClock, LEASE_US, ManualClock};
     use crate::faults::Faults;
     use crate::store::commit::Committer;
     use crate::store::open_in_memory;
@@ -198,14 +195,14 @@ mod tests {
 
         fn renew(&mut self) {
             if let Some(bound_us) = self.clock.wanted_bound_us() {
-                self.committer.run(raise(bound_us)).unwrap();
-                self.clock.raise_bound(bound_us);
+                self.committer.run(renewal(bound_us)).unwrap();
+                self.clock.note_bound(bound_us);
             }
         }
     }
 
-    fn raise(bound_us: i64) -> RaiseBound {
-        RaiseBound { bound_us, others: Vec::new() }
+    fn renewal(bound_us: i64) -> RenewBound {
+        RenewBound { bound_us, others: Vec::new() }
     }
 
     fn node(wall_us: i64) -> Node {
@@ -245,15 +242,20 @@ mod tests {
     }
 
     #[test]
-    fn a_bound_lost_in_a_crash_was_never_used() {
-        let node = node(HOUR_US);
+    fn a_correction_lowers_the_bound_but_not_the_announced_one() {
+        let mut node = node(HOUR_US);
         node.pass(HOUR_US);
-        let last = (0..1_000).map(|_| node.clock.tick_us()).last().unwrap();
-        assert!(last < HOUR_US + LEASE_US, "the renewal is not on disk");
-        assert_eq!(node.clock.wanted_bound_us(), Some(2 * HOUR_US + LEASE_US));
-        node.pass(-HOUR_US - 1);
-        let node = node.crash();
-        assert!(node.clock.tick_us() > last);
+        node.renew();
+        node.pass(-HOUR_US);
+        let mut node = node.crash();
+        assert!(node.clock.tick_us() > 2 * HOUR_US);
+        node.clock.note_majority(Some(ClockReading { wall_us: HOUR_US, at: node.wall.now() }));
+        node.renew();
+        let mut node = node.crash();
+        assert_eq!(node.clock.tick_us(), HOUR_US + 1);
+        node.committer.confirm();
+        let announced = node.committer.run(renewal(HOUR_US)).unwrap();
+        assert_eq!(announced, Some((StoreId(7), 2 * HOUR_US + LEASE_US)));
     }
 
     #[test]
@@ -286,19 +288,19 @@ mod tests {
             (start.announced_us, Committer::new(opened, Faults::NONE).unwrap())
         };
         let (_, mut committer) = start();
-        assert_eq!(committer.run(raise(9_000_000)).unwrap(), Some(StoreId(7)));
+        assert_eq!(committer.run(renewal(9_000_000)).unwrap(), Some((StoreId(7), 9_000_000)));
         for _ in 0..2 {
             let (announced_us, mut committer) = start();
             assert_eq!(announced_us, 9_000_000);
             assert_eq!(
-                committer.run(raise(99_000_000)).unwrap(),
+                committer.run(renewal(99_000_000)).unwrap(),
                 None,
                 "the store is not confirmed"
             );
         }
         let (_, mut committer) = start();
         committer.confirm();
-        assert_eq!(committer.run(raise(99_000_000)).unwrap(), Some(StoreId(7)));
+        assert_eq!(committer.run(renewal(99_000_000)).unwrap(), Some((StoreId(7), 99_000_000)));
         assert_eq!(start().0, 99_000_000);
     }
 
@@ -312,13 +314,13 @@ mod tests {
         for (announced, kept) in
             [(5, 5), (PEER_STEP_US + 4, 5), (PEER_STEP_US + 5, PEER_STEP_US + 5)]
         {
-            committer.run(RaiseBound { bound_us: 1, others: vec![(peer, announced)] }).unwrap();
+            committer.run(RenewBound { bound_us: 1, others: vec![(peer, announced)] }).unwrap();
             assert_eq!(peer_bound(engine.as_ref(), peer), Ok(Some(kept)));
         }
         assert_eq!(peer_bound(engine.as_ref(), StoreId(10)), Ok(None));
     }
 
-    /// Mixes ticks, wall clock jumps in both directions, late or lost renewals, and crashes.
+    /// Mixes ticks, clock jumps in both directions, late renewals, and crashes after a renewal.
     #[test]
     fn times_rise_unless_a_start_finds_the_wall_clock_set_back_by_less_than_a_lease() {
         for seed in 0..200 {
@@ -328,6 +330,7 @@ mod tests {
             for _ in 0..300 {
                 match random.next_u32() % 16 {
                     0 => {
+                        node.renew();
                         node = node.crash();
                         let wall_us = node.wall.wall_us();
                         if last < wall_us + LEASE_US {
@@ -336,12 +339,6 @@ mod tests {
                     }
                     1 => node.pass(i64::from(random.next_u32()) - i64::from(random.next_u32())),
                     2..5 => node.renew(),
-                    5 => {
-                        // The bound reaches the disk, but the clock is not updated.
-                        if let Some(bound_us) = node.clock.wanted_bound_us() {
-                            node.committer.run(raise(bound_us)).unwrap();
-                        }
-                    }
                     _ => {
                         node.pass(i64::from(random.next_u32() % 1_000_000));
                         let next = node.clock.tick_us();

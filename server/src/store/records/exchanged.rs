@@ -18,7 +18,7 @@ use bytes::{Buf, BufMut, Bytes};
 use ring::{HostId, StoreId};
 use schema::{KeyRange, Order, TableEpoch};
 
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::{Engine, EngineError, Family};
 
 const PREFIX: &[u8] = b"exchanged-with/";
@@ -61,12 +61,12 @@ impl Mutation for NoteExchangeTimes {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        let store = view.store();
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        let store = txn.store();
         for (table_epoch, host, time) in self.0 {
             match time {
-                Some(time) => view.put(Family::Local, key(table_epoch, host), note(store, time)),
-                None => view.delete(Family::Local, key(table_epoch, host)),
+                Some(time) => txn.put(Family::Local, key(table_epoch, host), note(store, time)),
+                None => txn.delete(Family::Local, key(table_epoch, host)),
             }
         }
     }

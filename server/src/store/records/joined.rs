@@ -7,7 +7,7 @@
 //! local: "joined" -> version 1 (u8)
 //! ```
 
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::{Engine, EngineError, Family};
 
 const KEY: &[u8] = b"joined";
@@ -36,7 +36,7 @@ impl Mutation for NoteJoined {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        view.put(Family::Local, KEY, vec![VERSION]);
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        txn.put(Family::Local, KEY, vec![VERSION]);
     }
 }

@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use ring::{HostId, PlaceReport};
 
-use crate::store::commit::View;
-use crate::store::engine::{Engine, EngineError, Family};
+use crate::store::commit::WriteTxn;
+use crate::store::engine::{Batch, Engine, EngineError, Family};
 
 const KEY: &str = "peer-places/1";
 
@@ -24,6 +24,10 @@ pub struct PeerPlaces(Mutex<BTreeMap<HostId, PlaceReport>>);
 impl PeerPlaces {
     pub(in crate::store) fn load(engine: &dyn Engine) -> Result<Self, EngineError> {
         Ok(Self(Mutex::new(super::read(engine, KEY)?.unwrap_or_default())))
+    }
+
+    pub(in crate::store) fn forget(batch: &mut Batch) {
+        batch.delete(Family::Local, KEY);
     }
 
     /// Returns the latest place of a peer.
@@ -57,22 +61,22 @@ impl PeerPlaces {
     }
 
     /// Stores all places.
-    pub fn stage(&self, view: &mut View<'_>) {
+    pub fn stage(&self, txn: &mut WriteTxn<'_>) {
         let record = super::encode(&*self.0.lock());
-        view.put(Family::Local, KEY, record);
+        txn.put(Family::Local, KEY, record);
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use ring::{Place, RunId};
+    use ring::{RunId, RunPosition};
 
     use super::*;
 
     #[test]
     fn another_run_replaces_only_the_place_that_it_has_checked() {
         let at = |run, sequence| PlaceReport {
-            place: Place { run: RunId(run), sequence },
+            place: RunPosition { run: RunId(run), sequence },
             generation: 0,
             time_us: 0,
         };

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use ring::StoreId;
 
 use super::suspect_ranges;
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::{Batch, Engine, EngineError, Family};
 
 const KEY: &[u8] = b"exchanged";
@@ -41,10 +41,10 @@ impl Mutation for NoteRecovered {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        if view.store() == self.0 {
-            view.put(Family::Local, KEY, encode(self.0));
-            suspect_ranges::forget(view);
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        if txn.store() == self.0 {
+            txn.put(Family::Local, KEY, encode(self.0));
+            suspect_ranges::forget(txn);
         }
     }
 }

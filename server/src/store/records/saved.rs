@@ -12,7 +12,7 @@ use ring::{HostId, StoreId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::store::commit::{Mutation, View};
+use crate::store::commit::{Mutation, WriteTxn};
 use crate::store::engine::{Batch, Durability, Engine, Family};
 
 const JOURNAL: &[u8] = b"journal/1";
@@ -58,8 +58,8 @@ impl Mutation for PassProgress {
         true
     }
 
-    fn run(self, view: &mut View<'_>) {
-        view.put(Family::Local, PASS, encode(&self));
+    fn run(self, txn: &mut WriteTxn<'_>) {
+        txn.put(Family::Local, PASS, encode(&self));
     }
 }
 

@@ -16,7 +16,7 @@
 use bytes::Bytes;
 use schema::KeyRange;
 
-use crate::store::commit::View;
+use crate::store::commit::WriteTxn;
 use crate::store::engine::{Batch, Durability, Engine, EngineError, Family};
 
 const KEY: &str = "unearthed";
@@ -35,8 +35,8 @@ pub fn suspect_ranges(engine: &dyn Engine) -> Result<Vec<KeyRange>, EngineError>
 }
 
 /// Deletes all recorded ranges.
-pub fn forget(view: &mut View<'_>) {
-    view.delete(Family::Local, KEY);
+pub fn forget(txn: &mut WriteTxn<'_>) {
+    txn.delete(Family::Local, KEY);
 }
 
 /// Adds these ranges to those already recorded.

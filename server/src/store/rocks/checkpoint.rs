@@ -43,9 +43,9 @@ impl RocksEngine {
     pub(super) fn link_into(&self, folder: &Path) -> Result<(), EngineError> {
         self.room()?;
         self.check_links(folder)?;
-        // The commit loop waits with an ingestion, so the long flush comes before the lock.
+        // The lock keeps files from being ingested, so the long flush comes before it.
         self.flush()?;
-        let _turn = self.checkpoint_or_ingestion.lock();
+        let _turn = self.checkpoint_or_ingestion.write();
         let copied = Checkpoint::new(&self.db).and_then(|it| it.create_checkpoint(folder));
         // An unwritable target directory does not mean that the store is corrupt.
         copied.map_err(|error| EngineError::Io {

@@ -87,8 +87,8 @@ impl RocksEngine {
     }
 
     /// See [`Engine::ingest`].
-    pub(super) fn ingest_table(&self, file: &SortedFile) -> Result<(), EngineError> {
-        let _turn = self.checkpoint_or_ingestion.lock();
+    pub(super) fn ingest_table(&self, file: &SortedFile) -> Result<bool, EngineError> {
+        let Some(_turn) = self.checkpoint_or_ingestion.try_read() else { return Ok(false) };
         let _paused = self.pause_commits();
         self.check_log()?;
         let mut how = IngestExternalFileOptions::default();
@@ -103,7 +103,8 @@ impl RocksEngine {
         })?;
         self.note_synced(&self.log());
         // The watermark must cover the manifest's record of the file.
-        self.log().watermark.raise(0)
+        self.log().watermark.raise(0)?;
+        Ok(true)
     }
 
     fn count_ingestion(&self) -> Result<(), EngineError> {
@@ -151,6 +152,19 @@ mod tests {
         assert_eq!(synced, engine.sequence());
         drop(engine);
         assert_eq!(open().sequence(), synced);
+    }
+
+    #[test]
+    fn a_file_is_refused_during_a_checkpoint_and_ingested_afterwards() {
+        let folder = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(folder.path(), RocksOptions::default()).unwrap();
+        let mut rows = [(&b"key"[..], &b"row"[..])].into_iter();
+        let file = engine.write_sorted(Family::Derived, KeyRange::all(), &mut rows).unwrap();
+        let is_stored = || engine.get(Family::Derived, b"key").unwrap().is_some();
+        let checkpoint = engine.checkpoint_or_ingestion.write();
+        assert!(!engine.ingest(&file).unwrap() && !is_stored());
+        drop(checkpoint);
+        assert!(engine.ingest(&file).unwrap() && is_stored());
     }
 
     #[test]

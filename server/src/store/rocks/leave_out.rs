@@ -124,13 +124,18 @@ fn adopt_if_ingested(
 
 /// Whether the properties at the end of an `SSTable` say that it was written for an ingestion.
 pub(super) fn is_ingested(table: &Path) -> Result<bool, EngineError> {
+    tail_contains(table, PROPERTIES_BYTES_MAX, INGESTED)
+}
+
+/// Whether `text` occurs in the last `bytes` of an `SSTable`.
+pub(super) fn tail_contains(table: &Path, bytes: u64, text: &[u8]) -> Result<bool, EngineError> {
     let read_tail = || {
         let (mut file, mut tail) = (fs::File::open(table)?, Vec::new());
-        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(PROPERTIES_BYTES_MAX)))?;
+        file.seek(SeekFrom::Start(file.metadata()?.len().saturating_sub(bytes)))?;
         file.read_to_end(&mut tail).map(|_| tail)
     };
     let tail = read_tail().map_err(|error| failed(&error, table))?;
-    Ok(tail.windows(INGESTED.len()).any(|window| window == INGESTED))
+    Ok(tail.windows(text.len()).any(|window| window == text))
 }
 
 /// Creates one `SSTable` for each family.
@@ -154,7 +159,7 @@ fn next_number(rows: &Path) -> Result<u64, EngineError> {
 }
 
 /// The file number of an `SSTable` or WAL file.
-fn number_of(path: &Path) -> Option<u64> {
+pub(super) fn number_of(path: &Path) -> Option<u64> {
     let is_numbered = path.extension().is_some_and(|found| found == "sst" || found == "log");
     path.file_stem().filter(|_| is_numbered)?.to_str()?.parse().ok()
 }

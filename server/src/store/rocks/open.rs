@@ -13,7 +13,9 @@ use rocksdb::{
     LogLevel, Options, WriteBufferManager,
 };
 
-use super::{RocksOptions, ingest, leave_out, partition_filter, read_error, table_format};
+use super::{
+    RocksOptions, dictionary, ingest, leave_out, partition_filter, read_error, table_format,
+};
 use crate::store::engine::{EngineError, Family};
 use crate::store::merge::{MergeCounters, OPERATOR};
 use crate::store::watermark::Watermark;
@@ -23,6 +25,9 @@ use crate::store::watermark::Watermark;
 pub(super) enum ReplayMode {
     /// Accepts a torn tail. Other damage is an error.
     Strict,
+    /// Like [`ReplayMode::Strict`], but no file is preallocated. With `keeps_log`, the replayed
+    /// records are not flushed.
+    LowSpace { keeps_log: bool },
     /// Read-only. Replays the records before the first damage.
     UpToDamage,
     /// Like [`ReplayMode::Salvage`], but read-only.
@@ -37,6 +42,12 @@ pub(super) enum ReplayMode {
     Salvage,
 }
 
+impl ReplayMode {
+    fn is_strict(self) -> bool {
+        matches!(self, Self::Strict | Self::LowSpace { .. })
+    }
+}
+
 /// Opens the database in `path`, even if its WAL is damaged.
 ///
 /// # Errors
@@ -46,8 +57,9 @@ pub(super) fn open(
     options: &RocksOptions,
     merges: &Arc<MergeCounters>,
     watermark: &mut Watermark,
+    mode: ReplayMode,
 ) -> Result<DB, EngineError> {
-    match open_db(path, options, merges, ReplayMode::Strict) {
+    match open_db(path, options, merges, mode) {
         Err(error) if error.kind() == ErrorKind::Corruption => {
             open_with_damaged_log(path, options, merges, watermark, &error)
         }
@@ -105,6 +117,11 @@ pub(super) fn open_db(
         cache.clone(),
     );
     let mut whole = assign(Options::default(), partition_filter::TOTAL_ORDER_BY_DEFAULT);
+    if let ReplayMode::LowSpace { keeps_log } = reading {
+        // A preallocation that fails can still take all free space.
+        let low_space = format!("allow_fallocate=false;avoid_flush_during_recovery={keeps_log}");
+        whole = assign(whole, &low_space);
+    }
     whole.set_write_buffer_manager(&memtables);
     set_log(&mut whole, options, reading);
     set_db_options(&mut whole, options);
@@ -115,12 +132,25 @@ pub(super) fn open_db(
         whole.set_paranoid_checks(false);
         whole.set_skip_stats_update_on_db_open(true);
     }
-    let is_read_only = !matches!(reading, ReplayMode::Strict | ReplayMode::Salvage);
+    let is_read_only = !reading.is_strict() && reading != ReplayMode::Salvage;
+    let pins_dictionaries = match reading {
+        ReplayMode::Strict | ReplayMode::LowSpace { .. } => {
+            dictionary::can_pin(path, options.cache_bytes, options.open_files_max)
+        }
+        // These readers keep few files open, and load no filters.
+        ReplayMode::DirectReadOnly | ReplayMode::IncompleteReadOnly => true,
+        // A damaged dictionary must not keep the database from opening.
+        ReplayMode::UpToDamage | ReplayMode::SalvageReadOnly | ReplayMode::Salvage => false,
+    };
     let families = families_to_open(path, is_read_only).into_iter().map(|name| {
         let family = Family::ALL.into_iter().find(|family| family.name() == name);
         // A family of another release is left alone, so it gets the options of a small one.
         let mut own = family_options(family.unwrap_or(Family::Local), options, &cache, reading);
         if family == Some(Family::Rows) {
+            own = assign(own, dictionary::OPTIONS);
+            if pins_dictionaries {
+                own = assign(own, dictionary::PINNED);
+            }
             set_merge(&mut own, merges);
             partition_filter::enable(&mut own);
         }
@@ -155,7 +185,9 @@ fn set_log(whole: &mut Options, options: &RocksOptions, reading: ReplayMode) {
     // RocksDB crashes if a database with WAL tracking is opened read-only without it.
     whole.set_track_and_verify_wals_in_manifest(reading != ReplayMode::Salvage);
     whole.set_wal_recovery_mode(match reading {
-        ReplayMode::Strict => DBRecoveryMode::TolerateCorruptedTailRecords,
+        ReplayMode::Strict | ReplayMode::LowSpace { .. } => {
+            DBRecoveryMode::TolerateCorruptedTailRecords
+        }
         ReplayMode::UpToDamage => DBRecoveryMode::PointInTime,
         ReplayMode::Salvage
         | ReplayMode::SalvageReadOnly
@@ -186,6 +218,8 @@ fn log_line(level: LogLevel, line: &str) {
         LogLevel::Error | LogLevel::Fatal => tracing::error!(target: "rocksdb", "{line}"),
         // RocksDB writes this line for every ingested file.
         LogLevel::Warn if line.contains("Tail prefetch size") => {}
+        // The reader gets this error too, and it may be a mere cache miss.
+        LogLevel::Warn if line.contains("from compression dictionary block") => {}
         LogLevel::Warn => tracing::info!(target: "rocksdb", "{line}"),
         LogLevel::Debug | LogLevel::Info | LogLevel::Header => {}
     }
@@ -200,7 +234,7 @@ fn family_options(
     // A log is only scanned, and is removed before strong compression would pay off.
     let is_log = matches!(family, Family::Changes | Family::Journal);
     // A damaged filter keeps its `SSTable` from opening, and salvages and restores only scan.
-    let mut blocks = table_format::block_options(!is_log && reading == ReplayMode::Strict);
+    let mut blocks = table_format::block_options(!is_log && reading.is_strict());
     blocks.set_block_cache(cache);
     let mut own = Options::default();
     own.set_block_based_table_factory(&blocks);

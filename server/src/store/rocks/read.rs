@@ -3,6 +3,7 @@
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
+use rocksdb::perf::{PerfContext, PerfMetric};
 use rocksdb::{DBRawIterator, ReadOptions, ReadTier};
 use schema::{KeyRange, Order};
 
@@ -15,6 +16,11 @@ pub(super) const GETS_PER_SEEK: usize = 16;
 
 /// The seek for a vacant span gives up after this many deleted keys, because commits wait for it.
 const DELETED_KEYS_MAX: u64 = 64;
+
+thread_local! {
+    /// RocksDB's counters for this thread, which are on by default.
+    static COUNTERS: PerfContext = PerfContext::default();
+}
 
 /// The keys of an engine at one point in time.
 pub(super) struct RocksSnapshot<'a> {
@@ -130,6 +136,10 @@ impl<'a> RocksSnapshot<'a> {
 impl RowSnapshot for RocksSnapshot<'_> {
     fn sequence(&self) -> u64 {
         self.snapshot.sequence()
+    }
+
+    fn skipped_keys(&self) -> u64 {
+        COUNTERS.with(|counters| counters.metric(PerfMetric::InternalDeleteSkippedCount))
     }
 
     fn scan_derived(

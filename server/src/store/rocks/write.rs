@@ -18,9 +18,7 @@ use super::read::options_for;
 use super::room::{free_bytes, is_out_of_room};
 use crate::clock::Stopwatch;
 use crate::faults::Fault;
-use crate::store::engine::{
-    Batch, Durability, Engine as _, EngineError, EngineStats, Family, StoreOp, Tier,
-};
+use crate::store::engine::{Batch, Durability, Engine as _, EngineError, Family, StoreOp, Tier};
 use crate::store::watermark::Watermark;
 
 /// A batch of only range deletions frees space, so the floor is divided by this for such a batch.
@@ -36,7 +34,6 @@ pub(super) struct Log {
     refusals: u64,
     /// How many of these refusals came before a write that has succeeded.
     refusals_overcome: u64,
-    pub(super) stats: EngineStats,
 }
 
 impl RocksEngine {
@@ -48,7 +45,11 @@ impl RocksEngine {
         let refusals = self.check_log()?;
         let removed = batch.removed().count();
         let part = if removed == batch.len() { REMOVAL_DIVISOR } else { 1 };
-        self.room_for(batch.bytes(), self.options.floor_bytes / part)?;
+        if let Err(shortage) = self.room_for(batch.bytes(), self.options.floor_bytes / part)
+            && !self.start_records.as_ref().is_some_and(|records| records.admit(batch))
+        {
+            return Err(shortage);
+        }
         let mut how = WriteOptions::default();
         how.set_sync(is_synced);
         if self.options.faults.on(Fault::InsertHint) {
@@ -74,8 +75,11 @@ impl RocksEngine {
         if removed > 0 {
             self.reclaimed.note_removed();
         }
-        log.stats.commits += 1;
-        log.stats.log_bytes += batch.bytes() as u64;
+        let mut stats = self.written.lock();
+        stats.commits += 1;
+        stats.log_bytes += batch.bytes() as u64;
+        stats.log_syncs += u64::from(is_synced);
+        drop(stats);
         self.merges.note_unreadable(batch.unreadable());
         if is_synced {
             self.sync_times.note(stopwatch.elapsed());
@@ -91,6 +95,7 @@ impl RocksEngine {
         let mut log = self.log();
         log.check()?;
         self.db.flush_wal(true).map_err(|error| self.noted(log.fail(&error)))?;
+        self.written.lock().log_syncs += 1;
         self.note_synced(&log);
         log.synced_up_to(self.sequence())
     }
@@ -211,7 +216,6 @@ impl Log {
             failure: None,
             refusals: 0,
             refusals_overcome: 0,
-            stats: EngineStats::default(),
         }
     }
 
@@ -236,7 +240,6 @@ impl Log {
     }
 
     fn synced_up_to(&mut self, sequence: u64) -> Result<(), EngineError> {
-        self.stats.log_syncs += 1;
         // The last sequence numbers may be those of a refused batch, which a restart does not find.
         let sequence = if self.is_refusing() { 0 } else { sequence };
         self.watermark.raise(sequence).inspect_err(|error| {

@@ -2,7 +2,7 @@ use std::sync::Arc;
 
 use super::*;
 use crate::store::engine::Durability;
-use crate::store::identity::{IdentityError, declare_rollback};
+use crate::store::identity::{IdentityError, OldRows, declare_rollback};
 use crate::store::simulated::MemoryDisk;
 use crate::store::{OpenError, open_in_memory};
 
@@ -28,6 +28,7 @@ impl Started {
         let mut batch = Batch::default();
         batch.put(Family::Local, CURRENT, records::encode(&*self.runs.current.lock()));
         self.engine.commit(&batch, durability).unwrap();
+        self.runs.note_stored(self.runs.current.lock().time_us);
         self.runs.report(self.engine.as_ref())
     }
 
@@ -83,6 +84,19 @@ fn the_age_of_a_copy_outlasts_later_starts_and_clocks_that_go_back() {
 }
 
 #[test]
+fn a_downtime_is_reported_only_after_it_is_stored() {
+    let disk = MemoryDisk::new();
+    Started::on(&disk, 1).save_at(1_000);
+    let returned = Started::on(&disk, 2);
+    returned.runs.advance(900_000 * 1_000_000);
+    assert!(returned.runs.is_report_behind());
+    let early = returned.runs.report(returned.engine.as_ref());
+    let copy = Started::on(&disk.copy(), 3);
+    assert_eq!(copy.runs.gap_before(&early).as_secs(), 60);
+    assert_eq!(copy.runs.gap_before(&returned.save_at(900_000)).as_secs(), 899_000);
+}
+
+#[test]
 fn failed_starts_never_evict_the_last_run_with_a_time() {
     let (mut earlier, timed) =
         (EarlierRuns::default(), Run { times_us: Some((1, 2)), ..Run::default() });
@@ -107,10 +121,10 @@ fn a_refused_copy_opens_only_if_its_old_rows_are_accepted() {
     let run = Started::on(&disk, 1);
     run.runs.refuse();
     let lost = PlaceReport { time_us: i64::MAX, ..run.save_at(1) };
-    declare_rollback(&disk, false).unwrap();
+    declare_rollback(&disk, OldRows::Refuse).unwrap();
     let refusal = open_in_memory(&disk, &mut || 2).err();
-    assert_eq!(refusal, Some(OpenError::Identity(IdentityError::PredatesPurge)));
-    declare_rollback(&disk, true).unwrap();
+    assert!(matches!(refusal, Some(OpenError::Identity(IdentityError::PredatesPurge { .. }))));
+    declare_rollback(&disk, OldRows::Keep).unwrap();
     for id in [3, 4] {
         assert_eq!(Started::on(&disk, id).runs.gap_before(&lost), Duration::ZERO);
     }

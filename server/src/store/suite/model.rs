@@ -189,7 +189,10 @@ impl Model {
         Box::new(move |engine| {
             let mut rows = rows.iter().map(|(key, value)| (&key[..], &value[..]));
             let file = engine.write_sorted(family, TableEpoch::range_of_table(table), &mut rows);
-            engine.ingest(&file.unwrap()).unwrap();
+            let file = file.unwrap();
+            while !engine.ingest(&file).unwrap() {
+                thread::sleep(std::time::Duration::from_millis(1));
+            }
         })
     }
 

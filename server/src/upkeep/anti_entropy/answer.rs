@@ -81,7 +81,8 @@ impl AntiEntropy {
         if wait.is_stale(created_us, now_us, self.options.age_max) {
             return Err(Refusal::Stale { age_us: now_us.saturating_sub(created_us) });
         }
-        if self.fence.is_unasked() { Err(Refusal::NotReady) } else { Ok(()) }
+        let is_in_doubt = self.fence.is_unasked() || self.replica.may_predate_purge();
+        if is_in_doubt { Err(Refusal::NotReady) } else { Ok(()) }
     }
 }
 

@@ -118,7 +118,10 @@ impl<'a> Recovery<'a> {
         // The metadata in a rolled-back directory may be older than its tables.
         let is_registered =
             snapshot.member(me).is_some_and(|member| member.store == store_identity.store);
-        if !is_registered || !self.has_heard_of_all(&snapshot) {
+        if !is_registered
+            || !self.has_heard_of_all(&snapshot)
+            || self.service.replica.may_predate_purge()
+        {
             return false;
         }
         if self.store != Some(store_identity.store) {
@@ -169,6 +172,9 @@ impl<'a> Recovery<'a> {
     }
 
     async fn lower_fence(&self, store: StoreId) -> bool {
+        if self.service.replica.may_predate_purge() {
+            return false;
+        }
         if let Err(error) = self.service.fence.lower(store).await {
             tracing::warn!(%error, "could not record that recovery is complete, will retry");
         }

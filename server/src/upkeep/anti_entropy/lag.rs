@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -170,7 +169,7 @@ impl AntiEntropy {
         counted.extend(peer);
         if awaited.all(|it| counted.contains(it)) {
             counted.clear();
-            self.counters.rounds.fetch_add(1, Ordering::Relaxed);
+            self.counters.rounds.increment();
         }
     }
 }

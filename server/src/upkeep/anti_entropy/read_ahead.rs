@@ -9,7 +9,7 @@
 
 use repair::compare::Span;
 
-use super::spans::{key_of, place_of};
+use super::spans::{key_of, prefix_of};
 
 /// The most pages in flight.
 const PAGES_MAX: usize = 8;
@@ -38,7 +38,7 @@ impl ReadAhead {
         }
         let mut end = self.unasked.end.clone();
         if self.width > 0 {
-            end = end.min(key_of(place_of(&self.unasked.start).saturating_add(self.width)));
+            end = end.min(key_of(prefix_of(&self.unasked.start).saturating_add(self.width)));
         }
         Some(std::mem::replace(&mut self.unasked.start, end.clone())..end)
     }
@@ -46,7 +46,7 @@ impl ReadAhead {
     /// Records the response to the first slice in flight: `bytes` of rows, without those in `rest`.
     /// Returns what must be received before the other slices.
     pub(super) fn note(&mut self, asked: &Span, rest: Span, bytes: usize) -> Option<Span> {
-        let width = place_of(&rest.start) - place_of(&asked.start);
+        let width = prefix_of(&rest.start) - prefix_of(&asked.start);
         self.window = (self.window + 1).min(PAGES_MAX);
         if rest.is_empty() {
             if bytes <= self.page_bytes / 3 {

@@ -6,7 +6,6 @@
 //! the known place. Release 0.1.4 ignores these bytes, and sends none.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 use repair::compare::{ExchangeStats, Header, Mode, Reply, Request};
 use repair::journal::Position;
@@ -129,8 +128,8 @@ impl Session<'_> {
         let request = PeerRequest::Compare { created_us: self.service.clock.wall_us() };
         let call = Call::new(request, body, PeerAnswer::Exchanged { is_fenced: false }, Some);
         let PeerReply { answer, body, .. } = self.send(call).await?;
-        self.service.counters.bytes_sent.fetch_add(sent, Relaxed);
-        self.service.counters.bytes_received.fetch_add(body.len() as u64, Relaxed);
+        self.service.counters.bytes_sent.add(sent);
+        self.service.counters.bytes_received.add(body.len() as u64);
         self.outcome.sent += sent;
         self.outcome.received += body.len() as u64;
         let PeerAnswer::Exchanged { is_fenced } = answer else {
@@ -178,9 +177,9 @@ impl Session<'_> {
     pub(super) fn count(&mut self, key: &[u8], found: ExchangeStats) {
         self.outcome.add_found(found);
         let AntiEntropy { counters, fence, history, .. } = self.service;
-        counters.differences.fetch_add(found.differences, Relaxed);
-        counters.rows_received.fetch_add(found.pulled, Relaxed);
-        counters.rows_sent.fetch_add(found.pushed, Relaxed);
+        counters.differences.add(found.differences);
+        counters.rows_received.add(found.pulled);
+        counters.rows_sent.add(found.pushed);
         if (self.mode == Mode::Repair || fence.is_up())
             && let Some(table_epoch) = TableEpoch::of_key(key)
         {
@@ -195,8 +194,8 @@ impl Session<'_> {
 
     /// Ends the session.
     pub(super) fn end(self, result: Result<(), SessionFailure>) -> SessionOutcome {
-        self.service.counters.exchanges.fetch_add(1, Relaxed);
-        self.service.counters.failures.fetch_add(result.is_err().into(), Relaxed);
+        self.service.counters.exchanges.increment();
+        self.service.counters.failures.add(result.is_err().into());
         SessionOutcome { failure: result.err(), ..self.outcome }
     }
 

@@ -1,7 +1,8 @@
 //! Converts between ring partitions and the spans of keys that anti-entropy compares.
 //!
-//! A *place* is the number in a row key's first 16 bytes: the table id, the table epoch and the
-//! token. The span of a ring partition begins and ends at a place, so adjacent ones share a bound.
+//! A *key prefix* is the number in a row key's first 16 bytes: the table id, the table epoch and
+//! the token. The span of a ring partition begins and ends at a prefix, so adjacent ones share a
+//! bound.
 
 use std::ops::RangeInclusive;
 
@@ -15,8 +16,8 @@ use super::shared_ranges::SharedRanges;
 /// Returns the span of a table's rows with these tokens.
 pub fn span_of(table_epoch: TableEpoch, tokens: &RangeInclusive<Token>) -> Span {
     let table = u128::from(table_epoch.table) << 96 | u128::from(table_epoch.epoch) << 64;
-    let place = |token: &Token| table | u128::from(token.value().abs_diff(i64::MIN));
-    key_of(place(tokens.start()))..key_of(place(tokens.end()).saturating_add(1))
+    let prefix = |token: &Token| table | u128::from(token.value().abs_diff(i64::MIN));
+    key_of(prefix(tokens.start()))..key_of(prefix(tokens.end()).saturating_add(1))
 }
 
 /// Returns the spans of `shares`. Adjacent ring partitions have one span.
@@ -44,7 +45,7 @@ pub(super) fn parts_where(
     let Some(table_epoch) = TableEpoch::of_key(&span.start) else { return Vec::new() };
     let Some(placement) = placement_of(snapshot, table_epoch) else { return Vec::new() };
     let (ring, partitions) = (snapshot.ring.partitions(), partitions_of(snapshot, span));
-    let is_in_table = place_of(&span.end) >> 64 == place_of(&span.start) >> 64;
+    let is_in_table = prefix_of(&span.end) >> 64 == prefix_of(&span.start) >> 64;
     if is_in_table && !span.is_empty() && partitions.clone().all(|it| is_wanted(placement, it)) {
         return vec![span.clone()];
     }
@@ -64,11 +65,12 @@ pub(super) fn partitions_of(
     span: &Span,
 ) -> impl Iterator<Item = PartitionId> + Clone + use<> {
     let ring = snapshot.ring.partitions();
-    let is_at_place = span.end.len() <= size_of::<u128>();
-    let (first, last) = (place_of(&span.start), place_of(&span.end));
-    let last = last.saturating_sub(is_at_place.into()).min(first | u128::from(u64::MAX));
-    let number = |place: u128| {
-        let token = RowKey::token_of(&place.to_be_bytes()).expect("a place ends with a token");
+    let is_at_prefix = span.end.len() <= size_of::<u128>();
+    let first = prefix_of(&span.start);
+    let last = prefix_of(&span.end);
+    let last = last.saturating_sub(is_at_prefix.into()).min(first | u128::from(u64::MAX));
+    let number = |prefix: u128| {
+        let token = RowKey::token_of(&prefix.to_be_bytes()).expect("a prefix ends with a token");
         ring.partition_of(token).number()
     };
     (number(first)..=number(last)).filter_map(move |number| ring.numbered(number))
@@ -81,12 +83,13 @@ pub(super) fn placement_of(snapshot: &Snapshot, table_epoch: TableEpoch) -> Opti
     (table.epoch == table_epoch.epoch).then_some(entry.placement.as_ref())
 }
 
-pub(super) fn place_of(key: &[u8]) -> u128 {
-    let (mut place, len) = ([0; size_of::<u128>()], key.len().min(size_of::<u128>()));
-    place[..len].copy_from_slice(&key[..len]);
-    u128::from_be_bytes(place)
+pub(super) fn prefix_of(key: &[u8]) -> u128 {
+    let mut prefix = [0; size_of::<u128>()];
+    let len = key.len().min(size_of::<u128>());
+    prefix[..len].copy_from_slice(&key[..len]);
+    u128::from_be_bytes(prefix)
 }
 
-pub(super) fn key_of(place: u128) -> Bytes {
-    Bytes::copy_from_slice(&place.to_be_bytes())
+pub(super) fn key_of(prefix: u128) -> Bytes {
+    Bytes::copy_from_slice(&prefix.to_be_bytes())
 }

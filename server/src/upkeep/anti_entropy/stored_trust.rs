@@ -4,6 +4,7 @@
 //! leaves more records unverified. Records are removed in one batch with the trust that allows it.
 
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use repair::compare::span_of_key;
@@ -31,11 +32,21 @@ const REMOVAL_PAUSE: (Duration, Duration) = (Duration::from_secs(10), Duration::
 const STORE_DIVISOR: u64 = 20;
 pub(super) const LIMIT_BYTES_MIN: u64 = 1 << 30;
 
+/// It is at most one part in this many of the space that the journal could fill. The rest is for the
+/// reserve, the WAL, and removed records that await a compaction.
+const SPACE_DIVISOR: u64 = 8;
+
 /// One read ends after this many bytes of records. A full disk leaves the journal as much.
 const READ_BYTES: u64 = 2 << 20;
 
 /// The files of this many bytes of removed records are deleted without waiting for a compaction.
 const FILE_BYTES_MIN: u64 = 16 << 20;
+
+/// Fewer bytes of records are worth neither an early removal nor a compaction.
+const GAIN_BYTES_MIN: u64 = 64 << 10;
+
+/// Removed records are compacted if they take this many times the space of the kept ones.
+const REMOVED_PER_KEPT: u64 = 4;
 
 /// The state of the journal that is on disk.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,10 +92,16 @@ impl AntiEntropy {
         let interval = self.options.interval;
         let removal_pause = (interval * 3).clamp(REMOVAL_PAUSE.0, REMOVAL_PAUSE.1);
         let (mut old_end, mut removed_at) = (self.journal(|it| it.numbers().end), self.clock.now());
+        // The first wait needs the limit. The loop reports an error.
+        _ = self.limit_bytes(0);
         loop {
-            tokio::time::sleep(interval.clamp(SAVE_PAUSE.0, SAVE_PAUSE.1)).await;
+            let pause = interval.clamp(SAVE_PAUSE.0, SAVE_PAUSE.1);
+            let end_before = self.journal(|journal| journal.numbers().end);
+            _ = tokio::time::timeout(pause, self.wait_for_growth()).await;
             self.seal();
-            self.follow();
+            if self.follow().is_some_and(|snapshot| snapshot.value.members.len() == 1) {
+                self.drop_if_idle(end_before);
+            }
             if self.clock.now() >= removed_at + removal_pause {
                 self.journal(|journal| journal.drop_verified(old_end));
                 (old_end, removed_at) = (self.journal(|it| it.numbers().end), self.clock.now());
@@ -93,24 +110,68 @@ impl AntiEntropy {
                 tracing::warn!(%error, "could not shorten the journal, will retry");
             }
             self.save_trust().await;
+            self.compact_removed();
         }
+    }
+
+    /// Drops the records of a lone node, which has no comparison to wait for, if they still end at
+    /// `end`.
+    fn drop_if_idle(&self, end: u64) {
+        let kept = self.journal(|journal| journal.numbers());
+        let is_idle = kept.end == end && !kept.is_empty();
+        if is_idle && self.bytes_from(kept.start).is_ok_and(|bytes| bytes >= GAIN_BYTES_MIN) {
+            self.journal(|journal| journal.drop_verified(end));
+        }
+    }
+
+    /// Frees the space of the removed records, unless enough new ones arrive to cause compactions.
+    fn compact_removed(&self) {
+        let first = self.trust.saved.lock().first;
+        let range = journal::range_of(&(0..first));
+        let removed = self.replica.engine().maintenance().bytes_of(Family::Journal, &range);
+        if removed >= GAIN_BYTES_MIN
+            && self.bytes_from(first).is_ok_and(|kept| kept <= removed / REMOVED_PER_KEPT)
+        {
+            self.replica.garbage().add_emptied(Family::Journal, range);
+        }
+    }
+
+    fn bytes_from(&self, first: u64) -> Result<u64, EngineError> {
+        self.replica.commits().journal().bytes_from(self.replica.engine().as_ref(), first)
+    }
+
+    /// Waits until the journal has grown by a quarter of its limit. On a small disk, that can take
+    /// far less time than the pause between two saves.
+    async fn wait_for_growth(&self) {
+        let end = || self.journal(|journal| journal.numbers().end);
+        let before = end();
+        let mut grown = self.trust.grown.subscribe();
+        while grown.changed().await.is_ok() && !self.fills_quarter(end().saturating_sub(before)) {}
+    }
+
+    /// Updates and returns the limit of a journal that has `bytes` now.
+    fn limit_bytes(&self, bytes: u64) -> Result<u64, EngineError> {
+        let engine = self.replica.engine();
+        if engine.room().is_err() {
+            let usual = self.trust.limit_bytes.load(Ordering::Relaxed);
+            return Ok(usual.min(READ_BYTES.max(bytes / 2)));
+        }
+        let space = engine.maintenance().space()?;
+        let wanted = LIMIT_BYTES_MIN.max(space.used_bytes / STORE_DIVISOR);
+        let affordable = READ_BYTES.max(space.free_bytes.saturating_add(bytes) / SPACE_DIVISOR);
+        let limit = self.options.journal_bytes.unwrap_or(wanted.min(affordable));
+        self.trust.limit_bytes.store(limit, Ordering::Relaxed);
+        Ok(limit)
     }
 
     /// Drops the oldest records beyond the limit. A full disk halves the journal with each call.
     pub(super) async fn drop_excess(&self) -> Result<(), EngineError> {
-        let (engine, records) = (self.replica.engine().as_ref(), self.replica.commits().journal());
         let mut oldest = self.journal(|journal| journal.oldest());
         if oldest.is_empty() {
-            return Ok(());
+            return self.limit_bytes(0).map(drop);
         }
-        let mut bytes = records.bytes_from(engine, oldest.start)?;
-        let mut limit = match self.options.journal_bytes {
-            Some(limit) => limit,
-            None => LIMIT_BYTES_MIN.max(engine.maintenance().space()?.used_bytes / STORE_DIVISOR),
-        };
-        if engine.room().is_err() {
-            limit = limit.min(READ_BYTES.max(bytes / 2));
-        }
+        let mut bytes = self.bytes_from(oldest.start)?;
+        let limit = self.limit_bytes(bytes)?;
         // New commits must not keep this loop running.
         let last = self.journal(|journal| journal.numbers().end);
         while bytes > limit && oldest.start < last {
@@ -120,7 +181,7 @@ impl AntiEntropy {
             self.journal(|journal| journal.drop_oldest(end, &regions));
             tokio::task::yield_now().await;
             oldest = self.journal(|journal| journal.oldest());
-            bytes = records.bytes_from(engine, oldest.start)?;
+            bytes = self.bytes_from(oldest.start)?;
         }
         Ok(())
     }
@@ -200,7 +261,7 @@ impl AntiEntropy {
         }
     }
 
-    /// Frees the space of the records below `first`. Later ones cause the compactions for the rest.
+    /// Deletes the files that hold only records below `first`.
     fn free_space(&self, first: u64) {
         let (engine, range) = (self.replica.engine(), journal::range_of(&(0..first)));
         let is_full = engine.room().is_err();

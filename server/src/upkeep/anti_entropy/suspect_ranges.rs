@@ -18,6 +18,7 @@ use schema::{KeyRange, RowKey, Snapshot};
 use super::AntiEntropy;
 use super::fenced::Recovery;
 use super::shared_ranges::owners_of;
+use crate::durations::signed_micros;
 use crate::peer::{Call, CallFailure, PeerAnswer, PeerRequest, Refusal, RowList};
 use crate::replica::OldRow;
 
@@ -151,6 +152,6 @@ impl AntiEntropy {
 
     /// Returns the age at which messages are rejected as stale, in microseconds.
     pub(super) fn age_max_us(&self) -> i64 {
-        i64::try_from(self.options.age_max.as_micros()).unwrap_or(i64::MAX)
+        signed_micros(self.options.age_max)
     }
 }

@@ -459,7 +459,7 @@ async fn unreadable_rows_are_counted_and_repaired() {
             assert_eq!((round.differences, bad.service.unreadable()), (2, 2), "{round:?}");
             let round = good.asked_round(false).await;
             assert_eq!(round.failures, Vec::<String>::new());
-            assert_eq!(bad.service.replica.counters().repaired_rows.load(Ordering::Relaxed), 2);
+            assert_eq!(bad.service.replica.counters().repaired_rows.get(), 2);
             assert_eq!(good.rows(), bad.rows());
             bad.asked_round(false).await;
             assert_eq!(bad.service.unreadable(), 0);

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -40,6 +41,8 @@ const EPOCHS_TO_RETURN: u64 = 4;
 pub(super) struct Trust {
     state: Mutex<State>,
     pub(super) saved: Mutex<Saved>,
+    /// The latest limit of the journal's size.
+    pub(super) limit_bytes: AtomicU64,
     /// Changes when many changes have been added.
     pub(super) grown: watch::Sender<()>,
 }
@@ -64,7 +67,8 @@ impl Trust {
             acknowledged: BTreeMap::new(),
         });
         let saved = Mutex::new(Saved { revision: 0, first: records.at_start.start });
-        Self { state, saved, grown: watch::Sender::default() }
+        let limit_bytes = options.journal_bytes.unwrap_or(LIMIT_BYTES_MIN).into();
+        Self { state, saved, limit_bytes, grown: watch::Sender::default() }
     }
 }
 
@@ -131,8 +135,13 @@ impl AntiEntropy {
     pub(super) fn is_pressing(&self, peer: HostId) -> bool {
         let known = hashes_in(self.options.memory_bytes) as u64;
         let count = self.journal(|journal| journal.count_new(peer));
+        count > known / 8 || self.fills_quarter(count)
+    }
+
+    /// Whether this many changes take over a quarter of the journal's limit.
+    pub(super) fn fills_quarter(&self, count: u64) -> bool {
         let bytes = count * self.replica.commits().journal().bytes_per_change();
-        count > known / 8 || bytes > self.options.journal_bytes.unwrap_or(LIMIT_BYTES_MIN) / 4
+        bytes > self.trust.limit_bytes.load(Ordering::Relaxed) / 4
     }
 
     /// Keeps the journal current, and drops abandoned trees. Runs until the task is dropped.

@@ -50,7 +50,7 @@ impl Moves {
     async fn unowned<'a>(&self, snapshot: &'a Snapshot) -> Vec<UnownedPartition<'a>> {
         let (alive, ring) = (self.cluster.alive(), snapshot.ring.partitions());
         let mut foreign: BTreeMap<&String, Vec<PartitionId>> = BTreeMap::new();
-        for (keyspace, partition) in self.view(snapshot, &alive).foreign() {
+        for (keyspace, partition) in self.inputs(snapshot, &alive).foreign() {
             foreign.entry(keyspace).or_default().push(partition);
         }
         let (engine, mut unowned) = (self.replica.engine().as_ref(), Vec::new());
@@ -140,7 +140,7 @@ impl Moves {
         let removing = self.removing.lock().await;
         // The ring partition may have been assigned back to this node meanwhile.
         let now = self.snapshot().context("this node is no longer a member")?;
-        let is_foreign = self.view(&now, &alive).is_foreign(&table.keyspace, partition);
+        let is_foreign = self.inputs(&now, &alive).is_foreign(&table.keyspace, partition);
         ensure!(is_foreign, "the partition is moving back to this node");
         self.streaming.note_removal(&table.keyspace, partition);
         Ok(removing)

@@ -31,7 +31,7 @@ impl Sources {
 
 /// The state from which a node computes its duties.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct View<'a> {
+pub(super) struct MoveInputs<'a> {
     pub(super) snapshot: &'a Snapshot,
     pub(super) alive: &'a BTreeSet<HostId>,
     pub(super) me: HostId,
@@ -42,7 +42,7 @@ pub(super) struct View<'a> {
     pub(super) faults: Faults,
 }
 
-impl<'a> View<'a> {
+impl<'a> MoveInputs<'a> {
     /// Returns the joint ring partitions that this node must report complete, each with the
     /// metadata epoch at which its replica sets changed. This node is either a new replica, or a
     /// remaining one in a replica set that shrinks.

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use ring::PartitionId;
 
 use super::Moves;
-use super::duties::{Source, View};
+use super::duties::{MoveInputs, Source};
 use crate::faults::Fault;
 
 /// The ring partitions that this node has ever reported complete. Only [`Fault::KeepReports`] adds
@@ -31,7 +31,7 @@ impl Moves {
     /// Removes the sources that a fault skips before the node reports a ring partition complete.
     pub(super) fn inject_into_sources(
         &self,
-        view: View<'_>,
+        inputs: MoveInputs<'_>,
         partition: PartitionId,
         mut sources: Vec<Source>,
     ) -> Vec<Source> {
@@ -40,8 +40,8 @@ impl Moves {
             // Leaving replicas come first in the list, and they stream in any case.
             return sources.pop().into_iter().collect();
         }
-        let stays = || !view.is_new_to(partition);
-        let metadata = &view.snapshot.value;
+        let stays = || !inputs.is_new_to(partition);
+        let metadata = &inputs.snapshot.value;
         if faults.on(Fault::AskOneAfterLoss)
             && metadata.members.iter().any(|member| metadata.is_given_up(member.host))
         {
@@ -52,7 +52,7 @@ impl Moves {
             || (faults.on(Fault::KeepReports)
                 && self.past_reports.lock().contains(&partition.number()))
             || (faults.on(Fault::AskNewcomersOnly) && stays())
-            || (faults.on(Fault::AskHalfOfFewer) && stays() && view.has_reports(partition));
+            || (faults.on(Fault::AskHalfOfFewer) && stays() && inputs.has_reports(partition));
         if skips_all { Vec::new() } else { sources }
     }
 }

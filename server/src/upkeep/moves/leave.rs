@@ -86,11 +86,12 @@ impl Moves {
             return;
         }
         let alive = self.cluster.alive();
-        let (view, is_free) = (self.view(snapshot, &alive), snapshot.value.is_free(me));
+        let inputs = self.inputs(snapshot, &alive);
+        let is_free = snapshot.value.is_free(me);
         let is_dead = |host: HostId| self.cluster.down_for(host, now) >= DEAD_MAX;
-        let is_held_up = is_free || view.waits_for_dead(is_dead);
+        let is_held_up = is_free || inputs.waits_for_dead(is_dead);
         self.gone.is_held_up.store(is_held_up, Ordering::Relaxed);
-        if !is_held_up || !(is_free || view.is_spare()) {
+        if !is_held_up || !(is_free || inputs.is_spare()) {
             return;
         }
         // Stream while writes are still accepted, so that little remains once they are rejected.
@@ -155,7 +156,7 @@ impl Moves {
     async fn give_held(&self, snapshot: &Snapshot) -> bool {
         let alive = self.cluster.alive();
         let mut given: BTreeMap<(&str, HostId), Vec<u16>> = BTreeMap::new();
-        for (keyspace, partition, others) in self.view(snapshot, &alive).held() {
+        for (keyspace, partition, others) in self.inputs(snapshot, &alive).held() {
             for peer in others.filter(|host| alive.contains(host)) {
                 given.entry((keyspace, peer)).or_default().push(partition.number());
             }

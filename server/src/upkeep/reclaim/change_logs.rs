@@ -5,7 +5,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::TryFutureExt as _;
@@ -15,6 +14,8 @@ use tokio::time::Instant;
 use crate::clock::Clock;
 use crate::cluster::Cluster;
 use crate::config::CdcConfig;
+use crate::counter::Counter;
+use crate::durations::micros;
 use crate::replica::{Replica, TrimPoint};
 use crate::store::change_log::{LocalLogId, LocalLogs, LogHead};
 use crate::store::engine::EngineError;
@@ -76,7 +77,7 @@ impl LogRetention {
     /// Runs until the task is dropped.
     pub async fn run(self) {
         let (clock, retention) = (&self.clock, self.limits.retention);
-        let retention_us = u64::try_from(retention.as_micros()).unwrap_or(u64::MAX);
+        let retention_us = micros(retention);
         let mut time = SteadyTime::new(clock.as_ref());
         let mut expires_at = clock.now() + retention.min(GRACE);
         let mut halves_at = clock.now();
@@ -147,14 +148,14 @@ impl LogRetention {
         &self,
         logs: &[(LocalLogId, LogHead)],
         point: impl Fn((LocalLogId, LogHead)) -> Result<Option<TrimPoint>, EngineError>,
-        removed: &AtomicU64,
+        removed: &Counter,
     ) -> anyhow::Result<()> {
         for logs in logs.chunks(TOGETHER) {
             let mut cuts = Vec::new();
             for &(id, head) in logs {
                 let Some((number, end)) = point((id, head))? else { continue };
                 cuts.push(self.replica.trim_log(id, Some((number, end))).map_ok(move |()| {
-                    removed.fetch_add(end.saturating_sub(head.start), Ordering::Relaxed);
+                    removed.add(end.saturating_sub(head.start));
                 }));
             }
             try_join_all(cuts).await?;

@@ -10,6 +10,7 @@
 //!
 //! RocksDB knows how much a range deletion frees, so these count only if little else is written.
 //! Dropped tables and swept indexes are compacted in any case. The job uses at most a tenth of a core.
+//! The deleted index entries that searches step over (`store/index/gaps`) may take another tenth.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -24,6 +25,9 @@ use crate::store::engine::{Engine, Family};
 
 /// The wait for further garbage before regions are examined.
 const GATHER: Duration = Duration::from_millis(100);
+
+/// The same for the gaps of indexes. Each of their compactions may flush a memtable.
+const GAPS_GATHER: Duration = Duration::from_secs(1);
 
 /// A region is worth compacting if one part in this many is garbage.
 const GARBAGE_DIVISOR: u64 = 3;
@@ -61,6 +65,7 @@ pub async fn run(replica: Arc<Replica>, clock: Arc<dyn Clock>) {
         biased;
         () = keep_compacting(&replica, clock.as_ref()) => {}
         () = ranges => {}
+        () = keep_compacting_gaps(&replica, clock.as_ref()) => {}
     }
 }
 
@@ -106,6 +111,22 @@ async fn keep_compacting(replica: &Replica, clock: &dyn Clock) {
             }
             pacer.rest(begun, clock.now()).await;
         }
+    }
+}
+
+/// Queries are slow until this work is done, so it does not wait behind that for disk space.
+async fn keep_compacting_gaps(replica: &Arc<Replica>, clock: &dyn Clock) {
+    let pacer = Pacer::one_in(10);
+    loop {
+        replica.garbage().gaps.added().await;
+        tokio::time::sleep(GAPS_GATHER).await;
+        let begun = clock.now();
+        let replica = Arc::clone(replica);
+        let step = move || replica.garbage().gaps.compact_worst(replica.engine().as_ref());
+        if tokio::task::spawn_blocking(step).await.is_err() {
+            return;
+        }
+        pacer.rest(begun, clock.now()).await;
     }
 }
 

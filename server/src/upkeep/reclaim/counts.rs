@@ -14,9 +14,10 @@ use ring::PartitionId;
 use schema::{EpochState, Snapshot, TableEpoch, TableId};
 use tokio::time::Instant;
 
-use super::schedule::{ReclaimerParts, interval_of, micros};
+use super::schedule::{ReclaimerParts, interval_of};
+use crate::durations::signed_micros;
 use crate::replica::{expiry_rules, occupied_partitions};
-use crate::store::backlog::{CountedTable, CountedTables, Place};
+use crate::store::backlog::{CountedTable, CountedTables, TablePartition};
 use crate::store::commit::SaveBacklog;
 use crate::store::engine::Family;
 
@@ -83,7 +84,7 @@ impl<'a> Counts<'a> {
                     None => delay = Duration::ZERO,
                 }
                 let engine = replica.engine().as_ref();
-                let at_us = clock.wall_us().saturating_add(micros(delay));
+                let at_us = clock.wall_us().saturating_add(signed_micros(delay));
                 for partition in
                     occupied_partitions(engine, Family::Rows, table_epoch, ring, &unknown)
                 {
@@ -142,7 +143,7 @@ impl<'a> Counts<'a> {
     }
 
     /// Whether a place may have work that was planned by its table's earlier wait.
-    fn may_wait(&self, place: Place) -> bool {
+    fn may_wait(&self, place: TablePartition) -> bool {
         let outlooks = self.parts.replica.commits().backlog().outlooks();
         outlooks.get(&place).is_some_and(|it| {
             it.waiting > 0 || it.is_visited || it.is_blocked || it.scan_at_us.is_some()

@@ -10,11 +10,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use schema::{EpochState, Order, Snapshot, TableEpoch, TableId};
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Phase};
 use crate::replica::{Garbage, occupied_tables};
 use crate::store::engine::{Engine, EngineError, Family};
+use crate::store::records::old_copy::is_in_doubt;
 
 /// The interval between rounds while the metadata does not change.
 const PAUSE: Duration = Duration::from_mins(5);
@@ -30,12 +32,22 @@ pub struct DroppedRows {
 }
 
 impl DroppedRows {
-    /// Runs until the task is dropped.
-    pub async fn run(&self) {
+    /// Runs until the task is dropped. It first waits until the cluster has accepted this node,
+    /// because a refused copy must keep the tables that were dropped after it was taken.
+    pub async fn run_as_member(self, phase: Arc<ArcSwap<Phase>>) {
+        while !matches!(**phase.load(), Phase::Listening { .. } | Phase::Member) {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+        }
+        self.run().await;
+    }
+
+    async fn run(&self) {
         let mut epochs = self.cluster.watch_epoch();
         loop {
             epochs.mark_unchanged();
-            if let Some(snapshot) = self.cluster.snapshot() {
+            if let Some(snapshot) = self.cluster.snapshot()
+                && !is_in_doubt(self.engine.as_ref())
+            {
                 match sweep(self.engine.as_ref(), &snapshot) {
                     Ok(table_epochs) if table_epochs.is_empty() => {}
                     Ok(table_epochs) => {

@@ -39,13 +39,14 @@ use repair::tombstone::{CellConfirmation, ConfirmedPart, DeadRows, PurgeConfirma
 use ring::{HostId, PartitionId};
 use schema::{KeyRange, Snapshot, TableEpoch, TableId};
 
-use super::schedule::{ReclaimerParts, micros};
+use super::schedule::ReclaimerParts;
 use crate::cluster::Feature;
+use crate::durations::signed_micros;
 use crate::faults::Fault;
 use crate::peer::{Call, PeerAnswer, PeerRequest, RowList, encode};
 use crate::replica::{CoveredRow, CoveredRows, Findings, GroupId, Survey};
 use crate::row_list::chunked;
-use crate::store::backlog::Place;
+use crate::store::backlog::TablePartition;
 use crate::store::commit::CommitError;
 use crate::store::engine::EngineError;
 
@@ -59,7 +60,7 @@ const REQUEST_MAX: (usize, usize) = (1_000, 1 << 20);
 pub(super) struct PurgeTask<'a> {
     pub(super) parts: &'a ReclaimerParts,
     pub(super) snapshot: &'a Snapshot,
-    pub(super) place: Place,
+    pub(super) place: TablePartition,
     /// The other replicas.
     pub(super) others: &'a [HostId],
 }
@@ -175,7 +176,7 @@ impl PurgeTask<'_> {
         let refreshed = self.parts.witness.refresh(&self.parts.peers, self.snapshot, wait);
         refreshed.await.map_err(Blocked::By)?;
         self.check_no_hints().await?;
-        let time_us = now.saturating_sub(micros(wait / 2));
+        let time_us = now.saturating_sub(signed_micros(wait / 2));
         let is_witnessed = self.parts.faults.on(Fault::PurgeByOneClock)
             || self.parts.has_witness(self.snapshot, time_us).await;
         if is_witnessed { Ok(()) } else { Err(Blocked::Unwitnessed) }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use crate::clock::Clock;
 use crate::cluster::Cluster;
+use crate::durations::signed_micros;
 use crate::replica::Replica;
 use crate::upkeep::steady_time::SteadyTime;
 
@@ -22,7 +23,7 @@ pub async fn run(
     clock: Arc<dyn Clock>,
     age: Duration,
 ) {
-    let age_us = i64::try_from(age.as_micros()).unwrap_or(i64::MAX);
+    let age_us = signed_micros(age);
     // Each round starts where the last one ended, so it does not scan over deleted keys.
     let mut from_us = i64::MIN;
     let mut time = SteadyTime::new(clock.as_ref());

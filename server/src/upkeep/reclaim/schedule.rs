@@ -24,12 +24,14 @@ use tokio::time::sleep_until;
 use super::counts::Counts;
 use crate::clock::{Clock, Random};
 use crate::cluster::Cluster;
+use crate::counter::Counter;
+use crate::durations::signed_micros;
 use crate::faults::{Fault, Faults};
 use crate::membership::witness::Witness;
 use crate::pacer::Pacer;
 use crate::peer::Peers;
 use crate::replica::Replica;
-use crate::store::backlog::Place;
+use crate::store::backlog::TablePartition;
 use crate::upkeep::steady_time::SteadyTime;
 
 /// A value is dropped this long after its expiry at the earliest, to allow for clock skew.
@@ -87,7 +89,7 @@ pub struct Reclaimer {
 #[derive(Debug, Default)]
 pub struct PurgeCounters {
     /// Rounds started.
-    pub rounds: AtomicU64,
+    pub rounds: Counter,
     /// Tombstones waiting for their second confirmation, as of the last visits.
     pub waiting: AtomicU64,
     /// Ring partitions that could not be confirmed in their last visit, for example because a member
@@ -176,7 +178,7 @@ impl Reclaimer {
             self.throttle(urgent, busy_for);
             if is_round {
                 next_round = jittered(interval);
-                self.counters.rounds.fetch_add(1, Ordering::Relaxed);
+                self.counters.rounds.increment();
                 self.problem().inspect(|problem| tracing::warn!(problem, "purging is behind"));
             }
         }
@@ -216,23 +218,32 @@ impl Reclaimer {
 
     /// Returns the places that are due, with the most urgent last, and the tables in which half of
     /// the rows are dead and could be purged. Updates the counters.
-    fn due(&self, snapshot: &Snapshot, is_round: bool) -> (Vec<Place>, Vec<TableId>) {
-        let (now, age) = (self.parts.clock.wall_us(), micros(self.parts.age));
+    fn due(&self, snapshot: &Snapshot, is_round: bool) -> (Vec<TablePartition>, Vec<TableId>) {
+        let now = self.parts.clock.wall_us();
+        let age = signed_micros(self.parts.age);
         let backlog = self.parts.replica.commits().backlog();
-        let mut places: Vec<_> = backlog.outlooks().keys().copied().collect();
-        places.retain(|place| self.replicas_of(snapshot, *place).is_some());
+        let places: Vec<_> = backlog.outlooks().keys().copied().collect();
+        let is_fenced = self.parts.replica.is_fenced();
         let (mut due, mut sums, mut since) = (Vec::new(), [0; 3], now);
         let mut tables = BTreeMap::<_, (u64, u64)>::new();
         for place in places {
+            let is_led = self.replicas_of(snapshot, place).is_some();
             let mut outlooks = backlog.outlooks();
             let Some(outlook) = outlooks.get_mut(&place) else { continue };
+            if !is_led {
+                // This node does not learn what the visits of another one remove.
+                outlook.due_since_us = None;
+                outlook.is_overcounted |= !is_fenced;
+                continue;
+            }
             let (forecast, at) = (&outlook.forecast, now - GRACE_US);
             let dead = forecast.dead(at, true);
             if is_round && (forecast.is_due(at, age, true) || outlook.is_blocked) {
                 outlook.scan_at_us = Some(now);
             }
             // A clock that was set back must not postpone a visit.
-            let is_over = |at: i64| !(now + 1..=now + 2 * micros(self.interval())).contains(&at);
+            let is_over =
+                |at: i64| !(now + 1..=now + 2 * signed_micros(self.interval())).contains(&at);
             let is_due = outlook.scan_at_us.is_some_and(is_over) || forecast.is_due(at, age, false);
             if is_due && !outlook.is_visited && is_over(outlook.retry_at_us) {
                 due.push((dead.saturating_mul(1_024) / forecast.rows.max(1), place));
@@ -242,7 +253,8 @@ impl Reclaimer {
             }
             let (rows, purgeable) = tables.entry(TableId(place.0.table)).or_default();
             *rows += forecast.rows;
-            *purgeable += if is_due && !outlook.is_blocked { dead } else { 0 };
+            *purgeable +=
+                if is_due && !outlook.is_blocked && !outlook.is_overcounted { dead } else { 0 };
             let own = [outlook.waiting, outlook.is_blocked.into(), dead];
             sums = std::array::from_fn(|index| sums[index] + own[index]);
         }
@@ -260,10 +272,6 @@ impl Reclaimer {
 /// A tenth of a wait, and at most an hour.
 pub(super) fn interval_of(wait: Duration) -> Duration {
     (wait / 10).clamp(Duration::from_millis(100), Duration::from_hours(1))
-}
-
-pub(super) fn micros(duration: Duration) -> i64 {
-    i64::try_from(duration.as_micros()).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

@@ -12,21 +12,25 @@
 //! reached, and the sender drops nothing until another node has accepted the time. A cluster of one
 //! node has no such witness, so the time also follows a jump of the wall clock only slowly.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
+use repair::expiry::drop_expired;
 use repair::forecast::Garbage;
 use ring::HostId;
-use schema::{Snapshot, TableId};
+use schema::{RowKey, Snapshot, TableId};
 
 use super::purge::{ANSWER_MAX, Blocked, PurgeTask, row_lists};
-use super::schedule::{GRACE_US, Reclaimer, ReclaimerParts, micros};
+use super::schedule::{GRACE_US, Reclaimer, ReclaimerParts};
+use crate::durations::signed_micros;
 use crate::pacer::Pacer;
 use crate::peer::{Call, PeerRequest};
 use crate::replica::{Findings, Survey, expiry_rules};
-use crate::store::backlog::Place;
+use crate::store::backlog::TablePartition;
+use crate::store::engine::Family;
 use crate::upkeep::anti_entropy::{AntiEntropy, span_of};
 
 /// A visit that has failed is repeated after a round, and after this time at the latest.
@@ -40,7 +44,7 @@ impl Reclaimer {
     /// other replicas too. Returns `false` if another visit of the place is running.
     pub(in crate::upkeep) async fn visit(
         &self,
-        place: Place,
+        place: TablePartition,
         pacer: &Pacer,
         compared_by: Option<&AntiEntropy>,
     ) -> bool {
@@ -57,7 +61,8 @@ impl Reclaimer {
             outlook.scan_at_us = None;
             before
         };
-        let only_purges = compared_by.is_none() && !before.forecast.is_due(at, micros(*age), false);
+        let only_purges =
+            compared_by.is_none() && !before.forecast.is_due(at, signed_micros(*age), false);
         let is_urgent = before.forecast.is_urgent(at) && !before.is_blocked;
         let scanned = async {
             if before.is_blocked && only_purges {
@@ -77,6 +82,7 @@ impl Reclaimer {
             Ok((mut survey, blocked)) => {
                 survey.forecast.scanned_us = clock.wall_us() - GRACE_US;
                 outlook.forecast.absorb(survey.forecast);
+                outlook.is_overcounted = false;
                 (outlook.waiting, outlook.is_blocked) = (survey.waiting, blocked.is_some());
                 outlook.due_since_us.take_if(|_| blocked.is_none());
                 blocked.inspect(|blocked| blocked.log(place.1));
@@ -92,7 +98,7 @@ impl Reclaimer {
                 if !(before.is_blocked && only_purges) {
                     outlook.scan_at_us = outlook.scan_at_us.or(before.scan_at_us);
                     outlook.retry_at_us =
-                        clock.wall_us() + micros(self.round_interval().min(RETRY_MAX));
+                        clock.wall_us() + signed_micros(self.round_interval().min(RETRY_MAX));
                 }
             }
         }
@@ -104,7 +110,7 @@ impl Reclaimer {
     pub(in crate::upkeep) fn replicas_of<'a>(
         &self,
         snapshot: &'a Snapshot,
-        (table_epoch, partition): Place,
+        (table_epoch, partition): TablePartition,
     ) -> Option<&'a [HostId]> {
         let table = snapshot.table_by_id(TableId(table_epoch.table))?;
         let placement = &snapshot.keyspaces.get(&table.keyspace)?.placement;
@@ -115,10 +121,41 @@ impl Reclaimer {
         (is_current && first == Some(&me) && !self.parts.replica.is_fenced()).then_some(replicas)
     }
 
+    /// Drops the expired values of some rows before their visit, on all live replicas. Any replica
+    /// may do that, because nothing is purged. It ends at the first failure.
+    pub(in crate::upkeep) async fn drop_expired_early(&self, table: TableId, rows: Vec<RowKey>) {
+        let ReclaimerParts { cluster, replica, .. } = &self.parts;
+        let Some(snapshot) = cluster.snapshot().filter(|_| !replica.is_fenced()) else { return };
+        let Some(table) = snapshot.table_by_id(table) else { return };
+        let Some(keyspace) = snapshot.keyspaces.get(&table.keyspace) else { return };
+        let (_, expired_us) = self.times();
+        let mut by_replicas: BTreeMap<Vec<HostId>, Vec<Bytes>> = BTreeMap::new();
+        for row in rows {
+            let partition = snapshot.ring.partition_of(row.token());
+            let mut others = keyspace.placement.replicas(partition).to_vec();
+            if !others.contains(&cluster.me()) || keyspace.placement.is_moving(partition) {
+                continue;
+            }
+            // Another replica may have been faster, and a partly live sibling keeps all its values.
+            let stored = replica.engine().get_stored(Family::Rows, row.as_bytes()).ok().flatten();
+            if stored.is_some_and(|value| drop_expired(&value, expired_us, &[]).is_some()) {
+                others.retain(|host| *host != cluster.me() && cluster.alive().contains(host));
+                others.sort_unstable();
+                by_replicas.entry(others).or_default().push(row.into());
+            }
+        }
+        let dropped = expiry_rules(table).dropped;
+        for (others, keys) in by_replicas {
+            if self.drop_everywhere(&snapshot, keys, &others, expired_us, &dropped).await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Returns what the scan has found, and why it could not confirm all tombstones.
     async fn scan(
         &self,
-        place: Place,
+        place: TablePartition,
         blocked_since_us: Option<i64>,
         pacer: Option<&Pacer>,
         compared_by: Option<&AntiEntropy>,
@@ -139,10 +176,10 @@ impl Reclaimer {
             let table = snapshot.table_by_id(TableId(place.0.table)).ok_or(Blocked::Moved)?;
             survey.rules = expiry_rules(table);
             (survey.now, survey.expired_us) = self.times();
-            survey.age = micros(snapshot.wait_of(table.id, *age));
+            survey.age = signed_micros(snapshot.wait_of(table.id, *age));
             survey.skips_waiting = compared_by.is_none();
             // Index entries go with the values, and searches would step over them.
-            survey.keeps_dead_values = survey.age < micros(KEPT_WAIT_MAX)
+            survey.keeps_dead_values = survey.age < signed_micros(KEPT_WAIT_MAX)
                 && !survey.rules.is_indexed
                 && blocked_since_us.is_none_or(|since| survey.now - since < survey.age);
             let (begun, cpu) = (clock.now(), clock.thread_cpu_time());
@@ -155,7 +192,10 @@ impl Reclaimer {
             let expired = std::mem::take(&mut found.expired);
             let count = expired.len() as u64;
             self.handled.fetch_add(count.max(found.tombstones() as u64), Ordering::Relaxed);
-            if let Err(why) = self.drop_everywhere(&snapshot, expired, &others, &survey).await {
+            let dropped = &survey.rules.dropped;
+            let done =
+                self.drop_everywhere(&snapshot, expired, &others, survey.expired_us, dropped).await;
+            if let Err(why) = done {
                 survey.forecast.add(Garbage::Deleted, count);
                 blocked = Some(why);
             }
@@ -173,7 +213,7 @@ impl Reclaimer {
     async fn purge_piece(
         &self,
         snapshot: &Snapshot,
-        place: Place,
+        place: TablePartition,
         mut found: Findings,
         survey: &mut Survey,
         blocked: &mut Option<Blocked>,
@@ -195,7 +235,7 @@ impl Reclaimer {
     fn purge_task<'a>(
         &'a self,
         snapshot: &'a Snapshot,
-        place: Place,
+        place: TablePartition,
     ) -> Result<PurgeTask<'a>, Blocked> {
         let (cluster, replicas) = (&self.parts.cluster, self.replicas_of(snapshot, place));
         let (first, others) = replicas.and_then(<[_]>::split_first).ok_or(Blocked::Moved)?;
@@ -211,9 +251,10 @@ impl Reclaimer {
         snapshot: &Snapshot,
         keys: Vec<Bytes>,
         others: &[HostId],
-        survey: &Survey,
+        expired_us: i64,
+        dropped: &[u32],
     ) -> Result<(), Blocked> {
-        let (parts, expired_us) = (&self.parts, survey.expired_us);
+        let parts = &self.parts;
         if keys.is_empty() {
             return Ok(());
         }
@@ -227,6 +268,6 @@ impl Reclaimer {
         if !is_confirmed {
             return Err(Blocked::Unwitnessed);
         }
-        Ok(parts.replica.drop_expired(keys, expired_us, &survey.rules.dropped).await?)
+        Ok(parts.replica.drop_expired(keys, expired_us, dropped).await?)
     }
 }

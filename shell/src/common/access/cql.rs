@@ -26,8 +26,15 @@ impl Access {
             let guard = Arc::new(LoopbackOnly::default());
             let connected = access.configure(builder.clone(), &guard).connect().await;
             if let Some(node) = guard.refused.get() {
-                access = access.with_local_secret(node.to_string())?;
-                continue;
+                match access.with_local_secret(node.to_string()) {
+                    Ok(secured) => {
+                        access = secured;
+                        continue;
+                    }
+                    // The nodes on loopback suffice, such as the one behind a tunnel.
+                    Err(AccessError::PlainPassword { .. }) => {}
+                    Err(error) => return Err(error),
+                }
             }
             access = match connected {
                 Ok(session) => return Ok((session, access)),

@@ -23,7 +23,9 @@ fn every_option_that_is_known_can_be_set() {
                 "DIALECT" => "Spreadsheet",
                 "COLLECTIONS" => "python",
                 "VERSIONS" => "Newest",
-                "SIBLINGS" | "RESUME" | "HEADER" | "TRIM" | "PREPAREDSTATEMENTS" => "True",
+                "SIBLINGS" | "REPLACE" | "RESUME" | "HEADER" | "TRIM" | "PREPAREDSTATEMENTS" => {
+                    "True"
+                }
                 "DELIMITER" => "|",
                 "QUOTE" => "'",
                 "ESCAPE" => "^",

@@ -18,7 +18,11 @@ pub(crate) enum NodeError {
     /// The action does not apply to the node's state, and another one must come first.
     #[error("{node} is {state}: run \\node {remedy} {}", node.number())]
     Inactive { node: NodeName, state: &'static str, remedy: &'static str },
-    /// The command needs another node, which is not running.
+    #[error("the network is cut: run \\node heal")]
+    Partitioned,
+    #[error("no node is left for the other side: name only the nodes of one side")]
+    NoOtherSide,
+    /// The command needs another node, which is not running or not reachable.
     #[error("{purpose}, but {cause}")]
     Needs { purpose: &'static str, cause: Box<Self> },
     /// The only seed has the only vote on the cluster's metadata.
@@ -26,6 +30,10 @@ pub(crate) enum NodeError {
     OnlySeed { node: NodeName },
     #[error("a playground has at most {NODES_MAX} nodes")]
     Full,
+    #[error("nothing to compare: fewer than two nodes are running")]
+    NothingToCompare,
+    #[error("{node} has not reported its Merkle roots: {why}; try again")]
+    NoRoots { node: NodeName, why: String },
     #[error("{node} exited with {status}; the end of {log}:\n{tail}", log = log.display())]
     Exited { node: NodeName, status: ExitStatus, log: PathBuf, tail: String },
     /// The cluster did not reach the expected state in time.

@@ -5,7 +5,8 @@
 //! began. A read may return any write that is neither replaced nor refused. A backup counts as a
 //! read. A write with an unknown outcome stays possible until [`TableHistory::settle`].
 //!
-//! All times are microseconds of the wall clock, which the nodes share.
+//! All times are microseconds of the wall clock, which the nodes share. A clock that is
+//! [ahead](TableHistory::note_clock_ahead) changes only when values may expire.
 
 #[cfg(test)]
 mod tests;
@@ -43,6 +44,8 @@ pub struct TableHistory {
     writes: Vec<Write>,
     /// The indexes of each row's writes.
     rows: BTreeMap<RowKey, Vec<usize>>,
+    /// When a node's clock was ahead, and by how much.
+    clock_faults: Vec<(Range<i64>, i64)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -74,6 +77,20 @@ impl TableHistory {
         }
     }
 
+    /// Records that one node's clock is `by_us` ahead for a time. A later call with the same start
+    /// replaces this one.
+    pub fn note_clock_ahead(&mut self, during_us: Range<i64>, by_us: i64) {
+        self.clock_faults.retain(|(known, _)| known.start != during_us.start);
+        self.clock_faults.push((during_us, by_us));
+    }
+
+    /// The latest time that any clock has shown by `now_us`.
+    fn latest_clock_us(&self, now_us: i64) -> i64 {
+        let begun = self.clock_faults.iter().filter(|(during, _)| during.start <= now_us);
+        let shown = begun.map(|(during, by_us)| now_us.min(during.end).saturating_add(*by_us));
+        shown.fold(now_us, i64::max)
+    }
+
     /// Checks a read of those `keys` whose values pass `filter`, which ran during `read_us`.
     /// It shows the state of `state_us`, which is earlier if the rows come from a backup.
     pub fn check(
@@ -98,7 +115,7 @@ impl TableHistory {
             let values = found.get(key).map_or(&[][..], Vec::as_slice);
             let violation = match writes.first().map(|write| write.change) {
                 Some(RowChange::Add(_)) => check_counter(&writes, state_us.start, values),
-                _ => check_register(&writes, filter, state_us.start, read_us, values),
+                _ => check_register(self, &writes, filter, state_us.start, read_us, values),
             };
             if let Some(violation) = violation {
                 let last = &writes[writes.len().saturating_sub(4)..];
@@ -111,6 +128,7 @@ impl TableHistory {
     /// Replaces the history with a checked read of the whole table. No write may still be under way.
     pub fn settle(&mut self, found: &FoundRows, now_us: i64) {
         let old = std::mem::take(self);
+        self.clock_faults = old.clock_faults;
         for (key, values) in found {
             for value in values {
                 let mut writes = old.rows[key].iter().map(|number| old.writes[*number]);
@@ -133,10 +151,10 @@ impl Write {
     }
 
     /// The earliest and the latest time at which the value expires.
-    fn expiry_us(&self) -> Range<i64> {
+    fn expiry_us(&self, history: &TableHistory) -> Range<i64> {
         let RowChange::Expiring(_, ttl_us) = self.change else { return i64::MAX..i64::MAX };
         let earliest = self.began_us + ttl_us - ROUNDING_US;
-        earliest..self.acknowledged_us.saturating_add(ttl_us + ROUNDING_US)
+        earliest..history.latest_clock_us(self.acknowledged_us).saturating_add(ttl_us + ROUNDING_US)
     }
 }
 
@@ -144,6 +162,7 @@ impl Write {
 type ViolationKind = fn(String) -> Violation;
 
 fn check_register(
+    history: &TableHistory,
     writes: &[Write],
     filter: &dyn Fn(i64) -> bool,
     state_us: i64,
@@ -157,13 +176,16 @@ fn check_register(
         if values[..at].contains(value) {
             return Some(Violation::Twin);
         }
-        if !possible().any(|it| it.value() == Some(*value) && it.expiry_us().end > read_us.start) {
+        if !possible()
+            .any(|it| it.value() == Some(*value) && it.expiry_us(history).end > read_us.start)
+        {
             return Some(Violation::Phantom);
         }
     }
+    let latest_us = history.latest_clock_us(read_us.end);
     let may_be_absent = replaced_before.is_none()
         || possible()
-            .any(|it| !it.value().is_some_and(filter) || it.expiry_us().start < read_us.end);
+            .any(|it| !it.value().is_some_and(filter) || it.expiry_us(history).start < latest_us);
     (values.is_empty() && !may_be_absent).then_some(Violation::Lost)
 }
 

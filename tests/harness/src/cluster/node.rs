@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use uuid::Uuid;
 
+use crate::sickness::SicknessControl;
 use crate::{Client, Consistency, PowerDisk, Tear, TestRng, TestSecret, admin, log, place, wait};
 
 /// Shutdown timeout. SIGTERM stops a node within 10 s; a busy machine gets three times that.
@@ -32,13 +33,14 @@ pub struct Node {
     plan: Plan,
     process: Option<Child>,
     disk: Option<PowerDisk>,
+    sickness: Option<SicknessControl>,
     secret: Option<TestSecret>,
 }
 
 impl Node {
     pub(super) fn new(plan: Plan) -> Result<Self> {
         fs::create_dir_all(&plan.home)?;
-        Ok(Self { plan, process: None, disk: None, secret: None })
+        Ok(Self { plan, process: None, disk: None, sickness: None, secret: None })
     }
 
     /// Puts the data directory on a dedicated disk whose power can be cut.
@@ -47,9 +49,25 @@ impl Node {
         Ok(())
     }
 
-    /// Unmounts the power-cut disk and discards its contents.
+    /// Prepares the node for a [`crate::sickness::Sickness`].
+    pub(super) fn allow_sickness(&mut self, may_be_full: bool) -> Result<()> {
+        let (mut control, command) = SicknessControl::new(&self.plan.home)?;
+        if may_be_full {
+            control.mount_disk(&self.log_path())?;
+        }
+        self.plan.prefix.extend(command);
+        self.sickness = Some(control);
+        Ok(())
+    }
+
+    pub(crate) fn sickness(&self) -> Result<&SicknessControl> {
+        self.sickness.as_ref().context("the cluster was built without sickness")
+    }
+
+    /// Unmounts the node's own disk and discards its contents.
     pub(super) fn drop_disk(&mut self) {
         self.disk = None;
+        self.sickness = None;
     }
 
     /// The address that the node listens on.
@@ -90,6 +108,11 @@ impl Node {
     /// Replaces one of this node's seed addresses, from its next start on.
     pub fn replace_seed(&mut self, index: usize, seed: &str) {
         seed.clone_into(&mut self.plan.seeds[index]);
+    }
+
+    /// Gives a stopped node another address.
+    pub fn replace_address(&mut self, address: IpAddr) {
+        self.plan.address = address;
     }
 
     /// Adds a setting, from this node's next start on.
@@ -172,8 +195,13 @@ impl Node {
 
     /// Copies the data directory of a node that is down, for [`Node::go_back`].
     pub fn back_up(&self) -> Result<()> {
-        let (data, backup) = (self.data_dir(), self.backup());
-        let copied = Command::new("cp").arg("-a").args([&data, &backup]).status()?;
+        self.copy_to(&self.backup())
+    }
+
+    /// Copies the data directory of a node that is down or paused.
+    pub fn copy_to(&self, target: &Path) -> Result<()> {
+        let data = self.data_dir();
+        let copied = Command::new("cp").arg("-a").arg(&data).arg(target).status()?;
         ensure!(copied.success(), "{} cannot be copied", data.display());
         Ok(())
     }

@@ -6,7 +6,7 @@
 
 use std::fs;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 
 use super::OPERATIONS;
 use crate::place;
@@ -42,6 +42,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
         &["sh", "ini", "yaml"],
         "tests/long/backup/objects/faults.rs",
     ),
+    ("docs/how-to/clone.md", &["sh"], "tests/cluster/clones.rs"),
     ("docs/how-to/containers.md", &["sh", "sql"], "tests/long/containers.rs"),
     ("docs/how-to/encrypt-backups.md", &["sh"], "tests/long/backup/objects/encrypted.rs"),
     ("docs/how-to/import.md", &["sh"], GENERAL),
@@ -55,6 +56,7 @@ pub const RUNNERS: &[(&str, &[&str], &str)] = &[
     ("docs/how-to/recover-from-0.1.5.md", &["sh"], "tests/cluster/released/erased.rs"),
     ("docs/how-to/undo.md", &["sh"], "tests/cluster/restores.rs"),
     ("docs/performance.md", &["sh"], BENCHMARKS),
+    ("docs/from-sql.md", &["sql"], "tests/cluster/sql.rs"),
     ("docs/reference/cql.md", &["sql"], "tests/cluster/sql.rs"),
     ("docs/reference/driver.md", &["rust"], "driver/src/lib.rs"),
     ("docs/reference/driver.md", &["toml"], "tests/long/readme.rs"),
@@ -150,13 +152,17 @@ pub fn code(page: &str, language: &str) -> Result<Vec<String>> {
 
 /// Returns each line that is typed into the shell in the README, and what it prints.
 pub fn readme_session() -> Result<Vec<(String, String)>> {
-    let session = code("README.md", "console")?.pop().context("the README shows no shell")?;
+    let session = code("README.md", "console")?.concat();
+    ensure!(!session.is_empty(), "the README shows no shell");
     let steps = session.split(PROMPT).filter_map(|step| step.split_once('\n'));
     Ok(steps.map(|(input, output)| (input.to_owned(), output.to_owned())).collect())
 }
 
 /// Returns those lines as a script for any cluster, without the commands of the playground.
 pub fn readme_statements() -> Result<String> {
-    let typed = readme_session()?.into_iter().map(|(input, _)| input + "\n");
-    Ok(typed.filter(|input| !input.starts_with("\\node")).collect())
+    // Without a partition, only writes that ignore each other leave the same siblings.
+    let typed = readme_session()?.into_iter().map(|(input, _)| {
+        if input.starts_with("\\connect") { "CAUSAL OFF;\n".to_owned() } else { input + "\n" }
+    });
+    Ok(typed.filter(|input| !input.starts_with('\\')).collect())
 }

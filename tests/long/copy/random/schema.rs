@@ -33,7 +33,7 @@ const NAMES: &[&str] =
     &["a", "\"B\"", "\"c d\"", "\"e,\"\"f\"", "\"g: h\"", "\"=i\\\"", "j", "\"null\""];
 
 #[derive(Debug, Clone)]
-enum Kind {
+pub(crate) enum Kind {
     Native(&'static str, &'static [&'static str]),
     Text,
     List(Box<Kind>),
@@ -184,8 +184,22 @@ impl Schema {
     }
 }
 
+/// Returns the definitions of user-defined types, and types that use them: each native type alone
+/// and in each collection, and random nested types.
+pub(crate) fn every_kind(rng: &mut TestRng) -> (Vec<String>, Vec<Kind>) {
+    let mut kinds = vec![Kind::Native("duration", DURATIONS)];
+    let natives = NATIVES.iter().map(|(name, constants)| Kind::Native(name, constants));
+    for native in natives.chain([Kind::Text]) {
+        let of = || Box::new(native.clone());
+        kinds.extend([Kind::List(of()), Kind::Set(of()), Kind::Map(of(), of()), *of()]);
+    }
+    let mut schema = Schema::random(rng, 0);
+    kinds.extend((0..50).map(|_| schema.kind(rng, 2, false)));
+    (schema.definitions, kinds)
+}
+
 impl Kind {
-    fn name(&self, is_frozen: bool) -> String {
+    pub(crate) fn name(&self, is_frozen: bool) -> String {
         let name = match self {
             Self::Native(name, _) => return (*name).to_owned(),
             Self::Text => return "text".to_owned(),
@@ -201,7 +215,7 @@ impl Kind {
 
     /// Generates a literal. Unless `may_be_void` is set, it has an element or a field that is not
     /// null, so that it is stored even in a column that is not frozen.
-    fn literal(&self, rng: &mut TestRng, may_be_void: bool) -> String {
+    pub(crate) fn literal(&self, rng: &mut TestRng, may_be_void: bool) -> String {
         let count = usize::from(!may_be_void) + rng.below(3);
         let field = |rng: &mut TestRng, place, of: &Self| {
             let is_null = (may_be_void || place > 0) && rng.below(3) == 0;

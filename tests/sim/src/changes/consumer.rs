@@ -328,6 +328,6 @@ impl<'a> Consumer<'a> {
 
     fn wrong(&self, wrong: &str) {
         let (table, pace) = (self.table.name(), self.pace);
-        self.testbed.ledger.is_wrong(format!("changes of {table} ({pace:?}): {wrong}"));
+        self.testbed.ledger.record_violation(format!("changes of {table} ({pace:?}): {wrong}"));
     }
 }

@@ -41,7 +41,7 @@ pub(super) async fn check(testbed: &Testbed) -> Result<()> {
         if kept != written {
             let wrong =
                 format!("a restore of {table} keeps {kept} of {written} conditional versions");
-            testbed.ledger.is_wrong(wrong);
+            testbed.ledger.record_violation(wrong);
         }
     }
     Ok(())

@@ -35,7 +35,9 @@ pub(super) async fn keep_checking(testbed: &Testbed) {
         sleep(LOOK_EVERY).await;
         for (node, host) in testbed.hosts.iter().enumerate() {
             if let Some(entry) = inspect(host).missing.first() {
-                testbed.ledger.is_wrong(format!("node {node} lacks the index entry {entry:?}"));
+                testbed
+                    .ledger
+                    .record_violation(format!("node {node} lacks the index entry {entry:?}"));
                 std::future::pending::<()>().await;
             }
         }
@@ -49,7 +51,9 @@ pub(super) async fn wait_until_exact(testbed: &Testbed, count: usize) {
         testbed.hosts.iter().map(|host| inspect(host)).find(|it| *it != exact)
     {
         if now() > until {
-            return testbed.ledger.is_wrong(format!("the indexes are not exact: {findings:?}"));
+            return testbed
+                .ledger
+                .record_violation(format!("the indexes are not exact: {findings:?}"));
         }
         sleep(LOOK_EVERY).await;
     }

@@ -94,7 +94,7 @@ impl User {
 
     /// Checks that queries at any level return what a scan shows. The replicas must be equal.
     pub(super) async fn compare_with_scan(&mut self) -> Result<()> {
-        let all = self.insist(Query::All).await?;
+        let all = self.retry_until_ok(Query::All).await?;
         for _ in 0..FINAL_QUERIES {
             let query = self.pick_query();
             let mut expected: Vec<_> = all.iter().copied().filter(|it| query.passes(*it)).collect();
@@ -103,9 +103,11 @@ impl User {
                 expected.sort_by_key(|it| query.distance(*it));
                 expected.truncate(NEAREST);
             }
-            let shown = self.insist(query).await?;
+            let shown = self.retry_until_ok(query).await?;
             if shown != expected {
-                self.ledger.is_wrong(format!("{query:?} shows {shown:?}, and a scan {expected:?}"));
+                self.ledger.record_violation(format!(
+                    "{query:?} shows {shown:?}, and a scan {expected:?}"
+                ));
             }
         }
         Ok(())
@@ -154,12 +156,12 @@ impl User {
             })
         });
         if let Err(error) = checked {
-            self.ledger.is_wrong(format!("{}: {error:#}", query.text(self.table)));
+            self.ledger.record_violation(format!("{}: {error:#}", query.text(self.table)));
         }
         has_result
     }
 
-    async fn insist(&mut self, query: Query) -> Result<Vec<Version>> {
+    async fn retry_until_ok(&mut self, query: Query) -> Result<Vec<Version>> {
         for _ in 0..TRIES_MAX {
             let level = [Consistency::One, Consistency::Quorum][self.random.below(2)];
             if let Some(shown) = self.select(query, level).await? {

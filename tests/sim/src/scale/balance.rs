@@ -3,11 +3,13 @@
 //!
 //! The last nodes join one at a time, because a ring that has grown is less regular than a new one.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, anyhow, ensure};
 use ring::register::{CHANGES_MAX, ChangeId};
-use ring::{StoreId, Strategy};
+use ring::{RingChange, StoreId, Strategy};
 use schema::testing::{after, founded, host, keyspace};
-use schema::{ClusterMetadata, Member, MetadataChange, PartitionState, Snapshot};
+use schema::{
+    ClaimRule, ClusterMetadata, Member, MetadataChange, PartitionState, SchemaLimits, Snapshot,
+};
 use server::clock::{Random, cpu_time};
 
 use super::address;
@@ -28,7 +30,7 @@ pub(super) fn run(nodes: u16) -> Result<()> {
     ensure!(nodes > JOINS, "--balance needs more than {JOINS} nodes");
     say(
         "| nodes | racks | ring partitions | replicas per node | fullest node | metadata \
-         | during a join | most moved by a join | slowest plan |",
+         | during a join | most copied, of the minimum | slowest plan |",
         (),
     );
     for racks in RACKS {
@@ -44,32 +46,42 @@ fn measure(nodes: u16, racks: u16, partitions: u32) -> Result<String> {
     let random = Random::seeded(1);
     let members: Vec<Member> = (0..nodes).map(|node| member(node, racks, &random)).collect();
     let (first, later) = members.split_at(usize::from(nodes - JOINS));
-    let mut grown = claimed(first, partitions, &random)?;
-    let (last, later) = later.split_last().context("no node joins")?;
-    let (mut plan_ms_max, mut moved_max) = (0, 0);
-    // Without a keyspace, each join ends at once.
-    for member in later {
-        let (owners_before, cpu_before) = (grown.layouts[0].owners[0].hosts.clone(), cpu_time());
-        grown = after(grown, &[MetadataChange::Join(member.clone())]);
-        plan_ms_max = plan_ms_max.max(cpu_time().saturating_sub(cpu_before).as_millis());
-        let owners = grown.layouts[0].owners[0].hosts.iter().zip(&owners_before);
-        moved_max = moved_max.max(owners.filter(|(now, before)| now != before).count());
-    }
     let strategy = Strategy::NetworkTopology([(DATACENTER.to_owned(), 3)].into());
     let keyspace = keyspace("app", strategy);
-    let settled =
-        after(grown, &[MetadataChange::CreateKeyspace { keyspace, if_not_exists: false }]);
-    let settled_kib = settled.encode().len() >> 10;
-    let joining = after(settled, &[MetadataChange::Join(last.clone())]);
-    let joining_kib = joining.encode().len() >> 10;
-    let copies = Snapshot::new(joining)?.copies();
+    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+    let mut grown = after(claimed(first, partitions, &random)?, &[create]);
+    let mut plan_ms_max = 0;
+    let mut copied_max = 0;
+    let mut joining_kib = 0;
+    for member in later {
+        let cpu_before = cpu_time();
+        grown = join(&grown, member)?;
+        plan_ms_max = plan_ms_max.max(cpu_time().saturating_sub(cpu_before).as_millis());
+        joining_kib = grown.encode().len() >> 10;
+        let copies = Snapshot::new(grown.clone())?.copies();
+        if let Some(needed) = copies.get(&member.host) {
+            let all: usize = copies.values().map(|it| it.to_copy).sum();
+            copied_max = copied_max.max(100 * all / needed.planned);
+        }
+        // Skip the streaming.
+        grown.layouts = grown.layouts.split_off(grown.layouts.len() - 1);
+        grown.partition_states.fill(PartitionState::default());
+    }
+    let settled_kib = grown.encode().len() >> 10;
+    let copies = Snapshot::new(grown)?.copies();
     let replicas = members.iter().map(|it| copies.get(&it.host).map_or(0, |it| it.planned));
     let (least, most) = (replicas.clone().min().unwrap_or(0), replicas.clone().max().unwrap_or(0));
     let above_mean = most * members.len() * 100 / replicas.sum::<usize>() - 100;
     Ok(format!(
         "{least} to {most} | +{above_mean} % | {settled_kib} KiB | {joining_kib} KiB | \
-         {moved_max} | {plan_ms_max} ms"
+         {copied_max} % | {plan_ms_max} ms"
     ))
+}
+
+fn join(value: &ClusterMetadata, member: &Member) -> Result<ClusterMetadata> {
+    MetadataChange::Join(member.clone())
+        .apply_within(value, ChangeId(member.store.0), SchemaLimits::STATEMENT, ClaimRule::Replicas)
+        .map_err(|declined| anyhow!("the join was declined: {declined:?}"))
 }
 
 fn member(node: u16, racks: u16, random: &Random) -> Member {
@@ -89,12 +101,19 @@ fn claimed(members: &[Member], partitions: u32, random: &Random) -> Result<Clust
     let mut value =
         ClusterMetadata { partitions, partition_states, members: members.to_vec(), ..founded(1) };
     value.members.sort_by_key(|member| member.host);
-    let nodes: Vec<_> = members.iter().map(Member::node).collect();
-    let (unowned, spread) =
-        (vec![None; value.partition_states.len()], usize::try_from(value.claim_spread)?);
     let owners = &mut value.layouts[0].owners[0];
     owners.datacenter = Some(DATACENTER.to_owned());
-    owners.hosts = ring::claim(&nodes, &unowned, spread)?;
+    let nodes: Vec<_> = members.iter().map(Member::node).collect();
+    let unowned = vec![None; value.partition_states.len()];
+    let change = RingChange {
+        nodes: &nodes,
+        changed: members[0].host,
+        current: &unowned,
+        planned: &unowned,
+        has_data: false,
+        factor: usize::try_from(value.claim_spread)?,
+    };
+    owners.hosts = ring::claim_replicas(&change, |_| 1)?;
     for _ in 0..CHANGES_MAX {
         value.epoch += 1;
         value.changes.remember(ChangeId(random.next_u128()), value.epoch);

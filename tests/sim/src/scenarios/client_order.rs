@@ -56,7 +56,9 @@ pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let latest: Vec<_> = latest.iter().map(|row| pipelined::with_sorted_list(row)).collect();
     if merged != latest {
         let difference = merged.iter().zip(&latest).find(|(one, other)| one != other);
-        testbed.ledger.is_wrong(format!("one client's writes were reordered: {difference:?}"));
+        testbed
+            .ledger
+            .record_violation(format!("one client's writes were reordered: {difference:?}"));
     }
     delete_after_insert(testbed, &mut sessions[0], &siblings.1).await
 }
@@ -94,7 +96,9 @@ async fn delete_after_insert(testbed: &Testbed, session: &mut Session, table: &s
     testbed.slow_down(&[slow], Duration::ZERO);
     let left = rows_of(session, table).await?;
     if !left.is_empty() {
-        testbed.ledger.is_wrong(format!("a DELETE has missed the INSERT before it: {left:?}"));
+        testbed
+            .ledger
+            .record_violation(format!("a DELETE has missed the INSERT before it: {left:?}"));
     }
     Ok(())
 }

@@ -68,11 +68,13 @@ async fn write_and_jump(testbed: &Testbed, session: &mut Session) -> Result<()> 
     host.jump(-DAY_US);
     let after = stored(testbed, live);
     if let lost @ 1.. = before.iter().filter(|copy| !after.contains(copy)).count() {
-        testbed.ledger.is_wrong(format!("one clock has destroyed {lost} copies of live rows"));
+        testbed
+            .ledger
+            .record_violation(format!("one clock has destroyed {lost} copies of live rows"));
     }
     let purged = testbed.until_at_most(PURGED_AFTER, || stored(testbed, expired).is_empty()).await;
     if purged.is_none() {
-        testbed.ledger.is_wrong("purging has not resumed with the right clock".to_owned());
+        testbed.ledger.record_violation("purging has not resumed with the right clock".to_owned());
     }
     Ok(())
 }

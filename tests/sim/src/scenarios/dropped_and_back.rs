@@ -32,7 +32,9 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.until(|now| now.value.is_settled()).await.context(NotReached("a settled ring"))?;
     testbed.until_held(partition, &all).await?;
     if count() < had {
-        testbed.ledger.is_wrong("a replica did not regain the rows that it dropped".to_owned());
+        testbed
+            .ledger
+            .record_violation("a replica did not regain the rows that it dropped".to_owned());
     }
     read(clients, &rows).await
 }

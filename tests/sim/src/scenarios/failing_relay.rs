@@ -63,14 +63,18 @@ async fn write(testbed: &Testbed, step: u8, route: (u8, Consistency), holders: &
         let now_us = testbed.host(route.0).wall_us();
         let reply = Session::new(client, testbed).send(route, now_us, &insert).await;
         if reply.as_ref().is_none_or(|it| it.reply != Reply::Void) {
-            testbed.ledger.is_wrong(format!("{insert} has failed in step {step}: {reply:?}"));
+            testbed
+                .ledger
+                .record_violation(format!("{insert} has failed in step {step}: {reply:?}"));
         }
     });
     join_all(writes).await;
     for node in holders {
         let count = count_rows(testbed, *node);
         if count != Some(usize::from(step * WRITES)) {
-            testbed.ledger.is_wrong(format!("node {node} has {count:?} rows after step {step}"));
+            testbed
+                .ledger
+                .record_violation(format!("node {node} has {count:?} rows after step {step}"));
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::tables::Table;
 use crate::writer::Writer;
 
 pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()> {
-    let (partition, [stamper, ..]) = testbed.any_partition()?;
+    let (partition, replicas @ [stamper, ..]) = testbed.any_partition()?;
     let rows = testbed.rows_of(&[Table::Flock], partition, clients.len())?;
     for client in &mut *clients {
         client.speak_to(stamper);
@@ -26,13 +26,18 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let crash = async {
         testbed.pause(SENT_AFTER).await;
         testbed.cut_power(&[stamper]).await?;
-        testbed.host(stamper).set_room(Room::ReserveOnly);
+        // If only its own disk had just been full, A would let the others stamp.
+        for replica in replicas {
+            testbed.host(replica).set_room(Room::ReserveOnly);
+        }
         testbed.pause(RESTARTED_AFTER).await;
         anyhow::Ok(())
     };
     let deletes = clients.iter_mut().zip(&rows).map(|(client, row)| client.erase(*row));
     join(join_all(deletes), crash).await.1?;
-    testbed.host(stamper).set_room(Room::Ample);
+    for replica in replicas {
+        testbed.host(replica).set_room(Room::Ample);
+    }
     write(clients, &rows).await?;
     read(clients, &rows).await
 }

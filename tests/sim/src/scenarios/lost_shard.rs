@@ -36,7 +36,9 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     testbed.pause(RESTARTED_AFTER).await;
     writers.iter_mut().for_each(Writer::speak_to_all);
     if join_all(writers.iter_mut().map(Writer::repeat_increment)).await.contains(&false) {
-        testbed.ledger.is_wrong("a repeated increment failed although all nodes work".to_owned());
+        testbed
+            .ledger
+            .record_violation("a repeated increment failed although all nodes work".to_owned());
     }
     for writer in &mut *writers {
         writer.speak_to(stamper);

@@ -52,7 +52,9 @@ pub(super) async fn run(testbed: &Testbed) -> Result<()> {
         let all = (0..KEYS).flat_map(|k| rows.iter().map(move |c| 100 * k + 10 * c + round));
         let found = found.shown()?;
         if found != all.take(count).map(|it| it.to_string()).collect::<Vec<_>>() {
-            testbed.ledger.is_wrong(format!("{select} has missed write {round}: {found:?}"));
+            testbed
+                .ledger
+                .record_violation(format!("{select} has missed write {round}: {found:?}"));
         }
     }
     Ok(())

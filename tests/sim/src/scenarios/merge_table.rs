@@ -61,7 +61,7 @@ impl MergeTable {
             let shown = self.reader.rows(&select, Consistency::All).await?.shown()?;
             let is_absent = values.is_empty() && shown.is_empty();
             if !is_absent && !values.iter().any(|value| shown == [value.to_string()]) {
-                testbed.ledger.is_wrong(format!("{otherwise}: {select} returns {shown:?}"));
+                testbed.ledger.record_violation(format!("{otherwise}: {select} returns {shown:?}"));
             }
         }
         Ok(())

@@ -37,7 +37,9 @@ pub(super) async fn run(testbed: &Testbed) -> Result<()> {
             bail!("no rows: {select}")
         };
         if rows.shown()?.len() != 1 {
-            testbed.ledger.is_wrong(format!("the row with {row} in {table} has lost a cell"));
+            testbed
+                .ledger
+                .record_violation(format!("the row with {row} in {table} has lost a cell"));
         }
     }
     Ok(())

@@ -76,7 +76,7 @@ pub(super) async fn run(testbed: &Testbed) -> Result<()> {
         left.sort();
         let unread = SIBLINGS.into_iter().filter(|v| !returned.iter().any(|it| it == v));
         if left != unread.chain(write.contains("'x'").then_some("x")).collect::<Vec<_>>() {
-            testbed.ledger.is_wrong(format!(
+            testbed.ledger.record_violation(format!(
                 "a write has not replaced exactly what was read: {returned:?} of {SIBLINGS:?} were \
                  read, and {left:?} are left by {write}"
             ));

@@ -20,7 +20,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use futures::future::{join, try_join_all};
 use harness::{Consistency, Reply};
-use server::store::identity::declare_rollback;
+use server::store::identity::{OldRows, declare_rollback};
 use server::store::simulated::Room;
 use tokio::time::{sleep, timeout};
 
@@ -211,7 +211,7 @@ impl Run<'_> {
         let is_purged = || testbed.hosts.iter().all(|host| copies::rows(host).is_empty());
         self.expect("deleted rows are not purged", is_purged).await;
         if self.toss() {
-            declare_rollback(&disk, false)?;
+            declare_rollback(&disk, OldRows::Refuse)?;
         }
         testbed.host(node).start_from(disk);
         // Starts without a peer must not make the copy look recent.
@@ -310,7 +310,7 @@ impl Run<'_> {
     /// Waits until `is_so`, and otherwise records `violation`.
     async fn expect(&self, violation: &str, is_so: impl Fn() -> bool) {
         if self.testbed.until_at_most(WAIT_MAX, is_so).await.is_none() {
-            self.testbed.ledger.is_wrong(violation.to_owned());
+            self.testbed.ledger.record_violation(violation.to_owned());
         }
     }
 

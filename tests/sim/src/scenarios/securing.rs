@@ -51,7 +51,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
         outcome
     };
     let (_, outcome) = tokio::join!(biased; work, operator);
-    outcome.inspect_err(|error| testbed.ledger.is_wrong(format!("{error:#}")))
+    outcome.inspect_err(|error| testbed.ledger.record_violation(format!("{error:#}")))
 }
 
 async fn operate(testbed: &Testbed) -> Result<()> {

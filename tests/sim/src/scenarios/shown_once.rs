@@ -64,7 +64,9 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
         .metadata()
         .is_ok_and(|now| placement(&now).is_some_and(|it| it.is_moving(partition)));
     if is_written && is_joint && reads.contains(&true) && come.map(count_at) == [0; 2] {
-        testbed.ledger.is_wrong("a read returned a write that a new quorum lacks".to_owned());
+        testbed
+            .ledger
+            .record_violation("a read returned a write that a new quorum lacks".to_owned());
     }
     testbed.join(&[come[1]], &[leave[1]]);
     let make_room = || full.iter().for_each(|node| testbed.host(*node).set_room(Room::Ample));
@@ -76,7 +78,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
     let is_held = testbed.until_held(partition, &new_set).await;
     let is_lacking = |node: &u8| testbed.count_at(&metadata, *node, &older) < had;
     if is_held.is_ok() && come.iter().any(is_lacking) {
-        testbed.ledger.is_wrong("a new replica lacks rows that it had to fetch".to_owned());
+        testbed.ledger.record_violation("a new replica lacks rows that it had to fetch".to_owned());
     }
     let is_known = testbed.until_known(&come).await;
     testbed.part(&come, &[stays, leave[0], leave[1]]);

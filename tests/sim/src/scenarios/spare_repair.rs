@@ -33,7 +33,7 @@ pub(super) async fn run(testbed: &Testbed, clients: &mut [Writer]) -> Result<()>
         testbed.host(broken).slow_down(HANGS);
     }
     if try_read(clients, &rows).await.contains(&false) {
-        testbed.ledger.is_wrong("a read was refused although two replicas work".to_owned());
+        testbed.ledger.record_violation("a read was refused although two replicas work".to_owned());
     }
     testbed.part(&[ahead], &[broken, spare]);
     testbed.host(broken).slow_down(Duration::ZERO);

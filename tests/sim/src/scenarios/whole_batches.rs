@@ -70,7 +70,9 @@ async fn read(testbed: &Testbed, session: &mut Session, table: &str) -> Result<(
         let values = rows.iter().flat_map(|row| row.split(|it: char| !it.is_alphanumeric()));
         let values: BTreeSet<_> = values.filter(|it| !it.is_empty()).collect();
         if (rows.len(), values.len()) != (count, 1) {
-            testbed.ledger.is_wrong(format!("{select} has seen a part of a batch: {rows:?}"));
+            testbed
+                .ledger
+                .record_violation(format!("{select} has seen a part of a batch: {rows:?}"));
         }
     }
     Ok(())

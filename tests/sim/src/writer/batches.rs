@@ -110,7 +110,7 @@ impl Writer {
         let mut halves = Vec::new();
         for (table, _) in HALVES {
             let select = format!("SELECT v FROM {KEYSPACE}.{table}");
-            let Reply::Rows(rows) = self.insist(&select, Consistency::All).await? else {
+            let Reply::Rows(rows) = self.retry_until_ok(&select, Consistency::All).await? else {
                 bail!("a SELECT did not return a row set");
             };
             let mut names = rows.texts("v")?;
@@ -125,17 +125,17 @@ impl Writer {
             };
             let [only_left, only_right] = [lacks(&left, &right), lacks(&right, &left)];
             let (count, other) = (left.len(), right.len());
-            self.ledger.is_wrong(format!(
+            self.ledger.record_violation(format!(
                 "torn batches: {count} and {other} halves, {only_left:?} and {only_right:?} alone"
             ));
         }
         for (name, fate) in self.ledger.batches.borrow().iter() {
             match (fate, left.contains(name)) {
                 (WriteOutcome::Acknowledged, false) => {
-                    self.ledger.is_wrong(format!("lost batch {name}"));
+                    self.ledger.record_violation(format!("lost batch {name}"));
                 }
                 (WriteOutcome::Refused, true) => {
-                    self.ledger.is_wrong(format!("phantom batch {name}"));
+                    self.ledger.record_violation(format!("phantom batch {name}"));
                 }
                 _ => {}
             }

@@ -71,15 +71,17 @@ impl Writer {
     /// Checks that every element with a known outcome is present or absent as it should be.
     pub(super) async fn check_elements(&mut self) -> Result<()> {
         let select = format!("SELECT toJson(m) AS m FROM {KEYSPACE}.maps");
-        let Reply::Rows(rows) = self.insist(&select, Consistency::All).await? else {
+        let Reply::Rows(rows) = self.retry_until_ok(&select, Consistency::All).await? else {
             bail!("a SELECT did not return a row set");
         };
         let maps = rows.texts("m")?.concat();
         for (name, is_present) in self.ledger.elements.borrow().iter() {
             // An element's name appears twice while it has its first value.
             match (is_present, maps.matches(&format!("\"{name}\"")).count() == 2) {
-                (true, false) => self.ledger.is_wrong(format!("lost element {name}")),
-                (false, true) => self.ledger.is_wrong(format!("element {name} has returned")),
+                (true, false) => self.ledger.record_violation(format!("lost element {name}")),
+                (false, true) => {
+                    self.ledger.record_violation(format!("element {name} has returned"));
+                }
                 _ => {}
             }
         }

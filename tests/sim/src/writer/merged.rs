@@ -140,7 +140,7 @@ impl Writer {
     /// Checks the final state of a row.
     pub(super) async fn check_cells(&mut self, row: RowId) -> Result<()> {
         let began = self.ledger.merged(row, MergedRow::tick);
-        let Reply::Rows(rows) = self.insist(&select(row), Consistency::All).await? else {
+        let Reply::Rows(rows) = self.retry_until_ok(&select(row), Consistency::All).await? else {
             bail!("a SELECT did not return a row set");
         };
         let found = cells_of(row, &rows)?;

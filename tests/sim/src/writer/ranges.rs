@@ -54,11 +54,11 @@ impl Writer {
     /// Checks the whole partition after healing.
     pub(super) async fn check_ranges(&mut self) -> Result<()> {
         let select = format!("SELECT k, c, v FROM {KEYSPACE}.wide WHERE k = {}", self.me);
-        let reply = self.insist(&select, Consistency::All).await?;
+        let reply = self.retry_until_ok(&select, Consistency::All).await?;
         let found = self.own_rows(reply)?;
         for (row, history) in &self.range_rows {
             if let Some(wrong) = history.check_settled(found.get(row).map(String::as_str)) {
-                self.ledger.is_wrong(format!("wide {} {row}: {wrong}", self.me));
+                self.ledger.record_violation(format!("wide {} {row}: {wrong}", self.me));
             }
         }
         Ok(())
@@ -136,7 +136,7 @@ impl Writer {
             let history = self.range_rows.entry(row).or_default();
             let (owed, found) = (history.owed(), found.get(&row).map(String::as_str));
             if let Some(wrong) = history.check(owed, found) {
-                self.ledger.is_wrong(format!("wide {} {row}: {wrong}", self.me));
+                self.ledger.record_violation(format!("wide {} {row}: {wrong}", self.me));
             }
             history.remember(owed, found);
         }

@@ -32,7 +32,8 @@ impl Writer {
             if rows.cell(row, "v")?.is_some() {
                 exists = true;
                 if rows.cell(row, "w")?.is_none() {
-                    self.ledger.is_wrong(format!("an unset value erased a column of row {key}"));
+                    self.ledger
+                        .record_violation(format!("an unset value erased a column of row {key}"));
                 }
             }
         }

@@ -9,7 +9,7 @@ use std::fs::{File, Permissions};
 use std::io::{self, BufWriter, Cursor, IsTerminal as _, Read, Write};
 use std::mem::ManuallyDrop;
 use std::os::fd::AsFd as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -162,11 +162,23 @@ fn write_to_stdout(export: &Arc<Export>, admin: &AdminArgs) -> io::Result<()> {
     outcome
 }
 
+/// Closes an archive to other users. Its group keeps any access that the operator has arranged.
+fn make_private(file: &File) -> io::Result<()> {
+    let found = file.metadata()?;
+    let is_open = found.mode() & 0o006 != 0;
+    if !(found.is_file() && is_open) {
+        return Ok(());
+    }
+    // The shell has just created or truncated the file.
+    let age = found.created().ok().and_then(|at| found.modified().ok()?.duration_since(at).ok());
+    let has_existed = age.is_some_and(|age| age.as_secs() > 0);
+    let is_shared = has_existed || found.gid() != rustix::process::getegid().as_raw();
+    let allowed = if is_shared { 0o770 } else { 0o700 };
+    file.set_permissions(Permissions::from_mode(found.mode() & allowed))
+}
+
 fn write_synced(export: &Export, admin: &AdminArgs, output: WatchedOutput) -> io::Result<()> {
-    if output.file.metadata()?.is_file()
-        && let Err(error) = output.file.set_permissions(Permissions::from_mode(0o600))
-        && output.file.metadata()?.permissions().mode() & 0o004 != 0
-    {
+    if let Err(error) = make_private(&output.file) {
         warn(&[format!("cannot make the archive private: {error}")]);
     }
     let mut buffered = BufWriter::with_capacity(BUFFER_BYTES, output);

@@ -11,7 +11,7 @@ use super::super::http::{AdminError, Answer};
 use super::StoredPiece;
 
 /// The contents of the progress file next to the backup.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) backup: String,
     pub(super) cluster: Option<String>,
@@ -22,6 +22,9 @@ pub(super) struct Progress {
     pub(super) from: Option<Vec<u8>>,
     /// The URL of the object store and the name of the backup, if it is in one.
     pub(super) remote: Option<(String, String)>,
+    /// The reason for each table that was left out.
+    #[serde(default)]
+    pub(super) refusals: Vec<String>,
 }
 
 impl Progress {
@@ -65,6 +68,7 @@ impl Progress {
         }
         self.rows[at] += piece.count;
         self.from = piece.rest;
+        self.refusals.extend(piece.refusal);
     }
 }
 
@@ -81,13 +85,12 @@ mod tests {
     #[test]
     fn a_restore_goes_from_piece_to_piece_and_from_table_to_table() {
         let (backup, tables) = ("b".to_owned(), vec![target("a"), target("b")]);
-        let mut progress =
-            Progress { backup, cluster: None, tables, rows: vec![], from: None, remote: None };
+        let mut progress = Progress { backup, tables, ..Progress::default() };
         let mut walk = Vec::new();
         for rest in [Some(vec![1]), None, None] {
             let at = progress.next_table().unwrap();
             walk.push(at);
-            progress.advance(at, StoredPiece { rows: vec![], count: 2, rest });
+            progress.advance(at, StoredPiece { rows: vec![], count: 2, rest, refusal: None });
         }
         assert_eq!((&walk[..], progress.next_table()), (&[0, 0, 1][..], None));
         assert_eq!(progress.rows, [4, 2]);
@@ -105,6 +108,7 @@ mod tests {
             rows: vec![7],
             from: Some(vec![0, 255]),
             remote: None,
+            refusals: vec!["too old".to_owned()],
         };
         StateFile::at(&path).store(&progress).unwrap();
         assert_eq!(Progress::read(&path), Some(progress.clone()));

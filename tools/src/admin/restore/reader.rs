@@ -77,4 +77,13 @@ pub struct StoredPiece {
     pub count: u64,
     /// The start of the next chunk, or `None` if this is the last.
     pub rest: Option<Vec<u8>>,
+    /// Why the remaining rows of this table must not be restored. Other tables are not affected.
+    pub refusal: Option<String>,
+}
+
+impl StoredPiece {
+    /// The empty last chunk of a table that is refused.
+    pub fn refused(why: String) -> Self {
+        Self { refusal: Some(why), ..Self::default() }
+    }
 }

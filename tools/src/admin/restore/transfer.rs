@@ -3,19 +3,19 @@
 use std::path::Path;
 use std::time::Duration;
 
-use api::{RestoreOutcome, RestoreTarget, RestoreTargets};
+use api::{MAY_REAPPEAR, RestoreOutcome, RestoreTarget, RestoreTargets};
 use serde_json::json;
 use shell::common::print::Table;
 use shell::common::screen::note;
 use shell::common::state_file::{StateError, StateFile};
 
-use super::super::http::{Answer, retry};
+use super::super::http::{AdminError, Answer, retry};
 use super::super::outcome::report_restore;
 use super::super::throttle::Throttle;
 use super::super::warn;
 use super::progress::Progress;
 use super::selection::Selection;
-use super::{RestoreArgs, RestoreError, Source, StoredRows};
+use super::{RestoreArgs, RestoreError, Source, StoredPiece, StoredRows};
 
 /// How long a node may be unreachable or busy before the command gives up.
 const PATIENCE: Duration = Duration::from_mins(1);
@@ -37,7 +37,7 @@ impl RestoreArgs {
         let selection = self.selection.resolve(&keyspaces, &stored);
         let roles = self.read_roles(backup)?;
         if self.dry_run {
-            let counts = check(backup, &selection)?;
+            let counts = check(backup, &selection, true)?;
             if counts.is_empty() && !selection.is_whole() {
                 return Err(RestoreError::Backup("the backup has no such table".to_owned()));
             }
@@ -54,7 +54,7 @@ impl RestoreArgs {
         let noted = Progress::read(&path).filter(|noted| noted.backup == backup.name());
         // A resumed restore has already verified the backup.
         if !noted.as_ref().map_or(Ok(false), |noted| noted.can_continue(&self.admin))? {
-            check(backup, &selection)?;
+            check(backup, &selection, false)?;
         }
         let mut targets = self.targets(backup, &selection)?;
         let place = |it: &RestoreTarget| {
@@ -62,17 +62,16 @@ impl RestoreArgs {
         };
         targets.tables.sort_by_cached_key(place);
         warn(&targets.warnings);
-        let merge_warnings = merge_warnings(&targets);
-        if let Some([before, _]) = &merge_warnings {
+        let occupied = targets.occupied.as_deref();
+        if let Some([before, _]) = &merge_warnings(targets.tables.iter(), occupied) {
             note(before);
         }
         let mut progress = Progress {
             backup: backup.name(),
             cluster: targets.cluster_id,
             tables: targets.tables,
-            rows: Vec::new(),
-            from: None,
             remote: source.remote.clone(),
+            ..Progress::default()
         };
         if let Some(noted) = noted.filter(|noted| noted.is_of(&progress)) {
             note(&format!("resuming after {} rows", noted.rows.iter().sum::<u64>()));
@@ -80,18 +79,30 @@ impl RestoreArgs {
         }
         let sent = self.send_roles(roles.as_deref(), &selection);
         let sent = sent.and_then(|()| self.send(backup, &mut progress, &path));
+        let sent = sent.and_then(|()| {
+            let merged = progress.tables.iter().zip(&progress.rows).filter(|(_, rows)| **rows > 0);
+            if let Some([_, after]) = &merge_warnings(merged.map(|(table, _)| table), occupied) {
+                note(after);
+            }
+            self.summary(&progress)
+        });
         let outcome = RestoreOutcome {
             subject: RestoreTarget::subject(&progress.tables),
             rows: progress.rows.iter().sum(),
             error: sent.as_ref().err().map(|error| source.renamed(error.to_string())),
         };
         report_restore(&self.admin, &outcome);
-        sent?;
-        if let Some([_, after]) = &merge_warnings {
-            note(after);
-        }
+        sent
+    }
+
+    /// Returns the output of a restore that has reached its last table.
+    fn summary(&self, progress: &Progress) -> Result<String, RestoreError> {
         let tables = progress.tables.iter().map(|table| table.into.clone());
-        Ok(self.shown(tables.zip(progress.rows)))
+        let output = self.shown(tables.zip(progress.rows.iter().copied()));
+        if progress.refusals.is_empty() {
+            return Ok(output);
+        }
+        Err(RestoreError::Partial { output, refusals: progress.refusals.clone() })
     }
 
     /// Asks the node to create the missing tables.
@@ -128,9 +139,14 @@ impl RestoreArgs {
             let target = progress.tables[at].clone();
             let table = (target.keyspace.clone(), target.name.clone());
             let (from, new_ids) = (progress.from.as_deref(), target.columns.as_ref());
-            let piece = backup.piece(&table, from, new_ids, target.lives_on)?;
+            let mut piece = backup.piece(&table, from, new_ids, target.lives_on)?;
             if piece.count > 0 {
-                self.send_piece(&target, backup.taken_us(), &piece.rows)?;
+                match self.send_piece(&target, backup.taken_us(), &piece.rows) {
+                    Err(AdminError::Refused { message, .. }) if message.contains(MAY_REAPPEAR) => {
+                        piece = StoredPiece::refused(message);
+                    }
+                    sent => sent.map_err(RestoreError::Interrupted)?,
+                }
             }
             progress.advance(at, piece);
             let stored = if is_in_use { Err(StateError::InUse) } else { file.store(progress) };
@@ -152,16 +168,11 @@ impl RestoreArgs {
     }
 
     /// Sends a chunk, retrying until the node accepts it or `PATIENCE` has elapsed.
-    fn send_piece(
-        &self,
-        to: &RestoreTarget,
-        taken_us: i64,
-        rows: &[u8],
-    ) -> Result<(), RestoreError> {
+    fn send_piece(&self, to: &RestoreTarget, taken_us: i64, rows: &[u8]) -> Result<(), AdminError> {
         let mut query = vec![("table", to.table.to_string()), ("epoch", to.epoch.to_string())];
         query.extend(to.lives_on.then(|| ("taken_us", taken_us.to_string())));
         let send = || Answer::post_bytes(&self.admin, "/api/restore/rows", &query, &[], rows);
-        retry(PATIENCE, send).map(drop).map_err(RestoreError::Interrupted)
+        retry(PATIENCE, send).map(drop)
     }
 
     fn shown(&self, tables: impl Iterator<Item = (String, u64)>) -> String {
@@ -179,14 +190,21 @@ impl RestoreArgs {
     }
 }
 
-/// Reads and counts all selected rows.
-fn check(backup: &dyn StoredRows, selection: &Selection) -> Result<Vec<Counted>, RestoreError> {
+/// Reads and counts all selected rows. Only a dry run fails on a table that a restore leaves out.
+fn check(
+    backup: &dyn StoredRows,
+    selection: &Selection,
+    is_dry_run: bool,
+) -> Result<Vec<Counted>, RestoreError> {
     let mut pace = Throttle::new();
     let mut counts = Vec::new();
     for table in backup.tables().into_iter().filter(|table| selection.contains(table)) {
         let (mut rows, mut from) = (0, None);
         loop {
             let piece = backup.piece(&table, from.as_deref(), None, true)?;
+            if is_dry_run && let Some(why) = piece.refusal {
+                return Err(RestoreError::Backup(why));
+            }
             rows += piece.count;
             pace.tell(|| format!("checking {}.{}: {rows} rows", table.0, table.1));
             match piece.rest {
@@ -200,12 +218,14 @@ fn check(backup: &dyn StoredRows, selection: &Selection) -> Result<Vec<Counted>,
 }
 
 /// Returns what to say before and after a restore into tables that have data.
-fn merge_warnings(targets: &RestoreTargets) -> Option<[String; 2]> {
+fn merge_warnings<'a>(
+    tables: impl Iterator<Item = &'a RestoreTarget>,
+    occupied: Option<&[u32]>,
+) -> Option<[String; 2]> {
     // A node of an earlier release reports only which tables are the original ones.
-    let has_data = |it: &&RestoreTarget| {
-        targets.occupied.as_ref().map_or(it.lives_on, |ids| ids.contains(&it.table))
-    };
-    let names: Vec<_> = targets.tables.iter().filter(has_data).map(|it| it.into.as_str()).collect();
+    let has_data =
+        |it: &&RestoreTarget| occupied.map_or(it.lives_on, |ids| ids.contains(&it.table));
+    let names: Vec<_> = tables.filter(has_data).map(|it| it.into.as_str()).collect();
     let names = Some(names.join(", ")).filter(|names| !names.is_empty())?;
     let advice = "To get such rows back, restore under another name with --into, or TRUNCATE the \
                   table and restore again";

@@ -9,9 +9,7 @@
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Seek as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -19,6 +17,8 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, wa
 use shell::common::screen::note;
 
 use super::Output;
+use super::input_watch::InputWatch;
+use super::spawn::spawn;
 
 /// A batch ends with the line that reaches this size.
 const BATCH_BYTES: usize = 16 << 20;
@@ -57,9 +57,8 @@ impl CommandOutput {
         Ok(Self { command: command.to_owned(), input, batch: String::new(), running })
     }
 
-    fn run(&self, input: File) -> io::Result<()> {
-        let mut shell = Command::new("sh");
-        let mut child = shell.args(["-c", &self.command]).stdin(input).process_group(0).spawn()?;
+    fn run(&self, input: &File) -> io::Result<()> {
+        let mut child = spawn(&self.command, input)?;
         let group = Pid::from_child(&child);
         *self.running.lock() = Some(group);
         let options = WaitIdOptions::EXITED | WaitIdOptions::STOPPED | WaitIdOptions::NOWAIT;
@@ -102,8 +101,10 @@ impl Output for CommandOutput {
         input.lock()?;
         input.write_all(self.batch.as_bytes())?;
         input.rewind()?;
+        let watch = InputWatch::new(&self.input);
         // After a failure the file stays, because children of the command may still run.
-        self.run(input)?;
+        self.run(&input)?;
+        watch.check(input.stream_position()?, self.batch.len() as u64)?;
         self.batch.clear();
         fs::remove_file(&self.input)
     }

@@ -258,6 +258,7 @@ impl<'a> Planner<'a> {
             columns: table.column_names(),
             untimed: self.untimed_columns(table, from).await?,
             has_sloppy_reads: table.options.get("sloppy_reads").is_some_and(|it| it != "false"),
+            is_compact: table.is_compact(),
             exists: existing.is_some(),
             size: Size::of(self.source, from).await,
         };

@@ -131,7 +131,7 @@ impl Table {
         self.kinds().any(|kind| kind.has(user))
     }
 
-    fn is_compact(&self) -> bool {
+    pub(super) fn is_compact(&self) -> bool {
         !self.flags.contains("compound") || self.flags.contains("dense")
     }
 

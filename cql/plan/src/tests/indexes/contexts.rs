@@ -47,19 +47,21 @@ fn clustered() -> Indexed {
 
 impl Indexed {
     /// Executes a SELECT that begins with `k, context()`. Returns the context of the result rows
-    /// with `k = 1`, and whether there is a warning.
+    /// with `k = 1`, and whether there is a warning about it.
     fn context(&self, text: &str, spares_unread: bool) -> (String, bool) {
+        let is_about_context = |warning: &str| warning.starts_with("context()");
         let request = BindContext { spares_unread, ..self.fixture.request() };
         let (result, is_warned) = match self.fixture.plan_of(text, &[], &request) {
             Ok(Plan::ReadRow(plan)) => {
                 let (answer, key, row) = (&plan.answer, &plan.key, &self.rows[plan.key.as_bytes()]);
                 let result = shown(answer.columns(), |out| answer.write(out, key, row).unwrap());
-                (result, answer.warning(key, row).is_some())
+                (result, answer.warning(key, row).is_some_and(is_about_context))
             }
             Ok(Plan::ReadPartition(plan)) => {
                 let server = Server { evaluates: plan.searches.is_empty(), ..SEARCHING };
                 let page = self.read(*plan, server, false).finish();
-                (shown(page.columns(), |out| page.write(out).unwrap()), !page.warnings().is_empty())
+                let is_warned = page.warnings().iter().any(|it| is_about_context(it));
+                (shown(page.columns(), |out| page.write(out).unwrap()), is_warned)
             }
             other => panic!("{text}: {other:?}"),
         };

@@ -19,7 +19,7 @@ const STRIPES: usize = 8_192;
 
 /// The semaphores, which the first batch on a siblings table allocates.
 #[derive(Debug, Default)]
-pub(in crate::coord) struct BatchTurns(OnceLock<Box<[Semaphore]>>);
+pub(super) struct BatchTurns(OnceLock<Box<[Semaphore]>>);
 
 impl BatchTurns {
     /// Waits until a batch may write its rows. Its turn ends when the permits are dropped.

@@ -14,7 +14,7 @@ use repair::logged::{BatchId, LoggedBatch};
 use ring::HostId;
 use tokio::time::{Instant, timeout_at};
 
-use crate::coord::Coordinator;
+use super::LoggedBatches;
 use crate::coord::batch::log_holders::{HOLDERS, Location, in_order};
 use crate::coord::error::BatchError;
 use crate::faults::Fault;
@@ -56,30 +56,34 @@ struct LogCopies {
     refused: usize,
 }
 
-impl Coordinator {
+impl LoggedBatches<'_> {
     /// Returns the nodes that can store a log now.
     ///
     /// # Errors
     /// Too few nodes are live.
     pub(in crate::coord) fn log_holders(&self) -> Result<LogHolders, BatchError> {
-        let (snapshot, alive, me) = (self.metadata(), self.cluster.alive(), self.cluster.me());
+        let snapshot = self.coordinator.metadata();
+        let alive = self.coordinator.cluster.alive();
+        let me = self.coordinator.cluster.me();
         let members = snapshot.value.members.iter();
         let others: Vec<_> =
             members.filter(|it| it.host != me && !snapshot.value.is_lost(it.host)).collect();
-        let is_alone = others.is_empty() || self.faults.on(Fault::LogOnOneNode);
+        let is_alone = others.is_empty() || self.coordinator.faults.on(Fault::LogOnOneNode);
         let needed = if is_alone { 1 } else { HOLDERS };
         let mut able: Vec<_> = others.into_iter().filter(|it| alive.contains(&it.host)).collect();
         if able.is_empty() {
             let alone = LogHolders { candidates: vec![me], needed };
             return if is_alone { Ok(alone) } else { Err(BatchError::NoLogHolder) };
         }
-        let turn = self.random.below(able.len());
+        let turn = self.coordinator.random.below(able.len());
         able.rotate_left(turn);
         let able: Vec<_> = able.into_iter().map(|it| (it.host, Location::of(it))).collect();
         let own = snapshot.member(me).map_or(able[0].1, Location::of);
         let mut candidates = in_order(own, &able);
         // This node is the first substitute, because no network fault can separate it.
         candidates.insert(HOLDERS.min(candidates.len()), me);
+        // A healthy node in another data center is better than a disk that cannot store the log.
+        candidates.sort_by_cached_key(|host| self.coordinator.cluster.has_sick_disk(*host));
         Ok(LogHolders { candidates, needed })
     }
 
@@ -94,21 +98,22 @@ impl Coordinator {
         holders: &LogHolders,
     ) -> Result<Vec<HostId>, BatchError> {
         let body = Bytes::from(batch.encode());
-        let (bytes, max) = (body.len(), self.pool.row_bytes_max());
+        let bytes = body.len();
+        let max = self.coordinator.pool.row_bytes_max();
         if bytes > max {
             return Err(BatchError::TooLong { bytes, max });
         }
         let LogHolders { candidates, needed } = holders;
         let LogCopies { keepers, confirmed, .. } =
             self.store_log(id, body, candidates, *needed).await;
-        self.note(|| format!("{confirmed} of {needed} nodes have logged the batch"));
+        self.coordinator.note(|| format!("{confirmed} of {needed} nodes have logged the batch"));
         if confirmed == *needed {
             return Ok(keepers);
         }
         let is_gone = match keepers[..] {
             [] => true,
-            [only] if only == self.cluster.me() => self.withdraw_own_log(id).await,
-            _ => self.faults.on(Fault::DenyLoggedBatch),
+            [only] if only == self.coordinator.cluster.me() => self.withdraw_own_log(id).await,
+            _ => self.coordinator.faults.on(Fault::DenyLoggedBatch),
         };
         let needed = *needed;
         Err(if is_gone { BatchError::NotLogged { needed } } else { BatchError::InDoubt { needed } })
@@ -130,9 +135,10 @@ impl Coordinator {
             Err(BatchError::NoLogHolder) => return None,
             Ok(_) | Err(_) => return Some(Vec::new()),
         };
-        others.retain(|host| *host != self.cluster.me());
+        others.retain(|host| *host != self.coordinator.cluster.me());
         // A fixed order keeps repeated attempts from spreading the log to all nodes.
         others.sort_by_key(|host| (!listed.contains(host), host.0.as_u128() ^ id.0.as_u128()));
+        others.sort_by_cached_key(|host| self.coordinator.cluster.has_sick_disk(*host));
         let copies = self.store_log(id, body, &others, 1).await;
         (copies.confirmed == 1 || copies.refused == others.len()).then_some(copies.keepers)
     }
@@ -145,18 +151,19 @@ impl Coordinator {
         candidates: &[HostId],
         needed: usize,
     ) -> LogCopies {
+        let deadline = self.coordinator.clock.now() + self.coordinator.timeouts.write;
         // Each node gets half of the timeout, which leaves time to try another one.
-        let (deadline, patience) =
-            (self.clock.now() + self.timeouts.write, self.timeouts.write / 2);
+        let patience = self.coordinator.timeouts.write / 2;
         let ask = |host: HostId| {
-            let (body, until) = (body.clone(), deadline.min(self.clock.now() + patience));
+            let body = body.clone();
+            let until = deadline.min(self.coordinator.clock.now() + patience);
             async move { (host, self.store_log_on(host, id, body, until).await) }
         };
         let (mut candidates, mut asked) = (candidates.iter().copied(), FuturesUnordered::new());
         let mut copies = LogCopies::default();
         while copies.confirmed < needed {
             while copies.confirmed + asked.len() < needed
-                && self.clock.now() < deadline
+                && self.coordinator.clock.now() < deadline
                 && let Some(next) = candidates.next()
             {
                 copies.keepers.push(next);
@@ -179,8 +186,9 @@ impl Coordinator {
         batch: Bytes,
         until: Instant,
     ) -> LogWriteOutcome {
-        if host == self.cluster.me() {
-            return match timeout_at(until, self.replica.batch_log().keep(host, id, batch)).await {
+        if host == self.coordinator.cluster.me() {
+            let log = self.coordinator.replica.batch_log();
+            return match timeout_at(until, log.keep(host, id, batch)).await {
                 Ok(Ok(())) => LogWriteOutcome::Stored,
                 Ok(Err(WriteFailure::Store | WriteFailure::NoSpaceAfterSending)) | Err(_) => {
                     LogWriteOutcome::Unknown
@@ -200,17 +208,18 @@ impl Coordinator {
 
     /// Deletes this node's copy of a log, unless its replay has begun. Returns whether it is gone.
     async fn withdraw_own_log(&self, id: BatchId) -> bool {
-        let until = self.clock.now() + self.timeouts.write / 2;
-        timeout_at(until, self.replica.batch_log().forget(id, true)).await == Ok(Ok(true))
+        let until = self.coordinator.clock.now() + self.coordinator.timeouts.write / 2;
+        timeout_at(until, self.coordinator.replica.batch_log().forget(id, true)).await
+            == Ok(Ok(true))
     }
 
     /// Deletes the log of a finished batch from `keepers`. A log that survives is replayed, which
     /// is harmless.
-    pub(super) async fn forget_logged(&self, id: BatchId, keepers: &[HostId]) {
-        let until = self.clock.now() + self.timeouts.write;
+    pub(super) async fn forget_log(&self, id: BatchId, keepers: &[HostId]) {
+        let until = self.coordinator.clock.now() + self.coordinator.timeouts.write;
         let notifications = keepers.iter().map(async |host| {
-            if *host == self.cluster.me() {
-                drop(self.replica.batch_log().forget(id, false).await);
+            if *host == self.coordinator.cluster.me() {
+                drop(self.coordinator.replica.batch_log().forget(id, false).await);
             } else {
                 let request = PeerRequest::ForgetBatch { id: id.0, is_withdrawn: false };
                 self.ask_holder(*host, request, Bytes::new(), until).await;
@@ -227,10 +236,11 @@ impl Coordinator {
         body: Bytes,
         until: Instant,
     ) -> Option<Result<PeerAnswer, CallError>> {
-        let snapshot = self.metadata();
+        let snapshot = self.coordinator.metadata();
         let target = Target { address: snapshot.member(host)?.internode, host: Some(host) };
         let (epoch, body) = (snapshot.epoch(), Body::from_iter([body]));
-        let reply = self.pool.call(target, Class::Rows, epoch, request, body, until).await;
+        let reply =
+            self.coordinator.pool.call(target, Class::Rows, epoch, request, body, until).await;
         Some(reply.map(|reply| reply.answer))
     }
 }

@@ -20,10 +20,11 @@ use repair::logged::{BatchId, LoggedBatch, LoggedWrite};
 use schema::{EpochState, PartitionWrite, RowChange, RowKey, Snapshot, Table, TableId};
 use types::Consistency;
 
-use crate::coord::Coordinator;
+use super::LoggedBatches;
 use crate::coord::error::{BatchError, WriteError};
 use crate::coord::write::WriteResult;
 use crate::faults::Fault;
+use crate::network::PauseWatch;
 
 /// How many CQL partitions of one batch are written at once.
 const WRITES_AT_ONCE: usize = 32;
@@ -31,31 +32,36 @@ const WRITES_AT_ONCE: usize = 32;
 /// The maximum number of attempts for a CQL partition whose tables keep being truncated.
 const ATTEMPTS_MAX: usize = 3;
 
-impl Coordinator {
+impl LoggedBatches<'_> {
     /// Executes a logged batch. Once logged, it is applied in full even if this node crashes.
     ///
     /// # Errors
     /// [`BatchError`] says whether nothing was written, the whole batch will be, or that is
     /// unknown.
-    pub async fn write_logged(
+    pub async fn write(
         &self,
         writes: Vec<PartitionWrite>,
+        pauses: &PauseWatch,
     ) -> Result<WriteResult, BatchError> {
-        let id = BatchId::new(self.clock.wall_us(), self.random.next_u64());
-        let deadline = || self.clock.now() + self.timeouts.write;
+        let id = BatchId::new(self.coordinator.clock.wall_us(), self.coordinator.random.next_u64());
+        let deadline = || self.coordinator.clock.now() + self.coordinator.timeouts.write;
         let needs = writes.iter().map(|write| {
-            let plan = self.replica_plan(write.tables(), write.token, write.level);
+            let plan = self.coordinator.replica_plan(write.tables(), write.token, write.level);
             let refused = |error| BatchError::refused(write, WriteError::from(error));
             plan.map(|plan| plan.tally().required()).map_err(refused)
         });
         let needs = needs.collect::<Result<Vec<_>, _>>()?;
         let holders = self.log_holders()?;
-        let _turn = self.batches.turns.wait(&writes, deadline()).await?;
-        let dots = self.batches.dots.begin();
-        let mut memory = self.memory().requests.empty();
+        let _turn = self.actors.turns.wait(&writes, deadline()).await?;
+        let dots = self.actors.dots.begin();
+        let mut memory = self.coordinator.memory().requests.empty();
         let logged = async {
             let stamped = self.stamp_ahead(writes, &dots, &mut memory, deadline());
             let (writes, result) = Box::pin(stamped).await?;
+            // Each step has its own deadline, so the stamps may replace much later writes.
+            if pauses.was_paused() {
+                return Err(BatchError::Paused);
+            }
             let batch = LoggedBatch { holders: holders.first(), writes };
             let keepers = self.log_batch(id, &batch, &holders).await?;
             Ok::<_, BatchError>((batch.writes, result, keepers))
@@ -68,29 +74,30 @@ impl Coordinator {
                 return Err(error);
             }
         };
-        if self.faults.on(Fault::ForgetLogEarly) {
-            self.forget_logged(id, &keepers).await;
+        if self.coordinator.faults.on(Fault::ForgetLogEarly) {
+            self.forget_log(id, &keepers).await;
         }
         let has_quorums = writes.iter().all(|write| is_quorum(write.level));
-        let result = self.write_all_logged(writes, &needs).await?;
+        let result = self.write_all(writes, &needs).await?;
         if result.ack_count.stand_ins == 0 {
             dots.settle(has_quorums);
         }
-        let coordinator = self.clone();
-        self.spawn(async move { coordinator.forget_logged(id, &keepers).await });
-        Ok(WriteResult { written: stamped.written, doubts: stamped.doubts, ..result })
+        let coordinator = self.coordinator.clone();
+        self.coordinator
+            .spawn(async move { coordinator.logged_batches().forget_log(id, &keepers).await });
+        Ok(WriteResult { written: stamped.written, warnings: stamped.warnings, ..result })
     }
 
     /// Writes every CQL partition. A failure does not stop the others, because the batch is logged
     /// and will be applied anyway.
-    async fn write_all_logged(
+    async fn write_all(
         &self,
         writes: Vec<LoggedWrite>,
         needs: &[u32],
     ) -> Result<WriteResult, BatchError> {
         let partitions = writes.len();
         let each = writes.into_iter().zip(needs.iter().copied());
-        let each: Vec<_> = each.map(|(write, needs)| self.write_one_logged(write, needs)).collect();
+        let each: Vec<_> = each.map(|(write, needs)| self.write_one(write, needs)).collect();
         let mut running = stream::iter(each).buffer_unordered(WRITES_AT_ONCE);
         let (mut all, mut done, mut failed) = (WriteResult::default(), 0, None);
         while let Some(outcome) = running.next().await {
@@ -112,12 +119,12 @@ impl Coordinator {
 
     /// Writes one CQL partition. The error is the level with the received and required
     /// acknowledgements.
-    async fn write_one_logged(
+    async fn write_one(
         &self,
         write: LoggedWrite,
         required: u32,
     ) -> Result<WriteResult, (Consistency, u32, u32)> {
-        self.write_rows_logged(&write).await.map_err(|error| match error {
+        self.write_rows(&write).await.map_err(|error| match error {
             WriteError::Timeout { level, received, required } => (level, received, required),
             // Every failure is reported as a timeout, because the replay will finish the write.
             WriteError::Unavailable { alive, required, .. } => (write.level, alive, required),
@@ -132,15 +139,15 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`WriteError`]. Some replicas may have merged the rows.
-    pub(in crate::coord) async fn write_rows_logged(
+    pub(in crate::coord) async fn write_rows(
         &self,
         write: &LoggedWrite,
     ) -> Result<WriteResult, WriteError> {
         for _ in 0..ATTEMPTS_MAX {
-            let Some(living) = living(&self.metadata(), write)? else {
+            let Some(living) = living(&self.coordinator.metadata(), write)? else {
                 return Ok(WriteResult::default());
             };
-            match self.write(living).await {
+            match self.coordinator.write(living).await {
                 Err(WriteError::Outdated) => {}
                 outcome => return outcome,
             }

@@ -22,41 +22,44 @@ use ring::HostId;
 use tokio::time::sleep;
 use types::Consistency;
 
+use super::LoggedBatches;
 use crate::coord::error::WriteError;
 use crate::coord::write::WriteResult;
-use crate::coord::{CoordCounters, Coordinator};
 use crate::faults::Fault;
 
 /// The length of a replay round. [`BatchLog`](crate::replica::BatchLog) measures delays in rounds.
 const ROUND: Duration = Duration::from_secs(1);
 
-impl Coordinator {
+impl LoggedBatches<'_> {
     /// Replays this node's batch log until the task is dropped. A batch is discarded if it was
     /// logged under another store id and is older than `age_max`, or too old for one of its tables.
-    pub async fn replay_batches(&self, age_max: Duration) {
-        let log = self.replica.batch_log();
+    pub async fn run_replay(&self, age_max: Duration) {
+        let log = self.coordinator.replica.batch_log();
         loop {
             log.has_some().await;
             sleep(ROUND).await;
             let due = log.next_round();
             // Until a peer confirms the store, it may be an old data directory that still has its
             // id.
-            if self.cluster.snapshot().is_none() || !self.replica.store_identity().is_confirmed {
+            if self.coordinator.cluster.snapshot().is_none()
+                || !self.coordinator.replica.store_identity().is_confirmed
+                || self.coordinator.replica.may_predate_purge()
+            {
                 continue;
             }
             for id in due {
-                let begun = self.clock.now();
+                let begun = self.coordinator.clock.now();
                 if !self.replay(id, age_max).await {
                     log.put_off(id);
                 }
-                sleep(self.clock.now().saturating_duration_since(begun)).await;
+                sleep(self.coordinator.clock.now().saturating_duration_since(begun)).await;
             }
         }
     }
 
     /// Replays one batch. Returns whether it has left the log.
     pub(in crate::coord) async fn replay(&self, id: BatchId, age_max: Duration) -> bool {
-        let log = self.replica.batch_log();
+        let log = self.coordinator.replica.batch_log();
         if !log.begin_replay(id) {
             return log.forget(id, true).await.is_ok();
         }
@@ -75,12 +78,12 @@ impl Coordinator {
                 return false;
             }
         };
-        let wait = self.cluster.wait_of_keys(batch.keys());
+        let wait = self.coordinator.cluster.wait_of_keys(batch.keys());
         let is_old_at = |now_us: i64| wait.is_stale(id.created_us(), now_us, age_max);
-        let wall_us = self.clock.wall_us();
-        if store != self.replica.store_identity().store && is_old_at(wall_us) {
+        let wall_us = self.coordinator.clock.wall_us();
+        if store != self.coordinator.replica.store_identity().store && is_old_at(wall_us) {
             // This node's clock may be ahead, so the batch stays until another clock agrees.
-            if !self.cluster.witnessed_us(wall_us).is_some_and(is_old_at) {
+            if !self.coordinator.cluster.witnessed_us(wall_us).is_some_and(is_old_at) {
                 return false;
             }
             tracing::warn!(
@@ -94,14 +97,15 @@ impl Coordinator {
         if !self.write_again(&batch, id).await {
             return false;
         }
-        CoordCounters::count(&self.counters.batches_replayed);
-        let (me, alive) = (self.cluster.me(), self.cluster.alive());
+        self.coordinator.counters.batches_replayed.increment();
+        let me = self.coordinator.cluster.me();
+        let alive = self.coordinator.cluster.alive();
         let is_notified = |host: &HostId| *host != me && alive.contains(host);
         others.extend(batch.holders.iter().copied().filter(is_notified));
         others.sort_unstable();
         others.dedup();
         let forgotten = log.forget(id, false).await.is_ok();
-        self.forget_logged(id, &others).await;
+        self.forget_log(id, &others).await;
         forgotten
     }
 
@@ -109,7 +113,7 @@ impl Coordinator {
     async fn write_again(&self, batch: &LoggedBatch, id: BatchId) -> bool {
         let mut is_whole = true;
         for write in &batch.writes {
-            let written = if self.faults.on(Fault::StampReplay) {
+            let written = if self.coordinator.faults.on(Fault::StampReplay) {
                 self.replay_partition(stamped_again(write, id)).await
             } else {
                 self.replay_partition(write.clone()).await
@@ -130,10 +134,10 @@ impl Coordinator {
             Consistency::LocalQuorum => Consistency::Quorum,
             level => level,
         };
-        match self.write_rows_logged(&write).await {
+        match self.write_rows(&write).await {
             Err(WriteError::Unavailable {
                 level: Consistency::Two | Consistency::Three, ..
-            }) => self.write_rows_logged(&LoggedWrite { level: Consistency::All, ..write }).await,
+            }) => self.write_rows(&LoggedWrite { level: Consistency::All, ..write }).await,
             written => written,
         }
     }

@@ -13,15 +13,15 @@ use futures::StreamExt;
 use futures::stream;
 use repair::logged::LoggedWrite;
 use repair::version::{
-    Change, Dot, Doubts, Minter, Replaceable, RewrittenBytes, Siblings, StampError, VersionVector,
-    Write, stamp_after,
+    Change, Dot, Minter, Replaceable, RewrittenBytes, Siblings, StampError, VersionVector, Write,
+    WriteWarning, WriteWarnings, stamp_after,
 };
 use ring::StoreId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
-use crate::coord::Coordinator;
+use super::LoggedBatches;
 use crate::coord::batch::batch_dots::{Lane, NoEpochs, Reservations};
 use crate::coord::error::{BatchError, ReadError, RowError, WriteError};
 use crate::coord::write::drive::read_first::{FirstRead, ReadPurpose};
@@ -54,10 +54,10 @@ struct StampedBatchRow {
     key: Bytes,
     row: Bytes,
     written: Vec<WrittenRow>,
-    doubts: Doubts,
+    warnings: WriteWarnings,
 }
 
-impl Coordinator {
+impl LoggedBatches<'_> {
     /// Returns the rows that the replicas must merge, grouped by CQL partition, and the result of
     /// each stamped change. `memory` grows with the rows.
     pub(in crate::coord) async fn stamp_ahead(
@@ -103,7 +103,7 @@ impl Coordinator {
             }
             rows.insert(row.key, row.row);
             result.written.extend(row.written);
-            result.doubts.insert(row.doubts);
+            result.warnings.insert(row.warnings);
         }
         for write in &mut all {
             for (key, row) in &mut write.rows {
@@ -125,7 +125,7 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<StampedBatchRow, BatchError> {
         let refused = |error| BatchError::Refused { error, table: Arc::clone(&changed.table) };
-        let FirstRead { row: mut before, replaceable, mut doubts, .. } =
+        let FirstRead { row: mut before, replaceable, mut warnings, .. } =
             self.read_ahead(&changed, deadline).await.map_err(refused)?;
         let lane = self.reserve_actor(&changed, &mut before, dots, deadline).await;
         let (mut row, mut own, mut written) = (before.clone(), Vec::<Dot>::new(), Vec::new());
@@ -142,7 +142,7 @@ impl Coordinator {
                 .and_then(|stamped| rewritten.count(&write, &stamped).map(|()| stamped))
                 .map_err(|error| refused(of_stamp(&error, changed.level)))?;
             own.extend(stamped.dot);
-            doubts.insert(stamped.doubts);
+            warnings.insert(stamped.warnings);
             row = stamped.row.clone();
             written.push(WrittenRow::from(stamped));
         }
@@ -151,7 +151,7 @@ impl Coordinator {
         dots.minted(&lane, last);
         let key = changed.key.as_bytes().clone();
         let row = if row.is_unwritten() { Bytes::new() } else { row.encode().into() };
-        Ok(StampedBatchRow { table: Arc::clone(&changed.table), key, row, written, doubts })
+        Ok(StampedBatchRow { table: Arc::clone(&changed.table), key, row, written, warnings })
     }
 
     /// Reserves the actor under which the batch writes a row. To avoid a new actor, it may read the
@@ -163,25 +163,25 @@ impl Coordinator {
         dots: &Reservations<'a>,
         deadline: Instant,
     ) -> Lane<'a> {
-        self.open_batch_actors(deadline).await;
-        let start = || self.batches.dots.read_start();
+        self.open_actors(deadline).await;
+        let start = || self.actors.dots.read_start();
         // A slow replica must leave time for the other rows, and then costs only a new actor.
-        let now = self.clock.now();
+        let now = self.coordinator.clock.now();
         let until = now + deadline.saturating_duration_since(now) / 2;
-        let mut of_all = self.faults.on(Fault::ReuseBatchActor).then(start);
+        let mut of_all = self.coordinator.faults.on(Fault::ReuseBatchActor).then(start);
         for search in 0..=SEARCHES_MAX {
-            let snapshot = self.metadata();
-            self.batches.dots.note_metadata(snapshot.epoch(), !snapshot.value.is_settled());
+            let snapshot = self.coordinator.metadata();
+            self.actors.dots.note_metadata(snapshot.epoch(), !snapshot.value.is_settled());
             if let Some(lane) = dots.reuse(row.vector(), of_all) {
                 return lane;
             }
-            if search == SEARCHES_MAX || !self.batches.dots.may_find_actor(row.vector()) {
+            if search == SEARCHES_MAX || !self.actors.dots.may_find_actor(row.vector()) {
                 break;
             }
             of_all = Some(start());
             let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
             let read = RowRead { table, key, level: Consistency::All, at_least: None };
-            match self.read_row_by(&read, until).await {
+            match self.coordinator.read_row_by(&read, until).await {
                 Ok(found) if found.ack_count.stand_ins == 0 => {
                     row.merge(&found.row.into_siblings().unwrap_or_default());
                 }
@@ -192,19 +192,23 @@ impl Coordinator {
     }
 
     fn new_batch_store(&self) -> StoreId {
-        self.replica.store_identity().store.writer_id(self.random.next_u64())
+        self.coordinator
+            .replica
+            .store_identity()
+            .store
+            .writer_id(self.coordinator.random.next_u64())
     }
 
     /// Takes over the actors that the last run has saved, unless that has happened already. If it
     /// fails, the batch gets actors for a single use.
-    async fn open_batch_actors(&self, deadline: Instant) {
-        let open = self.batches.is_open.get_or_try_init(async || {
+    async fn open_actors(&self, deadline: Instant) {
+        let open = self.actors.is_open.get_or_try_init(async || {
             // The first commit after the confirmation decides whether the writer id is kept.
-            self.replica.store_identity().is_confirmed.then_some(()).ok_or(())?;
-            let saved = self.replica.swap_batch_actors(None).await.map_err(drop)?;
-            self.batches.dots.open(
+            self.coordinator.replica.store_identity().is_confirmed.then_some(()).ok_or(())?;
+            let saved = self.coordinator.replica.swap_batch_actors(None).await.map_err(drop)?;
+            self.actors.dots.open(
                 saved.as_deref(),
-                self.replica.writer_id(),
+                self.coordinator.replica.writer_id(),
                 self.new_batch_store(),
             );
             Ok::<(), ()>(())
@@ -213,11 +217,11 @@ impl Coordinator {
     }
 
     /// Saves the actors of logged batches for the next run. Call this when the node stops.
-    pub async fn save_batch_actors(&self) {
-        let Some(saved) = self.batches.dots.close(self.replica.writer_id()) else {
+    pub async fn save_actors(&self) {
+        let Some(saved) = self.actors.dots.close(self.coordinator.replica.writer_id()) else {
             return;
         };
-        if let Err(error) = self.replica.swap_batch_actors(Some(saved)).await {
+        if let Err(error) = self.coordinator.replica.swap_batch_actors(Some(saved)).await {
             tracing::debug!(%error, "could not save the actors of logged batches");
         }
     }
@@ -243,14 +247,25 @@ impl Coordinator {
             let row = self.read_first_ahead(changed, seen, deadline).await;
             return row.map_err(|error| of_read(&error));
         }
+        let mut warnings = WriteWarnings::default();
+        if updates.iter().any(|write| write.builds_on_newest()) {
+            let until = self.coordinator.halfway_to(deadline);
+            match self.read_first_ahead(changed, seen.clone(), until).await {
+                Ok(found) => return Ok(found),
+                Err(_) => warnings.insert(WriteWarning::IncompleteRead),
+            }
+        }
         let read = RowRead {
             table: Arc::clone(&changed.table),
             key: changed.key.clone(),
             level: Consistency::One,
             at_least: (!seen.is_empty()).then_some(seen),
         };
-        match self.read_row_by(&read, deadline).await {
-            Ok(found) => Ok(found.row.into_siblings().unwrap_or_default().into()),
+        match self.coordinator.read_row_by(&read, deadline).await {
+            Ok(found) => {
+                let row = found.row.into_siblings().unwrap_or_default();
+                Ok(FirstRead { row, warnings, ..FirstRead::default() })
+            }
             Err(ReadError::Outdated) => Err(WriteError::Outdated),
             Err(ReadError::Unavailable { .. }) if updates.is_empty() => Ok(FirstRead::default()),
             Err(error) => Err(of_read(&error)),
@@ -266,15 +281,16 @@ impl Coordinator {
     ) -> Result<FirstRead, ReadError> {
         let (table, key) = (Arc::clone(&changed.table), changed.key.clone());
         let read = RowRead { table, key, level: changed.level, at_least: None };
-        let mut found = self.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
+        let mut found =
+            self.coordinator.read_first(&read, ReadPurpose::StampAhead, deadline).await?;
         if !found.row.vector().includes(&seen) {
             let read = RowRead { level: Consistency::One, at_least: Some(seen), ..read.clone() };
-            let history = self.read_row_by(&read, deadline).await?;
+            let history = self.coordinator.read_row_by(&read, deadline).await?;
             found.row.merge(&history.row.into_siblings().unwrap_or_default());
         }
         if changed.writes.iter().any(|(write, _)| write.is_contested_in(&found.row)) {
             let read = (read, ReadPurpose::StampAhead);
-            return Box::pin(self.read_contested(read, found, deadline)).await;
+            return Box::pin(self.coordinator.read_contested(read, found, deadline)).await;
         }
         Ok(FirstRead { replaceable: Replaceable::Covered(found.row.vector().clone()), ..found })
     }

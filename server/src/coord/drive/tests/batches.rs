@@ -4,7 +4,9 @@ use repair::changes::Cause;
 use repair::logged::{BatchId, LoggedBatch};
 
 use super::*;
+use crate::clock::ManualClock;
 use crate::coord::BatchError;
+use crate::network::{PauseDetector, PauseWatch};
 
 impl Restarted {
     /// Returns the local copy of the row.
@@ -16,12 +18,19 @@ impl Restarted {
         self.peers.iter().map(|peer| peer.applied.lock().len()).sum()
     }
 
+    async fn write_logged(&self) -> Result<WriteResult, BatchError> {
+        self.coordinator.logged_batches().write(vec![self.write()], &PauseWatch::default()).await
+    }
+
     async fn stamped(&self) -> LoggedBatch {
         let deadline = self.coordinator.clock.now() + WAIT;
-        let dots = self.coordinator.batches.dots.begin();
+        let dots = self.coordinator.logged_batches().actors.dots.begin();
         let memory = &mut self.coordinator.memory().requests.empty();
-        let stamped =
-            self.coordinator.stamp_ahead(vec![self.write()], &dots, memory, deadline).await;
+        let stamped = self
+            .coordinator
+            .logged_batches()
+            .stamp_ahead(vec![self.write()], &dots, memory, deadline)
+            .await;
         LoggedBatch { holders: Vec::new(), writes: stamped.unwrap().0 }
     }
 }
@@ -32,15 +41,15 @@ async fn a_replay_adds_no_sibling_and_resurrects_no_deleted_row() {
     let coordinator = &restarted.coordinator;
     let batch = restarted.stamped().await;
     assert_eq!(restarted.fetch(&[]), None, "nothing is written yet");
-    coordinator.write_rows_logged(&batch.writes[0]).await.unwrap();
+    coordinator.logged_batches().write_rows(&batch.writes[0]).await.unwrap();
     let written = restarted.row();
     assert_eq!(written.versions().len(), 1);
-    coordinator.write_rows_logged(&batch.writes[0]).await.unwrap();
+    coordinator.logged_batches().write_rows(&batch.writes[0]).await.unwrap();
     assert_eq!(restarted.row(), written);
     let removed = Siblings::from_parts(written.vector().clone(), Vec::new(), 5).unwrap();
     let removal = (restarted.key(&[]).as_bytes().clone(), removed.encode().into());
     coordinator.replica.apply(vec![removal], Cause::Write, &[]).await.unwrap();
-    coordinator.write_rows_logged(&batch.writes[0]).await.unwrap();
+    coordinator.logged_batches().write_rows(&batch.writes[0]).await.unwrap();
     assert_eq!(restarted.row(), removed);
 }
 
@@ -50,7 +59,7 @@ async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resol
     restarted.commits.confirm().await.unwrap();
     let both = [restarted.stamped().await, restarted.stamped().await];
     for batch in &both {
-        restarted.coordinator.write_rows_logged(&batch.writes[0]).await.unwrap();
+        restarted.coordinator.logged_batches().write_rows(&batch.writes[0]).await.unwrap();
     }
     let row = restarted.row();
     assert_eq!((row.versions().len(), row.vector().len()), (2, 2));
@@ -59,11 +68,12 @@ async fn concurrent_batches_leave_siblings_that_a_batch_with_their_context_resol
         write.context = row.vector().clone();
     }
     let deadline = restarted.coordinator.clock.now() + WAIT;
-    let dots = restarted.coordinator.batches.dots.begin();
+    let dots = restarted.coordinator.logged_batches().actors.dots.begin();
     let memory = &mut restarted.coordinator.memory().requests.empty();
-    let stamped = restarted.coordinator.stamp_ahead(vec![resolved], &dots, memory, deadline);
+    let batches = restarted.coordinator.logged_batches();
+    let stamped = batches.stamp_ahead(vec![resolved], &dots, memory, deadline);
     let stamped = stamped.await.unwrap().0;
-    restarted.coordinator.write_rows_logged(&stamped[0]).await.unwrap();
+    restarted.coordinator.logged_batches().write_rows(&stamped[0]).await.unwrap();
     let row = restarted.row();
     assert_eq!((row.versions().len(), row.vector().len()), (1, 2), "an actor is reused");
 }
@@ -76,10 +86,13 @@ async fn a_log_holder_replays_a_batch_and_deletes_its_log() {
     log.keep(me, id, restarted.stamped().await.encode().into()).await.unwrap();
     let alive = coordinator.cluster.alive();
     coordinator.cluster.set_alive(BTreeSet::new());
-    assert!(!coordinator.replay(id, WAIT).await, "no second node can store the log");
+    assert!(
+        !coordinator.logged_batches().replay(id, WAIT).await,
+        "no second node can store the log"
+    );
     assert_eq!(restarted.fetch(&[]), None);
     coordinator.cluster.set_alive(BTreeSet::clone(&alive));
-    assert!(coordinator.replay(id, WAIT).await);
+    assert!(coordinator.logged_batches().replay(id, WAIT).await);
     assert!(log.is_empty());
     assert_eq!(restarted.row().versions().len(), 1);
 }
@@ -87,7 +100,7 @@ async fn a_log_holder_replays_a_batch_and_deletes_its_log() {
 #[tokio::test]
 async fn a_batch_that_cannot_be_logged_writes_nothing() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let write = || restarted.coordinator.write_logged(vec![restarted.write()]);
+    let write = || restarted.write_logged();
     for peer in &restarted.peers {
         peer.refusal.set(Refusal::NoSpace).unwrap();
     }
@@ -102,7 +115,7 @@ async fn a_log_that_a_peer_may_have_stored_leaves_the_outcome_unknown() {
     for peer in &restarted.peers {
         peer.refusal.set(Refusal::StoreFailed).unwrap();
     }
-    let written = restarted.coordinator.write_logged(vec![restarted.write()]).await;
+    let written = restarted.write_logged().await;
     assert_eq!(written, Err(BatchError::InDoubt { needed: 2 }));
     assert_eq!((restarted.fetch(&[]), restarted.sent_to_peers()), (None, 0));
 }
@@ -112,8 +125,10 @@ async fn the_coordinator_stores_the_second_copy_if_only_one_peer_can() {
     let restarted = Restarted::with_peers([true, true], 1).await;
     restarted.peers[0].refusal.set(Refusal::NoSpace).unwrap();
     let coordinator = &restarted.coordinator;
-    let (batch, holders) = (restarted.stamped().await, coordinator.log_holders().unwrap());
-    let keepers = coordinator.log_batch(BatchId::new(5, 7), &batch, &holders).await.unwrap();
+    let (batch, holders) =
+        (restarted.stamped().await, coordinator.logged_batches().log_holders().unwrap());
+    let keepers =
+        coordinator.logged_batches().log_batch(BatchId::new(5, 7), &batch, &holders).await.unwrap();
     assert_eq!(BTreeSet::from_iter(keepers), BTreeSet::from([coordinator.cluster.me(), host(3)]));
     assert_eq!(coordinator.replica.batch_log().waiting().all, 1);
 }
@@ -121,11 +136,11 @@ async fn the_coordinator_stores_the_second_copy_if_only_one_peer_can() {
 #[tokio::test]
 async fn a_logged_batch_is_written_unless_its_coordinator_is_the_only_live_node() {
     let restarted = Restarted::with_peers([true, true], 1).await;
-    let written = restarted.coordinator.write_logged(vec![restarted.write()]).await.unwrap();
+    let written = restarted.write_logged().await.unwrap();
     assert_eq!(written.written.len(), 1);
     assert_eq!(restarted.row().versions().len(), 1);
     restarted.coordinator.cluster.set_alive(BTreeSet::new());
-    let alone = restarted.coordinator.write_logged(vec![restarted.write()]).await;
+    let alone = restarted.write_logged().await;
     assert_eq!((alone, restarted.row().versions().len()), (Err(BatchError::NoLogHolder), 1));
 }
 
@@ -140,6 +155,23 @@ async fn a_batch_of_an_older_store_is_not_discarded_by_one_clock() {
         for member in &cluster.snapshot().unwrap().value.members {
             cluster.note_clock_bound(member.store, bound_us);
         }
-        assert_eq!([coordinator.replay(id, WAIT).await, log.is_empty()], [is_discarded; 2]);
+        assert_eq!(
+            [coordinator.logged_batches().replay(id, WAIT).await, log.is_empty()],
+            [is_discarded; 2]
+        );
     }
+}
+
+#[tokio::test]
+async fn a_batch_is_not_logged_after_a_pause() {
+    let restarted = Restarted::with_peers([true, true], 1).await;
+    let clock = Arc::new(ManualClock::default());
+    let detector = PauseDetector::new(clock.clone(), WAIT);
+    detector.beat();
+    let pauses = detector.watch();
+    clock.advance(WAIT * 2);
+    let written =
+        restarted.coordinator.logged_batches().write(vec![restarted.write()], &pauses).await;
+    assert_eq!(written, Err(BatchError::Paused));
+    assert_eq!(restarted.fetch(&[]), None);
 }

@@ -18,7 +18,8 @@ async fn a_write_with_a_short_deadline_does_not_wait_for_one_with_a_long_deadlin
     let rows = RowList::read(forwarded_body(&restarted.write())).unwrap();
     let change = |(key, body)| (Arc::clone(&restarted.table), RowKey::read(key).unwrap(), body);
     let (level, changes) = (Consistency::One, rows.into_iter().map(change).collect());
-    let forwarded = coordinator.write_forwarded(changes, level, SHORT, SiblingLimits::default());
+    let forwarded =
+        coordinator.write_forwarded(host(2), changes, level, SHORT, SiblingLimits::default());
     let response = timeout(WAIT / 2, forwarded).await.expect("its own deadline ends it").unwrap();
     let result: Result<(), WriteError> = postcard::from_bytes(&response).unwrap();
     assert_eq!(result, Err(WriteError::Timeout { level, received: 0, required: 1 }));
@@ -34,7 +35,7 @@ async fn writes_that_do_not_fit_into_the_deadline_queue_time_out_too() {
         receiver
     };
     let mut writes: Vec<_> = (0..WRITES_MAX + 10).map(start).collect();
-    assert_eq!(restarted.coordinator.counters.hints_forgone.load(Ordering::Relaxed), 10);
+    assert_eq!(restarted.coordinator.counters.hints_forgone.get(), 10);
     let results = timeout(WAIT, join_all(writes.split_off(WRITES_MAX))).await.unwrap();
     for result in results {
         assert!(matches!(result, Ok(Err(WriteError::Timeout { .. }))), "{result:?}");

@@ -19,11 +19,11 @@ use super::replica_plan::ReplicaPlan;
 
 /// The cached replica plans.
 #[derive(Debug, Default)]
-pub struct ReplicaPlanCache(ArcSwap<View>);
+pub struct ReplicaPlanCache(ArcSwap<CachedPlans>);
 
 /// The plans that were computed from one metadata snapshot and one live set.
 #[derive(Debug, Clone, Default)]
-struct View {
+struct CachedPlans {
     of: Option<(Arc<Snapshot>, Alive)>,
     groups: Vec<Group>,
 }
@@ -52,28 +52,29 @@ pub(super) struct PlanKey<'a> {
 impl ReplicaPlanCache {
     /// Returns the cached plan, if there is one.
     pub(super) fn find(&self, wanted: &PlanKey<'_>) -> Option<Arc<ReplicaPlan>> {
-        let view = self.0.load();
-        let group = view.group(wanted)?;
+        let cached = self.0.load();
+        let group = cached.group(wanted)?;
         group.plans[wanted.partition.index()].get().cloned()
     }
 
     /// Caches a plan. Plans of another snapshot or live set are discarded.
     pub(super) fn keep(&self, wanted: &PlanKey<'_>, plan: &Arc<ReplicaPlan>) {
-        self.0.rcu(|view| {
-            if view.group(wanted).is_some() {
-                return Arc::clone(view);
+        self.0.rcu(|cached| {
+            if cached.group(wanted).is_some() {
+                return Arc::clone(cached);
             }
-            let is_same = view.is_of(wanted);
-            let mut view = if is_same { View::clone(view) } else { View::default() };
-            view.of = Some((Arc::clone(wanted.snapshot), Arc::clone(wanted.alive)));
+            let is_same = cached.is_of(wanted);
+            let mut cached =
+                if is_same { CachedPlans::clone(cached) } else { CachedPlans::default() };
+            cached.of = Some((Arc::clone(wanted.snapshot), Arc::clone(wanted.alive)));
             let count = wanted.snapshot.ring.partitions().count();
-            view.groups.push(Group {
+            cached.groups.push(Group {
                 placement: Arc::clone(wanted.placement),
                 level: wanted.level,
                 is_sloppy: wanted.is_sloppy,
                 plans: (0..count).map(|_| OnceLock::new()).collect(),
             });
-            Arc::new(view)
+            Arc::new(cached)
         });
         if let Some(group) = self.0.load().group(wanted) {
             // If another thread was first, it has stored an equal plan.
@@ -82,7 +83,7 @@ impl ReplicaPlanCache {
     }
 }
 
-impl View {
+impl CachedPlans {
     fn is_of(&self, wanted: &PlanKey<'_>) -> bool {
         self.of.as_ref().is_some_and(|(snapshot, alive)| {
             Arc::ptr_eq(snapshot, wanted.snapshot) && Arc::ptr_eq(alive, wanted.alive)

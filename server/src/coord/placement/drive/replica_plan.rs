@@ -20,6 +20,7 @@ use types::Consistency;
 use super::plan_cache::PlanKey;
 use crate::coord::Coordinator;
 use crate::coord::ack_count::{AckCount, StandInNames};
+use crate::coord::drive::faults::tally_of_old_list;
 use crate::coord::drive::replica_error::{NewerEpoch, ReplicaError};
 use crate::coord::error::PlacementError;
 use crate::coord::placement::availability::{ClusterView, allows_stand_ins};
@@ -230,7 +231,7 @@ impl Coordinator {
     }
 
     /// Returns the live replicas in request order: this node, its data center, then the rest.
-    /// Within each group, fast replicas come first.
+    /// Within each group, fast replicas come first, and those with a sick disk last.
     ///
     /// While the ring partition moves, a replica in both replica sets counts towards both, so it
     /// precedes all others.
@@ -251,7 +252,7 @@ impl Coordinator {
         near.rotate_left(turn);
         let distance = |host: &HostId| {
             let is_far = datacenter(*host) != datacenter(me);
-            (last.contains(host), *host != me, is_far)
+            (last.contains(host), *host != me, is_far, self.cluster.has_sick_disk(*host))
         };
         near.sort_by_cached_key(distance);
         let now = self.clock.now().into_std();
@@ -268,7 +269,7 @@ impl Coordinator {
     ) -> Cow<'a, WriteTargets> {
         let mut targets = Cow::Borrowed(&plan.targets);
         if self.faults.on(Fault::CountOldAcks) {
-            targets.to_mut().tally = self.tally_unless(Fault::CountOldAcks, plan);
+            targets.to_mut().tally = tally_of_old_list(plan);
         }
         if self.faults.on(Fault::CountHintAtQuorum) {
             for down in &plan.targets.down {

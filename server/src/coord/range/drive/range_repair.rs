@@ -11,12 +11,12 @@ use ring::HostId;
 use schema::RangeRead;
 use tokio::time::Instant;
 
+use crate::coord::Coordinator;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
 use crate::coord::read::repairs_first;
-use crate::coord::{CoordCounters, Coordinator};
 use crate::faults::Fault;
 
 /// A group of replicas that have the same page, and what this page lacks.
@@ -86,7 +86,7 @@ impl RangeRepair<'_> {
     }
 
     async fn send(&self, to: HostId) -> (HostId, Result<(), ReplicaError>) {
-        CoordCounters::count(&self.coordinator.counters.repairs_awaited);
+        self.coordinator.counters.repairs_awaited.increment();
         let client = self.coordinator.client(self.plan, to, self.deadline);
         (to, client.apply(self.rows_for(to), self.begun_us).await)
     }

@@ -19,7 +19,7 @@ use super::page_codec::{
     selected_ranges,
 };
 use crate::coord::range::page::PageResponse;
-use crate::peer::{Body, PeerAnswer, PeerRequest, RowList, SlicesRequest};
+use crate::peer::{Body, PeerAnswer, PeerRequest, RowList, SlicesRequest, encode};
 use crate::replica::{EncodedPage, FetchFailure, Reader};
 
 /// The parts of one CQL partition that are read at one instant; see [`Reader::slices`].
@@ -80,7 +80,7 @@ impl SlicesQuery {
                 let form = PageForm::Unshadowed { may_abridge };
                 page_answer(&page, wanted == RangeRequestKind::Digest, form)
             });
-            let answer = postcard::to_stdvec(&answer).expect("serializing to memory cannot fail");
+            let answer = encode(&answer);
             list.push(&answer, &body.concat());
             Ok(())
         })?;

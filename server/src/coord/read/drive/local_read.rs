@@ -110,10 +110,12 @@ impl Coordinator {
             };
         let row = row.unwrap_or_else(|| RowCopy::new(table.conflict));
         self.note_read(table.conflict, Ok(Some(&row)));
+        // If the replica set has changed meanwhile, a cleanup may have removed the row.
         self.check_local_epoch(plan.plan_epoch()).ok()?;
         if candidates.is_enough {
             return Some(Ok(LocalRead { row, whole: None, digest_request: None }));
         }
+        // The other replica hashes its whole row, and `row` may be only a part.
         let local_digest =
             encoded.as_ref().map_or_else(|| row.digest(), |it| blake3::hash(it).into());
         let whole = encoded.filter(|_| !part.unused.is_empty());
@@ -156,6 +158,7 @@ impl Coordinator {
         now: Instant,
     ) -> (HostId, Option<Duration>) {
         self.latencies.refill();
+        // A random start spreads the requests among equally fast replicas.
         let turn = self.random.below(candidates.hosts.len());
         let mut ranked = candidates.ranked.lock();
         if let Some(RankedCandidates { fast, retry_delay, .. }) =
@@ -165,6 +168,10 @@ impl Coordinator {
         }
         let mut hosts = candidates.hosts.clone();
         hosts.rotate_left(turn);
+        // A replica with a sick disk is stale, and its read repair would fail or wait.
+        if !hosts.iter().all(|host| self.cluster.has_sick_disk(*host)) {
+            hosts.retain(|host| !self.cluster.has_sick_disk(*host));
+        }
         let usual = self.timeouts.read / SLOW_DIVISOR;
         let retry_delay =
             self.latencies.retry_delay(retry, &hosts, Kind::Row, usual, now.into_std());
@@ -184,6 +191,7 @@ impl DigestRequest {
     /// Waits for the response, without a time limit.
     pub(super) async fn response(&self) -> Result<PeerReply, CallError> {
         poll_fn(|cx| {
+            // Registering first means that a response after the check wakes this task.
             self.waker.register(cx.waker());
             let mut response = self.response.lock();
             response.take().map_or(Poll::Pending, Poll::Ready)

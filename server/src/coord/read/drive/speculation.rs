@@ -8,7 +8,6 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -59,7 +58,8 @@ impl Coordinator {
         kind: Kind,
         deadline: Instant,
     ) -> Speculation {
-        let (now, usual) = (self.clock.now(), self.timeouts.read / SLOW_DIVISOR);
+        let now = self.clock.now();
+        let usual = self.timeouts.read / SLOW_DIVISOR;
         let me = self.cluster.me();
         let others = nearest.iter().position(|host| *host != me).unwrap_or(nearest.len());
         let others = &nearest[others..];
@@ -111,7 +111,8 @@ impl Coordinator {
         begun: Instant,
         deadline: Instant,
     ) -> Timing {
-        let (latencies, clock) = (Arc::clone(&self.latencies), Arc::clone(&self.clock));
+        let latencies = Arc::clone(&self.latencies);
+        let clock = Arc::clone(&self.clock);
         Timing { latencies, clock, host, kind, begun, deadline, given_up: self.timeouts.read }
     }
 }
@@ -142,6 +143,7 @@ impl Speculation {
         if self.at >= self.deadline {
             return None;
         }
+        // The budget keeps retries from adding load to replicas that are all slow.
         let may_ask = self.is_free || self.at >= self.at_last || self.latencies.try_acquire();
         self.at = if may_ask { self.deadline } else { self.at_last };
         Some(may_ask)
@@ -158,7 +160,7 @@ impl Speculation {
     /// Records that a speculative request was sent to `host`.
     pub(in crate::coord) fn note_asked(&mut self, host: Option<HostId>) {
         if host.is_some() {
-            self.latencies.spares.fetch_add(1, Ordering::Relaxed);
+            self.latencies.spares.increment();
             self.asked = host;
         }
     }
@@ -166,7 +168,7 @@ impl Speculation {
     /// Records a response that arrived before the read finished.
     pub(in crate::coord) fn note_answered(&mut self, by: HostId) {
         if self.asked.take_if(|asked| *asked == by).is_some() {
-            self.latencies.spares_won.fetch_add(1, Ordering::Relaxed);
+            self.latencies.spares_won.increment();
         }
     }
 }
@@ -238,7 +240,8 @@ impl Future for TimedCall {
 
 impl Drop for TimedCall {
     fn drop(&mut self) {
-        let (Some(call), Ok(runtime)) = (self.call.take(), Handle::try_current()) else { return };
+        let Some(call) = self.call.take() else { return };
+        let Ok(runtime) = Handle::try_current() else { return };
         let timing = self.timing.clone();
         runtime.spawn(async move {
             let outcome = timeout_at(timing.deadline, call).await;

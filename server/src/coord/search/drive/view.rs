@@ -88,7 +88,8 @@ impl Coordinator {
                 return Err(ReadError::Outdated);
             }
             if self.clock.now() + 2 * pause >= deadline {
-                let progress = self.replica.index_state(table_epoch(base), search.index).progress;
+                let progress =
+                    self.replica.indexes().state(table_epoch(base), search.index).progress;
                 let percent = (0..=100_u8).rfind(|it| f64::from(*it) <= 100.0 * progress);
                 return Err(ReadError::Building {
                     level: base.level,

@@ -66,7 +66,8 @@ impl Deadlines {
 impl Coordinator {
     /// Arranges for a write to end at its deadline. Returns `false` if the queue is full.
     pub(super) fn watch(&self, write: &Arc<WriteInFlight>) -> bool {
-        let (mut queue, deadline) = (self.writes.deadlines.queue(), write.deadline);
+        let mut queue = self.writes.deadlines.queue();
+        let deadline = write.deadline;
         if queue.writes.len() == WRITES_MAX {
             return false;
         }

@@ -15,7 +15,7 @@ use crate::coord::Coordinator;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::WriteOp;
 use crate::coord::write::staleness::Delay;
-use crate::faults::Fault;
+use crate::faults::plant;
 
 /// The successful answer to a write, from which delays are counted.
 #[derive(Debug, Clone, Copy)]
@@ -51,14 +51,12 @@ impl Coordinator {
     fn record_responses(&self, op: &mut WriteOp, level: Consistency, delay: Delay, now: Instant) {
         while let Some((replica, has_write)) = op.take_response() {
             let delay = if has_write { delay } else { Delay::Missed };
-            let is_left_out = match delay {
-                Delay::Fresh => false,
-                Delay::Late(_) => self.faults.on(Fault::IgnoreLateAcks),
-                Delay::Missed => self.faults.on(Fault::IgnoreSilentReplicas),
-            };
-            if !is_left_out {
-                self.record_delay(replica, level, delay, now);
+            match delay {
+                Delay::Fresh => {}
+                Delay::Late(_) => plant!(self.faults, IgnoreLateAcks, continue),
+                Delay::Missed => plant!(self.faults, IgnoreSilentReplicas, continue),
             }
+            self.record_delay(replica, level, delay, now);
         }
     }
 

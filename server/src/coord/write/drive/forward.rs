@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use repair::version::{
-    CausalContext, Change, Doubts, Origin, SiblingLimits, Siblings, VersionVector, Write,
+    CausalContext, Change, Origin, SiblingLimits, Siblings, VersionVector, Write, WriteWarnings,
 };
+use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, Table};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -22,9 +23,10 @@ use crate::coord::ack_count::AckCount;
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::{PlacementError, WriteError};
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
+use crate::coord::read::gather::Hosts;
 use crate::coord::write::{RowState, WriteResult, WrittenRow};
-use crate::faults::Fault;
-use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList};
+use crate::faults::plant;
+use crate::peer::{Body, CallError, PeerAnswer, PeerRequest, Refusal, RowList, encode};
 
 /// The receiver shortens its timeout by 1/20, so that the sender still learns how many replicas
 /// acknowledged a write that timed out.
@@ -65,6 +67,7 @@ impl Coordinator {
     /// [`Refusal`] if nothing was written, so that the sender may try another replica.
     pub async fn write_forwarded(
         &self,
+        sender: HostId,
         changes: Vec<(Arc<Table>, RowKey, Bytes)>,
         level: Consistency,
         wait: Duration,
@@ -76,11 +79,17 @@ impl Coordinator {
             Ok(plan) if !plan.may_stamp(self.cluster.me()) => {
                 return Err(Refusal::NotReplica { epoch: plan.snapshot.epoch() });
             }
+            // The time in the socket is an estimate, so the sender may still be waiting.
+            Ok(_) if wait.is_zero() => return Err(Refusal::NotReady),
+            Ok(plan) if self.declines(sender, &plan) && write.idempotency_key().is_none() => {
+                return Err(Refusal::NotReady);
+            }
             Ok(plan) => {
                 let request = |done| WriteRequest::new(write, WriteOrigin::Peer, deadline, done);
                 let attempt = |done| self.attempt_with(Arc::clone(&plan), request(done));
                 match wait_for_write(attempt).await {
                     Err(WriteError::NotReady | WriteError::KeyReplicaDown { .. }) => {
+                        // `NotReplica` makes the sender fetch the newer metadata.
                         return Err(match self.check_local_epoch(plan.plan_epoch()) {
                             Ok(()) => Refusal::NotReady,
                             Err(_) => Refusal::NotReplica { epoch: self.cluster.epoch() },
@@ -97,15 +106,49 @@ impl Coordinator {
         let outcome = outcome.map(|done| {
             let written: Vec<ForwardedRow> =
                 done.written.into_iter().map(ForwardedRow::from).collect();
-            (written, done.ack_count, done.doubts)
+            (written, done.ack_count, done.warnings)
         });
-        Ok(postcard::to_stdvec(&outcome).expect("serializing an outcome cannot fail").into())
+        Ok(encode(&outcome))
+    }
+
+    /// Returns the live replicas that may stamp, best first.
+    pub(super) fn stampers(&self, plan: &ReplicaPlan) -> Hosts {
+        let mut hosts = self.nearest(plan);
+        hosts.retain(|host| plan.is_stamping_replica(*host));
+        hosts.sort_by_key(|it| (self.changes_level(plan, *it), self.cluster.has_sick_disk(*it)));
+        hosts
+    }
+
+    /// Whether this node's disk is sick, and a replica with a healthy one can stamp instead.
+    pub(super) fn has_healthier_stamper(&self, plan: &ReplicaPlan) -> bool {
+        self.cluster.has_sick_disk(self.cluster.me())
+            && self.stampers(plan).first().is_some_and(|best| !self.cluster.has_sick_disk(*best))
+    }
+
+    /// Whether a sender that knows nothing of sick disks should try another replica. Any other
+    /// sender has tried the healthy ones first.
+    ///
+    /// If all disks are slow, the last one to fall sick does not decline, so the write waits there.
+    fn declines(&self, sender: HostId, plan: &ReplicaPlan) -> bool {
+        let is_better = |host| {
+            host != sender && !self.cluster.has_sick_disk(host) && !self.changes_level(plan, host)
+        };
+        self.cluster.has_lasting_disk_fault()
+            && self.cluster.supports(sender, Feature::SickDisks) == Some(false)
+            && self.stampers(plan).into_iter().any(is_better)
+    }
+
+    /// Whether the level is local, and `host` would meet it in another data center.
+    fn changes_level(&self, plan: &ReplicaPlan, host: HostId) -> bool {
+        let datacenter = |host| plan.snapshot.member(host).map(|member| &member.datacenter);
+        plan.tally().level().is_local() && datacenter(host) != datacenter(self.cluster.me())
     }
 
     /// Forwards a write to another live replica, or to the first stand-in if all replicas are down.
     ///
     /// Returns `None` if this node has fetched newer metadata and the write needs a new replica
-    /// plan. If every target refuses, the error is `refusal` or [`WriteError::NotReady`].
+    /// plan. If every target refuses, the error is `refusal`, [`WriteError::NotReady`] or
+    /// [`WriteError::NoSpace`].
     pub(in crate::coord) async fn forward(
         &self,
         plan: &ReplicaPlan,
@@ -113,15 +156,24 @@ impl Coordinator {
         mut refusal: WriteError,
         deadline: Instant,
     ) -> Option<Result<WriteResult, WriteError>> {
-        let erased = self.faults.on(Fault::EraseUnset).then(|| without_upserts(write));
-        let body = forwarded_body(erased.as_ref().unwrap_or(write));
+        let mut body = forwarded_body(write);
+        plant!(self.faults, EraseUnset, body = forwarded_body(&without_upserts(write)));
         let spares = versioned(write).any(|it| !it.spared.is_empty());
         let stand_in = plan.first_stand_in();
         let as_stand_in = stand_in.is_some();
-        let stampers = self.nearest(plan).into_iter().filter(|host| plan.may_stamp(*host));
-        let named = write.idempotency_key().map(|key| self.host_of_key(plan, key.store).ok());
-        let targets = stampers.chain(stand_in).filter(|to| named.is_none_or(|it| it == Some(*to)));
+        let stampers = self.stampers(plan).into_iter();
+        let key_replica = write.idempotency_key().map(|key| self.host_of_key(plan, key.store).ok());
+        let targets =
+            stampers.chain(stand_in).filter(|to| key_replica.is_none_or(|it| it == Some(*to)));
+        // A write at a local level stays in its data center, even if a disk there is sick.
+        let mut stays_near =
+            refusal == WriteError::NoSpace || self.cluster.has_sick_disk(self.cluster.me());
         for to in targets.filter(|host| *host != self.cluster.me()) {
+            if stays_near && key_replica.is_none() && self.changes_level(plan, to) {
+                break;
+            }
+            // An earlier release would ignore the spared dots, and replace siblings that the client
+            // has not read.
             if spares && self.cluster.supports(to, Feature::SparedDots) != Some(true) {
                 refusal = WriteError::NotReady;
                 continue;
@@ -134,11 +186,21 @@ impl Coordinator {
                     tracing::debug!(%to, %why, "could not forward a write to a replica");
                     continue;
                 }
-                Err(CallError::Lost) if self.faults.on(Fault::StampAgain) => continue,
-                Err(CallError::Lost) => return Some(Err(WriteError::timeout(plan.tally()))),
+                Err(CallError::Lost) => {
+                    plant!(self.faults, StampAgain, continue);
+                    // The target may have stamped the write, so no other one may.
+                    return Some(Err(WriteError::timeout(plan.tally())));
+                }
             };
             match &reply.answer {
-                PeerAnswer::Written => return Some(read_outcome(&reply.body, plan)),
+                PeerAnswer::Written => match read_outcome(&reply.body, plan) {
+                    Err(WriteError::NoSpace) => {
+                        plant!(self.faults, StopAtFullDisk, return Some(Err(WriteError::NoSpace)));
+                        refusal = WriteError::NoSpace;
+                        stays_near = true;
+                    }
+                    outcome => return Some(outcome),
+                },
                 PeerAnswer::Refused(refused) => {
                     tracing::debug!(%to, %refused, "a replica refused a forwarded write");
                     if let Some(newer) =
@@ -235,7 +297,8 @@ pub(in crate::coord) fn read_forwarded(
     limits: SiblingLimits,
 ) -> Option<PartitionWrite> {
     let (first_table, first_key, _) = changes.first()?;
-    let (keyspace, token) = (first_table.keyspace.clone(), first_key.token());
+    let keyspace = first_table.keyspace.clone();
+    let token = first_key.token();
     let read = |(table, key, body): (Arc<Table>, RowKey, Bytes)| {
         if table.keyspace != keyspace || key.token() != token {
             return None;
@@ -269,17 +332,12 @@ fn appended<'a, T: Deserialize<'a> + Default>(rest: &'a [u8]) -> Option<T> {
 
 fn read_outcome(body: &[u8], plan: &ReplicaPlan) -> Result<WriteResult, WriteError> {
     let tally = plan.tally();
+    // After an unreadable response the write may have been applied, which a timeout expresses.
     let (outcome, rest): (Result<(Vec<ForwardedRow>, AckCount), WriteError>, _) =
         postcard::take_from_bytes(body).map_err(|_| WriteError::timeout(tally))?;
     let (written, ack_count) = outcome?;
     let written = written.into_iter().map(ForwardedRow::read).collect::<Option<Vec<_>>>();
-    written
-        .zip(appended::<Doubts>(rest))
-        .map(|(written, doubts)| WriteResult {
-            written,
-            ack_count,
-            stand_ins: plan.stand_in_names(ack_count),
-            doubts,
-        })
-        .ok_or_else(|| WriteError::timeout(tally))
+    let written = written.ok_or_else(|| WriteError::timeout(tally))?;
+    let warnings: WriteWarnings = appended(rest).ok_or_else(|| WriteError::timeout(tally))?;
+    Ok(WriteResult { written, ack_count, stand_ins: plan.stand_in_names(ack_count), warnings })
 }

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use ring::HostId;
 use smallvec::SmallVec;
 
+use crate::coord::Coordinator;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::ack_tracker::KeepHint;
-use crate::coord::{CoordCounters, Coordinator};
 
 /// The maximum number of writes whose hints are being stored at once.
 pub const BACKGROUND_MAX: usize = 16_384;
@@ -26,9 +26,10 @@ impl Coordinator {
         keys: Vec<Bytes>,
     ) {
         let Ok(permit) = Arc::clone(&self.background).try_acquire_owned() else {
-            return CoordCounters::count(&self.counters.hints_forgone);
+            return self.counters.hints_forgone.increment();
         };
-        let (coordinator, plan) = (self.clone(), Arc::clone(plan));
+        let coordinator = self.clone();
+        let plan = Arc::clone(plan);
         self.spawn(async move {
             let _permit = permit;
             coordinator.keep_hints(&plan, &hints, &keys).await;
@@ -42,7 +43,7 @@ impl Coordinator {
         let deadline = self.clock.now() + self.timeouts.write;
         let is_kept = self.client(plan, *keeper, deadline).keep_hints(keys, missed).await;
         if !is_kept {
-            CoordCounters::count(&self.counters.hints_forgone);
+            self.counters.hints_forgone.increment();
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::coord::placement::drive::replica_plan::{ReplicaPlan, no_live_replica}
 use crate::replica::ReceiptError;
 
 impl Coordinator {
-    /// Chooses the store for a new idempotency key: that of the nearest live replica.
+    /// Chooses the store for a new idempotency key: that of the preferred live replica.
     ///
     /// # Errors
     /// Too few replicas are live for an increment at `level`.
@@ -24,10 +24,11 @@ impl Coordinator {
         level: Consistency,
     ) -> Result<StoreId, ReadError> {
         let plan = self.replica_plan([table], token, level)?;
-        let (me, identity) = (self.cluster.me(), self.replica.store_identity());
-        let mut stampers = self.nearest(&plan);
-        stampers.retain(|host| plan.is_stamping_replica(*host));
+        let me = self.cluster.me();
+        let identity = self.replica.store_identity();
+        let mut stampers = self.stampers(&plan);
         if self.replica.is_fenced() || !identity.is_confirmed {
+            // This node would refuse the increment now, so it comes last.
             stampers.sort_by_key(|host| *host == me);
         }
         let store = stampers.first().and_then(|host| {

@@ -23,12 +23,12 @@ use super::WriteRequest;
 use super::delays::WriteAnswer;
 use super::read_first::ReadPurpose;
 use super::relay::RelayedWrite;
+use crate::coord::Coordinator;
 use crate::coord::drive::replica_error::{NewerEpoch, ReplicaError};
 use crate::coord::error::WriteError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::ack_tracker::SendTo;
 use crate::coord::write::{WriteOp, WriteStep, WriteSteps};
-use crate::coord::{CoordCounters, Coordinator};
 use crate::peer::{Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, Refusal, RowList};
 use crate::replica::{StampedRows, WriteFailure};
 use crate::trace::Component;
@@ -81,8 +81,9 @@ impl WriteInFlight {
         mut request: WriteRequest,
     ) {
         coordinator.inject_into_write(&mut request.write);
-        let reads_first = request.write.changes.iter().any(|it| it.reads_first);
-        let (me, targets) = (coordinator.cluster.me(), coordinator.write_targets(&plan));
+        let reads_first = request.write.changes.iter().any(|it| it.reads_first || it.reads_base());
+        let me = coordinator.cluster.me();
+        let targets = coordinator.write_targets(&plan);
         let (op, steps) = WriteOp::start(me, &targets, reads_first);
         Self::new(coordinator, plan, op, request.deadline, Some(request)).event(|_| steps);
     }
@@ -94,7 +95,8 @@ impl WriteInFlight {
         request: WriteRequest,
         rows: &Rows,
     ) {
-        let (me, targets) = (coordinator.cluster.me(), coordinator.write_targets(&plan));
+        let me = coordinator.cluster.me();
+        let targets = coordinator.write_targets(&plan);
         let (op, steps) = WriteOp::start_merge(me, &targets);
         Self::new(coordinator, plan, op, request.deadline, Some(request)).advance(rows, |_| steps);
     }
@@ -103,7 +105,8 @@ impl WriteInFlight {
     ///
     /// If this attempt has already timed out, that is a new one with a new deadline and no caller.
     pub(super) fn send_stamped(self: &Arc<Self>, stamped: &Arc<StampedRows>) -> Arc<Self> {
-        let (coordinator, now) = (&self.coordinator, self.coordinator.clock.now());
+        let coordinator = &self.coordinator;
+        let now = self.coordinator.clock.now();
         let mut is_late = false;
         self.advance(&stamped.rows, |state| match &mut state.request {
             Some(request) if now < self.deadline => {
@@ -118,6 +121,8 @@ impl WriteInFlight {
         if !is_late {
             return Arc::clone(self);
         }
+        // The client has its timeout, but the rows will be on this disk. The other replicas must
+        // get them too.
         let (op, _) = WriteOp::start(coordinator.cluster.me(), &self.plan.targets, false);
         let deadline = now + coordinator.timeouts.write;
         let late = Self::new(coordinator, Arc::clone(&self.plan), op, deadline, None);
@@ -135,7 +140,7 @@ impl WriteInFlight {
     pub(super) fn on_moved(self: &Arc<Self>) {
         self.state.lock().newer =
             self.check_local_epoch().err().and_then(ReplicaError::newer_epoch);
-        self.event(|op| op.on_stamp_failed(&WriteFailure::Moved));
+        self.event(|op| op.on_stamp_failed(&WriteFailure::Withdrawn));
     }
 
     /// Fails if this node has learned of another replica set than that of the attempt.
@@ -164,18 +169,24 @@ impl WriteInFlight {
         deadline: Instant,
         request: Option<WriteRequest>,
     ) -> Arc<Self> {
-        let (keys, newer) = (SmallVec::new(), None);
         let is_restore = request.as_ref().is_some_and(WriteRequest::is_restore);
         let write = Arc::new(Self {
             cause: if is_restore { Cause::Repair } else { Cause::Write },
             coordinator: coordinator.clone(),
             plan,
             deadline,
-            state: Mutex::new(State { op, request, keys, newer, timer: None, answer: None }),
+            state: Mutex::new(State {
+                op,
+                request,
+                keys: SmallVec::new(),
+                newer: None,
+                timer: None,
+                answer: None,
+            }),
             is_finished: AtomicBool::new(false),
         });
         if !coordinator.watch(&write) {
-            CoordCounters::count(&coordinator.counters.hints_forgone);
+            coordinator.counters.hints_forgone.increment();
             write.start_timer();
         }
         write
@@ -201,16 +212,19 @@ impl WriteInFlight {
         self.measure(&mut state, &steps);
         state.keys.extend(rows.iter().map(|(key, _)| key.clone()));
         self.is_finished.store(state.op.is_finished(), Ordering::Relaxed);
-        let (mut request, newer) = (None, state.newer);
+        let mut request = None;
+        let newer = state.newer;
         if steps.iter().any(|step| matches!(step, WriteStep::Answer(_))) {
             request = state.request.take();
             state.timer.take().inspect(AbortHandle::abort);
         }
+        // A step may call back into this attempt on the same thread.
         drop(state);
+        // The rows are encoded once for all targets.
         let mut outgoing = None;
         for step in steps {
             match step {
-                WriteStep::Read => self.start_read(ReadPurpose::Stamp),
+                WriteStep::Read => self.start_first_read(),
                 WriteStep::ReadContested => self.start_read(ReadPurpose::StampAhead),
                 WriteStep::Learn => self.start_learn(),
                 WriteStep::Stamp { missed } => self.start_stamp(&missed),
@@ -266,12 +280,14 @@ impl WriteInFlight {
         let created_us = self.coordinator.clock.wall_us();
         let request = PeerRequest::Apply { created_us, missed: missed.into_vec(), as_stand_in };
         let request = request.with_cause(self.cause, &self.plan.snapshot);
-        let (write, body) = (Arc::clone(self), Body::from_iter([body.clone()]));
+        let write = Arc::clone(self);
+        let body = Body::from_iter([body.clone()]);
         self.coordinator.call_with_callback(&self.plan, to, request, body, self.deadline, write);
     }
 
     fn merge_locally(self: &Arc<Self>, send: &SendTo, rows: &Rows) {
-        let (coordinator, me) = (&self.coordinator, send.to);
+        let coordinator = &self.coordinator;
+        let me = send.to;
         if !coordinator.admits(&self.plan, rows.iter().map(|(key, row)| key.len() + row.len())) {
             return self.on_response(me, &of_local_failure(&WriteFailure::Overloaded));
         }
@@ -323,7 +339,8 @@ impl WriteInFlight {
     }
 
     async fn classify_after_fetch(&self, reply: &PeerReply) -> TargetResponse {
-        let (coordinator, deadline) = (&self.coordinator, self.deadline);
+        let coordinator = &self.coordinator;
+        let deadline = self.deadline;
         if let PeerAnswer::Refused(Refusal::TableEnded { epoch }) = reply.answer {
             // With the new metadata, `front` sees the TRUNCATE and executes the statement again.
             coordinator.metadata_cache.catch_up(reply.from.internode, epoch, deadline).await;
@@ -352,6 +369,7 @@ impl OnReply for WriteInFlight {
         if let Some(response) = self.classify(&reply) {
             return self.on_response(from, &response);
         }
+        // This callback runs on the peer connection, which must not wait for the fetch.
         let write = Arc::clone(&self);
         self.coordinator.spawn(async move {
             let response = write.classify_after_fetch(&reply).await;
@@ -382,7 +400,7 @@ fn of_local_failure(failure: &WriteFailure) -> TargetResponse {
         WriteFailure::Damaged | WriteFailure::Row(_) | WriteFailure::Receipt(_) => {
             WriteError::Damaged
         }
-        WriteFailure::Epoch(_) | WriteFailure::Moved => WriteError::NotReady,
+        WriteFailure::Epoch(_) | WriteFailure::Withdrawn => WriteError::NotReady,
         WriteFailure::Overloaded | WriteFailure::OverLimit { .. } => WriteError::Overloaded,
         WriteFailure::NoSpace => WriteError::NoSpace,
     };

@@ -10,9 +10,9 @@ use crate::coord::Coordinator;
 use crate::peer::{Body, Class, PeerAnswer, PeerRequest, RowList, Target};
 
 impl Coordinator {
-    /// Merges a [`RowList`] in key order into `replicas`, which are those of all its rows in `snapshot`.
-    /// Returns whether it is durable on each of them, and no newer metadata may have other replicas.
-    /// Otherwise the caller must use [`Self::restore_rows`].
+    /// Merges a [`RowList`] in key order into `replicas`, which are those of all its rows in
+    /// `snapshot`. Returns whether it is durable on each of them, and no newer metadata may have
+    /// other replicas. Otherwise the caller must use [`Self::restore_rows`].
     pub async fn load_rows(
         &self,
         snapshot: &Snapshot,
@@ -20,7 +20,9 @@ impl Coordinator {
         rows: Bytes,
         deadline: Instant,
     ) -> bool {
-        let (me, alive, epoch) = (self.cluster.me(), self.cluster.alive(), snapshot.epoch());
+        let me = self.cluster.me();
+        let alive = self.cluster.alive();
+        let epoch = snapshot.epoch();
         let is_possible = !replicas.is_empty()
             && replicas.iter().all(|host| alive.contains(host))
             && rows.len() <= self.pool.row_bytes_max();
@@ -33,8 +35,8 @@ impl Coordinator {
             }
             let Some(member) = snapshot.member(*host) else { return false };
             let target = Target { address: member.internode, host: Some(*host) };
-            let (request, body) =
-                (PeerRequest::LoadRows { created_us }, Body::from_iter([rows.clone()]));
+            let request = PeerRequest::LoadRows { created_us };
+            let body = Body::from_iter([rows.clone()]);
             let reply = self.pool.call(target, Class::Upkeep, epoch, request, body, deadline).await;
             reply.is_ok_and(|reply| reply.answer == PeerAnswer::Applied && reply.epoch == epoch)
         });

@@ -8,13 +8,14 @@
 //! Only a DELETE with an origin is swept. A replica stamps an earlier write of that client either
 //! before the announcement, so that the sweep finds it, or not at all.
 //!
-//! Invariant: a range is announced after its rows are deleted, so a refused DELETE cancels no write.
+//! Invariant: a range is announced after its rows are deleted, so a refused DELETE cancels no
+//! write.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use repair::version::{Doubt, Doubts, Origin, Write};
+use repair::version::{Origin, Write, WriteWarning, WriteWarnings};
 use ring::{Strategy, Tally};
 use schema::{KeyRange, PartitionWrite, RangeRead, RowChange, RowKey};
 use types::Consistency;
@@ -27,7 +28,7 @@ use crate::coord::range::drive::SegmentRead;
 use crate::coord::range::page::MergedPage;
 use crate::coord::read::gather::Hosts;
 use crate::coord::{Coordinator, Slices, SlicesRead};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::replica::RangeDelete;
 
 /// The number of rows in one write of a sweep.
@@ -46,7 +47,7 @@ pub struct RangeDeleter<'a> {
     unswept: Vec<Sweep>,
     /// The replicas that have not confirmed an announcement. The request waits for each only once.
     failed: Hosts,
-    doubts: Doubts,
+    warnings: WriteWarnings,
 }
 
 /// A range that was read.
@@ -62,8 +63,9 @@ struct Sweep {
 impl<'a> RangeDeleter<'a> {
     /// Begins a request.
     pub fn new(coordinator: &'a Coordinator) -> Self {
-        let (ahead, doubts) = (Some(VecDeque::new()), Doubts::default());
-        Self { coordinator, ahead, unswept: Vec::new(), failed: Hosts::new(), doubts }
+        let ahead = Some(VecDeque::new());
+        let warnings = WriteWarnings::default();
+        Self { coordinator, ahead, unswept: Vec::new(), failed: Hosts::new(), warnings }
     }
 
     /// How many ranges [`Self::read_ahead`] should get now, if any.
@@ -74,7 +76,8 @@ impl<'a> RangeDeleter<'a> {
     /// Reads the first pages of `ranges` in one round, for the next calls of [`Self::read`]. Those
     /// read each range alone if this fails.
     pub async fn read_ahead(&mut self, next: &RangeRead, ranges: Vec<KeyRange>) {
-        let (coordinator, mut level) = (self.coordinator, None);
+        let coordinator = self.coordinator;
+        let mut level = None;
         let plan = |range: &KeyRange| {
             let key = RowKey::read(range.start().clone()).ok()?;
             let plan = coordinator.replica_plan([&*next.table], key.token(), next.level).ok()?;
@@ -83,11 +86,13 @@ impl<'a> RangeDeleter<'a> {
             let rows = Some(range.within(&key.partition().range())).filter(|it| !it.is_empty())?;
             let of_static = key.is_static().then(|| key.partition().static_range());
             let slices: Slices = of_static.into_iter().chain([rows]).collect();
+            // One round has one level, so it ends before a range that needs another.
             (*level.get_or_insert(widest) == widest).then_some((plan, slices))
         };
         let (plans, partitions): (Vec<_>, Vec<_>) = ranges.iter().map_while(plan).unzip();
         let Some(level) = level.filter(|_| plans.len() > 1) else { return };
-        let (read, total_rows_max) = (&RangeRead { level, ..next.clone() }, next.rows_max);
+        let read = &RangeRead { level, ..next.clone() };
+        let total_rows_max = next.rows_max;
         let slices = SlicesRead { read, partitions: &partitions, total_rows_max, pushdown: None };
         let until = coordinator.clock.now() + coordinator.patience();
         let pages = coordinator.read_slices(&slices, until).await.unwrap_or_default();
@@ -108,6 +113,7 @@ impl<'a> RangeDeleter<'a> {
         sweep: Option<Box<Write>>,
     ) -> Result<(MergedPage, Option<String>), ReadError> {
         let coordinator = self.coordinator;
+        // The pages that were read ahead serve only the expected order of ranges.
         self.ahead.take_if(|it| it.front().is_some_and(|(range, ..)| *range != read.range));
         let token = *read.tokens.start();
         let (plan, ahead) = match self.ahead.as_mut().and_then(VecDeque::pop_front) {
@@ -118,19 +124,23 @@ impl<'a> RangeDeleter<'a> {
             let origin = write.change.as_cells()?.origin?;
             Some(Sweep { read: read.clone(), plan: Arc::clone(&plan), origin, write })
         });
-        if let Some(sweep) = sweep.as_ref().filter(|_| coordinator.faults.on(Fault::AnnounceFirst))
-        {
-            self.announce(sweep).await;
-        }
+        plant!(coordinator.faults, AnnounceFirst, {
+            if let Some(sweep) = &sweep {
+                self.announce(sweep).await;
+            }
+        });
         let (page, warning) = match ahead {
             Some(page) => (page, None),
             None => self.read_widely(&plan, &read).await?,
         };
         if let Some(mut sweep) = sweep {
+            // Only the rows of this page get deleted now, so only its range may be announced.
             if let Some(last) = &page.resume_after {
                 sweep.read.range = read.range.before(read.range.after(last).start());
             }
-            let (start, end) = (sweep.read.range.start(), sweep.read.range.end().cloned());
+            let start = sweep.read.range.start();
+            let end = sweep.read.range.end().cloned();
+            // Adjacent pages share one announcement.
             match self.unswept.last_mut().map(|it| &mut it.read) {
                 Some(before)
                     if before.tokens == read.tokens && before.range.end() == Some(start) =>
@@ -143,9 +153,9 @@ impl<'a> RangeDeleter<'a> {
         Ok((page, warning))
     }
 
-    /// Sweeps the ranges that were read, whose rows must have been deleted. Returns the doubts of the
-    /// request so far. A failure is such a doubt, because the DELETE has met its level.
-    pub async fn sweep(&mut self) -> Doubts {
+    /// Sweeps the ranges that were read, whose rows must have been deleted. Returns the warnings of
+    /// the request so far. A failure is such a warning, because the DELETE has met its level.
+    pub async fn sweep(&mut self) -> WriteWarnings {
         let mut unswept = std::mem::take(&mut self.unswept).into_iter();
         let mut has_failed = false;
         while unswept.len() > 0 && !has_failed {
@@ -153,17 +163,17 @@ impl<'a> RangeDeleter<'a> {
             for sweep in unswept.by_ref().take(RANGES_AT_ONCE) {
                 running.push(sweep.run(self.coordinator, self.failed.clone()));
             }
-            for (is_swept, mut failed, doubts) in join_all(running).await {
+            for (is_swept, mut failed, warnings) in join_all(running).await {
                 has_failed |= !is_swept;
                 failed.retain(|host| !self.failed.contains(host));
                 self.failed.extend(failed);
-                self.doubts.insert(doubts);
+                self.warnings.insert(warnings);
             }
         }
         if has_failed {
-            self.doubts.insert(Doubt::Unswept);
+            self.warnings.insert(WriteWarning::Unswept);
         }
-        self.doubts
+        self.warnings
     }
 
     /// Below the quorum levels, first tries a level that includes all live replicas of this data
@@ -183,7 +193,7 @@ impl<'a> RangeDeleter<'a> {
                 Ok(page) => return Ok((page, None)),
                 // As before other writes, a minority that refuses counts as down.
                 Err(_) if wider == of_all && coordinator.clock.now() < until => {}
-                Err(_) => self.doubts.insert(Doubt::IncompleteRead),
+                Err(_) => self.warnings.insert(WriteWarning::IncompleteRead),
             }
         }
         let (page, warning) =
@@ -193,26 +203,26 @@ impl<'a> RangeDeleter<'a> {
 
     /// Returns the replicas that have confirmed the announcement.
     async fn announce(&mut self, Sweep { read, plan, origin, .. }: &Sweep) -> Hosts {
-        let (coordinator, faults) = (self.coordinator, self.coordinator.faults);
+        let coordinator = self.coordinator;
+        let faults = self.coordinator.faults;
         let mut hosts = coordinator.near_replicas(plan);
         hosts.retain(|host| !self.failed.contains(host));
-        if faults.on(Fault::DeleteUnannounced) {
-            return hosts;
-        }
+        plant!(faults, DeleteUnannounced, return hosts);
         let delete = RangeDelete::new(*origin, *read.tokens.start(), &read.range);
         // The client should get its warning before its own timeout, which is often ours.
-        let wait = coordinator.timeouts.write * 3 / 4;
-        let wait = if faults.on(Fault::ShortWait) { coordinator.patience() } else { wait };
+        let mut wait = coordinator.timeouts.write * 3 / 4;
+        plant!(faults, ShortWait, wait = coordinator.patience());
         let until = coordinator.clock.now() + wait;
         let announce = async |host| coordinator.client(plan, host, until).announce(&delete).await;
         let responses = join_all(hosts.iter().copied().map(announce)).await;
         let mut confirmed = Hosts::new();
-        for (host, response) in hosts.into_iter().zip(responses) {
-            if let Some(has_stamped) = response.or(faults.on(Fault::ShortWait).then_some(true)) {
+        for (host, mut response) in hosts.into_iter().zip(responses) {
+            plant!(faults, ShortWait, response = response.or(Some(true)));
+            if let Some(has_stamped) = response {
                 confirmed.extend(has_stamped.then_some(host));
             } else {
                 self.failed.push(host);
-                self.doubts.insert(Doubt::Unswept);
+                self.warnings.insert(WriteWarning::Unswept);
             }
         }
         confirmed
@@ -220,18 +230,21 @@ impl<'a> RangeDeleter<'a> {
 
     /// Returns `None` if a read or a write fails.
     async fn remove_overtaken(&mut self, sweep: Sweep, hosts: &Hosts) -> Option<()> {
-        let (coordinator, Sweep { mut read, origin, write, .. }) = (self.coordinator, sweep);
-        let (token, level) = (*read.tokens.start(), read.level);
+        let coordinator = self.coordinator;
+        let Sweep { mut read, origin, write, .. } = sweep;
+        let token = *read.tokens.start();
+        let level = read.level;
         loop {
             let page = coordinator.read_from_each(&read, hosts).await.ok()?;
             let mut changes = Vec::new();
             for (key, row) in page.rows {
                 let row = row.into_siblings()?;
                 if row.has_data_from(|it| origin.has_later_timestamp(it) && !origin.overtakes(it)) {
-                    self.doubts.insert(Doubt::ClockBehind);
+                    self.warnings.insert(WriteWarning::ClockBehind);
                 }
                 if row.has_data_from(|it| origin.overtakes(it)) {
-                    let (table, key) = (Arc::clone(&read.table), RowKey::read(key).ok()?);
+                    let table = Arc::clone(&read.table);
+                    let key = RowKey::read(key).ok()?;
                     changes.push(RowChange::versioned(table, key, Write::clone(&write), false));
                 }
             }
@@ -248,20 +261,22 @@ impl<'a> RangeDeleter<'a> {
 }
 
 impl Sweep {
-    /// Returns whether the range was swept, the replicas that have `failed` so far, and the doubts.
-    async fn run(self, coordinator: &Coordinator, failed: Hosts) -> (bool, Hosts, Doubts) {
+    /// Returns whether the range was swept, the replicas that have `failed` so far, and the
+    /// warnings.
+    async fn run(self, coordinator: &Coordinator, failed: Hosts) -> (bool, Hosts, WriteWarnings) {
         let coordinator = coordinator.for_part();
         let mut part = RangeDeleter { failed, ..RangeDeleter::new(&coordinator) };
         let hosts = part.announce(&self).await;
         let is_swept = !hosts.is_empty() && part.remove_overtaken(self, &hosts).await.is_some();
-        (is_swept, part.failed, part.doubts)
+        (is_swept, part.failed, part.warnings)
     }
 }
 
 impl Coordinator {
     /// Returns the levels that [`RangeDeleter::read_widely`] tries before `level`.
     fn wider_levels(&self, plan: &ReplicaPlan, level: Consistency) -> [Option<Consistency>; 2] {
-        let (near, required) = (self.near_replicas(plan).len(), plan.tally().required());
+        let near = self.near_replicas(plan).len();
+        let required = plan.tally().required();
         let of_all = match near {
             _ if is_quorum(level) || near <= required as usize => None,
             2 => Some(Consistency::Two),
@@ -280,7 +295,8 @@ impl Coordinator {
     ) -> Result<MergedPage, ReadError> {
         let read = RangeRead { level: Consistency::One, ..read.clone() };
         let replication_factor = u8::try_from(hosts.len()).unwrap_or(u8::MAX);
-        let (strategy, deadline) = (Strategy::Simple { replication_factor }, self.read_deadline());
+        let strategy = Strategy::Simple { replication_factor };
+        let deadline = self.read_deadline();
         let tally = Tally::new(Consistency::All, &strategy, "", hosts.iter().map(|it| (*it, "")));
         let attempt = || async {
             let plan = self.replica_plan([&*read.table], *read.tokens.start(), read.level);

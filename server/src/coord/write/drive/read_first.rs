@@ -1,4 +1,4 @@
-//! The reads that precede a write to a merge table, and a DELETE without a context.
+//! The reads that precede a write to a merge table, and a DELETE or an UPDATE without a context.
 //!
 //! A write replaces the versions that these reads find. At a quorum level the read has the write's
 //! level, so it finds every write that was acknowledged at such a level.
@@ -16,14 +16,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
-use repair::version::{Doubt, Doubts, Replaceable, Siblings, Skipped, Write};
+use repair::version::{Replaceable, Siblings, Skipped, Write, WriteWarning, WriteWarnings};
 use ring::HostId;
 use schema::RowRead;
 use tokio::time::{Instant, timeout_at};
 use types::Consistency;
 
+use crate::coord::Coordinator;
 use crate::coord::drive::allowance::Reading;
 use crate::coord::drive::attempt::{AttemptError, ReplicaEvent, ReplicaWait};
+use crate::coord::drive::faults::tally_of_old_list;
 use crate::coord::drive::future_set::SmallFutureSet;
 use crate::coord::drive::replica_error::ReplicaError;
 use crate::coord::error::ReadError;
@@ -31,12 +33,15 @@ use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::placement::latency::Kind;
 use crate::coord::read::gather::{Hosts, ReplicaSelector};
 use crate::coord::read::repairs_first;
-use crate::coord::{CoordCounters, Coordinator};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::row_list::RowList;
 
 /// A read below the quorum levels waits for one part in this many of `timeouts.write`.
 const PATIENCE_DIVISOR: u32 = 10;
+
+/// Replicas with sick disks get one part in this many of that time, once all others have responded.
+/// Most of them still serve reads, so not waiting at all would cause needless warnings.
+const SICK_PATIENCE_DIVISOR: u32 = 10;
 
 /// The usual size of a key and its vector in a request.
 const ENTRY_BYTES: usize = 128;
@@ -48,6 +53,9 @@ pub(in crate::coord) enum ReadPurpose {
     Stamp,
     /// The same with the local row, for a logged batch or a contested write.
     StampAhead,
+    /// Before this node stamps an UPDATE of a siblings table without a context. The result is
+    /// merged into the local row, and the write replaces none of it.
+    Base,
 }
 
 /// What the reads before a write have found of one row.
@@ -55,7 +63,7 @@ pub(in crate::coord) enum ReadPurpose {
 pub(in crate::coord) struct FirstRead {
     pub(in crate::coord) row: Siblings,
     pub(in crate::coord) replaceable: Replaceable,
-    pub(in crate::coord) doubts: Doubts,
+    pub(in crate::coord) warnings: WriteWarnings,
     /// The local row, if `row` leaves it to the stamp and it is small.
     pub(in crate::coord) local: Option<Bytes>,
 }
@@ -103,7 +111,7 @@ impl Coordinator {
         purpose: ReadPurpose,
         deadline: Instant,
     ) -> Result<FirstRead, ReadError> {
-        if self.reads_like_client(read) {
+        if self.reads_like_client(read, purpose) {
             let plan = self.plan_read(read)?;
             let has_stand_ins = !plan.targets.stand_ins.is_empty();
             match Box::pin(self.read_with_retries(plan, read, deadline, None)).await {
@@ -133,7 +141,7 @@ impl Coordinator {
         if let [only] = reads {
             return Ok(vec![self.read_first(only, purpose, deadline).await?]);
         }
-        if self.reads_like_client(&reads[0]) {
+        if self.reads_like_client(&reads[0], purpose) {
             return Ok(Vec::new());
         }
         match self.read_newer(reads, purpose, deadline).await {
@@ -145,7 +153,7 @@ impl Coordinator {
     /// Decides which contested cells a write may replace: those that a quorum has before the last
     /// read of the row. A quorum read brings them there by its read repair.
     ///
-    /// A write whose level needs no strict quorum continues without one, and gets a doubt.
+    /// A write whose level needs no strict quorum continues without one, and gets a warning.
     pub(in crate::coord) async fn read_contested(
         &self,
         (mut read, purpose): (RowRead, ReadPurpose),
@@ -153,13 +161,12 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<FirstRead, ReadError> {
         found.replaceable = Replaceable::All;
-        if self.faults.on(Fault::ReplaceUnconfirmed) {
-            return Ok(found);
-        }
+        plant!(self.faults, ReplaceUnconfirmed, return Ok(found));
         self.note(|| "Another client has just written these cells: reading again".to_owned());
-        CoordCounters::count(&self.counters.contested_rows);
+        self.counters.contested_rows.increment();
         let is_strict =
             is_quorum(read.level) && self.plan_read(&read)?.targets.stand_ins.is_empty();
+        // A write that continues after a failed read needs time for that.
         let until = if is_strict { deadline } else { self.halfway_to(deadline) };
         if !is_quorum(read.level) {
             read.level = Consistency::LocalQuorum;
@@ -168,7 +175,7 @@ impl Coordinator {
         let reads = async {
             let repaired = self.read_row_by(&read, until).await?;
             if repaired.ack_count.stand_ins > 0 {
-                found.doubts.insert(Doubt::Unconfirmed);
+                found.warnings.insert(WriteWarning::Unconfirmed);
             }
             let vector = repaired.row.into_siblings().unwrap_or_default().vector().clone();
             let read = RowRead { at_least: None, ..read };
@@ -177,20 +184,21 @@ impl Coordinator {
         match reads.await {
             Ok((vector, again)) => {
                 found.row.merge(&again.row);
-                found.doubts.insert(again.doubts);
+                found.warnings.insert(again.warnings);
                 found.replaceable = Replaceable::Covered(vector);
             }
             Err(error) if is_strict => return Err(error),
-            Err(_) => found.doubts.insert(Doubt::Unconfirmed),
+            Err(_) => found.warnings.insert(WriteWarning::Unconfirmed),
         }
         Ok(found)
     }
 
     /// Whether a DELETE in a siblings table takes the context that a SELECT at its level would
     /// return.
-    fn reads_like_client(&self, read: &RowRead) -> bool {
-        !read.table.conflict.is_merge()
-            && (repairs_first(read.level) || self.faults.on(Fault::DeleteAsksOne))
+    fn reads_like_client(&self, read: &RowRead, purpose: ReadPurpose) -> bool {
+        let mut is_monotonic = repairs_first(read.level);
+        plant!(self.faults, DeleteAsksOne, is_monotonic = true);
+        purpose != ReadPurpose::Base && !read.table.conflict.is_merge() && is_monotonic
     }
 
     /// Reads in one round, unless the metadata changes.
@@ -210,13 +218,16 @@ impl Coordinator {
         deadline: Instant,
     ) -> Result<Vec<FirstRead>, AttemptError> {
         let plan = self.plan_read(&reads[0])?;
+        let (leaves_local_row, asks_quorum) = match purpose {
+            ReadPurpose::Stamp => (reads[0].table.conflict.is_merge(), is_quorum(reads[0].level)),
+            ReadPurpose::StampAhead => (false, is_quorum(reads[0].level)),
+            ReadPurpose::Base => (true, repairs_first(reads[0].level)),
+        };
         // A stand-in reads its own row now, because hinted handoff may remove it before the stamp.
-        let is_stamped_here = purpose == ReadPurpose::Stamp
-            && reads[0].table.conflict.is_merge()
-            && plan.is_stamping_replica(self.cluster.me());
+        let is_stamped_here = leaves_local_row && plan.is_stamping_replica(self.cluster.me());
         let round = Round { coordinator: self, plan: &plan, reads, is_stamped_here, deadline };
         let (mut found, known) = round.read_local()?;
-        if is_quorum(reads[0].level) && plan.targets.stand_ins.is_empty() {
+        if asks_quorum && plan.targets.stand_ins.is_empty() {
             round.ask_quorum(&known, &mut found).await?;
         } else {
             round.ask_live_copies(&known, &mut found).await?;
@@ -255,7 +266,9 @@ impl Round<'_> {
                 continue;
             };
             bytes += row.len();
-            if (if self.is_stamped_here { row.len() } else { bytes }) > coordinator.bytes_max() {
+            // Rows that are left to the stamp need not be in memory together.
+            let held_bytes = if self.is_stamped_here { row.len() } else { bytes };
+            if held_bytes > coordinator.bytes_max() {
                 return Err(ReadError::OverLimit { bytes });
             }
             let vector = if self.is_stamped_here {
@@ -265,6 +278,7 @@ impl Round<'_> {
                 found.row = Siblings::decode(&row).unwrap_or_default();
                 found.row.vector()
             };
+            // Leaving out a long vector bounds the request. The replicas then send the row.
             let vector = if vector.is_long() { Vec::new() } else { vector.encode() };
             known.push(key.as_bytes(), &vector);
         }
@@ -274,12 +288,13 @@ impl Round<'_> {
     /// Merges the rows of as many replicas as the level requires.
     async fn ask_quorum(&self, known: &Bytes, found: &mut [FirstRead]) -> Result<(), AttemptError> {
         let Self { coordinator, plan, reads, deadline, .. } = *self;
-        let (nearest, retry) =
-            (coordinator.nearest(plan), coordinator.retry_of(plan, &reads[0].table));
+        let nearest = coordinator.nearest(plan);
+        let retry = coordinator.retry_of(plan, &reads[0].table);
         let kind = if reads.len() == 1 { Kind::Row } else { Kind::Range };
         let mut wait = ReplicaWait::new(coordinator.speculation(retry, &nearest, kind, deadline));
-        let (mut selector, mut next) =
-            ReplicaSelector::begin(&nearest, coordinator.tally_unless(Fault::AskOldList, plan));
+        let mut tally = plan.tally().clone();
+        plant!(coordinator.faults, AskOldList, tally = tally_of_old_list(plan));
+        let (mut selector, mut next) = ReplicaSelector::begin(&nearest, tally);
         let mut asked = SmallFutureSet::new();
         loop {
             for host in std::mem::take(&mut next) {
@@ -317,21 +332,35 @@ impl Round<'_> {
         found: &mut [FirstRead],
     ) -> Result<(), ReadError> {
         let Self { coordinator, plan, is_stamped_here, deadline, .. } = *self;
-        let (me, stand_ins) = (coordinator.cluster.me(), plan.stand_ins());
-        let (mut asked, mut answered) = (SmallFutureSet::new(), usize::from(is_stamped_here));
-        let (mut count, mut failed) = (answered, 0);
+        let me = coordinator.cluster.me();
+        let stand_ins = plan.stand_ins();
+        let mut asked = SmallFutureSet::new();
+        let mut answered = usize::from(is_stamped_here);
+        let mut count = answered;
+        let mut failed = 0;
+        let is_sick = |host: &HostId| coordinator.cluster.has_sick_disk(*host);
+        let mut awaited = Hosts::new();
         for host in coordinator.near_replicas(plan).iter().chain(&stand_ins) {
             if !is_stamped_here || *host != me {
                 asked.push(self.ask(*host, known, stand_ins.contains(host)));
+                awaited.push(*host);
                 count += 1;
             }
         }
-        let patient_until = deadline.min(coordinator.clock.now() + coordinator.patience());
+        let mut patient_until = deadline.min(coordinator.clock.now() + coordinator.patience());
         let mut awaits_local = !is_stamped_here && plan.alive.contains(&me);
         loop {
+            // The write needs at least one copy, and the local one if there is one. The others are
+            // optional.
             let until = if answered > 0 && !awaits_local { patient_until } else { deadline };
             let Ok(Some((host, rows))) = timeout_at(until, asked.next()).await else { break };
             awaits_local &= host != me;
+            awaited.retain(|it| *it != host);
+            if !awaited.is_empty() && awaited.iter().all(is_sick) && rows.is_ok() && !is_sick(&host)
+            {
+                let patience = coordinator.patience() / SICK_PATIENCE_DIVISOR;
+                patient_until = patient_until.min(coordinator.clock.now() + patience);
+            }
             match rows {
                 Ok(rows) => {
                     answered += 1;
@@ -349,7 +378,7 @@ impl Round<'_> {
         // A minority that refuses, as a recovering replica does for hours, counts as down.
         if answered + failed < count || 2 * failed > count {
             for row in found {
-                row.doubts.insert(Doubt::IncompleteRead);
+                row.warnings.insert(WriteWarning::IncompleteRead);
             }
         }
         Ok(())

@@ -26,11 +26,10 @@ use uuid::Uuid;
 use self::receive::Arrivals;
 use super::in_flight::WriteInFlight;
 use crate::cluster::Feature;
-use crate::coord::CoordCounters;
 use crate::coord::read::gather::Hosts;
 use crate::coord::write::ack_tracker::SendTo;
 use crate::coord::write::relay_paths::{RelayPath, RelayPaths};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::memory::Reservation;
 use crate::peer::{
     Body, CallError, OnReply, PeerAnswer, PeerReply, PeerRequest, RelayRole, RelayedApply,
@@ -79,7 +78,8 @@ impl RelayedWrite {
             |host: &HostId| coordinator.cluster.supports(*host, Feature::Relays) == Some(true);
         let plan_one = |targets: &Hosts| {
             let hosts: Hosts = targets.iter().copied().filter(can_relay).collect();
-            let (memory, sent_at) = (coordinator.memory(), coordinator.clock.now().into_std());
+            let memory = coordinator.memory();
+            let sent_at = coordinator.clock.now().into_std();
             let is_large = rows.len() > memory.large_bytes;
             let (relay, receivers) =
                 coordinator.writes.relays.paths.lock().choose(&hosts, is_large, sent_at)?;
@@ -104,10 +104,14 @@ impl RelayedWrite {
 
     /// Sends its request to the relay or to a receiver.
     pub(super) fn send(self: &Arc<Self>, send: SendTo) {
-        let (write, id) = (&self.write, self.id);
-        let (to, as_stand_in, missed) = (send.to, send.as_stand_in, send.missed.to_vec());
+        let write = &self.write;
+        let id = self.id;
+        let to = send.to;
+        let as_stand_in = send.as_stand_in;
+        let missed = send.missed.to_vec();
         let call = |role, body, callback: Arc<dyn OnReply>| {
-            let (coordinator, deadline) = (&write.coordinator, write.deadline);
+            let coordinator = &write.coordinator;
+            let deadline = write.deadline;
             let created_us = coordinator.clock.wall_us();
             let apply = RelayedApply { created_us, missed, as_stand_in, id, role };
             let request = PeerRequest::ApplyRelayed(Box::new(apply));
@@ -133,21 +137,22 @@ struct ReceiverCall {
 impl OnReply for ReceiverCall {
     fn on_reply(self: Arc<Self>, receiver: HostId, outcome: Result<PeerReply, CallError>) {
         let RelayedWrite { ref write, relay, ref rows, is_large, sent_at, .. } = *self.relayed;
-        let (coordinator, path) = (&write.coordinator, RelayPath { relay, receiver, is_large });
+        let coordinator = &write.coordinator;
+        let path = RelayPath { relay, receiver, is_large };
         let paths = &coordinator.writes.relays.paths;
         match outcome.as_ref().map(|reply| &reply.answer) {
-            Ok(PeerAnswer::NotRelayed) if coordinator.faults.on(Fault::TrustRelay) => {
-                return write.event(|op| op.on_acknowledged(receiver));
-            }
             Ok(PeerAnswer::NotRelayed) => {
+                plant!(coordinator.faults, TrustRelay, {
+                    return write.event(|op| op.on_acknowledged(receiver));
+                });
                 let retry_at = sent_at + coordinator.timeouts.write * PAUSE_TIMEOUTS;
                 paths.lock().on_failed(path, sent_at, retry_at);
-                CoordCounters::count(&coordinator.counters.relay_resends);
+                coordinator.counters.relay_resends.increment();
                 return write.send(self.send.clone(), rows);
             }
             Ok(PeerAnswer::Applied) => {
                 paths.lock().on_arrived(path, sent_at);
-                CoordCounters::count(&coordinator.counters.relayed_copies);
+                coordinator.counters.relayed_copies.increment();
             }
             _ => {}
         }

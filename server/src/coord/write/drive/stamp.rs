@@ -1,8 +1,8 @@
 //! The steps of a write up to its stamp: read first, fetch missing history, and stamp.
 //!
 //! Invariants:
-//! - A stamp that is already queued cannot be withdrawn. If it runs after the deadline, its rows
-//!   are still sent to the other replicas.
+//! - No stamp begins after the deadline, because it could replace the client's next write. If a
+//!   stamp only ends after the deadline, its rows are still sent to the other replicas.
 //! - The read before a write to a merge table leaves the local row to the stamp. That stamp runs
 //!   only if the replica set is unchanged, because a cleanup could otherwise have removed the row.
 
@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use futures::{StreamExt, stream};
 use repair::changes::Cause;
-use repair::version::{Change, Replaceable, VersionVector};
+use repair::version::{Change, Replaceable, VersionVector, WriteWarning, WriteWarnings};
 use ring::HostId;
 use schema::{PartitionWrite, ReplicaMutation, RowChange, RowKey, RowRead, Table};
 use tokio::time::Instant;
@@ -26,9 +26,9 @@ use crate::coord::error::ReadError;
 use crate::coord::placement::drive::replica_plan::ReplicaPlan;
 use crate::coord::write::WriteOp;
 use crate::coord::{Coordinator, RequestCoordinator};
-use crate::faults::Fault;
+use crate::faults::plant;
 use crate::memory::{Permit, Reservation};
-use crate::replica::{PlacementCheck, StampListener, StampedRows, WriteFailure};
+use crate::replica::{StampCheck, StampListener, StampedRows, WriteFailure};
 use crate::trace::Component;
 
 /// How many groups of rows, or single rows, a write reads at once.
@@ -43,7 +43,17 @@ const KEY_BYTES_PER_GROUP: usize = 32 << 10;
 const READS_ON_ORDINARY_THREADS: usize = 64;
 
 impl WriteInFlight {
-    /// Reads the rows whose changes replace what a read finds.
+    /// Reads the bases of the UPDATE statements, and then the rows that other changes replace.
+    pub(super) fn start_first_read(self: &Arc<Self>) {
+        let has_bases = self.has_change(RowChange::reads_base);
+        self.start_read(if has_bases { ReadPurpose::Base } else { ReadPurpose::Stamp });
+    }
+
+    fn has_change(&self, is_wanted: impl Fn(&RowChange) -> bool) -> bool {
+        self.with_request(|request| request.write.changes.iter().any(is_wanted)) == Some(true)
+    }
+
+    /// Reads the rows that the write needs for `purpose`.
     pub(super) fn start_read(self: &Arc<Self>, purpose: ReadPurpose) {
         let reads = self.with_request(|request| {
             // The reads may need a permit themselves.
@@ -54,7 +64,8 @@ impl WriteInFlight {
         let this = Arc::clone(self);
         self.coordinator.spawn(async move {
             // This is decided here, because earlier tasks may have found large rows meanwhile.
-            let (base, first) = (&this.coordinator, reads.first());
+            let base = &this.coordinator;
+            let first = reads.first();
             let is_large = first.is_some_and(|it| base.replica.expects_large_row(it.table.id));
             if !is_large && reads.len() <= READS_ON_ORDINARY_THREADS {
                 return this.read(base.for_request(None, 0), reads, purpose).await;
@@ -79,7 +90,8 @@ impl WriteInFlight {
         reads: Vec<RowRead>,
         purpose: ReadPurpose,
     ) {
-        let (count, table) = (reads.len(), reads.first().map(|it| it.table.id));
+        let count = reads.len();
+        let table = reads.first().map(|it| it.table.id);
         if count == 1 {
             // Otherwise, under overload, most writes would read their row and then be refused.
             coordinator.keep_share_of_row();
@@ -88,16 +100,50 @@ impl WriteInFlight {
             coordinator.replica.note_large_row(table);
         }
         match self.read_rows(&coordinator, &reads, purpose).await {
-            Ok(found) => self.with_request(|request| found.hand_over(request)),
+            found if purpose == ReadPurpose::Base => {
+                let warnings = match self.merge_bases(found.ok()).await {
+                    Ok(warnings) => warnings,
+                    Err(failure) => return self.event(|op| op.on_stamp_failed(&failure)),
+                };
+                self.with_request(|request| request.warnings.insert(warnings));
+                if self.has_change(|change| change.reads_first) {
+                    return self.start_read(ReadPurpose::Stamp);
+                }
+            }
+            Ok(found) => _ = self.with_request(|request| found.hand_over(request)),
             Err(ReadError::Overloaded) => {
                 return self.event(|op| op.on_stamp_failed(&WriteFailure::Overloaded));
             }
             Err(_) => return self.event(|op| op.on_read(false)),
-        };
+        }
         match coordinator.expected_bytes() {
             0 => self.event(|op| op.on_read(true)),
             bytes => self.stamp_with_memory(coordinator, bytes * count),
         }
+    }
+
+    /// Merges the rows in which other replicas have more writes. A failed read is only a warning. A
+    /// failed merge is an error, because the local row is then known to be stale.
+    async fn merge_bases(
+        &self,
+        found: Option<FoundRows<'_>>,
+    ) -> Result<WriteWarnings, WriteFailure> {
+        let Some(found) = found else { return Ok(WriteWarning::IncompleteRead.into()) };
+        let mut warnings = WriteWarnings::default();
+        plant!(self.coordinator.faults, UpdateStaleBase, return Ok(warnings));
+        let mut newer = Vec::new();
+        for (read, first) in found.reads.iter().zip(&found.rows) {
+            let Some(first) = first else { continue };
+            warnings.insert(first.warnings);
+            if !first.row.is_unwritten() {
+                newer.push((read.key.as_bytes().clone(), first.row.encode().into()));
+            }
+        }
+        if newer.is_empty() {
+            return Ok(warnings);
+        }
+        let is_merged = self.coordinator.merge_fetched(&self.plan, newer).await?;
+        if is_merged { Ok(warnings) } else { Err(WriteFailure::Overloaded) }
     }
 
     /// Reads all rows, and then the contested ones again.
@@ -107,11 +153,16 @@ impl WriteInFlight {
         reads: &'a [RowRead],
         purpose: ReadPurpose,
     ) -> Result<FoundRows<'a>, ReadError> {
-        let (deadline, memory) = (self.deadline, coordinator.memory().requests.empty());
+        // An UPDATE continues after a failed read, and needs time for that.
+        let is_optional = purpose == ReadPurpose::Base;
+        let deadline =
+            if is_optional { coordinator.halfway_to(self.deadline) } else { self.deadline };
+        let memory = coordinator.memory().requests.empty();
         let rows = reads.iter().map(|_| None).collect();
         let mut found = FoundRows { reads, rows, bytes: 0, memory };
         let read = |group| coordinator.read_before_stamp(reads, group, purpose, deadline);
         found.add(groups_of(reads), GROUPS_AT_ONCE, read).await?;
+        // A group returns no rows if each needs a read of its own.
         let missing = (0..reads.len()).filter(|at| found.rows[*at].is_none());
         let missing = missing.map(|at| at..at + 1).collect();
         found.add(missing, READS_AT_ONCE, read).await?;
@@ -129,10 +180,12 @@ impl WriteInFlight {
     /// Waits for the memory for rows of `bytes`, and then stamps.
     fn stamp_with_memory(self: &Arc<Self>, coordinator: RequestCoordinator, bytes: usize) {
         let table = self.with_request(|request| {
+            // Writes that hold a permit while they wait for a larger one could block each other.
             request.permit = None;
             request.write.changes[0].table.id
         });
-        let (Some(table), this) = (table, Arc::clone(self)) else { return };
+        let Some(table) = table else { return };
+        let this = Arc::clone(self);
         self.coordinator.spawn_heavy(async move {
             let Some(permit) = coordinator.reserve_for_write(table, bytes, this.deadline).await
             else {
@@ -160,6 +213,11 @@ impl WriteInFlight {
         });
     }
 
+    fn is_overdue(&self) -> bool {
+        plant!(self.coordinator.faults, StampAfterDeadline, return false);
+        self.coordinator.clock.now() >= self.deadline
+    }
+
     /// Queues the stamp for the commit loop. Hints for `missed` go into the same batch.
     pub(super) fn start_stamp(self: &Arc<Self>, missed: &[HostId]) {
         let coordinator = &self.coordinator;
@@ -167,8 +225,7 @@ impl WriteInFlight {
             let changes = request.write.changes.iter().map(|it| it.change.clone());
             (changes.collect::<Vec<_>>(), request.permit.clone())
         });
-        let Some((changes, permit)) = changes.filter(|_| coordinator.clock.now() < self.deadline)
-        else {
+        let Some((changes, permit)) = changes.filter(|_| !self.is_overdue()) else {
             return self.event(WriteOp::on_deadline);
         };
         if !coordinator.admits(&self.plan, changes.iter().map(ReplicaMutation::size)) {
@@ -178,9 +235,11 @@ impl WriteInFlight {
         let count = changes.len();
         coordinator.trace.note(Component::Replica, || format!("Stamping here: {count} changes"));
         let bytes_max = permit.as_deref().map_or(coordinator.memory().large_bytes, Permit::bytes);
-        let has_read = |it: &ReplicaMutation| it.cell_write().is_some_and(|it| it.found.is_some());
-        let ends_read =
-            changes.iter().any(has_read) && !coordinator.faults.on(Fault::StampAfterCleanup);
+        let has_read = |change: &ReplicaMutation| {
+            change.cell_write().is_some_and(|cells| cells.found.is_some())
+        };
+        let mut ends_read = changes.iter().any(has_read);
+        plant!(coordinator.faults, StampAfterCleanup, ends_read = false);
         let listener =
             PendingStamp { write: Arc::clone(self), ends_read, is_sent: false, _permit: permit };
         coordinator.replica.write_with_callback(changes, &missed, bytes_max, listener);
@@ -197,33 +256,39 @@ struct PendingStamp {
 }
 
 impl StampListener for PendingStamp {
-    fn placement_check(&self) -> Option<PlacementCheck> {
-        let write = self.ends_read.then(|| Arc::clone(&self.write))?;
-        Some(Box::new(move || write.check_local_epoch().is_ok()))
+    fn stamp_check(&self) -> StampCheck {
+        let write = Arc::clone(&self.write);
+        let ends_read = self.ends_read;
+        Box::new(move || !write.is_overdue() && (!ends_read || write.check_local_epoch().is_ok()))
     }
 
-    fn on_made(&mut self, stamped: &Arc<StampedRows>) {
+    fn before_sync(&mut self, stamped: &Arc<StampedRows>) {
         self.is_sent = true;
         self.write = self.write.send_stamped(stamped);
     }
 
-    fn on_ended(mut self, outcome: Result<Arc<StampedRows>, WriteFailure>) {
+    fn on_complete(mut self, outcome: Result<Arc<StampedRows>, WriteFailure>) {
         match outcome {
             Ok(stamped) => {
+                // Rows with counters are sent only now, after the fsync.
                 if !self.is_sent {
-                    self.on_made(&stamped);
+                    self.before_sync(&stamped);
                 }
                 let trace = &self.write.coordinator.trace;
                 trace.note(Component::Replica, || "Stamped, and on disk here".to_owned());
                 self.write.on_local_sync();
             }
+            // The other replicas may have the rows, and can still meet the level.
             Err(_) if self.is_sent => {
                 self.write.event(|op| op.on_failed(self.write.coordinator.cluster.me()));
             }
             Err(WriteFailure::OverLimit { bytes }) => {
                 self.write.stamp_with_memory(self.write.coordinator.for_request(None, 0), bytes);
             }
-            Err(WriteFailure::Moved) => self.write.on_moved(),
+            Err(WriteFailure::Withdrawn) if self.write.is_overdue() => {
+                self.write.event(WriteOp::on_deadline);
+            }
+            Err(WriteFailure::Withdrawn) => self.write.on_moved(),
             Err(failure) => self.write.event(|op| op.on_stamp_failed(&failure)),
         }
     }
@@ -250,6 +315,7 @@ impl FoundRows<'_> {
     where
         F: Future<Output = Result<(usize, Vec<FirstRead>), ReadError>>,
     {
+        // Most writes read one row, which needs no set of futures.
         if items.len() <= 1 {
             let Some(only) = items.into_iter().next() else { return Ok(()) };
             return self.insert(Box::pin(read(only)).await?);
@@ -262,9 +328,9 @@ impl FoundRows<'_> {
     }
 
     fn insert(&mut self, (first, rows): (usize, Vec<FirstRead>)) -> Result<(), ReadError> {
-        for (place, found) in self.rows[first..].iter_mut().zip(rows) {
+        for (slot, found) in self.rows[first..].iter_mut().zip(rows) {
             self.bytes += found.memory();
-            *place = Some(found);
+            *slot = Some(found);
         }
         if self.memory.resize(self.bytes) { Ok(()) } else { Err(ReadError::Overloaded) }
     }
@@ -281,8 +347,8 @@ impl FoundRows<'_> {
         contested
     }
 
-    /// Gives the rows to the changes. In a siblings table, the version vector becomes the context. In
-    /// a merge table, the row's first change gets the whole row: with the vector alone, it would
+    /// Gives the rows to the changes. In a siblings table, the version vector becomes the context.
+    /// In a merge table, the row's first change gets the whole row: with the vector alone, it would
     /// delete the cells that this node has not received.
     fn hand_over(mut self, request: &mut WriteRequest) {
         request.found_memory = Some(self.memory);
@@ -290,7 +356,7 @@ impl FoundRows<'_> {
             let ReplicaMutation::Versioned { key, write } = change else { continue };
             let Ok(at) = self.reads.binary_search_by(|it| it.key.cmp(key)) else { continue };
             let Some(found) = &mut self.rows[at] else { continue };
-            request.doubts.insert(found.doubts);
+            request.warnings.insert(found.warnings);
             if let Change::Cells(cells) = &mut write.change {
                 cells.found = Some(std::mem::take(&mut found.row));
                 cells.replaceable = found.replaceable.clone();
@@ -302,7 +368,7 @@ impl FoundRows<'_> {
 }
 
 impl Coordinator {
-    /// Reads a group of rows. In a siblings table, only their version vectors are returned.
+    /// Reads a group of rows. A DELETE in a siblings table gets only their version vectors.
     async fn read_before_stamp(
         &self,
         reads: &[RowRead],
@@ -312,25 +378,28 @@ impl Coordinator {
     ) -> Result<(usize, Vec<FirstRead>), ReadError> {
         let first = group.start;
         let mut rows = self.read_first_together(&reads[group], purpose, deadline).await?;
+        if purpose == ReadPurpose::Base {
+            return Ok((first, rows));
+        }
         for found in &mut rows {
             if !reads[first].table.conflict.is_merge() {
                 found.row = std::mem::take(&mut found.row).without_versions();
-            } else if self.faults.on(Fault::ReplaceUnconfirmed) {
-                found.replaceable = Replaceable::All;
-            } else if purpose == ReadPurpose::StampAhead {
+                continue;
+            }
+            if purpose == ReadPurpose::StampAhead {
                 found.replaceable = Replaceable::Covered(found.row.vector().clone());
             }
+            plant!(self.faults, ReplaceUnconfirmed, found.replaceable = Replaceable::All);
         }
         Ok((first, rows))
     }
 
     /// Fetches the rows that the contexts cover from other replicas and merges them locally.
-    /// Returns whether that succeeded. A stand-in stores hints with the rows, so it hands them back
-    /// even if the write then fails.
+    /// Returns whether that succeeded.
     ///
     /// # Errors
-    /// The merge needs an actor epoch that the store cannot issue, or the stand-in quota is used
-    /// up.
+    /// The merge needs an actor epoch that the store cannot issue, the disk is full, or the
+    /// stand-in quota is used up.
     async fn fetch_history(
         &self,
         plan: &ReplicaPlan,
@@ -351,13 +420,22 @@ impl Coordinator {
             });
         let learnt: Option<Vec<_>> = join_all(reads).await.into_iter().collect();
         let Some(learnt) = learnt else { return Ok(false) };
-        let learnt: Vec<_> = learnt.into_iter().flatten().collect();
-        if !self.admits(plan, learnt.iter().map(|(key, row)| key.len() + row.len())) {
+        self.merge_fetched(plan, learnt.into_iter().flatten().collect()).await
+    }
+
+    /// Merges rows locally, with the result of [`Self::fetch_history`]. A stand-in stores hints
+    /// with the rows, so it hands them back even if the write then fails.
+    async fn merge_fetched(
+        &self,
+        plan: &ReplicaPlan,
+        rows: Vec<(Bytes, Bytes)>,
+    ) -> Result<bool, WriteFailure> {
+        if !self.admits(plan, rows.iter().map(|(key, row)| key.len() + row.len())) {
             return Err(WriteFailure::Overloaded);
         }
         let missed = plan.absent_of(self.cluster.me());
-        match self.replica.apply(learnt, Cause::Repair, &missed).await {
-            Err(WriteFailure::Epoch(error)) => Err(WriteFailure::Epoch(error)),
+        match self.replica.apply(rows, Cause::Repair, &missed).await {
+            Err(failure @ (WriteFailure::Epoch(_) | WriteFailure::NoSpace)) => Err(failure),
             applied => Ok(applied.is_ok()),
         }
     }
@@ -367,12 +445,16 @@ impl Coordinator {
 /// read once.
 fn first_reads(write: &PartitionWrite, purpose: ReadPurpose) -> Vec<RowRead> {
     // The rows of a range delete have an origin, and are read only if one of them is contested.
-    let may_be_contested = |change: &ReplicaMutation| {
-        purpose != ReadPurpose::Stamp && change.cell_write().is_some_and(|it| it.origin.is_some())
+    let has_origin =
+        |row: &RowChange| row.change.cell_write().is_some_and(|it| it.origin.is_some());
+    let is_read = |row: &RowChange| match purpose {
+        ReadPurpose::Stamp => row.reads_first,
+        ReadPurpose::StampAhead => row.reads_first || has_origin(row),
+        ReadPurpose::Base => row.reads_base(),
     };
-    let read = |RowChange { table, reads_first, change }: &RowChange| match change {
-        ReplicaMutation::Versioned { key, .. } if *reads_first || may_be_contested(change) => {
-            Some(row_read(table, key, write.level, None))
+    let read = |row: &RowChange| match &row.change {
+        ReplicaMutation::Versioned { key, .. } if is_read(row) => {
+            Some(row_read(&row.table, key, write.level, None))
         }
         _ => None,
     };
@@ -384,7 +466,8 @@ fn first_reads(write: &PartitionWrite, purpose: ReadPurpose) -> Vec<RowRead> {
 
 /// Divides sorted reads into the groups that share a request.
 fn groups_of(reads: &[RowRead]) -> Vec<Range<usize>> {
-    let (mut groups, mut bytes) = (Vec::<Range<usize>>::new(), 0);
+    let mut groups = Vec::<Range<usize>>::new();
+    let mut bytes = 0;
     for (at, RowRead { table, key, .. }) in reads.iter().enumerate() {
         bytes += key.as_bytes().len();
         if let Some(group) = groups.last_mut()

@@ -36,8 +36,9 @@ impl DelayHistogram {
         }
     }
 
-    /// Returns the delay within which the replica had `per_mille` of 1 000 writes, rounded up to the
-    /// end of a bucket. Returns `None` if there are no writes, or if the replica missed too many.
+    /// Returns the delay within which the replica had `per_mille` of 1 000 writes, rounded up to
+    /// the end of a bucket. Returns `None` if there are no writes, or if the replica missed too
+    /// many.
     pub fn quantile(&self, per_mille: u64) -> Option<Duration> {
         let needed = self.writes().saturating_mul(per_mille).div_ceil(1_000).max(1);
         let mut seen: u64 = 0;
@@ -57,8 +58,8 @@ mod tests {
 
     #[test]
     fn quantiles_of_a_sum_count_missed_writes_as_infinitely_late() {
-        let quantiles = |it: &DelayHistogram| {
-            [500, 990, 999].map(|per_mille| it.quantile(per_mille).map(|it| it.as_micros()))
+        let quantiles = |histogram: &DelayHistogram| {
+            [500, 990, 999].map(|per_mille| histogram.quantile(per_mille).map(|it| it.as_micros()))
         };
         let mut sum = DelayHistogram::default();
         assert_eq!(quantiles(&sum), [None; 3]);

@@ -62,7 +62,7 @@ impl Lab {
         let query = Arc::new(SearchQuery::View(ViewSearch { index: INDEX, terms, is_reverse }));
         let ranges = vec![TABLE_EPOCH.range()];
         let search = LocalSearch { table_epoch: TABLE_EPOCH, ranges, query, keys_max: 10 };
-        let found = self.replica.search(search).await?.unwrap();
+        let found = self.replica.indexes().search(search).await?.unwrap();
         let row = |it: &Bytes| entry::view_and_row_key(TABLE_EPOCH, it).unwrap().1;
         Ok((found.keys.iter().map(row).collect(), found.frontier.is_some()))
     }
@@ -101,8 +101,8 @@ async fn the_walks_of_a_queue_are_bounded_and_have_its_stale_entries_deleted() {
     lab.set(0..39, "done").await;
     for _ in 0..7 {
         assert_eq!(lab.first("new", false).await.unwrap(), (Vec::new(), true));
-        let suspects = lab.index().take_suspects();
-        assert_eq!(lab.replica.clean_entries(&lab.index(), suspects).await.unwrap(), 5);
+        let suspects = lab.index().suspects.take();
+        assert_eq!(lab.replica.indexes().clean_entries(&lab.index(), suspects).await.unwrap(), 5);
     }
     assert_eq!(lab.first("new", false).await.unwrap(), (vec![key(39)], false));
 }
@@ -126,7 +126,7 @@ async fn a_damaged_row_fails_the_searches_of_a_view_until_it_is_readable() {
     lab.replica.commits.commit(BuildIndex { index: lab.index(), entries, progress }).await.unwrap();
     assert!(lab.first("a", false).await.is_err());
     lab.set(0..1, "a").await;
-    lab.replica.clean_entries(&lab.index(), lab.index().take_suspects()).await.unwrap();
+    lab.replica.indexes().clean_entries(&lab.index(), lab.index().suspects.take()).await.unwrap();
     assert_eq!(lab.first("a", false).await.unwrap(), (vec![key(0)], false));
 }
 

@@ -50,7 +50,7 @@ fn insert(replica: &Replica, of: i64, clustering: u32, timestamp: i64) {
 }
 
 fn hits(replica: &Replica) -> u64 {
-    replica.counters().partition_cache_hits.load(Ordering::Relaxed)
+    replica.counters().partition_cache_hits.get()
 }
 
 /// Two CQL partitions share each token.

@@ -11,7 +11,7 @@ use schema::{Conflict, RowCopy};
 use super::*;
 use crate::clock::SystemClock;
 use crate::faults::Faults;
-use crate::store::commit::{Committer, Mutation, View};
+use crate::store::commit::{Committer, Mutation, WriteTxn};
 use crate::store::engine::{Batch, Durability};
 use crate::store::open_in_memory;
 use crate::store::simulated::MemoryDisk;
@@ -86,11 +86,11 @@ impl Mutation for Change {
         1
     }
 
-    fn run(self, view: &mut View<'_>) {
+    fn run(self, txn: &mut WriteTxn<'_>) {
         for (token, row) in self.0 {
             match row {
-                Some(is_readable) => view.put(Family::Rows, key(token), value(is_readable)),
-                None => view.delete(Family::Rows, key(token)),
+                Some(is_readable) => txn.put(Family::Rows, key(token), value(is_readable)),
+                None => txn.delete(Family::Rows, key(token)),
             }
         }
     }

@@ -1,7 +1,6 @@
 //! Tests of receipts on a replica with a real commit loop.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -73,7 +72,7 @@ async fn attempts_with_one_key_count_once_and_each_sends_the_row() {
     assert_eq!(increment(&replica, key(11), 5).await, Ok(10));
     assert_eq!(increment(&replica, key(10), 5).await, Ok(10));
     assert_eq!(increment(&replica, key(10), 6).await, Err(ReceiptError::Reused));
-    assert_eq!(replica.counters.increments_repeated.load(Ordering::Relaxed), 3);
+    assert_eq!(replica.counters.increments_repeated.get(), 3);
 }
 
 #[tokio::test]

@@ -154,13 +154,13 @@ async fn a_backlog_waits_for_a_handoff_and_then_sends_each_row_once() {
     for timestamp in [2, 3] {
         nodes[0].write(0..2_000, timestamp).await;
     }
-    let sent = || service.counters.rows_sent.load(Ordering::Relaxed);
+    let sent = || service.counters.rows_sent.get();
     peer.service.grant_turn(nodes[0].host, TurnRequest::Handoff);
     assert!(service.round_with(peer.host, Duration::ZERO, service.clock.now()).await);
     assert_eq!((sent(), service.journal(|it| it.count_unverified(peer.host))), (0, 4_000));
     peer.service.grant_turn(nodes[0].host, TurnRequest::EndHandoff);
     assert!(rows_read_by_a_round(&nodes).await < 20_000);
-    assert_eq!((sent(), service.counters.rows_received.load(Ordering::Relaxed)), (2_000, 0));
+    assert_eq!((sent(), service.counters.rows_received.get()), (2_000, 0));
 }
 
 #[tokio::test]

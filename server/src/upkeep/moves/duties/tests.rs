@@ -36,8 +36,8 @@ fn leaver(replication_factor: u8, alive: &[u8], has_moved: bool) -> (bool, bool)
     let snapshot = Snapshot::new(value).unwrap();
     let alive = alive.iter().map(|number| member(*number).host).collect();
     let (snapshot, alive, lacking) = (&snapshot, &alive, &BTreeSet::new());
-    let view = View { snapshot, alive, me, store, lacking, faults: Faults::NONE };
-    (view.waits_for_dead(|host| !alive.contains(&host)), view.is_spare())
+    let inputs = MoveInputs { snapshot, alive, me, store, lacking, faults: Faults::NONE };
+    (inputs.waits_for_dead(|host| !alive.contains(&host)), inputs.is_spare())
 }
 
 #[test]
@@ -66,8 +66,8 @@ fn a_replica_that_was_given_up_does_not_lower_the_sources_while_half_remain() {
     let Member { host: me, store, .. } = member(4);
     let sources = |alive: &[u8]| {
         let alive = &alive.iter().map(|number| member(*number).host).collect();
-        let view = View { snapshot, alive, me, store, lacking, faults: Faults::NONE };
-        let sources = view.sources(snapshot.ring.partitions().numbered(0).unwrap(), true)?;
+        let inputs = MoveInputs { snapshot, alive, me, store, lacking, faults: Faults::NONE };
+        let sources = inputs.sources(snapshot.ring.partitions().numbered(0).unwrap(), true)?;
         Some(sources.iter().map(|source| source.peer).collect::<BTreeSet<_>>())
     };
     assert_eq!(sources(&[1, 2, 4]), Some([member(1).host, member(2).host].into()));
@@ -89,11 +89,12 @@ fn a_replacement_copies_from_its_own_data_center_and_catches_up_with_both() {
     let snapshot = &Snapshot::new(after(founded(1), &changes)).unwrap();
     let hosts = |numbers: &[u8]| numbers.iter().map(|it| member(*it).host).collect::<BTreeSet<_>>();
     let (Member { host: me, store, .. }, alive) = (member(7), &hosts(&[1, 2, 3, 4, 5, 7]));
-    let view = View { snapshot, alive, me, store, lacking: &hosts(&[]), faults: Faults::NONE };
+    let inputs =
+        MoveInputs { snapshot, alive, me, store, lacking: &hosts(&[]), faults: Faults::NONE };
     let mut copied = BTreeSet::new();
     for partition in snapshot.ring.partitions().iter() {
-        copied.extend(view.copy_sources(partition).unwrap().iter().map(|it| it.peer));
-        assert_eq!(view.sources(partition, true).unwrap().len(), 4, "two in each data center");
+        copied.extend(inputs.copy_sources(partition).unwrap().iter().map(|it| it.peer));
+        assert_eq!(inputs.sources(partition, true).unwrap().len(), 4, "two in each data center");
     }
     assert_eq!(copied, hosts(&[4, 5]));
 }

@@ -1,11 +1,13 @@
 //! Tests of visits and their schedule, on a single node with the default `gc.age` and a paused clock.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use repair::cells::{Expiry, Ranges, Row, WriteStamp};
 use repair::changes::Cause;
 use repair::tombstone::ConfirmedPart;
-use ring::{StoreId, Strategy, Token};
-use schema::testing::{after, create_table, founded, keyspace, member};
+use ring::{HostId, StoreId, Strategy, Token};
+use schema::testing::{after, create_table, formed, founded, keyspace, member};
 use schema::{Alteration, KeyRange, MetadataChange, Order, RowKey, TableEpoch};
 
 use super::*;
@@ -154,7 +156,7 @@ async fn an_expired_row_of_a_time_series_is_read_three_times_and_never_rewritten
     tokio::time::sleep(TWO_ROUNDS).await;
     let counters = reclaimer.parts.replica.counters();
     let counted = [&counters.purged_rows, &counters.purged_stretches, &counters.expired_bytes];
-    assert_eq!(counted.map(|it| it.load(Ordering::Relaxed)), [4_000, 4, 0]);
+    assert_eq!(counted.map(Counter::get), [4_000, 4, 0]);
     assert_eq!((reclaimer.rows_read(), reclaimer.counts()), (3 * 4_000, [0; 2]));
 }
 
@@ -162,7 +164,7 @@ async fn an_expired_row_of_a_time_series_is_read_three_times_and_never_rewritten
 async fn after_a_crash_no_row_is_read_before_its_time_and_all_garbage_is_purged() {
     for is_saved in [true, false] {
         let (disk, clock) = (MemoryDisk::new(), Arc::new(ManualClock::following_tokio()));
-        let expiry = Expiry::At(clock.wall_us() + micros(2 * TWO_ROUNDS));
+        let expiry = Expiry::At(clock.wall_us() + signed_micros(2 * TWO_ROUNDS));
         let first = start_on(&disk, clock.clone(), AGE).await;
         first.append(0..100, expiry).await;
         if is_saved {
@@ -251,7 +253,7 @@ async fn expired_elements_lose_their_values_and_are_purged_from_a_row_that_keeps
     live.merge(&added);
     age().await;
     tokio::time::sleep(TWO_ROUNDS).await;
-    assert_eq!(reclaimer.parts.replica.counters().purged_cells.load(Ordering::Relaxed), 100);
+    assert_eq!(reclaimer.parts.replica.counters().purged_cells.get(), 100);
     assert_eq!((reclaimer.stored(&key), reclaimer.counts()), (live.encode().into(), [1, 0]));
 }
 
@@ -304,4 +306,49 @@ async fn while_a_member_is_down_nothing_is_dropped_and_the_backlog_is_reported()
     tokio::time::sleep(TWO_ROUNDS).await;
     assert_eq!(reclaimer.stored(&key), element(1, Expiry::Never, None).encode());
     assert_eq!(reclaimer.problem(), None);
+}
+
+/// Starts a node that is not the first of the three replicas of many expired rows. Returns all
+/// members too, which are live.
+async fn started_as_later_replica() -> (Arc<Reclaimer>, BTreeSet<HostId>) {
+    let reclaimer = started().await;
+    let keyspace = keyspace("app", Strategy::Simple { replication_factor: 3 });
+    let create = MetadataChange::CreateKeyspace { keyspace, if_not_exists: false };
+    reclaimer.install(|_| after(formed(), &[create, create_table(false)]));
+    let members = BTreeSet::from([1, 2, 3].map(|number| member(number).host));
+    reclaimer.parts.cluster.set_alive(members.clone());
+    let snapshot = reclaimer.parts.cluster.snapshot().unwrap();
+    let ring = snapshot.ring.partitions();
+    let foreign =
+        ring.iter().find(|it| reclaimer.replicas_of(&snapshot, (TABLE_EPOCH, *it)).is_none());
+    let token = *ring.tokens_of(foreign.unwrap()).end();
+    let value = Bytes::from(element(1, Expiry::At(5), Some(vec![7])).encode());
+    let row = |number: u64| {
+        (RowKey::new(TABLE_EPOCH, token, b"series", &number.to_be_bytes()).into(), value.clone())
+    };
+    let rows = (0..THROTTLED_ROWS_MIN / 2).map(row).collect();
+    reclaimer.parts.replica.apply(rows, Cause::Write, &[]).await.unwrap();
+    tokio::time::sleep(TICK_MAX * 2).await;
+    (reclaimer, members)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_time_between_two_outages_of_the_first_replica_is_not_overdue() {
+    let (reclaimer, members) = started_as_later_replica().await;
+    for _ in 0..2 {
+        reclaimer.parts.cluster.set_alive(BTreeSet::new());
+        tokio::time::sleep(Duration::from_mins(1)).await;
+        let overdue_s = reclaimer.counters.overdue_s.load(Ordering::Relaxed);
+        assert!((1..=60).contains(&overdue_s), "{overdue_s}");
+        reclaimer.parts.cluster.set_alive(members.clone());
+        tokio::time::sleep(TWO_ROUNDS).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn garbage_that_another_node_may_have_purged_throttles_no_table() {
+    let (reclaimer, _) = started_as_later_replica().await;
+    reclaimer.parts.cluster.set_alive(BTreeSet::new());
+    let (due, urgent) = reclaimer.due(&reclaimer.parts.cluster.snapshot().unwrap(), false);
+    assert_eq!((due.len(), urgent.len()), (1, 0));
 }

@@ -70,3 +70,18 @@ fn a_filtered_read_returns_each_matching_row_once() {
     assert!(!is_right(2, [(KEY, vec![1])].into()) && !is_right(1, [].into()));
     assert!(!is_right(1, [(KEY, vec![1, 1])].into()));
 }
+
+#[test]
+fn a_clock_that_was_ahead_excuses_only_the_expiries_that_it_has_reached() {
+    const SECOND: i64 = 1_000_000;
+    for (ttl_s, is_lost) in [(8, false), (12, true)] {
+        let mut history = TableHistory::default();
+        let number = history.begin(&[(0, 0)], Expiring(1, ttl_s * SECOND), 0);
+        history.end(number, Acknowledged, 1);
+        history.note_clock_ahead(SECOND..i64::MAX, 7 * SECOND);
+        history.note_clock_ahead(SECOND..2 * SECOND, 7 * SECOND);
+        let read = 5 * SECOND..6 * SECOND;
+        let violations = history.check((0, 0)..(1, 0), &|_| true, &read, &read, &FoundRows::new());
+        assert_eq!(!violations.is_empty(), is_lost);
+    }
+}

@@ -50,7 +50,7 @@ pub(super) async fn run_with_damage(script: &mut Script<'_>) -> Result<()> {
     rejoin_after_restart(script).await?;
     let is_replaced = || disk.content(Family::Local).values().all(|value| *value != damage);
     if testbed.until_at_most(REPLACED_WITHIN, is_replaced).await.is_none() {
-        testbed.ledger.is_wrong(format!("node {c} keeps a damaged Paxos record"));
+        testbed.ledger.record_violation(format!("node {c} keeps a damaged Paxos record"));
     }
     script.read_and_write_some(c).await
 }

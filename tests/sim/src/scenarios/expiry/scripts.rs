@@ -75,7 +75,7 @@ impl Run<'_> {
         testbed.host(node).start_from(disk);
         testbed.cut_power(&[node]).await?;
         if testbed.until_at_most(STEP_MAX, || testbed.host(node).refusals() > 0).await.is_none() {
-            testbed.ledger.is_wrong("a copy from before a purge runs".to_owned());
+            testbed.ledger.record_violation("a copy from before a purge runs".to_owned());
         }
         Ok(())
     }

@@ -164,7 +164,9 @@ impl<'a> Series<'a> {
         let is_done = self.send(statement, self.level).await.is_some();
         self.testbed.ledger.acknowledged.update(|count| count + u32::from(is_done));
         if self.must_write && !is_done {
-            self.testbed.ledger.is_wrong(format!("write {} of a script has failed", self.last_id));
+            self.testbed
+                .ledger
+                .record_violation(format!("write {} of a script has failed", self.last_id));
         }
         is_done && self.level == Consistency::Quorum
     }
@@ -201,7 +203,7 @@ impl<'a> Series<'a> {
             slice.try_for_each(|row| self.model.read(row, shown.get(&row).copied(), &during))
         });
         if let Err(error) = checked {
-            self.testbed.ledger.is_wrong(format!("{select}: {error:#}"));
+            self.testbed.ledger.record_violation(format!("{select}: {error:#}"));
         }
         Some(rows.count())
     }
@@ -217,7 +219,7 @@ impl<'a> Series<'a> {
         // An invalid statement would test nothing.
         let is_expected = error.code < SYNTAX || error.message.contains("unconfigured table");
         if !is_expected && !is_starting {
-            self.testbed.ledger.is_wrong(format!("{statement}: {error:?}"));
+            self.testbed.ledger.record_violation(format!("{statement}: {error:?}"));
         }
         None
     }

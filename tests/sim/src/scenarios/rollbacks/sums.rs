@@ -124,7 +124,7 @@ impl<'a> Sums<'a> {
             let (lost, extra) = (of_row(&self.acknowledged) & !sum, sum & !of_row(&self.sent));
             if lost | extra != 0 {
                 let violation = format!("{row:?} has lost {lost:#b}, and must not have {extra:#b}");
-                self.testbed.ledger.is_wrong(violation);
+                self.testbed.ledger.record_violation(violation);
             }
         }
         Ok(())

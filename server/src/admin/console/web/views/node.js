@@ -23,6 +23,7 @@ function facts(node, { status }) {
       "Role",
       `${node.role}, owns ${plural(node.partitions, "ring partition")} (${percent(node.share)})`,
     ],
+    ["Share of the data", percent(node.data_share)],
     ["Disk", `${bytes(report?.disk_used_bytes)} used, ${bytes(report?.disk_free_bytes)} free`],
     ["Clock skew", skewMs === undefined ? undefined : `${Math.round(skewMs)} ms`],
     ["Version", node.version],

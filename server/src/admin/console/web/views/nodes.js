@@ -20,6 +20,7 @@ export function createNodeTable(more = []) {
     NODE_COLUMN,
     STATE_COLUMN,
     numeric("Owns", (node) => node.share, percent),
+    numeric("Data", (node) => node.data_share, percent),
     numeric("Reads/s", perSecond("reads"), rate),
     numeric("Writes/s", perSecond("writes"), rate),
     numeric("CPU", (node) => node.latest && perSecond("cpu_us")(node) / 1e6, percent),

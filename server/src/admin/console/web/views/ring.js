@@ -19,6 +19,7 @@ export function ringView() {
     STATE_COLUMN,
     numeric("Ring partitions", (node) => node.partitions),
     numeric("Share", (node) => node.share, percent),
+    numeric("Data", (node) => node.data_share, percent),
     stripColumn("By token"),
   ]);
   const targets = createTable([

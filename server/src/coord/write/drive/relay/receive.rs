@@ -60,8 +60,9 @@ impl Coordinator {
         let budget = self.memory();
         let memory = budget.peer_queues.spare(rows.len() + OVERHEAD_BYTES, RECEIVED_DIVISOR);
         let mut arrivals = self.writes.relays.arrivals.lock();
+        let first = arrivals.remove(&id);
         // Without memory, a waiting request is dropped, and so fails at once.
-        let (first, Some(memory)) = (arrivals.remove(&id), memory) else { return };
+        let Some(memory) = memory else { return };
         if let Some(Arrival::Request(request)) = first {
             return drop(request.send((rows, memory)));
         }

@@ -10,7 +10,7 @@ use ring::{HostId, StoreId};
 use schema::{Snapshot, TableEpoch};
 
 use super::{Shared, SharedIdentity};
-use crate::faults::{Fault, Faults};
+use crate::faults::{Faults, plant};
 use crate::store::backlog::WrittenGarbage;
 use crate::store::change_log::Heads;
 use crate::store::engine::{Batch, Engine, EngineError, Family, RowSpan, StoreOp};
@@ -22,7 +22,7 @@ const BULK_ROWS: usize = 16;
 const BULK_ROW_BYTES: usize = 1 << 10;
 
 /// The store as a mutation sees it: the pending batch on top of the committed data.
-pub struct View<'a> {
+pub struct WriteTxn<'a> {
     /// Injected faults.
     pub faults: Faults,
     /// A stamp counts a stored row above this size towards its cost.
@@ -43,6 +43,7 @@ pub struct View<'a> {
 pub(super) struct StampingState {
     current: StoreIdentity,
     is_closed: bool,
+    is_alone: bool,
     writer_id: StoreId,
 }
 
@@ -51,7 +52,7 @@ pub(super) struct StampingState {
 pub(super) struct Effects {
     /// The slices that its range deletions cover.
     pub(super) emptied: Vec<(TableEpoch, Slice)>,
-    /// Its changes to single rows. [`View`] records them, so no mutation can omit one.
+    /// Its changes to single rows. [`WriteTxn`] records them, so no mutation can omit one.
     pub(super) changes: Changes,
     pub(super) garbage: Vec<WrittenGarbage>,
     pub(super) log_heads: Heads,
@@ -62,11 +63,12 @@ pub(super) struct Effects {
 impl StampingState {
     pub(super) fn of(identity: &Identity, writer: &mut Writer) -> Self {
         let current = identity.store_identity();
-        Self { current, is_closed: identity.is_closed, writer_id: writer.id_for(current) }
+        let is_alone = writer.may_mint_alone && !current.is_confirmed;
+        Self { current, is_alone, is_closed: identity.is_closed, writer_id: writer.id_for(current) }
     }
 }
 
-impl View<'_> {
+impl WriteTxn<'_> {
     /// Returns the value of `key`, including this group's pending changes.
     pub fn get(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         match self.batch.get(family, key) {
@@ -79,8 +81,8 @@ impl View<'_> {
         }
     }
 
-    /// Like [`View::get`], but bypasses the row cache for keys that this group has not changed. A
-    /// cached row may be missing on disk, so it is not a reason to skip a write.
+    /// Like [`WriteTxn::get`], but bypasses the row cache for keys that this group has not changed.
+    /// A cached row may be missing on disk, so it is not a reason to skip a write.
     pub fn get_stored(&self, family: Family, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         match self.batch.get(family, key) {
             None => self.engine.get_stored(family, key),
@@ -105,17 +107,19 @@ impl View<'_> {
 
     /// Sets the value of `key`.
     pub fn put(&mut self, family: Family, key: impl Into<Bytes>, value: impl Into<Bytes>) {
-        let (key, value) = (key.into(), value.into());
+        let key = key.into();
+        let value = value.into();
         self.record(family, &key, &value);
         self.batch.put(family, key, value);
     }
 
     /// Merges `operand` into the value of `key` without reading the disk.
     pub fn merge(&mut self, family: Family, key: impl Into<Bytes>, operand: impl Into<Bytes>) {
-        let (key, operand) = (key.into(), operand.into());
-        if !self.faults.on(Fault::OperandsUnjournaled) {
-            self.record(family, &key, &operand);
-        }
+        let key = key.into();
+        let operand = operand.into();
+        self.record_operand(family, &key, &operand);
+        // With the cached row as its base, the batch stores a whole value, which later reads need
+        // not merge.
         if let Some(known) = self.shared.cache.as_ref().and_then(|it| it.known(family, &key))
             && self.batch.get(family, &key).is_none()
         {
@@ -127,7 +131,7 @@ impl View<'_> {
         self.batch.merge(family, key, operand);
     }
 
-    /// Deletes `key` unconditionally. Use [`View::delete_if`] if other writers may change it.
+    /// Deletes `key` unconditionally. Use [`WriteTxn::delete_if`] if other writers may change it.
     pub fn delete(&mut self, family: Family, key: impl Into<Bytes>) {
         let key = key.into();
         self.record(family, &key, &[]);
@@ -154,8 +158,8 @@ impl View<'_> {
         self.effects.cost += bytes;
     }
 
-    /// Counts the rows of a bulk write towards its cost. Small rows take far longer than their bytes
-    /// suggest. Ordinary writes are not charged, so that they still fill a group.
+    /// Counts the rows of a bulk write towards its cost. Small rows take far longer than their
+    /// bytes suggest. Ordinary writes are not charged, so that they still fill a group.
     pub fn charge_rows(&mut self, rows: usize) {
         if rows > BULK_ROWS {
             self.charge(rows * BULK_ROW_BYTES);
@@ -167,10 +171,16 @@ impl View<'_> {
         self.effects.garbage.extend(WrittenGarbage::new(key, len, garbage));
     }
 
-    fn record(&mut self, family: Family, key: &[u8], value: &[u8]) {
+    fn record_operand(&mut self, family: Family, key: &[u8], operand: &[u8]) {
+        plant!(self.faults, OperandsUnjournaled, return);
+        self.record(family, key, operand);
+    }
+
+    /// Adds a row's change to the journal, and to the cost of the mutation.
+    fn record(&mut self, family: Family, key: &[u8], mut value: &[u8]) {
         if family == Family::Rows {
             self.effects.cost += value.len();
-            let value = if self.faults.on(Fault::JournalKeysOnly) { &[] } else { value };
+            plant!(self.faults, JournalKeysOnly, value = &[]);
             self.effects.changes.push(key, hash_of(key, value));
         }
     }
@@ -185,9 +195,14 @@ impl View<'_> {
         self.stamping.current.store
     }
 
-    /// Whether the store may mint dots. After a restart, a peer must first confirm the store.
+    /// Whether the store may vote. After a restart, a peer must first confirm the store.
     pub fn is_confirmed(&self) -> bool {
         self.stamping.current.is_confirmed
+    }
+
+    /// Whether the store mints dots unconfirmed, because no peer has responded since the start.
+    pub fn is_alone(&self) -> bool {
+        self.stamping.is_alone
     }
 
     /// Whether the store accepts rows. It does not while the node is about to leave its cluster.
@@ -206,9 +221,9 @@ impl View<'_> {
         self.stamping.writer_id
     }
 
-    /// Issues a new actor epoch of [`View::writer_id`].
+    /// Issues a new actor epoch of [`WriteTxn::writer_id`].
     pub fn next_epoch(&mut self) -> Result<u64, EpochError> {
-        if !self.is_confirmed() {
+        if !self.is_confirmed() && !self.is_alone() {
             return Err(EpochError::Unconfirmed);
         }
         Ok(self.shared.writer.lock().next_epoch())

@@ -1,0 +1,133 @@
+"""A web shop whose carts stay writable while nodes are down, and lose no edit.
+
+Start the playground or Compose, and then:
+
+    pip install ./driver/python flask gunicorn
+    cd driver/python/examples
+    gunicorn --preload --workers 4 shop:app
+
+Open http://127.0.0.1:8000. SHOP_HOSTS names other nodes, as in "db1,db2:9142". The shop has no
+login: a real one takes the customer from its session, and protects its forms against CSRF.
+
+The package's calls block, so an `async` handler runs them in a thread:
+
+    await asyncio.to_thread(carts.change, who, lambda cart: cart.items.add(item), sloppy=True)
+"""
+
+import os
+import uuid
+
+from flask import Flask, abort, redirect, render_template_string, request, url_for
+from flask.typing import ResponseReturnValue as Response
+
+import starling
+
+SCHEMA = [
+    """CREATE KEYSPACE IF NOT EXISTS webshop
+       WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}""",
+    """CREATE TABLE IF NOT EXISTS webshop.carts (who text PRIMARY KEY, items set<text>,
+       address text) WITH conflict = 'merge' AND sloppy_quorum = true""",
+    """CREATE TABLE IF NOT EXISTS webshop.orders (who text, id uuid, items set<text>,
+       address text, PRIMARY KEY (who, id)) WITH conflict = 'merge'""",
+]
+
+PAGE = """<!doctype html><title>Shop</title><h1>The cart of {{ who }}</h1><p>{{ notice }}</p>
+<form method=post action=add><input name=item aria-label=Item required> <button>Add</button></form>
+<form method=post action=address>
+  <input type=hidden name=context value="{{ context }}">
+  <input type=hidden name=order value="{{ order }}">
+  <input type=hidden name=original value="{{ address }}">
+  <input name=address value="{{ address }}" aria-label=Address> <button>Save the address</button>
+  <ul>{% for item in items %}
+    <li>{{ item }} <input type=hidden name=shown value="{{ item }}">
+    <button formaction=remove name=item value="{{ item }}">Remove</button>
+  {% endfor %}</ul>
+  <button formaction=checkout>Check out</button>
+</form>"""
+
+OR = "  or  "  # No saved address has two spaces in a row.
+
+app = Flask(__name__)
+db = starling.connect(*os.environ.get("SHOP_HOSTS", "127.0.0.1").split(","), retry_for=15)
+for statement in SCHEMA:
+    db.execute(statement)
+# The rule shows concurrent addresses side by side, until the customer saves one.
+carts = db.table("webshop.carts", address=lambda values: OR.join(sorted(set(values))))
+orders = db.table("webshop.orders")
+
+
+@app.get("/")
+def home() -> Response:
+    return back("guest")
+
+
+@app.get("/<who>/")
+def show(who: str, notice: str = "") -> str:
+    cart, context = carts.read(who, sloppy=True)
+    shown = {"items": sorted(cart.items), "address": cart.address or ""} if cart else {}
+    return render_template_string(
+        PAGE, who=who, notice=notice, context=context, order=uuid.uuid4(), **shown
+    )
+
+
+@app.post("/<who>/add")
+def add(who: str) -> Response:
+    item = field("item") or abort(400, "Name an item.")
+    # This edit does not depend on the row, so an old or empty one will do.
+    carts.change(who, lambda cart: cart.items.add(item), sloppy=True)
+    return back(who)
+
+
+@app.post("/<who>/remove")
+def remove(who: str) -> Response:
+    item = field("item")
+    # With the form's context, an item that was added again since then stays.
+    carts.change(who, lambda cart: cart.items.discard(item), context=request.form["context"])
+    return back(who)
+
+
+@app.post("/<who>/address")
+def save_address(who: str) -> Response:
+    def edit(cart: starling.Row) -> None:
+        if request.form["address"] != request.form["original"]:
+            cart.address = field("address") or None
+
+    # Clearing the address of an empty row would be no edit, so that needs a strict read.
+    carts.change(who, edit, context=request.form["context"], sloppy=bool(field("address")))
+    return back(who)
+
+
+@app.post("/<who>/checkout")
+def checkout(who: str) -> Response:
+    # The form names the order, so sending it twice orders once.
+    order = request.form.get("order", type=uuid.UUID) or abort(400)
+    cart, context = carts.read(who)
+    if orders.get((who, order)):
+        return show(who, f"You have already placed order {order}. Please check the cart."), 409
+    if not (cart and cart.items and cart.address) or OR in cart.address:
+        return show(who, "Add an item, and save one address."), 409
+    if cart.items != set(request.form.getlist("shown")) or cart.address != field("address"):
+        return show(who, "The cart has changed. Please check it."), 409
+    orders.put((who, order), items=cart.items, address=cart.address)
+    carts.delete(who, context=context)  # Later additions stay.
+    return show(who, f"Thank you. Your order is {order}.")
+
+
+@app.errorhandler(starling.InvalidContext)
+def expired(_: Exception) -> Response:
+    return show((request.view_args or {})["who"], "The form has expired. Please try again."), 409
+
+
+@app.errorhandler(starling.Error)
+def unavailable(error: Exception) -> Response:
+    app.logger.error("%r", error)
+    return "That may not have worked. Please send the form again.", 503
+
+
+def field(name: str) -> str:
+    value = " ".join(request.form[name].split())
+    return value if len(value) <= 200 else abort(400, f"The {name} exceeds 200 characters.")
+
+
+def back(who: str) -> Response:
+    return redirect(url_for("show", who=who), 303)

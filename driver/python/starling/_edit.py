@@ -1,0 +1,173 @@
+"""Runs an application's edit, and turns it into CQL assignments. This module sends no requests.
+
+Invariant: an assignment names only what was edited, so concurrent edits of other columns, elements
+and fields stay.
+"""
+
+from collections.abc import Callable, Container, Hashable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from ._requests import log
+from ._schema import Schema, quote, quoted
+from ._serialized import EditedSet, editable, fields, plain, same, serialized
+from ._values import CausalSet, Row, stored
+
+
+@dataclass
+class Assignments:
+    """The terms of an UPDATE with their values, and what decides whether it can be repeated."""
+
+    terms: list[tuple[str, str, Any]] = field(default_factory=list)
+    removes: bool = False
+    appends: bool = False
+
+    def add(self, column: str, operation: str, value: Any) -> None:
+        self.terms.append((column, operation, value))
+
+    def clause(self, columns: Container[str]) -> tuple[str, list[Any]]:
+        """Returns the SET clause of these columns, and its values."""
+        terms = [term for term in self.terms if term[0] in columns]
+        text = ", ".join(quote(column) + operation for column, operation, _ in terms)
+        return f"SET {text}", [value for *_, value in terms]
+
+
+class Edit:
+    """A row before and after an edit. Refuses an edit that a write would drop."""
+
+    def __init__(self, schema: Schema, old: Row, function: Callable[[Row], object]) -> None:
+        self.schema = schema
+        self.old = old
+        self.row = row = Row(**{c: editable(schema.kinds[c], old[c]) for c in old})
+        result = function(row)
+        if result is not row and (isinstance(result, Row) or hasattr(result, "__await__")):
+            raise TypeError("the function must change the row in place, and must not be async")
+        self._refuse(set(row) ^ set(old))
+        self._added = {c: row[c].added & row[c] for c in row if isinstance(row[c], EditedSet)}
+        for column in row:
+            row[column] = self._normalized(column)
+        self.columns = {*schema.differing(row, [old]), *filter(self._added.get, row)}
+        self._refuse(self.columns - set(schema.writable))
+        if isinstance(result, dict) and not self.columns:
+            log.warning(
+                "an edit of %s returned a dict and changed nothing: change the row in place, or "
+                "call update(key, column=value)",
+                schema.name,
+            )
+
+    def assignments(self, whole: set[str], renews: bool = False) -> Assignments:
+        """Writes the edit, and all of the columns in `whole`. `renews` writes every element."""
+        out = Assignments()
+        for column in self.schema.writable:
+            if column in whole:
+                self._assign(out, column)
+            elif column in self.columns or renews:
+                cql_type = self.schema.types[column]
+                if cql_type.startswith(("set<", "map<")):
+                    self._edit_elements(out, column, renews)
+                elif cql_type.startswith("list<"):
+                    self._append(out, column)
+                elif self.schema.has_fields(column) and self.row[column] is not None:
+                    self._edit_fields(out, column)
+                else:
+                    self._assign(out, column)
+        return out
+
+    def missing_from(self, row: Row) -> list[str]:
+        """Returns the columns in which `row` lacks a cell that the edit has created."""
+        created = {c: self._cells(c, self.row) - self._cells(c, self.old) for c in self.columns}
+        return sorted(c for c, cells in created.items() if cells - self._cells(c, row))
+
+    def _cells(self, column: str, row: Row) -> set[Hashable]:
+        kind = self.schema.kinds[column]
+        value = stored(row[column])
+        if self.schema.has_elements(column):
+            return {serialized(kind.subtypes[0], key, is_key=True) for key in value}
+        if self.schema.has_fields(column):
+            return {at for at, part in enumerate(fields(kind, value)) if part is not None}
+        return set() if same(kind, value, self.schema.empty(column)) else {column}
+
+    def _refuse(self, columns: set[str]) -> None:
+        if columns:
+            names = quoted(sorted(columns))
+            raise ValueError(f"change() cannot write {names}, only {self.schema.writable}")
+
+    def _normalized(self, column: str) -> Any:
+        value = plain(self.row[column])
+        if isinstance(self.old[column], CausalSet):
+            return self._counted(column, value)
+        empty = self.schema.empty(column)
+        if empty is None:
+            return value
+        if isinstance(value, str | bytes | int | float):
+            cql_type = self.schema.types[column]
+            raise TypeError(f"{quote(column)} needs a {cql_type}, not {type(value).__name__}")
+        # A list can stand for a set, whose elements need not be hashable then.
+        if isinstance(value, Mapping if isinstance(empty, dict) else list | tuple):
+            return value
+        return empty if value is None else type(empty)(stored(value))
+
+    def _counted(self, column: str, new: Any) -> CausalSet[Any]:
+        """Continues the stored counts, without which removed items could return."""
+        if isinstance(new, str | bytes | Mapping):
+            raise TypeError(f"a CausalSet column needs a set, not {type(new).__name__}")
+        result = editable(self.schema.kinds[column], self.old[column])
+        counts = result.counts
+        wanted = set(map(counts.intern, new or ()))
+        for element, count in new.counts.items() if isinstance(new, CausalSet) else ():
+            counts[element] = max(count, counts.get(element, 0))
+        result -= set(result) - wanted
+        result.update(wanted - set(result))
+        if self.schema.mode == "merge":
+            # An even count could hide a concurrent addition, so a removal deletes the key.
+            was = editable(self.schema.kinds[column], self.old[column].counts)
+            counts = {key: n for key, n in counts.items() if n % 2 or n == was.get(key)}
+        return CausalSet.from_counts(counts)
+
+    def _assign(self, out: Assignments, column: str) -> None:
+        value = stored(self.row[column])
+        out.add(column, " = ?", value)
+        is_collection = self.schema.empty(column) is not None
+        out.removes |= value is None or is_collection or self.schema.has_fields(column)
+
+    def _edit_elements(self, out: Assignments, column: str, renews: bool) -> None:
+        of_key, *of_item = self.schema.kinds[column].subtypes
+        before = stored(self.old[column]) or {}
+        after = stored(self.row[column])
+        old, new, again = (
+            {serialized(of_key, key, is_key=True): key for key in keys}
+            for keys in (before, after, self._added.get(column, ()))
+        )
+
+        def is_written(form: Any) -> bool:
+            if renews or form not in old or form in again:
+                return True
+            return bool(of_item) and not same(of_item[0], before[old[form]], after[new[form]])
+
+        added = [key for form, key in new.items() if is_written(form)]
+        removed = [key for form, key in old.items() if form not in new]
+        # A siblings table does not take both `+=` and `-=` for one set.
+        if added and removed and self.schema.mode == "siblings" and not of_item:
+            return self._assign(out, column)
+        if added:
+            items = {key: after[key] for key in added} if of_item else added
+            out.add(column, " += ?", items)
+        if removed:
+            out.add(column, " -= ?", removed)
+            out.removes = True
+
+    def _append(self, out: Assignments, column: str) -> None:
+        before = self.old[column]
+        after = self.row[column]
+        if not same(self.schema.kinds[column], before, after[: len(before)]):
+            return self._assign(out, column)
+        out.add(column, " += ?", after[len(before) :])
+        out.appends = True
+
+    def _edit_fields(self, out: Assignments, column: str) -> None:
+        kind = self.schema.kinds[column]
+        values = (fields(kind, row[column]) for row in (self.old, self.row))
+        for name, of_field, old, new in zip(kind.fieldnames, kind.subtypes, *values, strict=True):
+            if not same(of_field, old, new):
+                out.add(column, f".{quote(name)} = ?", new)
+                out.removes |= new is None

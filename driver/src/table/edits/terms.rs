@@ -1,0 +1,290 @@
+//! Turns the difference of two serialized values into the assignments of an UPDATE. This module is
+//! pure.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use types::{CqlType, ValueError, collection, tuple};
+
+use crate::ConflictMode;
+use crate::resolve::is_in;
+use crate::table::cells::Cells;
+use crate::table::statements::quote;
+
+/// The elements of a set, or the keys and values of a map.
+type Entries = BTreeMap<Bytes, Option<Bytes>>;
+
+/// A column that a Rust type maps.
+#[derive(Debug, Clone)]
+pub(super) struct MappedColumn {
+    pub(super) name: String,
+    /// The index among the mapped columns.
+    pub(super) index: usize,
+    pub(super) kind: CqlType,
+    pub(super) place_in_key: Option<usize>,
+    pub(super) is_static: bool,
+    pub(super) is_counter: bool,
+    /// If the field is a `CausalSet`, the type of the map as which it is serialized.
+    pub(super) counts: Option<CqlType>,
+}
+
+/// One assignment to a column.
+#[derive(Debug)]
+pub(super) enum Term {
+    Assign(Option<Bytes>),
+    Add(Entries),
+    Remove(Vec<Bytes>),
+    Append(Vec<Bytes>),
+    Field { index: usize, name: String, value: Option<Bytes> },
+}
+
+/// The assignments of one change.
+#[derive(Debug, Default)]
+pub(super) struct Edit(Vec<(MappedColumn, Term)>);
+
+impl MappedColumn {
+    /// Whether the column is a set or a map that is not frozen.
+    pub(super) fn has_keys(&self) -> bool {
+        matches!(self.kind, CqlType::Set(_) | CqlType::Map(..))
+    }
+
+    /// Returns the assignments that lead from one value to a different one.
+    pub(super) fn terms(
+        &self,
+        mode: ConflictMode,
+        before: Option<&Bytes>,
+        after: Option<&Bytes>,
+    ) -> Result<Vec<Term>, ValueError> {
+        let whole = vec![Term::Assign(after.cloned())];
+        Ok(match &self.kind {
+            CqlType::Set(_) | CqlType::Map(..) => {
+                let terms = self.entry_terms(mode, before, after)?;
+                // A siblings table takes one operation on a set per statement.
+                let takes_one =
+                    mode == ConflictMode::Siblings && matches!(self.kind, CqlType::Set(_));
+                if takes_one && terms.len() > 1 { whole } else { terms }
+            }
+            CqlType::List(_) => {
+                let before = elements(&self.kind, before)?;
+                match elements(&self.kind, after)?.strip_prefix(before.as_slice()) {
+                    Some([]) => Vec::new(),
+                    Some(appended) => vec![Term::Append(appended.to_vec())],
+                    None => whole,
+                }
+            }
+            CqlType::User(user) if after.is_some() => {
+                let before = fields(&self.kind, before)?;
+                let after = fields(&self.kind, after)?;
+                let mut terms = Vec::new();
+                for (index, name) in user.names.iter().enumerate() {
+                    let value = after.get(&index);
+                    if value != before.get(&index) {
+                        terms.push(Term::Field {
+                            index,
+                            name: name.clone(),
+                            value: value.cloned(),
+                        });
+                    }
+                }
+                terms
+            }
+            _ => whole,
+        })
+    }
+
+    /// Makes the counts of a newly assigned `CausalSet` continue the earlier ones. Lower or missing
+    /// counts would lose to those of any sibling.
+    pub(super) fn continue_counts(
+        &self,
+        before: Option<&Bytes>,
+        after: &mut Option<Bytes>,
+    ) -> Result<(), ValueError> {
+        let Some(kind) = self.counts.as_ref().filter(|_| before != after.as_ref()) else {
+            return Ok(());
+        };
+        let mut counts = entries(kind, after.as_ref())?;
+        for (element, old) in entries(kind, before)? {
+            let old = count_of(old.as_ref());
+            let count = counts.entry(element).or_default();
+            let new = count_of(count.as_ref());
+            let least = old.saturating_add(i32::from(is_in(old) != is_in(new)));
+            *count = Some(Bytes::copy_from_slice(&new.max(least).to_be_bytes()));
+        }
+        let counts = serialize_entries(&counts);
+        *after = Some(collection::normalise(kind, &counts)?.into_owned().into());
+        Ok(())
+    }
+
+    fn entry_terms(
+        &self,
+        mode: ConflictMode,
+        before: Option<&Bytes>,
+        after: Option<&Bytes>,
+    ) -> Result<Vec<Term>, ValueError> {
+        let kind = self.counts.as_ref().unwrap_or(&self.kind);
+        let is_set = matches!(self.kind, CqlType::Set(_));
+        let mut before = entries(kind, before)?;
+        let mut after = entries(kind, after)?;
+        // An even count could hide a concurrent addition, so a removal deletes the key.
+        if self.counts.is_some() && (is_set || mode == ConflictMode::Merge) {
+            for counts in [&mut before, &mut after] {
+                counts.retain(|_, count| is_in(count_of(count.as_ref())));
+            }
+        }
+        let gone: Vec<_> = before.keys().filter(|key| !after.contains_key(*key)).cloned().collect();
+        let added = after.into_iter().filter(|(key, value)| before.get(key) != Some(value));
+        let added: Entries = added.map(|(key, value)| (key, value.filter(|_| !is_set))).collect();
+        let remove = (!gone.is_empty()).then_some(Term::Remove(gone));
+        Ok(remove.into_iter().chain((!added.is_empty()).then_some(Term::Add(added))).collect())
+    }
+
+    /// Returns the values in the result of `conflicts()`. That has only the hidden entries of a map
+    /// and the hidden fields of a user-defined type, so the others are taken from `shown`.
+    pub(super) fn hidden_values(
+        &self,
+        shown: Option<&Bytes>,
+        conflicts: Option<&Bytes>,
+    ) -> Result<Cells, ValueError> {
+        let shown = shown.map(|shown| &shown[..]);
+        let mut values = Vec::new();
+        for hidden in elements(&CqlType::List(Box::new(self.kind.clone())), conflicts)? {
+            values.push(match &self.kind {
+                CqlType::Map(key, of) => {
+                    collection::merged((key, of), shown, Some(&hidden))?.map(Bytes::from)
+                }
+                CqlType::User(_) => {
+                    let fields = fields(&self.kind, Some(&hidden))?.into_iter();
+                    let fields =
+                        fields.filter_map(|(at, it)| Some((at.try_into().ok()?, Some(it))));
+                    tuple::with_fields(&self.kind, shown, &fields.collect())?.map(Bytes::from)
+                }
+                _ => Some(hidden),
+            });
+        }
+        Ok(values)
+    }
+}
+
+impl Edit {
+    pub(super) fn push(&mut self, column: &MappedColumn, terms: Vec<Term>) {
+        self.0.extend(terms.into_iter().map(|term| (column.clone(), term)));
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns each assigned column once.
+    pub(super) fn columns(&self) -> impl Iterator<Item = &MappedColumn> {
+        self.0.chunk_by(|one, other| one.0.index == other.0.index).map(|terms| &terms[0].0)
+    }
+
+    /// Whether the edit assigns static columns, and no others.
+    pub(super) fn is_static(&self) -> bool {
+        !self.is_empty() && self.columns().all(|column| column.is_static)
+    }
+
+    pub(super) fn appends(&self) -> bool {
+        self.0.iter().any(|(_, term)| matches!(term, Term::Append(_)))
+    }
+
+    /// Whether the edit writes values, and removes none.
+    pub(super) fn only_adds(&self) -> bool {
+        let adds = |(column, term): &(MappedColumn, Term)| match term {
+            Term::Assign(_) if matches!(column.kind, CqlType::List(_) | CqlType::User(_)) => false,
+            Term::Assign(value) | Term::Field { value, .. } => value.is_some(),
+            Term::Add(_) | Term::Append(_) => true,
+            Term::Remove(_) => false,
+        };
+        !self.is_empty() && self.0.iter().all(adds)
+    }
+
+    /// Keeps only the additions for which `row` has no value.
+    pub(super) fn retain_absent(&mut self, row: &Cells) {
+        self.0.retain_mut(|(column, term)| {
+            let cell = row[column.index].as_ref();
+            match term {
+                // An empty list is stored as null.
+                Term::Assign(value) if matches!(column.kind, CqlType::List(_)) => {
+                    let assigned = elements(&column.kind, value.as_ref()).unwrap_or_default();
+                    cell.is_none() && !assigned.is_empty()
+                }
+                Term::Assign(value) => cell.is_none() && value.is_some(),
+                // An assignment also replaces a first copy that the read has missed.
+                Term::Append(new) => {
+                    *term = Term::Assign(Some(serialize(new.len(), &*new)));
+                    cell.is_none()
+                }
+                Term::Add(added) => {
+                    let present = entries(&column.kind, cell).unwrap_or_default();
+                    added.retain(|key, _| !present.contains_key(key));
+                    !added.is_empty()
+                }
+                Term::Field { index, value, .. } => {
+                    let present = fields(&column.kind, cell).unwrap_or_default();
+                    value.is_some() && !present.contains_key(index)
+                }
+                Term::Remove(_) => false,
+            }
+        });
+    }
+
+    /// Returns the SET clause and its bind values.
+    pub(super) fn assignments(&self) -> (String, Cells) {
+        let assignment = |(column, term): &(MappedColumn, Term)| {
+            let target = quote(&column.name);
+            match term {
+                Term::Assign(value) => (format!("{target} = ?"), value.clone()),
+                Term::Field { name, value, .. } => {
+                    (format!("{target}.{} = ?", quote(name)), value.clone())
+                }
+                Term::Add(added) => (format!("{target} += ?"), Some(serialize_entries(added))),
+                Term::Append(new) => (format!("{target} += ?"), Some(serialize(new.len(), new))),
+                Term::Remove(old) => (format!("{target} -= ?"), Some(serialize(old.len(), old))),
+            }
+        };
+        let (texts, values): (Vec<_>, Cells) = self.0.iter().map(assignment).unzip();
+        (texts.join(", "), values)
+    }
+}
+
+/// Splits a collection. The keys and values of a map alternate.
+fn elements(kind: &CqlType, value: Option<&Bytes>) -> Result<Vec<Bytes>, ValueError> {
+    let Some(value) = value else { return Ok(Vec::new()) };
+    collection::elements(kind, value)?.map(|element| Ok(value.slice_ref(element?))).collect()
+}
+
+fn entries(kind: &CqlType, value: Option<&Bytes>) -> Result<Entries, ValueError> {
+    let width = if matches!(kind, CqlType::Map(..)) { 2 } else { 1 };
+    let parts = elements(kind, value)?;
+    Ok(parts.chunks(width).map(|entry| (entry[0].clone(), entry.get(1).cloned())).collect())
+}
+
+/// Returns the fields that are not null, by their index.
+fn fields(kind: &CqlType, value: Option<&Bytes>) -> Result<BTreeMap<usize, Bytes>, ValueError> {
+    let mut found = BTreeMap::new();
+    let Some(value) = value else { return Ok(found) };
+    for (index, field) in tuple::fields(kind, value).enumerate() {
+        found.extend(field?.1.map(|field| (index, value.slice_ref(field))));
+    }
+    Ok(found)
+}
+
+fn count_of(value: Option<&Bytes>) -> i32 {
+    value.and_then(|value| value.first_chunk::<4>().copied()).map_or(0, i32::from_be_bytes)
+}
+
+fn serialize_entries(entries: &Entries) -> Bytes {
+    let parts = entries.iter().flat_map(|(key, value)| [Some(key), value.as_ref()]);
+    serialize(entries.len(), parts.flatten())
+}
+
+fn serialize<'a>(count: usize, parts: impl IntoIterator<Item = &'a Bytes>) -> Bytes {
+    let length = |len: usize| i32::try_from(len).expect("it was serialized before").to_be_bytes();
+    let mut bytes = length(count).to_vec();
+    for part in parts {
+        bytes.extend(length(part.len()));
+        bytes.extend_from_slice(part);
+    }
+    bytes.into()
+}

@@ -1,0 +1,45 @@
+//! What members report about each other: their names, and how long they have been down.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use ring::HostId;
+use serde::{Deserialize, Serialize};
+
+use crate::clock::{Clock, SystemClock};
+use crate::cluster::Cluster;
+use crate::reports::{Report, Reporter};
+
+/// The names of the requested members, as far as a node knows them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Names(pub(crate) Vec<Option<String>>);
+
+impl Report for Names {
+    const NAME: &'static str = "names/1";
+    type Query = Vec<HostId>;
+}
+
+#[async_trait]
+impl Reporter<Names> for Cluster {
+    async fn report(&self, hosts: Vec<HostId>) -> Result<Names, String> {
+        Ok(Names(hosts.into_iter().map(|host| self.history_of(host).name).collect()))
+    }
+}
+
+/// The least time for which a node has not reached the requested member.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Downtime(pub(crate) Duration);
+
+impl Report for Downtime {
+    const NAME: &'static str = "downtime/1";
+    type Query = HostId;
+}
+
+#[async_trait]
+impl Reporter<Downtime> for Cluster {
+    async fn report(&self, host: HostId) -> Result<Downtime, String> {
+        let is_member = self.snapshot().is_some_and(|it| it.member(host).is_some());
+        let downtime = is_member.then(|| Downtime(self.down_for(host, SystemClock.now())));
+        downtime.ok_or_else(|| format!("{host} is not a member"))
+    }
+}

@@ -1,0 +1,195 @@
+//! Copies of data directories that run beside their cluster, or with outdated metadata.
+
+use std::fs;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::{Builder, READY_LIMIT, settle};
+use harness::{Cluster, Consistency, Node, admin, log};
+
+use crate::rollbacks::declare;
+
+/// The address at which a copy starts.
+const SPARE: usize = 3;
+
+fn builder(name: &str) -> Builder {
+    let listed = [log::ROLLED_BACK, "not a member of the cluster", "is a copy", "reform"];
+    let builder = Cluster::builder(name).nodes(SPARE + 1).set("cluster.partitions=4");
+    builder.set("moves.settle=100ms").listed(log::PEER_LOSS).listed(&listed)
+}
+
+fn start(name: &str) -> Result<Cluster> {
+    let cluster = builder(name).start_first(SPARE)?;
+    cluster.define_app(3, &[])?;
+    fill(&cluster, "old")?;
+    Ok(cluster)
+}
+
+fn fill(cluster: &Cluster, table: &str) -> Result<()> {
+    cluster.define(&[&format!("CREATE TABLE app.{table} (k int PRIMARY KEY)")])?;
+    let insert = format!("INSERT INTO app.{table} (k) VALUES (1)");
+    cluster.nodes()[0].client()?.run_at(&insert, Consistency::All).map(drop)
+}
+
+fn count(node: &Node, table: &str) -> Result<usize> {
+    let select = format!("SELECT k FROM app.{table}");
+    settle("a read", || Ok(node.client()?.rows_at(&select, Consistency::Quorum)?.cells.len()))
+}
+
+fn restart(cluster: &mut Cluster, nodes: &[usize]) -> Result<()> {
+    nodes.iter().try_for_each(|node| cluster.node(*node).start())?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()
+}
+
+fn expect_exit(node: &mut Node, reason: &str) -> Result<()> {
+    let status = node.wait_end(READY_LIMIT)?;
+    let text = node.log()?;
+    let tail = log::tail(&text, 3);
+    ensure!(status.code() == Some(1) && tail.contains(reason), "{status}: {tail}");
+    Ok(())
+}
+
+fn wait_problem(cluster: &Cluster, text: &str) -> Result<String> {
+    settle(text, || {
+        let problems = cluster.problems()?;
+        ensure!(problems.contains(text), problems);
+        Ok(problems)
+    })
+}
+
+fn reform(cluster: &Cluster, node: usize) -> Result<()> {
+    let store = settle("the status", || admin::status(cluster.addresses()[node]))?.store;
+    cluster.command(node, &["seed", "reform", "--force", &store]).map(drop)
+}
+
+#[test]
+fn a_node_moves_and_its_old_machine_stays_out_until_the_operator_decides() -> Result<()> {
+    let mut cluster = start("copy-moved")?;
+    cluster.node(2).stop()?;
+    cluster.nodes()[2].copy_to(&cluster.nodes()[SPARE].data_dir())?;
+    restart(&mut cluster, &[SPARE])?;
+    fill(&cluster, "new")?;
+
+    cluster.node(2).start()?;
+    expect_exit(cluster.node(2), "starling clone")?;
+    let moved = admin::status(cluster.addresses()[SPARE])?;
+    ensure!(moved.acceptors.contains(&moved.store), "the moved node has lost its vote");
+    cluster.node(SPARE).stop()?;
+    cluster.node(2).start()?;
+    expect_exit(cluster.node(2), "starling rolled-back")?;
+
+    declare(cluster.node(2), &[])?;
+    restart(&mut cluster, &[2])?;
+    assert_eq!(count(cluster.node(2), "new")?, 1);
+    cluster.finish()
+}
+
+#[test]
+fn a_rehearsed_reform_does_not_reach_the_cluster() -> Result<()> {
+    let mut cluster = start("copy-drill")?;
+    let before = admin::status(cluster.addresses()[0])?;
+    cluster.kill_all()?;
+    cluster.nodes()[2].copy_to(&cluster.nodes()[SPARE].data_dir())?;
+    cluster.node(SPARE).start()?;
+    reform(&cluster, SPARE)?;
+    cluster.wait_ready()?;
+    cluster.node(SPARE).client()?.run("DROP TABLE app.old")?;
+
+    // Without the original, only the missing confirmation protects the cluster.
+    [0, 1].into_iter().try_for_each(|node| cluster.node(node).start())?;
+    wait_problem(&cluster, "none of its seeds has confirmed it")?;
+    cluster.node(2).start()?;
+    wait_problem(&cluster, "is a copy of the member")?;
+    cluster.node(SPARE).kill()?;
+    restart(&mut cluster, &[])?;
+    fill(&cluster, "new")?;
+    for node in cluster.running() {
+        let status = admin::status(node.address())?;
+        assert_eq!(status.acceptors, before.acceptors);
+        ensure!(status.acceptors.contains(&status.store), "{} has lost its vote", node.address());
+        assert_eq!(count(node, "old")?, 1);
+    }
+    cluster.finish()
+}
+
+#[test]
+fn a_reform_of_old_metadata_needs_consent_and_deletes_no_table() -> Result<()> {
+    let mut cluster = start("copy-adopt")?;
+    cluster.node(2).stop()?;
+    cluster.define(&["CREATE TABLE app.lost (k int PRIMARY KEY)"])?;
+    cluster.node(0).client()?.run("INSERT INTO app.lost (k) VALUES (1)")?;
+    cluster.kill_all()?;
+    cluster.node(2).start()?;
+    reform(&cluster, 2)?;
+    cluster.wait_ready()?;
+    cluster.define(&["CREATE TABLE app.other (k int PRIMARY KEY)"])?;
+
+    cluster.node(0).start()?;
+    let problems = wait_problem(&cluster, "lacks schema or membership changes")?;
+    settle("the other generation to count as down", || {
+        let states = admin::states(cluster.addresses()[0])?;
+        ensure!(states.values().filter(|state| *state == "up").count() == 1);
+        Ok(())
+    })?;
+    let (_, id) = problems.split_once("seed adopt --force ").context("no command")?;
+    ensure!(cluster.command(0, &["seed", "adopt", "--force", "0"]).is_err());
+    cluster.command(0, &["seed", "adopt", "--force", &id[..32]])?;
+    cluster.node(0).stop()?;
+    restart(&mut cluster, &[0])?;
+    assert_eq!(count(cluster.node(0), "other")?, 0, "a new table shows the lost table's row");
+    wait_problem(&cluster, "(app.lost)")?;
+    ensure!(!cluster.node(0).log()?.contains("removed data of dropped"));
+    cluster.command(0, &["seed", "discard", "--force"])?;
+    ensure!(!cluster.problems()?.contains("app.lost"));
+    cluster.finish()
+}
+
+#[test]
+fn a_copy_from_before_the_cluster_grew_removes_no_member() -> Result<()> {
+    let builder = builder("copy-alone").seeds(1).listed(&[log::LOST_WRITES]);
+    let mut cluster = builder.start_first(1)?;
+    cluster.node(0).stop()?;
+    cluster.node(0).back_up()?;
+    restart(&mut cluster, &[0, 1, 2])?;
+    cluster.wait_settled(3)?;
+    cluster.define_app(3, &[])?;
+    fill(&cluster, "new")?;
+    cluster.kill_all()?;
+    cluster.node(0).go_back()?;
+    declare(cluster.node(0), &[])?;
+    restart(&mut cluster, &[0])?;
+
+    [1, 2].into_iter().try_for_each(|node| cluster.node(node).start())?;
+    expect_exit(cluster.node(0), "before the cluster grew")?;
+    assert_eq!(count(cluster.node(1), "new")?, 1);
+    let survivor = cluster.addresses()[1];
+    settle("the advice", || {
+        ensure!(admin::api(survivor, "status")?["problems"].to_string().contains("seed reform"));
+        Ok(())
+    })?;
+
+    reform(&cluster, 1)?;
+    fs::remove_dir_all(cluster.node(0).data_dir().join("rows"))?;
+    cluster.node(0).replace_seed(0, &format!("{survivor}:7000"));
+    restart(&mut cluster, &[0])?;
+    assert_eq!(count(cluster.node(0), "new")?, 1);
+    fill(&cluster, "later")?;
+    cluster.finish()
+}
+
+#[test]
+fn a_marked_copy_of_a_removed_node_does_not_join_again() -> Result<()> {
+    let builder = builder("copy-removed").listed(&["removed from the cluster"]);
+    let mut cluster = builder.start_app(&[])?;
+    let host = admin::status(cluster.addresses()[SPARE])?.host.to_string();
+    cluster.node(SPARE).kill()?;
+    settle("the removal", || cluster.command(0, &["remove", &host]))?;
+    cluster.wait_settled(3)?;
+    declare(cluster.node(SPARE), &[])?;
+    cluster.node(SPARE).start()?;
+    cluster.node(SPARE).wait_end(READY_LIMIT)?;
+    cluster.node(SPARE).start()?;
+    expect_exit(cluster.node(SPARE), "start with an empty one")?;
+    assert_eq!(admin::states(cluster.addresses()[0])?.len(), 3);
+    cluster.finish()
+}

@@ -1,0 +1,36 @@
+//! A cluster that has grown from one node gets three voters, and shrinks again.
+
+use anyhow::{Result, ensure};
+use harness::admin::status;
+use harness::cluster::{READY_LIMIT, settle};
+use harness::commands::run_on;
+use harness::{Cluster, log};
+
+#[test]
+fn one_vote_becomes_three_and_one_again() -> Result<()> {
+    let builder = Cluster::builder("grown").nodes(3).seeds(1).listed(log::PEER_LOSS);
+    let mut cluster = builder.set("moves.settle=200ms").start()?;
+    let nodes = cluster.addresses();
+    let [a, b, c] = [0, 1, 2].map(|node| format!("{}:7000", nodes[node]));
+    cluster.node(2).kill()?;
+    let all = ["seed", "set", &a, &b, &c];
+    ensure!(run_on(nodes[0], &all)?.stderr.contains("all new seeds must be up"));
+    ensure!(run_on(nodes[0], &all[..4])?.stderr.contains("1, 3 or 5"));
+    cluster.node(2).start()?;
+    cluster.wait_ready()?;
+    settle("three votes", || cluster.command(1, &all))?;
+    cluster.command(2, &all)?;
+    assert_eq!(status(nodes[2])?.acceptors.len(), 3);
+
+    cluster.node(0).kill()?;
+    cluster.define_app(1, &[])?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    cluster.wait_alive()?;
+
+    cluster.command(1, &["seed", "set", &b])?;
+    cluster.command(2, &["leave", &c, "--wait"])?;
+    ensure!(cluster.node(2).wait_end(READY_LIMIT)?.success());
+    cluster.wait_settled(2)?;
+    cluster.finish()
+}

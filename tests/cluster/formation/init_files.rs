@@ -1,0 +1,82 @@
+//! `node.init_dir`: its files run once, and a half-initialized directory never serves.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use harness::cluster::{READY_LIMIT, settle};
+use harness::{Client, Cluster, Node, admin, place};
+use tempfile::TempDir;
+
+const SCHEMA: &str = "CREATE KEYSPACE app;\nCREATE TABLE app.t (k text PRIMARY KEY);\n";
+
+fn with_files(name: &str, files: &[(&str, &str)]) -> Result<(Cluster, TempDir)> {
+    let directory = place::scratch("init")?;
+    for (name, text) in files {
+        fs::write(directory.path().join(name), text)?;
+    }
+    let setting = format!("node.init_dir={}", directory.path().display());
+    Ok((Cluster::builder(name).nodes(1).seeds(0).set(&setting).build()?, directory))
+}
+
+fn expect_failure(node: &mut Node, message: &str) -> Result<()> {
+    let earlier = node.log()?.len();
+    node.start()?;
+    assert_eq!(node.wait_end(READY_LIMIT)?.code(), Some(1));
+    let log = node.log()?;
+    ensure!(log[earlier..].contains(message) && !log.contains("ready: "), "{log}");
+    Ok(())
+}
+
+#[test]
+fn the_files_run_once_in_order_before_the_port_opens_also_with_a_secret() -> Result<()> {
+    let files = [
+        ("2.cql", "COPY app.t FROM 'rows.csv';"),
+        ("1.cql", SCHEMA),
+        ("rows.csv", "tea\n"),
+        (".hidden.cql", "not CQL;"),
+    ];
+    let (mut cluster, _directory) = with_files("init-once", &files)?;
+    let secret = cluster.secret().clone();
+    let node = cluster.node(0);
+    node.use_secret(&secret);
+    node.start()?;
+    settle("the port to open", || Client::dial(node.address()))?;
+    assert_eq!(node.client()?.rows("SELECT k FROM app.t")?.texts("k")?, ["tea"]);
+    node.client()?.run("DROP KEYSPACE app")?;
+    node.kill()?;
+    node.start()?;
+    node.wait_ready(READY_LIMIT)?;
+    node.client()?.refusal("SELECT k FROM app.t")?;
+    cluster.finish()
+}
+
+#[test]
+fn a_failing_file_is_named_with_its_line_and_its_directory_never_serves() -> Result<()> {
+    let (mut cluster, directory) = with_files("init-fails", &[])?;
+    let node = cluster.node(0);
+    expect_failure(node, "has no .cql files")?;
+    let file = directory.path().join("1.cql");
+    fs::write(&file, format!("{SCHEMA}SELECT * FROM app.missing;"))?;
+    expect_failure(node, "1.cql, line 3")?;
+    fs::write(&file, SCHEMA)?;
+    expect_failure(node, "half initialized")?;
+    node.set("node.init_dir=");
+    expect_failure(node, "half initialized")?;
+    cluster.finish()
+}
+
+#[test]
+fn a_node_is_closed_while_a_file_runs_and_after_an_interruption() -> Result<()> {
+    let endless = "SELECT partitioner FROM system.local;\n\\watch 1\n";
+    let (mut cluster, _directory) = with_files("init-stopped", &[("1.cql", endless)])?;
+    let node = cluster.node(0);
+    node.start()?;
+    settle("the file to run", || {
+        ensure!(node.log()?.contains("1.cql"));
+        Ok(())
+    })?;
+    ensure!(!admin::is_ready(node.address()) && Client::dial(node.address()).is_err());
+    node.stop()?;
+    expect_failure(node, "1.cql failed or was interrupted")?;
+    cluster.finish()
+}

@@ -1,0 +1,283 @@
+//! Handles with `edits_only`, `sloppy` and `ttl`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result, ensure};
+use driver::resolve::{self, CausalSet, newest};
+use driver::{Context, DeserializeRow, RowRef, SerializeRow, Session, TableError};
+use harness::{Client, Cluster, log, wait};
+use scylla::{DeserializeValue, SerializeValue};
+
+use super::Note;
+
+#[derive(Debug, Clone, Default, PartialEq, DeserializeValue, SerializeValue)]
+struct Size {
+    width: Option<i32>,
+    height: Option<i32>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, DeserializeRow, SerializeRow)]
+struct Order {
+    note: Option<String>,
+    #[scylla(default_when_null)]
+    steps: Vec<i32>,
+    #[scylla(default_when_null)]
+    amounts: BTreeMap<i32, i32>,
+    #[scylla(default_when_null)]
+    size: Size,
+    items: CausalSet<i32>,
+    shared: Option<i32>,
+}
+
+#[derive(Debug, Default, DeserializeRow, SerializeRow)]
+struct Tags {
+    #[scylla(default_when_null)]
+    tags: BTreeSet<i32>,
+}
+
+type OrderRef<'s> = RowRef<'s, (i32, i32)>;
+
+#[tokio::test]
+async fn a_change_writes_only_its_edit() -> Result<()> {
+    let cluster = Cluster::builder("driver-edits").nodes(1).seeds(0).start()?;
+    cluster.define_app(1, &["CREATE TYPE app.size (width int, height int)"])?;
+    let session = Session::builder().contact(cluster.addresses()[0].to_string()).connect().await?;
+    let mut client = cluster.nodes()[0].client()?;
+    for mode in ["siblings", "merge", "lww"] {
+        client.run(&format!(
+            "CREATE TABLE app.{mode} (k int, c int, note text, steps list<int>, size size, \
+             amounts map<int, int>, items map<int, int>, shared int STATIC, PRIMARY KEY (k, c)) \
+             WITH conflict = '{mode}'"
+        ))?;
+        concurrent_edits_stay(&session, &mut client, mode).await.context(mode)?;
+        written_values_expire(&session, &mut client, mode).await.context(mode)?;
+    }
+    rules_get_hidden_values(&session).await?;
+    siblings_are_made_to_agree(&session).await?;
+    a_clock_that_was_ahead_does_not_win(&session, &mut client).await?;
+    unsafe_calls_are_refused(&session).await?;
+    drop(session);
+    cluster.finish()
+}
+
+async fn concurrent_edits_stay(session: &Session, client: &mut Client, mode: &str) -> Result<()> {
+    let row = order(session, mode, 1);
+    change(&row, |_| ()).await?;
+    assert_eq!(get(&row).await?, Order::default(), "an empty edit creates the row");
+    let seen = change(&row, |it| it.shared = Some(6)).await?;
+    if mode != "lww" {
+        row.change_since(&seen, newest(), |it: &mut Order| it.shared = Some(5)).await?;
+    }
+    change(&row, |it| it.shared = Some(7)).await?;
+    let other = format!(
+        "UPDATE app.{mode} SET note = 'theirs', steps += [1], amounts[1] = 1, size.width = 1 \
+         WHERE k = 1 AND c = 0 IF EXISTS"
+    );
+    let edit = |it: &mut Order| {
+        client.run(&other).expect("the other write succeeds");
+        it.steps.push(2);
+        it.amounts.insert(2, 2);
+        it.size.height = Some(2);
+    };
+    change(&row, edit).await?;
+    let mut found = get(&row).await?;
+    found.steps.sort_unstable();
+    let both = Order {
+        note: Some("theirs".to_owned()),
+        steps: vec![1, 2],
+        amounts: [(1, 1), (2, 2)].into(),
+        size: Size { width: Some(1), height: Some(2) },
+        items: CausalSet::new(),
+        shared: Some(7),
+    };
+    assert_eq!(found, both, "{mode}");
+    Ok(())
+}
+
+async fn written_values_expire(session: &Session, client: &mut Client, mode: &str) -> Result<()> {
+    let table = session.table(format!("app.{mode}"));
+    let brief = table.clone().edits_only().ttl(1_000).key((2, 0));
+    change(&brief, |it| it.note = Some("brief".to_owned())).await?;
+    change(&order(session, mode, 2), |it| it.steps.push(1)).await?;
+    let select = format!("SELECT ttl(note) FROM app.{mode} WHERE k = 2 AND c = 0");
+    ensure!((1..=1_000).contains(&client.rows(&select)?.integer_at(0, 0)?));
+    if mode != "lww" {
+        change(&table.ttl(9_000).key((2, 0)), |_| ()).await?;
+        ensure!(client.rows(&select)?.integer_at(0, 0)? > 1_000, "a whole row is renewed");
+    }
+    Ok(())
+}
+
+async fn rules_get_hidden_values(session: &Session) -> Result<()> {
+    let row = order(session, "merge", 3);
+    let form = change(&row, |it| it.amounts = [(0, 0)].into()).await?;
+    for value in [9, 1] {
+        let edit = |it: &mut Order| {
+            it.note = Some(value.to_string());
+            it.amounts.insert(1, value);
+            it.size.width = Some(value);
+        };
+        row.change_since(&form.to_string().parse()?, newest(), edit).await?;
+    }
+    let rules = || resolve::columns().column(|it: &mut Order| &mut it.note, resolve::greatest);
+    let edit = |it: &mut Order| {
+        assert_eq!((it.note.as_deref(), it.amounts[&1]), (Some("9"), 1));
+        it.size.height = Some(5);
+    };
+    let left: Vec<_> = row.change(rules(), edit).await?.into_iter().collect();
+    assert_eq!(left[0].note.as_deref(), Some("1"), "the rule's result is not written");
+    assert_eq!(left[1].amounts, [(0, 0), (1, 9)].into());
+    assert_eq!(left[1].size, Size { width: Some(9), height: Some(5) });
+    let range = session.table("app.merge").edits_only().partition((3,));
+    ensure!(range.versions::<Order>().all().await?[0].iter().eq(&left));
+
+    // A null hides the only value of this row.
+    let row = order(session, "merge", 4);
+    let form = change(&row, |it| it.note = Some("old".to_owned())).await?;
+    change(&row, |it| it.note = Some("new".to_owned())).await?;
+    row.change_since(&form, newest(), |it: &mut Order| it.note = None).await?;
+    let resolved = row.read::<Order>().await?.resolve(&rules());
+    assert_eq!(resolved.and_then(|it| it.note).as_deref(), Some("new"));
+    Ok(())
+}
+
+async fn siblings_are_made_to_agree(session: &Session) -> Result<()> {
+    let row = order(session, "siblings", 3);
+    let union = || resolve::union_of(|it: &mut Order| &mut it.items);
+    for item in [1, 2] {
+        let value = Order { items: CausalSet::from_iter([item]), ..Order::default() };
+        row.write(&value, &Context::nothing()).await?;
+    }
+    let left = row.change(union(), |it| it.steps.push(1)).await?;
+    assert_eq!(left.iter().map(|it| it.items.len()).collect::<Vec<_>>(), [2]);
+
+    // An assigned set removes item 1, although a concurrent version still has it.
+    row.change(union(), |it| it.items = CausalSet::from_iter([2])).await?;
+    let left = row.write(left.newest().expect("the row exists"), left.context()).await?;
+    ensure!(
+        left.is_conflict()
+            && left.clone().resolve(&union()).expect("the row exists").items.iter().eq(&[2])
+    );
+
+    let edit = |it: &mut Order| it.items.insert(3);
+    row.delete(left.context()).await?;
+    row.change_since(left.context(), union(), edit).await?;
+    assert_eq!(get(&row).await?, Order { items: CausalSet::from_iter([3]), ..Order::default() });
+    Ok(())
+}
+
+async fn a_clock_that_was_ahead_does_not_win(session: &Session, client: &mut Client) -> Result<()> {
+    let row = order(session, "lww", 3);
+    client.run(&format!(
+        "INSERT INTO app.lww (k, c, note, steps, amounts) VALUES (3, 0, 'ahead', [9], {{9: 9}}) \
+         USING TIMESTAMP {}",
+        wait::wall_us() + 300_000_000
+    ))?;
+    let wanted = Order {
+        note: Some("mine".to_owned()),
+        steps: vec![1],
+        amounts: [(1, 1)].into(),
+        size: Size { width: Some(1), height: None },
+        ..Order::default()
+    };
+    // After the first round, only a tombstone is ahead.
+    for wanted in [wanted.clone(), wanted, Order::default()] {
+        change(&row, |it| it.clone_from(&wanted)).await?;
+        assert_eq!(get(&row).await?, wanted);
+        row.delete(&Context::nothing()).await?;
+        ensure!(row.read::<Order>().await?.is_empty());
+    }
+    let ahead_us = wait::wall_us() + 400_000_000;
+    client.run(&format!("INSERT INTO app.lww (k, c) VALUES (3, 0) USING TIMESTAMP {ahead_us}"))?;
+    row.delete(&Context::nothing()).await?;
+    ensure!(row.read::<Order>().await?.is_empty(), "the row marker was ahead");
+    Ok(())
+}
+
+async fn unsafe_calls_are_refused(session: &Session) -> Result<()> {
+    for table in ["app.siblings", "app.lww"] {
+        let error = change(&session.table(table).sloppy().key((1, 0)), |_| ())
+            .await
+            .expect_err("it is refused");
+        ensure!(error.to_string().contains("sloppy() needs a merge table"), "{error}");
+    }
+    let row = order(session, "merge", 1);
+    let deleted = row.delete(&"".parse()?).await;
+    ensure!(matches!(deleted, Err(TableError::Refused { .. })), "{deleted:?}");
+    let updated = row.update(|_| Order::default()).await;
+    ensure!(matches!(updated, Err(TableError::Refused { .. })), "{updated:?}");
+    let error = row.read::<Note>().await.expect_err("it is refused");
+    ensure!(error.to_string().contains("needs Option or default_when_null"), "{error}");
+    ensure!("tea".parse::<Context>().is_err());
+    let foreign = order(session, "merge", 2).read::<Order>().await?;
+    let edit = |it: &mut Order| it.note = None;
+    let error =
+        row.change_since(foreign.context(), newest(), edit).await.expect_err("it is refused");
+    ensure!(error.is_retry_safe() && get(&row).await?.note.is_some(), "{error}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_sloppy_addition_succeeds_without_any_replica() -> Result<()> {
+    let builder = Cluster::builder("driver-sloppy").shipped_timeouts().listed(log::PEER_LOSS);
+    let mut cluster = builder.start()?;
+    let create = |mode| {
+        format!(
+            "CREATE TABLE app.{mode} (who text PRIMARY KEY, tags set<int>) \
+             WITH conflict = '{mode}' AND sloppy_quorum = true"
+        )
+    };
+    cluster.define_app(1, &[&create("merge"), &create("siblings")])?;
+    let replica = cluster.replicas_of(b"alice")?[0];
+    let contact = format!("{}:9042", cluster.addresses()[(replica + 1) % 3]);
+    let session = Session::builder().contact(contact).stay().connect().await?;
+    let tables = ["app.merge", "app.siblings"].map(|name| session.table(name).edits_only());
+    let rows = tables.clone().map(|table| table.sloppy().key(("alice",)));
+    let union = || resolve::union_of(|it: &mut Tags| &mut it.tags);
+    for row in &rows {
+        row.change(union(), |it| it.tags.insert(1)).await?;
+    }
+    let form = rows[1].read::<Tags>().await?.context().clone();
+    // No live node has the history of this write's context.
+    let across = |it: &mut Tags| {
+        cluster.node(replica).kill().unwrap();
+        cluster.wait_alive().unwrap();
+        it.tags.insert(2)
+    };
+    rows[0].change(union(), across).await?;
+    let error = tables[1].key(("alice",)).change(union(), |_| ()).await.unwrap_err();
+    ensure!(error.to_string().contains("sloppy()"), "{error}");
+    let left = rows[1].change(union(), |it| it.tags.insert(2)).await?;
+    ensure!(left.warnings().iter().any(|it| it.contains("counts as empty")), "{left:?}");
+    // The stand-in's row lacks what the form has shown, so it must not replace that.
+    let removal = rows[1].change_since(&form, union(), |it| it.tags.remove(&1)).await;
+    ensure!(matches!(removal, Err(TableError::Refused { .. })), "{removal:?}");
+    rows[1].change_since(&form, union(), |it| it.tags.insert(2)).await?;
+
+    cluster.start_all()?;
+    cluster.wait_ready()?;
+    for table in ["merge", "siblings"] {
+        harness::cluster::settle("the handoff", || {
+            let mut client = cluster.nodes()[replica].client()?;
+            for tag in [1, 2] {
+                let filter = format!("who = 'alice' AND tags CONTAINS {tag} ALLOW FILTERING");
+                let rows = client.rows(&format!("SELECT who FROM app.{table} WHERE {filter}"))?;
+                ensure!(rows.count() > 0, "{table} lacks {tag}");
+            }
+            Ok(())
+        })?;
+    }
+    cluster.finish()
+}
+
+fn order<'s>(session: &'s Session, mode: &str, k: i32) -> OrderRef<'s> {
+    session.table(format!("app.{mode}")).edits_only().key((k, 0))
+}
+
+async fn change(row: &OrderRef<'_>, edit: impl FnOnce(&mut Order)) -> Result<Context> {
+    Ok(row.change(newest(), edit).await?.context().clone())
+}
+
+async fn get(row: &OrderRef<'_>) -> Result<Order> {
+    row.read::<Order>().await?.resolve(&newest()).context("the row is missing")
+}

@@ -1,0 +1,115 @@
+//! Makes a node sick from outside, so that it works with a program without fault injection.
+//!
+//! A preloaded library (`sickness.c`) shifts the wall clock and holds up fsyncs. A disk that can be
+//! full is a tmpfs that shrinks, which requires root.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use rustix::mount::{MountFlags, mount_remount};
+
+use crate::power::Mounted;
+use crate::{Node, place};
+
+/// The phrases that nodes log because of a [`Sickness`].
+pub const WARNINGS: &[&str] = &[
+    "the disk is full",
+    "No space left on device",
+    "this node was paused",
+    "the write clock was ahead",
+];
+
+/// The size of a disk that is not full. Only its files take memory.
+const DISK_BYTES: u64 = 8 << 30;
+
+/// A fault after which a node still runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Sickness {
+    /// The disk has so many free bytes.
+    FullDisk(u64),
+    /// No fsync returns.
+    HangingSync,
+    /// The process is stopped.
+    Pause,
+    /// The wall clock is so many seconds ahead.
+    ClockAhead(u8),
+}
+
+/// The means to make one node sick.
+#[derive(Debug)]
+pub(crate) struct SicknessControl {
+    state: File,
+    home: PathBuf,
+    disk: Option<Mounted>,
+}
+
+impl SicknessControl {
+    /// Also returns the command under which the node in `home` must run.
+    pub(crate) fn new(home: &Path) -> Result<(Self, [String; 3])> {
+        let library = home.with_file_name("sickness.so");
+        if !library.exists() {
+            let source = place::repository().join("tests/harness/src/sickness.c");
+            let mut compiler = Command::new("cc");
+            compiler.args(["-shared", "-fPIC", "-O", "-o"]).args([&library, &source]).arg("-ldl");
+            ensure!(compiler.status()?.success(), "cannot compile {}", source.display());
+        }
+        let path = home.with_extension("sickness");
+        fs::write(&path, [0, 0])?;
+        let state = File::options().write(true).open(&path)?;
+        let command = [
+            "env".to_owned(),
+            format!("LD_PRELOAD={}", library.display()),
+            format!("SICKNESS_FILE={}", path.display()),
+        ];
+        Ok((Self { state, home: home.to_owned(), disk: None }, command))
+    }
+
+    /// Moves the node's directory to a tmpfs. Its `log` stays outside, and outlasts the mount.
+    pub(crate) fn mount_disk(&mut self, log: &Path) -> Result<()> {
+        let link = || symlink(self.home.with_extension("log"), log);
+        link()?;
+        let disk = Mounted::tmpfs(&self.home, DISK_BYTES)?;
+        link()?;
+        self.disk = Some(disk);
+        Ok(())
+    }
+
+    fn resize_disk(&self, bytes: u64) -> Result<()> {
+        ensure!(self.disk.is_some(), "the node has no disk that can be full");
+        mount_remount(&self.home, MountFlags::empty(), format!("size={bytes}"))
+            .context("cannot resize the disk")
+    }
+}
+
+impl Sickness {
+    /// Makes a node sick. A repeated call takes the disk space that the node has freed meanwhile.
+    pub fn begin(self, node: &Node) -> Result<()> {
+        let control = node.sickness()?;
+        match self {
+            // The size is refused if the files have outgrown it since they were measured.
+            Self::FullDisk(free_bytes) => crate::cluster::settle("a full disk", || {
+                let disk = rustix::fs::statvfs(&control.home)?;
+                let excess = (disk.f_bfree * disk.f_frsize).saturating_sub(free_bytes);
+                control.resize_disk(disk.f_blocks * disk.f_frsize - excess)
+            }),
+            Self::HangingSync => Ok(control.state.write_all_at(&[0, 1], 0)?),
+            Self::Pause => node.pause(),
+            Self::ClockAhead(seconds) => Ok(control.state.write_all_at(&[seconds, 0], 0)?),
+        }
+    }
+
+    /// Heals the node.
+    pub fn end(self, node: &Node) -> Result<()> {
+        let control = node.sickness()?;
+        match self {
+            Self::FullDisk(_) => control.resize_disk(DISK_BYTES),
+            Self::Pause => node.resume(),
+            Self::HangingSync | Self::ClockAhead(_) => {
+                Ok(control.state.write_all_at(&[0, 0], 0)?)
+            }
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! The Python package and its web shop while nodes are down.
+//!
+//! `tests/python/package_outages.py` has the scenarios. It prints which nodes to kill or to start,
+//! and waits for a line in response.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Child, Stdio};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use harness::python::{self, Python};
+use harness::{Cluster, log, place, wait};
+
+const LIBRARIES: &str = "flask==3.1.3 gunicorn==27.0.1 pandas==3.1.2";
+const INSTALL_LIMIT: Duration = Duration::from_mins(5);
+
+#[test]
+fn the_shop_under_gunicorn_loses_no_addition_with_two_of_five_nodes_down() -> Result<()> {
+    let builder = Cluster::builder("python-shop").shipped_timeouts().nodes(5);
+    run_scenario("shop", builder.listed(log::PEER_LOSS).start()?)
+}
+
+#[test]
+fn a_causal_handle_reads_its_writes_from_a_stale_replica() -> Result<()> {
+    let builder = Cluster::builder("python-levels").keeping_replicas_stale().nodes(2);
+    run_scenario("levels", builder.listed(log::PEER_LOSS).start()?)
+}
+
+/// Installs the package's wheel outside the checkout, and runs a scenario there.
+fn run_scenario(name: &str, mut cluster: Cluster) -> Result<()> {
+    let python = Python::with(&format!("{} {LIBRARIES}", python::DRIVER))?;
+    let home = tempfile::tempdir()?;
+    let mut pip = python.command("python");
+    pip.args(["-m", "pip", "install", "--no-deps", "--target"]).arg(home.path());
+    let installed = wait::run(pip.arg(place::repository().join("driver/python")), INSTALL_LIMIT)?;
+    ensure!(installed.status.success(), "{installed:?}");
+
+    let mut command = python.command("python");
+    command.arg("-B").arg(place::repository().join("tests/python/package_outages.py")).arg(name);
+    command.args(cluster.addresses().iter().map(ToString::to_string));
+    command.current_dir(home.path()).env("PYTHONPATH", home.path());
+    let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let served = serve_requests(&mut script, &mut cluster);
+    let status = script.wait()?;
+    served?;
+    ensure!(status.success(), "the scenario ended with {status}");
+    cluster.finish()
+}
+
+fn serve_requests(script: &mut Child, cluster: &mut Cluster) -> Result<()> {
+    let mut responses = script.stdin.take().context("no standard input")?;
+    for request in BufReader::new(script.stdout.take().context("no standard output")?).lines() {
+        let request = request?;
+        if let Some(nodes) = request.strip_prefix("kill ") {
+            for node in nodes.split(' ') {
+                cluster.node(node.parse()?).kill()?;
+            }
+            let live = cluster.running().count();
+            cluster.wait_alive_count(live.try_into()?)?;
+        } else if request == "start" {
+            cluster.start_all()?;
+            cluster.wait_ready()?;
+        } else {
+            bail!("unknown request {request:?}");
+        }
+        writeln!(responses)?;
+    }
+    Ok(())
+}

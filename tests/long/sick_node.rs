@@ -1,0 +1,249 @@
+//! One sick node of five neither fails requests nor undoes writes.
+//!
+//! Each node has one client for each conflict mode. The clients share their rows, send no timestamps,
+//! and check every read against the history of the writes.
+
+use std::net::IpAddr;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use harness::checkers::WriteOutcome;
+use harness::checkers::refusals::fate;
+use harness::checkers::table::{FoundRows, RowChange, RowKey, TableHistory};
+use harness::cluster::READY_LIMIT;
+use harness::cql::{Ask, blob_literal, frame_bytes, query_body};
+use harness::sickness::Sickness;
+use harness::{Client, Cluster, Consistency, Node, TestRng, log, wait};
+use parking_lot::Mutex;
+
+const NODES: usize = 5;
+const VICTIM: usize = 1;
+const MODES: [&str; 3] = ["siblings", "merge", "lww"];
+const PARTITIONS: usize = 20;
+
+/// Requests through healthy nodes may fail for this long after a fault has begun.
+const GRACE: Duration = Duration::from_secs(5);
+const PAUSE: Duration = Duration::from_secs(10);
+
+/// Each client takes this many steps after the grace period, and again after the healing.
+const STEPS: usize = 25;
+const THINK: Duration = Duration::from_millis(40);
+
+/// The clients of one fault.
+#[derive(Default)]
+struct Load {
+    /// The clustering key of their rows.
+    row: usize,
+    histories: [Mutex<TableHistory>; MODES.len()],
+    /// The successful steps of the clients of each node.
+    steps: [[AtomicUsize; MODES.len()]; NODES],
+    /// Orders the events of the histories.
+    ticks: AtomicI64,
+    /// Whether requests through the healthy nodes must succeed.
+    is_strict: AtomicBool,
+    /// Whether the victim's LWW writes may win against later ones.
+    is_clock_wrong: AtomicBool,
+    is_over: AtomicBool,
+    problems: Mutex<Vec<String>>,
+}
+
+#[test]
+fn each_kind_of_sick_node_fails_no_request_and_undoes_no_write() -> Result<()> {
+    // The timeout allows for a busy machine. A fault lasts until the requests have ended.
+    let builder = Cluster::builder("sick-node").shipped_timeouts().set("timeouts.write=4s");
+    let builder = builder.nodes(NODES).without_lag().with_sickness(VICTIM).listed(log::PEER_LOSS);
+    let cluster = builder.start_app(&[])?;
+    for mode in MODES {
+        cluster.define(&[&format!(
+            "CREATE TABLE app.{mode} (p int, c int, v bigint, PRIMARY KEY (p, c)) \
+             WITH conflict = '{mode}' AND sloppy_quorum = false"
+        )])?;
+    }
+    let faults = [
+        Sickness::FullDisk(1 << 20),
+        Sickness::HangingSync,
+        Sickness::Pause,
+        Sickness::ClockAhead(240),
+    ];
+    for (row, sickness) in faults.into_iter().enumerate() {
+        let is_clock_wrong = matches!(sickness, Sickness::ClockAhead(_)).into();
+        let load = Load { row, is_clock_wrong, ..Load::default() };
+        load.run(&cluster, sickness).with_context(|| format!("with {sickness:?}"))?;
+    }
+    cluster.finish()
+}
+
+impl Load {
+    fn run(&self, cluster: &Cluster, sickness: Sickness) -> Result<()> {
+        let mut random = TestRng::new("the clients");
+        thread::scope(|scope| {
+            for (node, address) in cluster.addresses().into_iter().enumerate() {
+                for table in 0..MODES.len() {
+                    let random = random.split();
+                    scope.spawn(move || self.run_client(node, address, table, random));
+                }
+            }
+            let outcome = catch_unwind(AssertUnwindSafe(|| self.disturb(cluster, sickness)));
+            self.is_over.store(true, SeqCst);
+            outcome.unwrap_or_else(|panic| resume_unwind(panic))
+        })?;
+        let mut client = cluster.nodes()[VICTIM].client()?;
+        for table in 0..MODES.len() {
+            for partition in 0..=PARTITIONS {
+                self.read(&mut client, table, partition, "=")?;
+            }
+        }
+        self.check()
+    }
+
+    fn disturb(&self, cluster: &Cluster, sickness: Sickness) -> Result<()> {
+        let victim = &cluster.nodes()[VICTIM];
+        let mut early_client = victim.client()?;
+        self.wait_for_steps(5, None)?;
+        sickness.begin(victim)?;
+        let began = wait::now();
+        if sickness == Sickness::Pause {
+            self.send_to_paused(&mut early_client)?;
+        }
+        thread::sleep(GRACE);
+        sickness.begin(victim)?;
+        self.is_strict.store(true, SeqCst);
+        self.write_last_partition(&cluster.nodes()[0])?;
+        self.wait_for_steps(STEPS, Some(VICTIM).filter(|_| sickness == Sickness::Pause))?;
+        match sickness {
+            Sickness::Pause => thread::sleep(PAUSE.saturating_sub(began.elapsed())),
+            Sickness::FullDisk(_) => ensure!(victim.log()?.contains("is_full=true")),
+            Sickness::HangingSync => ensure!(victim.log()?.contains("is_stalled=true")),
+            Sickness::ClockAhead(_) => ensure!(is_ahead(victim)?),
+        }
+        sickness.end(victim)?;
+        if self.is_clock_wrong.load(SeqCst) {
+            wait::until("right timestamps", 2 * GRACE, || Ok((!is_ahead(victim)?).then_some(())))?;
+            self.is_clock_wrong.store(false, SeqCst);
+        }
+        // Otherwise the other nodes would avoid the victim before its next fault.
+        wait::until("a healthy disk", READY_LIMIT, || {
+            let log = victim.log()?;
+            Ok((log.rfind("the disk is sick") <= log.rfind("the disk has recovered")).then_some(()))
+        })?;
+        cluster.wait_alive()?;
+        self.wait_for_steps(STEPS, None)
+    }
+
+    /// Sends writes that are not in the histories, because the node must never execute them.
+    fn send_to_paused(&self, client: &mut Client) -> Result<()> {
+        const QUERY: u8 = 7;
+        for (stream, mode) in (1..).zip(MODES) {
+            let update =
+                format!("UPDATE app.{mode} SET v = -1 WHERE p = {PARTITIONS} AND c = {}", self.row);
+            let body = query_body(&update, &Ask::at(Consistency::Quorum));
+            client.send(&frame_bytes(4, stream, QUERY, &body))?;
+        }
+        Ok(())
+    }
+
+    /// Writes the rows that the clients leave alone, so that nothing hides a late write.
+    fn write_last_partition(&self, node: &Node) -> Result<()> {
+        let mut client = node.client()?;
+        let key = (PARTITIONS, self.row);
+        (0..MODES.len()).try_for_each(|table| self.write(&mut client, table, key, false))
+    }
+
+    /// Waits for `count` successful steps of each client, apart from those of one node.
+    fn wait_for_steps(&self, count: usize, except: Option<usize>) -> Result<()> {
+        let nodes = (0..NODES).filter(|node| Some(*node) != except);
+        let steps = nodes.flat_map(|node| &self.steps[node]);
+        let goals: Vec<_> = steps.map(|it| (it, it.load(SeqCst) + count)).collect();
+        wait::until("the clients' progress", READY_LIMIT, || {
+            self.check()?;
+            Ok(goals.iter().all(|(steps, goal)| steps.load(SeqCst) >= *goal).then_some(()))
+        })
+    }
+
+    fn check(&self) -> Result<()> {
+        let problems = self.problems.lock();
+        ensure!(problems.is_empty(), "{problems:#?}");
+        Ok(())
+    }
+
+    fn run_client(&self, node: usize, address: IpAddr, table: usize, mut random: TestRng) {
+        let mut connection = None;
+        while !self.is_over.load(SeqCst) {
+            let must_succeed = node != VICTIM && self.is_strict.load(SeqCst);
+            let mut partition = random.below(PARTITIONS);
+            if node == VICTIM && MODES[table] == "lww" && self.is_clock_wrong.load(SeqCst) {
+                // No row is written twice with timestamps that may be wrong.
+                partition = PARTITIONS + 1 + self.steps[node][table].load(SeqCst);
+            }
+            let client = connection.take().map_or_else(|| Client::connect(address), Ok);
+            let outcome = client.and_then(|mut client| {
+                self.read(&mut client, table, partition, ["=", ">="][random.below(2)])?;
+                self.write(&mut client, table, (partition, self.row), random.below(5) == 0)?;
+                connection = Some(client);
+                self.steps[node][table].fetch_add(1, SeqCst);
+                Ok(())
+            });
+            if must_succeed && let Err(error) = outcome {
+                self.problems.lock().push(format!("through node {node}: {error:#}"));
+            }
+            thread::sleep(THINK);
+        }
+    }
+
+    fn write(&self, client: &mut Client, table: usize, key: RowKey, deletes: bool) -> Result<()> {
+        let mode = MODES[table];
+        let row = format!("WHERE p = {} AND c = {}", key.0, key.1);
+        let value = self.tick();
+        let mut using = String::new();
+        if mode == "siblings" && !deletes {
+            let select = format!("SELECT context() AS seen FROM app.{mode} {row}");
+            let rows = client.rows_at(&select, Consistency::Quorum)?;
+            using = format!("USING CONTEXT {}", blob_literal(rows.bytes(0, "seen")?));
+        }
+        let (change, statement) = if deletes {
+            (RowChange::Delete, format!("DELETE FROM app.{mode} {row}"))
+        } else {
+            (RowChange::Set(value), format!("UPDATE app.{mode} {using} SET v = {value} {row}"))
+        };
+        let number = self.histories[table].lock().begin(&[key], change, value);
+        let reply = client.query_at(&statement, Consistency::Quorum)?;
+        self.histories[table].lock().end(number, fate(&reply), self.tick());
+        ensure!(fate(&reply) == WriteOutcome::Acknowledged, "{statement}: {reply:?}");
+        Ok(())
+    }
+
+    /// Checks a row. The `relation` makes it a point read or a range read.
+    fn read(&self, client: &mut Client, table: usize, p: usize, relation: &str) -> Result<()> {
+        let c = self.row;
+        let select =
+            format!("SELECT v FROM app.{} WHERE p = {p} AND c {relation} {c}", MODES[table]);
+        let began = self.tick();
+        let rows = client.rows_at(&select, Consistency::Quorum)?;
+        let during = began..self.tick();
+        let mut found = FoundRows::new();
+        for row in 0..rows.count() {
+            found.entry((p, c)).or_default().push(rows.integer_at(row, 0)?);
+        }
+        let keys = (p, c)..(p, c + 1);
+        let wrong = self.histories[table].lock().check(keys, &|_| true, &during, &during, &found);
+        self.problems.lock().extend(wrong.iter().map(|it| format!("{select}: {it}")));
+        Ok(())
+    }
+
+    fn tick(&self) -> i64 {
+        self.ticks.fetch_add(1, SeqCst)
+    }
+}
+
+/// Whether a node gives a write a timestamp of the future.
+fn is_ahead(node: &Node) -> Result<bool> {
+    let mut client = node.client()?;
+    let row = format!("WHERE p = -1 AND c = {}", wait::wall_us() % i64::from(i32::MAX));
+    client.run_at(&format!("UPDATE app.lww SET v = 0 {row}"), Consistency::Quorum)?;
+    let select = format!("SELECT writetime(v) FROM app.lww {row}");
+    Ok(client.rows_at(&select, Consistency::Quorum)?.integer_at(0, 0)? > wait::wall_us())
+}
