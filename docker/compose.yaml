@@ -109,8 +109,9 @@ services:
   shell:
     image: ${STARLING_IMAGE:-starling:latest}
     profiles: [shell]
-    # The arguments of `docker compose run shell` follow this, such as `-f FILE`.
-    entrypoint: [/starling, shell, cluster]
+    command: [shell, cluster]
+    # `docker compose run shell` takes options of the shell, such as `-f FILE`, or another command.
+    environment: {STARLING_COMMAND: shell cluster}
     # COPY and SOURCE use this directory of the host. Its owner is not known here, so the shell runs
     # as root, with only the capabilities to write there and to keep a replaced file's owner.
     # /data is the home directory, with the history.

@@ -3,6 +3,7 @@
 mod addresses;
 mod allocator;
 mod clone;
+mod default_command;
 mod generate;
 mod help;
 mod init;
@@ -98,7 +99,8 @@ fn main() -> ExitCode {
         eprintln!("starling: {refusal}");
         return Exit::Failed.into();
     }
-    let arguments = Arguments::from_arg_matches(&program().get_matches());
+    let matches = program().get_matches_from(default_command::arguments());
+    let arguments = Arguments::from_arg_matches(&matches);
     let exit = match arguments.unwrap_or_else(|error| error.exit()).command {
         Command::Serve(args) => serve::serve(&args, VERSION),
         Command::Playground(args) => shell::playground(&args, VERSION),

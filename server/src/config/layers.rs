@@ -35,8 +35,9 @@ pub enum ConfigError {
 const PREFIX: &str = "STARLING_";
 
 /// The variables of the commands, the Compose files and the build. A node may inherit them.
-const NOT_SETTINGS: [&str; 8] = [
+const NOT_SETTINGS: [&str; 9] = [
     "STARLING_CA",
+    "STARLING_COMMAND",
     "STARLING_COMMIT",
     "STARLING_FROM_PASSWORD",
     "STARLING_IMAGE",

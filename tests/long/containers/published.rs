@@ -90,5 +90,7 @@ pub(super) fn reach_all_nodes(reader: &mut Reader<'_>) -> Result<()> {
     fs::write(reader.path("docker/files/carts.cql"), "SELECT * FROM shop.carts;")?;
     let carts = reader.run(&format!("{SHELL} -f carts.cql"), "")?;
     ensure!(carts.contains("tea"), "{carts}");
+    let status = reader.run(&format!("{SHELL} status cluster"), "")?;
+    ensure!(status.contains("north1"), "{status}");
     Ok(())
 }
