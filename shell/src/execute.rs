@@ -58,9 +58,10 @@ pub(crate) struct Shell {
     version: String,
     format: Format,
     output: Output,
-    /// The mode that CAUSAL has set, and the mode until then.
+    /// The mode that CAUSAL has set.
     causal: Option<CausalMode>,
-    default_causal: CausalMode,
+    /// Whether the statements are typed at a prompt.
+    is_typed: bool,
     is_traced: bool,
     expand: Expand,
     paging: PageSize,
@@ -145,7 +146,7 @@ impl Shell {
             format: options.format,
             output: Output::new(if options.has_colours { screen } else { screen.plain() }),
             causal: None,
-            default_causal: CausalMode::On,
+            is_typed: false,
             is_traced: false,
             expand: Expand::Auto,
             paging: PageSize::UNASKED,
@@ -170,11 +171,11 @@ impl Shell {
 
     /// Says whether the next statements are typed at a prompt, or come from a script.
     pub(crate) fn set_typed(&mut self, is_typed: bool) {
-        self.default_causal = if is_typed { CausalMode::Auto } else { CausalMode::On };
+        self.is_typed = is_typed;
     }
 
     fn causal(&self) -> CausalMode {
-        self.causal.unwrap_or(self.default_causal)
+        self.causal.unwrap_or(if self.is_typed { CausalMode::Auto } else { CausalMode::On })
     }
 
     /// Returns the startup banner.

@@ -62,8 +62,7 @@ pub struct ChangesArgs {
     #[arg(long, value_name = "COMMAND", requires = "position_file", conflicts_with = "output")]
     #[arg(value_parser = parse_command)]
     exec: Option<String>,
-    /// Continue although the position file is lost, or belongs to another output, command or
-    /// format.
+    /// Continue although the position file belongs to another output, command or format.
     #[arg(long, requires = "position_file")]
     new_output: bool,
     /// Begin with the existing rows, unless the position file records that they were written.
@@ -107,12 +106,6 @@ enum ChangesError {
          file of its own, or add --new-output if this one replaces the other"
     )]
     OtherOutput { stored: Destination, given: Destination },
-    #[error(
-        "{0} has lines, but the position file is missing, so the changes since those lines would \
-         be skipped: put the position file back, begin an empty file with --snapshot, or add \
-         --new-output to accept the gap"
-    )]
-    NoPosition(String),
     #[error("--output and --position-file name the same file")]
     SameFile,
     #[error("cannot write the lines: {0}")]
@@ -198,7 +191,7 @@ impl ChangesArgs {
         let Some(path) = &self.position_file else { return Ok(Progress::default()) };
         let given = self.destination(path)?;
         let Some(mut progress) = stored else {
-            self.check_gap()?;
+            self.warn_of_gap();
             return Ok(Progress { output: Some(given), ..Progress::default() });
         };
         let stored = progress.output.replace(given.clone());
@@ -220,21 +213,17 @@ impl ChangesArgs {
     }
 
     /// Reports the gap between the output's lines and a run that begins without a position.
-    fn check_gap(&self) -> Result<(), ChangesError> {
+    fn warn_of_gap(&self) {
         let path = self.output.as_deref().unwrap_or(Path::new("/dev/stdout"));
         if self.exec.is_some() || !path.metadata().is_ok_and(|it| it.is_file() && it.len() > 0) {
-            return Ok(());
+            return;
         }
         let name = self.output_name();
-        if self.output.is_some() && !self.snapshot && !self.new_output {
-            return Err(ChangesError::NoPosition(name));
-        }
         let skipped = if self.snapshot { "deletes" } else { "changes" };
         warn(&format!(
             "{name} has lines, but the position file is missing, so the {skipped} since those \
              lines are skipped"
         ));
-        Ok(())
     }
 
     fn destination(&self, position_file: &Path) -> Result<Destination, ChangesError> {
@@ -374,7 +363,7 @@ impl ChangesError {
         match self {
             Self::Connect(error) => error.exit(),
             Self::Table(TableError::Name { .. }) | Self::SameFile => Exit::Usage,
-            Self::OtherOutput { .. } | Self::NoPosition(_) => Exit::Status(OTHER_OUTPUT),
+            Self::OtherOutput { .. } => Exit::Status(OTHER_OUTPUT),
             Self::Table(TableError::Position { .. }) => Exit::Status(REFUSED),
             Self::Table(TableError::Read { source: ExecuteError::NotConnected { .. }, .. }) => {
                 Exit::Unreachable

@@ -180,26 +180,27 @@ fn members(status: &Status) -> String {
     table.text()
 }
 
-/// Lists the members under a heading for each rack, with their shares of the data. Without a
-/// keyspace, it shows their shares of the ring.
+/// Lists the members under a heading for each rack, with their shares of the ring and the data.
 fn members_by_rack(status: &Status) -> String {
     let mut members: Vec<&MemberStatus> = status.members.iter().collect();
     members.sort_by_key(|member| (&member.datacenter, &member.rack));
-    let share = if has_data(status) { "data" } else { "owns" };
-    let columns = ["state", "address", share, "role", "clock ms", "host id"];
-    let mut table = Table::new(columns.into_iter().chain(has_names(status).then_some("name")));
+    let columns = ["state", "address", "owns", "role", "clock ms", "host id"];
+    let has_names = has_names(status);
+    let columns = columns.into_iter().chain(has_names.then_some("name"));
+    let mut table = Table::new(columns.chain(has_data(status).then_some("data")));
     for member in &members {
         let near = members.iter().filter(|other| other.datacenter == member.datacenter);
         let whole = near.map(|other| other.partitions).sum();
         let cells = [
-            &member.state,
+            member.state.as_str(),
             &member.address,
-            &data_share(member).unwrap_or_else(|| percentage(member.partitions, whole)),
+            &percentage(member.partitions, whole),
             &member.role,
             &skew(status, member),
             &member.host_id,
         ];
-        table.line(cells.into_iter().chain(&member.name));
+        let name = has_names.then(|| member.name.as_deref().unwrap_or_default());
+        table.line(cells.into_iter().chain(name).chain(data_share(member).as_deref()));
     }
     for numbers in [2, 4] {
         table.align_right(numbers);
