@@ -45,12 +45,16 @@ impl RocksEngine {
         self.check_links(folder)?;
         // The lock keeps files from being ingested, so the long flush comes before it.
         self.flush()?;
+        self.create_checkpoint(folder)
+    }
+
+    pub(super) fn create_checkpoint(&self, folder: &Path) -> Result<(), EngineError> {
         let _turn = self.checkpoint_or_ingestion.write();
         let copied = Checkpoint::new(&self.db).and_then(|it| it.create_checkpoint(folder));
-        // An unwritable target directory does not mean that the store is corrupt.
-        copied.map_err(|error| EngineError::Io {
-            kind: ErrorKind::Other,
-            reason: error.into_string(),
+        copied.map_err(|error| match error.kind() {
+            rocksdb::ErrorKind::ShutdownInProgress => EngineError::Closed,
+            // An unwritable target directory does not mean that the store is corrupt.
+            _ => EngineError::Io { kind: ErrorKind::Other, reason: error.into_string() },
         })
     }
 

@@ -215,6 +215,10 @@ pub(super) fn set_db_options(whole: &mut Options, options: &RocksOptions) {
 /// the operator's attention.
 fn log_line(level: LogLevel, line: &str) {
     match level {
+        // A stop cancels flushes and compactions, such as the flush for a backup.
+        LogLevel::Error if line.contains("Shutdown in progress") => {
+            tracing::info!(target: "rocksdb", "{line}");
+        }
         LogLevel::Error | LogLevel::Fatal => tracing::error!(target: "rocksdb", "{line}"),
         // RocksDB writes this line for every ingested file.
         LogLevel::Warn if line.contains("Tail prefetch size") => {}

@@ -638,3 +638,15 @@ fn the_seek_for_a_vacant_span_gives_up_among_many_deleted_keys() {
     lab.commit(&batch, Durability::Synced);
     assert_eq!([0..20, 0..200].map(|rows| is_vacant(&lab, rows)), [true, false]);
 }
+
+#[test]
+fn a_stop_during_a_checkpoint_is_no_disk_failure() {
+    let lab = RocksLab::new();
+    let engine = lab.engine.as_ref().unwrap();
+    let parent = tempfile::tempdir().unwrap();
+    engine.maintenance().stop();
+    // A row that arrives after the first flush makes the checkpoint flush again.
+    engine.db.put_cf(engine.family(Family::Rows), "key", "row").unwrap();
+    let created = engine.create_checkpoint(&parent.path().join("checkpoint"));
+    assert_eq!(created, Err(EngineError::Closed));
+}
