@@ -58,10 +58,9 @@ pub(crate) struct Shell {
     version: String,
     format: Format,
     output: Output,
-    /// The mode that CAUSAL has set.
+    /// The mode that CAUSAL has set, and the mode until then.
     causal: Option<CausalMode>,
-    /// Whether the statements are typed at a prompt.
-    is_typed: bool,
+    default_causal: CausalMode,
     is_traced: bool,
     expand: Expand,
     paging: PageSize,
@@ -146,7 +145,7 @@ impl Shell {
             format: options.format,
             output: Output::new(if options.has_colours { screen } else { screen.plain() }),
             causal: None,
-            is_typed: false,
+            default_causal: CausalMode::On,
             is_traced: false,
             expand: Expand::Auto,
             paging: PageSize::UNASKED,
@@ -171,11 +170,15 @@ impl Shell {
 
     /// Says whether the next statements are typed at a prompt, or come from a script.
     pub(crate) fn set_typed(&mut self, is_typed: bool) {
-        self.is_typed = is_typed;
+        self.default_causal = if is_typed { CausalMode::Auto } else { CausalMode::On };
+    }
+
+    fn is_typed(&self) -> bool {
+        self.default_causal == CausalMode::Auto
     }
 
     fn causal(&self) -> CausalMode {
-        self.causal.unwrap_or(if self.is_typed { CausalMode::Auto } else { CausalMode::On })
+        self.causal.unwrap_or(self.default_causal)
     }
 
     /// Returns the startup banner.

@@ -25,7 +25,7 @@ impl Shell {
             }
             Command::Causal(mode) => {
                 self.causal = mode.or(self.causal);
-                if mode == Some(CausalMode::Auto) && self.is_typed {
+                if mode == Some(CausalMode::Auto) && self.is_typed() {
                     self.causal = None; // Scripts get AUTO only if they ask for it.
                 }
                 describe_causal(self.causal()).to_owned()
