@@ -10,8 +10,13 @@ use harness::{Cluster, Node, admin, log};
 use super::faults::FAULT_DURATION;
 
 /// The warnings that a snapshot explains.
-pub(super) const WARNINGS: [&str; 3] =
-    [log::ROLLED_BACK, "one data directory is a copy", "a logged batch of an older store"];
+pub(super) const WARNINGS: [&str; 4] = [
+    log::ROLLED_BACK,
+    "one data directory is a copy",
+    "a logged batch of an older store",
+    // A snapshot from between a join and its cleanup has rows of ranges that have moved away.
+    "restoring lost hints",
+];
 
 /// Starts a snapshot of `original` on the machine `spare`. It must exit, and change nothing.
 pub(super) fn start_twin(cluster: &mut Cluster, original: usize, spare: usize) -> Result<()> {
