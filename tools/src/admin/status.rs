@@ -61,7 +61,11 @@ fn wide_text(status: &Status) -> String {
 
 /// Returns the text for a terminal: wrapped, and with fewer columns.
 fn narrow_text(status: &Status, width: usize) -> String {
-    format!("{}\n{}", head(status, width, releases(status)), members_by_rack(status))
+    let mut members = members_by_rack(status, has_data(status));
+    if has_data(status) && members.lines().any(|line| line.chars().count() > width) {
+        members = members_by_rack(status, false) + "`--wide` adds the shares of the data\n";
+    }
+    format!("{}\n{members}", head(status, width, releases(status)))
 }
 
 /// Returns the lines above the members, wrapped at `width`. They end with `releases`.
@@ -181,13 +185,13 @@ fn members(status: &Status) -> String {
 }
 
 /// Lists the members under a heading for each rack, with their shares of the ring and the data.
-fn members_by_rack(status: &Status) -> String {
+fn members_by_rack(status: &Status, shows_data: bool) -> String {
     let mut members: Vec<&MemberStatus> = status.members.iter().collect();
     members.sort_by_key(|member| (&member.datacenter, &member.rack));
     let columns = ["state", "address", "owns", "role", "clock ms", "host id"];
     let has_names = has_names(status);
     let columns = columns.into_iter().chain(has_names.then_some("name"));
-    let mut table = Table::new(columns.chain(has_data(status).then_some("data")));
+    let mut table = Table::new(columns.chain(shows_data.then_some("data")));
     for member in &members {
         let near = members.iter().filter(|other| other.datacenter == member.datacenter);
         let whole = near.map(|other| other.partitions).sum();
@@ -200,7 +204,8 @@ fn members_by_rack(status: &Status) -> String {
             &member.host_id,
         ];
         let name = has_names.then(|| member.name.as_deref().unwrap_or_default());
-        table.line(cells.into_iter().chain(name).chain(data_share(member).as_deref()));
+        let data = data_share(member).filter(|_| shows_data);
+        table.line(cells.into_iter().chain(name).chain(data.as_deref()));
     }
     for numbers in [2, 4] {
         table.align_right(numbers);
@@ -290,6 +295,16 @@ release  unknown on 127.0.0.2:7000
  up    | 127.0.0.1:7000 | 100.0% | replica     |     +0.0 | h1
 ";
         assert_eq!(narrow_text(&status, 50), expected);
+    }
+
+    #[test]
+    fn a_terminal_gets_the_share_of_the_data_last_if_it_fits() {
+        let mut status: Status = serde_json::from_str(ANSWER).unwrap();
+        for member in &mut status.members {
+            member.data_share = Some(0.5);
+        }
+        assert!(narrow_text(&status, 100).ends_with("| 50.0%\n"));
+        assert!(narrow_text(&status, 70).contains("| h2\n`--wide`"));
     }
 
     #[test]
