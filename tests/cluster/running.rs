@@ -2,13 +2,16 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use harness::cluster::settle;
 use harness::cql::{Ask, code, frame_bytes, opcode, query_body, read_reply};
 use harness::terminal::CTRL_C;
-use harness::{Client, Cluster, Consistency, Reply, admin, commands, place, prompt, wait};
+use harness::{Client, Cluster, Consistency, Reply, admin, commands, log, place, prompt, wait};
+use serde_json::json;
 
 const LIMIT: Duration = Duration::from_mins(1);
+
+const UNKNOWN_ID: &str = "no statement with this id";
 
 /// So many scans share one connection that the last of them does not end during the test.
 const SCANS: i16 = 1_000;
@@ -20,47 +23,136 @@ fn send_all(client: &mut Client, statement: &str, level: Consistency, count: i16
     client.send(&frames.collect::<Vec<_>>())
 }
 
-#[test]
-fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> Result<()> {
+/// Starts a cluster, and sends [`SCANS`] scans to its first node. Returns their connection too.
+fn start_scans(name: &str) -> Result<(Cluster, Client)> {
     let table =
         "CREATE TABLE app.t (p int, n int, c int, PRIMARY KEY (p, n)) WITH conflict = 'lww'";
     // The scans wait for memory for as long as the test runs.
-    let builder = Cluster::builder("running").set("node.threads=1").set("timeouts.read=10m");
+    let builder = Cluster::builder(name).set("node.threads=1").set("timeouts.read=10m");
     let cluster = builder.start_app(&[table])?;
-    let [mut scanner, mut operator, _] = cluster.clients()?;
+    let mut scanner = cluster.nodes()[0].client()?;
     let numbers = (0..5_000).map(|n| n.to_string()).collect::<Vec<_>>().join(",");
     for p in 0..20 {
         let update = format!("UPDATE app.t SET c = 1 WHERE p = {p} AND n IN ({numbers})");
         scanner.run_at(&update, Consistency::All)?;
     }
     send_all(&mut scanner, "SELECT count(*) FROM app.t", Consistency::LocalOne, SCANS)?;
-    let mut listed = || operator.rows("SELECT id, statement FROM system_views.cluster_statements");
-    let id = wait::until("a listed scan", LIMIT, || {
-        let rows = listed()?;
-        let at = rows.texts("statement")?.iter().rposition(|it| it.contains("count(*)"));
-        at.map(|at| Ok(rows.text(at, "id")?.to_owned())).transpose()
-    })?;
+    Ok((cluster, scanner))
+}
+
+/// Returns the ids of the listed scans, oldest first.
+fn listed_scans(operator: &mut Client) -> Result<Vec<String>> {
+    let rows = operator.rows("SELECT id, statement FROM system_views.cluster_statements")?;
+    let listed = rows.texts("id")?.into_iter().zip(rows.texts("statement")?);
+    Ok(listed.filter(|(_, text)| text.contains("count(*)")).map(|(id, _)| id).collect())
+}
+
+/// Closes the scans' connection, and waits for their end. The node first starts all requests that
+/// it has received, which can take longer than a stop waits for them.
+fn end_scans(scanner: Client, operator: &mut Client) -> Result<()> {
+    drop(scanner);
+    wait::until("the end of all scans", LIMIT, || {
+        Ok(listed_scans(operator)?.is_empty().then_some(()))
+    })
+}
+
+/// Reads responses up to the next error, which must be a cancellation.
+fn expect_cancellation(scanner: &mut Client) -> Result<()> {
+    loop {
+        let response = scanner.receive().context("a cancelled scan has not failed")?;
+        if let (Reply::Refused(refusal), _) = read_reply(&response)? {
+            assert_eq!(refusal.code, code::INVALID);
+            assert_eq!(refusal.message, "an operator has cancelled the statement");
+            return Ok(());
+        }
+    }
+}
+
+#[test]
+fn a_scan_blocks_nobody_and_ends_when_it_is_cancelled_or_its_client_leaves() -> Result<()> {
+    let (cluster, mut scanner) = start_scans("running")?;
+    let mut operator = cluster.nodes()[1].client()?;
+    wait::until("a listed scan", LIMIT, || Ok(listed_scans(&mut operator)?.pop()))?;
     cluster.nodes()[0].client()?.rows("SELECT c FROM app.t WHERE p = 0 AND n = 0")?;
     ensure!(admin::is_ready(cluster.addresses()[0]));
 
-    ensure!(cluster.command(2, &["cancel", &id])?.contains("cancelled the statement"));
-    let refusal = loop {
-        if let (Reply::Refused(refusal), _) = read_reply(&scanner.receive()?)? {
-            break refusal;
-        }
-    };
-    assert_eq!(
-        (refusal.code, &*refusal.message),
-        (code::INVALID, "an operator has cancelled the statement")
-    );
-    let again = commands::run_on(cluster.addresses()[2], &["cancel", &id])?;
+    let cancel = |id: &str| commands::run_on(cluster.addresses()[2], &["cancel", id]);
+    // A listed scan can end before the command reaches it.
+    let (id, first) = wait::until("a scan to cancel", LIMIT, || {
+        let Some(id) = listed_scans(&mut operator)?.pop() else { return Ok(None) };
+        let ran = cancel(&id)?;
+        Ok((!ran.stderr.contains(UNKNOWN_ID)).then_some((id, ran)))
+    })?;
     ensure!(
-        !again.status.success() && again.stderr.contains("no statement with this id"),
-        "{again:?}"
+        first.status.success() && first.stdout.contains("cancelled the statement"),
+        "{first:?}"
     );
+    expect_cancellation(&mut scanner)?;
+    let again = cancel(&id)?;
+    ensure!(!again.status.success() && again.stderr.contains(UNKNOWN_ID), "{again:?}");
 
-    drop(scanner);
-    wait::until("the end of all scans", LIMIT, || Ok((listed()?.count() == 0).then_some(())))?;
+    end_scans(scanner, &mut operator)?;
+    cluster.finish()
+}
+
+#[test]
+fn a_scan_that_is_cancelled_just_before_its_end_fails() -> Result<()> {
+    let (cluster, mut scanner) = start_scans("cancel-late")?;
+    let mut operator = cluster.nodes()[0].client()?;
+    for _ in 0..30 {
+        wait::until("the cancellation of the oldest scan", LIMIT, || {
+            for id in listed_scans(&mut operator)? {
+                match admin::change(cluster.addresses()[0], "cancel", &json!({ "id": id })) {
+                    Err(error) if error.to_string().contains(UNKNOWN_ID) => {}
+                    outcome => return outcome.map(Some),
+                }
+            }
+            Ok(None)
+        })?;
+        expect_cancellation(&mut scanner)?;
+    }
+    end_scans(scanner, &mut operator)?;
+    cluster.finish()
+}
+
+#[test]
+fn a_truncate_does_not_restart_a_cancelled_scan() -> Result<()> {
+    // The scan waits for the paused node, which is not suspected during the test.
+    let builder = Cluster::builder("cancel-truncated").set("timeouts.read=10m");
+    let builder = builder.set("gossip.phi=1000.0").listed(log::PEER_LOSS);
+    let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let coordinator = cluster.addresses()[0];
+    let scan = "SELECT count(*) FROM app.t";
+    let epoch = || admin::gauge(coordinator, "starling_metadata_epoch");
+    // The scan fails by itself once its connection to the paused node has timed out. That can
+    // precede the cancellation, because the TRUNCATE may wait for that node too.
+    let mut scanner = wait::until("a scan that outlasts a TRUNCATE", 3 * LIMIT, || {
+        let mut scanner = cluster.nodes()[0].client()?;
+        let mut operator = cluster.nodes()[0].client()?;
+        settle("the connections of a scan", || scanner.rows_at(scan, Consistency::All))?;
+        let epoch_before = epoch()?;
+        cluster.node(2).pause()?;
+        send_all(&mut scanner, scan, Consistency::All, 1)?;
+        let id = wait::until("a listed scan", LIMIT, || {
+            let rows = operator.rows("SELECT id, statement FROM system_views.statements")?;
+            let at = rows.texts("statement")?.iter().rposition(|it| it.contains("count(*)"));
+            at.map(|at| Ok(rows.text(at, "id")?.to_owned())).transpose()
+        })?;
+        send_all(&mut operator, "TRUNCATE app.t", Consistency::All, 1)?;
+        wait::until("the truncation", LIMIT, || Ok((epoch()? > epoch_before).then_some(())))?;
+        let cancelled = admin::change(coordinator, "cancel", &json!({ "id": id }));
+        cluster.node(2).resume()?;
+        match cancelled {
+            Err(error) if error.to_string().contains(UNKNOWN_ID) => {
+                // The next attempt must find neither statement.
+                scanner.receive()?;
+                operator.receive()?;
+                Ok(None)
+            }
+            outcome => outcome.map(|_| Some(scanner)),
+        }
+    })?;
+    expect_cancellation(&mut scanner)?;
     cluster.finish()
 }
 

@@ -23,6 +23,7 @@ use super::memory::{ConnectionMemory, overloaded};
 use super::point_read::PendingRead;
 use super::request::{ClientReply, Done, InFlightRequest, Outcome, StatementRequest};
 use super::requests::{Operation, RequestOutcome, Series};
+use super::running::cancelled;
 use super::traced::shown;
 use super::truncate::{ATTEMPTS_MAX, truncated_repeatedly};
 use super::{Front, errors};
@@ -115,10 +116,13 @@ impl Front {
         let is_outdated = !request.prepared.iter().all(|it| self.is_current(it));
         if is_outdated && !is_final(&request, &done) && !would_count_twice(&request.prepared) {
             request.has_written |= is_write(&request) && has_several_tables(&request.prepared);
-            if request.attempts < ATTEMPTS_MAX {
+            if request.is_cancelled() {
+                done = done.and(Err(cancelled()));
+            } else if request.attempts < ATTEMPTS_MAX {
                 return Finish::Retry(request);
+            } else {
+                done = Err(truncated_repeatedly());
             }
-            done = Err(truncated_repeatedly());
         }
         if let Err(error @ ErrorReply { kind: ErrorKind::Unauthorized, .. }) = &done {
             self.audit_refusal(&request, error);

@@ -2,7 +2,6 @@
 //! callbacks cannot finish.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use plan::{
@@ -56,7 +55,6 @@ impl Front {
         &self,
         work: Work,
         request: &InFlightRequest,
-        is_cancelled: &AtomicBool,
     ) -> Result<Done, ErrorReply> {
         let context = &request.context;
         let coordinator = self.coordinator(context.traced.as_deref());
@@ -75,8 +73,7 @@ impl Front {
                 Box::pin(self.read_changes(*plan, request, coordinator)).await
             }
             Work::ReadAndWrite(it) => {
-                let pauses = &context.client.pauses;
-                Box::pin(self.read_and_write(it.0, it.1, is_cancelled, pauses, coordinator)).await
+                Box::pin(self.read_and_write(it.0, it.1, request, coordinator)).await
             }
             Work::Write(writes) => {
                 Box::pin(writes.execute(&context.client.pauses, coordinator)).await

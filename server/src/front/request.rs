@@ -49,6 +49,8 @@ pub(super) struct InFlightRequest {
     pub(super) series: Option<(Operation, Consistency)>,
     /// How often it was dispatched. A TRUNCATE during an attempt causes another one.
     pub(super) attempts: usize,
+    /// Lets an operator stop it. It is created when the statement is listed as running.
+    pub(super) cancel: OnceLock<CancellationToken>,
     /// Its size as it was received.
     bytes: usize,
     /// Accounts for the request and its plan together, so that alone they may exceed the limit.
@@ -79,6 +81,7 @@ impl InFlightRequest {
             rows_read: AtomicU64::new(0),
             series: None,
             attempts: 0,
+            cancel: OnceLock::new(),
             bytes,
             memory: None,
             expected_bytes: 0,
@@ -111,6 +114,11 @@ impl InFlightRequest {
 
     pub(super) fn rows_read(&self) -> u64 {
         self.rows_read.load(Ordering::Relaxed)
+    }
+
+    /// Whether an operator has cancelled it.
+    pub(super) fn is_cancelled(&self) -> bool {
+        self.cancel.get().is_some_and(CancellationToken::is_cancelled)
     }
 
     pub(super) fn set_rows_read(&self, rows: u64) {

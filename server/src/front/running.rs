@@ -9,7 +9,6 @@
 //! A statement that ends within [`LISTED_AFTER`] costs only a timer.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -76,10 +75,9 @@ impl Front {
         work: Work,
         request: &InFlightRequest,
     ) -> Result<Done, ErrorReply> {
-        let is_cancelled = AtomicBool::new(false);
         let stop = match &work {
             // These are the most frequent, and they end within their timeout.
-            Work::ReadRow(..) => return self.execute(work, request, &is_cancelled).await,
+            Work::ReadRow(..) => return self.execute(work, request).await,
             Work::ReadPage(plan) if plan.serial_key.is_none() => Stop::AtOnce,
             Work::Conflicts(_) => Stop::AtOnce,
             Work::ReadAndWrite(_) => Stop::BetweenSteps,
@@ -87,23 +85,21 @@ impl Front {
         };
         let watch = async {
             sleep_until(request.context.begun + LISTED_AFTER).await;
-            Box::pin(self.watch(request, stop, &is_cancelled)).await
+            Box::pin(self.watch(request, stop)).await
         };
-        tokio::select! {
+        let done = tokio::select! {
             biased;
-            done = self.execute(work, request, &is_cancelled) => done,
+            done = self.execute(work, request) => done,
             error = watch => Err(error),
-        }
+        };
+        // A read can end before `watch` sees a cancellation that the operator was told of. The
+        // statement is no longer listed, so no cancellation can follow this check.
+        if stop == Stop::AtOnce && request.is_cancelled() { Err(cancelled()) } else { done }
     }
 
     /// Lists a statement. Returns its error if it must stop at once.
-    async fn watch(
-        &self,
-        request: &InFlightRequest,
-        stop: Stop,
-        is_cancelled: &AtomicBool,
-    ) -> ErrorReply {
-        let cancel = CancellationToken::new();
+    async fn watch(&self, request: &InFlightRequest, stop: Stop) -> ErrorReply {
+        let cancel = request.cancel.get_or_init(CancellationToken::new);
         let _listed = self.list(request, (stop != Stop::Never).then(|| cancel.clone()));
         tokio::select! {
             biased;
@@ -115,7 +111,6 @@ impl Front {
                 return ErrorReply::new(ErrorKind::Invalid, "the client has closed the connection");
             }
         }
-        is_cancelled.store(true, Ordering::Relaxed);
         if stop == Stop::AtOnce { cancelled() } else { std::future::pending().await }
     }
 
@@ -143,6 +138,15 @@ impl Running {
         };
         self.0.lock().entries.values().map(current).collect()
     }
+
+    /// Cancels a statement. The lock keeps it from ending between the lookup and the cancellation.
+    fn cancel(&self, id: &str) -> Cancellation {
+        let list = self.0.lock();
+        let Some(entry) = list.entries.get(id) else { return Cancellation::Unknown };
+        let Some(cancel) = &entry.cancel else { return Cancellation::Unstoppable };
+        cancel.cancel();
+        Cancellation::Cancelled
+    }
 }
 
 impl Drop for Listed<'_> {
@@ -161,16 +165,11 @@ impl Report for Cancellation {
 #[async_trait]
 impl Reporter<Cancellation> for Front {
     async fn report(&self, id: String) -> Result<Cancellation, String> {
-        let cancel = self.running.0.lock().entries.get(&id).map(|entry| entry.cancel.clone());
-        Ok(match cancel {
-            None => Cancellation::Unknown,
-            Some(None) => Cancellation::Unstoppable,
-            Some(Some(cancel)) => {
-                tracing::info!(id, "an operator has cancelled a statement");
-                cancel.cancel();
-                Cancellation::Cancelled
-            }
-        })
+        let cancellation = self.running.cancel(&id);
+        if cancellation == Cancellation::Cancelled {
+            tracing::info!(id, "an operator has cancelled a statement");
+        }
+        Ok(cancellation)
     }
 }
 

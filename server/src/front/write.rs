@@ -11,7 +11,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -22,7 +21,7 @@ use schema::{Order, PartitionWrite, RangeRead, ReplicaMutation, RowCopy, RowKey,
 use types::Consistency;
 use wire::{ErrorKind, ErrorReply};
 
-use super::request::{Done, Outcome};
+use super::request::{Done, InFlightRequest, Outcome};
 use super::running::cancelled;
 use super::static_row::Returning;
 use super::{Front, errors};
@@ -115,13 +114,11 @@ impl Front {
         &self,
         first: ChangesRead,
         plan: WritePlan,
-        is_cancelled: &AtomicBool,
-        pauses: &PauseWatch,
+        request: &InFlightRequest,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
         let (level, mut deleted) = (plan.changes.level(), 0);
-        let done =
-            self.write_in_steps(first, plan, &mut deleted, is_cancelled, pauses, coordinator).await;
+        let done = self.write_in_steps(first, plan, &mut deleted, request, coordinator).await;
         done.map_err(|error| match deleted {
             0 => error,
             rows => errors::of_unfinished_delete(&error, rows, level),
@@ -135,10 +132,10 @@ impl Front {
         first: ChangesRead,
         mut plan: WritePlan,
         deleted: &mut usize,
-        is_cancelled: &AtomicBool,
-        pauses: &PauseWatch,
+        request: &InFlightRequest,
         coordinator: &Coordinator,
     ) -> Result<Done, ErrorReply> {
+        let pauses = &request.context.client.pauses;
         let until = self.parts.clock.now() + STEPS_TIME_MAX;
         let (mut next, mut steps) = (Some(first), WriteResult::default());
         let (mut slice, mut stood_in) = (TimeSlice::new(self.parts.clock.now()), None);
@@ -162,7 +159,7 @@ impl Front {
                 Box::pin(ranges.sweep()).await;
             }
             next = plan.changes.next_read();
-            if next.is_some() && is_cancelled.load(Ordering::Relaxed) {
+            if next.is_some() && request.is_cancelled() {
                 return Err(cancelled());
             } else if next.is_some() && self.is_dismissed() {
                 return Err(ErrorReply::new(ErrorKind::Overloaded, "the node is stopping"));
