@@ -105,7 +105,7 @@ impl Serial {
         tracing::warn!(?group, "a Paxos record is damaged: recovering under a new store id");
         let fresh = StoreId(self.random.next_u128());
         if let Err(error) = self.replica.renew_store(fresh).await {
-            tracing::warn!(?error, "could not start the recovery, will retry");
+            tracing::warn!(%error, "could not start the recovery, will retry");
         }
     }
 

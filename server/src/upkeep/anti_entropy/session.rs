@@ -61,7 +61,7 @@ pub(super) enum SessionFailure {
     #[error("rows could not be read: {0}")]
     Read(#[from] EngineError),
     /// The peer's rows could not be merged locally.
-    #[error("rows could not be merged: {0:?}")]
+    #[error("rows could not be merged: {0}")]
     Merge(WriteFailure),
 }
 

@@ -332,7 +332,7 @@ impl PurgeTask<'_> {
                 &[],
             );
             let (there, here) = join(try_join_all(sends), here).await;
-            here.map_err(|failure| Blocked::Here(format!("{failure:?}")))?;
+            here.map_err(|failure| Blocked::Here(failure.to_string()))?;
             there?;
         }
         Ok(())

@@ -302,7 +302,7 @@ impl WriteInFlight {
             move |outcome| {
                 write.coordinator.trace.note(Component::Replica, || match &outcome {
                     Ok(()) => "Merged, and on disk here".to_owned(),
-                    Err(failure) => format!("Not merged here: {failure:?}"),
+                    Err(failure) => format!("Not merged here: {failure}"),
                 });
                 match outcome {
                     Ok(()) => write.on_local_sync(),
