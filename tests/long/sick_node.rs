@@ -3,6 +3,7 @@
 //! Each node has one client for each conflict mode. The clients share their rows, send no timestamps,
 //! and check every read against the history of the writes.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::Ordering::SeqCst;
@@ -74,6 +75,33 @@ fn each_kind_of_sick_node_fails_no_request_and_undoes_no_write() -> Result<()> {
         let load = Load { row, is_clock_wrong, ..Load::default() };
         load.run(&cluster, sickness).with_context(|| format!("with {sickness:?}"))?;
     }
+    cluster.finish()
+}
+
+#[test]
+fn a_full_disk_warns_once_of_metadata_that_it_cannot_store() -> Result<()> {
+    let builder = Cluster::builder("full-metadata").nodes(3).with_sickness(VICTIM);
+    let cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let victim = &cluster.nodes()[VICTIM];
+    let full_disk = Sickness::FullDisk(1 << 20);
+    let wait_logged = |text: &str| {
+        wait::until(text, READY_LIMIT, || Ok(victim.log()?.contains(text).then_some(())))
+    };
+    full_disk.begin(victim)?;
+    wait_logged("is_full=true")?;
+    let mut client = cluster.nodes()[0].client()?;
+    client.run("ALTER TABLE app.t ADD v int")?;
+    for key in 0..100 {
+        client.run_at(&format!("INSERT INTO app.t (k) VALUES ({key})"), Consistency::One)?;
+    }
+    let warning = "could not store newer cluster metadata";
+    wait_logged(warning)?;
+    full_disk.end(victim)?;
+    cluster.wait_schema()?;
+    let output = victim.log()?;
+    let details: Vec<_> = output.lines().filter_map(|it| Some(it.split_once(warning)?.1)).collect();
+    let epochs: BTreeSet<_> = details.iter().map(|it| it.split("error=").next()).collect();
+    ensure!(details.len() == epochs.len(), "{details:#?}");
     cluster.finish()
 }
 

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -79,6 +79,8 @@ pub struct MetadataCache {
     kept: OnceLock<KeptTables>,
     /// The number of background fetches in a row that have timed out.
     fetch_timeouts: AtomicU32,
+    /// The highest epoch that a full disk has refused.
+    refused_epoch: AtomicU64,
     /// One lock per peer, so that concurrent callers share the result of a single fetch.
     fetching: Mutex<BTreeMap<SocketAddr, FetchLock>>,
 }
@@ -101,6 +103,7 @@ impl MetadataCache {
             deltas,
             kept: OnceLock::new(),
             fetch_timeouts: AtomicU32::default(),
+            refused_epoch: AtomicU64::default(),
             fetching: Mutex::default(),
         }
     }
@@ -247,13 +250,11 @@ impl MetadataCache {
         match ClusterMetadata::decode(body) {
             Ok(value) if !self.admits(&value, from).await => {}
             Ok(value) => {
+                let epoch = value.epoch;
                 match self.learn(value).await {
                     // `Stopped`: the node is shutting down and will learn the value again.
                     Ok(()) | Err(CommitError::Stopped) => {}
-                    Err(error) if error.is_disk_full() => tracing::warn!(
-                        %error,
-                        "could not store newer cluster metadata, will fetch it again"
-                    ),
+                    Err(error) if error.is_disk_full() => self.warn_of_full_disk(epoch, &error),
                     Err(error) => tracing::error!(%error, "could not store newer cluster metadata"),
                 }
             }
@@ -261,6 +262,13 @@ impl MetadataCache {
                 %from, %error,
                 "ignored unreadable cluster metadata from a peer"
             ),
+        }
+    }
+
+    /// Warns once per epoch, because every request of a peer with that epoch causes a new fetch.
+    fn warn_of_full_disk(&self, epoch: u64, error: &CommitError) {
+        if self.refused_epoch.fetch_max(epoch, Ordering::Relaxed) < epoch {
+            tracing::warn!(epoch, %error, "could not store newer cluster metadata, will fetch it again");
         }
     }
 

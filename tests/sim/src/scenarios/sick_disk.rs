@@ -32,7 +32,7 @@ const TABLES: [(&str, &str, &str); 4] = [
     ("sick_lww", "text", "lww"),
 ];
 
-/// The time until all nodes know the state of a disk.
+/// The time until all nodes know the state of a node or its disk.
 const ANNOUNCED_AFTER: Duration = Duration::from_secs(5);
 
 /// The time of a commit on the disk that hangs.
@@ -49,6 +49,8 @@ pub(super) async fn run(testbed: &Testbed) -> Result<()> {
     let (partition, replicas) = testbed.any_partition()?;
     let key = testbed.rows_of(&[Table::Flock], partition, 1)?[0].1;
     let mut clients = Clients::create(testbed, key).await?;
+    // A new node counts a replica as down until its gossip arrives. That would be a second fault.
+    sleep(ANNOUNCED_AFTER).await;
     let outcome = disturb(testbed, &mut clients, replicas).await;
     for host in &testbed.hosts {
         host.set_room(Room::Ample);
