@@ -4,6 +4,7 @@
 //! only stopped. With this option a node leaves the cluster whenever it stops, and joins again as a
 //! new node. A node that cannot leave stops normally and remains a member.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -22,6 +23,9 @@ const PAUSE: Duration = Duration::from_millis(200);
 
 /// The timeout for proposing that this node leaves.
 const PROPOSE_WAIT: Duration = Duration::from_secs(10);
+
+/// How long a join that is under way may take to finish.
+const JOIN_WAIT: Duration = Duration::from_secs(15);
 
 /// The timeout for cancelling the decommission. It is short because the node is about to stop.
 const STAY_WAIT: Duration = Duration::from_secs(2);
@@ -51,9 +55,7 @@ impl Departure {
     /// failure.
     async fn execute(&self) -> bool {
         let me = self.cluster.me();
-        let snapshot = self.cluster.snapshot();
-        let member = snapshot.as_ref().and_then(|snapshot| snapshot.member(me));
-        let Some(address) = member.map(|member| member.internode.ip()) else { return false };
+        let Some(address) = self.finish_joining().await else { return false };
         tracing::info!(
             limit = ?self.limit,
             "streaming all rows to other nodes to leave the cluster (node.leave_on_stop); a \
@@ -69,6 +71,26 @@ impl Departure {
             tracing::info!(%error, "could not cancel the decommission: this node is still leaving");
         }
         false
+    }
+
+    /// Returns this node's address once it is a member. A join that it has proposed could otherwise
+    /// be chosen after its exit, and leave a member that is down for good.
+    async fn finish_joining(&self) -> Option<IpAddr> {
+        let deadline = self.clock.now() + JOIN_WAIT.min(self.limit);
+        loop {
+            // A node without metadata has not proposed to join.
+            if let Some(member) = self.cluster.snapshot()?.member(self.cluster.me()) {
+                return Some(member.internode.ip());
+            }
+            if self.clock.now() >= deadline {
+                tracing::warn!(
+                    "stopping before the join has finished: if `starling status` lists this node, \
+                     run `starling remove` for it"
+                );
+                return None;
+            }
+            sleep(PAUSE).await;
+        }
     }
 
     async fn leave(&self) -> Result<(), String> {

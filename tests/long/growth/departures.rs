@@ -1,12 +1,13 @@
 //! A node that stops or leaves answers every write that it has accepted, so no driver repeats one.
+//! With `node.leave_on_stop`, it also leaves if it was still joining.
 
 use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Result, anyhow, ensure};
-use harness::cluster::READY_LIMIT;
+use harness::cluster::{MOVED_WITHIN, READY_LIMIT};
 use harness::python::{self, Python};
-use harness::{Cluster, admin, log, place, wait};
+use harness::{Cluster, Node, admin, log, place, wait};
 use serde_json::json;
 
 /// Waits until a node has executed some of the client's writes.
@@ -51,5 +52,27 @@ fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Resu
         changed.and(found)
     })?;
     ensure!(found["duplicates"] == json!([]) && found["failed"] == 0, "{found}");
+    cluster.finish()
+}
+
+/// As when a service is scaled down right after it was scaled up.
+#[test]
+fn a_node_that_is_stopped_during_its_join_leaves_no_member_behind() -> Result<()> {
+    let builder = Cluster::builder("brief-member").nodes(4).set_on(3, "node.leave_on_stop=2min");
+    let builder = builder.set("moves.settle=200ms").listed(log::PEER_LOSS);
+    let mut cluster = builder.listed(&["this node was paused"]).start_first(3)?;
+    cluster.define_app(3, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    // The join waits for a majority of the seeds.
+    cluster.nodes()[1..3].iter().try_for_each(Node::pause)?;
+    cluster.node(3).start()?;
+    wait::until("the metadata", READY_LIMIT, || {
+        Ok(cluster.nodes()[3].log()?.contains("installed new cluster metadata").then_some(()))
+    })?;
+    cluster.node(3).signal("TERM")?;
+    cluster.nodes()[1..3].iter().try_for_each(Node::resume)?;
+    ensure!(cluster.node(3).wait_end(MOVED_WITHIN)?.success());
+    let output = cluster.node(3).log()?;
+    ensure!(output.contains("streaming all rows to other nodes to leave"), "{output}");
+    cluster.wait_settled(3)?;
     cluster.finish()
 }
