@@ -155,6 +155,7 @@ impl Membership {
         let mut listens_since = self.clock.now();
         let mut all_answered_at = None;
         let mut looked_at = None;
+        let mut member_since = None;
         let mut is_accepted = false;
         let mut predecessor = Predecessor::at_start(&self.cluster);
         let (mut reported, mut was_ready) = (Vec::new(), false);
@@ -195,7 +196,9 @@ impl Membership {
                 phase = Phase::Listening { silent };
             }
             if phase == Phase::Member {
-                Box::pin(self.follow_replacement(&mut predecessor)).await;
+                let membership = now.saturating_duration_since(*member_since.get_or_insert(now));
+                let starting_for = (!was_ready).then_some(membership);
+                Box::pin(self.follow_replacement(&mut predecessor, starting_for)).await;
                 self.ask_for_share(&mut asked_at).await;
                 is_weighed = is_weighed || self.ask_for_weight().await;
                 is_accepted = is_accepted || self.forget_lone_writes().await;
@@ -485,19 +488,25 @@ impl Membership {
         confirmed.is_ok()
     }
 
-    /// Checks the age of rows that release 0.1.4 has left, before a new store id is registered for
-    /// them. No peer has a place of that release, so only the bound of the old id tells their age.
-    /// Returns `false` until a peer has responded.
+    /// Checks the age of the rows before a new store id is registered for them. The id of a refused
+    /// copy would otherwise count as a second lost change log, which ends the consumers' positions.
+    ///
+    /// No peer has a place of release 0.1.4, so only the bound of the old id tells the age of its
+    /// rows. For those, this returns `false` until a peer has responded.
     async fn check_retired(&self) -> bool {
         let identity = self.commits.store_identity();
         let runs = self.commits.runs();
-        let retired = identity.retired().filter(|_| runs.follows_unlisted() && runs.has_history());
+        let retired = identity.retired().filter(|_| runs.has_history());
         let Some((retired, snapshot)) = retired.zip(self.cluster.snapshot()) else { return true };
         if snapshot.member(identity.host).is_some_and(|entry| entry.store == identity.store) {
             return true;
         }
         let others = snapshot.value.members.iter().filter(|member| member.host != identity.host);
         let answers = join_all(others.map(|peer| self.lost_time(peer, retired))).await;
+        if !runs.follows_unlisted() {
+            // The handshakes have presented the peers' places.
+            return true;
+        }
         let Some(lost) = answers.iter().copied().flatten().max() else {
             // A reform that names this store has given up on the peers.
             return answers.is_empty() || snapshot.value.acceptors.now().contains(identity.store);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use harness::changes::Consumer;
 use harness::cluster::{Builder, READY_LIMIT, settle};
 use harness::commands::{starling, succeed};
 use harness::{Cluster, Consistency, Node, admin, log};
@@ -187,6 +188,37 @@ fn a_short_wait_refuses_only_a_copy_with_rows_of_its_table() -> Result<()> {
     start(&mut cluster)?;
     assert_eq!(keys(cluster.node(2), Consistency::All)?, ["2"]);
     assert_eq!(client.rows_at("SELECT k FROM one.orders", Consistency::One)?.shown()?.len(), 20);
+    cluster.finish()
+}
+
+#[test]
+fn a_change_position_survives_a_marked_copy_that_is_refused_first() -> Result<()> {
+    let short = format!("{TABLE} AND gc_grace_seconds = 10");
+    let logged = "CREATE TABLE app.logged (k int PRIMARY KEY) WITH cdc = true";
+    let builder = builder("rollback-marked").seeds(1).with_test_clock().set("gc.age_min=1s");
+    let mut cluster = builder.start_app(&[&short, logged])?;
+    let mut client = cluster.node(0).client()?;
+    let mut consumer = Consumer::new("logged", "k").start(&mut client)?;
+    client.run_at("INSERT INTO app.t (k) VALUES (1)", Consistency::All)?;
+    cluster.node(2).stop()?;
+    cluster.node(2).back_up()?;
+    start(&mut cluster)?;
+    client.run_at("DELETE FROM app.t WHERE k = 1", Consistency::All)?;
+    cluster.skip_gc_ages(GC_AGE)?;
+    settle("the purge", || {
+        ensure!(cluster.total("starling_purged_rows_total")? >= 3);
+        Ok(())
+    })?;
+    client.run_at("INSERT INTO app.logged (k) VALUES (7)", Consistency::All)?;
+
+    let node = cluster.node(2);
+    node.kill()?;
+    node.go_back()?;
+    declare(node, &[])?;
+    expect_refusal(node)?;
+    declare(node, &["--drop-old-rows"])?;
+    start(&mut cluster)?;
+    consumer.expect(&mut client, &["upsert | 7"])?;
     cluster.finish()
 }
 

@@ -26,6 +26,11 @@ use crate::register::Proposed;
 /// How long no member must have reached a node before it is replaced. A restart takes less.
 const DOWNTIME_MIN: Duration = Duration::from_secs(30);
 
+/// How long a starting node withholds its readiness while its name is not recorded. The limit keeps
+/// a member that is down, or a lost majority of the seeds, from blocking it.
+const NAME_WAIT: Duration = Duration::from_secs(10);
+
+const RECORDING_NAME: &str = "recording this node's name";
 const STREAMING: &str = "streaming the rows of the member that this node replaces";
 
 /// The settings of a replacement.
@@ -82,10 +87,27 @@ impl Membership {
     }
 
     /// Takes the next step of a replacement, and publishes why this member is not ready.
-    pub(super) async fn follow_replacement(&self, unrecorded: &mut Predecessor) {
+    /// `starting_for` is `None` once the node is ready.
+    pub(super) async fn follow_replacement(
+        &self,
+        unrecorded: &mut Predecessor,
+        starting_for: Option<Duration>,
+    ) {
         let Some(snapshot) = self.cluster.snapshot() else { return };
         let value = &snapshot.value;
-        self.record_name(value).await;
+        let has_name = self.record_name(value).await;
+        // A rollout may take the disk as soon as the node is ready. Its successor needs the name.
+        let needs_name = !has_name
+            && self.replacement.mode != OnEmptyDisk::Join
+            && !self.has_earlier_release(value);
+        let awaits_name = needs_name && starting_for.is_some_and(|time| time < NAME_WAIT);
+        let has_waited = self.cluster.replacement_wait().as_deref() == Some(RECORDING_NAME);
+        if needs_name && has_waited && !awaits_name {
+            tracing::warn!(
+                "this node's name is not recorded yet (node.on_empty_disk): until it is, a \
+                 successor with an empty disk waits for `starling remove`"
+            );
+        }
         let reason = if let Some(old) = value.predecessor_of(self.cluster.me()) {
             *unrecorded = Predecessor::Absent;
             self.follow_recorded(value, old).await
@@ -95,25 +117,36 @@ impl Membership {
         } else {
             self.follow_unrecorded(value, unrecorded).await
         };
+        let reason = reason.or_else(|| awaits_name.then(|| RECORDING_NAME.to_owned()));
         if let Some(news) = reason.as_ref().filter(|_| reason != self.cluster.replacement_wait()) {
             tracing::info!("not ready: {news}");
         }
         self.cluster.set_replacement_wait(reason);
     }
 
-    /// A node with `join` records no name, so that its cluster can return to an earlier release.
-    async fn record_name(&self, value: &ClusterMetadata) {
+    /// Returns whether the metadata is current. A node with `join` records no name, so that its
+    /// cluster can return to an earlier release.
+    async fn record_name(&self, value: &ClusterMetadata) -> bool {
         let me = self.cluster.me();
         let name =
             self.replacement.name.clone().filter(|_| self.replacement.mode != OnEmptyDisk::Join);
-        if value.name_of(me) != name.as_deref()
-            && value.is_formed()
+        if value.name_of(me) == name.as_deref() {
+            return true;
+        }
+        let is_updated = value.is_formed()
             && (value.needs_replacements_format()
                 || self.cluster.member_without(value, Feature::Replacements).is_none())
-            && self.propose_step(ReplacementChange::SetName(me, name)).await
-        {
+            && self.propose_step(ReplacementChange::SetName(me, name)).await;
+        if is_updated {
             tracing::info!("updated this node's name in the metadata (node.on_empty_disk)");
         }
+        is_updated
+    }
+
+    /// Whether a member is known to run a release that cannot read names.
+    fn has_earlier_release(&self, value: &ClusterMetadata) -> bool {
+        let mut members = value.members.iter();
+        members.any(|it| self.cluster.supports(it.host, Feature::Replacements) == Some(false))
     }
 
     async fn propose_step(&self, step: ReplacementChange) -> bool {

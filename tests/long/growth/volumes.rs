@@ -10,6 +10,8 @@ use harness::{Cluster, log, wait};
 use super::ENDS_WITHIN;
 use super::application::{Application, DEFINITIONS};
 
+const UNRECORDED: &str = "name is not recorded yet";
+
 /// Starts three named nodes. The fourth only reserves an address.
 fn start(test: &str, mode: &str) -> Result<Cluster> {
     let mut builder = Cluster::builder(test)
@@ -19,17 +21,12 @@ fn start(test: &str, mode: &str) -> Result<Cluster> {
         .set("moves.settle=200ms")
         .set("testing.replace_after_s=2")
         .listed(log::PEER_LOSS)
-        .listed(&["writes at ONE"]);
+        .listed(&["writes at ONE", UNRECORDED]);
     for node in 0..3 {
         builder = builder.set_on(node, &format!("node.name=db-{node}"));
     }
     let cluster = builder.start_first(3)?;
     cluster.define(DEFINITIONS)?;
-    for node in cluster.running().filter(|_| mode != "join") {
-        wait::until("the name to be recorded", MOVED_WITHIN, || {
-            Ok(node.log()?.contains("name in the metadata").then_some(()))
-        })?;
-    }
     Ok(cluster)
 }
 
@@ -62,6 +59,42 @@ fn wait_replaced(cluster: &mut Cluster, node: usize) -> Result<()> {
     stores.sort();
     assert_eq!(status(address)?.acceptors, stores);
     Ok(())
+}
+
+#[test]
+fn a_new_node_records_its_name_before_it_is_ready() -> Result<()> {
+    // In about every second formation, a proposal precedes the gossip of some member.
+    for _ in 0..8 {
+        let cluster = start("volume-names", "replace")?;
+        for node in cluster.running() {
+            let log = wait::until("the readiness", MOVED_WITHIN, || {
+                Ok(node.log()?.split_once("ready: clients").map(|(before, _)| before.to_owned()))
+            })?;
+            ensure!(log.contains("name in the metadata"), log);
+        }
+        cluster.finish()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_node_that_is_ready_without_a_recorded_name_warns() -> Result<()> {
+    let mut cluster = start("volume-unrecorded", "join")?;
+    for node in 0..3 {
+        cluster.node(node).stop()?;
+    }
+    // The restarted nodes cannot know whether the third one can read names.
+    cluster.node(0).set("node.on_empty_disk=replace");
+    cluster.node(0).start()?;
+    cluster.node(1).start()?;
+    cluster.node(0).wait_ready(MOVED_WITHIN)?;
+    assert_eq!(cluster.node(0).log()?.matches(UNRECORDED).count(), 1);
+
+    cluster.node(2).start()?;
+    wait::until("the name to be recorded", MOVED_WITHIN, || {
+        Ok(cluster.node(0).log()?.contains("name in the metadata").then_some(()))
+    })?;
+    cluster.finish()
 }
 
 #[test]
