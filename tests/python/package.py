@@ -74,6 +74,17 @@ class Rows(unittest.TestCase):
             self.assertEqual((carts.versions("a"), list(carts.find(who="a"))), ([], []))
             self.assertEqual(carts.change("a", lambda c: c.items.add("egg")), carts.get("a"))
 
+    def test_an_emptied_causal_set_keeps_its_row(self):
+        for mode, causal in [*((mode, False) for mode in MODES), ("merge", True)]:
+            carts = db.table(create(mode=mode), items=CausalSet).using(causal=causal)
+            carts.change("a", lambda c: c.items.add("tea"))
+            carts.update("b", items={"tea", "jam"}, note="stays")
+            for key, items, note in ("a", set(), None), ("b", {"jam"}, "stays"):
+                carts.change(key, lambda c: c.items.remove("tea"))
+                self.assertEqual((carts.get(key).items, carts.get(key).note), (items, note))
+                carts.delete(key)
+                self.assertIsNone(carts.get(key))
+
     def test_threads_lose_no_item(self):
         for mode in MODES:
             carts = db.table(create(mode=mode), tags=starling.union)

@@ -73,6 +73,11 @@ class Edit:
                     self._assign(out, column)
         return out
 
+    def deletes_counts(self) -> bool:
+        """Returns whether a `CausalSet` has lost a key, as it does in a merge table."""
+        sets = [c for c in self.columns if isinstance(self.old[c], CausalSet)]
+        return any(self._cells(c, self.old) - self._cells(c, self.row) for c in sets)
+
     def missing_from(self, row: Row) -> list[str]:
         """Returns the columns in which `row` lacks a cell that the edit has created."""
         created = {c: self._cells(c, self.row) - self._cells(c, self.old) for c in self.columns}

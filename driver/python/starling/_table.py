@@ -222,7 +222,9 @@ class Table:
             return write.insert(edit, schema.writable)
         changes = edit.assignments(columns if is_version else assigned | self._disputed(edit, seen))
         if changes.terms:
-            write.update(edit, changes)
+            # An emptied CausalSet keeps its row in all modes. Without counts, that needs a marker.
+            keeps_row = edit.deletes_counts() and self._ttl is None and not schema.is_static
+            write.update(edit, changes, renews_marker=keeps_row)
         elif not (seen.versions or schema.is_static or (self._is_sloppy and not seen.context)):
             write.insert(edit, [])
 

@@ -55,7 +55,9 @@ class Write:
         clause, cells = changes.clause(self._schema.types)
         cql = f"UPDATE {self._schema.name} {self._using} {clause} {where(self._key)}"
         values = [*self._options, *cells, *self._key.values()]
-        if renews_marker:
+        if renews_marker and self._history:  # A batch cannot return a context.
+            self.insert(edit, [])
+        elif renews_marker:
             marker = self._insertion({}, self._using, self._options)
             cql = f"BEGIN UNLOGGED BATCH {cql}; {marker.cql}; APPLY BATCH"
             values += marker.values
