@@ -141,6 +141,16 @@ pub struct ImportArgs {
     access: AccessArgs,
 }
 
+impl ImportArgs {
+    fn ttl_guess(&self) -> TtlGuess {
+        match self {
+            Self { guess_ttl: true, .. } => TtlGuess::Expire,
+            Self { keep_rows: true, .. } => TtlGuess::Keep,
+            _ => TtlGuess::NewRows,
+        }
+    }
+}
+
 /// Runs `starling import`.
 pub fn import(args: &ImportArgs) -> Exit {
     let runtime = Runtime::new().map_err(ImportError::from);
@@ -181,7 +191,7 @@ async fn run(args: &ImportArgs) -> Result<(), ImportError> {
     };
     import.source.require_murmur3().await?;
     if args.dry_run {
-        data(&harmless_lines(&plan.report(args.mirror)))?;
+        data(&harmless_lines(&plan.report(args.mirror, args.ttl_guess())))?;
     } else if args.verify {
         import.verify(&plan).await?;
     } else {
@@ -326,12 +336,7 @@ impl Import<'_> {
             ImportArgs { verify: true, .. } => Purpose::Verify,
             _ => Purpose::Copy,
         };
-        let ttl_guess = match self.args {
-            ImportArgs { guess_ttl: true, .. } => TtlGuess::Expire,
-            ImportArgs { keep_rows: true, .. } => TtlGuess::Keep,
-            _ => TtlGuess::NewRows,
-        };
-        Ok(Layout::all(table, &target, purpose, ttl_guess))
+        Ok(Layout::all(table, &target, purpose, self.args.ttl_guess()))
     }
 
     async fn readers<'a>(

@@ -141,6 +141,15 @@ fn the_ttl_of_a_value_ends_an_existing_row_only_on_request() -> Result<()> {
         importer.succeed(&format!("--table app.t --into app.{mode}_{name} --conflict {mode}"))?;
     }
     client.run("UPDATE app.t USING TTL 900 SET v = 1 WHERE k IN (1, 2)")?;
+    let dry_run = |options: &str| {
+        let command = format!("--table app.t --dry-run --into {options}");
+        importer.exit_with(0, &command).map(|ran| ran.stdout)
+    };
+    ensure_says(&dry_run("app.fresh")?, "rows:\n  a new row expires with its values")?;
+    ensure_says(&dry_run("app.fresh --guess-ttl")?, "even a permanent row expires")?;
+    ensure_says(&dry_run("app.fresh --keep-rows")?, "Depending on the rows:\n  none")?;
+    ensure_says(&dry_run("app.merge_again")?, "app.merge_again: the import undoes the writes")?;
+    ensure_says(&dry_run("app.lww_again")?, "app.lww_again: the import overwrites older values")?;
     ensure_says(&importer.succeed("--table app.t --into app.fresh")?, "with --keep-rows")?;
     // Each import begins with a pause, so they run at once.
     std::thread::scope(|scope| {

@@ -35,6 +35,7 @@ use self::planner::Planner;
 use self::script::Script;
 pub(super) use self::size::Size;
 use self::table::Table;
+use super::marker::TtlGuess;
 
 /// The options of `starling import` that concern the schema.
 #[derive(Debug, Clone, Args)]
@@ -122,7 +123,7 @@ pub(super) async fn plan(
 
 impl Plan {
     /// Returns the output of `--dry-run`.
-    pub(super) fn report(&self, is_mirror: bool) -> String {
+    pub(super) fn report(&self, is_mirror: bool, ttl_guess: TtlGuess) -> String {
         let mirrored = self.tables.iter().filter(|table| is_mirror && table.exists);
         let deletion = |table: &TableCopy| {
             format!(
@@ -139,6 +140,7 @@ impl Plan {
             ("Statements to run", [self.script.statements(), self.views.statements()].concat()),
             ("Rows to copy", rows.chain(total).collect()),
             ("Left out or changed", [deletions, self.warnings(), self.risks.clone()].concat()),
+            ("Depending on the rows", self.possible_losses(is_mirror, ttl_guess)),
         ];
         let section = |(title, mut lines): (&str, Vec<String>)| {
             if lines.is_empty() {
@@ -147,6 +149,25 @@ impl Plan {
             format!("{title}:\n  {}\n", lines.join("\n  "))
         };
         harmless_lines(&sections.map(section).join("\n")).into_owned()
+    }
+
+    /// Returns the losses that only the rows can confirm. A dry run reads no rows.
+    fn possible_losses(&self, is_mirror: bool, ttl_guess: TtlGuess) -> Vec<String> {
+        let overwritten = self.tables.iter().filter(|table| table.exists && !is_mirror);
+        let overwrite = |table: &TableCopy| {
+            let undone = match table.mode {
+                ConflictMode::Lww => "overwrites older values, and can undo changes of lists",
+                _ => "undoes the writes and deletes that only the target has received",
+            };
+            format!("table {}: the import {undone}", table.target)
+        };
+        let expiry = match ttl_guess {
+            _ if self.tables.iter().all(|table| table.is_compact) => None,
+            TtlGuess::NewRows => Some("a new row expires with its values; --keep-rows prevents it"),
+            TtlGuess::Expire => Some("even a permanent row expires with its values (--guess-ttl)"),
+            TtlGuess::Keep => None,
+        };
+        overwritten.map(overwrite).chain(expiry.map(str::to_owned)).collect()
     }
 
     /// Returns a line for everything that is left out or changed.
