@@ -213,7 +213,7 @@ fn bench(starling: &str, host: &str, workload: &str, more: &[&str]) -> Result<Co
 fn bench_each(starling: &str, host: &str, workloads: &[&str], more: &[&str]) -> Result<Vec<Cost>> {
     let in_flight = match workloads {
         _ if workloads.contains(&"scan") => SCANS_IN_FLIGHT,
-        ["read-in" | "slice" | "batch" | "merge-batch"] => MANY_ROWS_IN_FLIGHT,
+        ["read-in" | "slice" | "batch" | "merge-batch", ..] => MANY_ROWS_IN_FLIGHT,
         _ => IN_FLIGHT,
     };
     let json = tempfile::NamedTempFile::new()?;

@@ -163,6 +163,7 @@ fn run(args: &BenchArgs) -> Result<String, BenchError> {
         keys: args.keys.get(),
         value_bytes: args.value_bytes as usize,
         in_flight: args.in_flight.get(),
+        next_seed: 0.into(),
     });
     note(&format!("filling {} rows", args.keys));
     let filled = runtime.block_on(load.fill(&args.workload));

@@ -4,21 +4,26 @@
 //! in the operating system's page cache, so this measures CPU time and not the disk.
 
 use anyhow::Result;
+use harness::cluster::Builder;
 
 use super::{Costs, ROUNDS, bench_each, builder, host};
 
 /// The workloads, and the names under which they are recorded.
-const WORKLOADS: [(&str, &str); 3] =
+pub(super) const WORKLOADS: [(&str, &str); 3] =
     [("read", "uncached read"), ("partition", "uncached partition"), ("write", "uncached write")];
 
 /// Each of the two tables has 100 MB of values on every node.
-const ROWS: [&str; 2] = ["--keys", "500000"];
+pub(super) const ROWS: [&str; 2] = ["--keys", "500000"];
+
+/// Three nodes whose caches hold a small part of [`ROWS`].
+pub(super) fn small_caches(program: &str) -> Builder {
+    builder(program).set("store.cache_bytes=32MiB").set("store.memtable_bytes=8MiB")
+}
 
 /// Runs the rounds, and adds their costs.
 pub(super) fn measure(starling: &str, costs: &mut Costs) -> Result<()> {
     eprintln!("{ROUNDS} rounds on a data set larger than the cache");
-    let builder = builder(starling).set("store.cache_bytes=32MiB");
-    let cluster = builder.set("store.memtable_bytes=8MiB").start()?;
+    let cluster = small_caches(starling).start()?;
     // One command runs all rounds, because each command fills the tables again.
     let (workloads, names): (Vec<_>, Vec<_>) = WORKLOADS.repeat(ROUNDS).into_iter().unzip();
     let measured = bench_each(starling, &host(&cluster), &workloads, &ROWS)?;

@@ -39,6 +39,9 @@ pub(super) struct Load {
     pub(super) keys: u32,
     pub(super) value_bytes: usize,
     pub(super) in_flight: u16,
+    /// Each worker has a new seed. Otherwise a workload would find the keys of the previous one in
+    /// the nodes' caches.
+    pub(super) next_seed: AtomicU64,
 }
 
 /// The results of a workload's operations.
@@ -113,9 +116,10 @@ impl Load {
             next: AtomicU64::new(0),
         });
         let mut workers = JoinSet::new();
-        for number in 0..in_flight {
+        for _ in 0..in_flight {
+            let seed = self.next_seed.fetch_add(1, Ordering::Relaxed);
             let shared = Arc::clone(&shared);
-            workers.spawn(async move { shared.work(number).await });
+            workers.spawn(async move { shared.work(seed).await });
         }
         let mut all = Done::default();
         while let Some(Ok(done)) = workers.join_next().await {
@@ -130,8 +134,8 @@ impl Load {
 }
 
 impl Shared {
-    async fn work(&self, worker: u16) -> Done {
-        let mut random = Rng::with_seed(worker.into());
+    async fn work(&self, seed: u64) -> Done {
+        let mut random = Rng::with_seed(seed);
         let mut done = Done::default();
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
