@@ -31,6 +31,8 @@ WITHOUT_FAULTS := --release --locked --workspace --no-default-features $(PROGRAM
 BENCH := cargo bench --config .cargo/quick.toml --profile release --locked --workspace --bench
 # Runs tests on real processes.
 PROCESSES := cargo nextest run $(QUICK) --test cluster --test long
+# These tests take a quarter of the CPU time of all short ones, so they run with the long ones.
+COSTLY := test(/^(losses|released::(stored|erased)|indexes::filtering|store::index::vector_cache)::/)
 PROOF := $(PROCESSES) --profile prove --no-capture --run-ignored all
 
 export PATH := $(or $(CARGO_HOME),$(HOME)/.cargo)/bin:$(PATH)
@@ -63,9 +65,11 @@ playground: ## builds Starling, and starts three nodes and a shell (the default)
 test: test-build ## runs the short tests
 	@tests/stage format cargo fmt --all --check
 	@runnable=$$(tests/runnable); \
-	    tests/stage 'quick tests' cargo nextest run $(QUICK) --tests --profile quick -E "$$runnable"
+	    tests/stage 'quick tests' cargo nextest run $(QUICK) --tests --profile quick \
+	        -E "$$runnable"' and not $(COSTLY)'
 	@echo 'Left to `make test-long`: the lints, the doc tests, the tests under load and faults, those'
-	@echo 'with Docker, a browser or earlier releases, most simulation seeds, and the planted bugs.'
+	@echo 'with Docker, a browser or earlier releases, the costliest models, most simulation seeds,'
+	@echo 'and the planted bugs.'
 
 # Tests on real processes often wait, so other checks use the idle time. Those of `timing` run alone.
 test-long: deps test-build ## runs the lints and the long tests; needs root
@@ -77,7 +81,8 @@ test-long: deps test-build ## runs the lints and the long tests; needs root
 .PHONY: long-processes long-simulation long-lint
 # With `+`, make does not hold back the output.
 long-processes:
-	+@tests/stage 'long tests' cargo nextest run $(QUICK) --test long --profile long -E "$$RUNNABLE"
+	+@tests/stage 'long tests' cargo nextest run $(QUICK) --tests --profile long \
+	    -E "$$RUNNABLE"' and (binary(=long) or $(COSTLY))'
 
 long-simulation:
 	@tests/stage 'simulation, in idle time' nice -n 19 cargo nextest run $(QUICK) --test sim --profile seeds
