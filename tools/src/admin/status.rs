@@ -63,7 +63,7 @@ fn wide_text(status: &Status) -> String {
 fn narrow_text(status: &Status, width: usize) -> String {
     let mut members = members_by_rack(status, has_data(status));
     if has_data(status) && members.lines().any(|line| line.chars().count() > width) {
-        members = members_by_rack(status, false) + "`--wide` adds the shares of the data\n";
+        members = format!("{}\n{}", members_by_rack(status, false), data_shares(status));
     }
     format!("{}\n{members}", head(status, width, releases(status)))
 }
@@ -221,6 +221,16 @@ fn members_by_rack(status: &Status, shows_data: bool) -> String {
     text
 }
 
+/// Lists the shares of the data by themselves, for a terminal without room for their column.
+fn data_shares(status: &Status) -> String {
+    let mut table = Table::new(["address", "data"]);
+    for member in &status.members {
+        table.line([member.address.as_str(), &data_share(member).unwrap_or_default()]);
+    }
+    table.align_right(1);
+    table.text()
+}
+
 /// Formats how far a member's clock is ahead, in milliseconds.
 fn skew(status: &Status, member: &MemberStatus) -> String {
     // Round to one decimal. Adding 0.0 turns a negative zero into a positive one.
@@ -298,13 +308,15 @@ release  unknown on 127.0.0.2:7000
     }
 
     #[test]
-    fn a_terminal_gets_the_share_of_the_data_last_if_it_fits() {
+    fn a_terminal_gets_the_share_of_the_data_as_the_last_column_or_below() {
         let mut status: Status = serde_json::from_str(ANSWER).unwrap();
         for member in &mut status.members {
             member.data_share = Some(0.5);
         }
         assert!(narrow_text(&status, 100).ends_with("| 50.0%\n"));
-        assert!(narrow_text(&status, 70).contains("| h2\n`--wide`"));
+        let narrow = narrow_text(&status, 70);
+        assert!(narrow.contains("| h2\n\n address "), "{narrow}");
+        assert!(narrow.ends_with(" 127.0.0.1:7000 | 50.0%\n 127.0.0.2:7000 | 50.0%\n"), "{narrow}");
     }
 
     #[test]
