@@ -4,7 +4,7 @@
 //! The single-node test checks one disk's durability, because no other replica exists.
 //! `POWER_CUTS` raises the number of cuts in both tests, as `make prove-power` does.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail};
 use harness::ledger::Ledger;
 use harness::{Cluster, Tear, TestRng, log, wait};
 
@@ -15,6 +15,9 @@ use crate::writers::Writers;
 const CUTS: usize = 5;
 /// Cuts per cluster. All data is then read back, and a fresh cluster keeps the data small.
 const CUTS_A_CLUSTER: usize = 25;
+
+/// How many clusters may be cut before the planted bug must have lost a write.
+const CLUSTERS_WITH_BUG_MAX: usize = 6;
 /// Maximum number of acknowledged writes between two cuts.
 const WRITES_MAX: usize = 2_000;
 
@@ -71,6 +74,16 @@ fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
 /// Shows that the two tests above can detect a durability bug.
 #[test]
 fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Result<()> {
+    // A cut loses a write only between its acknowledgement and its sync, so a few cuts can all miss.
+    for _ in 0..CLUSTERS_WITH_BUG_MAX {
+        if loses_writes_with_planted_bug()? {
+            return Ok(());
+        }
+    }
+    bail!("the planted bug was not seen")
+}
+
+fn loses_writes_with_planted_bug() -> Result<bool> {
     let mut chance = TestRng::new("the moments of the cuts");
     let builder = Cluster::builder("power-bug")
         .shipped_timeouts()
@@ -89,8 +102,8 @@ fn a_node_that_acknowledges_before_it_syncs_is_found_out_by_power_cuts() -> Resu
     })?;
     let lost = wrong(&cluster.nodes()[0], &promises)?;
     eprintln!("{} losses, such as {:?}", lost.len(), lost.first());
-    ensure!(!lost.is_empty(), "the planted bug was not seen");
-    cluster.finish()
+    cluster.finish()?;
+    Ok(!lost.is_empty())
 }
 
 /// Spreads `cuts` over successive clusters. `run` returns its number of acknowledged writes.

@@ -284,7 +284,9 @@ impl<'a> Operator<'a> {
         let status = cluster.node(leaver).wait_end(2 * MOVED_WITHIN)?;
         ensure!(status.success(), "the node that has left ended with {status}");
         cluster.node(leaver).empty()?;
-        cluster.wait_settled(self.members.len())
+        cluster.wait_settled(self.members.len())?;
+        // If the node has left ahead of a member that was down, its log counts as lost.
+        self.pass_lost_log(cluster)
     }
 }
 
