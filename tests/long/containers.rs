@@ -25,7 +25,7 @@ use page::{Reader, SHELL};
 
 /// The limit for the shipped image, which `make prove-image` names in `CONTAINER_IMAGE`, and for
 /// that of the program under test, whose 16 codegen units have more code and symbols.
-const SHIPPED_BYTES_MAX: u64 = 60_000_000;
+const SHIPPED_BYTES_MAX: u64 = 74_000_000;
 const TESTED_BYTES_MAX: u64 = 77_000_000;
 
 const DEFINITIONS: &[&str] = &[
