@@ -195,10 +195,12 @@ impl Membership {
             if phase == Phase::Member && is_new && !has_listened && silent > 0 {
                 phase = Phase::Listening { silent };
             }
+            let mut needs_name = false;
             if phase == Phase::Member {
                 let membership = now.saturating_duration_since(*member_since.get_or_insert(now));
                 let starting_for = (!was_ready).then_some(membership);
-                Box::pin(self.follow_replacement(&mut predecessor, starting_for)).await;
+                needs_name =
+                    Box::pin(self.follow_replacement(&mut predecessor, starting_for)).await;
                 self.ask_for_share(&mut asked_at).await;
                 is_weighed = is_weighed || self.ask_for_weight().await;
                 is_accepted = is_accepted || self.forget_lone_writes().await;
@@ -216,6 +218,12 @@ impl Membership {
                 && !self.fence.is_up()
                 && self.cluster.replacement_wait().is_none();
             if is_ready && !was_ready {
+                if needs_name {
+                    tracing::warn!(
+                        "this node's name is not recorded yet (node.on_empty_disk): until it is, \
+                         a successor with an empty disk waits for `starling remove`"
+                    );
+                }
                 tracing::info!("ready: clients connect to {}", self.address.cql);
             }
             was_ready = is_ready;

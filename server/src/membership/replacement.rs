@@ -30,7 +30,6 @@ const DOWNTIME_MIN: Duration = Duration::from_secs(30);
 /// a member that is down, or a lost majority of the seeds, from blocking it.
 const NAME_WAIT: Duration = Duration::from_secs(10);
 
-const RECORDING_NAME: &str = "recording this node's name";
 const STREAMING: &str = "streaming the rows of the member that this node replaces";
 
 /// The settings of a replacement.
@@ -87,13 +86,13 @@ impl Membership {
     }
 
     /// Takes the next step of a replacement, and publishes why this member is not ready.
-    /// `starting_for` is `None` once the node is ready.
+    /// `starting_for` is `None` once the node is ready. Returns whether its name is still missing.
     pub(super) async fn follow_replacement(
         &self,
         unrecorded: &mut Predecessor,
         starting_for: Option<Duration>,
-    ) {
-        let Some(snapshot) = self.cluster.snapshot() else { return };
+    ) -> bool {
+        let Some(snapshot) = self.cluster.snapshot() else { return false };
         let value = &snapshot.value;
         let has_name = self.record_name(value).await;
         // A rollout may take the disk as soon as the node is ready. Its successor needs the name.
@@ -101,13 +100,6 @@ impl Membership {
             && self.replacement.mode != OnEmptyDisk::Join
             && !self.has_earlier_release(value);
         let awaits_name = needs_name && starting_for.is_some_and(|time| time < NAME_WAIT);
-        let has_waited = self.cluster.replacement_wait().as_deref() == Some(RECORDING_NAME);
-        if needs_name && has_waited && !awaits_name {
-            tracing::warn!(
-                "this node's name is not recorded yet (node.on_empty_disk): until it is, a \
-                 successor with an empty disk waits for `starling remove`"
-            );
-        }
         let reason = if let Some(old) = value.predecessor_of(self.cluster.me()) {
             *unrecorded = Predecessor::Absent;
             self.follow_recorded(value, old).await
@@ -117,11 +109,13 @@ impl Membership {
         } else {
             self.follow_unrecorded(value, unrecorded).await
         };
-        let reason = reason.or_else(|| awaits_name.then(|| RECORDING_NAME.to_owned()));
+        let reason =
+            reason.or_else(|| awaits_name.then(|| "recording this node's name".to_owned()));
         if let Some(news) = reason.as_ref().filter(|_| reason != self.cluster.replacement_wait()) {
             tracing::info!("not ready: {news}");
         }
         self.cluster.set_replacement_wait(reason);
+        needs_name
     }
 
     /// Returns whether the metadata is current. A node with `join` records no name, so that its

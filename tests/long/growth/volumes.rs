@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 use harness::admin::{self, status};
 use harness::cluster::{MOVED_WITHIN, settle};
-use harness::{Cluster, log, wait};
+use harness::{Cluster, Node, log, wait};
 
 use super::ENDS_WITHIN;
 use super::application::{Application, DEFINITIONS};
@@ -47,6 +47,13 @@ fn wait_unready(node: IpAddr, reason: &str) -> Result<()> {
     })
 }
 
+/// Waits until a node logs its readiness after the offset `from`, and returns the text between.
+fn log_before_readiness(node: &Node, from: usize) -> Result<String> {
+    wait::until("the readiness", MOVED_WITHIN, || {
+        Ok(node.log()?[from..].split_once("ready: clients").map(|(before, _)| before.to_owned()))
+    })
+}
+
 /// Waits until a node is ready, and checks that it has then replaced a member.
 fn wait_replaced(cluster: &mut Cluster, node: usize) -> Result<()> {
     cluster.node(node).wait_ready(MOVED_WITHIN)?;
@@ -67,9 +74,7 @@ fn a_new_node_records_its_name_before_it_is_ready() -> Result<()> {
     for _ in 0..8 {
         let cluster = start("volume-names", "replace")?;
         for node in cluster.running() {
-            let log = wait::until("the readiness", MOVED_WITHIN, || {
-                Ok(node.log()?.split_once("ready: clients").map(|(before, _)| before.to_owned()))
-            })?;
+            let log = log_before_readiness(node, 0)?;
             ensure!(log.contains("name in the metadata"), log);
         }
         cluster.finish()?;
@@ -83,12 +88,13 @@ fn a_node_that_is_ready_without_a_recorded_name_warns() -> Result<()> {
     for node in 0..3 {
         cluster.node(node).stop()?;
     }
+    let restart_offset = cluster.node(0).log()?.len();
     // The restarted nodes cannot know whether the third one can read names.
     cluster.node(0).set("node.on_empty_disk=replace");
     cluster.node(0).start()?;
     cluster.node(1).start()?;
-    cluster.node(0).wait_ready(MOVED_WITHIN)?;
-    assert_eq!(cluster.node(0).log()?.matches(UNRECORDED).count(), 1);
+    let log = log_before_readiness(cluster.node(0), restart_offset)?;
+    assert_eq!(log.matches(UNRECORDED).count(), 1);
 
     cluster.node(2).start()?;
     wait::until("the name to be recorded", MOVED_WITHIN, || {
