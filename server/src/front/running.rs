@@ -92,7 +92,7 @@ impl Front {
             done = self.execute(work, request) => done,
             error = watch => Err(error),
         };
-        // A read can end before `watch` sees a cancellation that the operator was told of. The
+        // A read can end before `watch` sees a cancellation that has reported success. The
         // statement is no longer listed, so no cancellation can follow this check.
         if stop == Stop::AtOnce && request.is_cancelled() { Err(cancelled()) } else { done }
     }
