@@ -15,7 +15,8 @@ use super::clients::{CartClient, Log, Pause, PythonClient, RustClient, TABLE, jo
 use super::{DEFINITIONS, NODES};
 
 const ACTIONS: [Action; 4] = [Add, Remove, Address, Checkout];
-const SIDES: &[&[usize]] = &[&[0, 1], &[2, 3, 4]];
+/// The first cart that is changed across the partition. The larger side has all its replicas.
+const CUT_OFF: i32 = 32;
 
 #[test]
 fn python_and_rust_lose_no_edit_beside_deletes_and_across_a_partition() -> Result<()> {
@@ -23,8 +24,11 @@ fn python_and_rust_lose_no_edit_beside_deletes_and_across_a_partition() -> Resul
     let builder = Cluster::builder("cart-races").nodes(NODES).behind_proxies();
     let cluster = builder.listed(log::PEER_LOSS).start()?;
     cluster.define(&[DEFINITIONS[0], TABLE])?;
-    let python = &mut PythonClient::start(&package, &cluster, SIDES[1][0])?;
-    let rust = &mut RustClient::connect(&cluster, SIDES[0][0])?;
+    let larger = cluster.replicas_of(&CUT_OFF.to_be_bytes())?;
+    let smaller: Vec<_> = (0..NODES).filter(|node| !larger.contains(node)).collect();
+    let sides: &[&[usize]] = &[&smaller, &larger];
+    let python = &mut PythonClient::start(&package, &cluster, larger[0])?;
+    let rust = &mut RustClient::connect(&cluster, smaller[0])?;
 
     let mut planted = History::filled(-1, python)?;
     rust.skips_present_items = true;
@@ -34,13 +38,13 @@ fn python_and_rust_lose_no_edit_beside_deletes_and_across_a_partition() -> Resul
     ensure!(found.to_string().contains("instead of [true,true,"), "{found}");
 
     let mut carts = (0..64).map(|who| History::filled(who, rust)).collect::<Result<Vec<_>>>()?;
-    let (healthy, parted) = carts.split_at_mut(32);
+    let (healthy, parted) = carts.split_at_mut(CUT_OFF.try_into()?);
     race_all(healthy, rust, python)?;
-    cluster.links().part(SIDES);
-    cluster.wait_parted(SIDES)?;
+    cluster.links().part(sides);
+    cluster.wait_parted(sides)?;
     race_all(parted, rust, python)?;
-    let is_blind = |cart: &History| cart.calls[2..].iter().any(|(_, seen)| seen.is_empty());
-    ensure!(parted.iter().any(is_blind), "each side had a replica of every cart");
+    let (_, seen) = &parted[0].calls[2];
+    ensure!(seen.is_empty(), "the side without a replica has read {seen:?}");
     cluster.links().heal();
     cluster.wait_alive()?;
     for cart in &carts {
