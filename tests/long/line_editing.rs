@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::prompt::{DRAWN, GIVEN, PROMPT, QUIET, SHOP, TAKEN, ask, person, press};
+use harness::prompt::{DRAWN, PROMPT, QUIET, SHOP, TAKEN, ask, person, press};
 use harness::terminal::{CTRL_C, CTRL_D, CTRL_R, RIGHT, UP, plain};
 use harness::{Cluster, Terminal, place, wait};
 
@@ -147,8 +147,7 @@ fn ctrl_c_cancels_the_running_statement_and_not_the_shell() -> Result<()> {
     // Pause the node to keep the statement running.
     place.cluster.nodes()[0].pause()?;
     shell.type_in("SELECT * FROM shop.carts;\r")?;
-    shell.expect(GIVEN)?;
-    shell.read_for(Duration::from_millis(300));
+    shell.expect("Ctrl-C cancels")?;
     shell.type_in(CTRL_C)?;
     shell.expect("interrupted")?;
     shell.expect(DRAWN)?;
@@ -270,7 +269,8 @@ fn the_last_statement_is_edited_elsewhere_and_run() -> Result<()> {
     shell.type_in("\\e\r")?;
     let seen = plain(&shell.expect("(1 row, ")?);
     ensure!(seen.contains("SELECT rpc_port FROM system.local;") && seen.contains("9042"), "{seen}");
-    shell.settle(|_| true)?;
+    shell.expect(TAKEN)?;
+    shell.expect(DRAWN)?;
     leave(shell)?;
     place.cluster.finish()
 }

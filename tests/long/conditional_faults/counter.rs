@@ -93,7 +93,7 @@ impl Counter {
 
     /// Checks that the values were written by all confirmed statements and some unknown ones.
     pub(super) async fn check(&self, session: &Session) -> Result<()> {
-        let last = read(session).await?.context("the last read failed")?;
+        let last = read_after_reconnect(session).await?;
         self.observe(last, self.highest())?;
         let history = self.history.lock();
         let mut applied_unknown = 0;
@@ -155,6 +155,18 @@ async fn read(session: &Session) -> Result<Option<State>> {
         Ok(answer) => state_in(&answer).map(Some),
         Err(error) if error.is_passing() => Ok(None),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Repeats a read until it succeeds. A session may reconnect seconds after the others.
+async fn read_after_reconnect(session: &Session) -> Result<State> {
+    let deadline = wait::now() + super::PROGRESS_LIMIT;
+    loop {
+        if let Some(state) = read(session).await? {
+            return Ok(state);
+        }
+        ensure!(wait::now() < deadline, "the last read kept failing");
+        sleep(ERROR_PAUSE).await;
     }
 }
 

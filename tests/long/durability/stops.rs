@@ -4,10 +4,9 @@
 use std::hash::{BuildHasher, RandomState};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::cluster::settle;
+use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::{Ask, blob_literal, frame_bytes, opcode, query_body};
 use harness::{Cluster, Consistency, log};
 
@@ -108,8 +107,10 @@ fn a_stop_abandons_a_store_that_takes_long_to_open() -> Result<()> {
 fn a_node_that_loses_a_background_job_logs_it_and_exits() -> Result<()> {
     let builder = Cluster::builder("lost-job").nodes(1).seeds(0).set("cluster.nodes_min=1");
     let builder = builder.set("gc.age=10s").set("testing.lose_job=true");
-    let mut cluster = builder.listed(&["background job purge has ended"]).start()?;
-    let status = cluster.node(0).wait_end(Duration::from_secs(20))?;
+    let mut cluster = builder.listed(&["background job purge has ended"]).build()?;
+    // The node may exit before it is ready.
+    cluster.start_all()?;
+    let status = cluster.node(0).wait_end(READY_LIMIT)?;
     ensure!(status.code() == Some(1), "the node ended with {status}");
     ensure!(cluster.nodes()[0].log()?.contains("background job purge has ended"));
     cluster.finish()
