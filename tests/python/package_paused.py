@@ -43,6 +43,14 @@ def add(table, item):
         table.change(key, lambda row: row.items.add(item))
 
 
+# Only the write that follows a node's response to a read goes to that node while it is avoided.
+with connect() as db:
+    router = db._client.connection.router
+    avoided = db.session.cluster.metadata.all_hosts()[0]
+    router._health(avoided).is_avoided = True
+    assert router._coordinator(None, avoided) == avoided
+    assert router._coordinator(None, None) != avoided
+
 db = connect(timeout=60, retry_for=0)
 own = connect(timeout=3, retry_for=90, load_balancing_policy=OwnPolicy())
 with db, own, ThreadPoolExecutor(12) as pool:

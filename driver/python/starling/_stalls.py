@@ -93,7 +93,8 @@ class Router:
         return self._health(host).standing(time.monotonic())
 
     def _coordinator(self, statement: Any, preferred: Host | None) -> Host | None:
-        if preferred and self._standing(preferred) == Standing.SOUND:
+        # The preferred node has just responded, while a sound one may have stalled unnoticed.
+        if preferred and self._standing(preferred) <= Standing.AVOIDED:
             return preferred
         now = time.monotonic()
         if all(it.standing(now) == Standing.SOUND for it in self._nodes.copy().values()):

@@ -29,6 +29,18 @@ pub(crate) enum Preference {
     InsteadOf(Arc<Node>),
 }
 
+impl Preference {
+    /// Whether the request may use this node although it has stalled recently.
+    fn forgives(&self, host: Uuid) -> bool {
+        match self {
+            Self::Proposer => true,
+            // It has just responded, while a sound node may have stalled unnoticed.
+            Self::Host(preferred) => *preferred == host,
+            Self::Sound | Self::InsteadOf(_) => false,
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Route {
     health: Arc<ClusterHealth>,
@@ -67,7 +79,7 @@ impl Route {
 
     fn standing(&self, node: &Node) -> Standing {
         match self.health.of(node, |health| health.standing) {
-            Standing::Avoided if matches!(self.preference, Preference::Proposer) => Standing::Sound,
+            Standing::Avoided if self.preference.forgives(node.host_id) => Standing::Sound,
             standing => standing,
         }
     }
