@@ -143,13 +143,13 @@ def times(cluster, session, keyspace):
     session.execute(f"CREATE TABLE {table} (k int PRIMARY KEY, v int)")
     host = cluster.metadata.all_hosts()[0]
     connection = cluster.connection_factory(host.endpoint)
-    now = int(time.time())
 
     def at(seconds, query):
         return connection.wait_for_response(QueryAt(query, now + seconds), timeout=30).parsed_rows
 
     select = f"SELECT v, ttl(v) FROM {table} WHERE k = 1"
     session.execute(f"INSERT INTO {table} (k, v) VALUES (1, 1) USING TTL 1000")
+    now = int(time.time())
     (v, ttl), = at(500, select)
     assert v == 1 and 490 <= ttl <= 502, ttl
     assert at(1100, select) == [], "it has expired by then"

@@ -15,6 +15,7 @@ fn the_audit_log_has_targets_and_outcomes_but_no_values() -> Result<()> {
     cluster.node(0).wait_ready(READY_LIMIT)?;
     cluster.node(1).start()?;
     cluster.wait_ready()?;
+    cluster.wait_alive()?;
     cluster.define_app(
         2,
         &[

@@ -145,6 +145,8 @@ fn a_damaged_block_loses_only_its_own_rows() {
 fn rows_that_reappear_beneath_damage_are_recorded_as_suspect() {
     let home = Home::filled();
     let engine = home.open();
+    // As the fourth file of level 0, the tombstones would start a compaction that removes them.
+    engine.maintenance().compact(&KeyRange::all());
     let mut batch = Batch::default();
     (0..ROWS / 2).for_each(|number| batch.delete(Family::Rows, key(number)));
     engine.commit(&batch, Durability::Synced).unwrap();
