@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::prompt::{DRAWN, PROMPT, QUIET, SHOP, TAKEN, ask, person, press};
+use harness::prompt::{DRAWN, GIVEN, PROMPT, QUIET, SHOP, TAKEN, ask, person, press};
 use harness::terminal::{CTRL_C, CTRL_D, CTRL_R, RIGHT, UP, plain};
 use harness::{Cluster, Terminal, place, wait};
 
@@ -144,10 +144,13 @@ fn ctrl_c_cancels_the_running_statement_and_not_the_shell() -> Result<()> {
     let mut shell = place.person()?;
     shell.type_in("SELECT half a stat")?;
     press(&mut shell, CTRL_C)?;
+    // The first entry creates the history file, and Ctrl-C is lost meanwhile.
+    ask(&mut shell, "SELECT key FROM system.local;")?;
     // Pause the node to keep the statement running.
     place.cluster.nodes()[0].pause()?;
     shell.type_in("SELECT * FROM shop.carts;\r")?;
-    shell.expect("Ctrl-C cancels")?;
+    shell.expect(GIVEN)?;
+    shell.read_for(Duration::from_millis(1500));
     shell.type_in(CTRL_C)?;
     shell.expect("interrupted")?;
     shell.expect(DRAWN)?;
