@@ -57,7 +57,7 @@ fn expect_refused_start(node: &mut Node, why: &str) -> Result<()> {
 
 /// A refused handshake is a warning, so the check of the logs finds any contact between clusters.
 fn builder(name: &str) -> Builder {
-    Cluster::builder(name).set("cluster.partitions=4").listed(log::PEER_LOSS)
+    Cluster::builder(name).set("cluster.partitions=4")
 }
 
 fn copy(from: &Node, to: &Node) -> Result<()> {

@@ -4,7 +4,7 @@
 
 use anyhow::{Result, ensure};
 use harness::cql::code::UNAVAILABLE;
-use harness::{Client, Cluster, Consistency, log};
+use harness::{Client, Cluster, Consistency};
 
 const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
@@ -37,7 +37,7 @@ fn assert_unavailable(
 
 #[test]
 fn with_one_of_three_down_quorum_works_and_all_is_unavailable() -> Result<()> {
-    let mut cluster = Cluster::builder("one-dead").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut cluster = Cluster::builder("one-dead").start_app(TABLE)?;
     cluster.node(2).kill()?;
     cluster.wait_alive()?;
     let mut key = 0;
@@ -59,7 +59,7 @@ fn with_one_of_three_down_quorum_works_and_all_is_unavailable() -> Result<()> {
 
 #[test]
 fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
-    let mut cluster = Cluster::builder("two-dead").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut cluster = Cluster::builder("two-dead").start_app(TABLE)?;
     let mut client = cluster.node(0).client()?;
     write(&mut client, 1, Consistency::All)?;
     cluster.node(1).kill()?;
@@ -76,7 +76,7 @@ fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
 #[test]
 fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down() -> Result<()> {
     const ROWS: i32 = 200;
-    let mut cluster = Cluster::builder("overlap").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut cluster = Cluster::builder("overlap").start_app(TABLE)?;
     cluster.node(2).kill()?;
     cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;
@@ -103,7 +103,7 @@ fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down()
 
 #[test]
 fn the_level_of_a_statement_overrides_that_of_the_request() -> Result<()> {
-    let mut cluster = Cluster::builder("override").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut cluster = Cluster::builder("override").start_app(TABLE)?;
     cluster.node(2).kill()?;
     cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;

@@ -14,7 +14,7 @@ const SPARE: usize = 3;
 fn builder(name: &str) -> Builder {
     let listed = [log::ROLLED_BACK, "not a member of the cluster", "is a copy", "reform"];
     let builder = Cluster::builder(name).nodes(SPARE + 1).set("cluster.partitions=4");
-    builder.set("moves.settle=100ms").listed(log::PEER_LOSS).listed(&listed)
+    builder.set("moves.settle=100ms").listed(&listed)
 }
 
 fn start(name: &str) -> Result<Cluster> {

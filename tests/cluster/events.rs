@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::place::CQL_PORT;
 use harness::python::{self, Python};
-use harness::{Client, Cluster, Consistency, log, wait};
+use harness::{Client, Cluster, Consistency, wait};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 
@@ -79,7 +79,7 @@ fn every_node_sends_a_schema_event_only_after_applying_the_change() -> Result<()
 #[test]
 fn events_announce_when_a_node_joins_goes_down_or_comes_up() -> Result<()> {
     let builder = Cluster::builder("events-nodes").seeds(1);
-    let mut cluster = builder.listed(log::PEER_LOSS).start_first(2)?;
+    let mut cluster = builder.start_first(2)?;
     let mut listeners = listeners(&cluster, &["TOPOLOGY_CHANGE", "STATUS_CHANGE"])?;
     let third = cluster.nodes()[2].address();
     cluster.node(2).start()?;
@@ -121,7 +121,7 @@ fn disturb(cluster: &mut Cluster) -> Result<()> {
 #[test]
 fn the_python_driver_learns_of_changes_without_asking() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
-    let mut cluster = Cluster::builder("events-python").listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("events-python").start()?;
     let [first, _, victim] = cluster.addresses()[..] else { anyhow::bail!("three nodes") };
     let arguments = [first.to_string(), victim.to_string()];
     let seen = std::thread::scope(|scope| {

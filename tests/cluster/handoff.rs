@@ -11,16 +11,11 @@ use std::net::IpAddr;
 use std::thread;
 
 use anyhow::{Context as _, Result, anyhow};
-use harness::{Client, Cluster, Consistency, admin, log};
-
-/// Returns the log phrases that these tests expect.
-fn listed() -> Vec<&'static str> {
-    [log::PEER_LOSS, &["testing.forget_hints"]].concat()
-}
+use harness::{Client, Cluster, Consistency, admin};
 
 /// Starts a cluster with the keyspace `app` at replication factor 3.
 fn cluster(name: &str, nodes: usize, settings: &[&str], tables: &[&str]) -> Result<Cluster> {
-    let builder = Cluster::builder(name).nodes(nodes).listed(&listed());
+    let builder = Cluster::builder(name).nodes(nodes).listed(&["testing.forget_hints"]);
     let cluster = settings.iter().fold(builder, |builder, it| builder.set(it)).start()?;
     cluster.define_app(3, tables)?;
     Ok(cluster)

@@ -3,13 +3,13 @@
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{run_on, succeed_on};
-use harness::{Cluster, Consistency, admin, log};
+use harness::{Cluster, Consistency, admin};
 
 const ROWS: usize = 20;
 
 #[test]
 fn a_lost_data_center_is_removed_once_its_loss_is_accepted() -> Result<()> {
-    let builder = Cluster::builder("lost-datacenter").nodes(4).seeds(1).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("lost-datacenter").nodes(4).seeds(1);
     let builder = builder.set("cluster.nodes_min=4").set("cluster.partitions=16");
     let builder = builder.set_on(2, "node.datacenter=south").set_on(3, "node.datacenter=south");
     let mut cluster = builder.set("moves.settle=100ms").start()?;

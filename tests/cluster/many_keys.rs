@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use harness::commands::succeed;
 use harness::cql::{Ask, opcode, query_body};
-use harness::{Client, Cluster, Consistency, log};
+use harness::{Client, Cluster, Consistency};
 
 const KEYS: usize = 20;
 const MODES: [&str; 3] = ["lww", "siblings", "merge"];
@@ -137,7 +137,7 @@ fn with_key(statement: &str, key: usize) -> String {
 
 #[test]
 fn every_stale_key_is_fetched_in_one_request_and_repaired() -> Result<()> {
-    let builder = Cluster::builder("many-keys-stale").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("many-keys-stale");
     let mut cluster = builder.keeping_replicas_stale().start_app(&[])?;
     MODES.iter().try_for_each(|mode| fill(&cluster, mode, 1))?;
     cluster.node(2).kill()?;

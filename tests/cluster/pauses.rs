@@ -5,14 +5,14 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::cql::{Ask, Client, code, frame_bytes, opcode, query_body, startup_body};
-use harness::{Cluster, Consistency, log};
+use harness::{Cluster, Consistency};
 
 /// This exceeds the default of `timeouts.write`.
 const PAUSE: Duration = Duration::from_millis(2_200);
 
 #[test]
 fn old_requests_do_not_undo_a_later_write() -> Result<()> {
-    let builder = Cluster::builder("pauses").shipped_timeouts().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("pauses").shipped_timeouts();
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let [mut accepted, mut healthy, _] = cluster.clients()?;
     let idle = cluster.node(0).client()?;

@@ -1,7 +1,7 @@
 //! A replica counts and filters the rows of its page, unless another replica has different rows.
 
 use anyhow::{Result, ensure};
-use harness::{Client, Cluster, Consistency, log};
+use harness::{Client, Cluster, Consistency};
 
 const ROWS: usize = 4_000;
 const PARTITIONS: usize = 200;
@@ -56,7 +56,7 @@ fn counts_and_filters_send_a_tenth_of_the_bytes_of_a_scan() -> Result<()> {
 
 #[test]
 fn a_stale_replica_does_not_decide_which_rows_match() -> Result<()> {
-    let builder = Cluster::builder("pushdown-stale").nodes(4).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("pushdown-stale").nodes(4);
     let mut cluster = builder.keeping_replicas_stale().start_app(&[])?;
     MODES.iter().try_for_each(|mode| fill(&cluster, mode, 40, 1))?;
     cluster.node(3).kill()?;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::proxy::Condition;
-use harness::{Cluster, Consistency, admin, log};
+use harness::{Cluster, Consistency, admin};
 
 const RELAYED: &str = "starling_relayed_copies_total";
 const RESENT: &str = "starling_relay_resends_total";
@@ -82,7 +82,7 @@ fn padded(statement: &str) -> String {
 
 /// Starts node 0 in one data center and [`WEST`] in another. Every node has every row.
 fn two_data_centers(name: &str) -> Result<Cluster> {
-    let builder = Cluster::builder(name).nodes(4).seeds(1).behind_proxies().listed(log::PEER_LOSS);
+    let builder = Cluster::builder(name).nodes(4).seeds(1).behind_proxies();
     let builder = builder.set("cluster.nodes_min=4").set("cluster.partitions=16");
     // The tests count copies by their bytes.
     let builder = builder.set("internode.compression=none");

@@ -10,7 +10,7 @@ use harness::{Cluster, Consistency, log, place, wait};
 
 #[test]
 fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<()> {
-    let builder = Cluster::builder("restarts").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("restarts");
     let mut cluster =
         builder.start_app(&["CREATE TABLE app.t (k int, c int, PRIMARY KEY (k, c))"])?;
     let directory = place::scratch("restarts")?;
@@ -32,7 +32,7 @@ fn imported_rows_survive_a_kill_of_all_nodes_and_are_exported_again() -> Result<
 fn a_node_that_has_lost_writes_without_another_replica_logs_an_error() -> Result<()> {
     for (nodes, seeds) in [(1, 0), (2, 1)] {
         let builder = Cluster::builder("lost-writes").nodes(nodes).seeds(seeds);
-        let mut cluster = builder.listed(log::PEER_LOSS).listed(log::DAMAGE).start()?;
+        let mut cluster = builder.listed(log::DAMAGE).start()?;
         cluster.define_app(1, &["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
         let node = cluster.node(nodes - 1);
         // After this restart, the write-ahead log does not have the schema.
@@ -80,7 +80,7 @@ fn a_second_process_on_a_data_directory_reports_the_lock_holder() -> Result<()> 
 
 #[test]
 fn a_node_that_restarts_alone_takes_writes_except_keyed_increments() -> Result<()> {
-    let mut cluster = Cluster::builder("restart-alone").listed(log::PEER_LOSS).start_app(&[
+    let mut cluster = Cluster::builder("restart-alone").start_app(&[
         "CREATE TABLE app.flock (k int PRIMARY KEY, n int)",
         "CREATE TABLE app.merged (k int PRIMARY KEY, n int) WITH conflict = 'merge'",
         "CREATE TABLE app.hits (k int PRIMARY KEY, n counter)",

@@ -12,8 +12,9 @@ const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww
 const GC_AGE: Duration = Duration::from_secs(10);
 
 fn builder(name: &str) -> Builder {
-    let listed = [log::PEER_LOSS, &[log::ROLLED_BACK, "not a member of the cluster yet"]].concat();
-    Cluster::builder(name).set("cluster.partitions=4").listed(&listed)
+    Cluster::builder(name)
+        .set("cluster.partitions=4")
+        .listed(&[log::ROLLED_BACK, "not a member of the cluster yet"])
 }
 
 fn start(cluster: &mut Cluster) -> Result<()> {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use harness::cluster::settle;
 use harness::cql::{Ask, code, frame_bytes, opcode, query_body, read_reply};
 use harness::terminal::CTRL_C;
-use harness::{Client, Cluster, Consistency, Reply, admin, commands, log, place, prompt, wait};
+use harness::{Client, Cluster, Consistency, Reply, admin, commands, place, prompt, wait};
 use serde_json::json;
 
 const LIMIT: Duration = Duration::from_mins(1);
@@ -119,7 +119,7 @@ fn a_scan_that_is_cancelled_just_before_its_end_fails() -> Result<()> {
 fn a_truncate_does_not_restart_a_cancelled_scan() -> Result<()> {
     // The scan waits for the paused node, which is not suspected during the test.
     let builder = Cluster::builder("cancel-truncated").set("timeouts.read=10m");
-    let builder = builder.set("gossip.phi=1000.0").listed(log::PEER_LOSS);
+    let builder = builder.set("gossip.phi=1000.0");
     let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let coordinator = cluster.addresses()[0];
     let scan = "SELECT count(*) FROM app.t";

@@ -1,8 +1,8 @@
 //! Large schemas: their limits, what a change sends, and what `starling status` reports.
 
 use anyhow::{Result, ensure};
+use harness::Cluster;
 use harness::cluster::settle;
-use harness::{Cluster, log};
 
 const KEYSPACE: &str =
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}";
@@ -42,7 +42,7 @@ fn definitions_that_are_too_large_are_refused_and_others_send_only_their_differe
 
 #[test]
 fn status_reports_failing_changes_until_the_seeds_agree_again() -> Result<()> {
-    let builder = Cluster::builder("schema-stall").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("schema-stall");
     let mut cluster = builder.set("timeouts.metadata=2s").start()?;
     ensure!(!cluster.problems()?.contains(STALLED));
     (1..3).try_for_each(|seed| cluster.node(seed).kill())?;

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::code::{INVALID, UNAVAILABLE};
-use harness::{Client, Cluster, Consistency, Reply, log, wait};
+use harness::{Client, Cluster, Consistency, Reply, wait};
 
 const TABLE: &[&str] = &["CREATE TABLE app.t (k int PRIMARY KEY, v text)"];
 
 #[test]
 fn data_of_a_dropped_column_is_never_shown_again() -> Result<()> {
-    let cluster = Cluster::builder("dropped").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let cluster = Cluster::builder("dropped").start_app(TABLE)?;
     let mut clients = cluster.clients::<3>()?;
     clients[0].run("INSERT INTO app.t (k, v) VALUES (1, 'old')")?;
     clients[1].run("ALTER TABLE app.t ADD w int")?;
@@ -46,7 +46,7 @@ fn data_of_a_dropped_column_is_never_shown_again() -> Result<()> {
 
 #[test]
 fn a_dropped_column_neither_shows_its_cells_nor_keeps_rows_alive() -> Result<()> {
-    let cluster = Cluster::builder("dropped-cells").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let cluster = Cluster::builder("dropped-cells").start_app(TABLE)?;
     let mut clients = cluster.clients::<3>()?;
     clients[0]
         .run("CREATE TABLE app.c (k int PRIMARY KEY, v text, w int) WITH conflict = 'lww'")?;
@@ -69,7 +69,7 @@ fn a_dropped_column_neither_shows_its_cells_nor_keeps_rows_alive() -> Result<()>
 /// Each client adds its own column and a shared one. Exactly one succeeds with the shared one.
 #[test]
 fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
-    let cluster = Cluster::builder("alter-race").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let cluster = Cluster::builder("alter-race").start_app(TABLE)?;
     let nodes = cluster.addresses();
     let replies: Vec<(Reply, Reply)> = thread::scope(|scope| {
         let racing: Vec<_> = (0..9)
@@ -102,7 +102,7 @@ fn alterations_from_all_nodes_at_once_are_all_made() -> Result<()> {
 
 #[test]
 fn after_truncate_no_node_shows_an_older_row_and_newer_ones_stay() -> Result<()> {
-    let cluster = Cluster::builder("truncate").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let cluster = Cluster::builder("truncate").start_app(TABLE)?;
     let mut clients = cluster.clients::<3>()?;
     for key in 0..50 {
         clients[0].run(&format!("INSERT INTO app.t (k, v) VALUES ({key}, 'old')"))?;
@@ -127,7 +127,7 @@ fn after_truncate_no_node_shows_an_older_row_and_newer_ones_stay() -> Result<()>
 
 #[test]
 fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> {
-    let mut cluster = Cluster::builder("truncate-down").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut cluster = Cluster::builder("truncate-down").start_app(TABLE)?;
     let mut client = cluster.node(0).client()?;
     client.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     cluster.node(2).kill()?;
@@ -148,8 +148,7 @@ fn truncate_is_refused_while_a_node_is_down_and_changes_nothing() -> Result<()> 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "one client blocks while the others continue")]
 fn truncate_waits_for_a_paused_node() -> Result<()> {
-    let mut cluster =
-        Cluster::builder("truncate-sleeper").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let mut cluster = Cluster::builder("truncate-sleeper").start_app(TABLE)?;
     let mut sleeper = cluster.node(2).client()?;
     let mut awake = cluster.node(0).client()?;
     awake.run_at("INSERT INTO app.t (k, v) VALUES (1, 'old')", Consistency::All)?;
@@ -185,7 +184,7 @@ struct Written {
 /// TRUNCATE began must be gone, and writes begun after it returned must be present.
 #[test]
 fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<()> {
-    let cluster = Cluster::builder("truncate-race").listed(log::PEER_LOSS).start_app(TABLE)?;
+    let cluster = Cluster::builder("truncate-race").start_app(TABLE)?;
     let nodes = cluster.addresses();
     let stop = AtomicBool::new(false);
     let progress: [AtomicBool; 6] = Default::default();

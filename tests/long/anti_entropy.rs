@@ -153,7 +153,7 @@ fn one_round_repairs_exactly_what_is_missing_and_the_next_finds_nothing() -> Res
 
 #[test]
 fn missed_rows_arrive_without_a_scan_after_a_kill_of_all_nodes() -> Result<()> {
-    let builder = Cluster::builder("journal").set("repair.interval=1s").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("journal").set("repair.interval=1s");
     let mut cluster =
         builder.set("testing.forget_hints=true").listed(&["testing.forget_hints"]).start()?;
     define(&cluster)?;
@@ -244,7 +244,7 @@ fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
 #[test]
 fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
     let builder = Cluster::builder("fence").seeds(1).without_anti_entropy();
-    let mut cluster = builder.listed(log::PEER_LOSS).start()?;
+    let mut cluster = builder.start()?;
     define(&cluster)?;
     for node in cluster.addresses() {
         ensure!(admin::api(node, "status")?["fenced"] == false, "a new cluster must not be fenced");
@@ -274,7 +274,7 @@ fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
 #[test]
 fn a_node_whose_data_was_rolled_back_is_filled_behind_its_fence() -> Result<()> {
     let builder = Cluster::builder("went-back").seeds(1).without_anti_entropy();
-    let mut cluster = builder.listed(&[log::PEER_LOSS, &[log::ROLLED_BACK]].concat()).start()?;
+    let mut cluster = builder.listed(&[log::ROLLED_BACK]).start()?;
     define(&cluster)?;
     load(cluster.addresses()[0], 1_000)?;
     cluster.wait_equal()?;

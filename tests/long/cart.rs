@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use driver::resolve::{self, CausalSet};
 use driver::{DeserializeRow, SerializeRow, Versions, scylla};
-use harness::{Cluster, Consistency, TestRng, log, wait};
+use harness::{Cluster, Consistency, TestRng, wait};
 use tokio::runtime::Runtime;
 
 use ledger::Ledger;
@@ -43,11 +43,7 @@ struct Cart {
 fn no_item_is_lost_or_resurrected_while_nodes_are_killed_and_partitioned() -> Result<()> {
     let time = wait::duration_of("CART_S", TIME)?;
     let mut chance = TestRng::asked_for("CART_SEED", "the cart")?;
-    let builder = Cluster::builder("cart")
-        .shipped_timeouts()
-        .nodes(NODES)
-        .behind_proxies()
-        .listed(log::PEER_LOSS);
+    let builder = Cluster::builder("cart").shipped_timeouts().nodes(NODES).behind_proxies();
     let mut cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;
 

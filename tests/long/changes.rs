@@ -12,7 +12,7 @@ use std::{fs, thread};
 use anyhow::{Result, ensure};
 use harness::cluster::{MOVED_WITHIN, READY_LIMIT};
 use harness::python::{self, Python};
-use harness::{Client, Cluster, Consistency, log, place, wait};
+use harness::{Client, Cluster, Consistency, place, wait};
 use serde_json::json;
 
 /// The tables, which are named after their conflict modes.
@@ -73,11 +73,7 @@ fn the_python_driver_misses_no_write_through_kills_moves_and_a_lost_disk() -> Re
 
 /// Also fills the table `quiet`, which gets no write after the consumer has started.
 fn start_three_of_six() -> Result<Cluster> {
-    let builder = Cluster::builder("changes-faults")
-        .shipped_timeouts()
-        .nodes(6)
-        .with_lanes()
-        .listed(log::PEER_LOSS);
+    let builder = Cluster::builder("changes-faults").shipped_timeouts().nodes(6).with_lanes();
     let mut cluster = builder.set("moves.settle=500ms").start_first(3)?;
     cluster.define_app(3, &[])?;
     for (table, mode) in TABLES.into_iter().zip(TABLES).chain([("quiet", "lww")]) {

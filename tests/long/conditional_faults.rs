@@ -16,7 +16,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use harness::proxy::Condition;
-use harness::{Cluster, Tear, TestRng, log, wait};
+use harness::{Cluster, Tear, TestRng, wait};
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
@@ -46,7 +46,7 @@ fn run(mode: &str, rng: &mut TestRng) -> Result<()> {
         Cluster::builder("conditional-faults").shipped_timeouts().behind_proxies().on_power_disks();
     let [counter, guarded] = [counter::TABLE, guarded::TABLE]
         .map(|it| format!("CREATE TABLE app.{it} WITH conflict = '{mode}'"));
-    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[&counter, &guarded])?;
+    let mut cluster = builder.start_app(&[&counter, &guarded])?;
     let runtime = Runtime::new()?;
     let builder = cluster.through_proxies().keyspace("app").request_limit(REQUEST_LIMIT);
     let sessions = runtime.block_on(try_join_all((0..SESSIONS).map(|_| builder.clone().connect())));

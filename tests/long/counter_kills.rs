@@ -12,7 +12,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
-use harness::{Client, Cluster, Consistency, Reply, TestRng, log, place, wait};
+use harness::{Client, Cluster, Consistency, Reply, TestRng, place, wait};
 
 const TABLE: &str = "CREATE TABLE app.hits (k int PRIMARY KEY, plain counter, keyed counter)";
 
@@ -66,11 +66,7 @@ fn increments_count_once_through_kills_a_join_and_a_restore() -> Result<()> {
     let home = place::scratch("backup-folders")?;
     let folder = home.path().join("hits");
     let folder = folder.to_str().context("the path is not UTF-8")?;
-    let builder = Cluster::builder("counter-kills")
-        .shipped_timeouts()
-        .nodes(4)
-        .with_lanes()
-        .listed(log::PEER_LOSS);
+    let builder = Cluster::builder("counter-kills").shipped_timeouts().nodes(4).with_lanes();
     let builder = builder.set("cluster.partitions=16");
     let mut cluster = builder.set("moves.settle=200ms").start_first(3)?;
     cluster.define_app(3, &[TABLE])?;

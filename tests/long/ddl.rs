@@ -7,7 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::{Client, Cluster, Consistency, Node, Reply, admin, log};
+use harness::{Client, Cluster, Consistency, Node, Reply, admin};
 use uuid::Uuid;
 
 const CLIENTS: usize = 8;
@@ -29,8 +29,7 @@ struct Ledger {
 
 #[test]
 fn eight_clients_change_one_schema_while_each_seed_dies_in_turn() -> Result<()> {
-    let mut cluster =
-        Cluster::builder("ddl").shipped_timeouts().listed(log::PEER_LOSS).start_app(&[])?;
+    let mut cluster = Cluster::builder("ddl").shipped_timeouts().start_app(&[])?;
     let nodes = cluster.addresses();
     let stop = AtomicBool::new(false);
     let ledgers = thread::scope(|scope| {
@@ -162,7 +161,6 @@ fn assert_one_schema(cluster: &Cluster, ledgers: &[Ledger]) -> Result<()> {
 fn without_a_majority_of_seeds_data_is_served_and_the_schema_cannot_change() -> Result<()> {
     let mut cluster = Cluster::builder("minority")
         .shipped_timeouts()
-        .listed(log::PEER_LOSS)
         .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     cluster.node(1).kill()?;
     cluster.node(2).kill()?;

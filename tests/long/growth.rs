@@ -31,7 +31,7 @@ fn leave(cluster: &mut Cluster, node: usize) -> Result<()> {
 /// Drivers may still use a node after its removal event, and other clients know no other node.
 #[test]
 fn a_node_that_leaves_answers_its_own_clients_or_closes_their_connections() -> Result<()> {
-    let builder = Cluster::builder("last-clients").nodes(4).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("last-clients").nodes(4);
     let mut cluster = builder.set("cluster.nodes_min=4").set("moves.settle=200ms").start()?;
     cluster.define(application::DEFINITIONS)?;
     let ask = |mut client: Client, number: usize| {
@@ -66,7 +66,7 @@ fn a_node_that_leaves_answers_its_own_clients_or_closes_their_connections() -> R
 #[test]
 fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> {
     const STAYS: &str = "stopping without leaving the cluster";
-    let builder = Cluster::builder("comes-and-goes").nodes(4).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("comes-and-goes").nodes(4);
     let builder = builder.set("moves.settle=1s").listed(&[STAYS]);
     let comes_and_goes = "node.leave_on_stop=2min";
     let mut cluster = builder.set_on(2, comes_and_goes).set_on(3, comes_and_goes).start()?;
@@ -120,8 +120,7 @@ fn leave_on_stop_decommissions_on_sigterm_or_logs_why_it_cannot() -> Result<()> 
 fn a_node_leaves_while_another_one_is_down_and_that_one_gets_everything_when_it_is_back()
 -> Result<()> {
     const ROWS: i32 = 300;
-    let builder =
-        Cluster::builder("leaves-first").shipped_timeouts().nodes(4).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("leaves-first").shipped_timeouts().nodes(4);
     let mut cluster = builder.set("moves.settle=1s").start()?;
     cluster.define(DEFINITIONS)?;
     cluster.define(&[
@@ -178,8 +177,7 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
     const REMOVED: &str = "this node was removed from the cluster as lost";
     const NO_MEMBER: &str = "start with an empty one";
     let builder = Cluster::builder("falsely-lost").shipped_timeouts().nodes(4).behind_proxies();
-    let builder =
-        builder.listed(log::PEER_LOSS).listed(&[REMOVED, NO_MEMBER]).set("moves.settle=1s");
+    let builder = builder.listed(&[REMOVED, NO_MEMBER]).set("moves.settle=1s");
     let mut cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;
     cluster.define(&[
@@ -223,7 +221,7 @@ fn a_live_node_removed_as_lost_exits_and_rejoins_only_as_a_new_node() -> Result<
 
 #[test]
 fn a_node_that_lost_its_disk_is_replaced_by_a_new_one_at_its_address() -> Result<()> {
-    let builder = Cluster::builder("lost-node").shipped_timeouts().nodes(3).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("lost-node").shipped_timeouts().nodes(3);
     let mut cluster = builder.set("moves.settle=1s").start()?;
     cluster.define(DEFINITIONS)?;
     let mut chance = TestRng::asked_for("GROWTH_SEED", "the loss")?;

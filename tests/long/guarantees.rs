@@ -17,7 +17,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use driver::Session;
 use harness::guarantees::{Guarantee, GuaranteeViolation};
-use harness::{Cluster, Consistency, TestRng, log, wait};
+use harness::{Cluster, Consistency, TestRng, wait};
 use tokio::runtime::Runtime;
 
 use sessions::{Mode, Sessions};
@@ -37,11 +37,7 @@ const DEFINITIONS: &[&str] = &[
 #[test]
 fn a_causal_session_never_reads_stale_data_at_one_and_a_plain_one_does() -> Result<()> {
     let mut chance = TestRng::asked_for("GUARANTEES_SEED", "the sessions")?;
-    let builder = Cluster::builder("guarantees")
-        .shipped_timeouts()
-        .nodes(NODES)
-        .behind_proxies()
-        .listed(log::PEER_LOSS);
+    let builder = Cluster::builder("guarantees").shipped_timeouts().nodes(NODES).behind_proxies();
     let cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;
     let runtime = Runtime::new()?;

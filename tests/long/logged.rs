@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cql::blob_literal;
-use harness::{Client, Cluster, Consistency, admin, log, wait};
+use harness::{Client, Cluster, Consistency, admin, wait};
 
 const DEFINITIONS: &[&str] = &[
     "CREATE KEYSPACE app WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3}",
@@ -86,8 +86,7 @@ fn replayed(cluster: &Cluster) -> Result<u64> {
 
 #[test]
 fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
-    let mut cluster =
-        Cluster::builder("logged").shipped_timeouts().nodes(4).listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("logged").shipped_timeouts().nodes(4).start()?;
     cluster.define(DEFINITIONS)?;
     let mut acknowledged = Vec::new();
     for kill in 0..KILLS_MAX {
@@ -114,7 +113,7 @@ fn a_batch_is_whole_soon_after_its_coordinator_was_killed() -> Result<()> {
 
 #[test]
 fn a_data_center_without_replicas_replays_batches_of_a_local_level() -> Result<()> {
-    let builder = Cluster::builder("logged-far").shipped_timeouts().nodes(3).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("logged-far").shipped_timeouts().nodes(3);
     let mut cluster = builder.set_on(0, "node.datacenter=near").start()?;
     cluster.define(&["CREATE KEYSPACE app WITH replication = \
                       {'class': 'NetworkTopologyStrategy', 'near': 1}"])?;
@@ -151,7 +150,7 @@ fn rewrite_hot_row(mut client: Client) -> Result<usize> {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "clients write the same row at once")]
 fn concurrent_batches_on_one_row_keep_its_context_small() -> Result<()> {
-    let mut cluster = Cluster::builder("logged-hot").nodes(3).listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("logged-hot").nodes(3).start()?;
     cluster.define(DEFINITIONS)?;
     let node = &cluster.nodes()[0];
     node.client()?.run("INSERT INTO app.siblings (p) VALUES (0)")?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
-use harness::{Cluster, Consistency, admin, log, place, wait};
+use harness::{Cluster, Consistency, admin, place, wait};
 
 /// Histograms with a label for the consistency level. Their series appear on first use.
 const LATENCIES: &str = "starling_requests_seconds";
@@ -32,7 +32,7 @@ fn alerts_fire_when_they_should_and_each_has_a_test() -> Result<()> {
 
 #[test]
 fn every_monitored_series_exists_before_its_first_event() -> Result<()> {
-    let mut cluster = Cluster::builder("monitored").nodes(2).listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("monitored").nodes(2).start()?;
     let node = cluster.addresses()[0];
     let dashboard = read("docker/observe/dashboards/starling.json")?;
     let ranges = dashboard.matches("rate(").count();

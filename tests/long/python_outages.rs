@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::python::{self, Python};
-use harness::{Cluster, log, place, wait};
+use harness::{Cluster, place, wait};
 
 const LIBRARIES: &str = "flask==3.1.3 gunicorn==27.0.1 pandas==3.1.2";
 const INSTALL_LIMIT: Duration = Duration::from_mins(5);
@@ -17,13 +17,13 @@ const INSTALL_LIMIT: Duration = Duration::from_mins(5);
 #[test]
 fn the_shop_under_gunicorn_loses_no_addition_with_two_of_five_nodes_down() -> Result<()> {
     let builder = Cluster::builder("python-shop").shipped_timeouts().nodes(5);
-    run_scenario("shop", builder.listed(log::PEER_LOSS).start()?)
+    run_scenario("shop", builder.start()?)
 }
 
 #[test]
 fn a_causal_handle_reads_its_writes_from_a_stale_replica() -> Result<()> {
     let builder = Cluster::builder("python-levels").keeping_replicas_stale().nodes(2);
-    run_scenario("levels", builder.listed(log::PEER_LOSS).start()?)
+    run_scenario("levels", builder.start()?)
 }
 
 /// Installs the package's wheel outside the checkout, and runs a scenario there.

@@ -11,7 +11,7 @@ use harness::cluster::settle;
 use harness::commands::{rows, succeed};
 use harness::manual::examples;
 use harness::python::Python;
-use harness::{Cluster, Consistency, log, place, wait};
+use harness::{Cluster, Consistency, place, wait};
 
 /// Timeout of an example program.
 const LIMIT: Duration = Duration::from_mins(1);
@@ -43,7 +43,7 @@ fn an_application_in_rust_connects_with_either_driver() -> Result<()> {
 
 #[test]
 fn the_baskets_stay_writable_while_their_replicas_are_down() -> Result<()> {
-    let mut cluster = Cluster::builder("sloppy-carts").nodes(5).listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("sloppy-carts").nodes(5).start()?;
     let script = examples::readme_statements()?;
     cluster
         .define(&script.lines().filter(|line| line.starts_with("CREATE")).collect::<Vec<_>>())?;

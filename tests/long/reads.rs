@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cql::{Ask, Batch, BatchStatement};
-use harness::{Client, Cluster, Consistency, Reply, admin, log, wait};
+use harness::{Client, Cluster, Consistency, Reply, admin, wait};
 
 /// Counts the rows that scans of a store have returned.
 const ROWS_READ: &str = "starling_store_rows_read_total";
@@ -136,7 +136,6 @@ fn among_many_rows_a_write_touches_one_and_a_search_is_paged() -> Result<()> {
 
 fn sixty_lines(name: &str) -> Result<Cluster> {
     let cluster = Cluster::builder(name)
-        .listed(log::PEER_LOSS)
         .start_app(&["CREATE TABLE app.lines (p int, c int, v int, PRIMARY KEY (p, c))"])?;
     let mut client = cluster.nodes()[0].client()?;
     for n in 0..60 {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::cql::blob_literal;
-use harness::{Client, Cluster, log, wait};
+use harness::{Client, Cluster, wait};
 
 pub(crate) const TABLES: &[&str] = &[
     "CREATE TABLE app.siblings (k int PRIMARY KEY, n int)",
@@ -49,7 +49,7 @@ fn a_context_from_the_lost_time_of_a_lone_node_covers_no_later_write() -> Result
 
 fn restart_and_write(nodes: usize) -> Result<()> {
     let restarts = wait::count_of("RESTARTS", 4)?;
-    let mut cluster = Cluster::builder("restarts").nodes(nodes).listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("restarts").nodes(nodes).start()?;
     cluster.define_app(nodes, TABLES)?;
     (0..nodes).try_for_each(|node| write_rows(&mut cluster.node(node).client()?, node + 1))?;
     let mut actors = nodes;

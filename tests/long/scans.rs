@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use harness::cql::Ask;
-use harness::{Client, Cluster, Consistency, Rows, TestRng, log};
+use harness::{Client, Cluster, Consistency, Rows, TestRng};
 use ring::Token;
 
 const PARTITIONS: usize = 12;
@@ -192,7 +192,7 @@ fn read(rows: &Rows, row: usize) -> Result<Row> {
 #[test]
 fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
     let mut chance = TestRng::new("the scans");
-    let mut cluster = Cluster::builder("scans").listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("scans").start()?;
     let mut tables = [Table::new("app.versions", true), Table::new("app.cells", false)];
     cluster.define_app(3, &[&tables[0].definition(), &tables[1].definition()])?;
     let mut client = cluster.nodes()[0].client()?;

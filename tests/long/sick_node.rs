@@ -18,7 +18,7 @@ use harness::checkers::table::{FoundRows, RowChange, RowKey, TableHistory};
 use harness::cluster::READY_LIMIT;
 use harness::cql::{Ask, blob_literal, frame_bytes, query_body};
 use harness::sickness::Sickness;
-use harness::{Client, Cluster, Consistency, Node, TestRng, log, wait};
+use harness::{Client, Cluster, Consistency, Node, TestRng, wait};
 use parking_lot::Mutex;
 
 const NODES: usize = 5;
@@ -56,7 +56,7 @@ struct Load {
 fn each_kind_of_sick_node_fails_no_request_and_undoes_no_write() -> Result<()> {
     // The timeout allows for a busy machine. A fault lasts until the requests have ended.
     let builder = Cluster::builder("sick-node").shipped_timeouts().set("timeouts.write=4s");
-    let builder = builder.nodes(NODES).without_lag().with_sickness(VICTIM).listed(log::PEER_LOSS);
+    let builder = builder.nodes(NODES).without_lag().with_sickness(VICTIM);
     let cluster = builder.start_app(&[])?;
     for mode in MODES {
         cluster.define(&[&format!(

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::commands::command_on;
 use harness::trend::{Tolerance, ensure_flat};
-use harness::{Cluster, Consistency, Node, admin, log, place, wait};
+use harness::{Cluster, Consistency, Node, admin, place, wait};
 
 use self::clients::{Clients, TABLE};
 use crate::soak::report::directory_bytes;
@@ -45,7 +45,7 @@ fn repair_streaming_and_index_builds_keep_up() -> Result<()> {
     let rows = u32::try_from(wait::count_of("SIZE_ROWS", 500_000)?)?;
     let missed = u32::try_from(wait::count_of("SIZE_MISSED", 1_000_000)?)?;
     let builder = Cluster::builder("size").shipped_timeouts().nodes(4);
-    let builder = builder.set_on(0, "testing.forget_hints=true").listed(log::PEER_LOSS);
+    let builder = builder.set_on(0, "testing.forget_hints=true");
     let mut cluster = builder.listed(&["testing.forget_hints"]).start_first(3)?;
     cluster.define_app(3, &[TABLE])?;
     let clients = Clients::connect(cluster.addresses()[0])?;

@@ -28,7 +28,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
-use harness::{Cluster, Consistency, Rows, TestRng, log, wait};
+use harness::{Cluster, Consistency, Rows, TestRng, wait};
 
 use cells::Cells;
 use counters::Counter;
@@ -112,7 +112,7 @@ type SampledClient<'a> = (Box<dyn Workload>, &'a Samples);
 #[ignore = "takes 30 minutes: run it with `make prove-soak`"]
 fn disk_memory_contexts_and_latency_stay_flat() -> Result<()> {
     let time = wait::duration_of("SOAK_S", TIME)?;
-    let builder = Cluster::builder("soak").shipped_timeouts().nodes(3).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("soak").shipped_timeouts().nodes(3);
     let mut cluster = SETTINGS.iter().fold(builder, |builder, it| builder.set(it)).start()?;
     let tables = [KEYSPACE, queue::TABLE, siblings::TABLE, cells::TABLE, counters::TABLE];
     cluster.define(&[&tables, expiring::SETUP, deleted::TABLES, INDEXES].concat())?;

@@ -4,12 +4,12 @@ use std::net::IpAddr;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
-use harness::{Cluster, Consistency, admin, log, wait};
+use harness::{Cluster, Consistency, admin, wait};
 
 #[test]
 fn staleness_is_measured_added_up_and_shown() -> Result<()> {
     let builder = Cluster::builder("staleness").set("repair.interval=1s");
-    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[
+    let mut cluster = builder.start_app(&[
         "CREATE TABLE app.siblings (k int PRIMARY KEY) WITH conflict = 'siblings'",
         "CREATE TABLE app.lww (k int PRIMARY KEY) WITH conflict = 'lww'",
     ])?;

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
 use harness::python::Python;
-use harness::{Cluster, log, place, wait};
+use harness::{Cluster, place, wait};
 use serde_json::Value;
 
 const LOAD_SECONDS: &str = "20";
@@ -32,8 +32,8 @@ enum Fault {
 #[ignore = "a benchmark; run by `make bench-tail`"]
 fn latency_beside_a_faulty_node() -> Result<()> {
     let python = Python::with_starling()?;
-    let builder = Cluster::builder("tail").nodes(3).shipped_timeouts().listed(log::PEER_LOSS);
-    let mut cluster = builder.listed(&[log::LATE_GREETING]).start()?;
+    let builder = Cluster::builder("tail").nodes(3).shipped_timeouts();
+    let mut cluster = builder.start()?;
     cluster.define_app(3, &["CREATE TABLE app.sets (k int PRIMARY KEY, items set<int>)"])?;
     let contact = cluster.addresses()[0];
     let arguments = [contact.to_string(), LOAD_SECONDS.to_owned()];

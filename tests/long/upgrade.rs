@@ -18,7 +18,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::Builder;
-use harness::{Cluster, log, place};
+use harness::{Cluster, place};
 use tempfile::TempDir;
 
 /// The releases, by commit.
@@ -46,7 +46,7 @@ fn released(release: &str) -> Result<(PathBuf, TempDir)> {
 
 /// Returns a builder for a released cluster whose test does not depend on timeouts.
 fn cluster_of(program: &Path) -> Builder {
-    let builder = Cluster::builder("upgrade").program(program).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("upgrade").program(program);
     builder.set("timeouts.read=20s").set("timeouts.write=20s")
 }
 

@@ -8,7 +8,7 @@ use driver::{
     Change, ChangePosition, DeserializeRow, Event, EventKind, Latest, Row, RowStream, SerializeRow,
     Session, TableError, Value,
 };
-use harness::{Cluster, log};
+use harness::Cluster;
 
 const LIMIT: Duration = Duration::from_mins(1);
 
@@ -32,8 +32,7 @@ struct Cells {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_deliver_events_and_keep_a_mirror_through_the_death_of_their_node() -> Result<()> {
-    let mut cluster =
-        Cluster::builder("change-streams").listed(log::PEER_LOSS).start_app(&TABLES)?;
+    let mut cluster = Cluster::builder("change-streams").start_app(&TABLES)?;
     let contact = cluster.addresses()[0].to_string();
     let session = Session::builder().contact(contact).keyspace("app").stay().connect().await?;
     read_events(&session).await?;

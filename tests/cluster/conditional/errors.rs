@@ -8,7 +8,7 @@ use driver::{ExecuteError, Request, ServerErrorKind};
 use harness::cluster::settle;
 use harness::cql::{Ask, frame_bytes, opcode, query_body};
 use harness::python::{self, Python};
-use harness::{Client, Cluster, Consistency, log};
+use harness::{Client, Cluster, Consistency};
 use serde_json::json;
 
 use super::{session_with, start};
@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_mins(1);
 #[tokio::test(flavor = "multi_thread")]
 async fn both_protocol_versions_have_the_same_errors_in_python() -> Result<()> {
     let driver = Python::with(python::DRIVER)?;
-    let builder = Cluster::builder("conditional-errors").shipped_timeouts().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("conditional-errors").shipped_timeouts();
     let mut cluster = start(builder, &["lww"], &[TABLE])?;
     let session = session_with(cluster.addresses()[0]).await?;
     ensure!(session.execute(INSERT).await?.applied()?);
@@ -58,7 +58,7 @@ async fn both_protocol_versions_have_the_same_errors_in_python() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_driver_does_not_repeat_a_statement_whose_connection_broke() -> Result<()> {
-    let builder = Cluster::builder("conditional-retry").shipped_timeouts().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("conditional-retry").shipped_timeouts();
     let mut cluster = start(builder, &["lww"], &[TABLE])?;
     let session = session_with(cluster.addresses()[0]).await?;
     let inserted = session.execute(INSERT).await?;
@@ -87,7 +87,7 @@ async fn the_driver_does_not_repeat_a_statement_whose_connection_broke() -> Resu
 /// The manual's advice for a client that has timed out, and abandons its write.
 #[test]
 fn a_paused_coordinator_applies_a_statement_late_unless_it_was_abandoned() -> Result<()> {
-    let builder = Cluster::builder("conditional-late").shipped_timeouts().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("conditional-late").shipped_timeouts();
     let mut cluster = start(builder, &["lww"], &[TABLE])?;
     let [mut paused, mut other, _] = cluster.clients()?;
     for k in [1, 2] {

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
-use harness::{Cluster, Consistency, admin, log};
+use harness::{Cluster, Consistency, admin};
 
 #[test]
 fn a_lone_node_need_not_reach_its_advertised_addresses() -> Result<()> {
@@ -27,7 +27,7 @@ fn a_lone_node_need_not_reach_its_advertised_addresses() -> Result<()> {
 
 #[test]
 fn a_silent_seed_is_shown_with_the_address_of_its_name() -> Result<()> {
-    let mut cluster = Cluster::builder("seed-name").nodes(1).listed(log::PEER_LOSS).build()?;
+    let mut cluster = Cluster::builder("seed-name").nodes(1).build()?;
     let silent = std::net::TcpListener::bind("127.0.0.1:0")?;
     let seed = format!("localhost:{}", silent.local_addr()?.port());
     cluster.node(0).replace_seed(0, &seed);

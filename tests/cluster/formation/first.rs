@@ -30,11 +30,24 @@ fn five_nodes_started_at_once_form_one_ring() -> Result<()> {
     Ok(())
 }
 
+/// Every other test allows the warnings about lost peers and late greetings.
+#[test]
+fn a_healthy_cluster_logs_no_warning() -> Result<()> {
+    let table = "CREATE TABLE app.t (k int PRIMARY KEY)";
+    let cluster = Cluster::builder("healthy").start_app(&[table])?;
+    for (key, mut client) in cluster.clients::<3>()?.into_iter().enumerate() {
+        client.run(&format!("INSERT INTO app.t (k) VALUES ({key})"))?;
+    }
+    cluster.wait_equal()?;
+    cluster.check_logs_allowing(&[log::UNOPTIMIZED])?;
+    cluster.finish()
+}
+
 #[test]
 fn no_ring_forms_before_the_last_seed_starts() -> Result<()> {
     for late in 0..3 {
         let builder = Cluster::builder(&format!("late-{late}")).nodes(5);
-        let mut cluster = builder.listed(log::PEER_LOSS).build()?;
+        let mut cluster = builder.build()?;
         for node in (0..5).filter(|node| *node != late) {
             cluster.node(node).start()?;
         }
@@ -64,7 +77,7 @@ fn assert_bootstrapping(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn a_client_of_a_starting_node_is_refused_only_after_three_seconds() -> Result<()> {
-    let mut cluster = Cluster::builder("held").nodes(2).listed(log::PEER_LOSS).build()?;
+    let mut cluster = Cluster::builder("held").nodes(2).build()?;
     cluster.node(1).start()?;
     let address = cluster.addresses()[1];
     let (dialed_at, mut client) =
@@ -80,8 +93,7 @@ fn a_client_of_a_starting_node_is_refused_only_after_three_seconds() -> Result<(
 /// Two different but overlapping seed lists could form two clusters, so neither may form.
 #[test]
 fn nodes_with_different_seed_lists_form_nothing() -> Result<()> {
-    let listed = [log::PEER_LOSS, &["seed"]].concat();
-    let mut cluster = Cluster::builder("lists").nodes(3).seeds(3).listed(&listed).build()?;
+    let mut cluster = Cluster::builder("lists").nodes(3).seeds(3).listed(&["seed"]).build()?;
     let other = Cluster::builder("other-list").nodes(1).seeds(1).build()?;
     let stranger = format!("{}:{}", other.addresses()[0], harness::place::INTERNODE_PORT);
     cluster.node(2).replace_seed(0, &stranger);
@@ -93,7 +105,7 @@ fn nodes_with_different_seed_lists_form_nothing() -> Result<()> {
 
 #[test]
 fn a_restart_of_all_nodes_does_not_form_a_new_cluster() -> Result<()> {
-    let mut cluster = Cluster::builder("restart").nodes(3).listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("restart").nodes(3).start()?;
     assert_one_ring(&cluster, 3, PARTITIONS)?;
     let before = super::tokens(&cluster.nodes()[0])?;
     cluster.kill_all()?;

@@ -1,14 +1,14 @@
 //! A cluster that has grown from one node gets three voters, and shrinks again.
 
 use anyhow::{Result, ensure};
+use harness::Cluster;
 use harness::admin::status;
 use harness::cluster::{READY_LIMIT, settle};
 use harness::commands::run_on;
-use harness::{Cluster, log};
 
 #[test]
 fn one_vote_becomes_three_and_one_again() -> Result<()> {
-    let builder = Cluster::builder("grown").nodes(3).seeds(1).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("grown").nodes(3).seeds(1);
     let mut cluster = builder.set("moves.settle=200ms").start()?;
     let nodes = cluster.addresses();
     let [a, b, c] = [0, 1, 2].map(|node| format!("{}:7000", nodes[node]));

@@ -1,9 +1,9 @@
 //! A seed that lost its disk has forgotten its promises, so it must not vote.
 
 use anyhow::{Result, ensure};
+use harness::Cluster;
 use harness::admin::{readiness, status};
 use harness::commands::run_on;
-use harness::{Cluster, log};
 
 /// The keyspace and the table that must survive.
 const DEFINITIONS: &[&str] = &[
@@ -13,9 +13,11 @@ const DEFINITIONS: &[&str] = &[
 
 #[test]
 fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
-    let listed = [log::PEER_LOSS, &["cannot vote on cluster metadata", "seed replace"]].concat();
-    let mut cluster =
-        Cluster::builder("emptied").shipped_timeouts().nodes(3).listed(&listed).start()?;
+    let mut cluster = Cluster::builder("emptied")
+        .shipped_timeouts()
+        .nodes(3)
+        .listed(&["cannot vote on cluster metadata", "seed replace"])
+        .start()?;
     cluster.define(DEFINITIONS)?;
     cluster.node(1).client()?.run("INSERT INTO app.t (k, v) VALUES (1, 'kept')")?;
     let before = status(cluster.addresses()[0])?;
@@ -62,9 +64,8 @@ fn an_emptied_seed_takes_no_part_until_it_is_replaced() -> Result<()> {
 /// The last resort: only one of three seeds is left, and it continues alone.
 #[test]
 fn after_a_forced_reform_one_seed_decides_and_returning_seeds_follow() -> Result<()> {
-    let listed = [log::PEER_LOSS, &["seed reform"]].concat();
     let mut cluster =
-        Cluster::builder("reform").shipped_timeouts().nodes(3).listed(&listed).start()?;
+        Cluster::builder("reform").shipped_timeouts().nodes(3).listed(&["seed reform"]).start()?;
     cluster.define(DEFINITIONS)?;
     let before = status(cluster.addresses()[0])?;
     cluster.node(1).kill()?;
@@ -128,8 +129,10 @@ fn assert_served(cluster: &mut Cluster) -> Result<()> {
 
 #[test]
 fn seed_replace_says_so_if_it_cannot_remove_the_old_node() -> Result<()> {
-    let listed = [log::PEER_LOSS, &["cannot vote on cluster metadata", "seed replace"]].concat();
-    let mut cluster = Cluster::builder("unremoved").nodes(3).listed(&listed).start()?;
+    let mut cluster = Cluster::builder("unremoved")
+        .nodes(3)
+        .listed(&["cannot vote on cluster metadata", "seed replace"])
+        .start()?;
     // Removing the only replica needs `--accept-loss`.
     cluster.define_app(1, &DEFINITIONS[1..])?;
     let nodes = cluster.addresses();

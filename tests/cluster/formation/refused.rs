@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::READY_LIMIT;
 use harness::place::INTERNODE_PORT;
-use harness::{Cluster, admin, log, wait};
+use harness::{Cluster, admin, wait};
 
 const REFUSED: &[&str] = &["not a member of the cluster yet", "refused a connection"];
 
@@ -35,7 +35,7 @@ fn wait_reported(cluster: &Cluster, problem: &str) -> Result<()> {
 #[test]
 fn a_node_that_once_ran_alone_is_not_ready_with_the_seeds_of_another_cluster() -> Result<()> {
     let builder = Cluster::builder("ran-alone").nodes(2).seeds(1).set("cluster.nodes_min=1");
-    let mut cluster = builder.listed(REFUSED).listed(log::PEER_LOSS).build()?;
+    let mut cluster = builder.listed(REFUSED).build()?;
     let [first, second] = [0, 1].map(|it| format!("{}:{INTERNODE_PORT}", cluster.addresses()[it]));
     cluster.node(1).replace_seed(0, &second);
     cluster.start_all()?;
@@ -67,7 +67,7 @@ fn a_new_node_with_another_cluster_name_reports_the_refusal() -> Result<()> {
 
 #[test]
 fn a_member_that_restarts_in_another_rack_or_cluster_is_reported_by_its_peers() -> Result<()> {
-    let builder = Cluster::builder("other-rack").listed(REFUSED).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("other-rack").listed(REFUSED);
     let mut cluster = builder.start_app(&[])?;
     cluster.node(2).stop()?;
     cluster.node(2).set("node.rack=elsewhere");

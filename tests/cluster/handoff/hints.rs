@@ -139,7 +139,7 @@ fn many_hints_are_each_read_and_sent_once_and_anti_entropy_reads_none_of_their_r
     let table = "CREATE TABLE app.wide (k int, c int, a int, b int, PRIMARY KEY (k, c)) \
                  WITH conflict = 'lww'";
     // Only the returning node runs rounds, so it asks for the hashes of the rows that it receives.
-    let builder = Cluster::builder("many-hints").nodes(2).listed(&super::listed());
+    let builder = Cluster::builder("many-hints").nodes(2);
     let builder = builder.set_on(0, "repair.interval=1h").set_on(1, "repair.interval=200ms");
     let mut cluster = builder.set_on(1, "timeouts.write=200ms").start()?;
     cluster.define_app(2, &[table])?;

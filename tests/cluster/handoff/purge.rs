@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
-use harness::{Cluster, Consistency, admin, log};
+use harness::{Cluster, Consistency, admin};
 
 const ROWS: i32 = 50;
 
@@ -18,7 +18,7 @@ const TABLES: [&str; 3] = [
 const GC_AGE: Duration = Duration::from_secs(10);
 
 fn start(name: &str) -> Result<Cluster> {
-    let builder = Cluster::builder(name).with_test_clock().listed(log::PEER_LOSS);
+    let builder = Cluster::builder(name).with_test_clock();
     let builder = builder.set("cluster.partitions=4");
     builder.set(&format!("gc.age={GC_AGE:?}")).set("repair.interval=1s").start_app(&TABLES)
 }
@@ -139,7 +139,7 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
 
 #[test]
 fn a_cluster_that_was_off_for_longer_than_any_age_serves_at_once() -> Result<()> {
-    let builder = Cluster::builder("off").with_test_clock().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("off").with_test_clock();
     let mut cluster = builder.start_app(&TABLES)?;
     fill_and_remove(&cluster)?;
     let insert = "INSERT INTO app.flock (k, v) VALUES (2000, 'kept')";

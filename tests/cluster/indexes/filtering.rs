@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::cql::Ask;
-use harness::{Client, Cluster, Consistency, TestRng, log};
+use harness::{Client, Cluster, Consistency, TestRng};
 
 use super::{searches, wait_built};
 
@@ -52,7 +52,7 @@ const QUERIES: [&str; 18] = [
 #[test]
 fn indexed_queries_return_what_filtering_returns() -> Result<()> {
     // The test makes a stale replica itself, after 1 200 sequential writes at ALL.
-    let builder = Cluster::builder("index-filtering").nodes(4).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("index-filtering").nodes(4);
     let mut cluster =
         builder.keeping_replicas_stale().without_lag().set("cluster.partitions=16").start()?;
     let mut rng = TestRng::new("indexed queries");

@@ -17,7 +17,7 @@ const SIDE: i32 = 120;
 
 #[test]
 fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
-    let builder = Cluster::builder("index-lifecycle").nodes(3).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("index-lifecycle").nodes(3);
     let mut cluster = builder.start_app(&[TABLE])?;
     let mut client = cluster.node(0).client()?;
     fill(&mut client, 0)?;
@@ -80,9 +80,8 @@ fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
 #[test]
 fn an_index_is_complete_again_after_a_salvage() -> Result<()> {
     let builder = Cluster::builder("index-salvage").nodes(3).set("store.memtable_bytes=1MiB");
-    let mut cluster = builder
-        .listed(&[log::PEER_LOSS, log::DAMAGE].concat())
-        .start_app(&[TABLE, "CREATE INDEX ON app.t (v)"])?;
+    let mut cluster =
+        builder.listed(log::DAMAGE).start_app(&[TABLE, "CREATE INDEX ON app.t (v)"])?;
     fill(&mut cluster.node(0).client()?, 0)?;
     cluster.node(2).stop()?;
     damage::flip_in_largest_table(&cluster.node(2).data_dir())?;

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::{UNAVAILABLE, WRITE_TIMEOUT};
-use harness::{Client, Cluster, Consistency, log};
+use harness::{Client, Cluster, Consistency};
 
 use super::{expect, start};
 
@@ -96,7 +96,7 @@ fn check_merged(cluster: &Cluster) -> Result<()> {
 
 #[test]
 fn writes_on_both_sides_of_a_network_partition_are_merged() -> Result<()> {
-    let builder = Cluster::builder("merge-partition").behind_proxies().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("merge-partition").behind_proxies();
     let (cluster, [mut majority, _, mut minority]) = start(builder, &[TABLE])?;
     run_all(&mut majority, BEFORE, Consistency::All)?;
     cluster.links().part(&[&[0, 1], &[2]]);
@@ -113,7 +113,7 @@ fn writes_on_both_sides_of_a_network_partition_are_merged() -> Result<()> {
 
 #[test]
 fn writes_of_replicas_that_were_never_up_together_are_merged() -> Result<()> {
-    let builder = Cluster::builder("merge-outage").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("merge-outage");
     let (mut cluster, [_, _, mut minority]) = start(builder, &[TABLE])?;
     run_all(&mut minority, BEFORE, Consistency::All)?;
     (0..2).try_for_each(|node| cluster.node(node).kill())?;

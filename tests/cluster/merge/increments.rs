@@ -15,7 +15,7 @@ fn increment(k: i32, delta: i32) -> String {
 
 #[test]
 fn a_delete_removes_exactly_the_increments_that_it_has_seen() -> Result<()> {
-    let builder = Cluster::builder("counter-partition").behind_proxies().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("counter-partition").behind_proxies();
     let (cluster, mut clients) = start::<3>(builder, &[TABLE])?;
     for client in &mut clients {
         (1..=3).try_for_each(|k| client.run_at(&increment(k, 1), Consistency::All))?;
@@ -42,7 +42,7 @@ fn a_delete_removes_exactly_the_increments_that_it_has_seen() -> Result<()> {
 
 #[test]
 fn a_node_that_replaces_a_lost_disk_keeps_the_increments_of_that_disk() -> Result<()> {
-    let builder = Cluster::builder("counter-disk").listed(log::PEER_LOSS).seeds(1);
+    let builder = Cluster::builder("counter-disk").seeds(1);
     let (mut cluster, mut clients) = start::<3>(builder.set("moves.settle=200ms"), &[TABLE])?;
     clients.iter_mut().try_for_each(|client| client.run_at(&increment(1, 1), Consistency::All))?;
     cluster.replace_disk(2)?;
@@ -56,9 +56,8 @@ fn a_node_that_replaces_a_lost_disk_keeps_the_increments_of_that_disk() -> Resul
 /// whether or not they notice the rollback.
 #[test]
 fn a_node_that_was_rolled_back_by_a_moment_loses_no_increment() -> Result<()> {
-    let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();
     let builder = Cluster::builder("counter-rollback").shipped_timeouts();
-    let builder = builder.without_anti_entropy().listed(&listed);
+    let builder = builder.without_anti_entropy().listed(&[log::ROLLED_BACK]);
     let (mut cluster, [mut client, ..]) = start::<3>(builder, &[TABLE])?;
     client.run_at(&increment(1, 1), Consistency::All)?;
     cluster.node(0).pause()?;

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use harness::Cluster;
 use harness::cluster::settle;
 use harness::cql::code::{INVALID, UNAVAILABLE, WRITE_TIMEOUT};
 use harness::proxy::Condition;
-use harness::{Cluster, log};
 
 use super::{expect, start};
 
@@ -19,8 +19,7 @@ fn increment(key: &str) -> String {
 
 #[test]
 fn a_repeat_counts_once_after_a_lost_response_and_a_kill() -> Result<()> {
-    let builder =
-        Cluster::builder("counter-keys").shipped_timeouts().behind_proxies().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("counter-keys").shipped_timeouts().behind_proxies();
     let (mut cluster, [mut first, mut second, mut third]) = start(builder, &[TABLE])?;
     // Every node is a replica, so a key names the node that made it. The first increment opens the
     // connection that then loses its responses.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use harness::cluster::{rounds, settle};
 use harness::cql::{Ask, code, frame_bytes, named_startup_body, opcode, query_body, read_reply};
-use harness::{Client, Cluster, Consistency, Reply, log, wait};
+use harness::{Client, Cluster, Consistency, Reply, wait};
 
 use super::{expect, start};
 
@@ -136,7 +136,7 @@ fn the_setting_makes_each_connection_a_client() -> Result<()> {
 
 #[test]
 fn a_replica_that_hangs_causes_warnings_and_a_refused_delete_cancels_nothing() -> Result<()> {
-    let builder = Cluster::builder("merge-hanging").shipped_timeouts().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("merge-hanging").shipped_timeouts();
     let (cluster, _) = start::<3>(builder, &[TABLE])?;
     let statements = [
         (Consistency::All, "DELETE FROM app.t WHERE k = 1".to_owned(), None),

@@ -14,7 +14,7 @@ use harness::cluster::settle;
 use harness::commands::{LIMIT, command_on, starling};
 use harness::cql::{Ask, frame_bytes, opcode, query_body};
 use harness::help::Help;
-use harness::{Cluster, Consistency, admin, log, place, wait};
+use harness::{Cluster, Consistency, admin, place, wait};
 use serde_json::Value;
 
 use crate::reference::http_api::routes;
@@ -60,8 +60,7 @@ struct Outputs {
 #[test]
 fn released_columns_fields_and_exit_statuses_only_grow_at_the_end() -> Result<()> {
     let builder = Cluster::builder("outputs").nodes(4).secured().set("listen.insecure=true");
-    let builder =
-        builder.set("traces.slow=1us").listed(log::PEER_LOSS).listed(&["replacing all seeds"]);
+    let builder = builder.set("traces.slow=1us").listed(&["replacing all seeds"]);
     let mut cluster = builder.start_app(&[
         "CREATE TABLE app.t (k int PRIMARY KEY, v int)",
         "CREATE TABLE app.lww (k int PRIMARY KEY, v int) WITH conflict = 'lww'",

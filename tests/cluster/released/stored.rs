@@ -21,7 +21,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{Builder, settle};
 use harness::commands::{LIMIT, command_on};
-use harness::{Cluster, Consistency, log, place, wait};
+use harness::{Cluster, Consistency, place, wait};
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -174,7 +174,6 @@ fn restore_objects(release: &str) -> Result<()> {
 pub(super) fn start_on(builder: Builder, archive: &TempDir) -> Result<Cluster> {
     let secret = archive.path().join("secret");
     // The nodes have new addresses, and look for each other at the old ones first.
-    let builder = builder.listed(log::PEER_LOSS);
     let mut cluster = if secret.exists() { builder.secured() } else { builder }.build()?;
     for (node, name) in cluster.nodes().iter().zip(["n1", "n2", "n3"]) {
         fs::rename(archive.path().join(name), node.data_dir())?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use driver::{Builder, ConnectError, ExecuteError, ServerErrorKind, Session, Tls, TlsFailure};
 use harness::cluster::settle;
-use harness::{Cluster, log, place};
+use harness::{Cluster, place};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair, date_time_ymd};
 use security::{NODE_NAME, Secret, SecretFile};
 use tokio::runtime::Runtime;
@@ -25,7 +25,7 @@ pub(super) const REFUSALS: &[&str] = &["audit", "TLS", "certificate", "cql.tls_k
 #[test]
 fn the_driver_logs_in_with_and_without_tls() -> Result<()> {
     let builder = Cluster::builder("driver-login").nodes(2).secured();
-    let mut cluster = builder.listed(REFUSALS).listed(log::PEER_LOSS).start()?;
+    let mut cluster = builder.listed(REFUSALS).start()?;
     let client = Client::of(&cluster)?;
     let password = cluster.admin_password();
     let admin = |builder: Builder| builder.user("admin", &password);

@@ -21,7 +21,7 @@ const KEYSPACE: &str =
 
 #[test]
 fn a_node_without_the_secret_learns_why_it_is_refused_and_changes_nothing() -> Result<()> {
-    let builder = Cluster::builder("strangers").nodes(3).seeds(1).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("strangers").nodes(3).seeds(1);
     let mut cluster = builder.listed(&["not a member"]).build()?;
     let (secret, directory) = (cluster.secret().clone(), place::scratch("other-secret")?);
     cluster.node(0).use_secret(&secret);
@@ -124,7 +124,7 @@ fn a_proxy_on_all_ports_sees_a_marker_only_if_the_cluster_is_open() -> Result<()
     const MARKER: &str = "marker-4f1c9a";
     for is_secured in [false, true] {
         // A proxy accepts connections even while the node behind it starts or stops.
-        let builder = Cluster::builder("eavesdropper").listed(log::PEER_LOSS);
+        let builder = Cluster::builder("eavesdropper");
         let mut cluster = builder.nodes(2).set("cluster.nodes_min=2").build()?;
         let (secret, nodes) = (cluster.secret().clone(), cluster.addresses());
         let fronts: Vec<_> = nodes.iter().map(|node| front_of(*node)).collect::<Result<_>>()?;

@@ -10,7 +10,7 @@ use harness::cluster::READY_LIMIT;
 use harness::cql::code::UNAUTHORIZED;
 use harness::manual::Manual;
 use harness::place::{ADMIN_PORT, CQL_PORT};
-use harness::{Client, Cluster, log};
+use harness::{Client, Cluster};
 use tokio::runtime::Runtime;
 
 use super::admin_port::basic;
@@ -19,8 +19,7 @@ use super::shell::User;
 
 #[test]
 fn the_manual_takes_a_role_back_from_its_old_sessions() -> Result<()> {
-    let builder =
-        Cluster::builder("leaked").shipped_timeouts().nodes(3).secured().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("leaked").shipped_timeouts().nodes(3).secured();
     let mut cluster = builder.start_app(&[
         "CREATE TABLE app.t (k int PRIMARY KEY)",
         "CREATE USER shop WITH PASSWORD 'leaked' SUPERUSER",
@@ -133,7 +132,7 @@ fn an_admin_command_cannot_be_held_back_beyond_its_password() -> Result<()> {
 #[test]
 fn a_change_of_the_schema_or_of_roles_names_the_node_that_has_not_confirmed_it() -> Result<()> {
     let builder = Cluster::builder("unconfirmed").shipped_timeouts().nodes(3).seeds(1).secured();
-    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&["CREATE ROLE shop"])?;
+    let mut cluster = builder.start_app(&["CREATE ROLE shop"])?;
     // This node forwards its changes to the seed.
     let (mut client, user) = (cluster.nodes()[1].client()?, User::of(&cluster)?);
     client.run("GRANT SELECT ON KEYSPACE app TO shop")?;

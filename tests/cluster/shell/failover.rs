@@ -5,11 +5,11 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::prompt::{ask, person};
 use harness::terminal::CTRL_D;
-use harness::{Cluster, log, place};
+use harness::{Cluster, place};
 
 #[test]
 fn failover_to_another_node_keeps_the_session_state() -> Result<()> {
-    let mut cluster = Cluster::builder("failover").listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("failover").start()?;
     cluster.define(&[
         "CREATE KEYSPACE shop WITH replication = \
          {'class': 'SimpleStrategy', 'replication_factor': 3}",

@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::WRITE_TIMEOUT;
 use harness::proxy::Condition;
-use harness::{Cluster, Consistency, Reply, admin, log};
+use harness::{Cluster, Consistency, Reply, admin};
 use ring::{HostId, Placement, Strategy, Token};
 
 use super::{Seen, seen};
@@ -19,8 +19,7 @@ const ROUNDS: usize = 2;
 const COORDINATOR: usize = 3;
 
 fn four_nodes(name: &str) -> Result<Cluster> {
-    let builder =
-        Cluster::builder(name).shipped_timeouts().nodes(4).behind_proxies().listed(log::PEER_LOSS);
+    let builder = Cluster::builder(name).shipped_timeouts().nodes(4).behind_proxies();
     let cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v text)"])?;
     Ok(cluster)
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use harness::Cluster;
 use harness::Consistency::{All, One, Quorum};
-use harness::{Cluster, log};
 
 use super::{TABLE, look};
 
@@ -28,7 +28,7 @@ fn a_ttl_is_for_the_columns_that_the_statement_sets() -> Result<()> {
 
 #[test]
 fn an_update_without_a_context_revives_no_deleted_column() -> Result<()> {
-    let builder = Cluster::builder("update-stale").keeping_replicas_stale().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("update-stale").keeping_replicas_stale();
     let table = "CREATE TABLE app.t (k int, c int, old int, v int, PRIMARY KEY (k, c))";
     let mut cluster = builder.start_app(&[table])?;
     let set = |k: u8| format!("UPDATE app.t SET v = 1 WHERE k = {k} AND c = 0;");

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, ensure};
 use driver::resolve::{self, CausalSet, newest};
 use driver::{Context, DeserializeRow, RowRef, SerializeRow, Session, TableError};
-use harness::{Client, Cluster, log, wait};
+use harness::{Client, Cluster, wait};
 use scylla::{DeserializeValue, SerializeValue};
 
 use super::Note;
@@ -219,7 +219,7 @@ async fn unsafe_calls_are_refused(session: &Session) -> Result<()> {
 
 #[tokio::test]
 async fn a_sloppy_addition_succeeds_without_any_replica() -> Result<()> {
-    let builder = Cluster::builder("driver-sloppy").shipped_timeouts().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("driver-sloppy").shipped_timeouts();
     let mut cluster = builder.start()?;
     let create = |mode| {
         format!(

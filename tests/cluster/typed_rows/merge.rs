@@ -9,7 +9,7 @@ use driver::{
     CausalSession, ConflictMode, Context, CqlType, DeserializeRow, IncrementError, SerializeRow,
     Session, TableError, Value, scylla,
 };
-use harness::{Cluster, Consistency, Node, admin, log};
+use harness::{Cluster, Consistency, Node, admin};
 
 use super::{DEFINITIONS, Note, Person, connected, person};
 
@@ -106,7 +106,7 @@ async fn counters_are_bigints() -> Result<()> {
 
 #[tokio::test]
 async fn an_increment_counts_once_or_says_whether_it_may_have() -> Result<()> {
-    let builder = Cluster::builder("driver-increments").shipped_timeouts().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("driver-increments").shipped_timeouts();
     let mut cluster = builder.set("timeouts.write=300ms").without_lag().start()?;
     cluster.define(&[DEFINITIONS[0], HITS])?;
     let node = cluster.addresses()[0];

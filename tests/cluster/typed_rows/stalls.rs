@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use driver::{Request, Session, resolve};
 use futures::future::{join, join_all};
-use harness::{Cluster, Consistency, log};
+use harness::{Cluster, Consistency};
 
 use super::{DEFINITIONS, Person};
 
@@ -18,7 +18,7 @@ const READ: &str = "SELECT age FROM app.people WHERE who = 'nobody'";
 #[tokio::test]
 async fn only_plain_reads_leave_a_paused_node_and_later_requests_avoid_it() -> Result<()> {
     let builder = Cluster::builder("typed-stalls").nodes(3).set_on(2, "node.datacenter=west");
-    let cluster = builder.listed(log::PEER_LOSS).listed(&[log::LATE_GREETING]).start()?;
+    let cluster = builder.start()?;
     cluster.define(&[
         "CREATE KEYSPACE app WITH replication = \
          {'class': 'NetworkTopologyStrategy', 'datacenter1': 2, 'west': 1}",
@@ -73,8 +73,8 @@ async fn only_plain_reads_leave_a_paused_node_and_later_requests_avoid_it() -> R
 /// The changes begin before the driver can notice the pause.
 #[tokio::test]
 async fn a_change_writes_through_the_node_that_has_answered_its_read() -> Result<()> {
-    let builder = Cluster::builder("typed-stalled-change").nodes(3).listed(log::PEER_LOSS);
-    let cluster = builder.listed(&[log::LATE_GREETING]).start()?;
+    let builder = Cluster::builder("typed-stalled-change").nodes(3);
+    let cluster = builder.start()?;
     cluster.define(&DEFINITIONS[..2])?;
     let builder = Session::builder().contact(cluster.addresses()[0].to_string());
     let session = builder.connect().await?;

@@ -12,7 +12,7 @@ const WRITES: u64 = 20;
 
 #[test]
 fn a_failure_shows_in_the_events_and_the_status_and_takes_nothing_from_the_charts() -> Result<()> {
-    let builder = Cluster::builder("history").set("cluster.partitions=16").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("history").set("cluster.partitions=16");
     // The test may end while the salvaged node is still registering its new store.
     let builder = builder.seeds(1).listed(log::DAMAGE).listed(&["not a member of the cluster yet"]);
     let builder = builder.set_on(2, "node.name=third");

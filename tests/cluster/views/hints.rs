@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::succeed_on;
-use harness::{Client, Cluster, Consistency, admin, log, place};
+use harness::{Client, Cluster, Consistency, admin, place};
 use serde_json::Value;
 
 use super::on_terminal;
@@ -18,7 +18,6 @@ fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down()
     let builder = Cluster::builder("cluster-views").nodes(5).set("cluster.partitions=16");
     let mut cluster = builder
         .set("cluster.nodes_min=5")
-        .listed(log::PEER_LOSS)
         .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
     let nodes = cluster.addresses();
     let (live, down) = nodes.split_at(3);

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::{run_on, succeed_on};
-use harness::{Client, Cluster, Consistency, Node, admin, log};
+use harness::{Client, Cluster, Consistency, Node, admin};
 use serde_json::{Value, json};
 
 use super::on_terminal;
@@ -20,7 +20,7 @@ fn a_difference_is_shown_until_a_repair_has_removed_it() -> Result<()> {
     // Only a requested repair restores the rows that a node misses.
     let builder = Cluster::builder("show-repair").keeping_replicas_stale();
     let builder = builder.set("cluster.partitions=16");
-    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[
+    let mut cluster = builder.start_app(&[
         "CREATE TABLE app.t (k int PRIMARY KEY) WITH conflict = 'lww'",
         "CREATE TABLE app.other (k int PRIMARY KEY)",
     ])?;

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, bail, ensure};
 use harness::commands::{succeed, succeed_on};
 use harness::cql::{Ask, Batch, BatchStatement, opcode};
-use harness::{Client, Cluster, Consistency, Reply, admin, log, place};
+use harness::{Client, Cluster, Consistency, Reply, admin, place};
 
 const TABLES: &[&str] = &[
     "CREATE TABLE app.t (k text, c int, v int, PRIMARY KEY (k, c)) WITH conflict = 'lww'",
@@ -54,7 +54,7 @@ fn send_requests(client: &mut Client, node: usize) -> Result<()> {
 
 #[test]
 fn the_requests_of_all_nodes_add_up_by_statement_table_and_key() -> Result<()> {
-    let mut cluster = Cluster::builder("statistics").listed(log::PEER_LOSS).start_app(TABLES)?;
+    let mut cluster = Cluster::builder("statistics").start_app(TABLES)?;
     for (number, node) in cluster.nodes().iter().enumerate() {
         send_requests(&mut node.client()?, number)?;
     }

@@ -1,7 +1,7 @@
 //! A test cluster of real processes, which a test can start, kill, pause and stop.
 //!
 //! ```text
-//! let mut cluster = Cluster::builder("durability").nodes(3).listed(log::PEER_LOSS).start()?;
+//! let mut cluster = Cluster::builder("durability").nodes(3).start()?;
 //! cluster.node(2).kill()?;                     // SIGKILL
 //! let mut client = cluster.node(0).client()?;  // node 0 coordinates
 //! cluster.node(2).start()?;
@@ -185,7 +185,8 @@ impl Builder {
         self
     }
 
-    /// Allows logged warnings and errors that contain these phrases.
+    /// Allows logged warnings and errors that contain these phrases. Every test allows
+    /// [`log::PEER_LOSS`] and [`log::LATE_GREETING`], which a busy machine can cause.
     pub fn listed(mut self, phrases: &[&str]) -> Self {
         self.listed.extend(phrases.iter().map(|&phrase| phrase.to_owned()));
         self
@@ -302,7 +303,7 @@ impl Cluster {
             has_long_timeouts: true,
             has_lag: is_lagging(),
             has_test_clock: false,
-            listed: vec![log::LATE_GREETING.to_owned()],
+            listed: Vec::new(),
         }
     }
 
@@ -449,10 +450,16 @@ impl Cluster {
 
     /// Fails if a node has logged a warning or an error that the test does not allow.
     pub fn check_logs(&self) -> Result<()> {
-        let listed: Vec<&str> = self.listed.iter().map(String::as_str).collect();
+        let own = self.listed.iter().map(String::as_str);
+        let usual = log::PEER_LOSS.iter().copied().chain([log::LATE_GREETING, log::UNOPTIMIZED]);
+        self.check_logs_allowing(&own.chain(usual).collect::<Vec<_>>())
+    }
+
+    /// Like [`Self::check_logs`], but allows only these phrases.
+    pub fn check_logs_allowing(&self, phrases: &[&str]) -> Result<()> {
         let mut alarms = String::new();
         for node in &self.nodes {
-            for line in log::unlisted(&node.log()?, &listed) {
+            for line in log::unlisted(&node.log()?, phrases) {
                 writeln!(alarms, "{}: {line}", node.address())?;
             }
         }

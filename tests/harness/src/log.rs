@@ -1,4 +1,4 @@
-//! Checks node logs: a test must list every warning and error that it expects.
+//! Checks node logs: a test must list the warnings and errors that it expects.
 
 /// Phrases that live nodes log when a peer goes down or comes back.
 pub const PEER_LOSS: &[&str] =
@@ -24,6 +24,9 @@ pub const ROLLED_BACK: &str = "the data directory was rolled back";
 /// The phrase that nodes log when a handshake was delayed, in transit or by a paused process or
 /// machine. The delay looks like clock skew, and can occur in any test.
 pub const LATE_GREETING: &str = "the clocks of two nodes differ";
+
+/// The phrase with which a program of the `dev` profile says that it is slow.
+pub const UNOPTIMIZED: &str = "this build is not optimized";
 
 /// The phrase that a node logs after the correction of a clock that was ahead.
 pub const CLOCK_RETURNED: &str = "has returned to the wall clock";

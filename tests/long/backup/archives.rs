@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
 use harness::commands::command_on;
-use harness::{Cluster, Node, log, wait};
+use harness::{Cluster, Node, wait};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{DEFINITIONS, LIMIT, count_of, done, refusal};
@@ -34,7 +34,7 @@ fn expect_no_temporary(cluster: &Cluster) -> Result<()> {
 
 /// Starts two nodes with rows that do not compress.
 fn filled(name: &str) -> Result<Cluster> {
-    let cluster = Cluster::builder(name).nodes(2).listed(log::PEER_LOSS).start()?;
+    let cluster = Cluster::builder(name).nodes(2).start()?;
     cluster.define(&[&DEFINITIONS[0].replace(": 3", ": 2"), DEFINITIONS[4]])?;
     let mut client = cluster.nodes()[0].client()?;
     for k in 0..ROWS {

@@ -13,7 +13,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::commands::command_on;
 use harness::wait::Outcome;
-use harness::{Cluster, Consistency, TestRng, log, place, wait};
+use harness::{Cluster, Consistency, TestRng, place, wait};
 use serde_json::Value;
 
 use super::LIMIT;
@@ -65,7 +65,7 @@ struct Backup {
 fn every_command_that_succeeds_has_done_what_it_said() -> Result<()> {
     let (home, random) =
         (place::scratch("backup-model")?, TestRng::asked_for("SEED", "the steps")?);
-    let cluster = Cluster::builder("backup-model").listed(log::PEER_LOSS).start_app(&[])?;
+    let cluster = Cluster::builder("backup-model").start_app(&[])?;
     for mode in MODES {
         let table = format!("app.t_{mode} (k int PRIMARY KEY, v int)");
         cluster.define(&[&format!("CREATE TABLE {table} WITH conflict = '{mode}'")])?;

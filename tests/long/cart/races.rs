@@ -5,9 +5,9 @@
 //! has read tells what it may replace. In the end, a cart must have exactly the other edits.
 
 use anyhow::{Context as _, Result, ensure};
+use harness::Cluster;
 use harness::cluster::settle;
 use harness::python::Python;
-use harness::{Cluster, log};
 use serde_json::{Value, json};
 
 use super::clients::Action::{self, Add, Address, Checkout, Remove};
@@ -22,7 +22,7 @@ const CUT_OFF: i32 = 32;
 fn python_and_rust_lose_no_edit_beside_deletes_and_across_a_partition() -> Result<()> {
     let package = Python::with_starling()?;
     let builder = Cluster::builder("cart-races").nodes(NODES).behind_proxies();
-    let cluster = builder.listed(log::PEER_LOSS).start()?;
+    let cluster = builder.start()?;
     cluster.define(&[DEFINITIONS[0], TABLE])?;
     let larger = cluster.replicas_of(&CUT_OFF.to_be_bytes())?;
     let smaller: Vec<_> = (0..NODES).filter(|node| !larger.contains(node)).collect();

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::python::Python;
-use harness::{Cluster, Consistency, TestRng, log, place};
+use harness::{Cluster, Consistency, TestRng, place};
 use tokio::runtime::Runtime;
 
 use super::{DEFINITIONS, Ledger, Shoppers, joined, read_all};
@@ -21,7 +21,7 @@ fn python_and_rust_lose_no_item_and_increments_are_exact_while_nodes_are_killed(
     let python = Python::with_starling()?;
     let mut chance = TestRng::asked_for("CART_SEED", "the cart")?;
     let builder = Cluster::builder("cart-python").shipped_timeouts().nodes(3).behind_proxies();
-    let mut cluster = builder.listed(log::PEER_LOSS).start()?;
+    let mut cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;
     cluster.define(&[
         "CREATE TABLE shop.hits (k int PRIMARY KEY, n counter)",

@@ -9,7 +9,7 @@ use std::time::Duration;
 use anyhow::{Result, bail, ensure};
 use harness::cql::code;
 use harness::proxy::Condition;
-use harness::{Client, Cluster, Reply, log, wait};
+use harness::{Client, Cluster, Reply, wait};
 
 const TABLE: &str = "CREATE TABLE app.t (k int PRIMARY KEY, n int)";
 const CLIENTS_PER_NODE: usize = 3;
@@ -34,7 +34,7 @@ struct Outcomes {
 fn a_cut_link_leaves_under_half_a_percent_of_the_outcomes_unknown() -> Result<()> {
     let builder =
         Cluster::builder("conditional-cut-link").shipped_timeouts().set("cluster.partitions=16");
-    let cluster = builder.behind_proxies().listed(log::PEER_LOSS).start_app(&[TABLE])?;
+    let cluster = builder.behind_proxies().start_app(&[TABLE])?;
     let mut clients = Vec::new();
     for node in cluster.nodes().iter().cycle().take(3 * CLIENTS_PER_NODE) {
         let (mut client, first_key) = (node.client()?, clients.len() * KEYS_PER_CLIENT);

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::browser::Browser;
-use harness::{Cluster, admin, log, wait};
+use harness::{Cluster, admin, wait};
 
 use super::{DEFINITIONS, console_url};
 
@@ -22,7 +22,7 @@ fn load_time_and_cost_of_an_open_page() -> Result<()> {
     let nodes = wait::count_of("CONSOLE_NODES", 20)?;
     let tables = wait::count_of("CONSOLE_TABLES", 1_000)?;
     let phase = wait::duration_of("CONSOLE_S", Duration::from_secs(40))?;
-    let cluster = Cluster::builder("page-scale").nodes(nodes).listed(log::PEER_LOSS).start()?;
+    let cluster = Cluster::builder("page-scale").nodes(nodes).start()?;
     fill(&cluster, tables)?;
     let addresses = cluster.addresses();
     let url = console_url(addresses[0]);

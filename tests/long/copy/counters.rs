@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, Node, admin, log, wait};
+use harness::{Cluster, Node, admin, wait};
 
 use super::Place;
 
@@ -44,7 +44,7 @@ fn an_export_of_counters_is_imported_with_the_same_values() -> Result<()> {
 
 #[test]
 fn rows_whose_writes_time_out_count_once() -> Result<()> {
-    let builder = Cluster::builder("copy-counters-lost").shipped_timeouts().listed(log::PEER_LOSS);
+    let builder = Cluster::builder("copy-counters-lost").shipped_timeouts();
     let cluster = builder.set("timeouts.write=500ms").start()?;
     let place = Place::of(cluster, "copy-counters-lost", &[HITS])?;
     place.write("in.csv", &ones(400)?)?;

@@ -6,7 +6,7 @@ use std::process::{Child, Command};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use harness::{Cluster, log, wait};
+use harness::{Cluster, wait};
 use serde_json::Value;
 
 use super::{COLUMNS, Place, counted, create, ensure_same, siblings};
@@ -107,7 +107,7 @@ fn a_dump_that_is_killed_and_one_that_is_interrupted_end_as_one_file() -> Result
 
 #[test]
 fn an_import_continues_when_a_node_dies() -> Result<()> {
-    let builder = Cluster::builder("copy-death").listed(log::PEER_LOSS);
+    let builder = Cluster::builder("copy-death");
     let mut place = Place::of(builder.start()?, "copy-death", &[&create("t", "siblings")])?;
     let source = siblings(10_000);
     place.write("source.csv", &source)?;

@@ -58,12 +58,11 @@ fn a_damaged_file_is_harmless_or_detected_and_repaired_from_peers() -> Result<()
 #[test]
 fn a_salvage_resumes_after_power_cuts_and_loses_one_block() -> Result<()> {
     let mut chance = TestRng::new("the moments of the cuts");
-    let listed = [log::PEER_LOSS, log::DAMAGE].concat();
     let builder = Cluster::builder("salvage-cuts")
         .shipped_timeouts()
         .nodes(NODES)
         .set("store.memtable_bytes=1MiB");
-    let mut cluster = builder.listed(&listed).on_power_disks().start()?;
+    let mut cluster = builder.listed(log::DAMAGE).on_power_disks().start()?;
     define(&cluster, 1)?;
     let mut rows = 0;
     write(&cluster, &mut rows, ROWS)?;
@@ -99,10 +98,9 @@ struct Found {
 }
 
 fn one_cluster(count: usize, chance: &mut TestRng) -> Result<Found> {
-    let listed = [log::PEER_LOSS, log::DAMAGE].concat();
     let builder =
         Cluster::builder("corruption").shipped_timeouts().nodes(NODES).set("repair.interval=1s");
-    let mut cluster = builder.set("store.memtable_bytes=1MiB").listed(&listed).start()?;
+    let mut cluster = builder.set("store.memtable_bytes=1MiB").listed(log::DAMAGE).start()?;
     define(&cluster, NODES)?;
     let mut rows = 0;
     write(&cluster, &mut rows, ROWS)?;

@@ -10,7 +10,7 @@ use harness::cql::blob_literal;
 use harness::cql::code::OVERLOADED;
 use harness::power::Mounted;
 use harness::sickness::Sickness;
-use harness::{Client, Cluster, Consistency, History, Reply, Tear, TestRng, admin, log, wait};
+use harness::{Client, Cluster, Consistency, History, Reply, Tear, TestRng, admin, wait};
 
 use super::load::{define, verify, write_while};
 
@@ -212,7 +212,7 @@ fn a_node_restarts_without_any_free_space_and_keeps_its_rows() -> Result<()> {
     const ROWS: i32 = 256;
     let builder = Cluster::builder("disk-restart").nodes(2).with_sickness(0);
     let table = "CREATE TABLE app.t (k int PRIMARY KEY, v blob) WITH conflict = 'lww'";
-    let mut cluster = builder.without_lag().listed(log::PEER_LOSS).start_app(&[table])?;
+    let mut cluster = builder.without_lag().start_app(&[table])?;
     let full = Sickness::FullDisk(0);
     for (round, is_killed) in [(1, false), (2, true)] {
         let mut client = cluster.node(0).client()?;
@@ -248,7 +248,7 @@ fn the_journal_does_not_fill_a_small_disk() -> Result<()> {
     let builder = builder.set("store.reserve_bytes=8MiB").set("store.memtable_bytes=8MiB");
     let table =
         "CREATE TABLE app.t (p int, c text, v int, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
-    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[table])?;
+    let mut cluster = builder.start_app(&[table])?;
     cluster.node(1).kill()?;
     Sickness::FullDisk(160 << 20).begin(cluster.node(0))?;
     let keys: Vec<_> = (0..100).map(|key| format!("'{key:02000}'")).collect();

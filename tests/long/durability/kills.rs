@@ -1,7 +1,7 @@
 //! SIGKILL under the load of sixty-four writers.
 
 use anyhow::Result;
-use harness::{Cluster, TestRng, log, wait};
+use harness::{Cluster, TestRng, wait};
 
 use super::load::{define, verify, write_while};
 
@@ -30,8 +30,7 @@ fn a_single_node_killed_repeatedly_keeps_every_acknowledged_write() -> Result<()
 
 #[test]
 fn nodes_of_three_killed_in_turn_keep_every_acknowledged_write() -> Result<()> {
-    let mut cluster =
-        Cluster::builder("kill-turns").shipped_timeouts().listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("kill-turns").shipped_timeouts().start()?;
     define(&cluster, 3)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
         for kill in 0..kills()? {
@@ -50,11 +49,7 @@ fn nodes_of_three_killed_in_turn_keep_every_acknowledged_write() -> Result<()> {
 #[test]
 fn random_nodes_killed_repeatedly_under_a_mixed_load_lose_nothing() -> Result<()> {
     let mut chance = TestRng::new("the nodes that are killed");
-    let mut cluster = Cluster::builder("kill-random")
-        .shipped_timeouts()
-        .with_lanes()
-        .listed(log::PEER_LOSS)
-        .start()?;
+    let mut cluster = Cluster::builder("kill-random").shipped_timeouts().with_lanes().start()?;
     define(&cluster, 3)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
         for _ in 0..kills()? {
@@ -76,8 +71,7 @@ fn random_nodes_killed_repeatedly_under_a_mixed_load_lose_nothing() -> Result<()
 
 #[test]
 fn three_nodes_killed_at_once_keep_every_acknowledged_write() -> Result<()> {
-    let mut cluster =
-        Cluster::builder("kill-all").shipped_timeouts().listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("kill-all").shipped_timeouts().start()?;
     define(&cluster, 3)?;
     let promises = write_while(&mut cluster, |cluster, writers| {
         for _ in 0..kills()?.div_ceil(4) {

@@ -6,7 +6,7 @@
 
 use anyhow::{Result, bail};
 use harness::ledger::Ledger;
-use harness::{Cluster, Tear, TestRng, log, wait};
+use harness::{Cluster, Tear, TestRng, wait};
 
 use super::load::{define, verify, write_while, wrong};
 use crate::writers::Writers;
@@ -50,8 +50,7 @@ fn a_single_node_keeps_every_acknowledged_write_over_power_cuts() -> Result<()> 
 fn three_nodes_keep_every_acknowledged_write_over_power_cuts() -> Result<()> {
     in_clusters("power-cuts-of-three", wait::count_of("POWER_CUTS", CUTS)?, |cuts| {
         let mut chance = TestRng::new("the moments and the victims of the cuts");
-        let builder =
-            Cluster::builder("power-three").shipped_timeouts().with_lanes().listed(log::PEER_LOSS);
+        let builder = Cluster::builder("power-three").shipped_timeouts().with_lanes();
         let mut cluster = builder.on_power_disks().start()?;
         define(&cluster, 3)?;
         let promises = write_while(&mut cluster, |cluster, writers| {

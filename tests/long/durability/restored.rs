@@ -15,11 +15,10 @@ const WRITTEN_FOR: Duration = Duration::from_secs(1);
 
 #[test]
 fn a_rolled_back_directory_is_detected_through_peers_and_serves_no_stale_data() -> Result<()> {
-    let listed = [log::PEER_LOSS, &[log::ROLLED_BACK]].concat();
     let mut cluster = Cluster::builder("restored")
         .shipped_timeouts()
         .nodes(3)
-        .listed(&listed)
+        .listed(&[log::ROLLED_BACK])
         .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int) WITH conflict = 'lww'"])?;
     write(&mut cluster.nodes()[0].client()?, 0)?;
     cluster.node(VICTIM).stop()?;

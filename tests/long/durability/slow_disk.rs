@@ -4,7 +4,7 @@
 use std::thread;
 
 use anyhow::{Result, ensure};
-use harness::{Client, Cluster, Consistency, admin, log};
+use harness::{Client, Cluster, Consistency, admin};
 
 const CLIENTS: usize = 8;
 const ROWS: usize = 40;
@@ -58,7 +58,7 @@ fn in_parallel(cluster: &Cluster, work: fn(&mut Client, usize) -> Result<()>) ->
 
 #[test]
 fn rows_that_are_not_cached_are_read_and_changed_through_the_disk_pool() -> Result<()> {
-    let builder = Cluster::builder("slow-disk").nodes(2).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("slow-disk").nodes(2);
     let builder = builder.set("store.cache_bytes=1MiB").set("store.memtable_bytes=2MiB");
     let mut cluster = builder.under(&SLOW_READS.split(' ').collect::<Vec<_>>()).start()?;
     cluster.define_app(2, &[])?;

@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::{Ask, blob_literal, frame_bytes, opcode, query_body};
-use harness::{Cluster, Consistency, log};
+use harness::{Cluster, Consistency};
 
 use super::load::define;
 
@@ -21,7 +21,7 @@ const VALUE_BYTES: usize = 30_000;
 fn a_stopping_node_delivers_writes_acknowledged_at_one_to_every_replica() -> Result<()> {
     // Anti-entropy would hide a write that was not delivered.
     let builder = Cluster::builder("stop-one").without_anti_entropy();
-    let mut cluster = builder.listed(log::PEER_LOSS).start()?;
+    let mut cluster = builder.start()?;
     define(&cluster, 3)?;
     cluster.define(&["CREATE TABLE app.long (k int PRIMARY KEY, v text)"])?;
     let mut client = cluster.nodes()[0].client()?;

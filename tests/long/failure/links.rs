@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::proxy::Condition;
-use harness::{Cluster, Consistency, admin, log, wait};
+use harness::{Cluster, Consistency, admin, wait};
 use uuid::Uuid;
 
 use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up, wait_seen};
@@ -15,7 +15,6 @@ const LONG: Duration = Duration::from_secs(12);
 
 fn four_nodes(name: &str) -> Result<(Cluster, Vec<Uuid>)> {
     let builder = Cluster::builder(name).shipped_timeouts().nodes(4).behind_proxies();
-    let builder = builder.listed(log::PEER_LOSS);
     let cluster = builder.start()?;
     let hosts = hosts(&cluster)?;
     wait_all_up(&cluster, &hosts)?;

@@ -5,13 +5,13 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use harness::{Cluster, admin, log};
+use harness::{Cluster, admin};
 
 use super::{hosts, wait_all_up, wait_seen};
 
 fn four_nodes(name: &str) -> Result<Cluster> {
     let builder = Cluster::builder(name).shipped_timeouts().nodes(4);
-    builder.listed(log::PEER_LOSS).start()
+    builder.start()
 }
 
 #[test]

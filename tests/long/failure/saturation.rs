@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::{Client, Cluster, log, wait};
+use harness::{Client, Cluster, wait};
 
 use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up};
 
@@ -22,8 +22,7 @@ const CLIENTS: usize = 16;
 #[test]
 fn no_node_is_marked_down_while_all_cores_are_busy() -> Result<()> {
     let time = wait::duration_of("SATURATION_S", BUSY)?;
-    let cluster =
-        Cluster::builder("saturation").shipped_timeouts().listed(log::PEER_LOSS).start()?;
+    let cluster = Cluster::builder("saturation").shipped_timeouts().start()?;
     cluster.define(DEFINITIONS)?;
     let hosts = hosts(&cluster)?;
     wait_all_up(&cluster, &hosts)?;

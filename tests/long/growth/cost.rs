@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use harness::cluster::MOVED_WITHIN;
-use harness::{Cluster, Node, admin, log, wait};
+use harness::{Cluster, Node, admin, wait};
 use scylla::client::session::Session;
 use scylla::statement::prepared::PreparedStatement;
 use tokio::runtime::Runtime;
@@ -122,11 +122,7 @@ fn schedule(node: &Node, policy: &str) -> Result<()> {
 #[ignore = "a measurement, which `make prove-growth` runs"]
 fn a_fourth_node_takes_its_share_while_clients_are_timed() -> Result<()> {
     let rows = i64::try_from(wait::count_of("GROWTH_ROWS", 50_000)?)?;
-    let mut cluster = Cluster::builder("fourth")
-        .shipped_timeouts()
-        .nodes(4)
-        .listed(log::PEER_LOSS)
-        .start_first(3)?;
+    let mut cluster = Cluster::builder("fourth").shipped_timeouts().nodes(4).start_first(3)?;
     cluster.define(DEFINITIONS)?;
     let own_disk = std::env::var_os("GROWTH_APART").map(tempfile::tempdir_in).transpose()?;
     if let Some(folder) = &own_disk {
@@ -179,7 +175,7 @@ fn copies(cluster: &Cluster) -> Result<BTreeSet<(IpAddr, String)>> {
 
 #[test]
 fn a_join_or_leave_moves_little_more_than_the_share_of_the_node() -> Result<()> {
-    let builder = Cluster::builder("copies").nodes(6).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("copies").nodes(6);
     let mut cluster = builder.set("moves.settle=200ms").start_first(3)?;
     cluster.define(DEFINITIONS)?;
     for (from, to) in [(3, 4), (4, 5), (5, 6), (6, 5), (5, 4), (4, 3)] {

@@ -7,7 +7,7 @@ use std::{fs, thread};
 use anyhow::{Result, anyhow, ensure};
 use harness::cluster::{MOVED_WITHIN, READY_LIMIT};
 use harness::python::{self, Python};
-use harness::{Cluster, Node, admin, log, place, wait};
+use harness::{Cluster, Node, admin, place, wait};
 use serde_json::json;
 
 /// Waits until a node has executed some of the client's writes.
@@ -38,8 +38,7 @@ fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Resu
     let driver = Python::with(python::DRIVER)?;
     let builder =
         Cluster::builder("departures").shipped_timeouts().nodes(4).set("cluster.nodes_min=4");
-    let mut cluster =
-        builder.listed(log::PEER_LOSS).start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
+    let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     let directory = place::scratch("departures-client")?;
     let stop = directory.path().join("stop");
     let arguments = [cluster.addresses()[0].to_string(), stop.display().to_string()];
@@ -59,7 +58,7 @@ fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Resu
 #[test]
 fn a_node_that_is_stopped_during_its_join_leaves_no_member_behind() -> Result<()> {
     let builder = Cluster::builder("brief-member").nodes(4).set_on(3, "node.leave_on_stop=2min");
-    let builder = builder.set("moves.settle=200ms").listed(log::PEER_LOSS);
+    let builder = builder.set("moves.settle=200ms");
     let mut cluster = builder.listed(&["this node was paused"]).start_first(3)?;
     cluster.define_app(3, &["CREATE TABLE app.t (k int PRIMARY KEY)"])?;
     // The join waits for a majority of the seeds.

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::cluster::MOVED_WITHIN;
-use harness::{Cluster, Consistency, Node, log, wait};
+use harness::{Cluster, Consistency, Node, wait};
 
 use super::application::DEFINITIONS;
 
@@ -31,7 +31,7 @@ fn fill(node: &Node) -> Result<()> {
 
 #[test]
 fn large_partitions_are_dropped_at_once_and_fetched_again() -> Result<()> {
-    let builder = Cluster::builder("dropping").listed(log::PEER_LOSS).set("cluster.partitions=8");
+    let builder = Cluster::builder("dropping").set("cluster.partitions=8");
     let mut cluster = builder.set("moves.settle=200ms").start()?;
     cluster.define(DEFINITIONS)?;
     fill(&cluster.nodes()[0])?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::MOVED_WITHIN;
-use harness::{Cluster, admin, log, wait};
+use harness::{Cluster, admin, wait};
 
 use super::application::{Application, DEFINITIONS};
 
@@ -49,7 +49,6 @@ fn three_of_five(name: &str) -> Result<(Cluster, Application)> {
     let builder = Cluster::builder(name)
         .shipped_timeouts()
         .nodes(5)
-        .listed(log::PEER_LOSS)
         .listed(&["belongs to a node that has left"]);
     let cluster = builder.set("moves.settle=1s").start_first(3)?;
     cluster.define(DEFINITIONS)?;
@@ -97,7 +96,7 @@ fn no_request_is_refused_because_of_a_move() -> Result<()> {
 
 #[test]
 fn a_keyspace_expands_to_a_new_data_center_under_load() -> Result<()> {
-    let builder = Cluster::builder("second-site").nodes(5).listed(log::PEER_LOSS);
+    let builder = Cluster::builder("second-site").nodes(5);
     let builder = builder.set_on(3, "node.datacenter=east").set_on(4, "node.datacenter=east");
     let mut cluster = builder.set("moves.settle=1s").start_first(3)?;
     cluster.define(DEFINITIONS)?;

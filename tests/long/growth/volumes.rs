@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use anyhow::{Result, ensure};
 use harness::admin::{self, status};
 use harness::cluster::{MOVED_WITHIN, settle};
-use harness::{Cluster, Node, log, wait};
+use harness::{Cluster, Node, wait};
 
 use super::ENDS_WITHIN;
 use super::application::{Application, DEFINITIONS};
@@ -20,7 +20,6 @@ fn start(test: &str, mode: &str) -> Result<Cluster> {
         .set(&format!("node.on_empty_disk={mode}"))
         .set("moves.settle=200ms")
         .set("testing.replace_after_s=2")
-        .listed(log::PEER_LOSS)
         .listed(&["writes at ONE", UNRECORDED]);
     for node in 0..3 {
         builder = builder.set_on(node, &format!("node.name=db-{node}"));

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, log};
+use harness::Cluster;
 
 use super::clients::{Clients, TABLE};
 use super::{ALL_ROWS_WITHIN, catches_up, until};
@@ -27,7 +27,7 @@ struct Work {
 #[test]
 fn a_missed_row_is_sent_once_whichever_nodes_have_hints() -> Result<()> {
     for forgetful in [0..0, 0..1, 0..2] {
-        let builder = Cluster::builder("outage").set("repair.interval=2s").listed(log::PEER_LOSS);
+        let builder = Cluster::builder("outage").set("repair.interval=2s");
         let builder = forgetful.fold(builder, |it, at| it.set_on(at, "testing.forget_hints=true"));
         // The handoff outlasts a round.
         let builder = builder.set("hints.rate=256KiB").listed(&["testing.forget_hints"]);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use harness::{Cluster, log, wait};
+use harness::{Cluster, wait};
 
 use crate::failure::{hosts, wait_all_up, wait_seen};
 
@@ -14,8 +14,7 @@ const ROUNDS: usize = 3;
 
 #[test]
 fn a_killed_node_is_marked_down_by_all_nodes_in_time() -> Result<()> {
-    let mut cluster =
-        Cluster::builder("sigkill").shipped_timeouts().listed(log::PEER_LOSS).start()?;
+    let mut cluster = Cluster::builder("sigkill").shipped_timeouts().start()?;
     let hosts = hosts(&cluster)?;
     let mut longest = Duration::ZERO;
     for round in 0..ROUNDS {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use harness::proxy::Condition;
-use harness::{Client, Cluster, Consistency, admin, log, wait};
+use harness::{Client, Cluster, Consistency, admin, wait};
 
 use crate::failure::{DEFINITIONS, hosts, wait_all_up};
 
@@ -39,7 +39,6 @@ fn reads_served(node: IpAddr) -> Result<u64> {
 #[test]
 fn a_replica_behind_a_slow_link_is_asked_seldom_and_holds_up_no_read() -> Result<()> {
     let builder = Cluster::builder("slow-replica").shipped_timeouts().behind_proxies();
-    let builder = builder.listed(log::PEER_LOSS);
     let cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;
     wait_all_up(&cluster, &hosts(&cluster)?)?;

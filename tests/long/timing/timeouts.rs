@@ -12,7 +12,7 @@ use anyhow::{Result, ensure};
 use harness::cluster::settle;
 use harness::cql::code::{READ_TIMEOUT, WRITE_TIMEOUT};
 use harness::cql::{Ask, frame_bytes, opcode, query_body};
-use harness::{Client, Cluster, Consistency, Node, log, wait};
+use harness::{Client, Cluster, Consistency, Node, wait};
 
 /// [`SlowFsync`] delays only one commit thread.
 const ONE_LANE: &str = "store.commit_lanes=1";
@@ -96,7 +96,7 @@ fn plain_traced_batched_and_forwarded_writes_wait_for_one_fsync() -> Result<()> 
 #[test]
 fn a_read_whose_replicas_hang_times_out_after_one_deadline() -> Result<()> {
     let builder = Cluster::builder("one-deadline").set("timeouts.read=2s");
-    let cluster = builder.listed(log::PEER_LOSS).start()?;
+    let cluster = builder.start()?;
     define(&cluster, 3)?;
     let select = "SELECT * FROM app.lww WHERE k = 1 AND c = 1";
     let mut client = cluster.nodes()[0].client()?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 use harness::cluster::READY_LIMIT;
-use harness::{Cluster, admin, log, place, wait};
+use harness::{Cluster, admin, place, wait};
 
 use super::{FOURTH, PREVIOUS, THIRD, WAY_OUT, cluster_of, released, restart_with};
 use crate::growth::application::{Application, DEFINITIONS};
@@ -14,7 +14,7 @@ fn a_cluster_of_the_fourth_release_grows_and_shrinks_during_its_upgrade() -> Res
     let (previous, _directory) = released(FOURTH)?;
     let current = place::binary()?;
     let builder = Cluster::builder("upgrade-rolling").nodes(4).program(&previous);
-    let mut cluster = builder.listed(log::PEER_LOSS).set("cluster.nodes_min=3").build()?;
+    let mut cluster = builder.set("cluster.nodes_min=3").build()?;
     (0..3).try_for_each(|node| cluster.node(node).start())?;
     cluster.wait_ready()?;
     under_load(cluster, |cluster| {
@@ -38,7 +38,7 @@ fn an_unfinished_upgrade_to_the_previous_release_continues_to_this_one() -> Resu
     let (previous, _directory) = released(PREVIOUS)?;
     let current = place::binary()?;
     let builder = Cluster::builder("upgrade-unfinished").program(&previous);
-    let mut cluster = builder.listed(log::PEER_LOSS).build()?;
+    let mut cluster = builder.build()?;
     cluster.node(1).replace_program(fourth);
     cluster.start_all()?;
     cluster.wait_ready()?;
@@ -51,7 +51,7 @@ fn an_older_cluster_is_refused_and_then_upgraded_through_the_fourth_release() ->
     let (previous, _directory) = released(FOURTH)?;
     let current = place::binary()?;
     let builder = Cluster::builder("upgrade-through").program(&older).listed(&[WAY_OUT]);
-    under_load(builder.listed(log::PEER_LOSS).start()?, |cluster| {
+    under_load(builder.start()?, |cluster| {
         cluster.node(0).stop()?;
         cluster.node(0).replace_program(current.clone());
         cluster.node(0).start()?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
-use harness::{Client, Cluster, TestSecret, log, place};
+use harness::{Client, Cluster, TestSecret, place};
 use scylla::client::session_builder::SessionBuilder;
 use security::Secret;
 use serde_json::Value;
@@ -46,7 +46,7 @@ fn over_tls_an_older_release_is_refused_and_the_fourth_one_is_accepted() -> Resu
 fn a_released_cluster_is_secured_and_its_secret_rotated_without_a_failed_request() -> Result<()> {
     let (released, directory) = released(PREVIOUS)?;
     let builder = Cluster::builder("upgrade-secure").program(&released);
-    let mut cluster = builder.listed(log::PEER_LOSS).start()?;
+    let mut cluster = builder.start()?;
     cluster.define(DEFINITIONS)?;
     let (old, new) = (cluster.secret().first().clone(), Secret::generate()?);
     // Each node has its own file, so that the steps of the rotation reach them one by one.

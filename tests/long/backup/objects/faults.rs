@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use harness::manual::Manual;
 use harness::s3::{KEY_ID, Outage, OutageProxy, S3Server, SECRET};
-use harness::{Cluster, admin, log, place, wait};
+use harness::{Cluster, admin, place, wait};
 
 use super::{LIMIT, Operator, URL, finish, total};
 use crate::size::clients::{Clients, TABLE};
@@ -34,7 +34,7 @@ fn no_fault_harms_a_backup_or_passes_for_one() -> Result<()> {
     let with_key: Vec<_> =
         ["env"].into_iter().chain(variables.iter().map(String::as_str)).collect();
     let builder = Cluster::builder("backup-faults").nodes(2).under(&with_key);
-    let mut cluster = builder.listed(log::PEER_LOSS).start_app(&[TABLE])?;
+    let mut cluster = builder.start_app(&[TABLE])?;
     let operator =
         Operator { node: &cluster.nodes()[0], endpoint: proxy.endpoint(), home: home.path() };
     let clients = Clients::connect(operator.node.address())?;
