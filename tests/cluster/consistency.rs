@@ -76,7 +76,7 @@ fn with_two_of_three_down_quorum_is_unavailable_and_one_works() -> Result<()> {
 #[test]
 fn quorum_reads_see_quorum_writes_through_every_coordinator_with_any_node_down() -> Result<()> {
     const ROWS: i32 = 200;
-    let mut cluster = Cluster::builder("overlap").start_app(TABLE)?;
+    let mut cluster = Cluster::builder("overlap").keeping_replicas_stale().start_app(TABLE)?;
     cluster.node(2).kill()?;
     cluster.wait_alive()?;
     let mut client = cluster.node(0).client()?;

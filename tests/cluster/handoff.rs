@@ -13,10 +13,11 @@ use std::thread;
 use anyhow::{Context as _, Result, anyhow};
 use harness::{Client, Cluster, Consistency, admin};
 
-/// Starts a cluster with the keyspace `app` at replication factor 3.
+/// Starts a cluster with the keyspace `app` at replication factor 3, and without anti-entropy.
 fn cluster(name: &str, nodes: usize, settings: &[&str], tables: &[&str]) -> Result<Cluster> {
     let builder = Cluster::builder(name).nodes(nodes).listed(&["testing.forget_hints"]);
-    let cluster = settings.iter().fold(builder, |builder, it| builder.set(it)).start()?;
+    let builder = settings.iter().fold(builder, |builder, it| builder.set(it));
+    let cluster = builder.without_anti_entropy().start()?;
     cluster.define_app(3, tables)?;
     Ok(cluster)
 }

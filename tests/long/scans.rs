@@ -192,7 +192,7 @@ fn read(rows: &Rows, row: usize) -> Result<Row> {
 #[test]
 fn scans_with_a_stale_and_a_down_replica_match_the_model() -> Result<()> {
     let mut chance = TestRng::new("the scans");
-    let mut cluster = Cluster::builder("scans").start()?;
+    let mut cluster = Cluster::builder("scans").keeping_replicas_stale().start()?;
     let mut tables = [Table::new("app.versions", true), Table::new("app.cells", false)];
     cluster.define_app(3, &[&tables[0].definition(), &tables[1].definition()])?;
     let mut client = cluster.nodes()[0].client()?;

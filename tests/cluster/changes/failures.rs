@@ -15,7 +15,7 @@ const ACTIVE: &str = "SELECT is_active FROM system_views.change_logs";
 #[test]
 fn a_position_survives_kills_and_one_lost_disk_but_not_two() -> Result<()> {
     // A lost log is given up after three write timeouts.
-    let builder = Cluster::builder("changes-failures").shipped_timeouts();
+    let builder = Cluster::builder("changes-failures").shipped_timeouts().without_anti_entropy();
     let mut cluster = builder.set("moves.settle=200ms").start_app(&[
         &table("siblings"),
         "CREATE TABLE app.late (k int, c int, v text, PRIMARY KEY (k, c))",

@@ -182,8 +182,7 @@ fn check_errors(client: &mut Client, node: IpAddr) -> Result<()> {
 
 #[test]
 fn a_stale_replica_is_shown_and_stays_stale_until_a_read_repairs_it() -> Result<()> {
-    let settings = ["testing.forget_hints=true", "repair.interval=1h"];
-    let mut cluster = cluster("inspect-stale", 3, &settings, &TABLES[..2])?;
+    let mut cluster = cluster("inspect-stale", 3, &["testing.forget_hints=true"], &TABLES[..2])?;
     let (mut client, stale) = (cluster.node(0).client()?, cluster.addresses()[2]);
     let update = |value: &str, at: i64| {
         format!("UPDATE app.latest USING TIMESTAMP {at} SET v = '{value}', s = {{7}} WHERE k = 1")

@@ -15,8 +15,7 @@ fn a_stale_replica_is_up_to_date_before_a_quorum_read_is_answered() -> Result<()
         "CREATE TABLE app.parts (p int, k int, v text, PRIMARY KEY (p, k))",
         "CREATE TABLE app.cells (p int, k int, v text, PRIMARY KEY (p, k)) WITH conflict = 'lww'",
     ];
-    let mut cluster =
-        cluster("read-repair", 3, &["testing.forget_hints=true", "repair.interval=1h"], &tables)?;
+    let mut cluster = cluster("read-repair", 3, &["testing.forget_hints=true"], &tables)?;
     // Otherwise the other two replicas may answer without the stale one.
     for table in ["latest", "flock", "parts", "cells"] {
         cluster.define(&[&format!("ALTER TABLE app.{table} WITH speculative_retry = 'NONE'")])?;

@@ -13,7 +13,7 @@ const CLIENTS: usize = 64;
 
 #[test]
 fn writes_of_64_clients_at_once_are_64_siblings_in_fewer_syncs() -> Result<()> {
-    let cluster = Cluster::builder("crowd").start_app(TABLE)?;
+    let cluster = Cluster::builder("crowd").without_anti_entropy().start_app(TABLE)?;
     let [_, _, mut reader] = cluster.clients()?;
     let mut clients = Vec::new();
     for client in 0..CLIENTS {

@@ -16,9 +16,8 @@ const UP_TO_DATE: &str = "all nodes are up to date";
 #[test]
 fn every_live_node_reports_the_whole_cluster_and_names_the_nodes_that_are_down() -> Result<()> {
     let builder = Cluster::builder("cluster-views").nodes(5).set("cluster.partitions=16");
-    let mut cluster = builder
-        .set("cluster.nodes_min=5")
-        .start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
+    let builder = builder.set("cluster.nodes_min=5").without_anti_entropy();
+    let mut cluster = builder.start_app(&["CREATE TABLE app.t (k int PRIMARY KEY, v int)"])?;
     let nodes = cluster.addresses();
     let (live, down) = nodes.split_at(3);
     settle("all nodes to respond", || says_up_to_date(live[0]))?;

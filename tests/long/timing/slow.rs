@@ -39,7 +39,7 @@ fn reads_served(node: IpAddr) -> Result<u64> {
 #[test]
 fn a_replica_behind_a_slow_link_is_asked_seldom_and_holds_up_no_read() -> Result<()> {
     let builder = Cluster::builder("slow-replica").shipped_timeouts().behind_proxies();
-    let cluster = builder.start()?;
+    let cluster = builder.without_anti_entropy().start()?;
     cluster.define(DEFINITIONS)?;
     wait_all_up(&cluster, &hosts(&cluster)?)?;
     let [coordinator, slow] = [0, 2].map(|index| cluster.nodes()[index].address());

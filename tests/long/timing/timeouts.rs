@@ -58,7 +58,7 @@ fn a_siblings_write_behind_a_stalled_fsync_times_out_in_time_and_the_next_is_for
 fn plain_traced_batched_and_forwarded_writes_wait_for_one_fsync() -> Result<()> {
     const FSYNC: Duration = Duration::from_millis(200);
     const TRIES: usize = 8;
-    let cluster = Cluster::builder("one-fsync").set(ONE_LANE).start()?;
+    let cluster = Cluster::builder("one-fsync").set(ONE_LANE).without_anti_entropy().start()?;
     // With two replicas on three nodes, one node forwards each siblings write.
     define(&cluster, 2)?;
     let slow = cluster.nodes().iter().map(|node| SlowFsync::attach(node, FSYNC));
@@ -95,8 +95,7 @@ fn plain_traced_batched_and_forwarded_writes_wait_for_one_fsync() -> Result<()> 
 
 #[test]
 fn a_read_whose_replicas_hang_times_out_after_one_deadline() -> Result<()> {
-    let builder = Cluster::builder("one-deadline").set("timeouts.read=2s");
-    let cluster = builder.start()?;
+    let cluster = Cluster::builder("one-deadline").set("timeouts.read=2s").start()?;
     define(&cluster, 3)?;
     let select = "SELECT * FROM app.lww WHERE k = 1 AND c = 1";
     let mut client = cluster.nodes()[0].client()?;
