@@ -137,8 +137,7 @@ fn with_key(statement: &str, key: usize) -> String {
 
 #[test]
 fn every_stale_key_is_fetched_in_one_request_and_repaired() -> Result<()> {
-    let builder = Cluster::builder("many-keys-stale");
-    let mut cluster = builder.keeping_replicas_stale().start_app(&[])?;
+    let mut cluster = Cluster::builder("many-keys-stale").keeping_replicas_stale().start_app(&[])?;
     MODES.iter().try_for_each(|mode| fill(&cluster, mode, 1))?;
     cluster.node(2).kill()?;
     cluster.wait_alive()?;

@@ -48,8 +48,7 @@ fn a_write_whose_response_is_lost_is_applied_once() -> Result<()> {
 #[test]
 fn a_paused_node_is_avoided() -> Result<()> {
     let python = Python::with_starling()?;
-    let builder = Cluster::builder("python-paused").shipped_timeouts();
-    let cluster = builder.nodes(3).start()?;
+    let cluster = Cluster::builder("python-paused").shipped_timeouts().nodes(3).start()?;
     cluster.define_app(3, &["CREATE TABLE app.sets (k int PRIMARY KEY, items set<int>)"])?;
     let paused = cluster.nodes()[1].process_id()?;
     let arguments = [cluster.addresses()[0].to_string(), paused.to_string()];

@@ -42,8 +42,7 @@ fn definitions_that_are_too_large_are_refused_and_others_send_only_their_differe
 
 #[test]
 fn status_reports_failing_changes_until_the_seeds_agree_again() -> Result<()> {
-    let builder = Cluster::builder("schema-stall");
-    let mut cluster = builder.set("timeouts.metadata=2s").start()?;
+    let mut cluster = Cluster::builder("schema-stall").set("timeouts.metadata=2s").start()?;
     ensure!(!cluster.problems()?.contains(STALLED));
     (1..3).try_for_each(|seed| cluster.node(seed).kill())?;
     cluster.node(0).client()?.refusal(KEYSPACE)?;

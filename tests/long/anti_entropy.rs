@@ -243,8 +243,7 @@ fn vanished_rows_are_restored_after_a_scrub() -> Result<()> {
 
 #[test]
 fn a_node_that_lost_its_rows_is_filled_behind_its_fence() -> Result<()> {
-    let builder = Cluster::builder("fence").seeds(1).without_anti_entropy();
-    let mut cluster = builder.start()?;
+    let mut cluster = Cluster::builder("fence").seeds(1).without_anti_entropy().start()?;
     define(&cluster)?;
     for node in cluster.addresses() {
         ensure!(admin::api(node, "status")?["fenced"] == false, "a new cluster must not be fenced");

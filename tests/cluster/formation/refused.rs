@@ -67,8 +67,7 @@ fn a_new_node_with_another_cluster_name_reports_the_refusal() -> Result<()> {
 
 #[test]
 fn a_member_that_restarts_in_another_rack_or_cluster_is_reported_by_its_peers() -> Result<()> {
-    let builder = Cluster::builder("other-rack").listed(REFUSED);
-    let mut cluster = builder.start_app(&[])?;
+    let mut cluster = Cluster::builder("other-rack").listed(REFUSED).start_app(&[])?;
     cluster.node(2).stop()?;
     cluster.node(2).set("node.rack=elsewhere");
     cluster.node(2).start()?;

@@ -139,8 +139,7 @@ fn nothing_is_purged_while_a_member_is_down_or_resurrected_when_it_returns() -> 
 
 #[test]
 fn a_cluster_that_was_off_for_longer_than_any_age_serves_at_once() -> Result<()> {
-    let builder = Cluster::builder("off").with_test_clock();
-    let mut cluster = builder.start_app(&TABLES)?;
+    let mut cluster = Cluster::builder("off").with_test_clock().start_app(&TABLES)?;
     fill_and_remove(&cluster)?;
     let insert = "INSERT INTO app.flock (k, v) VALUES (2000, 'kept')";
     cluster.node(0).client()?.run_at(insert, Consistency::Quorum)?;

@@ -17,8 +17,7 @@ const SIDE: i32 = 120;
 
 #[test]
 fn an_index_stays_complete_and_sheds_its_stale_entries() -> Result<()> {
-    let builder = Cluster::builder("index-lifecycle").nodes(3);
-    let mut cluster = builder.start_app(&[TABLE])?;
+    let mut cluster = Cluster::builder("index-lifecycle").nodes(3).start_app(&[TABLE])?;
     let mut client = cluster.node(0).client()?;
     fill(&mut client, 0)?;
     let refusal = client.refusal("SELECT p FROM app.t WHERE v = 7")?;

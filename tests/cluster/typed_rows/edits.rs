@@ -219,8 +219,7 @@ async fn unsafe_calls_are_refused(session: &Session) -> Result<()> {
 
 #[tokio::test]
 async fn a_sloppy_addition_succeeds_without_any_replica() -> Result<()> {
-    let builder = Cluster::builder("driver-sloppy").shipped_timeouts();
-    let mut cluster = builder.start()?;
+    let mut cluster = Cluster::builder("driver-sloppy").shipped_timeouts().start()?;
     let create = |mode| {
         format!(
             "CREATE TABLE app.{mode} (who text PRIMARY KEY, tags set<int>) \

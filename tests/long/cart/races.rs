@@ -21,8 +21,7 @@ const CUT_OFF: i32 = 32;
 #[test]
 fn python_and_rust_lose_no_edit_beside_deletes_and_across_a_partition() -> Result<()> {
     let package = Python::with_starling()?;
-    let builder = Cluster::builder("cart-races").nodes(NODES).behind_proxies();
-    let cluster = builder.start()?;
+    let cluster = Cluster::builder("cart-races").nodes(NODES).behind_proxies().start()?;
     cluster.define(&[DEFINITIONS[0], TABLE])?;
     let larger = cluster.replicas_of(&CUT_OFF.to_be_bytes())?;
     let smaller: Vec<_> = (0..NODES).filter(|node| !larger.contains(node)).collect();

@@ -20,8 +20,7 @@ const VALUE_BYTES: usize = 30_000;
 #[test]
 fn a_stopping_node_delivers_writes_acknowledged_at_one_to_every_replica() -> Result<()> {
     // Anti-entropy would hide a write that was not delivered.
-    let builder = Cluster::builder("stop-one").without_anti_entropy();
-    let mut cluster = builder.start()?;
+    let mut cluster = Cluster::builder("stop-one").without_anti_entropy().start()?;
     define(&cluster, 3)?;
     cluster.define(&["CREATE TABLE app.long (k int PRIMARY KEY, v text)"])?;
     let mut client = cluster.nodes()[0].client()?;

@@ -14,8 +14,7 @@ use super::{DEFINITIONS, assert_all_live_on, hosts, wait_all_up, wait_seen};
 const LONG: Duration = Duration::from_secs(12);
 
 fn four_nodes(name: &str) -> Result<(Cluster, Vec<Uuid>)> {
-    let builder = Cluster::builder(name).shipped_timeouts().nodes(4).behind_proxies();
-    let cluster = builder.start()?;
+    let cluster = Cluster::builder(name).shipped_timeouts().nodes(4).behind_proxies().start()?;
     let hosts = hosts(&cluster)?;
     wait_all_up(&cluster, &hosts)?;
     Ok((cluster, hosts))

@@ -10,8 +10,7 @@ use harness::{Cluster, admin};
 use super::{hosts, wait_all_up, wait_seen};
 
 fn four_nodes(name: &str) -> Result<Cluster> {
-    let builder = Cluster::builder(name).shipped_timeouts().nodes(4);
-    builder.start()
+    Cluster::builder(name).shipped_timeouts().nodes(4).start()
 }
 
 #[test]
