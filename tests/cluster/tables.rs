@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use harness::cluster::{READY_LIMIT, settle};
@@ -151,13 +151,20 @@ fn truncate_waits_for_a_paused_node() -> Result<()> {
     let mut cluster = Cluster::builder("truncate-sleeper").start_app(TABLE)?;
     let mut sleeper = cluster.node(2).client()?;
     let mut awake = cluster.node(0).client()?;
+    let mut observer = cluster.node(0).client()?;
     awake.run_at("INSERT INTO app.t (k, v) VALUES (1, 'old')", Consistency::All)?;
     cluster.node(2).pause()?;
     let truncating = thread::spawn(move || {
         awake.run("TRUNCATE app.t")?;
         anyhow::Ok(awake)
     });
-    thread::sleep(Duration::from_secs(1));
+    settle("the coordinator to truncate the table", || {
+        let old = observer.rows_at("SELECT v FROM app.t WHERE k = 1", Consistency::One)?;
+        ensure!(old.count() == 0);
+        Ok(())
+    })?;
+    // Other schema changes give up on a paused node. The earlier TRUNCATE must outlast this one.
+    observer.run("CREATE TABLE app.later (k int PRIMARY KEY)")?;
     let has_waited = !truncating.is_finished();
     cluster.node(2).resume()?;
     // If the write was planned before the TRUNCATE, the node executes it again.
@@ -198,7 +205,6 @@ fn truncate_removes_earlier_writes_and_keeps_later_ones_under_load() -> Result<(
             })
             .collect();
         let truncated = truncate_often(nodes[0], &progress);
-        thread::sleep(Duration::from_millis(300));
         stop.store(true, Ordering::Relaxed);
         let written = writers
             .into_iter()

@@ -4,6 +4,30 @@ use harness::place::repository;
 
 use super::{CRATES, ROOT_PAGES, Source, assert_none, files, has_extension, read, rust_files};
 
+/// The file of each `sleep` in `tests/cluster`, and why it does not wait for an event.
+const SLEEPS: &[(&str, &str)] = &[
+    ("events.rs", "an async polling loop"),
+    ("formation/first.rs", "a polling loop"),
+    ("pauses.rs", "the length of a pause"),
+    ("security/certificates.rs", "a slow reader"),
+    ("security/rotation.rs", "the length of the load after the last rotation"),
+    ("security/rotation.rs", "the pace of the load"),
+    ("typed_rows/stalls.rs", "an async polling loop"),
+    ("views/repair.rs", "the length of a pause"),
+];
+
+#[test]
+fn cluster_tests_sleep_only_in_the_listed_places() {
+    let mut found = Vec::new();
+    for source in rust_files(&["tests/cluster"]) {
+        let is_sleep = |line: &str| line.contains("sleep(") || line.contains("sleep_until(");
+        let sleeps = source.program().filter(|(_, line)| is_sleep(line));
+        found.extend(sleeps.map(|_| source.path.display().to_string()));
+    }
+    let listed: Vec<_> = SLEEPS.iter().map(|(file, _)| format!("tests/cluster/{file}")).collect();
+    assert_eq!(found, listed, "wait for an event with `settle`, or update SLEEPS in path order");
+}
+
 #[test]
 fn every_module_says_what_it_is() {
     let sources = rust_files(CRATES);

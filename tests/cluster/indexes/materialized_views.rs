@@ -31,7 +31,7 @@ fn parts_of_a_definition_that_have_no_effect_get_a_warning() -> Result<()> {
 
 #[test]
 fn a_filtered_view_neither_indexes_nor_reads_the_rows_that_it_excludes() -> Result<()> {
-    let mut cluster = Cluster::builder("view-filter").nodes(1).start()?;
+    let mut cluster = Cluster::builder("view-filter").nodes(1).without_anti_entropy().start()?;
     cluster.define_app(1, &[&format!("CREATE TABLE app.t {COLUMNS} WITH conflict = 'lww'")])?;
     let mut client = cluster.node(0).client()?;
     fill(&mut client, "t", 0..10, 0)?;
@@ -63,16 +63,24 @@ fn a_filtered_view_neither_indexes_nor_reads_the_rows_that_it_excludes() -> Resu
 fn queries_remove_the_few_expired_rows_at_the_head_of_a_view() -> Result<()> {
     const MODES: [&str; 3] = ["lww", "merge", "siblings"];
     // With this age, only an eighth of dead rows makes a second visit due.
-    let cluster = Cluster::builder("view-expiry").nodes(3).set("gc.age=3650d").start_app(&[])?;
+    let builder = Cluster::builder("view-expiry").nodes(3).set("gc.age=3650d");
+    let cluster = builder.with_test_clock().start_app(&[])?;
     let mut client = cluster.nodes()[0].client()?;
     for mode in MODES {
-        let table = format!("CREATE TABLE app.{mode} {COLUMNS} WITH conflict = '{mode}'");
+        // With a default TTL, a node also visits the rows from before its first purge tick.
+        let options = format!("conflict = '{mode}' AND default_time_to_live = 600");
+        let table = format!("CREATE TABLE app.{mode} {COLUMNS} WITH {options}");
         cluster.define(&[&table, &view(&format!("of_{mode}"), mode, "")])?;
         fill(&mut client, mode, 10..100, 0)?;
-        fill(&mut client, mode, 0..1, 1)?;
+        fill(&mut client, mode, 100..120, 600)?;
     }
-    // The first visits count the rows. They follow the expiry and its grace within 7.5 s.
-    std::thread::sleep(Duration::from_secs(11));
+    // A visit counts the rows, and reports the expired ones as tombstones when it ends.
+    cluster.advance_clocks(Duration::from_mins(11))?;
+    settle("the first visits", || {
+        let waiting = cluster.total("starling_purge_waiting")?;
+        ensure!(waiting == 3 * 8 * 20, "{waiting} tombstones");
+        Ok(())
+    })?;
     for mode in MODES {
         fill(&mut client, mode, 1..6, 1)?;
     }

@@ -23,8 +23,7 @@ fn a_row_with_a_ttl_expires_on_all_nodes_at_the_same_time() -> Result<()> {
     clients[0].run_at("INSERT INTO app.t (k, v) VALUES (1, 'x') USING TTL 4", Consistency::All)?;
     let acknowledged = wait::now();
     let mut gone = [None; 3];
-    while gone.iter().any(Option::is_none) {
-        ensure!(written.elapsed() < Duration::from_secs(20), "the row stays: {gone:?}");
+    wait::until("the row to expire on all nodes", Duration::from_secs(20), || {
         for (gone, client) in gone.iter_mut().zip(&mut clients) {
             let before = wait::now();
             let is_seen = is_seen(client, 1)?;
@@ -36,8 +35,8 @@ fn a_row_with_a_ttl_expires_on_all_nodes_at_the_same_time() -> Result<()> {
                 *gone = Some(wait::now());
             }
         }
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        Ok(gone.iter().all(Option::is_some).then_some(()))
+    })?;
     for instant in gone {
         let lived = instant.context("gone")?.duration_since(written);
         ensure!(lived >= Duration::from_secs(4), "gone after {lived:?}");

@@ -1,6 +1,5 @@
 //! A driver's timestamps order the writes of that client, and of no other.
 
-use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
@@ -33,7 +32,7 @@ fn connect_as(cluster: &Cluster, node: usize, id: &str) -> Result<Client> {
 #[test]
 fn a_late_write_loses_to_its_clients_later_one_for_a_few_seconds() -> Result<()> {
     // With four nodes, some writes are forwarded.
-    let builder = Cluster::builder("merge-order");
+    let builder = Cluster::builder("merge-order").with_test_clock();
     let (cluster, _) = start::<4>(builder, &[TABLE])?;
     let clients = (0..4).map(|node| connect_as(&cluster, node, "one"));
     let mut clients = clients.collect::<Result<Vec<_>>>()?;
@@ -56,7 +55,7 @@ fn a_late_write_loses_to_its_clients_later_one_for_a_few_seconds() -> Result<()>
     send(&mut connect_as(&cluster, 1, "behind")?, 20, &set(6, 2))?;
     send(&mut connect_as(&cluster, 2, "behind")?, 10, &set(6, 3))?;
     expect(&mut clients[0], select, &["2"])?;
-    sleep(Duration::from_millis(5_100));
+    cluster.advance_clocks(Duration::from_millis(5_100))?;
     send(&mut connect_as(&cluster, 2, "behind")?, 10, &set(6, 3))?;
     send(&mut clients[0], 10, &set(3, 1))?;
     expect(&mut clients[0], select, &["3"])?;

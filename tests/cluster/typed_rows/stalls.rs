@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use driver::{Request, Session, resolve};
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, try_join_all};
 use harness::{Cluster, Consistency};
 
 use super::{DEFINITIONS, Person};
@@ -26,7 +26,9 @@ async fn only_plain_reads_leave_a_paused_node_and_later_requests_avoid_it() -> R
         DEFINITIONS[3],
     ])?;
     let paused = &cluster.nodes()[2];
-    let session = Session::builder().contact(cluster.addresses()[0].to_string()).connect().await?;
+    let contact = cluster.addresses()[0].to_string();
+    let session = Session::builder().contact(contact.clone()).connect().await?;
+    let later = Session::builder().contact(contact).connect().await?;
     let count_at_paused = async |request: Request| {
         let mut count = 0;
         for answer in join_all((0..BURST).map(|_| session.execute(request.clone()))).await {
@@ -44,12 +46,15 @@ async fn only_plain_reads_leave_a_paused_node_and_later_requests_avoid_it() -> R
 
     paused.pause()?;
     let meanwhile = async {
-        let counts = async { [count_at_paused(READ.into()).await, count_at_paused(write).await] };
+        let counts = async {
+            let counts = [count_at_paused(READ.into()).await, count_at_paused(write).await];
+            // Another session must first detect the stall, so its copies follow any wrong copy.
+            try_join_all((0..BURST).map(|_| later.execute(READ))).await?;
+            anyhow::Ok(counts)
+        };
         let counts = tokio::time::timeout(LIMIT, Box::pin(counts)).await;
-        // A wrong copy of another request would be sent at about the same time.
-        tokio::time::sleep(Duration::from_millis(300)).await;
         paused.resume()?;
-        anyhow::Ok(counts?)
+        counts?
     };
     let waiting = join_all(sent_once.into_iter().map(&count_at_paused));
     let (waited, moved) = join(waiting, meanwhile).await;
