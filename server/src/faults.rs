@@ -386,6 +386,8 @@ pub struct TestingConfig {
     pub replace_after_s: Option<u64>,
     /// A file with the number of milliseconds by which a test has advanced the wall clock.
     pub clock_file: Option<std::path::PathBuf>,
+    /// The host id of a new data directory. Host ids decide the ring, so a test can repeat one.
+    pub host_id: Option<uuid::Uuid>,
 }
 
 impl Faults {

@@ -1,5 +1,6 @@
-//! The tests on real processes that `make test` runs, with one module per subject. Each needs only
-//! a few seconds, the program and the Python driver; the others are in the program `long`.
+//! The short tests on real processes, with one module per subject. Each needs only a few seconds,
+//! the program and the Python driver; the others are in the program `long`. `make test` runs those
+//! that `tests/levels.mk` lists, and CI runs all.
 //!
 //! They form one program, because each takes a minute to build. The runner starts a separate process
 //! for each test.
@@ -35,6 +36,7 @@ mod relays;
 mod released;
 mod restarts;
 mod restores;
+mod retries;
 mod rollbacks;
 mod running;
 mod schema_size;

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use harness::cluster::{MOVED_WITHIN, READY_LIMIT};
 use harness::python::{self, Python};
 use harness::{Client, Cluster, Consistency, place, wait};
@@ -49,7 +49,7 @@ fn the_python_driver_misses_no_write_through_kills_moves_and_a_lost_disk() -> Re
     };
     let mut arguments = vec![load.nodes[0].to_string(), directory.display().to_string()];
     arguments.extend(TABLES.map(str::to_owned));
-    let found = thread::scope(|scope| {
+    thread::scope(|scope| {
         let consumer = scope.spawn(|| driver.run("changes.py", &arguments, LIMIT));
         let started = wait::until("the consumer's positions", READY_LIMIT, || {
             Ok(directory.join("started").exists().then_some(()))
@@ -62,12 +62,12 @@ fn the_python_driver_misses_no_write_through_kills_moves_and_a_lost_disk() -> Re
         fs::write(directory.join("values"), serde_json::to_vec(&values.collect::<Vec<_>>())?)?;
         fs::rename(directory.join("values"), directory.join("acknowledged"))?;
         let found = consumer.join().expect("the consumer does not panic");
-        disturbed.inspect_err(|_| eprintln!("the consumer: {found:?}"))?;
-        found
+        let found = found.with_context(|| format!("the faults ended with {disturbed:?}"))?;
+        eprintln!("{:?} writes were acknowledged: {found}", load.acknowledged);
+        ensure!(found["missing"] == json!([]), "{found}");
+        ensure!(found["quiet"] == 0, "the moves have replayed a table: {found}");
+        disturbed
     })?;
-    eprintln!("{:?} writes were acknowledged: {found}", load.acknowledged);
-    ensure!(found["missing"] == json!([]), "{found}");
-    ensure!(found["quiet"] == 0, "the moves have replayed a table: {found}");
     cluster.finish()
 }
 

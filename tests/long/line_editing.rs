@@ -1,14 +1,12 @@
 //! The interactive shell on a pseudo-terminal.
 
 use std::fs;
-use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use harness::cluster::settle;
-use harness::place::CQL_PORT;
+use anyhow::{Context as _, Result, ensure};
+use harness::cluster::wait_for_request;
 use harness::prompt::{DRAWN, GIVEN, PROMPT, QUIET, SHOP, TAKEN, ask, person, press};
 use harness::terminal::{CTRL_C, CTRL_D, CTRL_R, RIGHT, UP, plain};
 use harness::{Cluster, Terminal, place, wait};
@@ -171,18 +169,6 @@ fn ctrl_c_cancels_the_running_statement_and_not_the_shell() -> Result<()> {
     shell.expect(DRAWN)?;
     leave(shell)?;
     place.cluster.finish()
-}
-
-/// Waits until a CQL socket of a paused node has more unread bytes than a keepalive has.
-fn wait_for_request(node: IpAddr) -> Result<()> {
-    let IpAddr::V4(node) = node else { bail!("{node} is not an IPv4 address") };
-    let local = format!(": {:08X}:{CQL_PORT:04X} ", node.to_bits().swap_bytes());
-    let unread = |socket: &str| u32::from_str_radix(socket.split(':').nth(4)?.get(..8)?, 16).ok();
-    settle("a request to reach the paused node", || {
-        let sockets = fs::read_to_string("/proc/net/tcp")?;
-        ensure!(sockets.lines().any(|it| it.contains(&local) && unread(it) > Some(32)));
-        Ok(())
-    })
 }
 
 #[test]

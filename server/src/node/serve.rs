@@ -272,7 +272,15 @@ async fn open(
         open_files_max: files.tables,
         faults: config.faults(),
     };
-    let open = move || store::open(&path, &options, &mut || random.next_u128());
+    let fresh = move || random.next_u128();
+    #[cfg(feature = "faults")]
+    let fresh = {
+        // A new store draws its host id first.
+        let is_new = !path.join(store::identity::NAME).exists();
+        let mut host = config.testing.host_id.filter(|_| is_new);
+        move || host.take().map_or_else(&fresh, |host| host.as_u128())
+    };
+    let open = move || store::open(&path, &options, &mut { fresh });
     let opened = match tokio::task::spawn_blocking(open).await? {
         Err(error) if error.is_damage() => {
             tracing::error!(%error, "the store cannot be opened");

@@ -31,7 +31,7 @@ use super::runs::{RunStart, Runs};
 /// The format of data directories that this release writes.
 pub const FORMAT: u32 = 1;
 
-pub(super) const NAME: &str = "identity";
+pub(crate) const NAME: &str = "identity";
 const MAGIC: &[u8; 8] = b"STARLING";
 const RECORD_BYTES: usize = 8 + 4 + 16 + 16 + 8 + 4;
 

@@ -1,14 +1,12 @@
 //! A client can tell "nothing was written" from "the outcome is unknown".
 
-use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use driver::{ExecuteError, Request, ServerErrorKind};
-use harness::cluster::settle;
+use harness::cluster::{settle, wait_for_request};
 use harness::cql::{Ask, frame_bytes, opcode, query_body};
-use harness::place::CQL_PORT;
 use harness::python::{self, Python};
 use harness::{Client, Cluster, Consistency};
 use serde_json::json;
@@ -85,18 +83,6 @@ async fn the_driver_does_not_repeat_a_statement_whose_connection_broke() -> Resu
     let read = || client.rows_at("SELECT v FROM lww.t WHERE k = 1", Consistency::Serial);
     assert_eq!(settle("a SERIAL read", read)?.int(0, "v")?, 0);
     cluster.finish()
-}
-
-/// Waits until a CQL socket of a paused node has more unread bytes than a keepalive has.
-fn wait_for_request(node: IpAddr) -> Result<()> {
-    let IpAddr::V4(node) = node else { bail!("{node} is not an IPv4 address") };
-    let local = format!(": {:08X}:{CQL_PORT:04X} ", node.to_bits().swap_bytes());
-    let unread = |socket: &str| u32::from_str_radix(socket.split(':').nth(4)?.get(..8)?, 16).ok();
-    settle("a request to reach the paused node", || {
-        let sockets = fs::read_to_string("/proc/net/tcp")?;
-        ensure!(sockets.lines().any(|it| it.contains(&local) && unread(it) > Some(32)));
-        Ok(())
-    })
 }
 
 /// The manual's advice for a client that has timed out, and abandons its write.

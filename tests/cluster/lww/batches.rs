@@ -40,12 +40,11 @@ fn readers_of_one_copy_see_all_of_a_batch_or_nothing_of_it() -> Result<()> {
             writer.run(&format!("BEGIN BATCH {updates} APPLY BATCH"))
         });
         is_over.store(true, Ordering::Release);
-        written?;
         for watcher in watchers {
             let seen = watcher.join().expect("a watcher does not panic")?;
-            ensure!(seen > 0, "a watcher saw nothing");
+            ensure!(seen > 0 || written.is_err(), "a watcher saw nothing");
         }
-        Ok::<_, anyhow::Error>(())
+        written
     })?;
     cluster.finish()
 }

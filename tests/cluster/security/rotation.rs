@@ -61,7 +61,7 @@ fn the_status_names_a_forgotten_node_and_no_step_cuts_it_off() -> Result<()> {
         });
         thread::sleep(REVOKED_AFTER);
         is_done.store(true, Ordering::Relaxed);
-        rotated.and(load.join().expect("the load does not panic"))
+        load.join().expect("the load does not panic").and(rotated)
     })?;
     assert_eq!(cluster.total(admin::DEATHS)?, 0);
     for (_, file) in &operator.nodes {

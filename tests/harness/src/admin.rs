@@ -1,6 +1,7 @@
 //! A client for a node's admin HTTP API.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use serde_json::Value;
 use uuid::Uuid;
 
 use crate::place::ADMIN_PORT;
+use crate::transient::Transient;
 
 /// Counts WAL fsyncs.
 pub const LOG_SYNCS: &str = "starling_commit_log_syncs_total";
@@ -59,7 +61,7 @@ pub fn change(node: IpAddr, path: &str, body: &Value) -> Result<Value> {
 /// Like [`change`], with any bytes as the body.
 pub fn post(node: IpAddr, path: &str, body: &[u8]) -> Result<Value> {
     let url = format!("http://{node}:{ADMIN_PORT}/api/{path}");
-    let mut answer = agent().post(url).content_type("application/json").send(body)?;
+    let mut answer = agent().post(url).content_type("application/json").send(body).map_err(mark)?;
     let (status, text) = (answer.status().as_u16(), answer.body_mut().read_to_string()?);
     ensure!(status == 200, "{node} answered /api/{path} with {status}: {text}");
     serde_json::from_str(&text)
@@ -203,9 +205,21 @@ fn sum(metrics: &str, name: &str) -> Result<Option<u64>> {
 }
 
 fn get(node: IpAddr, path: &str) -> Result<(u16, String)> {
-    let mut answer = agent().get(format!("http://{node}:{ADMIN_PORT}{path}")).call()?;
+    let mut answer =
+        agent().get(format!("http://{node}:{ADMIN_PORT}{path}")).call().map_err(mark)?;
     let status = answer.status().as_u16();
     Ok((status, answer.body_mut().read_to_string()?))
+}
+
+/// Marks a request that has timed out or found no listener.
+fn mark(error: ureq::Error) -> anyhow::Error {
+    match &error {
+        ureq::Error::Timeout(_) => Transient::Timeout.mark(error),
+        ureq::Error::Io(cause) if cause.kind() == ErrorKind::ConnectionRefused => {
+            Transient::Connection.mark(error)
+        }
+        _ => error.into(),
+    }
 }
 
 fn agent() -> ureq::Agent {

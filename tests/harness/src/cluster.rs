@@ -35,9 +35,10 @@ use crate::address_map::{BEHIND_PROXIES, BehindProxies};
 use crate::commands::succeed_on;
 use crate::place::{self, INTERNODE_PORT, Network};
 use crate::proxy::{Links, ProxyAddresses};
+use crate::transient::{Transient, forbid_retry};
 use crate::{Client, TestRng, TestSecret, admin, log};
 
-pub use converge::{MOVED_WITHIN, settle, wait_equal_at, wait_settled_at};
+pub use converge::{MOVED_WITHIN, settle, wait_equal_at, wait_for_request, wait_settled_at};
 pub use node::Node;
 
 /// Startup timeout, sized for a heavily loaded machine.
@@ -79,6 +80,8 @@ pub struct Cluster {
     links: Option<Links>,
     listed: Vec<String>,
     secret: TestSecret,
+    /// Whether [`Builder::start_first`] is still waiting for the nodes.
+    is_forming: bool,
     directory: Option<TempDir>,
     _network: Network,
 }
@@ -201,11 +204,13 @@ impl Builder {
     /// Forms a cluster of the first `count` nodes. The others can join later.
     pub fn start_first(self, count: usize) -> Result<Cluster> {
         let mut cluster = self.set(&format!("cluster.nodes_min={count}")).build()?;
+        cluster.is_forming = true;
         cluster.nodes[..count].iter_mut().try_for_each(Node::start)?;
-        cluster.wait_ready()?;
+        cluster.wait_ready().map_err(|error| Transient::Start.mark(error))?;
         if count > 1 {
-            cluster.wait_alive()?;
+            cluster.wait_alive().map_err(|error| Transient::Start.mark(error))?;
         }
+        cluster.is_forming = false;
         Ok(cluster)
     }
 
@@ -241,6 +246,7 @@ impl Builder {
         let proxy = |index| ProxyAddresses { front: network.address(index), node: address(index) };
         let proxies = || (0..self.nodes).map(proxy).collect();
         let links = self.is_behind_proxies.then(|| Links::start(proxies())).transpose()?;
+        let mut host_ids = TestRng::new("the host ids");
         let mut nodes: Vec<Node> = (0..self.nodes)
             .map(|index| {
                 let own = self.settings_of.get(&index).into_iter().flatten();
@@ -257,6 +263,7 @@ impl Builder {
                     seeds: seeds.clone(),
                     has_long_timeouts: self.has_long_timeouts,
                     settings,
+                    host_ids: host_ids.split(),
                 })
             })
             .collect::<Result<_>>()?;
@@ -279,6 +286,7 @@ impl Builder {
             links,
             listed: self.listed,
             secret,
+            is_forming: false,
             directory: Some(directory),
             _network: network,
         })
@@ -482,25 +490,38 @@ impl Cluster {
         directory.close().context("cannot remove the directory of the cluster")
     }
 
-    /// Prints the tail of each node's log, for a failed test.
-    fn report(&self) {
-        for node in &self.nodes {
+    /// Prints the tail of each node's log, for a failed test. A crash or an unexpected warning may
+    /// be the cause of a failed connection or a timeout, so it makes the failure final.
+    fn report(&mut self) {
+        for node in &mut self.nodes {
             let log = node.log().unwrap_or_else(|error| format!("no log: {error}"));
             eprintln!("--- {} ({}) ---", node.address(), node.log_path().display());
             eprintln!("{}", log::tail(&log, TAIL_LINES));
+            if let Some(panic) = log.lines().find(|line| log::is_panic(line)) {
+                forbid_retry(panic);
+            } else if !self.is_forming
+                && let Some(status) = node.exit_status()
+            {
+                forbid_retry(format!("{} has ended with {status}", node.address()));
+            }
+        }
+        if !self.is_forming
+            && let Err(error) = self.check_logs()
+        {
+            forbid_retry(error.to_string().replace('\n', " "));
         }
     }
 }
 
 impl Drop for Cluster {
     fn drop(&mut self) {
-        for node in &mut self.nodes {
-            node.drop_process();
-            node.drop_disk();
-        }
         if let Some(directory) = self.directory.take() {
             self.report();
             eprintln!("the directory of the cluster is kept: {}", directory.keep().display());
+        }
+        for node in &mut self.nodes {
+            node.drop_process();
+            node.drop_disk();
         }
     }
 }

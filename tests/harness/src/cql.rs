@@ -12,12 +12,13 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Error, Result, bail, ensure};
 use rustls::{ClientConfig, ClientConnection};
 use types::Consistency;
 use uuid::Uuid;
 
 use crate::place::CQL_PORT;
+use crate::transient::Transient;
 
 pub use reply::{Refusal, Reply, Rows, read as read_reply};
 
@@ -137,8 +138,9 @@ impl Client {
     /// Opens a TCP connection without sending STARTUP.
     pub fn dial(node: IpAddr) -> Result<Self> {
         let address = SocketAddr::new(node, CQL_PORT);
-        let socket = TcpStream::connect_timeout(&address, ANSWER_LIMIT)
-            .with_context(|| format!("cannot connect to {address}"))?;
+        let socket = TcpStream::connect_timeout(&address, ANSWER_LIMIT).map_err(|error| {
+            Transient::Connection.mark(format!("cannot connect to {address}: {error}"))
+        })?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(ANSWER_LIMIT))?;
         socket.set_write_timeout(Some(ANSWER_LIMIT))?;
@@ -228,7 +230,7 @@ impl Client {
     /// Executes a statement at `level` and requires success.
     pub fn run_at(&mut self, statement: &str, level: Consistency) -> Result<()> {
         match self.query_at(statement, level)? {
-            Reply::Refused(refusal) => bail!("{statement} at {level}: {refusal:?}"),
+            Reply::Refused(refusal) => Err(refused(statement, level, &refusal)),
             _ => Ok(()),
         }
     }
@@ -247,6 +249,7 @@ impl Client {
     pub fn rows_asked(&mut self, statement: &str, ask: &Ask<'_>) -> Result<Rows> {
         match self.ask(statement, ask)? {
             Reply::Rows(rows) => Ok(rows),
+            Reply::Refused(refusal) => Err(refused(statement, ask.level, &refusal)),
             reply => bail!("{statement} at {}: wanted rows, got {reply:?}", ask.level),
         }
     }
@@ -279,7 +282,7 @@ impl Client {
     pub fn exchange(&mut self, opcode: u8, body: &[u8]) -> Result<Reply> {
         self.stream = (self.stream + 1) % 1_000;
         self.send(&frame_bytes(4, self.stream, opcode, body))?;
-        let mut frame = self.receive()?;
+        let mut frame = self.receive().map_err(mark_timeout)?;
         while frame.opcode == opcode::EVENT {
             self.note_event(&frame)?;
             frame = self.receive()?;
@@ -506,6 +509,23 @@ pub fn put_string(out: &mut Vec<u8>, text: &str) {
 /// Formats a CQL blob literal.
 pub fn blob_literal(bytes: &[u8]) -> String {
     format!("0x{}", hex::encode(bytes))
+}
+
+/// Returns the error for a statement that should have succeeded.
+fn refused(statement: &str, level: Consistency, refusal: &Refusal) -> Error {
+    let text = format!("{statement} at {level}: {refusal:?}");
+    match refusal.code {
+        code::READ_TIMEOUT | code::WRITE_TIMEOUT => Transient::Timeout.mark(text),
+        _ => Error::msg(text),
+    }
+}
+
+/// Marks the error of a socket whose read timeout has passed.
+fn mark_timeout(error: Error) -> Error {
+    match error.downcast_ref().map(std::io::Error::kind) {
+        Some(ErrorKind::WouldBlock) => Transient::Timeout.mark(error),
+        _ => error,
+    }
 }
 
 fn length_u32(bytes: &[u8]) -> u32 {

@@ -51,6 +51,7 @@ pub mod secret;
 pub mod sickness;
 pub mod terminal;
 pub mod trace;
+mod transient;
 pub mod trend;
 pub mod wait;
 

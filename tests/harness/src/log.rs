@@ -50,7 +50,7 @@ fn is_alarm(line: &str) -> bool {
     matches!(line.split_whitespace().nth(1), Some("WARN" | "ERROR")) || is_panic(line)
 }
 
-fn is_panic(line: &str) -> bool {
+pub(crate) fn is_panic(line: &str) -> bool {
     line.contains("panicked at")
 }
 

@@ -23,7 +23,7 @@ const NETWORKS: u8 = 77;
 /// The third octet always has three digits, so a node's output has the same width on every network.
 const NUMBERS: RangeInclusive<u8> = 100..=250;
 
-/// The directory of the running profile, usually `target/release`.
+/// The directory of the running profile, `target/debug` or `target/release`.
 fn profile_dir() -> Result<PathBuf> {
     let test = std::env::current_exe()?;
     let deps = test.parent().context("the test binary has no parent directory")?;
@@ -41,14 +41,14 @@ pub fn repository() -> &'static Path {
 
 /// The binary under test: `TESTED_PROGRAM`, or else the one that was built with the tests.
 pub fn binary() -> Result<PathBuf> {
-    let built = profile_dir()?.join("starling");
-    let path = std::env::var_os("TESTED_PROGRAM").map_or(built, PathBuf::from);
-    ensure!(
-        path.is_file(),
-        "{} is missing; build it: cargo build --release -p starling",
-        path.display()
-    );
+    let path = std::env::var_os("TESTED_PROGRAM").map_or(built()?, PathBuf::from);
+    ensure!(path.is_file(), "{} is missing; `make test` builds it", path.display());
     Ok(path)
+}
+
+/// The binary that was built with the tests. It has fault injection.
+pub(crate) fn built() -> Result<PathBuf> {
+    Ok(profile_dir()?.join("starling"))
 }
 
 /// The options that give a node the same store sizes on every machine. Later options override them.

@@ -1,5 +1,9 @@
 //! Reproducible randomness for tests, from a seed that is printed.
 
+use std::env;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use anyhow::{Context as _, Result};
 
 use crate::wait;
@@ -9,9 +13,14 @@ use crate::wait;
 pub struct TestRng(fastrand::Rng);
 
 impl TestRng {
-    /// Creates a generator with a fresh seed, and prints the seed with the label `what`.
+    /// Creates a generator, and prints its seed with the label `what`. The seed follows from
+    /// `TEST_SEED`, the test's name and the number of earlier calls. Without `TEST_SEED` it is fresh.
     pub fn new(what: &str) -> Self {
-        let seed = wait::wall_us().cast_unsigned();
+        static CALLS: AtomicU64 = AtomicU64::new(0);
+        let base = env::var_os("TEST_SEED").unwrap_or_else(|| wait::wall_us().to_string().into());
+        let test = env::var_os("NEXTEST_TEST_NAME");
+        let calls = CALLS.fetch_add(1, Ordering::Relaxed);
+        let seed = BuildHasherDefault::<DefaultHasher>::new().hash_one((base, test, calls));
         eprintln!("SEED={seed} of {what}");
         Self::of(seed)
     }
@@ -19,7 +28,7 @@ impl TestRng {
     /// Like [`Self::new`], but uses the seed in the environment variable `name` if it is set.
     pub fn asked_for(name: &str, what: &str) -> Result<Self> {
         #[expect(clippy::disallowed_methods, reason = "a user can replay a seed")]
-        let Ok(asked) = std::env::var(name) else { return Ok(Self::new(what)) };
+        let Ok(asked) = env::var(name) else { return Ok(Self::new(what)) };
         let seed = asked.parse().with_context(|| format!("invalid seed: {name}={asked}"))?;
         eprintln!("SEED={seed} of {what}, as asked for");
         Ok(Self::of(seed))

@@ -4,7 +4,7 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Error, Result, anyhow, bail};
 
 /// The usual polling interval, and the longest.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -55,7 +55,9 @@ pub fn until<T>(
     let start = now();
     loop {
         let probed = now();
-        if let Some(found) = probe().with_context(|| format!("while waiting for {what}"))? {
+        if let Some(found) =
+            probe().map_err(|error| failed(&format!("while waiting for {what}"), &error))?
+        {
             return Ok(found);
         }
         if start.elapsed() > limit {
@@ -73,7 +75,10 @@ pub fn until_ok<T>(what: &str, limit: Duration, mut probe: impl FnMut() -> Resul
         match probe() {
             Ok(found) => return Ok(found),
             Err(error) if start.elapsed() > limit => {
-                return Err(error.context(format!("timed out after {limit:?} waiting for {what}")));
+                return Err(failed(
+                    &format!("timed out after {limit:?} waiting for {what}"),
+                    &error,
+                ));
             }
             Err(_) => pause(start, probed),
         }
@@ -109,6 +114,12 @@ pub fn run(command: &mut Command, limit: Duration) -> Result<Outcome> {
     let (stdout, stderr) = (read(&stdout)?, read(&stderr)?);
     let status = ended.with_context(|| format!("stdout:\n{stdout}\nstderr:\n{stderr}"))?;
     Ok(Outcome { status, stdout, stderr })
+}
+
+/// Returns the error of a wait. Earlier probes may have seen a real fault, so the last probe's error
+/// becomes text, which cannot mark the failure as transient.
+fn failed(text: &str, last: &Error) -> Error {
+    anyhow!("{text}: {last:#}.")
 }
 
 /// Sleeps between two probes. A wait begins with short pauses. An expensive probe gets a long one,

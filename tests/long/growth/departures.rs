@@ -42,15 +42,15 @@ fn the_python_driver_writes_no_row_twice_while_nodes_leave_and_restart() -> Resu
     let directory = place::scratch("departures-client")?;
     let stop = directory.path().join("stop");
     let arguments = [cluster.addresses()[0].to_string(), stop.display().to_string()];
-    let found = thread::scope(|scope| {
+    thread::scope(|scope| {
         let client =
             scope.spawn(|| driver.run("departures.py", &arguments, Duration::from_mins(4)));
         let changed = leave_and_restart(&mut cluster);
         fs::write(&stop, "")?;
-        let found = client.join().map_err(|_| anyhow!("the client panicked"))?;
-        changed.and(found)
+        let found = client.join().map_err(|_| anyhow!("the client panicked"))??;
+        ensure!(found["duplicates"] == json!([]) && found["failed"] == 0, "{found}, {changed:?}");
+        changed
     })?;
-    ensure!(found["duplicates"] == json!([]) && found["failed"] == 0, "{found}");
     cluster.finish()
 }
 

@@ -1,12 +1,14 @@
 //! Waits until the running nodes of a cluster agree: on liveness, schema, members or rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 
 use super::{Cluster, Node};
+use crate::place::CQL_PORT;
 use crate::{admin, wait};
 
 /// Deadline for moves to finish after the last fault.
@@ -113,6 +115,18 @@ pub fn wait_settled_at<'a>(nodes: impl Iterator<Item = &'a Node>, members: usize
 /// Retries `probe` for up to a minute, until the nodes have noticed a change.
 pub fn settle<T>(what: &str, probe: impl FnMut() -> Result<T>) -> Result<T> {
     wait::until_ok(what, SETTLED_WITHIN, probe)
+}
+
+/// Waits until a CQL socket of a paused node has more unread bytes than a keepalive has.
+pub fn wait_for_request(node: IpAddr) -> Result<()> {
+    let IpAddr::V4(node) = node else { bail!("{node} is not an IPv4 address") };
+    let local = format!(": {:08X}:{CQL_PORT:04X} ", node.to_bits().swap_bytes());
+    let unread = |socket: &str| u32::from_str_radix(socket.split(':').nth(4)?.get(..8)?, 16).ok();
+    settle("a request to reach the paused node", || {
+        let sockets = fs::read_to_string("/proc/net/tcp")?;
+        ensure!(sockets.lines().any(|it| it.contains(&local) && unread(it) > Some(32)));
+        Ok(())
+    })
 }
 
 fn wait_sees(node: &Node, alive: u64) -> Result<()> {

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use uuid::Uuid;
 
 use crate::sickness::SicknessControl;
+use crate::transient::forbid_retry;
 use crate::{Client, Consistency, PowerDisk, Tear, TestRng, TestSecret, admin, log, place, wait};
 
 /// Shutdown timeout. SIGTERM stops a node within 10 s; a busy machine gets three times that.
@@ -25,6 +26,8 @@ pub(super) struct Plan {
     pub seeds: Vec<String>,
     pub settings: Vec<String>,
     pub has_long_timeouts: bool,
+    /// Each start offers the node another host id, which only an empty data directory takes.
+    pub host_ids: TestRng,
 }
 
 /// One node: its process, if it is running, and the state that outlives the process.
@@ -137,6 +140,11 @@ impl Node {
         ensure!(self.process.is_none(), "{} is already running", self.plan.address);
         let log = File::options().append(true).create(true).open(self.log_path())?;
         let mut command = self.command();
+        // Releases and the shipped program reject the section `testing`.
+        if place::built().is_ok_and(|built| built == self.plan.binary) {
+            let host_id = Uuid::from_slice(&self.plan.host_ids.bytes(16))?;
+            command.env("STARLING_TESTING__HOST_ID", host_id.to_string());
+        }
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         let child = command.spawn().with_context(|| format!("cannot start {command:?}"))?;
         self.process = Some(child);
@@ -273,6 +281,11 @@ impl Node {
         Ok(())
     }
 
+    /// Returns the status of a process that has ended without the test waiting for that.
+    pub(super) fn exit_status(&mut self) -> Option<ExitStatus> {
+        self.process.as_mut()?.try_wait().ok()?
+    }
+
     /// Kills and reaps the process, logging any error. No process may outlive its test.
     pub(super) fn drop_process(&mut self) {
         if let Some(mut child) = self.process.take() {
@@ -324,6 +337,9 @@ impl Node {
         let child = self.process.as_mut().context("the node is not running")?;
         if let Some(status) = child.try_wait()? {
             self.process = None;
+            if status.code().is_none() {
+                forbid_retry(format!("{} has ended with {status}", self.plan.address));
+            }
             let log = self.log()?;
             bail!("{} ended with {status}:\n{}", self.plan.address, log::tail(&log, 20));
         }
