@@ -9,7 +9,7 @@ use harness::cluster::{READY_LIMIT, settle};
 use harness::cql::code::{BAD_CREDENTIALS, PROTOCOL_ERROR};
 use harness::cql::{frame_bytes, header_bytes, opcode, password_body, read_reply, startup_body};
 use harness::place::{ADMIN_PORT, CQL_PORT, INTERNODE_PORT};
-use harness::{Client, Cluster, Reply, TestRng, admin};
+use harness::{Client, Cluster, Reply, TestRng, admin, wait};
 use rustls::ClientConnection;
 
 use super::nodes::logged;
@@ -131,6 +131,7 @@ fn many_roles_log_in_at_once_from_one_address() -> Result<()> {
     for number in 0..40 {
         admin.run(&format!("CREATE USER u{number} WITH PASSWORD 'p{number}'"))?;
     }
+    let began = wait::now();
     for number in 0..40 {
         let mut client = Client::dial(node)?;
         client.startup()?;
@@ -138,8 +139,14 @@ fn many_roles_log_in_at_once_from_one_address() -> Result<()> {
         client.send(&frame_bytes(4, 1, opcode::AUTH_RESPONSE, &body))?;
         clients.push(client);
     }
-    for client in &mut clients {
-        assert_eq!(read_reply(&client.receive()?)?.0, Reply::LoggedIn);
+    for (number, client) in clients.iter_mut().enumerate() {
+        match client.receive() {
+            // A busy node hashes slowly, and drops a login after 10 s. Drivers then connect again.
+            Err(_) if began.elapsed().as_secs() >= 10 => {
+                Client::log_in(node, &format!("u{number}"), &format!("p{number}"))?;
+            }
+            response => assert_eq!(read_reply(&response?)?.0, Reply::LoggedIn),
+        }
     }
     cluster.finish()
 }

@@ -249,8 +249,12 @@ fn the_journal_does_not_fill_a_small_disk() -> Result<()> {
     let table =
         "CREATE TABLE app.t (p int, c text, v int, PRIMARY KEY (p, c)) WITH conflict = 'lww'";
     let mut cluster = builder.start_app(&[table])?;
-    cluster.node(1).kill()?;
     Sickness::FullDisk(160 << 20).begin(cluster.node(0))?;
+    // A running node adapts the journal's limit only every five seconds.
+    cluster.node(0).stop()?;
+    cluster.node(0).start()?;
+    cluster.wait_ready()?;
+    cluster.node(1).kill()?;
     let keys: Vec<_> = (0..100).map(|key| format!("'{key:02000}'")).collect();
     let update = format!("UPDATE app.t SET v = 1 WHERE p = 1 AND c IN ({})", keys.join(", "));
     let mut client = cluster.node(0).client()?;
