@@ -7,8 +7,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use harness::{place, wait};
 
-/// Returns the error message on a machine with 8.1 GB of memory, 1 GB of swap and these cgroup
-/// files. It is empty if the build may start.
+/// Returns the output on a machine with 8.1 GB of memory, 1 GB of swap and these cgroup files. It
+/// is empty if the build may start.
 fn check(build: &str, setting: &str, limits: &[(&str, &str)]) -> Result<String> {
     let scratch = place::scratch("build-memory")?;
     let root = scratch.path();
@@ -24,7 +24,7 @@ fn check(build: &str, setting: &str, limits: &[(&str, &str)]) -> Result<String> 
     command.arg(build).arg(root).env("MEMORY_CHECK", setting);
     let outcome = wait::run(&mut command, Duration::from_mins(2))?;
     ensure!(outcome.status.success() == outcome.stderr.is_empty(), "{}", outcome.stderr);
-    Ok(outcome.stderr)
+    Ok(outcome.stdout + &outcome.stderr)
 }
 
 #[test]
@@ -41,6 +41,8 @@ fn the_lowest_limit_decides_whether_a_build_starts() -> Result<()> {
         ensure!(refusal.contains("needs 4.3 GB") && refusal.contains("has 3.0 GB"), "{refusal}");
         assert_eq!(check("quick", "", limits)?, "");
     }
+    assert_eq!(check("units", "", &unlimited)?, "2\n");
+    assert_eq!(check("units", "off", &of_parent)?, "1\n");
     assert_eq!(check("shipped", "off", &of_parent)?, "");
     Ok(())
 }
