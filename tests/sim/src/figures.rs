@@ -112,7 +112,10 @@ fn cost() -> Option<Duration> {
 
 fn memory_mib() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    let kib: u64 = line.split_whitespace().next()?.parse().ok()?;
-    Some(kib >> 10)
+    let kib = |field: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(field))?;
+        line.split_whitespace().next()?.parse::<u64>().ok()
+    };
+    // The program's own pages depend on the build.
+    Some(kib("VmHWM:")?.saturating_sub(kib("RssFile:")?) >> 10)
 }

@@ -46,7 +46,7 @@ const SETTLE_MAX: Duration = Duration::from_mins(1);
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// Memory limit of a run, generous for its few rows.
-const MEMORY_MIB_MAX: u64 = 100;
+const MEMORY_MIB_MAX: u64 = 80;
 
 /// The staleness experiment may use one more MiB for this many rows.
 const ROWS_PER_MIB: u64 = 200;

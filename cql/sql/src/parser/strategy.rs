@@ -20,13 +20,14 @@ use crate::{
 
 /// Any statement except those that are recognized only by their leading keywords.
 pub(crate) fn statement() -> impl Strategy<Value = Statement> {
+    // Without boxes, the value trees overflow the stack of an unoptimized build.
     prop_oneof![
         1 => definition().boxed(),
-        2 => select_from().prop_map(Statement::Select),
-        1 => insert().prop_map(Statement::Insert),
-        1 => update().prop_map(Statement::Update),
-        1 => delete().prop_map(Statement::Delete),
-        1 => batch().prop_map(Statement::Batch),
+        2 => select_from().prop_map(Statement::Select).boxed(),
+        1 => insert().prop_map(Statement::Insert).boxed(),
+        1 => update().prop_map(Statement::Update).boxed(),
+        1 => delete().prop_map(Statement::Delete).boxed(),
+        1 => batch().prop_map(Statement::Batch).boxed(),
         1 => describe().prop_map(Statement::Describe),
     ]
 }
@@ -176,9 +177,9 @@ fn alteration() -> impl Strategy<Value = Alteration> {
 fn batch() -> impl Strategy<Value = Batch> {
     let kind = select(vec![BatchKind::Logged, BatchKind::Unlogged, BatchKind::Counter]);
     let statement = prop_oneof![
-        insert().prop_map(BatchStatement::Insert),
-        update().prop_map(BatchStatement::Update),
-        delete().prop_map(BatchStatement::Delete),
+        insert().prop_map(BatchStatement::Insert).boxed(),
+        update().prop_map(BatchStatement::Update).boxed(),
+        delete().prop_map(BatchStatement::Delete).boxed(),
     ];
     (kind, using(), vec(statement, 0..4)).prop_map(|(kind, using, statements)| Batch {
         kind,
@@ -247,7 +248,7 @@ fn select_from() -> impl Strategy<Value = Select> {
     ];
     let modifiers = (any::<bool>(), any::<bool>());
     let head = (modifiers, selections(1), qualified(), using(), any::<bool>());
-    let middle = (vec(relation(), 0..3), vec(grouping(), 0..2), vec(order_by, 0..2));
+    let middle = (vec(relation().boxed(), 0..3), vec(grouping(), 0..2), vec(order_by, 0..2));
     let tail = (option::of(integer_or_marker()), option::of(integer_or_marker()), any::<bool>());
     (head, middle, tail).prop_map(|(head, middle, tail)| {
         let ((is_json, is_distinct), selections, table, using, is_last) = head;
@@ -293,7 +294,7 @@ fn insert() -> impl Strategy<Value = Insert> {
 }
 
 fn update() -> impl Strategy<Value = Update> {
-    let tail = (vec(relation(), 1..3), condition(), selections(0));
+    let tail = (vec(relation().boxed(), 1..3), condition(), selections(0));
     (qualified(), using(), vec(assignment(), 1..4), tail).prop_map(
         |(table, using, assignments, (relations, condition, returning))| Update {
             table,
@@ -307,7 +308,7 @@ fn update() -> impl Strategy<Value = Update> {
 }
 
 fn delete() -> impl Strategy<Value = Delete> {
-    let tail = (vec(relation(), 1..3), condition(), selections(0));
+    let tail = (vec(relation().boxed(), 1..3), condition(), selections(0));
     (vec(target(), 0..3), qualified(), using(), tail).prop_map(
         |(targets, table, using, (relations, condition, returning))| Delete {
             targets,
@@ -363,7 +364,7 @@ fn condition() -> impl Strategy<Value = Option<Condition>> {
     prop_oneof![
         Just(None),
         Just(Some(Condition::Exists)),
-        vec(relation(), 1..3).prop_map(|relations| Some(Condition::All(relations))),
+        vec(relation().boxed(), 1..3).prop_map(|relations| Some(Condition::All(relations))),
     ]
 }
 
