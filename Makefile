@@ -1,5 +1,5 @@
 # CI and people call the same targets. `make help` lists them.
-# Everything uses the release profile, so RocksDB is compiled once.
+# CONTRIBUTING.md describes the three builds and the three levels of tests.
 
 ifneq ($(shell uname -s),Linux)
 $(error The server builds only on Linux. On macOS and Windows, run `docker compose up --detach` \
@@ -11,7 +11,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := playground
 .DELETE_ON_ERROR:
 .PHONY: help playground build shipped package image deny \
-    test test-long test-build lint unit cluster reference sim planted fuzz docker-test \
+    lint unit cluster reference sim planted fuzz docker-test \
     bench bench-indexes bench-changes bench-lanes bench-parts bench-tail
 
 TARGET := $(or $(CARGO_TARGET_DIR),target)
@@ -22,17 +22,21 @@ LOG ?= info
 FUZZ_S ?= 60
 SHIPPED := $(TARGET)/shipped/starling
 QUICK := --config .cargo/quick.toml --release --locked --workspace
+# The default features are jemalloc and fault injection. These two builds each name one of them.
+DEV := --locked --workspace --no-default-features --features starling-sim/faults
+WITHOUT_FAULTS = --release --locked --workspace --no-default-features \
+    --features starling/jemalloc $(PROGRAM)
+# The playground, the short tests and the unit tests use the optimized build once it exists.
+BUILD ?= $(if $(wildcard $(TARGET)/release/starling),release,dev)
+FLAGS := $(if $(filter dev,$(BUILD)),$(DEV),$(QUICK))
+DIRECTORY := $(if $(filter dev,$(BUILD)),debug,release)
 # With `--workspace` and any test, cargo gives the dependencies the features that the tests need.
 # All builds therefore share them. `changelog` is the smallest test.
 PROGRAM := --bin starling --test changelog
-# The only default feature is the simulation's, which turns on fault injection.
-WITHOUT_FAULTS := --release --locked --workspace --no-default-features $(PROGRAM)
 # Runs a benchmark that starts nodes, and only sends requests itself.
 BENCH := cargo bench --config .cargo/quick.toml --profile release --locked --workspace --bench
 # Runs tests on real processes.
 PROCESSES := cargo nextest run $(QUICK) --test cluster --test long
-# These tests take a quarter of the CPU time of all short ones, so they run with the long ones.
-COSTLY := test(/^(losses|released::(stored|erased)|indexes::filtering|store::index::vector_cache)::/)
 PROOF := $(PROCESSES) --profile prove --no-capture --run-ignored all
 
 export PATH := $(or $(CARGO_HOME),$(HOME)/.cargo)/bin:$(PATH)
@@ -45,59 +49,26 @@ export CC := ccache gcc
 export CXX := ccache g++
 endif
 
-include package/deps.mk tests/proofs.mk
+include package/deps.mk tests/levels.mk tests/proofs.mk
 
 help:
-	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "  make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 	@echo 'CONTRIBUTING.md has their options, the other benchmarks and the single proofs.'
 
-playground: ## builds Starling, and starts three nodes and a shell (the default)
-	@if [ -x $(TARGET)/release/starling ]; then \
+playground: build-deps ## builds Starling, and starts three nodes and a shell (the default)
+	@if [ -x $(TARGET)/$(DIRECTORY)/starling ]; then \
 	    echo '==> Rebuilding what has changed, if anything.'; \
 	else \
-	    echo '==> Installing missing build tools, then compiling Starling and RocksDB.'; \
-	    echo '    This first build takes 15 to 35 minutes on 2 cores, and less on more.'; \
+	    echo '==> Compiling Starling and RocksDB. README.md says how long this first build takes.'; \
 	fi
-	@$(MAKE) --no-print-directory build
+	cargo build $(FLAGS) $(PROGRAM)
 	@echo '==> Starting three nodes and a shell.'
-	$(TARGET)/release/starling playground
-
-test: test-build ## runs the short tests
-	@tests/stage format cargo fmt --all --check
-	@runnable=$$(tests/runnable); \
-	    tests/stage 'quick tests' cargo nextest run $(QUICK) --tests --profile quick \
-	        -E "$$runnable"' and not $(COSTLY)'
-	@echo 'Left to `make test-long`: the lints, the doc tests, the tests under load and faults, those'
-	@echo 'with Docker, a browser or earlier releases, the costliest models, most simulation seeds,'
-	@echo 'and the planted bugs.'
-
-# Tests on real processes often wait, so other checks use the idle time. Those of `timing` run alone.
-test-long: deps test-build ## runs the lints and the long tests; needs root
-	@runnable=$$(tests/runnable long); \
-	    RUNNABLE=$$runnable $(MAKE) --no-print-directory --keep-going --jobs --output-sync \
-	        long-processes long-simulation long-lint; \
-	    tests/stage timing cargo nextest run $(QUICK) --test long --profile timing -E "$$runnable"
-
-.PHONY: long-processes long-simulation long-lint
-# With `+`, make does not hold back the output.
-long-processes:
-	+@tests/stage 'long tests' cargo nextest run $(QUICK) --tests --profile long \
-	    -E "$$RUNNABLE"' and (binary(=long) or $(COSTLY))'
-
-long-simulation:
-	@tests/stage 'simulation, in idle time' nice -n 19 cargo nextest run $(QUICK) --test sim --profile seeds
-
-# The doc tests come first, because clippy holds a lock that the other tests need to start.
-long-lint:
-	@tests/stage 'doc tests, in idle time' nice -n 19 cargo test $(QUICK) --doc
-	@tests/stage 'lint, in idle time' nice -n 19 make --no-print-directory lint
-
-test-build: test-deps
-	@tests/stage build cargo build $(QUICK) --bins --examples --tests
+	$(TARGET)/$(DIRECTORY)/starling playground $(PLAYGROUND)
 
 # Clippy records this directory, and so does not reuse its result for another checkout.
 lint: export CLIPPY_CONF_DIR := $(CURDIR)
 lint: test-deps ## lints the Rust code, the scripts and the workflows
+	cargo fmt --all --check
 	tests/lint
 	cargo clippy --release --locked --workspace --all-targets -- -D warnings
 	cargo clippy $(WITHOUT_FAULTS) -- -D warnings
@@ -105,10 +76,10 @@ lint: test-deps ## lints the Rust code, the scripts and the workflows
 	    cargo doc $(QUICK) --no-deps --lib --keep-going
 
 unit: test-deps ## runs unit tests; ONLY='test(NAME)' selects some
-	cargo nextest run $(QUICK) --lib -E '$(ONLY)'
+	cargo nextest run $(FLAGS) --lib -E '$(ONLY)'
 
 cluster: test-deps build ## runs tests on real processes; ONLY selects some
-	$(PROCESSES) --profile cluster -E '($(ONLY)) and '"$$(tests/runnable long)"
+	$(PROCESSES) --profile cluster -E '($(ONLY)) and '"$$(tests/runnable all)"
 
 reference: test-deps build ## regenerates the reference pages
 	REFERENCE=write $(PROCESSES) --profile cluster --no-fail-fast \
@@ -164,14 +135,14 @@ deny: ## checks the licenses and advisories of the dependencies
 	    { echo 'cargo-deny is missing: cargo install --locked cargo-deny'; exit 1; }
 	cargo deny --locked check
 
-build: build-deps ## builds the program for the playground and the tests
+build: build-deps ## builds the optimized program, which the playground and the tests then use
 	cargo build $(QUICK) $(PROGRAM)
 
 # PGO=1 adds profile-guided optimization.
 shipped: shipped-memory build-deps ## builds the program for packages and images
 	$(if $(PGO),package/optimize $(TARGET),cargo build) $(WITHOUT_FAULTS)
 	install -D $(TARGET)/release/starling $(SHIPPED)
-	package/check-no-faults $(SHIPPED)
+	package/check-shipped $(SHIPPED)
 
 .PHONY: shipped-memory
 shipped-memory:

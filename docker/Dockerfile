@@ -11,7 +11,7 @@ FROM ${BUILD_IMAGE} AS manifests
 COPY . /all
 RUN cd /all && mkdir /manifests \
     && find . -name Cargo.toml -not -path './target/*' -exec cp --parents {} /manifests ';' \
-    && cp --parents Cargo.lock .cargo/* docker/without-sources /manifests
+    && cp --parents Cargo.lock .cargo/* docker/without-sources package/check-memory /manifests
 
 FROM ${BUILD_IMAGE} AS build
 ARG MEMORY_CHECK=
@@ -26,7 +26,7 @@ RUN docker/without-sources cargo build --release --locked --bin starling
 COPY . .
 ARG COMMIT=
 RUN STARLING_COMMIT=$COMMIT cargo build --release --locked --bin starling \
-    && package/check-no-faults target/release/starling \
+    && package/check-shipped target/release/starling \
     && docker/root target/release/starling /image
 
 # The final stage. `make image` reuses it for a program that was built outside Docker.

@@ -1,6 +1,6 @@
 # Installs what the build and the tests need. The Makefile includes this file.
 
-.PHONY: build-deps rust test-deps deps
+.PHONY: build-deps rust test-deps long-deps deps
 
 RUST_MIN := $(shell sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
 NEXTEST := 0.9.143
@@ -43,8 +43,11 @@ rust:
 	        | sh -s -- -y --profile minimal --default-toolchain $(RUST)
 	rustup toolchain install $(RUST) --profile minimal
 
-deps: test-deps ## installs what the build and all tests need
-	$(call apt,chromium iproute2 strace)
+deps: long-deps ## installs what the build and all tests need
+	$(call apt,chromium)
+
+long-deps: test-deps
+	$(call apt,iproute2 strace)
 
 test-deps: build-deps
 	$(call apt,curl python3-venv zstd)

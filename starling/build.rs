@@ -1,4 +1,4 @@
-//! Embeds the version and the git commit in the binary.
+//! Embeds the version, the git commit and the optimization level in the binary.
 //!
 //! The commit comes from `STARLING_COMMIT` if that is set, or else from git. Without either, only
 //! the version is embedded.
@@ -13,6 +13,8 @@ fn main() {
     }
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-env-changed=STARLING_COMMIT");
+    let level = std::env::var_os("OPT_LEVEL").unwrap_or_default();
+    println!("cargo::rustc-env=OPT_LEVEL={}", level.display());
     let version = env!("CARGO_PKG_VERSION");
     match commit() {
         Some(commit) => println!("cargo::rustc-env=STARLING_VERSION={version} ({commit})"),

@@ -27,8 +27,7 @@ jobs:
       - uses: ./.github/actions/prepare
       - uses: mamba-org/setup-micromamba@v2
       - uses: Swatinem/rust-cache@v2
-      - run: make test
-      - run: make test-long
+      - run: make ci
 
   weekly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
@@ -39,10 +38,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [deny, prove]
+        target: [deny, prove, release-check]
+    env:
+      MAY_LACK: ipv6 releases cassandra
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/prepare
+      - uses: mamba-org/setup-micromamba@v2
       - if: matrix.target == 'deny'
         run: cargo install --locked cargo-deny
       - run: make ${{ matrix.target }}

@@ -1,6 +1,7 @@
 //! The `starling` binary: parses the command line and calls the server, the shell or a tool.
 
 mod addresses;
+#[cfg(feature = "jemalloc")]
 mod allocator;
 mod clone;
 mod default_command;
@@ -14,6 +15,7 @@ mod serve;
 
 use std::process::ExitCode;
 
+use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use shell::{Exit, PlaygroundArgs, ShellArgs};
 use tools::{
@@ -29,6 +31,15 @@ use serve::ServeArgs;
 
 /// The version of the program and the commit that it is built from.
 const VERSION: &str = env!("STARLING_VERSION");
+
+/// The warning of a program that is built without optimization.
+const UNOPTIMIZED: Option<&str> = match env!("OPT_LEVEL").as_bytes() {
+    b"0" => Some(
+        "this build is not optimized, and takes about 20 times the CPU under load; \
+         run `make build`",
+    ),
+    _ => None,
+};
 
 /// A leaderless, replicated database that keeps concurrent writes.
 #[derive(Debug, Parser)]
@@ -99,8 +110,16 @@ fn main() -> ExitCode {
         eprintln!("starling: {refusal}");
         return Exit::Failed.into();
     }
-    let matches = program().get_matches_from(default_command::arguments());
-    let arguments = Arguments::from_arg_matches(&matches);
+    let matches = program().try_get_matches_from(default_command::arguments());
+    let arguments = matches.and_then(|matches| Arguments::from_arg_matches(&matches));
+    // `serve` writes the warning to its log.
+    let is_speed_relevant = match &arguments {
+        Ok(arguments) => matches!(arguments.command, Command::Playground(_) | Command::Bench(_)),
+        Err(error) => error.kind() == ErrorKind::DisplayVersion,
+    };
+    if is_speed_relevant && let Some(warning) = UNOPTIMIZED {
+        eprintln!("warning: {warning}");
+    }
     let exit = match arguments.unwrap_or_else(|error| error.exit()).command {
         Command::Serve(args) => serve::serve(&args, VERSION),
         Command::Playground(args) => shell::playground(&args, VERSION),

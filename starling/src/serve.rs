@@ -23,7 +23,7 @@ use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::ParseError;
 
 use crate::init::InitFiles;
-use crate::{addresses, processor};
+use crate::{UNOPTIMIZED, addresses, processor};
 
 /// The stack size of the threads that serve clients. The planner recurses over expressions, and the
 /// deepest one that the parser accepts overflows the default of 2 MiB in an unoptimized build.
@@ -127,9 +127,10 @@ fn run(args: &ServeArgs, version: &'static str) -> Result<Next> {
     config.look_up_advertised(addresses::of)?;
     args.log_to_stderr()?;
     let cuts = args.in_playground.then(|| follow_playground(&config)).transpose()?;
-    if let Some(warning) = processor::warning() {
+    for warning in UNOPTIMIZED.map(str::to_owned).into_iter().chain(processor::warning()) {
         tracing::warn!("{warning}");
     }
+    #[cfg(feature = "jemalloc")]
     crate::allocator::trim_near(server::node::memory_limit(&config));
     let mut threads = Builder::new_multi_thread();
     threads.thread_stack_size(STACK_BYTES);

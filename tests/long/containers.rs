@@ -37,7 +37,7 @@ const DEFINITIONS: &[&str] = &[
 pub(crate) fn require_engine() -> Result<()> {
     ensure!(
         compose::is_there(),
-        "no container engine responds; `make test-long` skips these tests then"
+        "no container engine responds; `make release-check` skips these tests then"
     );
     Ok(())
 }

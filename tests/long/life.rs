@@ -33,6 +33,7 @@ use load::Load;
 use operations::Operator;
 
 const DURATION: Duration = Duration::from_mins(5);
+const SHORT_DURATION: Duration = Duration::from_mins(2);
 
 /// A slow machine may need this much longer until everything has happened once.
 const OVERTIME: Duration = Duration::from_mins(7);
@@ -59,6 +60,20 @@ const SETTINGS: [&str; 8] = [
 #[test]
 fn every_replica_and_backup_equals_the_model_throughout() -> Result<()> {
     let duration = wait::duration_of("LIFE_S", DURATION)?;
+    live(|elapsed, missing| {
+        ensure!(missing.is_empty() || elapsed < duration + OVERTIME, "never seen: {missing:?}");
+        Ok(missing.is_empty() && elapsed >= duration)
+    })
+}
+
+/// This life has the same checks, but ends before every operation and job has had its turn.
+#[test]
+fn a_short_life_equals_the_model() -> Result<()> {
+    live(|elapsed, _| Ok(elapsed >= SHORT_DURATION))
+}
+
+/// Runs rounds until `is_over` accepts the elapsed time and the list of what has not happened yet.
+fn live(is_over: impl Fn(Duration, &[String]) -> Result<bool>) -> Result<()> {
     let mut random = TestRng::asked_for("LIFE_SEED", "the life")?;
     let setting = std::env::var_os("LIFE_SET");
     let mut cluster = start(setting.as_ref().and_then(|it| it.to_str()))?;
@@ -85,10 +100,9 @@ fn every_replica_and_backup_equals_the_model_throughout() -> Result<()> {
         idle_jobs.update(&cluster)?;
         let missing = [idle_jobs.names(), operator.unused(), load.never_succeeded()].concat();
         eprintln!("not seen yet: {missing:?}");
-        if missing.is_empty() && began.elapsed() >= duration {
+        if is_over(began.elapsed(), &missing)? {
             return cluster.finish();
         }
-        ensure!(began.elapsed() < duration + OVERTIME, "never seen: {missing:?}");
     }
 }
 

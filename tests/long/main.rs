@@ -1,5 +1,5 @@
-//! The tests on real processes that `make test-long` runs. They run for a fixed time, load large
-//! data, or need more than the program and the Python driver.
+//! The tests on real processes that run for a fixed time, load large data, or need more than the
+//! program and the Python driver. `tests/levels.mk` divides them between CI and the release check.
 
 mod anti_entropy;
 mod backup;

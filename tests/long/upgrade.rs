@@ -1,7 +1,7 @@
 //! Upgrades: node by node from 0.1.4 and 0.1.5, and with a full stop from the older releases.
 //!
 //! The released programs are too large for the repository. `RELEASES` names their directory.
-//! Without it these tests fail, so `make test-long` skips them and says so.
+//! Without it these tests fail, so `make` skips them and says so.
 
 mod compression;
 mod full_stop;

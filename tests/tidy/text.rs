@@ -28,6 +28,21 @@ fn cluster_tests_sleep_only_in_the_listed_places() {
     assert_eq!(found, listed, "wait for an event with `settle`, or update SLEEPS in path order");
 }
 
+/// A filter would silently lose a test that has been renamed.
+#[test]
+fn the_levels_select_tests_that_exist() {
+    let levels = Source::read("tests/levels.mk".as_ref()).text;
+    let (selections, _) = levels.split_once("\nMODELS :=").unwrap();
+    let sources = rust_files(&["tests/cluster", "tests/long"]);
+    let names = selections.split_whitespace().filter_map(|word| word.rsplit_once("::"));
+    let missing = names.filter(|(module, test)| {
+        let file = format!("{}.rs", module.replace("::", "/"));
+        let function = format!("fn {test}");
+        !sources.iter().any(|it| it.path.ends_with(&file) && it.text.contains(&function))
+    });
+    assert_none(&missing.map(|name| format!("no test begins with {name:?}")).collect::<Vec<_>>());
+}
+
 #[test]
 fn every_module_says_what_it_is() {
     let sources = rust_files(CRATES);

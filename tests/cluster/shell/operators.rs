@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::cluster::settle;
-use harness::commands::{rows, succeed};
-use harness::{Cluster, place, wait};
+use harness::commands::{LIMIT, rows, starling, succeed};
+use harness::{Cluster, log, place, wait};
 use serde_json::Value;
 
 #[test]
@@ -69,6 +69,34 @@ fn a_node_and_its_tools_speak_over_ipv6() -> Result<()> {
     let shown = succeed(&["shell", "::1", "--format", "json", "-e", select])?;
     assert_eq!(rows(&shown, "rpc_address"), ["::1"]);
     Ok(())
+}
+
+/// The tests are built with the same profile as the program, and only `dev` lacks optimization.
+#[test]
+fn only_an_unoptimized_program_warns_and_is_refused_for_packages() -> Result<()> {
+    let program = place::binary()?;
+    let is_dev = program.ends_with("debug/starling");
+    let cluster = Cluster::builder("unoptimized").nodes(1).start()?;
+    let host = cluster.addresses()[0].to_string();
+    let version = starling(&["--version"])?;
+    ensure!(version.status.success() && version.stdout.lines().count() == 1, "{version:?}");
+    let bench = starling(&["bench", &host, "--workload=write", "--seconds=1", "--rate=10"])?;
+    let playground = starling(&["playground", "--dir=/dev/null/none"])?;
+    for text in [version.stderr, bench.stderr, playground.stderr, cluster.nodes()[0].log()?] {
+        let is_warning =
+            |line: &str| line.contains(log::UNOPTIMIZED) && line.contains("make build");
+        assert_eq!(text.lines().any(is_warning), is_dev, "{text}");
+    }
+    if is_dev {
+        let out = place::scratch("unoptimized")?;
+        for script in ["package/build", "docker/root"] {
+            let mut command = Command::new(place::repository().join(script));
+            command.arg(&program).arg(out.path()).env("STARLING", &program).env("OUT", out.path());
+            let outcome = wait::run(&mut command, LIMIT)?;
+            ensure!(!outcome.status.success() && outcome.stderr.contains("not optimized"));
+        }
+    }
+    cluster.finish()
 }
 
 #[test]

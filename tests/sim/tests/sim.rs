@@ -2,35 +2,32 @@
 //! rows.
 //!
 //! Every failure is reproducible: `SEED=7 make sim` prints the nodes' logs and saves the trace.
-//! `make test` runs the first seeds of each kind, and `make test-long` the module `long`.
+//! `make test` runs three seeds, and `make test-long` all other tests.
 //! `make sim SEEDS=1000` runs more seeds, and `make prove` runs ten thousand.
 
-use std::ops::Range;
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use harness::place::scratch;
 use harness::wait::count_of;
 
-/// A kind of run: its first seed, the number of seeds in `make test`, and the default number in
-/// all. `SIM_SEEDS` overrides the latter.
+/// A kind of run: its first seed, and the default number of seeds. `SIM_SEEDS` overrides that.
 struct Seeds {
     first: usize,
-    quick: usize,
     all: usize,
 }
 
-const PLAIN: Seeds = Seeds { first: 1, quick: 40, all: 300 };
-const CONDITIONAL: Seeds = Seeds { first: 1_000_001, quick: 12, all: 72 };
-const INDEXED: Seeds = Seeds { first: 2_000_001, quick: 12, all: 60 };
-const CHANGES: Seeds = Seeds { first: 3_000_001, quick: 9, all: 54 };
-const ROLLBACKS: Seeds = Seeds { first: 4_000_001, quick: 8, all: 48 };
-const EXPIRY: Seeds = Seeds { first: 5_000_001, quick: 9, all: 45 };
-const SICK_DISKS: Seeds = Seeds { first: 9_000_001, quick: 2, all: 8 };
-const VIEWS: Seeds = Seeds { first: 6_000_001, quick: 6, all: 42 };
-const TWINS: Seeds = Seeds { first: 7_000_001, quick: 6, all: 48 };
-const STAMPS: Seeds = Seeds { first: 8_000_001, quick: 4, all: 16 };
-const WRITE_CLOCKS: Seeds = Seeds { first: 10_000_001, quick: 1, all: 6 };
+const PLAIN: Seeds = Seeds { first: 1, all: 300 };
+const CONDITIONAL: Seeds = Seeds { first: 1_000_001, all: 72 };
+const INDEXED: Seeds = Seeds { first: 2_000_001, all: 60 };
+const CHANGES: Seeds = Seeds { first: 3_000_001, all: 54 };
+const ROLLBACKS: Seeds = Seeds { first: 4_000_001, all: 48 };
+const EXPIRY: Seeds = Seeds { first: 5_000_001, all: 45 };
+const SICK_DISKS: Seeds = Seeds { first: 9_000_001, all: 8 };
+const VIEWS: Seeds = Seeds { first: 6_000_001, all: 42 };
+const TWINS: Seeds = Seeds { first: 7_000_001, all: 48 };
+const STAMPS: Seeds = Seeds { first: 8_000_001, all: 16 };
+const WRITE_CLOCKS: Seeds = Seeds { first: 10_000_001, all: 6 };
 
 /// Default number of rows in the staleness experiment. `STALENESS_ROWS` overrides it.
 const STALENESS_ROWS: usize = 10_000;
@@ -55,58 +52,8 @@ fn sim(arguments: &[&str]) -> Result<Outcome> {
 }
 
 #[test]
-fn guarantees_hold_under_all_faults() -> Result<()> {
-    PLAIN.check_first()
-}
-
-#[test]
-fn conditional_statements_are_linearizable_under_all_faults() -> Result<()> {
-    CONDITIONAL.check_first()
-}
-
-#[test]
-fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
-    INDEXED.check_first()
-}
-
-#[test]
-fn a_sick_disk_fails_no_write() -> Result<()> {
-    SICK_DISKS.check_first()
-}
-
-#[test]
-fn views_equal_their_tables_under_all_faults() -> Result<()> {
-    VIEWS.check_first()
-}
-
-#[test]
-fn consumers_get_every_change_under_all_faults() -> Result<()> {
-    CHANGES.check_first()
-}
-
-#[test]
-fn copies_do_not_harm_the_live_cluster() -> Result<()> {
-    TWINS.check_first()
-}
-
-#[test]
-fn rolled_back_disks_lose_no_write() -> Result<()> {
-    ROLLBACKS.check_first()
-}
-
-#[test]
-fn paused_and_stale_replicas_undo_no_write() -> Result<()> {
-    STAMPS.check_first()
-}
-
-#[test]
-fn timestamps_neither_freeze_nor_stay_ahead() -> Result<()> {
-    WRITE_CLOCKS.check_first()
-}
-
-#[test]
-fn time_series_are_purged_and_no_row_returns() -> Result<()> {
-    EXPIRY.check_first()
+fn a_few_seeds_keep_the_guarantees() -> Result<()> {
+    [PLAIN, CONDITIONAL, CHANGES].iter().try_for_each(|seeds| seeds.check(1, &[]))
 }
 
 #[test]
@@ -127,105 +74,95 @@ fn stale_missing_and_unknown_seeds_fail_the_check() -> Result<()> {
     Ok(())
 }
 
-mod long {
-    use super::*;
+#[test]
+fn guarantees_hold_under_all_faults() -> Result<()> {
+    PLAIN.check_all()
+}
 
-    #[test]
-    fn guarantees_hold_under_all_faults() -> Result<()> {
-        PLAIN.check_rest()
-    }
+#[test]
+fn conditional_statements_are_linearizable_under_all_faults() -> Result<()> {
+    CONDITIONAL.check_all()
+}
 
-    #[test]
-    fn conditional_statements_are_linearizable_under_all_faults() -> Result<()> {
-        CONDITIONAL.check_rest()
-    }
+#[test]
+fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
+    INDEXED.check_all()
+}
 
-    #[test]
-    fn indexed_queries_find_every_row_under_all_faults() -> Result<()> {
-        INDEXED.check_rest()
-    }
+#[test]
+fn a_sick_disk_fails_no_write() -> Result<()> {
+    SICK_DISKS.check_all()
+}
 
-    #[test]
-    fn a_sick_disk_fails_no_write() -> Result<()> {
-        SICK_DISKS.check_rest()
-    }
+#[test]
+fn views_equal_their_tables_under_all_faults() -> Result<()> {
+    VIEWS.check_all()
+}
 
-    #[test]
-    fn views_equal_their_tables_under_all_faults() -> Result<()> {
-        VIEWS.check_rest()
-    }
+#[test]
+fn consumers_get_every_change_under_all_faults() -> Result<()> {
+    CHANGES.check_all()
+}
 
-    #[test]
-    fn consumers_get_every_change_under_all_faults() -> Result<()> {
-        CHANGES.check_rest()
-    }
+#[test]
+fn copies_do_not_harm_the_live_cluster() -> Result<()> {
+    TWINS.check_all()
+}
 
-    #[test]
-    fn copies_do_not_harm_the_live_cluster() -> Result<()> {
-        TWINS.check_rest()
-    }
+#[test]
+fn rolled_back_disks_lose_no_write() -> Result<()> {
+    ROLLBACKS.check_all()
+}
 
-    #[test]
-    fn rolled_back_disks_lose_no_write() -> Result<()> {
-        ROLLBACKS.check_rest()
-    }
+#[test]
+fn paused_and_stale_replicas_undo_no_write() -> Result<()> {
+    STAMPS.check_all()
+}
 
-    #[test]
-    fn paused_and_stale_replicas_undo_no_write() -> Result<()> {
-        STAMPS.check_rest()
-    }
+#[test]
+fn timestamps_neither_freeze_nor_stay_ahead() -> Result<()> {
+    WRITE_CLOCKS.check_all()
+}
 
-    #[test]
-    fn timestamps_neither_freeze_nor_stay_ahead() -> Result<()> {
-        WRITE_CLOCKS.check_rest()
-    }
+#[test]
+fn time_series_are_purged_and_no_row_returns() -> Result<()> {
+    EXPIRY.check_all()
+}
 
-    #[test]
-    fn time_series_are_purged_and_no_row_returns() -> Result<()> {
-        EXPIRY.check_rest()
-    }
+#[test]
+fn each_seed_has_a_trace_of_its_own() -> Result<()> {
+    let traces = [11, 29, 42, CONDITIONAL.first, INDEXED.first, CHANGES.first].map(repeated_trace);
+    let traces = traces.into_iter().collect::<Result<Vec<_>>>()?;
+    ensure!(traces[0] != traces[1], "different seeds produced the same trace");
+    Ok(())
+}
 
-    #[test]
-    fn each_seed_has_a_trace_of_its_own() -> Result<()> {
-        let traces =
-            [11, 29, 42, CONDITIONAL.first, INDEXED.first, CHANGES.first].map(repeated_trace);
-        let traces = traces.into_iter().collect::<Result<Vec<_>>>()?;
-        ensure!(traces[0] != traces[1], "different seeds produced the same trace");
-        Ok(())
-    }
+#[test]
+fn staleness_views_predict_reads_at_one() -> Result<()> {
+    let rows = count_of("STALENESS_ROWS", STALENESS_ROWS)?.to_string();
+    let outcome = sim(&["--seed", "1", "--staleness", &rows])?;
+    ensure!(outcome.is_good, "{}", outcome.text);
+    eprintln!("{}", outcome.text);
+    Ok(())
+}
 
-    #[test]
-    fn staleness_views_predict_reads_at_one() -> Result<()> {
-        let rows = count_of("STALENESS_ROWS", STALENESS_ROWS)?.to_string();
-        let outcome = sim(&["--seed", "1", "--staleness", &rows])?;
-        ensure!(outcome.is_good, "{}", outcome.text);
-        eprintln!("{}", outcome.text);
-        Ok(())
-    }
-
-    #[test]
-    fn planted_bugs_are_found() -> Result<()> {
-        let outcome = sim(&["--check", concat!(env!("CARGO_MANIFEST_DIR"), "/planted.txt")])?;
-        ensure!(outcome.is_good, "{}", outcome.text);
-        eprintln!("{}", outcome.last());
-        Ok(())
-    }
+#[test]
+fn planted_bugs_are_found() -> Result<()> {
+    let outcome = sim(&["--check", concat!(env!("CARGO_MANIFEST_DIR"), "/planted.txt")])?;
+    ensure!(outcome.is_good, "{}", outcome.text);
+    eprintln!("{}", outcome.last());
+    Ok(())
 }
 
 impl Seeds {
-    fn check_first(&self) -> Result<()> {
-        self.check(0..self.quick, &[])
-    }
-
     /// The simulator adds later seeds for the scenarios that these do not complete.
-    fn check_rest(&self) -> Result<()> {
-        let all = count_of("SIM_SEEDS", self.all)?.max(self.quick + 1);
-        self.check(self.quick..all, &["--each-scenario"])
+    fn check_all(&self) -> Result<()> {
+        self.check(count_of("SIM_SEEDS", self.all)?.max(1), &["--each-scenario"])
     }
 
-    fn check(&self, offsets: Range<usize>, options: &[&str]) -> Result<()> {
-        let (first, last) = (self.first + offsets.start, self.first + offsets.end - 1);
-        let outcome = sim(&[&["--seeds", &format!("{first}-{last}")], options].concat())?;
+    fn check(&self, count: usize, options: &[&str]) -> Result<()> {
+        let seeds = format!("{}-{}", self.first, self.first + count - 1);
+        let outcome = sim(&[&["--seeds", &seeds], options].concat())?;
         ensure!(outcome.is_good, "{}", outcome.text);
         eprint!("{}", outcome.text);
         Ok(())
