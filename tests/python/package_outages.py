@@ -144,7 +144,12 @@ def shop():
         strict = starling.wrap(db.session, retry_for=2).table("webshop.carts")
         with check.assertRaisesRegex(starling.NotApplied, "sloppy=True"):
             for customer in customers:
-                strict.get(customer.name)
+                try:
+                    strict.get(customer.name)
+                except starling.NotApplied as error:
+                    # Soon after a kill, a read can time out in cassandra-driver with this message.
+                    if "Connection defunct" not in str(error):
+                        raise
         add("jam", "milk")
         # With all replicas down, the edit of an empty row must not replace what the form has read.
         nodes(f"kill {third}")
