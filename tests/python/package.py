@@ -341,10 +341,11 @@ class Locks(unittest.TestCase):
 
 class LossyProxy:
     """Forwards to the node. For each function in `losses`, it drops the response to one write,
-    calls that function, and breaks the connection."""
+    calls that function, and breaks the connection. One in `delays` runs before such a response."""
 
     def __init__(self):
         self.losses = []
+        self.delays = []
         self.listener = socket.create_server((NODE, 0))
         threading.Thread(target=self.accept, daemon=True).start()
 
@@ -360,7 +361,10 @@ class LossyProxy:
                 body = frames.read(int.from_bytes(header[5:], "big"))
                 is_void = body == b"\0\0\0\1" or (header[1] & 8 and body.endswith(b"\0\0\0\1"))
                 is_conditional = body.startswith(b"\0\0\0\2") and b"[applied]" in body
-                if self.losses and header[4] == 8 and (is_void or is_conditional):
+                ends_write = header[4] == 8 and (is_void or is_conditional)
+                if ends_write and self.delays:
+                    self.delays.pop()()
+                if ends_write and self.losses:
                     self.losses.pop()()
                     break
                 target.sendall(header + body)

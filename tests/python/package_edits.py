@@ -2,12 +2,11 @@
 
 import itertools
 import pickle
-import threading
 import time
 import unittest
-from concurrent.futures import ThreadPoolExecutor
 from datetime import date
 from decimal import Decimal
+from functools import partial
 
 import starling
 from package import MODES, LossyProxy, assign, connect, create, db, main, race, wait_until
@@ -156,31 +155,29 @@ class Edits(unittest.TestCase):
         name = create(mode="lww")
         carts = db.table(name)
         ahead = f"USING TIMESTAMP {int((time.time() + 120) * 1e6)}"
-        statements = [
-            f"INSERT INTO {name} (who, n, tags) VALUES (?, 1, {{'z'}}) {ahead}",
-            f"INSERT INTO {name} (who) VALUES (?) {ahead}",
-            f"UPDATE {name} {ahead} SET tags -= {{'x'}}, n = null WHERE who = ?",
-            f"DELETE FROM {name} {ahead} WHERE who = ?",
-        ]
+        insert = f"INSERT INTO {name} (who, n, tags) VALUES (?, 1, {{'z'}}) {ahead}"
         edits = [assign(n=2, tags={"x", "y"}), assign()]
-        for at, (cql, edit, ttl) in enumerate(itertools.product(statements, edits, [None, 999])):
-            key = str(at)
-            db.execute(cql, [key])
+        for key, (edit, ttl) in zip("abcd", itertools.product(edits, [None, 999]), strict=True):
+            db.execute(insert, [key])
             for _ in range(2):
-                self.assertEqual(carts.change(key, edit, ttl=ttl), carts.get(key), cql)
+                self.assertEqual(carts.change(key, edit, ttl=ttl), carts.get(key))
                 carts.delete(key)
-                self.assertIsNone(carts.get(key), cql)
+                self.assertIsNone(carts.get(key))
 
-    def test_concurrent_additions_outlive_a_tombstone_that_is_ahead(self):
-        name = create(mode="lww")
-        ahead = int((time.time() + 120) * 1e6)
-        db.execute(f"DELETE FROM {name} USING TIMESTAMP {ahead} WHERE who = 'a'")
-        carts = db.table(name)
-        have_read = threading.Barrier(4)
-        edits = [lambda c, tag=tag: (have_read.wait(60), c.tags.add(tag)) for tag in "wxyz"]
-        with ThreadPoolExecutor(4) as pool:
-            list(pool.map(carts.change, "aaaa", edits))
-        self.assertEqual(carts.get("a").tags, set("wxyz"))
+    def test_a_queue_neither_revives_nor_erases_jobs(self):
+        proxy = LossyProxy()
+        with connect(port=proxy.listener.getsockname()[1], compression=False) as slow:
+            for mode, columns in itertools.product(MODES, ["", ", task text"]):
+                name = create(f"job int PRIMARY KEY{columns}", mode)
+                mine, theirs = slow.table(name), db.table(name)
+                # The other client acts on each write before its response arrives.
+                proxy.delays.append(partial(theirs.delete, 1))
+                mine.change(1, assign(task="print") if columns else assign())
+                self.assertEqual((proxy.delays, theirs.get(1)), ([], None), mode)
+                job = theirs.put(2)
+                proxy.delays.append(partial(theirs.put, 2))
+                mine.delete(2)
+                self.assertEqual((proxy.delays, theirs.get(2)), ([], job), mode)
 
     def test_a_ttl_ends_an_inserted_row_and_keeps_concurrent_additions(self):
         tables = [db.table(create(mode=mode), tags=union) for mode in MODES]

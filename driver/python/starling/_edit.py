@@ -4,7 +4,7 @@ Invariant: an assignment names only what was edited, so concurrent edits of othe
 and fields stay.
 """
 
-from collections.abc import Callable, Container, Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -25,11 +25,10 @@ class Assignments:
     def add(self, column: str, operation: str, value: Any) -> None:
         self.terms.append((column, operation, value))
 
-    def clause(self, columns: Container[str]) -> tuple[str, list[Any]]:
-        """Returns the SET clause of these columns, and its values."""
-        terms = [term for term in self.terms if term[0] in columns]
-        text = ", ".join(quote(column) + operation for column, operation, _ in terms)
-        return f"SET {text}", [value for *_, value in terms]
+    def clause(self) -> tuple[str, list[Any]]:
+        """Returns the SET clause, and its values."""
+        text = ", ".join(quote(column) + operation for column, operation, _ in self.terms)
+        return f"SET {text}", [value for *_, value in self.terms]
 
 
 class Edit:
@@ -76,21 +75,11 @@ class Edit:
     def deletes_counts(self) -> bool:
         """Returns whether a `CausalSet` has lost a key, as it does in a merge table."""
         sets = [c for c in self.columns if isinstance(self.old[c], CausalSet)]
-        return any(self._cells(c, self.old) - self._cells(c, self.row) for c in sets)
+        return any(self._keys(c, self.old) - self._keys(c, self.row) for c in sets)
 
-    def missing_from(self, row: Row) -> list[str]:
-        """Returns the columns in which `row` lacks a cell that the edit has created."""
-        created = {c: self._cells(c, self.row) - self._cells(c, self.old) for c in self.columns}
-        return sorted(c for c, cells in created.items() if cells - self._cells(c, row))
-
-    def _cells(self, column: str, row: Row) -> set[Hashable]:
-        kind = self.schema.kinds[column]
-        value = stored(row[column])
-        if self.schema.has_elements(column):
-            return {serialized(kind.subtypes[0], key, is_key=True) for key in value}
-        if self.schema.has_fields(column):
-            return {at for at, part in enumerate(fields(kind, value)) if part is not None}
-        return set() if same(kind, value, self.schema.empty(column)) else {column}
+    def _keys(self, column: str, row: Row) -> set[Hashable]:
+        of_key = self.schema.kinds[column].subtypes[0]
+        return {serialized(of_key, key, is_key=True) for key in row[column].counts}
 
     def _refuse(self, columns: set[str]) -> None:
         if columns:
